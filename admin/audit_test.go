@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAuditOfBackupsAndFailedLogins(t *testing.T) {
+func TestBackupsAndFailedLoginsAreAuditedWithoutTokens(t *testing.T) {
 	h, log := guardedHandler(t, &Access{Users: func() []User {
 		return []User{
 			{Name: "nightly", Role: BacksUp, Token: "secret-1"},

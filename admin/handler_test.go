@@ -54,7 +54,7 @@ func get(t *testing.T, s *httptest.Server, path string) (int, string) {
 	return r.StatusCode, string(b)
 }
 
-func TestHealthAndReadiness(t *testing.T) {
+func TestUnreadyMemberFailsReadyzButPassesHealthz(t *testing.T) {
 	var reason error
 	s := serve(t, admin.Config{Status: leaderStatus, Ready: func() error { return reason }})
 	if code, body := get(t, s, "/readyz"); code != http.StatusOK || body != "ready\n" {
@@ -217,7 +217,7 @@ func TestAgentOmitsMemberMetricsAndEndpoints(t *testing.T) {
 	}
 }
 
-func TestTwoMembersInOneProcess(t *testing.T) {
+func TestHandlerCanBeCreatedTwiceAndRequiresStatus(t *testing.T) {
 	for range 2 {
 		if _, err := admin.Handler(admin.Config{Status: leaderStatus}); err != nil {
 			t.Fatal(err)

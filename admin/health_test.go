@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-func TestReadinessConditions(t *testing.T) {
+func TestReadyzEvaluatesRequestedCondition(t *testing.T) {
 	pass, fail := func() error { return nil }, func() error { return errors.New("failed") }
 	for name, c := range map[string]struct {
 		cfg  admin.Config
@@ -45,7 +45,7 @@ func statusOf(t *testing.T, s admin.Status) (reported admin.Status) {
 	return reported
 }
 
-func TestQuorumStatus(t *testing.T) {
+func TestStatusReportsFailureToleranceAndUnavailableVoters(t *testing.T) {
 	for _, c := range []struct {
 		voters, down, wiped, tolerance int
 		recover                        bool
@@ -69,7 +69,7 @@ func TestQuorumStatus(t *testing.T) {
 	}
 }
 
-func TestCertificateAndAgentWarnings(t *testing.T) {
+func TestAgentStatusWarnsOfQuorumLossAndCertificateExpiry(t *testing.T) {
 	const day = 24 * time.Hour
 	s := statusOf(t, admin.Status{
 		Member: "one", Role: admin.RoleAgent, Ready: true, ReadOnly: true,
@@ -92,7 +92,7 @@ func TestCertificateAndAgentWarnings(t *testing.T) {
 	}
 }
 
-func TestHealthMetrics(t *testing.T) {
+func TestHealthMetricsAreExportedOnlyWhenKnown(t *testing.T) {
 	status := leaderStatus()
 	status.Quorum = admin.NewQuorum(5, []admin.UnavailableVoter{{Name: "two", Wiped: true}})
 	status.Certificates = []admin.Certificate{{Use: "member", Expires: time.Unix(1000, 0)}}

@@ -168,7 +168,7 @@ func set(path, data string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpSetData, Path: path, Data: []byte(data), Version: tiers.AnyVersion}
 }
 
-func TestConformance(t *testing.T) {
+func TestAgentConformsToTierContract(t *testing.T) {
 	for name, c := range map[string]struct {
 		base   string
 		mirror []string

@@ -9,7 +9,7 @@ import (
 )
 
 // The members of this cluster are not PartsReaders, like those of release 0.3.0.
-func TestPartsAreSeparateReadsAtOlderMembers(t *testing.T) {
+func TestMultiReadIsSplitForOlderMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.do(create("/a", "0"))

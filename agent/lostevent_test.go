@@ -116,7 +116,7 @@ func withOutdatedCache(t *testing.T, arm func(*testing.T, *Agent) (check func())
 	}
 }
 
-func TestFallbackReadAfterPersistentWatch(t *testing.T) {
+func TestOutdatedCacheReadLeadsToPersistentWatchEventOrDisconnect(t *testing.T) {
 	withOutdatedCache(t, func(t *testing.T, a *Agent) func() {
 		plain, client := new(eventCounter), new(sessionWatcher)
 		addWatch(t, a, "/config", tiers.ScopeRecursive, plain)
@@ -132,7 +132,7 @@ func TestFallbackReadAfterPersistentWatch(t *testing.T) {
 	})
 }
 
-func TestAddWatchDuringFailover(t *testing.T) {
+func TestWatchAddedDuringFailoverIsNotifiedOnce(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		c.net.SetDelay(time.Millisecond, 3*time.Millisecond)
 		// One call starts every millisecond, from before the failure until after the recovery.
@@ -168,7 +168,7 @@ func TestAddWatchDuringFailover(t *testing.T) {
 	})
 }
 
-func TestRouteAddedBelowCachedSubtree(t *testing.T) {
+func TestWatchCoversRouteAddedBelowCachedSubtree(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		var w eventCounter
 		addWatch(t, a, "/config/a", tiers.ScopeRecursive, &w)

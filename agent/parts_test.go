@@ -39,7 +39,7 @@ func readTogether(t *testing.T, tier tiers.Tier, paths ...string) []tiers.PartRe
 	return results
 }
 
-func TestPartsShowOneStateThroughAgent(t *testing.T) {
+func TestMultiReadThroughAgentReturnsConsistentSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3)
 		member := c.Node(0).Tier()
@@ -76,7 +76,7 @@ func TestPartsShowOneStateThroughAgent(t *testing.T) {
 	})
 }
 
-func TestCachedPartsNeedNoMember(t *testing.T) {
+func TestCachedMultiReadNeedsNoMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1)
 		member := c.Node(0).Tier()
@@ -114,7 +114,7 @@ func TestCachedPartsNeedNoMember(t *testing.T) {
 	})
 }
 
-func TestOversizePartsKeepTheConnection(t *testing.T) {
+func TestOversizedMultiReadFailsWithoutReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1)
 		a := c.Agent(c.AddAgent())

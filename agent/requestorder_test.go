@@ -34,7 +34,7 @@ func (m *rejectingMember) Follow(
 	return m.Tier.Follow(ctx, q, after)
 }
 
-func TestReadFollowsRequestBeforeRejectedWrite(t *testing.T) {
+func TestRejectedWriteKeepsSurroundingReadsInOrder(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		m := new(rejectingMember)
 		c.reconfigure(func(h *remote.Host) { m.Tier, h.Tier = h.Tier, m })

@@ -59,7 +59,7 @@ func TestPlansMeasureEveryRow(t *testing.T) {
 	}
 }
 
-func TestPlansFitTheirTime(t *testing.T) {
+func TestPlanEstimatesStayWithinTimeLimits(t *testing.T) {
 	p := mustPlan(t, modeDefault, options{})
 	t.Logf("default %v, full %v, quick %v", p.estimate(),
 		mustPlan(t, modeFull, options{}).estimate(), mustPlan(t, modeQuick, options{}).estimate())
@@ -90,7 +90,7 @@ func TestOnlySelectsWorkloads(t *testing.T) {
 	}
 }
 
-func TestOrderAlternates(t *testing.T) {
+func TestSystemOrderAlternatesBetweenRounds(t *testing.T) {
 	g := mustPlan(t, modeCompare, options{}).groups[0]
 	got := slices.Concat(g.order(1), g.order(2), g.order(3))
 	const a, b = report.Baseline, report.Strata

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestDefaultAdvertiseAddress(t *testing.T) {
+func TestDefaultAdvertiseAddressReplacesWildcardHost(t *testing.T) {
 	if a, err := defaultAdvertiseAddress("127.0.0.1:7400"); err != nil || a != "127.0.0.1:7400" {
 		t.Errorf("defaultAdvertiseAddress(127.0.0.1:7400) = %q, %v, want it unchanged", a, err)
 	}
@@ -45,7 +45,7 @@ func TestParseAddresses(t *testing.T) {
 	}
 }
 
-func TestClientAddress(t *testing.T) {
+func TestClientAddressReplacesWildcardWithAdvertisedHost(t *testing.T) {
 	for _, c := range []struct{ listens, advertise, want string }{
 		{"", "10.0.0.1:7400", ""},
 		{"127.0.0.1:2181", "10.0.0.1:7400", "127.0.0.1:2181"},

@@ -67,7 +67,7 @@ func testWriteAfterReconnect(t *testing.T, from string, xid tiers.RequestID, del
 	}
 }
 
-func TestAgentWriteOutcomeByXid(t *testing.T) {
+func TestAgentWriteOutcomeCanBeQueriedByXid(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)

@@ -175,7 +175,7 @@ func TestAutoRoutineTransitionsLogNoErrors(t *testing.T) {
 	})
 }
 
-func TestAutoDirectoryIsRecognized(t *testing.T) {
+func TestMisuseOfAutoRoleDirectoryReturnsSpecificErrors(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		order := s.boot(4)

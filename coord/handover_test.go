@@ -15,7 +15,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-func TestHandoverScaleDownToOne(t *testing.T) {
+func TestVoterHandoverKeepsDataWhenScalingDownToOne(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for _, c := range []struct{ size, voters, gapMillis int }{
@@ -33,7 +33,7 @@ func TestHandoverScaleDownToOne(t *testing.T) {
 	}
 }
 
-func TestHandoverAfterCrash(t *testing.T) {
+func TestVoterHandoverSucceedsAfterOtherInstancesCrash(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	// Indexes are into the result of boot: 0 is the leader.
@@ -64,7 +64,7 @@ func TestHandoverAfterCrash(t *testing.T) {
 	}
 }
 
-func TestHandoverWholeFleetRestarts(t *testing.T) {
+func TestVoterHandoverKeepsDataWhenWholeFleetRestarts(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for _, c := range []struct{ size, voters, gapMillis int }{
@@ -97,7 +97,7 @@ func (s *testFleet) slowDown(env *fleetEnv) {
 	env.rate.Store(200_000)
 }
 
-func TestHandoverSlowTransfer(t *testing.T) {
+func TestSlowVoterHandoverSucceedsOnlyIfDeadlineAllows(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -181,7 +181,7 @@ func TestHandoverShrinksIfSuccessorIsTooSlow(t *testing.T) {
 	})
 }
 
-func TestHandoverSuccessorExits(t *testing.T) {
+func TestVoterHandoverSucceedsEvenIfSuccessorExits(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for _, crash := range []bool{false, true} {

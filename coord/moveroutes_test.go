@@ -224,7 +224,7 @@ func TestMoveRejectsUnmovableSubtrees(t *testing.T) {
 	})
 }
 
-func TestMoveNeedsLevelTwo(t *testing.T) {
+func TestRouteMoveRequiresFeatureLevel2(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		old := membership.CurrentRelease()

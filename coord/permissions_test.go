@@ -308,7 +308,7 @@ func (c *aclFixture) beginRollout(name string) {
 	c.must(err)
 }
 
-func TestPermissionMatrixOverHTTP(t *testing.T) {
+func TestConfigHTTPAPIEnforcesPermissionMatrix(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		for user := range asOperator + 1 {

@@ -34,7 +34,7 @@ func awaitProblems(t *testing.T, n *Node, want map[string]string) {
 
 const wipedProblem = "empty data directory"
 
-func TestQuorumWithPartitionedAndStoppedVoter(t *testing.T) {
+func TestQuorumStatusReportsPartitionedAndStoppedVoter(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "tls")
@@ -125,7 +125,7 @@ func TestQuorumErrWaitsForPromotion(t *testing.T) {
 	})
 }
 
-func TestQuorumInFleet(t *testing.T) {
+func TestAutoInstancesReportQuorumLoss(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 		s.each(upTo(4), s.start)

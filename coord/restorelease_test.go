@@ -53,7 +53,7 @@ func TestRestoreWaitsForPartitionedHolder(t *testing.T) {
 
 // Connected clients keep renewing their sessions and opening new ones. Any of them could be
 // partitioned at the last moment, so no lease may be valid when the restore ends its session.
-func TestRestoreEndsNoValidLease(t *testing.T) {
+func TestRestoreExpiresNoSessionWithValidLease(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")

@@ -21,9 +21,11 @@ import (
 )
 
 var (
-	lifeSeeds = flag.Uint64("life.seeds", 1, "how many seeds TestOneLife runs")
-	lifeSeed  = flag.Uint64(
-		"life.seed", 2, "first seed of TestOneLife; 0 derives it from the clock",
+	lifeSeeds = flag.Uint64("life.seeds", 1,
+		"how many seeds TestSessionAndEphemeralsShareLifetime runs")
+	lifeSeed = flag.Uint64(
+		"life.seed", 2,
+		"first seed of TestSessionAndEphemeralsShareLifetime; 0 derives it from the clock",
 	)
 )
 
@@ -258,9 +260,9 @@ func noQuorumSchedule(r *rand.Rand) nemesis.Schedule {
 	}})
 }
 
-// TestOneLife checks under faults that a session and its ephemeral znodes have the same lifetime.
-// With odd seeds, members only restart and no session may expire.
-func TestOneLife(t *testing.T) {
+// TestSessionAndEphemeralsShareLifetime checks under faults that a session and its ephemeral znodes
+// have the same lifetime. With odd seeds, members only restart and no session may expire.
+func TestSessionAndEphemeralsShareLifetime(t *testing.T) {
 	first := *lifeSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix())

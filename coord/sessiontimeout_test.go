@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestConfiguredSessionTimeout(t *testing.T) {
+func TestConfiguredSessionTimeoutMustBeWithinClusterBounds(t *testing.T) {
 	t.Parallel()
 	const timeout = 70 * time.Second // above the default maximum
 	for _, role := range []coord.Role{coord.Voter, coord.Auto} {

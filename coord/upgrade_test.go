@@ -173,7 +173,7 @@ func TestMemberBelowClusterFeatureLevelIsRejected(t *testing.T) {
 	})
 }
 
-func TestAutoUpgrade(t *testing.T) {
+func TestAutoUpgradeRaisesFeatureLevel(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 4, func(t *testing.T, w *testNetwork) {
 		dir := t.TempDir()

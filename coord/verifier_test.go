@@ -127,7 +127,7 @@ func TestNewMemberJoinsAtAddressOfDeadMember(t *testing.T) {
 	})
 }
 
-func TestMembersSwapAddresses(t *testing.T) {
+func TestClusterRecoversAfterMembersSwapAddresses(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")

@@ -55,6 +55,8 @@ func setSyncedValue(t *testing.T, m *member, path, value string) {
 	}
 }
 
+// TestFileSyncManualWithNginx checks that the manual's file sync setup updates a real nginx and
+// keeps the previous files after a failed check.
 func TestFileSyncManualWithNginx(t *testing.T) {
 	if _, err := exec.LookPath("nginx"); err != nil {
 		t.Fatalf("install nginx-light: %v", err)

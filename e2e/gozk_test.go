@@ -30,7 +30,7 @@ type clientPair struct {
 	root string
 }
 
-func TestGoClientOnOneMember(t *testing.T) {
+func TestGoZooKeeperClientWorksWithOneMember(t *testing.T) {
 	t.Parallel()
 	m := startOne(t, reconfigFlags...)
 	testGoClient(t, func() {}, m)
@@ -42,7 +42,7 @@ func TestGoClientOnOneMember(t *testing.T) {
 	}
 }
 
-func TestGoClientOnThreeMembers(t *testing.T) {
+func TestGoZooKeeperClientWorksWithThreeMembers(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, reconfigFlags...)
 	testGoClient(t, func() {}, c...)

@@ -15,7 +15,7 @@ import (
 
 const securityGuide = "../docs/security.md"
 
-func TestGuideSecurity(t *testing.T) {
+func TestSecurityGuideCommandsWork(t *testing.T) {
 	guide.Read(t, securityGuide).Check(t, map[string]func(*testing.T, *guide.Page){
 		"short path": testShortPath,
 		"cluster":    testSecuredCluster,

@@ -63,7 +63,7 @@ until("the closed session's znode is deleted", lambda: lists[1][-1] == ["i1"])
 clients[1].stop()
 `
 
-func TestMoveRoutesWithKazoo(t *testing.T) {
+func TestKazooClientsSurviveRouteMove(t *testing.T) {
 	c := startCluster(t)
 	agent := startAgent(t, c)
 	until(t, "the routes are committed", func() error {

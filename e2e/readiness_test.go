@@ -20,7 +20,7 @@ func (m *member) awaitResponse(t *testing.T, path string, code int, text string)
 	})
 }
 
-func TestProbesAndMetricsWhileVotersStop(t *testing.T) {
+func TestProbesAndMetricsReflectStoppedVoters(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	agent := startAgent(t, c, "--dir", t.TempDir(), "--dns-listen", "127.0.0.1:0")

@@ -135,7 +135,7 @@ func TestSIGINTStopsGracefully(t *testing.T) {
 	}
 }
 
-func TestServeWithoutClientAndAdminListeners(t *testing.T) {
+func TestServeRunsWithoutClientAndAdminListeners(t *testing.T) {
 	t.Parallel()
 	m := startOne(t, "--zk-listen", "", "--admin-listen", "")
 	if m.zk != "" || m.admin != "" {

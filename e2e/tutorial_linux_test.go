@@ -42,9 +42,9 @@ fails() {
 python3() { /usr/bin/python3 "$@"; }
 `
 
-func TestGuideFirstCluster(t *testing.T) { testTutorial(t, "first-cluster.md") }
+func TestFirstClusterTutorialCommandsWork(t *testing.T) { testTutorial(t, "first-cluster.md") }
 
-func TestGuideFirstService(t *testing.T) { testTutorial(t, "first-service.md") }
+func TestFirstServiceTutorialCommandsWork(t *testing.T) { testTutorial(t, "first-service.md") }
 
 func testTutorial(t *testing.T, page string) {
 	t.Parallel()

@@ -138,6 +138,8 @@ func TestStartServesEveryRole(t *testing.T) {
 	}
 }
 
+// TestMountedHandlerAndApplicationRegistry checks that a server without listeners uses the
+// application's node and metrics registry, and that Close leaves both usable.
 func TestMountedHandlerAndApplicationRegistry(t *testing.T) {
 	node := openNode(t, memberConfig(t))
 	users := filepath.Join(t.TempDir(), "users")

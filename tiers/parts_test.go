@@ -77,7 +77,7 @@ func followParts(t *testing.T, tier tiers.Tier, q tiers.Query) []tiers.PartResul
 	return results
 }
 
-func TestPartsOfOneTreeUseItsStrictestRoute(t *testing.T) {
+func TestMultiReadOfOneTreeUsesItsStrictestRoute(t *testing.T) {
 	root := newHooked(t)
 	var queries []string
 	record := func(name string) func(tiers.Query, *tiers.View) {
@@ -111,7 +111,7 @@ func TestPartsOfOneTreeUseItsStrictestRoute(t *testing.T) {
 	}
 }
 
-func TestRouterSplitsPartsByTree(t *testing.T) {
+func TestRouterSplitsMultiReadByTree(t *testing.T) {
 	for _, together := range []bool{true, false} {
 		root, mounted := newHooked(t), newHooked(t, "/mount")
 		mounted.parts = together
@@ -159,7 +159,7 @@ func TestRouterSplitsPartsByTree(t *testing.T) {
 	}
 }
 
-func TestPartsKeepTheRequestOrder(t *testing.T) {
+func TestMultiReadKeepsSessionRequestOrder(t *testing.T) {
 	r, _, _ := newTestRouter(t)
 	do(t, r, create("/a", "0"))
 	do(t, r, create("/services/a", "0"))
@@ -188,7 +188,7 @@ func TestPartsKeepTheRequestOrder(t *testing.T) {
 	}
 }
 
-func TestInvalidPartsAreRejected(t *testing.T) {
+func TestInvalidMultiReadIsRejected(t *testing.T) {
 	r, strong, _ := newTestRouter(t)
 	for name, q := range map[string]tiers.Query{
 		"no parts":     {},
@@ -210,7 +210,7 @@ func TestInvalidPartsAreRejected(t *testing.T) {
 	}
 }
 
-func TestIgnoredPartsFailAsUnavailable(t *testing.T) {
+func TestMultiReadIgnoredByTierFailsAsUnavailable(t *testing.T) {
 	h := newHooked(t)
 	h.onRead = func(_ tiers.Query, v *tiers.View) { v.Parts = nil }
 	for _, got := range followParts(t, h, tiers.Query{Parts: dataParts("/", "/none")}) {

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-func TestRelayKeepsPlaceAndWriteID(t *testing.T) {
+func TestRelayedPendingKeepsOrderPositionAndWriteID(t *testing.T) {
 	in := tiers.NewPending(tiers.WriteID{Member: 1, Incarnation: 2, Number: 3})
 	at := tiers.Place{Order: t, Number: 7}
 	in.SetPlace(at)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestPaceSamplesEveryRequestAfterBurst(t *testing.T) {
+func TestSamplerReturnsToFullRateAfterBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p Pace
 		for range 2 {

@@ -57,7 +57,7 @@ func (ts *testServer) awaitEvent(events <-chan zk.Event, kind zk.EventType, path
 	}
 }
 
-func TestGoClientBasicOperations(t *testing.T) {
+func TestGoClientPerformsBasicOperations(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t)
 	conn, _ := ts.connectGoClient(net.DialTimeout)

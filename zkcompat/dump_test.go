@@ -41,7 +41,7 @@ func TestDumpListsSessionsAndEphemerals(t *testing.T) {
 	}
 }
 
-func TestWatchReportsAndAdminCommands(t *testing.T) {
+func TestFourLetterWordsAndAdminCommandsReportWatches(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.FourLetterWords = []string{"*"} })
 	a, b := ts.connect(), ts.connect()
@@ -99,7 +99,7 @@ func (ts *testServer) command(name string) string {
 	return string(b)
 }
 
-func TestTraceMaskAndWordAllowlist(t *testing.T) {
+func TestFourLetterWordsSetTraceMaskAndHonorAllowlist(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.FourLetterWords = []string{"stmk", "gtmk"} })
 	if got := ts.fourLetterWord("stmk\x00\x00\x00\x00\x00\x00\x01\x02"); got != "258" {

@@ -313,7 +313,7 @@ func TestSetWatchesMayExceedMaxFrame(t *testing.T) {
 	c.expectClosed()
 }
 
-func TestHandshakeSentByteByByte(t *testing.T) {
+func TestHandshakeSentByteByByteSucceeds(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.dial()

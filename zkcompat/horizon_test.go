@@ -71,7 +71,7 @@ func TestOfflineWatchLimitsZxidUntilChecked(t *testing.T) {
 	}
 }
 
-func TestReplyFailsIfUndatedEventMayBeLater(t *testing.T) {
+func TestReadFailsIfEventWithInexactZxidMayBeLater(t *testing.T) {
 	o := newTestOutput(t)
 	for range 3 {
 		o.request("/a", false)
@@ -86,7 +86,7 @@ func TestReplyFailsIfUndatedEventMayBeLater(t *testing.T) {
 	o.wantReply(o.requests[2], 8, nil)
 }
 
-func TestWriteKeepsResultAfterUndatedEvent(t *testing.T) {
+func TestWriteKeepsResultAfterEventWithInexactZxid(t *testing.T) {
 	o := newTestOutput(t)
 	o.notify(tiers.Event{Type: tiers.NodeDeleted, Path: "/b", Zxid: 5, Until: 8})
 	o.wantReply(o.write(6), 6, nil)

@@ -33,7 +33,7 @@ func (r *rejectingTier) Follow(
 }
 
 // A member rejects a write immediately. Through an agent, the rejection arrives later.
-func TestReadFollowsRequestBeforeRejectedWrite(t *testing.T) {
+func TestRejectedWriteKeepsSurroundingReadsInOrder(t *testing.T) {
 	t.Parallel()
 	for _, immediate := range []bool{true, false} {
 		tier := &rejectingTier{

@@ -22,7 +22,7 @@ func TestAgentExpiresSessionWithForeignZxid(t *testing.T) {
 	c.do(create("/a", ""), jute.CodeOK)
 }
 
-func TestXidRestartOnReadIsRecorded(t *testing.T) {
+func TestXidReuseAfterReconnectMakesOutcomeAmbiguous(t *testing.T) {
 	t.Parallel()
 	tree := memtier.New(memtier.Options{})
 	ts := newTestServerWithTier(t, tree, tree)

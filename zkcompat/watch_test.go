@@ -147,7 +147,7 @@ func TestPersistentWatchesFireRepeatedly(t *testing.T) {
 	c.expectNoEvent()
 }
 
-func TestCheckAndRemoveWatchesByType(t *testing.T) {
+func TestWatchesAreCheckedAndRemovedByType(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()

@@ -107,7 +107,7 @@ func TestMntrReportsServerMetrics(t *testing.T) {
 	}
 }
 
-func TestFragmentedWordFromHalfClosedClient(t *testing.T) {
+func TestFragmentedFourLetterWordIsServedAfterHalfClose(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.dial()

@@ -351,7 +351,7 @@ func TestACLsAreEnforcedPerConnection(t *testing.T) {
 	resumed.do(set("/bob", ""), jute.CodeNoAuth) // credentials belong to the connection
 }
 
-func TestGetEphemeralsAndDescendantCount(t *testing.T) {
+func TestServerListsSessionEphemeralsAndCountsDescendants(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t)
 	c, other := ts.connect(), ts.connect()

@@ -26,7 +26,7 @@ func (v *counter) value() int {
 	return v.n
 }
 
-func TestLookFindsLockHolderAndWaiters(t *testing.T) {
+func TestStackDumpIdentifiesLockHolderAndWaiters(t *testing.T) {
 	v, other := new(counter), new(counter)
 	entered, otherEntered, release := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	var work sync.WaitGroup

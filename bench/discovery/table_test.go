@@ -31,7 +31,7 @@ func TestTableShowsMediansAndRatios(t *testing.T) {
 	}
 }
 
-func TestMetricsAreInOrder(t *testing.T) {
+func TestMetricTableIsIndexedByMetricID(t *testing.T) {
 	for n, m := range metrics {
 		if m.metric != metric(n) {
 			t.Errorf("metric %q has index %d, want %d", m.name, n, m.metric)

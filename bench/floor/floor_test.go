@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestEveryFloorProducesResult(t *testing.T) {
+func TestEveryLowerBoundWorkloadProducesResult(t *testing.T) {
 	for _, kind := range []string{"flush", "echo", "raft", "raft-idle", "map"} {
 		spec := load.Spec{Kind: kind, Sessions: 4, Members: 3, Keys: 100, Size: 100,
 			Duration: 100 * time.Millisecond, Dir: t.TempDir()}

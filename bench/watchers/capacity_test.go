@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCapacityLimitsClients(t *testing.T) {
+func TestClientCountIsLimitedByMemoryAndFileDescriptors(t *testing.T) {
 	for _, c := range []struct {
 		capacity capacity
 		want     int

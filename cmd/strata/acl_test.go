@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestACLCommands(t *testing.T) {
+func TestACLCommandsGetAndSetRecursivelyOnEveryTier(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	alice, bob := loginArgs(t, "alice"), loginArgs(t, "bob")
 	for _, root := range []string{"/app", "/config/app", "/services/app"} {

@@ -98,7 +98,7 @@ db: {role: backup, certificate: "CN=db"}`)
 	})
 }
 
-func TestACLGrant(t *testing.T) {
+func TestACLGrantAddsPermissionsAndCreatesMissingZnodes(t *testing.T) {
 	dir := t.TempDir()
 	m := startMember(t, "one", dir, "--trust-loopback=false") // for ip identities
 	// Without the local token, commands run as they would for an ordinary user.
@@ -139,7 +139,7 @@ func TestFailedGrantLeavesNoZnodes(t *testing.T) {
 	expectCommand(t, "get /app", 0, "1")
 }
 
-func TestDenialNamesTheCaller(t *testing.T) {
+func TestPermissionErrorNamesCallerIdentities(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expectCommand(t, "ca --dir . --member one=127.0.0.1 --agent web", 0, "")
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir(), "--tls-dir", "one").addrs["members"])

@@ -88,7 +88,7 @@ func requestServices(t *testing.T, method, admin, path string) string {
 	return string(text)
 }
 
-func TestAdminPortGivenAsMemberAddressIsExplained(t *testing.T) {
+func TestErrorSuggestsPeerPortIfAdminPortIsGivenAsMember(t *testing.T) {
 	t.Parallel()
 	m := startMember(t, "one", t.TempDir())
 	expectFailure(t, []string{"no Strata member responded", "--bind"}, "get", "/a", "--members",

@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/confighttp"
 )
 
-func TestConfigHistoryCommands(t *testing.T) {
+func TestConfigCommandsListShowAndRollBackVersions(t *testing.T) {
 	member := startMember(t, "one", t.TempDir())
 	t.Setenv("STRATA_MEMBERS", member.addrs["members"])
 	file := filepath.Join(t.TempDir(), "limits.yaml")

@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestReleaseCommands(t *testing.T) {
+func TestReleaseCommandsDraftApplyAndRollBack(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	// A new cluster starts to record history shortly after it becomes ready.
 	a, err := agent.Open(t.Context(), agent.Config{Members: []string{os.Getenv("STRATA_MEMBERS")}})
@@ -99,7 +99,7 @@ func TestReleaseCommands(t *testing.T) {
 	}
 }
 
-func TestStagedReleaseCommands(t *testing.T) {
+func TestReleaseCommandsStartAndWithdrawStagedRelease(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	file := filepath.Join(t.TempDir(), "sale.yaml")
 	if err := os.WriteFile(file, []byte("name: sale\nmessage: more\nvalues: {/config/limits: 500}\n"), 0o600); err != nil {

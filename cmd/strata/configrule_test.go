@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestRuleCommands(t *testing.T) {
+func TestRuleCommandsManageAndEnforceValidation(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	schema := filepath.Join(t.TempDir(), "schema.yaml")
 	if err := os.WriteFile(schema, []byte("properties:\n  max: {type: integer, maximum: 100}\n"),

@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-func TestRuleSetWithProtectedZnodes(t *testing.T) {
+func TestRuleCommandsRespectACLsOfProtectedZnodes(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	login := loginArgs(t, "shop")
 	const set = "config rule set --format json "

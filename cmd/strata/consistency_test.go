@@ -91,7 +91,7 @@ func TestCommandsPrintOneJSONDocument(t *testing.T) {
 	expectFailure(t, []string{"--admin-listen"}, "members", "--admin", m.addrs["members"])
 }
 
-func TestLocksCommand(t *testing.T) {
+func TestLocksCommandListsLocksMatchingFilter(t *testing.T) {
 	m := startMember(t, "one", t.TempDir())
 	a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}})
 	if err != nil {
@@ -111,7 +111,7 @@ func TestLocksCommand(t *testing.T) {
 	}
 }
 
-func TestAgentCheck(t *testing.T) {
+func TestAgentCheckFlagValidatesAndPrintsSettings(t *testing.T) {
 	code, printed, stderr := runStrata("agent", "--check", "--members", "127.0.0.1:7401")
 	if code != 0 || !strings.Contains(printed, "127.0.0.1:7401") {
 		t.Fatalf("agent --check: exit code %d, %q, %q, want 0 and the settings",

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestLeaveCommand(t *testing.T) {
+func TestLeaveCommandRemovesMemberUnlessItIsLastVoter(t *testing.T) {
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	dir := filepath.Join(t.TempDir(), "d")
 	two := startMember(t, "two", dir, "--join", m.addrs["members"])

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestMembersAndStatus(t *testing.T) {
+func TestMembersAndStatusCommandsShowAndChangeMembership(t *testing.T) {
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	two := startMember(t, "two", filepath.Join(t.TempDir(), "d"), "--join", m.addrs["members"],
 		"--role", "replica")

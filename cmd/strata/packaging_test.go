@@ -88,7 +88,7 @@ func readPodSpec(t *testing.T, name string) podSpec {
 	return workload.Spec.Template.Spec
 }
 
-func TestKubernetesArguments(t *testing.T) {
+func TestKubernetesManifestsPassValidArguments(t *testing.T) {
 	variable := regexp.MustCompile(`\$\(\w+\)`)
 	for _, name := range []string{"members.yaml", "agents.yaml"} {
 		container := readPodSpec(t, name).Containers[0]
@@ -120,7 +120,7 @@ func TestKubernetesArguments(t *testing.T) {
 	}
 }
 
-func TestKubernetesProbesAndAgentAccess(t *testing.T) {
+func TestKubernetesManifestsSetProbesTolerationsAndAgentAccess(t *testing.T) {
 	members, agents := readPodSpec(t, "members.yaml"), readPodSpec(t, "agents.yaml")
 	for want, pod := range map[string]podSpec{
 		"/readyz?for=quorum": members, "/readyz?for=reads": agents,
@@ -140,9 +140,10 @@ func TestKubernetesProbesAndAgentAccess(t *testing.T) {
 	}
 }
 
-// TestDashboard checks that each stat panel shows the current value and defines its own thresholds,
-// because Grafana colors values above 80 red by default.
-func TestDashboard(t *testing.T) {
+// TestDashboardStatPanelsShowCurrentValueWithThresholds checks that each stat panel shows the
+// current value and defines its own thresholds, because Grafana colors values above 80 red by
+// default.
+func TestDashboardStatPanelsShowCurrentValueWithThresholds(t *testing.T) {
 	src, err := os.ReadFile(filepath.Join(packaging, "monitoring", "dashboard.json"))
 	if err != nil {
 		t.Fatal(err)

@@ -56,7 +56,7 @@ func TestCredentialsAreReadFromPipes(t *testing.T) {
 	}
 }
 
-func TestLoginFromStandardInput(t *testing.T) {
+func TestLoginFlagReadsCredentialsFromStdin(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	expectCommand(t, "set /mine 7"+loginArgs(t, "bob"), 0, "")
 	defer func(stdin *os.File) { os.Stdin = stdin }(os.Stdin)

@@ -30,7 +30,7 @@ func TestRecursiveCommandsReportWhatTheySkip(t *testing.T) {
 	}
 }
 
-func TestPathCompletion(t *testing.T) {
+func TestShellCompletionSuggestsZnodePaths(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	for _, path := range []string{"/app/db/user", "/app/dns", "/app/d$(id)", "/app/web"} {
 		expectCommand(t, "set "+path+" 1", 0, "")

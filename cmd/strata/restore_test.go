@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestRestoreCommand(t *testing.T) {
+func TestRestoreCommandRestoresValidBackupOnlineAndOffline(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	m := startMember(t, "one", dir)
 	file := filepath.Join(t.TempDir(), "b")
@@ -86,7 +86,7 @@ func TestRestoreRejectsInvalidBackupAtItsFirstBytes(t *testing.T) {
 	}
 }
 
-func TestRecoverCommand(t *testing.T) {
+func TestRecoverCommandRequiresStoppedMemberAndConfirmation(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	m := startMember(t, "one", dir)
 	expectFailure(t, []string{"in use", "stop it"}, "recover", "--data-dir", dir, "--dry-run")

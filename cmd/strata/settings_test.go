@@ -63,7 +63,7 @@ func TestUsageErrorsPrintOneLineAndExitWithOne(t *testing.T) {
 	}
 }
 
-func TestVersion(t *testing.T) {
+func TestVersionCommandPrintsVersion(t *testing.T) {
 	var out, errs bytes.Buffer
 	if code := run([]string{"version"}, &out, &errs); code != 0 ||
 		!strings.HasPrefix(out.String(), "strata ") {

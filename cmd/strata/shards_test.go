@@ -15,7 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
-func TestShardsCommand(t *testing.T) {
+func TestShardsCommandShowsGroupsAndDrainsInstances(t *testing.T) {
 	t.Parallel()
 	m := startMember(t, "one", t.TempDir())
 	a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}})

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestZnodeCommands(t *testing.T) {
+func TestZnodeCommandsReturnExpectedOutputAndExitCodes(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	for _, c := range []struct {
 		stdin string
@@ -77,7 +77,7 @@ func TestCommandsLeaveNoSession(t *testing.T) {
 	}
 }
 
-func TestWatchCommand(t *testing.T) {
+func TestWatchCommandPrintsInitialStateAndChanges(t *testing.T) {
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	mustRun := func(args ...string) {
 		t.Helper()

@@ -123,7 +123,7 @@ func TestValueAppearsAndChanges(t *testing.T) {
 	})
 }
 
-func TestDefaultUntilThereIsAValue(t *testing.T) {
+func TestDefaultAppliesUntilValueIsCreated(t *testing.T) {
 	withNode(t, func(t *testing.T, n node) {
 		v := bind(t, n, config.WithDefault(features{Checkout: "default"}))
 		defer v.Close()

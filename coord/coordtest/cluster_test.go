@@ -38,7 +38,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func TestPackageExample(t *testing.T) {
+func TestPackageExampleCancelsLockOfIsolatedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3)
 		held, _ := lock.New(c.Node(0), "/locks/job").Acquire(t.Context())
@@ -123,7 +123,7 @@ func TestCrashKeepsDataAndRestartsApplications(t *testing.T) {
 	}
 }
 
-func TestFaultsOfMembersAndAgents(t *testing.T) {
+func TestInjectedFaultsAffectMembersAndAgents(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), coordtest.NewCluster(t, 3)
 		a := c.AddAgent()

@@ -41,7 +41,7 @@ func recreate(t *testing.T, tr data.Tree, path, value string) tiers.Stat {
 	return stats[1]
 }
 
-func TestZxidConditionsOnMembersAndAgents(t *testing.T) {
+func TestZxidConditionsAreEnforcedOnMembersAndAgents(t *testing.T) {
 	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		for _, n := range nodes[2:] {

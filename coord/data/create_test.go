@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestCreateSequentialAndTTLThroughAgent(t *testing.T) {
+func TestAgentCreatesSequentialAndExpiringTTLZnodes(t *testing.T) {
 	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx, agent := t.Context(), nodes[3]
 		const ttl = 20*time.Second + time.Nanosecond

@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestPutGetStatAndChildren(t *testing.T) {
+func TestGetStatAndChildrenReflectPut(t *testing.T) {
 	onEachTier(t, func(t *testing.T, tr *tree) {
 		ctx := t.Context()
 		value := []byte("1")

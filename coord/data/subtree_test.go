@@ -21,7 +21,7 @@ func pathsOf(s data.Subtree) (paths []string) {
 	return paths
 }
 
-func TestGetSubtreeOnEachRoute(t *testing.T) {
+func TestGetSubtreeReturnsReadableZnodesOnEachRoute(t *testing.T) {
 	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		owner := tiers.Identity{Scheme: "digest", ID: "owner:hash"}

@@ -36,7 +36,7 @@ type pausedHolder struct{ *lock.Held }
 
 func (pausedHolder) Context() context.Context { return context.Background() }
 
-func TestTxnOnMembersAndAgents(t *testing.T) {
+func TestTxnIsAtomicOnMembersAndAgents(t *testing.T) {
 	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		for i, n := range nodes {
@@ -79,7 +79,7 @@ func TestTxnOnMembersAndAgents(t *testing.T) {
 	})
 }
 
-func TestUpdateOnMembersAndAgents(t *testing.T) {
+func TestConcurrentUpdatesLoseNoWriteOnMembersAndAgents(t *testing.T) {
 	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		const path, rounds = "/config/deep/count", 5

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestTxnReadsOnMembersAndAgents(t *testing.T) {
+func TestTxnReadsSeeEarlierOperationsOnMembersAndAgents(t *testing.T) {
 	onCluster(t, func(t *testing.T, nodes []strata.Client) {
 		ctx := t.Context()
 		large := bytes.Repeat([]byte("l"), defaultMaxTxn+1)

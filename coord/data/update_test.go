@@ -108,7 +108,7 @@ func TestUpdateStopsOnFunctionErrorOrDeadline(t *testing.T) {
 	})
 }
 
-func TestUpdateAdviceAfterLostResponse(t *testing.T) {
+func TestUpdateErrorExplainsHowToResolveUnknownOutcome(t *testing.T) {
 	for want, id := range map[string]tiers.WriteID{
 		"Node.Outcome on a member": mustParseWriteID(t, "1-3-4711"), "no ID to look up": {},
 	} {

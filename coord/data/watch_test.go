@@ -38,7 +38,7 @@ func TestWatchReportsZnodeAndChildren(t *testing.T) {
 	})
 }
 
-func TestRecursiveWatchOfRoot(t *testing.T) {
+func TestRecursiveWatchOfRootReportsDescendants(t *testing.T) {
 	onEachTier(t, func(t *testing.T, tr *tree) {
 		r := tr.read("/", data.Recursive())
 		defer r.close()

@@ -84,7 +84,7 @@ func (l lossUnawareTier) Read(ctx context.Context, q tiers.Query) (tiers.View, e
 	return l.Tier.Read(ctx, q)
 }
 
-func TestRemovalsAreUnexplainedOnLegacyMembers(t *testing.T) {
+func TestRemovedInstanceIsRetainedIfMemberCannotReportCause(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a")
 		node := tierReader{lossUnawareTier{c}}

@@ -175,7 +175,7 @@ func (f *lossFixture) expect(want string) {
 	}
 }
 
-func TestExplainedRemovalsTakeEffectImmediately(t *testing.T) {
+func TestDeliberatelyRemovedInstancesAreDroppedImmediately(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		for _, remove := range []func(string){f.delete, f.close, f.fail} {
 			f.each(f.register, "a b c d e")
@@ -191,7 +191,7 @@ func TestExplainedRemovalsTakeEffectImmediately(t *testing.T) {
 	})
 }
 
-func TestRemovalsDuringPartitionAreExplainedAfterHealing(t *testing.T) {
+func TestInstancesClosedDuringPartitionAreDroppedAfterHealing(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b c d e")
 		f.expect("a b c d e")
@@ -204,7 +204,7 @@ func TestRemovalsDuringPartitionAreExplainedAfterHealing(t *testing.T) {
 	})
 }
 
-func TestSessionExpiryTriggersProtection(t *testing.T) {
+func TestMassSessionExpiryRetainsLostInstances(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b c d e f")
 		f.expect("a b c d e f")
@@ -226,7 +226,7 @@ func TestSessionExpiryTriggersProtection(t *testing.T) {
 	})
 }
 
-func TestRemoveDeadService(t *testing.T) {
+func TestRemoveDeletesRetainedInstancesAndDeadService(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b")
 		f.expect("a b")
@@ -245,7 +245,7 @@ func TestRemoveDeadService(t *testing.T) {
 	})
 }
 
-func TestProtectionSurvivesMemberRestart(t *testing.T) {
+func TestRetainedInstancesSurviveMemberRestart(t *testing.T) {
 	t.Parallel()
 	withLossFixture(t, "/services/api", func(t *testing.T, f *lossFixture) {
 		f.register("a")

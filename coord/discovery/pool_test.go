@@ -101,7 +101,7 @@ func near(got, want int, tolerance float64) bool {
 	return float64(got) >= float64(want)*(1-tolerance) && float64(got) <= float64(want)*(1+tolerance)
 }
 
-func TestPickByWeight(t *testing.T) {
+func TestPickSelectsReadyInstancesInProportionToWeight(t *testing.T) {
 	all := []Instance{{ID: "a"}, {ID: "b", Weight: 2}, {ID: "c", Weight: 0.1},
 		{ID: "d", State: Draining}, {ID: "e", State: Critical}, {ID: "f", State: Warning}}
 	got := countPicks(t, NewSet(all), 4100)
@@ -140,7 +140,7 @@ func TestPickByWeightIsFairInLargeService(t *testing.T) {
 	}
 }
 
-func TestPickByLoad(t *testing.T) {
+func TestPickPrefersLessLoadedInstances(t *testing.T) {
 	var all []Instance
 	for n := range 10 {
 		all = append(all, Instance{ID: fmt.Sprint(n), Load: float64(n) / 10})
@@ -156,7 +156,7 @@ func TestPickByLoad(t *testing.T) {
 	}
 }
 
-func TestPickInZone(t *testing.T) {
+func TestPickPrefersLocalZoneAndSpillsOverIfItIsSmall(t *testing.T) {
 	zones := func(a, b, c int) (all []Instance) {
 		for zone, n := range map[string]int{"a": a, "b": b, "c": c} {
 			for k := range n {

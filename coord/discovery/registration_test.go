@@ -40,7 +40,7 @@ func (c *cluster) data(t *testing.T, name string) (string, tiers.SessionID) {
 	return string(view.Data), view.Stat.EphemeralOwner
 }
 
-func TestRegisterAndUnregister(t *testing.T) {
+func TestRegisterPublishesInstanceUntilClose(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()

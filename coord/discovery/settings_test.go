@@ -136,7 +136,7 @@ func TestDrainSurvivesForeignReregistration(t *testing.T) {
 	})
 }
 
-func TestLiftRestoresOwnState(t *testing.T) {
+func TestUndrainRestoresStateReportedByInstance(t *testing.T) {
 	for _, durable := range []bool{true, false} {
 		t.Run(fmt.Sprint("durable=", durable), func(t *testing.T) {
 			withSettings(t, func(t *testing.T, f *settingsFixture) {
@@ -160,7 +160,7 @@ func TestLiftRestoresOwnState(t *testing.T) {
 }
 
 // The registration keeps the mark in memory while its failing check keeps it unregistered.
-func TestLiftWhileUnregistered(t *testing.T) {
+func TestUndrainAppliesToUnregisteredInstance(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		m := f.member()
 		defer m.Leave()
@@ -186,7 +186,7 @@ func TestLiftWhileUnregistered(t *testing.T) {
 	})
 }
 
-func TestDrainRetainedInstance(t *testing.T) {
+func TestDrainedRetainedInstanceIsNotPicked(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		m := f.member()
 		s, err := m.Session(t.Context())
@@ -207,7 +207,7 @@ func TestDrainRetainedInstance(t *testing.T) {
 	})
 }
 
-func TestDrainWithoutQuorum(t *testing.T) {
+func TestDrainWithoutQuorumTakesEffectButIsNotDurable(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		f.create(0, "a", `{"addr":"a:1"}`, tiers.Persistent)
 		f.create(0, "recorded", `{"addr":"b:1"}`, tiers.Persistent)
@@ -307,7 +307,7 @@ func TestMalformedSettingsFailClosed(t *testing.T) {
 	})
 }
 
-func TestSettingsSizeLimit(t *testing.T) {
+func TestOversizedServiceSettingsAreRejected(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		f.create(0, "a:1", "", tiers.Persistent)
 		var err error

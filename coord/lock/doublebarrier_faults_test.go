@@ -112,7 +112,7 @@ func (s *barrierFaultRun) pass(m *member, timeout time.Duration, work func(in *l
 	}
 }
 
-func TestDoubleBarrierUnderRandomFaults(t *testing.T) {
+func TestDoubleBarrierRecoversFromRandomFaults(t *testing.T) {
 	const members, each, times = 3, 2, 12
 	var mu sync.Mutex
 	var entered, lost int // guarded by mu

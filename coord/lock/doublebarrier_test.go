@@ -124,7 +124,7 @@ func TestDoubleBarrierEntersAndLeavesTogether(t *testing.T) {
 	})
 }
 
-func TestDoubleBarrierTimeoutsAndInvalidArguments(t *testing.T) {
+func TestDoubleBarrierHonorsDeadlinesAndRejectsInvalidArguments(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		a, b := c.member(nil), c.member(nil)
 		defer a.Leave()

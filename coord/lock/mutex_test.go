@@ -56,7 +56,7 @@ func release(t *testing.T, h *lock.Held) {
 	}
 }
 
-func TestAcquireAndRelease(t *testing.T) {
+func TestAcquireCreatesContenderZnodeAndReleaseDeletesIt(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()

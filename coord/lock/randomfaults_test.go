@@ -257,15 +257,15 @@ func leaseAcquirer(s *faultRun, path string) acquireFunc {
 	}
 }
 
-func TestMutexUnderRandomFaults(t *testing.T) {
+func TestMutexStaysExclusiveUnderRandomFaults(t *testing.T) {
 	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc { return mutexAcquirer(s, path) }, path)
 }
 
-func TestLeaseUnderRandomFaults(t *testing.T) {
+func TestLeaseStaysExclusiveUnderRandomFaults(t *testing.T) {
 	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc { return leaseAcquirer(s, path) }, path)
 }
 
-func TestRWMutexUnderRandomFaults(t *testing.T) {
+func TestRWMutexKeepsWritersExclusiveUnderRandomFaults(t *testing.T) {
 	for name, opts := range map[string][]lock.Option{"kazoo": nil,
 		"curator": {lock.CuratorNames()}} {
 		t.Run(name, func(t *testing.T) {
@@ -274,7 +274,7 @@ func TestRWMutexUnderRandomFaults(t *testing.T) {
 	}
 }
 
-func TestSemaphoreUnderRandomFaults(t *testing.T) {
+func TestSemaphoreRespectsCapacityUnderRandomFaults(t *testing.T) {
 	empty := map[string][]string{"kazoo": {path, path + "-__lock__"}, "curator": {path + "/locks",
 		path + "/leases"}}
 	for name, opts := range map[string][]lock.Option{"kazoo": nil,

@@ -137,7 +137,7 @@ func TestSemaphoreLayoutsMatchKazooAndCurator(t *testing.T) {
 	}
 }
 
-func TestSemaphoreTryAcquire(t *testing.T) {
+func TestSemaphoreTryAcquireFailsWithoutEnoughPermits(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()

@@ -68,7 +68,7 @@ func expectTimeline(t *testing.T, lost *lock.LostError, words ...string) {
 	}
 }
 
-func TestStateFromSafeToLost(t *testing.T) {
+func TestPartitionMovesLockFromSafeThroughJeopardyToLost(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m, other := c.partitionableMember(), c.member(nil)
 		defer m.Leave()
@@ -144,7 +144,7 @@ func TestStateReportsLossAfterProcessPause(t *testing.T) {
 	})
 }
 
-func TestStateAfterRelease(t *testing.T) {
+func TestReleasedLockIsNotReportedAsLost(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.partitionableMember()
 		defer m.Leave()

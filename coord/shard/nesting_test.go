@@ -139,7 +139,7 @@ func describe(name string) http.HandlerFunc {
 	}
 }
 
-func TestNestedTransports(t *testing.T) {
+func TestShardDiscoveryAndFenceTransportsCanBeNested(t *testing.T) {
 	for _, stack := range []string{
 		"shard", "discovery", "fence,shard", "shard,fence", "fence,discovery", "discovery,fence",
 		"discovery,shard", "shard,discovery", "fence,discovery,shard", "shard,discovery,fence",
@@ -289,6 +289,8 @@ func middleware030(instance *shard.Instance, next http.Handler) http.Handler {
 	})
 }
 
+// TestTransportWithOldServer checks that a 0.3.0 server serves routed requests, except fenced
+// requests that carry a lock's token.
 func TestTransportWithOldServer(t *testing.T) {
 	withWeb(t, func(t *testing.T, w *web) {
 		mux := http.NewServeMux()

@@ -74,7 +74,7 @@ func TestReplicaThatFailsAfterReadyDisplacesNoCopy(t *testing.T) {
 	}
 }
 
-func TestOccasionalFailureMissesNoDeadline(t *testing.T) {
+func TestOccasionalPrimaryFailureKeepsInstanceActive(t *testing.T) {
 	for _, replica := range []func(context.Context, int, func()){nil, loadsIn(0)} {
 		withGroup(t, shard.Spec{Shards: 2, Secondaries: 1}, func(t *testing.T, g *group) {
 			g.join("a", shard.Config{PrepareTimeout: 5 * time.Second, Replica: replica,

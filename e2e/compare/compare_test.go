@@ -54,13 +54,15 @@ func runStory(s *Story) ([][]Difference, error) {
 }
 
 var (
-	firstSeed   = flag.Uint64("compare.seed", 1, "first seed of TestRandom")
-	storyCount  = flag.Int("compare.stories", 60, "number of stories in TestRandom")
+	firstSeed  = flag.Uint64("compare.seed", 1, "first seed of TestRandomRequestsMatchZooKeeper")
+	storyCount = flag.Int("compare.stories", 60,
+		"number of stories in TestRandomRequestsMatchZooKeeper")
 	storyLength = flag.Int("compare.lines", 50, "number of lines in each random story")
 )
 
-// TestRandom runs random stories, and minimizes those in which the servers differ.
-func TestRandom(t *testing.T) {
+// TestRandomRequestsMatchZooKeeper runs random stories, and minimizes those in which the servers
+// differ.
+func TestRandomRequestsMatchZooKeeper(t *testing.T) {
 	clear(frameCounts)
 	defer func() { t.Log(frameCounts) }()
 	for seed := *firstSeed; seed < *firstSeed+uint64(*storyCount); seed++ {
@@ -90,8 +92,8 @@ func TestRandom(t *testing.T) {
 	}
 }
 
-// TestStories runs the stories in stories/*.txt.
-func TestStories(t *testing.T) {
+// TestScriptedRequestsMatchZooKeeper runs the stories in stories/*.txt.
+func TestScriptedRequestsMatchZooKeeper(t *testing.T) {
 	var ledgers []*Ledger
 	for _, target := range targets {
 		ledgers = append(ledgers, target.newLedger())

@@ -12,8 +12,8 @@
 // The tests that need ZooKeeper (the Debian package zookeeper) have the build tag foreign:
 //
 //	go test -tags foreign ./e2e/compare
-//	go test -tags foreign ./e2e/compare -run 'TestStories/sequence'
-//	go test -tags foreign ./e2e/compare -run TestRandom -compare.seed 7 -compare.stories 100
+//	go test -tags foreign ./e2e/compare -run 'TestScriptedRequestsMatchZooKeeper/sequence'
+//	go test -tags foreign ./e2e/compare -run TestRandomRequestsMatchZooKeeper -compare.seed 7 -compare.stories 100
 //	go test -tags foreign ./e2e/compare -compare.members 3 -compare.agents
 //	go test -tags foreign ./e2e/compare -compare.route readonly
 //

@@ -4,5 +4,5 @@
 // longer runs than in CI:
 //
 //	go test -tags foreign -count=1 -v ./e2e/faults -run TestMixedFaults -faults.time 10m -faults.seed 7 -timeout 30m
-//	go test -tags foreign -count=1 -v ./e2e/faults -run TestElections -elections.trials 20 -elections.load 1m -elections.strict
+//	go test -tags foreign -count=1 -v ./e2e/faults -run TestWritesResumeAfterLeaderFailure -elections.trials 20 -elections.load 1m -elections.strict
 package faults

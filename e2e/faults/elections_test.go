@@ -21,16 +21,18 @@ import (
 )
 
 var (
-	electionTrials = flag.Int("elections.trials", 3, "number of trials per signal in TestElections")
-	electionLoad   = flag.Duration("elections.load", 5*time.Second,
-		"duration of the load phase of TestElections")
+	electionTrials = flag.Int("elections.trials", 3,
+		"number of trials per signal in TestWritesResumeAfterLeaderFailure")
+	electionLoad = flag.Duration("elections.load", 5*time.Second,
+		"duration of the load phase of TestWritesResumeAfterLeaderFailure")
 	electionStrict = flag.Bool("elections.strict", false,
-		"fail if TestElections exceeds the documented failover times; requires an idle machine")
+		"fail if TestWritesResumeAfterLeaderFailure exceeds the documented failover times; requires an idle machine")
 )
 
-// TestElections measures how long writes stall when the leader exits or hangs, with the default
-// settings of "strata serve". It also counts unnecessary elections under full load.
-func TestElections(t *testing.T) {
+// TestWritesResumeAfterLeaderFailure measures how long writes stall when the leader exits or hangs,
+// with the default settings of "strata serve". It also counts unnecessary elections under full
+// load.
+func TestWritesResumeAfterLeaderFailure(t *testing.T) {
 	c := newCluster(t, 3, nil, "--tick", "2s")
 	if r := c.members[0].sendOnce(t, jute.NodeOp{Op: jute.OpCreate, Path: "/gap", ACL: open}); !r.OK() {
 		t.Fatalf("create /gap: %v", &r)

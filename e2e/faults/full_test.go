@@ -28,10 +28,10 @@ const (
 	writePause = 4 * time.Millisecond
 )
 
-// TestFullDisk fills the disks of some or all members under load, and then frees them. The cluster
-// must recover without a restart. A nearly full disk has half of its reserve left, and a full disk
-// has no free space.
-func TestFullDisk(t *testing.T) {
+// TestClusterRecoversFromFullDisks fills the disks of some or all members under load, and then
+// frees them. The cluster must recover without a restart. A nearly full disk has half of its
+// reserve left, and a full disk has no free space.
+func TestClusterRecoversFromFullDisks(t *testing.T) {
 	follower := func(c *cluster) []*member { return c.without(c.leader())[:1] }
 	leader := func(c *cluster) []*member { return []*member{c.leader()} }
 	all := func(c *cluster) []*member { return c.members }

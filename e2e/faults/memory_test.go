@@ -86,9 +86,10 @@ func (m *member) pipeline(op jute.Opcode, first, n int) int {
 	return int(succeeded.Load())
 }
 
-// TestMemoryLimit fills a cluster whose members run in cgroups. The kernel must kill none of them
-// while they take snapshots, replace a full tree, send it to a new member and restart.
-func TestMemoryLimit(t *testing.T) {
+// TestMembersStayWithinCgroupMemoryLimit fills a cluster whose members run in cgroups. The kernel
+// must kill none of them while they take snapshots, replace a full tree, send it to a new member
+// and restart.
+func TestMembersStayWithinCgroupMemoryLimit(t *testing.T) {
 	groups := []string{newCgroup(t, "m0"), newCgroup(t, "m1"), newCgroup(t, "m2")}
 	c := newStoppedCluster(t, len(groups), nil, "--heartbeat", "500ms")
 	start := func(members ...*member) {

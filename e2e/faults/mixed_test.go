@@ -24,6 +24,8 @@ var (
 		"seed of the first cluster of TestMixedFaults; 0 picks a random seed")
 )
 
+// TestMixedFaults checks that clusters of three and five members recover from rounds of random
+// faults under load, with a valid client history.
 func TestMixedFaults(t *testing.T) {
 	seed := *faultSeed
 	if seed == 0 {

@@ -48,12 +48,13 @@ func java(t *testing.T, jars string, args ...string) *child {
 	return start(t, "java", slices.Concat(jvm, []string{"-cp", jars + ":" + jars + "/*"}, args)...)
 }
 
-// TestRoundTrips migrates an ensemble and rolls it back under load, and finally exports it.
+// TestCutoverAndRollbackKeepWritesAndLocks migrates an ensemble and rolls it back under load, and
+// finally exports it.
 //
 // The loads print "acked PATH" for each acknowledged create, "locked" for each turn of a contended
 // lock, "violation" if a lock has two holders, and "lost" if a session expires. Each also holds one
 // lock throughout, for which another session waits.
-func TestRoundTrips(t *testing.T) {
+func TestCutoverAndRollbackKeepWritesAndLocks(t *testing.T) {
 	jars := compile(t, serverJars(t), "Load.java")
 	clientJars, parents := jars, "containers"
 	if strings.HasPrefix(*version, "3.4.") {

@@ -11,9 +11,10 @@ import (
 
 var pauseZnodes = flag.Int("migration.pause", 0, "measure the pause with this many znodes of 100 bytes")
 
-// TestPause measures the longest interval between two acknowledged writes of one client, during
-// cutovers and rollbacks of three servers. The client writes every 10 ms, and reconnects as often.
-func TestPause(t *testing.T) {
+// TestWriteDowntimeDuringMigration measures the longest interval between two acknowledged writes of
+// one client, during cutovers and rollbacks of three servers. The client writes every 10 ms, and
+// reconnects as often.
+func TestWriteDowntimeDuringMigration(t *testing.T) {
 	if *pauseZnodes == 0 {
 		t.Skip("set -migration.pause=1000000")
 	}

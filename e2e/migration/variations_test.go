@@ -152,10 +152,11 @@ func alterLog(text string) func(*testing.T, *ensemble) {
 	}
 }
 
-// TestVariations asserts one property: either the check and the cutover refuse while ZooKeeper is
-// untouched, or the cutover and the rollback both succeed with identical data and access. After a
-// fault that begins only during a switch, the previous system serves with the same data and access.
-func TestVariations(t *testing.T) {
+// TestMigrationPreservesDataOrIsRefused asserts one property: either the check and the cutover
+// refuse while ZooKeeper is untouched, or the cutover and the rollback both succeed with identical
+// data and access. After a fault that begins only during a switch, the previous system serves with
+// the same data and access.
+func TestMigrationPreservesDataOrIsRefused(t *testing.T) {
 	binary, jars := strataBinary(t), serverJars(t)
 	for _, v := range variations {
 		t.Run(v.name, func(t *testing.T) {
@@ -234,7 +235,7 @@ func checkRoundTrip(t *testing.T, e *ensemble, c *clients, v *variation) {
 	c.rewrite(t)
 }
 
-func TestFinalizeWithoutAdminAPI(t *testing.T) {
+func TestFinalizeSucceedsWithoutAdminAPI(t *testing.T) {
 	e := newEnsemble(t, strataBinary(t), serverJars(t),
 		layout{voters: 1, flags: withFlags("--admin-listen=")})
 	e.migrate(t, "has not switched to Strata", "finalize", "--yes")

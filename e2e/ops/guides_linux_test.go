@@ -13,6 +13,7 @@ import (
 
 type scenarios = map[string]func(*testing.T, *guide.Page)
 
+// TestDeploymentGuide checks that the commands in docs/deployment.md work.
 func TestDeploymentGuide(t *testing.T) {
 	t.Parallel()
 	guide.Read(t, "../../docs/deployment.md").Check(t, scenarios{
@@ -26,6 +27,7 @@ func TestDeploymentGuide(t *testing.T) {
 	})
 }
 
+// TestKubernetesGuide checks that the commands in docs/kubernetes.md work.
 func TestKubernetesGuide(t *testing.T) {
 	t.Parallel()
 	guide.Read(t, "../../docs/kubernetes.md").Check(t, scenarios{

@@ -147,6 +147,8 @@ func TestUpgradeFromRelease(t *testing.T) {
 	}
 }
 
+// TestMemberAddressOnDebianHost checks that serve warns if its host name resolves to 127.0.1.1, and
+// that --advertise publishes a routable address instead.
 func TestMemberAddressOnDebianHost(t *testing.T) {
 	t.Parallel()
 	m := bootNetwork(t, "one")[0]
@@ -165,6 +167,7 @@ func TestMemberAddressOnDebianHost(t *testing.T) {
 	m.await("strata members", "10.0.0.2:7400")
 }
 
+// TestAlertRules checks that the Prometheus alert rules are valid and pass their promtool tests.
 func TestAlertRules(t *testing.T) {
 	t.Parallel()
 	boot(t, "prometheus").run(

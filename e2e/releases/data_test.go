@@ -53,7 +53,7 @@ func TestClusterKeepsStoredState(t *testing.T) {
 }
 
 // A backup has no sessions and no eventual routes' znodes, and a restore changes the Stats.
-func TestBackupRestores(t *testing.T) {
+func TestBackupsOfEarlierReleasesCanBeRestored(t *testing.T) {
 	forEachFixture(t, hasAllFeatures, func(t *testing.T, w *workspace) {
 		bind := freeAddr(t)
 		w.run("backup verify backup.strata")

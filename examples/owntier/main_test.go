@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-func TestConformance(t *testing.T) {
+func TestFileTierConformsToTierContract(t *testing.T) {
 	t.Parallel()
 	tiertest.Run(t, tiertest.Harness{Base: "/files", New: func(t *testing.T, _ int) *tiertest.Cluster {
 		tier, err := simple.New("files", "/files", fileStore(t.TempDir()))

@@ -58,7 +58,7 @@ func issueAcrossPartition(t *testing.T, store Store) error {
 	return err
 }
 
-func TestPartitionedWorker(t *testing.T) {
+func TestPartitionedWorkerIssuesNoDuplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if err := issueAcrossPartition(t, newStore()); err != nil {
 			t.Error(err)
@@ -74,7 +74,7 @@ func TestMissingFencingCheckIsCaught(t *testing.T) {
 	})
 }
 
-func TestRandomFaults(t *testing.T) {
+func TestWorkersIssueNoDuplicatesUnderRandomFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 		store := slowStore{newStore(), 5 * time.Second}

@@ -57,7 +57,7 @@ func TestUpdatePreservesText(t *testing.T) {
 	}
 }
 
-func TestUpdateDotEnv(t *testing.T) {
+func TestDotEnvUpdatePreservesCommentsAndUnchangedLines(t *testing.T) {
 	type variables = map[string]string
 	got, err := Editor[variables]{Format: DotEnv}.Update([]byte("# c\nexport B=1 # d\nA=p$5\nC=\n"),
 		variables{"A": "p$5", "B": "1", "C": ""}, variables{"A": "p$5", "B": "2", "D": "x"})
@@ -66,7 +66,7 @@ func TestUpdateDotEnv(t *testing.T) {
 	}
 }
 
-func TestUpdateReferencedDotEnvVariable(t *testing.T) {
+func TestDotEnvUpdatePreservesDependentValues(t *testing.T) {
 	type variables = map[string]string
 	got, err := Editor[variables]{Format: DotEnv}.Update(
 		[]byte("# c\nA=1\nexport B=${A}x\nC=$B\n"),

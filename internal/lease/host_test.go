@@ -32,7 +32,7 @@ type memberModel struct {
 	checkpointer   Checkpointer
 }
 
-func TestHostAgainstModel(t *testing.T) {
+func TestHostLeaseStaysSafeInRandomizedModel(t *testing.T) {
 	runModel(t, func(w *clusterModel) ([]step, func()) {
 		m := &memberModel{
 			clusterModel: w, host: new(Host), connected: true, granted: modelTimeout, file: new(Checkpoint),

@@ -169,7 +169,7 @@ func (a *agentModel) checkHolder(name string, until time.Time) {
 	}
 }
 
-func TestGoSessionAgainstModel(t *testing.T) {
+func TestGoSessionLeaseStaysSafeInRandomizedModel(t *testing.T) {
 	runModel(t, func(w *clusterModel) ([]step, func()) {
 		a, steps := newAgentModel(w)
 		h := NewHolder(time.Time{}, modelTimeout, 0)
@@ -206,7 +206,7 @@ func TestGoSessionAgainstModel(t *testing.T) {
 	})
 }
 
-func TestZooKeeperClientAgainstModel(t *testing.T) {
+func TestZooKeeperClientLeaseStaysSafeInRandomizedModel(t *testing.T) {
 	runModel(t, func(w *clusterModel) ([]step, func()) {
 		a, steps := newAgentModel(w)
 		g := Gate{Holder: NewHolder(time.Time{}, modelTimeout, 0)}

@@ -37,6 +37,8 @@ func TestDetectReturnsLowestLimit(t *testing.T) {
 	}
 }
 
+// TestExistingDataExemptsOnlyNewDerivedLimit checks that a member whose data already fills a newly
+// derived memory budget is exempt from it until deletes free space.
 func TestExistingDataExemptsOnlyNewDerivedLimit(t *testing.T) {
 	const limit = 256 << 20
 	full := capacityOf(limit)

@@ -19,7 +19,7 @@ var (
 	testBackoff  = retry.Backoff{Min: time.Second, Max: time.Minute, Jitter: retry.NoJitter}
 )
 
-func TestSignalCoalesces(t *testing.T) {
+func TestSignalCoalescesRepeatedNotifications(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, start := notify.NewSignal(), time.Now()
 		for range 3 {

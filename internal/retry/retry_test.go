@@ -45,7 +45,7 @@ func TestBackoffDoublesUpToMax(t *testing.T) {
 	}
 }
 
-func TestBackoffJitterBounds(t *testing.T) {
+func TestBackoffJitterStaysWithinBounds(t *testing.T) {
 	standard, full := retry.Backoff{}, retry.Backoff{Jitter: retry.FullJitter}
 	limit := 20 * time.Millisecond
 	for range 100 {

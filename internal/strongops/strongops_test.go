@@ -12,7 +12,7 @@ import (
 
 func all(string) bool { return true }
 
-func TestRecorderGroupsAndExpires(t *testing.T) {
+func TestRecorderGroupsRequestsByPathAndExpiresThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := Beside(book.NewRecorder())
 		for _, path := range []string{"/a/b/c/1", "/a/b/c/2"} {

@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
-func TestConformance(t *testing.T) {
+func TestEventualTierConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
 		Members: 3, Bubble: synctest.Test, Base: "/services",
 		New: func(t *testing.T, n int) *tiertest.Cluster {

@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-func TestRegistrationsSpread(t *testing.T) {
+func TestEphemeralCreationAndDeletionReachAllMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestLeaveWithUnresponsivePeer(t *testing.T) {
+func TestLeaveSucceedsDespiteUnresponsivePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.ProbeInterval = time.Hour })
 		leaver, observer := c.members[0], c.members[1]

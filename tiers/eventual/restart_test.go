@@ -28,7 +28,7 @@ func shuffledJournal(t testing.TB, n int) (dir string) {
 	return dir
 }
 
-func TestCheckDoesNotLoadRecords(t *testing.T) {
+func TestJournalCheckDoesNotAllocatePerRecord(t *testing.T) {
 	const records = 5000
 	dir := shuffledJournal(t, records)
 	allocs := testing.AllocsPerRun(1, func() {

@@ -36,7 +36,7 @@ func (f *fakeUpstream) Read(ctx context.Context, q tiers.Query) (tiers.View, err
 }
 
 // A cached tier satisfies the contract of its upstream.
-func TestConformance(t *testing.T) {
+func TestMirrorConformsToTierContract(t *testing.T) {
 	local := memtier.Full
 	local.Tier, local.Linearizable = "readonly", false
 	for name, o := range map[string]Options{

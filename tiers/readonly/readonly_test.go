@@ -289,7 +289,7 @@ func (w currentReplica) WaitZxid(ctx context.Context, z tiers.Zxid) error {
 	return err
 }
 
-func TestConformance(t *testing.T) {
+func TestReadonlyTierConformsToTierContract(t *testing.T) {
 	for name, routed := range map[string]bool{"Standalone": false, "Routed": true} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test, Base: "/config",

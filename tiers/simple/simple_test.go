@@ -54,7 +54,7 @@ func open(t *testing.T, prefix string, m *faultyStore) *simple.Tier {
 	return tier
 }
 
-func TestConformance(t *testing.T) {
+func TestSimpleTierConformsToTierContract(t *testing.T) {
 	run := func(name, base string, make func(t *testing.T) tiers.Tier) {
 		t.Run(name, func(t *testing.T) {
 			cluster := func(t *testing.T, _ int) *tiertest.Cluster {
@@ -110,7 +110,7 @@ func TestNewLoadsExistingStore(t *testing.T) {
 	}
 }
 
-func TestDataSizeAndDepthLimits(t *testing.T) {
+func TestCreateEnforcesDataSizeAndDepthLimits(t *testing.T) {
 	tier := open(t, "/", newFaultyStore())
 	big := tiers.Op{Kind: tiers.OpCreate, Path: "/x", ACL: tiers.OpenACL}
 	big.Data = make([]byte, simple.MaxData+1)

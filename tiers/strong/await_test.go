@@ -20,7 +20,7 @@ type lostFuture struct{ found chan struct{} }
 
 func (f lostFuture) Error() error { <-f.found; return nil }
 
-func TestAwaitGivesUpOnLostFuture(t *testing.T) {
+func TestAwaitTimesOutIfRaftFutureNeverCompletes(t *testing.T) {
 	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		f := lostFuture{make(chan struct{})}
 		defer close(f.found)

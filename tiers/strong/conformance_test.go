@@ -37,7 +37,7 @@ func conformance(
 	}
 }
 
-func TestConformance(t *testing.T) {
+func TestStrongTierConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
 		Members: 3, Bubble: synctest.Test, Histories: true,
 		New: conformance(func(s *Tier) tiers.Tier { return s }, nil),

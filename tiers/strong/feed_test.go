@@ -126,7 +126,7 @@ func TestFeedsStayConsistentUnderPartitions(t *testing.T) {
 
 // runFeedScenario must detect a feed that overstates its freshness, and one that loses its reader's
 // position.
-func TestPlantedFeedBugsAreDetected(t *testing.T) {
+func TestInjectedBugsInFeedAreDetected(t *testing.T) {
 	longtest.Require(t)
 	now := func() (time.Time, bool) { return time.Now(), true }
 	for name, plant := range map[string]func(*Tier) feed.Options{

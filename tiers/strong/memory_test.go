@@ -185,7 +185,7 @@ func TestVersionHistoryDoesNotFillMemoryBudget(t *testing.T) {
 	})
 }
 
-func TestOldFollowerIsToldToRejectWritesWhenMemoryIsFull(t *testing.T) {
+func TestProbeResponseReportsFullMemoryBudgetToOldFollower(t *testing.T) {
 	runWithSimDisks(t, 1, derivedLimits(equalLimits), func(t *testing.T, c *faultCluster) {
 		c.members[0].awaitCap(t)
 		tier := c.members[0].currentTier()

@@ -27,7 +27,7 @@ func withFollower(t *testing.T, f func(t *testing.T, c *cluster, m *member, id t
 	})
 }
 
-func TestDoomedWritesTakeNoLogEntry(t *testing.T) {
+func TestWritesPredictedToFailAppendNoLogEntry(t *testing.T) {
 	withFollower(t, func(t *testing.T, c *cluster, m *member, id tiers.SessionID) {
 		readOnly := create("/readonly", "", 0)
 		readOnly.ACL = []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.OpenACL[0].Who}}
@@ -126,7 +126,7 @@ func TestStaleReplicaDoesNotRejectWrite(t *testing.T) {
 	})
 }
 
-func TestPredictionNeedsQuorum(t *testing.T) {
+func TestPredictingWriteFailureRequiresQuorum(t *testing.T) {
 	withFollower(t, func(t *testing.T, c *cluster, m *member, id tiers.SessionID) {
 		c.net.Partition([]string{m.ip}, []string{c.others(m)[0].ip, c.others(m)[1].ip})
 		if _, err := c.try(m.tier, id, set("/none", "")); !errors.Is(err, tiers.ErrUnavailable) {
@@ -135,7 +135,7 @@ func TestPredictionNeedsQuorum(t *testing.T) {
 	})
 }
 
-func TestAbandonedHeldWriteHasOutcome(t *testing.T) {
+func TestTimedOutWritePredictedToFailHasFailedOutcome(t *testing.T) {
 	withFollower(t, func(t *testing.T, c *cluster, m *member, id tiers.SessionID) {
 		c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)

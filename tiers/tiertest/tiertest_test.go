@@ -32,7 +32,7 @@ func clusterOf(t *testing.T, tier tiers.Tier, withSessions bool) *tiertest.Clust
 // minimalContract resembles the contract of the eventual tier.
 var minimalContract = tiers.Contract{Tier: "small", Ephemeral: true, MinorityWritable: true}
 
-func TestMemtierConformance(t *testing.T) {
+func TestMemtierConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
 		New: singleMember(memtier.Options{Histories: 10}, false), Bubble: synctest.Test,
 		Histories: true,

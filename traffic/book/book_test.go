@@ -50,7 +50,7 @@ func TestReportGroupsPathsByUsefulPrefix(t *testing.T) {
 	wantRows(t, r.Clients, "10.0.0.2 140", "10.0.0.1 100")
 }
 
-func TestQuantilesAndErrorCounts(t *testing.T) {
+func TestReportComputesLatencyQuantilesAndErrorCounts(t *testing.T) {
 	b := New()
 	for ms := 1; ms <= 1000; ms++ {
 		b.Add(request("setData", "/a", "10.0.0.1", time.Duration(ms)*time.Millisecond))

@@ -52,7 +52,7 @@ func TestLogsSlowRequestsWithRateLimit(t *testing.T) {
 
 func (*counter) Sample(uint32) (weight int, whole, wanted bool) { return 0, false, false }
 
-func TestSelectsUnsampledRequests(t *testing.T) {
+func TestSlowLogObservesUnsampledRequests(t *testing.T) {
 	l := Beside(&counter{}, time.Second, slog.New(slog.DiscardHandler))
 	if weight, whole, wanted := l.Sample(1); weight != 0 || whole || !wanted {
 		t.Errorf("Sample = %d, %t, %t; want 0, false, true", weight, whole, wanted)

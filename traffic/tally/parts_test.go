@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-func TestEachPartIsRecordedAsRead(t *testing.T) {
+func TestEachPathOfMultiReadIsRecordedAsRead(t *testing.T) {
 	records, tree := new(sink), memtier.New(memtier.Options{})
 	defer tree.Close()
 	_, err := New(Config{Sink: records}).Over(tree).Read(t.Context(), tiers.Query{

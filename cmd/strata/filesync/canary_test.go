@@ -71,7 +71,7 @@ func TestServiceMustSurviveBakeTime(t *testing.T) {
 	}
 }
 
-func TestBadReleaseSparesConcurrentRelease(t *testing.T) {
+func TestBadReleaseDoesNotRollBackConcurrentRelease(t *testing.T) {
 	for _, names := range [][2]string{{"good", "bad"}, {"bad", "good"}} {
 		for _, gap := range []time.Duration{0, 10 * time.Second} {
 			t.Run(fmt.Sprint(names, gap), func(t *testing.T) {
@@ -90,7 +90,7 @@ func TestBadReleaseSparesConcurrentRelease(t *testing.T) {
 	}
 }
 
-func TestUnrelatedReleasesKeepBackoff(t *testing.T) {
+func TestUnrelatedReleasesDoNotResetRetryBackoff(t *testing.T) {
 	onHosts(t, 1, filesync.Config{}, func(h *hosts) {
 		h.put("/config/empty", "") // expectError every pass
 		s, err := filesync.New(filesync.Config{Tree: config.On(h, config.Host{Name: "other"}),

@@ -173,7 +173,7 @@ func TestInterruptedUpdateReloadsRestoredFile(t *testing.T) {
 	l.expectFiles("a=good", "running=good")
 }
 
-func TestStoppedServiceGetsItsFiles(t *testing.T) {
+func TestFilesAreWrittenEvenIfStoppedServiceFailsToReload(t *testing.T) {
 	l := newFixture(t)
 	l.put("/config/a", "1")
 	pass := l.newSyncer(filesync.Config{Targets: oneTarget("/config/a", l.file("a")),
@@ -211,7 +211,7 @@ func TestSignalWaitsForProcess(t *testing.T) {
 	l.expectFile("a", "stale PID file")
 }
 
-func TestRepairsLargeFile(t *testing.T) {
+func TestSyncRestoresLocallyModifiedLargeFile(t *testing.T) {
 	l := newFixture(t)
 	value := strings.Repeat("a", 2<<20)
 	l.putLarge([]byte(value))

@@ -78,7 +78,7 @@ func TestTemplateRejectsNullOutput(t *testing.T) {
 	}
 }
 
-func TestTemplateReadsHost(t *testing.T) {
+func TestTemplateReadsHostNameLabelsAndEnvironment(t *testing.T) {
 	l := newFixture(t)
 	host := config.Host{Name: "web-1", Labels: map[string]string{"zone": "b"}}
 	l.must(l.render(config.On(tree{l.Tier}, host),
@@ -89,7 +89,7 @@ func TestTemplateReadsHost(t *testing.T) {
 		"local templates")
 }
 
-func TestModeOfProtectedValues(t *testing.T) {
+func TestNewFilesOfProtectedValuesDefaultToMode0600(t *testing.T) {
 	l := newFixture(t)
 	l.put("/config/key", "secret")
 	l.put("/config/a", "public")

@@ -173,7 +173,7 @@ func TestRollbackPreservesACLs(t *testing.T) {
 	}
 }
 
-func TestRestrictedValueStaysRestricted(t *testing.T) {
+func TestReleaseAndRollbackRespectTightenedACL(t *testing.T) {
 	f := newFixture(t)
 	f.do(tiers.OpCreate, "/db", "public", tiers.OpenACL)
 	f.do(tiers.OpSetData, "/db", "secret", nil)
@@ -190,7 +190,7 @@ func TestRestrictedValueStaysRestricted(t *testing.T) {
 	f.check("/db", "public", privateACL)
 }
 
-func TestUndoInReverseOrder(t *testing.T) {
+func TestReleasesMustBeUndoneInReverseOrder(t *testing.T) {
 	f := newFixture(t)
 	f.do(tiers.OpCreate, "/limit", "1", sharedACL)
 	names := []string{"set", "delete", "create", strings.Repeat("long", 25)}

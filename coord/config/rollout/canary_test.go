@@ -114,7 +114,7 @@ func (l *faultyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return l.Tier.Submit(ctx, txn)
 }
 
-func TestPartitionedCanary(t *testing.T) {
+func TestCanaryPartitionDelaysOrRollsBackRelease(t *testing.T) {
 	for outage, want := range map[time.Duration]rollout.State{
 		8 * time.Second: rollout.Released, 30 * time.Second: rollout.Back,
 	} {
@@ -179,7 +179,7 @@ func TestHungHealthCheckIsNotEvidence(t *testing.T) {
 
 func rejectStaged(limits) error { return errors.New("rejected") }
 
-func TestCanaryOutsideSampleReports(t *testing.T) {
+func TestCanaryOutsideSampleCanTriggerRollback(t *testing.T) {
 	for _, selector := range []string{"ring=canary", "50%"} {
 		t.Run(selector, func(t *testing.T) {
 			onFleet(t, 0, func(f *fleet) {
@@ -207,7 +207,7 @@ func TestCanaryOutsideSampleReports(t *testing.T) {
 	}
 }
 
-func TestEveryValueNeedsCanary(t *testing.T) {
+func TestPromotionRequiresCanaryForEveryValue(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		stages []string
@@ -245,7 +245,7 @@ func TestStalledStageLogsReasonEarly(t *testing.T) {
 	})
 }
 
-func TestHotfixReachesCanaries(t *testing.T) {
+func TestDirectWriteReachesCanariesAndRollsBackRelease(t *testing.T) {
 	for _, paused := range []bool{false, true} {
 		t.Run(fmt.Sprint("paused=", paused), func(t *testing.T) {
 			onFleet(t, 1, func(f *fleet) {
@@ -265,7 +265,7 @@ func TestHotfixReachesCanaries(t *testing.T) {
 	}
 }
 
-func TestDeletionOfZnodeWithChildren(t *testing.T) {
+func TestStagedDeletionMustIncludeAllChildren(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		f.put("/config/old/x", "x")
 		r := release.Release{Name: "r", Changes: []release.Change{
@@ -298,7 +298,7 @@ func TestLegacyCanaryNeedsConfirmation(t *testing.T) {
 	})
 }
 
-func TestAbsentNamedCanaryPauses(t *testing.T) {
+func TestAbsentNamedCanaryPausesRollout(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		f.stageRelease(5*time.Second, "web-0,web-1")
 		f.expect(rollout.Paused, "canary web-1 does not report")
@@ -308,7 +308,7 @@ func TestAbsentNamedCanaryPauses(t *testing.T) {
 	})
 }
 
-func TestDeletionOfBoundValuePauses(t *testing.T) {
+func TestDeletionOfBoundValuePausesRollout(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		r := release.Release{Name: "r", Changes: []release.Change{{Path: "/config/a", Delete: true}}}
 		how := rollout.How{For: 5 * time.Second, Stages: []rollout.Stage{{Percent: 100}}}

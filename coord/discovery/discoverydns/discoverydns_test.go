@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
 )
 
-func TestResponsesForEachKindOfName(t *testing.T) {
+func TestEachKindOfNameResolvesToExpectedRecords(t *testing.T) {
 	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("api", "",
 			"api/1", `{"addr":"10.0.0.1:80","ports":{"Admin":81}}`,
@@ -141,7 +141,7 @@ func checkAuthority(m *dns.Msg) string {
 	return ""
 }
 
-func TestCustomDomainAndTTL(t *testing.T) {
+func TestServerUsesConfiguredDomainAndTTL(t *testing.T) {
 	cfg := discoverydns.Config{Domain: "Svc.Example.com", TTL: 7 * time.Second}
 	withServer(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {
 		m := query(t, s, question("svc.example.com.", dns.TypeSOA))

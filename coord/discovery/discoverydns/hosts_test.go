@@ -49,7 +49,7 @@ func useResolver(s *discoverydns.Server, pairs ...string) *fakeResolver {
 	return r
 }
 
-func TestHostNameWithoutPort(t *testing.T) {
+func TestHostNameWithoutPortHasARecordButNoSRV(t *testing.T) {
 	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		useResolver(s, "one.example", "10.0.1.1")
 		x.put("db", "", "db/one.example", `{"addr":"one.example"}`,
@@ -79,7 +79,7 @@ func TestHostNamesAreResolved(t *testing.T) {
 	})
 }
 
-func TestManyHostNames(t *testing.T) {
+func TestHundredsOfHostNamesAreResolvedInOneResponse(t *testing.T) {
 	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		r := useResolver(s)
 		x.put("api", "")
@@ -93,7 +93,7 @@ func TestManyHostNames(t *testing.T) {
 	})
 }
 
-func TestHostNamesInOwnDomain(t *testing.T) {
+func TestHostNamesInOwnDomainResolveWithoutLooping(t *testing.T) {
 	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		useResolver(s, "one.example", "10.0.1.1")
 		x.put("a", "", "a/1", `{"addr":"10.0.0.1:1"}`, "a/b.services.strata:1", "",
@@ -113,7 +113,7 @@ func TestHostNamesInOwnDomain(t *testing.T) {
 	})
 }
 
-func TestHostNameRefresh(t *testing.T) {
+func TestResolvedHostNamesAreRefreshedInBackground(t *testing.T) {
 	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		r := useResolver(s, "one.example", "10.0.1.1", "slow.example", unresponsive)
 		x.put("api", "", "api/one.example:1", "", "api/slow.example:1", "", "api/10.0.0.1:1", "")

@@ -37,7 +37,7 @@ func srvWeights(t *testing.T, s *discoverydns.Server, name string) map[int]float
 	return weights
 }
 
-func TestResponsesMatchPick(t *testing.T) {
+func TestResponsesListSameInstancesAsClientSidePick(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		x, services := openCatalog(t)
@@ -155,7 +155,7 @@ func TestZoneSpilloverIsExpressedInWeights(t *testing.T) {
 	})
 }
 
-func TestNamesThatDifferInCase(t *testing.T) {
+func TestNamesMatchCaseInsensitivelyUnlessAmbiguous(t *testing.T) {
 	var log bytes.Buffer
 	cfg := discoverydns.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))}
 	withServer(t, cfg, func(t *testing.T, x tree, s *discoverydns.Server) {

@@ -127,7 +127,7 @@ func TestResponseIsCompleteOrTruncated(t *testing.T) {
 	}
 }
 
-func TestSubsetIsStable(t *testing.T) {
+func TestLargeServiceReturnsStableSubsetOfRecords(t *testing.T) {
 	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		otherTree, services := openCatalog(t)
 		other, err := discoverydns.New(discoverydns.Config{Services: services})

@@ -340,7 +340,7 @@ func TestOutageServesCachedReadsAndFailsOtherRequestsQuickly(t *testing.T) {
 	})
 }
 
-func TestPrometheusTargetsAndLabels(t *testing.T) {
+func TestPrometheusDiscoveryListsTargetsWithLabels(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()

@@ -174,7 +174,7 @@ func TestRestoreSkipsMovedInstances(t *testing.T) {
 	})
 }
 
-func TestRestartWithoutCluster(t *testing.T) {
+func TestRegistrationsSurviveFrontendRestartDuringOutage(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
 		f, stop := c.frontend(t, storedIn(dir))
@@ -200,7 +200,7 @@ func TestRestartWithoutCluster(t *testing.T) {
 	})
 }
 
-func TestRestoreAfterClockChange(t *testing.T) {
+func TestClockChangeDoesNotExtendRestoredRegistration(t *testing.T) {
 	for _, x := range []struct {
 		boot string
 		skew time.Duration

@@ -44,7 +44,7 @@ func TestDrainSurvivesRenewals(t *testing.T) {
 	})
 }
 
-func TestPolicyAndRemoval(t *testing.T) {
+func TestServiceDeletionRequiresNoInstancesAndResetsPolicy(t *testing.T) {
 	withControlPlane(t, discoveryhttp.Config{}, func(t *testing.T, f *frontend) {
 		f.wantResponse(400, "invalid policy", "PUT", api+"/-/policy?policy=closed", "")
 		f.wantResponse(200, "", "PUT", api+"/-/policy?policy=fail-closed", "")
@@ -71,7 +71,7 @@ func TestDeleteRemovesRetainedInstance(t *testing.T) {
 	})
 }
 
-func TestOperatorIdentities(t *testing.T) {
+func TestOperatorIdentitiesAuthorizePolicyAndDrainChanges(t *testing.T) {
 	owner := tiers.Identity{Scheme: "digest", ID: "owner:hash"}
 	var identities []tiers.Identity
 	cfg := discoveryhttp.Config{Operator: func(*http.Request) []tiers.Identity { return identities }}
@@ -94,7 +94,7 @@ func TestOperatorIdentities(t *testing.T) {
 	})
 }
 
-func TestSettingsWithoutControlPlane(t *testing.T) {
+func TestPolicyAndDurableDrainRequireControlPlane(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()

@@ -71,7 +71,7 @@ func longPoll(d time.Duration, fronts ...*frontend) (responses []discoveryhttp.S
 	return responses
 }
 
-func TestPollAlternatesBetweenMembers(t *testing.T) {
+func TestLongPollIndexIsConsistentAcrossMembers(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		one, stopOne := c.frontend(t, discoveryhttp.Config{})
 		defer stopOne()

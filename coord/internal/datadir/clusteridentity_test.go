@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestIdentityFile(t *testing.T) {
+func TestIdentityFileRoundTripsAndRejectsCorruption(t *testing.T) {
 	key := []byte("0123456789abcdef0123456789abcdef")
 	c := ClusterIdentity{
 		Member:   "00ff",

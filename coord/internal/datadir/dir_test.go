@@ -100,7 +100,7 @@ func TestSecondClaimOfDirectoryFails(t *testing.T) {
 	}
 }
 
-func TestCorruptDataDirs(t *testing.T) {
+func TestOpenRejectsCorruptNewerOrForeignMetadata(t *testing.T) {
 	good := `{"format": 1, "name": "one", "identity": "000102030405060708090a0b0c0d0e0f"}`
 	for text, want := range map[string]error{
 		good:            nil,

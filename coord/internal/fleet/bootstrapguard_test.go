@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestSeedMajority(t *testing.T) {
+func TestSeedMajorityCountsUnreachableAndExpectedSeeds(t *testing.T) {
 	for _, c := range []struct {
 		desc                             string
 		join, expect, seeds, hosts, want int

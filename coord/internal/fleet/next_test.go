@@ -35,7 +35,7 @@ func view(want int, voters, candidates string, joining int) *View {
 	return v
 }
 
-func TestNextVoterChange(t *testing.T) {
+func TestNextChoosesVoterToRecruitOrRemove(t *testing.T) {
 	for _, c := range []struct {
 		desc               string
 		want               int

@@ -28,7 +28,7 @@ func TestWildcardIsNotPublished(t *testing.T) {
 	}
 }
 
-func TestLongestListingFitsMetadata(t *testing.T) {
+func TestLongestAddressesFitInGossipMetadata(t *testing.T) {
 	half := strings.Repeat("x", MaxClientAddress/2)
 	meta := &gossipMeta{Role: Replica, Cluster: "0123456789abcdef", Client: half}
 	if b, err := encodeMeta(meta, Release{Version: half, TLS: "optional"}, half); err != nil ||

@@ -80,7 +80,7 @@ func plannerOf(seats string) *planner {
 	return g
 }
 
-func TestReconfigurationPlan(t *testing.T) {
+func TestReconfigRequestIsPlannedAsMemberChangesOrRejected(t *testing.T) {
 	voter := func(id int, host string) string {
 		return fmt.Sprintf("server.%d=%s:2888:3888:participant;2181", id, host)
 	}

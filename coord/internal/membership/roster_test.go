@@ -6,7 +6,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-func TestNumberOf(t *testing.T) {
+func TestNumberOfFindsMemberByNameAndIdentity(t *testing.T) {
 	a, b := [16]byte{1}, [16]byte{2}
 	rs := []strong.Registered{
 		{Number: 1, Name: "x", Identity: a}, {Number: 2, Name: "y", Identity: a,

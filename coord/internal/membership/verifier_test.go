@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-func TestCheckDataDir(t *testing.T) {
+func TestCheckDataDirRejectsReplacedAndWipedDirectories(t *testing.T) {
 	registered := []strong.Registered{
 		{Name: "a", Identity: [16]byte{1}, Rank: strong.RankRemoved},
 		{Name: "a", Identity: [16]byte{2}},

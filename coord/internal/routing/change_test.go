@@ -70,7 +70,7 @@ func (c contractTier) Contract(string) tiers.Contract {
 	return tiers.Contract{Linearizable: c.linearizable}
 }
 
-func TestChangeHidesZnodesOnlyOnRequestAndNeverLocks(t *testing.T) {
+func TestRouteChangeRequiresHideAndRefusesToHideLocks(t *testing.T) {
 	table := &Table{trees: []*Tree{
 		{Name: TierStrong, Tier: contractTier{linearizable: true}},
 		{Name: TierEventual, Tier: contractTier{}},

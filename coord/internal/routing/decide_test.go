@@ -40,7 +40,7 @@ func offerOf(member string, words ...string) offer {
 	return o
 }
 
-func TestDecide(t *testing.T) {
+func TestDecideSelectsClusterRoutesOrReportsConflict(t *testing.T) {
 	for name, c := range map[string]struct {
 		me     offer
 		others []offer
@@ -115,7 +115,7 @@ func TestAllMembersDecideSameSettings(t *testing.T) {
 	}
 }
 
-func TestDifferences(t *testing.T) {
+func TestDifferencesListsPrefixesWithConflictingRoutes(t *testing.T) {
 	a, _ := Complete([]Route{{Prefix: "/a", Tier: TierEventual},
 		{Prefix: "/a/b", Tier: TierStrong}, {Prefix: "/r", Tier: TierReadonly}})
 	b, _ := Complete([]Route{{Prefix: "/a/b/c", Tier: TierEventual},

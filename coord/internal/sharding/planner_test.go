@@ -67,7 +67,7 @@ func TestPlannerConvergesAfterRandomChanges(t *testing.T) {
 	})
 }
 
-func TestRollingReplacementMovesLittle(t *testing.T) {
+func TestRollingReplacementLoadsFewExtraReplicas(t *testing.T) {
 	for _, c := range []struct{ shards, secondaries, instances, zones int }{
 		{120, 0, 6, 0}, {60, 0, 3, 0}, {120, 0, 12, 0}, {120, 1, 6, 0}, {120, 1, 6, 3}, {120, 1, 6, 2},
 		{120, 2, 6, 0}, {120, 2, 6, 3}, {60, 1, 3, 0}, {64, 1, 4, 2}, {256, 1, 12, 3},
@@ -155,7 +155,7 @@ func TestRestartWithinGraceLoadsOnlyOwnCopies(t *testing.T) {
 	})
 }
 
-func TestOutageLoadsNothing(t *testing.T) {
+func TestRecoveryFromOutageLoadsNoReplicas(t *testing.T) {
 	forSeeds(t, 30, func(s *simulation) {
 		s.startGroup(6, 3)
 		for _, p := range s.processes {
@@ -243,7 +243,7 @@ func TestShardThatFailsEverywhereBlamesNoInstance(t *testing.T) {
 	})
 }
 
-func TestCopiesAreEventuallyEven(t *testing.T) {
+func TestReplicaCountsAreEventuallyBalanced(t *testing.T) {
 	forSeeds(t, 12, func(s *simulation) {
 		s.startGroup(3, 0)
 		for i := range 4 {

@@ -166,6 +166,8 @@ func TestFencedStreamIsRetried(t *testing.T) {
 	})
 }
 
+// TestConnWithOldServer checks that a 0.3.0 server serves routed calls, and that a fenced call with
+// a lock's token fails with advice to upgrade.
 func TestConnWithOldServer(t *testing.T) {
 	withPrimary(t, func(t *testing.T, p *primary) {
 		// A 0.3.0 server behaves like the current one if it does not see TokenKey.

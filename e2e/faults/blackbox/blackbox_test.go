@@ -36,7 +36,7 @@ var (
 	logsFlag   = flag.String("blackbox.logs", os.TempDir(), "directory for the runs' data and logs")
 )
 
-func TestBlackBox(t *testing.T) {
+func TestDeploymentsKeepGuaranteesUnderRandomFaults(t *testing.T) {
 	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	layouts := selectLayouts(t)

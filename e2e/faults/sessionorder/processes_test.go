@@ -32,9 +32,9 @@ var (
 		"test a ZooKeeper ensemble with this many servers, instead of Strata")
 )
 
-// TestProcesses runs the scenarios against real servers, each in its own network namespace. It
-// tests the binary in STRATA_BIN, or else builds this checkout.
-func TestProcesses(t *testing.T) {
+// TestRealServersPreserveSessionOrder runs the scenarios against real servers, each in its own
+// network namespace. It tests the binary in STRATA_BIN, or else builds this checkout.
+func TestRealServersPreserveSessionOrder(t *testing.T) {
 	var binary string
 	if *zookeeper == 0 {
 		var err error

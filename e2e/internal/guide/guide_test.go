@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCodeBlocks(t *testing.T) {
+func TestCodeBlocksExtractsIndentedAndFencedBlocks(t *testing.T) {
 	page := "text\n\n    a \\\n      b\n\n1. item\n    continued\n\n       c\n\n" +
 		"   ```sh\n   d\n\n   e\n   ```\n"
 	want := []string{"a \\\n  b\n", "c\n", "d\n\ne\n"}

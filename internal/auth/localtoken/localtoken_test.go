@@ -58,7 +58,7 @@ func TestWriteReplacesReadableFile(t *testing.T) {
 	}
 }
 
-func TestReadRejectsOtherFiles(t *testing.T) {
+func TestReadRejectsNonTokenFilesWithoutLeakingContent(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"admin-1.token": "hunter2", "admin-2.token": "strata-local/hunter2/x",

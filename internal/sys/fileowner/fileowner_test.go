@@ -59,7 +59,7 @@ func TestAdoptCoversReplacedFile(t *testing.T) {
 	expectOwner(t, service, "file")
 }
 
-func TestAdoptLeavesOtherFilesOfRoot(t *testing.T) {
+func TestAdoptKeepsOwnerOfMovedAndLinkedFiles(t *testing.T) {
 	serviceDir(t)
 	outside := t.TempDir()
 	hard, soft := filepath.Join(outside, "hard"), filepath.Join(outside, "soft")

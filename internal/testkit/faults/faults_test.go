@@ -93,7 +93,7 @@ func TestSameSeedGeneratesSameSchedule(t *testing.T) {
 	}
 }
 
-func TestNemesisHealsEverything(t *testing.T) {
+func TestNemesisHealsAllFaultsBeforeReturning(t *testing.T) {
 	for seed := range uint64(50) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newStubCluster()

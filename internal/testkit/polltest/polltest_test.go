@@ -17,7 +17,7 @@ type recorder struct {
 
 func (r *recorder) Fatalf(format string, args ...any) { r.failure = fmt.Sprintf(format, args...) }
 
-func TestUntil(t *testing.T) {
+func TestUntilPollsUntilConditionHoldsOrTimesOut(t *testing.T) {
 	for _, tc := range []struct {
 		trueAfter time.Duration
 		calls     int

@@ -48,7 +48,7 @@ func TestLogFileSpansRestarts(t *testing.T) {
 	}
 }
 
-func TestPauseResumeAndStop(t *testing.T) {
+func TestProcessCanBePausedResumedAndStopped(t *testing.T) {
 	p := StartForTest(t, exec.Command("sleep", "600"), Options{})
 	if err := p.Pause(timeout); err != nil {
 		t.Fatal(err)

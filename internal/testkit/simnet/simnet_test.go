@@ -128,7 +128,7 @@ func TestPartitionStallsStreamsAndDropsPackets(t *testing.T) {
 	})
 }
 
-func TestResetAddressErrorsAndPacketLoss(t *testing.T) {
+func TestNetworkSimulatesResetsAddressErrorsAndPacketLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
 		client, server := pair(t, n)
@@ -215,7 +215,7 @@ func TestFreezeHoldsAndThawDelivers(t *testing.T) {
 	})
 }
 
-func TestLinkDelayDuplicateAndBridge(t *testing.T) {
+func TestNetworkSimulatesDelayDuplicationAndPartialPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
 		n.SetLinkDelay("a", "b", 30*time.Millisecond, 30*time.Millisecond)

@@ -35,7 +35,7 @@ func TestTapDelaysOneDirection(t *testing.T) {
 	})
 }
 
-func TestCrashInTapLosesData(t *testing.T) {
+func TestSenderCrashDuringInterceptedWriteLosesData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
 		n.SetTaps(func(dialer, _ string) Tap {

@@ -72,7 +72,7 @@ func TestShownReturnsNewestLiveCandidate(t *testing.T) {
 	checkShown("nothing", nil)
 }
 
-func TestChangedClockIncreasesForCandidateFromSlowClock(t *testing.T) {
+func TestMzxidIncreasesWhenSlowClockRecordWins(t *testing.T) {
 	m := New()
 	m.Merge(&Record{Path: "/x", Session: 1, Whole: true, Clock: 900, Created: 100, Changed: 900,
 		Origin: Origin{Name: "a", Incarnation: 1}, Seq: 1})

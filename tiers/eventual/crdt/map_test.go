@@ -95,7 +95,7 @@ func pull(from, to *Map, limit int, between func()) (n int) {
 	}
 }
 
-func TestDeltasConverge(t *testing.T) {
+func TestMapsConvergeByExchangingDeltas(t *testing.T) {
 	for seed := range uint64(400) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		limit := []int{1, 300, 1 << 20}[seed%3]

@@ -60,7 +60,7 @@ func (d *driver) submitAs(caller []tiers.Identity, ops ...tiers.Op) error {
 	return err
 }
 
-func TestAuthorizeAnonymousTransactions(t *testing.T) {
+func TestAnonymousControlPlaneWritesAreRestricted(t *testing.T) {
 	check := func(name string, want error, ops ...tiers.Op) {
 		t.Helper()
 		for level := range Level2 + 1 {
@@ -131,7 +131,7 @@ func TestAuthorizeAnonymousTransactions(t *testing.T) {
 	check("collected store", tiers.ErrNoNode, put(controlDir+"pieces/a/00", ""))
 }
 
-func TestAuthorizeReports(t *testing.T) {
+func TestRolloutReportsRequireHostIdentityAndReadPermission(t *testing.T) {
 	d := legacyControlPlane(t, Level2)
 	web, db := identity("x509", "CN=web"), identity("x509", "CN=db")
 	local, remote := identity("ip", "fe80::1%eth0"), identity("ip", "10.0.0.2")
@@ -177,6 +177,8 @@ func TestOnlyExpiredRecordsCanBePruned(t *testing.T) {
 	}
 }
 
+// TestControlRootBelowReadOnlyParent checks that an anonymous caller can create the control-plane
+// root below a read-only /zookeeper, but not with a custom ACL.
 func TestControlRootBelowReadOnlyParent(t *testing.T) {
 	d := newDriver(t)
 	d.Raise(Level2)

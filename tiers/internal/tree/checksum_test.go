@@ -230,7 +230,7 @@ func TestChecksumAtRetainsRecentIndexes(t *testing.T) {
 	}
 }
 
-func TestJournalListsEarlierIndexes(t *testing.T) {
+func TestJournalReconstructsStateAtEarlierLogIndexes(t *testing.T) {
 	w, tr := txnGenerator{rand.New(rand.NewPCG(1, 54))}, New()
 	applyRandomTxns(t, w, tr, 100, 1000)
 	tr.Checkpoint(1)

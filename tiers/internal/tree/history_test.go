@@ -283,7 +283,7 @@ func TestRestoreAddsRevisionsAndCarriesHistory(t *testing.T) {
 	}
 }
 
-func TestNotesAreBounded(t *testing.T) {
+func TestOversizedTxnNoteIsRejected(t *testing.T) {
 	txn := &tiers.Txn{Ops: []tiers.Op{createWithPath("/c", 0)},
 		Note: strings.Repeat("x", tiers.MaxNote+1)}
 	if r, err := New().OverLimit(txn); !errors.Is(err, tiers.ErrBadArguments) || len(r.Results) != 1 {

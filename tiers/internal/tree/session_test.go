@@ -140,7 +140,7 @@ func TestSessionOpsAreRolledBackWithTheirTxn(t *testing.T) {
 	}
 }
 
-func TestCloseIsOneCommit(t *testing.T) {
+func TestSessionCloseDeletesEphemeralsAtOneZxid(t *testing.T) {
 	d := newDriver(t)
 	d.must(0, createWithPath("/p", 0))
 	d.must(1, openSessionOp, createWithPath("/p/b", tiers.Ephemeral),

@@ -10,7 +10,7 @@ type eventCounter struct{ events int }
 
 func (c *eventCounter) Notify(tiers.Event) { c.events++ }
 
-func TestFilterFollowsWatches(t *testing.T) {
+func TestPathFilterTracksAddedAndRemovedWatches(t *testing.T) {
 	h, w := New(), new(eventCounter)
 	check := func(state string, want int, remains bool) {
 		t.Helper()

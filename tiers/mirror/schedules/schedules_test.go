@@ -13,9 +13,11 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("schedules.seeds", 40, "how many seeds TestSchedules runs")
+	seeds = flag.Uint64("schedules.seeds", 40,
+		"how many seeds TestMirrorStaysConsistentUnderFaults runs")
 	firstSeed = flag.Uint64(
-		"schedules.seed", 1, "the first seed of TestSchedules, or 0 to derive one from the clock",
+		"schedules.seed", 1,
+		"the first seed of TestMirrorStaysConsistentUnderFaults, or 0 to derive one from the clock",
 	)
 )
 
@@ -33,9 +35,10 @@ func runSchedule(t *testing.T, seed uint64, f plantedBug, dir string, verbose bo
 	return w
 }
 
-// TestSchedules verifies that, under random faults, a mirror exposes only committed states in
-// order, never understates its staleness, notifies watchers once per change, and converges.
-func TestSchedules(t *testing.T) {
+// TestMirrorStaysConsistentUnderFaults verifies that, under random faults, a mirror exposes only
+// committed states in order, never understates its staleness, notifies watchers once per change,
+// and converges.
+func TestMirrorStaysConsistentUnderFaults(t *testing.T) {
 	first, dir := *firstSeed, t.TempDir()
 	if first == 0 {
 		first = uint64(time.Now().UnixNano()) >> 20

@@ -13,7 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// plantedBug is a bug that TestPlanted injects to validate the checks. The zero value is no bug.
+// plantedBug is a bug that TestInjectedBugsAreDetected injects to validate the checks. The zero
+// value is no bug.
 type plantedBug uint8
 
 const (

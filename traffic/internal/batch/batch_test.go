@@ -2,7 +2,7 @@ package batch
 
 import "testing"
 
-func TestBufferLimitsAndOrder(t *testing.T) {
+func TestBufferEnforcesLimitsAndFlushesInOrder(t *testing.T) {
 	var b Buffer[int]
 	for _, test := range []struct{ bytes, want int }{
 		{0, maxRecords}, {maxBytes / 2, 2}, {maxBytes, 1}, {1, maxRecords},

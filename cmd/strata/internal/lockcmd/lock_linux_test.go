@@ -163,7 +163,7 @@ func (j *job) expectExit(code cli.ExitCode) {
 	}
 }
 
-func TestExitCodes(t *testing.T) {
+func TestLockCommandExitCodeReflectsOutcome(t *testing.T) {
 	f := newFixture(t)
 	f.run(7, "input /locks/job", lockPath, "--", "sh", "-c",
 		`read line; echo $line $STRATA_LOCK_PATH; exit 7`)
@@ -257,9 +257,9 @@ func TestWatchdogKillsGroupOfStoppedHolder(t *testing.T) {
 	j.expectExit(exitLost)
 }
 
-// TestTerminal checks that the command can read the terminal, also in a pipeline and after Ctrl-Z,
-// and that the calling shell gets the terminal back.
-func TestTerminal(t *testing.T) {
+// TestChildCommandReadsTerminalAndReturnsItToShell checks that the command can read the terminal,
+// also in a pipeline and after Ctrl-Z, and that the calling shell gets the terminal back.
+func TestChildCommandReadsTerminalAndReturnsItToShell(t *testing.T) {
 	f := newFixture(t)
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {

@@ -126,7 +126,7 @@ func TestHangingStopCommandSucceedsOnceZooKeeperHasExited(t *testing.T) {
 	}
 }
 
-func TestHangingStopCommandIsNamed(t *testing.T) {
+func TestTimeoutErrorNamesHangingStopCommand(t *testing.T) {
 	h := parallelHost(t)
 	h.stopCommand, _ = hangingCommand(t)
 	serveSrvr(t, h)
@@ -175,7 +175,7 @@ func TestFailedStartIncludesStderr(t *testing.T) {
 	wantError(t, err, "unit is masked")
 }
 
-func TestTakenPeerPortNamesEffectiveRemedy(t *testing.T) {
+func TestPeerPortInUseErrorNamesSettingToChange(t *testing.T) {
 	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
 	check(t, err)
 	defer udp.Close()

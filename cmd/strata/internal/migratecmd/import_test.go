@@ -40,7 +40,7 @@ func fixture(t *testing.T, name string) string {
 	return dir
 }
 
-func TestImportExportImport(t *testing.T) {
+func TestImportExportRoundTripPreservesDigestAndSessions(t *testing.T) {
 	from := fixture(t, "3.9.5-snappy")
 	var digests []uint64
 	for range 2 {
@@ -71,7 +71,7 @@ func TestImportExportImport(t *testing.T) {
 	}
 }
 
-func TestReversibleUntilFinalized(t *testing.T) {
+func TestMigrationStaysReversibleUntilFinalized(t *testing.T) {
 	const imported, timeout = tiers.SessionID(-1 << 60), 3 * time.Second
 	ctx, dir := migration.WithZooKeeperClient(t.Context()), t.TempDir()
 	importer := coord.NewImporter()

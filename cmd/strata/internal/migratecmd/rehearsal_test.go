@@ -51,7 +51,7 @@ func stoppedHost(t *testing.T, name string, change func(map[string]*migration.Zn
 	return h
 }
 
-func TestStageComparesWithSource(t *testing.T) {
+func TestStageDownloadsOrReportsDataThatDiffersFromSource(t *testing.T) {
 	type znodes = map[string]*migration.Znode
 	type sessions = migration.Sessions
 	for _, tc := range []struct {

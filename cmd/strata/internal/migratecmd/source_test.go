@@ -47,7 +47,7 @@ func TestImportRefusesRunningServer(t *testing.T) {
 	check(t, execute(t, NewImport(), "--from", from, "--dry-run"))
 }
 
-func TestImportWithoutLogs(t *testing.T) {
+func TestImportRejectsMissingTransactionLogs(t *testing.T) {
 	dry := func(from string, args ...string) error {
 		return execute(t, NewImport(), append(args, "--from", from, "--dry-run")...)
 	}
@@ -78,7 +78,7 @@ func TestImportWithoutLogs(t *testing.T) {
 	check(t, dry(export, "--from-log", export))
 }
 
-func TestFenceIsExplained(t *testing.T) {
+func TestImportAndExportRejectFencedDirectory(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("fences require Linux")
 	}

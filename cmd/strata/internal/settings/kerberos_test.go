@@ -35,7 +35,7 @@ func tempFile(t *testing.T, text string) string {
 	return path
 }
 
-func TestKerberosFromZooKeeperFiles(t *testing.T) {
+func TestKerberosSettingsAreReadFromZooCfgAndJAAS(t *testing.T) {
 	t.Setenv("KRB5_CONFIG", tempFile(t, "[libdefaults]\n# default_realm = X\n default_realm = B\n"))
 	s, _, err := parse(t, kerberosZooCfg+"sessionRequireClientSASLAuth=true\n",
 		"--jaas-config", tempFile(t, kerberosJAAS))

@@ -71,7 +71,7 @@ func TestClientTLSAndAuthFlagsAreValidated(t *testing.T) {
 	}
 }
 
-func TestDefaults(t *testing.T) {
+func TestDefaultSettingsConfigureSingleVoterOnLoopback(t *testing.T) {
 	s, routes, err := parse(t, "")
 	if err != nil {
 		t.Fatal(err)

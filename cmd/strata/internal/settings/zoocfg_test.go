@@ -96,7 +96,7 @@ func TestStandaloneZooCfgIsTranslated(t *testing.T) {
 	}
 }
 
-func TestZooCfgWithADynamicFile(t *testing.T) {
+func TestZooCfgReadsServersFromDynamicConfigFile(t *testing.T) {
 	dir := zooDir(t, "1")
 	dynamic := filepath.Join(dir, "zoo.cfg.dynamic")
 	if err := os.WriteFile(dynamic,
@@ -145,7 +145,7 @@ func TestZooCfgErrorsNameTheKey(t *testing.T) {
 	}
 }
 
-func TestZooKeysHaveFlags(t *testing.T) {
+func TestZooCfgKeysMapToExistingFlags(t *testing.T) {
 	flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	new(Member).Register(flags)
 	for i, r := range zooRules {

@@ -81,7 +81,7 @@ func TestZooCfgWithOnlyATLSPortHasNoPlaintextPort(t *testing.T) {
 	}
 }
 
-func TestOwnServerLine(t *testing.T) {
+func TestOwnZooCfgServerLineDeterminesMemberAddresses(t *testing.T) {
 	for _, c := range []struct{ line, flags, bind, advertise, spec, client string }{
 		{line: "localhost:2888:3888;", bind: "localhost:2888", spec: "localhost:2888:3888"},
 		{line: "localhost:2888:3888:participant;2181", flags: "--zk-advertise=none",
@@ -103,7 +103,7 @@ func TestOwnServerLine(t *testing.T) {
 	}
 }
 
-func TestPublishedConfiguration(t *testing.T) {
+func TestPublishedFormatsServerListLikeZooKeeper(t *testing.T) {
 	dir := zooDir(t, "1")
 	dynamic := filepath.Join(dir, "zoo.cfg.dynamic.10000000a")
 	if err := os.WriteFile(dynamic, []byte("server.5=b:1:2:observer\nserver.1=a:1:2;3"),

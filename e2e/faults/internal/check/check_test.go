@@ -26,7 +26,7 @@ func listing(elements ...string) Op {
 	return op
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckDetectsConsistencyViolationsInHistory(t *testing.T) {
 	write, add := at(1, Write, "a", 1), at(1, Add, "a", 0)
 	hold, arm := at(1, Hold, "", 5), at(1, Arm, "", 1)
 	backup, restore := at(2, Backup, "", 0), at(4, Restore, "", 0)
@@ -124,7 +124,7 @@ func TestProgressRequiresEveryWorkload(t *testing.T) {
 	}
 }
 
-func TestCompareCache(t *testing.T) {
+func TestCompareCacheDetectsDifferencesFromTree(t *testing.T) {
 	tree := []string{"a=1", "b=2"}
 	if err := CompareCache([]string{"b=2", "a=1"}, tree); err != nil {
 		t.Error(err)

@@ -358,7 +358,7 @@ var cases = []struct {
 	}},
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckDetectsEachSessionOrderViolation(t *testing.T) {
 	for _, tc := range cases {
 		t.Run(tc.name, func(t *testing.T) {
 			valid, invalid := newScript(), newScript()

@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-func TestAdoptionRule(t *testing.T) {
+func TestClientAdoptsNewClusterOnlyWithMajorityEvidence(t *testing.T) {
 	type round = []dialResult
 	peer := func(addr, member string) dialResult {
 		return dialResult{addr: addr, welcome: &protocol.Welcome{Cluster: "new", Member: member}}
@@ -51,7 +51,7 @@ func TestAdoptionRule(t *testing.T) {
 	}
 }
 
-func TestPinRetainsMembersDuringOutage(t *testing.T) {
+func TestClusterPinKeepsKnownMembersAndRejectsOtherClusters(t *testing.T) {
 	p := newClusterPin(nil)
 	for _, live := range []string{"abc", "ab", "abd", "d"} {
 		if err := p.accept("old", strings.Split(live, "")); err != nil {

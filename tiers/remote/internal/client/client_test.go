@@ -176,7 +176,7 @@ func (h *testCluster) clientOf(addrs []string) *Client {
 	return c
 }
 
-func TestConformance(t *testing.T) {
+func TestRemoteClientConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
 		Bubble: synctest.Test, Histories: true,
 		New: func(t *testing.T, _ int) *tiertest.Cluster {
@@ -321,7 +321,7 @@ type slowWatcher struct{}
 
 func (slowWatcher) Notify(tiers.Event) { <-time.After(500 * time.Millisecond) }
 
-func TestSessionGrantedJustBeforeFailover(t *testing.T) {
+func TestSessionGrantedJustBeforeFailoverStaysUsable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.identity = server.Agent{} // untrusted, so it may use only attached sessions
@@ -350,7 +350,7 @@ func TestSessionGrantedJustBeforeFailover(t *testing.T) {
 	})
 }
 
-func TestFollowsRedirect(t *testing.T) {
+func TestClientFollowsRedirectToMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		const addr = "10.0.0.9:7400"

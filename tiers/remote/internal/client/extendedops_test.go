@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-func TestSettledGetNeverReturnsLaterValue(t *testing.T) {
+func TestTxnReadNeverReturnsLaterValueAfterLostResponse(t *testing.T) {
 	for changed, want := range map[string]error{"/other": nil, "/read": tiers.ErrUnknownOutcome} {
 		t.Run(changed[1:], func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -25,7 +25,7 @@ func withLockTxn(t *testing.T, f func(*testing.T, *testCluster, *Client, tiers.T
 	})
 }
 
-func TestOnlyConclusiveReportsLiftLease(t *testing.T) {
+func TestOnlyConclusiveReportsClearLeaseDeadline(t *testing.T) {
 	withLockTxn(t, func(t *testing.T, h *testCluster, c *Client, lock tiers.Txn) {
 		id, beforeCreate := lock.Session, time.Now()
 		if _, err := tiers.Do(t.Context(), c, lock); err != nil {
@@ -55,7 +55,7 @@ func TestOnlyConclusiveReportsLiftLease(t *testing.T) {
 	})
 }
 
-func TestUnansweredCreateStartsLease(t *testing.T) {
+func TestInFlightEphemeralCreateStartsLease(t *testing.T) {
 	withLockTxn(t, func(t *testing.T, h *testCluster, c *Client, lock tiers.Txn) {
 		defer h.Tier.Hold()()
 		c.Submit(t.Context(), lock)

@@ -130,7 +130,7 @@ func TestReadsBeforeSettledWriteAreNotResent(t *testing.T) {
 	})
 }
 
-func TestWritesAreSettledConcurrently(t *testing.T) {
+func TestWritesWithLostResponsesAreResolvedConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.outcomeDelay = 3 * time.Millisecond

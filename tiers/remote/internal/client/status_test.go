@@ -94,7 +94,7 @@ func TestReconnectsAfterFailureFollowingHandshake(t *testing.T) {
 	})
 }
 
-func TestAdoptionResetsZxid(t *testing.T) {
+func TestAdoptingNewClusterResetsZxid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		for _, path := range []string{"/a", "/b"} {

@@ -3,7 +3,7 @@ package protocol
 import "github.com/strata-coord/strata/internal/wire"
 
 // The records of reads, writes, events and feeds are encoded without reflection. A new field must
-// also be added to its record's Code method; TestCodeMatchesReflection checks that.
+// also be added to its record's Code method; TestCustomCodecMatchesReflectionCodec checks that.
 
 // Code implements wire.Record.
 func (q *Query) Code(c *wire.Codec) {

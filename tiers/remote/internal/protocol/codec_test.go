@@ -81,7 +81,7 @@ func checkDecoding(t *testing.T, coded, reflected reflect.Type, b []byte) {
 	}
 }
 
-func TestCodeMatchesReflection(t *testing.T) {
+func TestCustomCodecMatchesReflectionCodec(t *testing.T) {
 	for _, types := range recordTypes {
 		for seed := range uint64(100) {
 			r := rand.New(rand.NewPCG(seed, 0))
@@ -110,7 +110,7 @@ func TestCodeMatchesReflection(t *testing.T) {
 	}
 }
 
-func TestCodeAcceptsRecordsOfOtherReleases(t *testing.T) {
+func TestCodecAcceptsRecordsOfOtherReleases(t *testing.T) {
 	older, newer := []any{"digest"}, []any{"ip", "::1", map[string]any{"a": []any{1.5}}, "b"}
 	b, err := wire.Append(nil, []any{"/a", 1, 2, []any{older, newer}, true}, "next")
 	if err != nil {
@@ -125,7 +125,7 @@ func TestCodeAcceptsRecordsOfOtherReleases(t *testing.T) {
 	}
 }
 
-func TestCodeRejectsListOfEmptyRecords(t *testing.T) {
+func TestCodecRejectsListOfEmptyRecords(t *testing.T) {
 	b, err := wire.Append(nil, []any{0, 0, nil, make([]any, 100_000)})
 	if err != nil {
 		t.Fatal(err)

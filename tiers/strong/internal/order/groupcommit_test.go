@@ -121,7 +121,7 @@ func TestGroupCommitBatchesConcurrentWriters(t *testing.T) {
 	})
 }
 
-func TestHeavyLoadWaitsForPreviousClients(t *testing.T) {
+func TestGroupCommitWaitsForPreviousClientsUnderHeavyLoad(t *testing.T) {
 	for _, test := range []struct {
 		group int // transactions in each of two groups of clients
 		want  time.Duration

@@ -185,7 +185,7 @@ func answerOne(o *Outbox, n uint64) (*tiers.Pending, []*Read) {
 	return pending[0], reads
 }
 
-func TestRunEndsAtPlacedRead(t *testing.T) {
+func TestRunOfConsecutiveWritesEndsAtQueuedRead(t *testing.T) {
 	o := NewOutbox()
 	add := func(n int) {
 		for range n {

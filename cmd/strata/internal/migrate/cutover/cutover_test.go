@@ -346,7 +346,7 @@ func crashAndRecover(t *testing.T, to System, crash, victim string, at int) (rea
 	return reached
 }
 
-func TestConcurrentCommands(t *testing.T) {
+func TestCutoverSucceedsAfterConcurrentSwitchesAndAbort(t *testing.T) {
 	for range 30 {
 		synctest.Test(t, func(t *testing.T) {
 			w := newFakeEnsemble(t)
@@ -363,7 +363,7 @@ func TestConcurrentCommands(t *testing.T) {
 	}
 }
 
-func TestPauseIncludesInterruption(t *testing.T) {
+func TestReportedDowntimeIncludesInterruptedCutover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFakeEnsemble(t)
 		c := Coordinator{Peers: peers, Transport: w}
@@ -380,7 +380,7 @@ func TestPauseIncludesInterruption(t *testing.T) {
 	})
 }
 
-func TestFenceAndUnfence(t *testing.T) {
+func TestFenceBlocksDirectoryAndUnfenceInstallsChosenData(t *testing.T) {
 	d := Dir(filepath.Join(t.TempDir(), "version-2"))
 	if err := d.Probe(); errors.Is(err, errors.ErrUnsupported) {
 		t.Skipf("fences require the atomic exchange of two paths: %v", err)

@@ -251,7 +251,7 @@ func TestFinalizeRequiresEveryServerOnStrata(t *testing.T) {
 	})
 }
 
-func TestSwitchWithAgentOfRelease030(t *testing.T) {
+func TestSwitchSendsNoUnknownStepToAgentOfRelease030(t *testing.T) {
 	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		var unknown atomic.Bool
 		w.afterCall = func(h *fakeHost, q *Request, r *Response) {
@@ -270,7 +270,7 @@ func TestSwitchWithAgentOfRelease030(t *testing.T) {
 	})
 }
 
-func TestRecordOfRelease030Resumes(t *testing.T) {
+func TestCutoverResumesFromRecordOfRelease030(t *testing.T) {
 	const record = `{"Generation": 0, "Plan": {"ID": "original", "System": "zookeeper", "Previous": "",
 "Source": "", "Position": {"Epoch": 0, "Index": 0, "Zxid": 0, "NextZxid": 0, "Digest": 0, "Obstacle": ""},
 "Key": null, "Time": "0001-01-01T00:00:00Z"}, "Started": true, "Promised": 1, "AcceptedBallot": 0,

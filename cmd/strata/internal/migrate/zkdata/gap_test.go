@@ -21,7 +21,7 @@ func createTxn(zxid tiers.Zxid, path string, creates int32) []byte {
 	return txnOf(zxid, txnCreate, appendInt32(append(b, 0), creates))
 }
 
-func TestLogsMissingBetweenEpochs(t *testing.T) {
+func TestLoadRejectsLogsMissingBetweenEpochs(t *testing.T) {
 	const e1, e2 = firstOfEnsemble, 2<<32 | 1
 	a := createTxn(e1, "/a", 1)
 	set := func(version int32) []byte {

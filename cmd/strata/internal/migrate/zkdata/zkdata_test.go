@@ -226,7 +226,7 @@ func FuzzTxn(f *testing.F) {
 	})
 }
 
-func TestMutatedTransactions(t *testing.T) {
+func TestMutatedTransactionsApplyOrReturnErrCorrupt(t *testing.T) {
 	random, tree := rand.New(rand.NewPCG(3, 4)), must(Load(dirsAt(gzipTorn))).Tree
 	must(0, eachTxn(bytes.NewReader(must(os.ReadFile(gzipTorn+"/log.e1"))), func(txn []byte) error {
 		for range 20 {

@@ -26,7 +26,7 @@ type planted struct {
 }
 
 var plantedBugs = flag.Int(
-	"planted.bugs", 0, "limit TestPlanted to the first n bugs; 0 runs all",
+	"planted.bugs", 0, "limit TestInjectedBugsAreDetected to the first n bugs; 0 runs all",
 )
 
 // plantedSeeds is the number of seeds within which a bug must be detected. The rarest bug appears
@@ -320,13 +320,13 @@ var plantedCases = []planted{
 	},
 }
 
-// TestPlanted checks that the fault suite detects each planted bug with one of the expected checks,
-// and that every seed that fails with the bug passes without it.
+// TestInjectedBugsAreDetected checks that the fault suite detects each planted bug with one of the
+// expected checks, and that every seed that fails with the bug passes without it.
 //
 // A seed does not fix the goroutine schedule, so a bug can cause another failure first: a member
 // whose committed entries were overwritten may refuse to restart before any client sees the loss.
 // The search then continues with the next seed.
-func TestPlanted(t *testing.T) {
+func TestInjectedBugsAreDetected(t *testing.T) {
 	longtest.Require(t)
 	bugs := plantedCases
 	if *plantedBugs > 0 {
@@ -399,7 +399,7 @@ func (p *planted) run(t *testing.T, seed uint64, f flaw) string {
 
 // A leader that does not verify its snapshots sends a corrupt one. The follower keeps its own
 // snapshot and can restart.
-func TestPlantedCorruptSnapshotIsRejectedByFollower(t *testing.T) {
+func TestInjectedBugsCorruptSnapshotIsRejectedByFollower(t *testing.T) {
 	longtest.Require(t)
 	var faulty string
 	runWithSimDisks(t, 3, func(c *Config) {

@@ -25,7 +25,7 @@ type plantedSessionBug struct {
 }
 
 var plantedBugs = flag.Int("planted.bugs", 0,
-	"number of bugs that each TestPlanted test injects; 0 means all")
+	"number of bugs that each TestInjectedBugs test injects; 0 means all")
 
 // selectPlanted returns the bugs that the -planted.bugs flag selects.
 func selectPlanted[T any](bugs []T) []T {
@@ -139,8 +139,9 @@ func flawedStats(flaw func(*tiers.Stat)) func(*Config) {
 	}
 }
 
-// TestPlantedLives injects known bugs and checks that TestOneLife detects each of them.
-func TestPlantedLives(t *testing.T) {
+// TestInjectedBugsAreDetectedBySessionFaultSuite injects known bugs and checks that
+// TestSessionAndEphemeralsShareLifetime detects each of them.
+func TestInjectedBugsAreDetectedBySessionFaultSuite(t *testing.T) {
 	longtest.Require(t)
 	bugs := []plantedSessionBug{
 		{

@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestPlanted validates the checks: each planted bug causes the expected violation within 60 seeds,
-// and the same seed passes without the bug.
-func TestPlanted(t *testing.T) {
+// TestInjectedBugsAreDetected validates the checks: each planted bug causes the expected violation
+// within 60 seeds, and the same seed passes without the bug.
+func TestInjectedBugsAreDetected(t *testing.T) {
 	for _, x := range []struct {
 		name       string
 		plantedBug plantedBug

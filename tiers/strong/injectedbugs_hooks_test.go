@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
-// flaw is a bug that TestPlanted injects to show that the fault checks detect it.
+// flaw is a bug that TestInjectedBugsAreDetected injects to show that the fault checks detect it.
 type flaw uint8
 
 const (

@@ -168,8 +168,9 @@ func repeatFault(
 	}
 }
 
-// TestPlantedFleets injects known bugs and checks that TestFleetFaults detects each of them.
-func TestPlantedFleets(t *testing.T) {
+// TestInjectedBugsAreDetectedByAgentFaultSuite injects known bugs and checks that TestFleetFaults
+// detects each of them.
+func TestInjectedBugsAreDetectedByAgentFaultSuite(t *testing.T) {
 	longtest.Require(t)
 	slow := nemesis.Delay{Low: 20 * time.Millisecond, High: 60 * time.Millisecond}
 	bugs := []struct {
