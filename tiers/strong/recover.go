@@ -263,7 +263,7 @@ func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 func resetCluster(t *tree.Tree, a Alone) error {
 	key := make([]byte, 32)
 	rand.Read(key)
-	if err := t.Rebirth(a.Time.UnixMilli(), key, a.Identity); err != nil {
+	if err := t.Reseed(a.Time.UnixMilli(), key, a.Identity); err != nil {
 		return fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return nil

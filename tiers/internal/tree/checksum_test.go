@@ -92,7 +92,7 @@ func randomChange(t *testing.T, w txnGenerator, tr *Tree, at int64, backup []byt
 	case 12:
 		if n%4 == 0 {
 			return func(x *Tree) {
-				if err := x.Rebirth(at, fmt.Append(nil, n), [16]byte{}); err != nil {
+				if err := x.Reseed(at, fmt.Append(nil, n), [16]byte{}); err != nil {
 					t.Fatal(err)
 				}
 			}

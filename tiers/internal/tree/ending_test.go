@@ -145,7 +145,7 @@ func TestRestoreDeletesEphemeralsOfEndingSession(t *testing.T) {
 	if err := born.Restore(bytes.NewReader(raw)); err != nil {
 		t.Fatal(err)
 	}
-	if err := born.Rebirth(9, []byte("key"), [16]byte{1}); err != nil {
+	if err := born.Reseed(9, []byte("key"), [16]byte{1}); err != nil {
 		t.Fatal(err)
 	}
 	for _, x := range []*Tree{d.Tree, born} {

@@ -273,12 +273,12 @@ func TestRestoreAddsRevisionsAndCarriesHistory(t *testing.T) {
 			t.Errorf("revisions of %s = %s, want %s", path, got, want)
 		}
 	}
-	if err := d.Rebirth(9000, []byte("another"), [16]byte{9}); err != nil {
+	if err := d.Reseed(9000, []byte("another"), [16]byte{9}); err != nil {
 		t.Fatal(err)
 	}
 	d = d.reloaded() // the initial state of a new cluster
 	if d.version("/c/x", 3) != "1" || d.version("/c/x", 2) != "2" || d.version("/c/y", 3) != "1" {
-		t.Errorf("histories after Rebirth = %+v, %+v; want the revisions from before it",
+		t.Errorf("histories after Reseed = %+v, %+v; want the revisions from before it",
 			d.revisions("/c/x"), d.revisions("/c/y"))
 	}
 }

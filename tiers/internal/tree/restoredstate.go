@@ -224,15 +224,15 @@ func (z *state) supersede(w *state, zxid tiers.Zxid, l counterGap, same bool) {
 	}
 }
 
-// Rebirth turns the tree into the initial state of a new cluster whose only member has the given
+// Reseed turns the tree into the initial state of a new cluster whose only member has the given
 // identity, possibly under a new name. It ends all sessions, advances zxids, sequence numbers and
 // member numbers, marks all other members as removed, and clears ConfigPath.
 //
 // The key must be newly generated for each call. It becomes the cluster's secret, so that members
 // and sessions of the old cluster are not accepted. The timestamp is the current time in Unix
-// milliseconds. Rebirth must be called before the tree is read. It fails if the tree's zxid is too
+// milliseconds. Reseed must be called before the tree is read. It fails if the tree's zxid is too
 // large to continue from.
-func (t *Tree) Rebirth(at int64, key []byte, identity [16]byte) error {
+func (t *Tree) Reseed(at int64, key []byte, identity [16]byte) error {
 	if t.zxid < 0 || t.zxid > maxZxid {
 		return errZxidTooLarge
 	}

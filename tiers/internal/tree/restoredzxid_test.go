@@ -12,14 +12,14 @@ import (
 
 const noon = zxidTimeOrigin + 7*365*dayMS // milliseconds, on a day in 2026
 
-// rebornTree returns the tree of a new cluster that is created from a snapshot.
-func rebornTree(t *testing.T, raw []byte, at int64, key string) *Tree {
+// reseededTree returns the tree of a new cluster that is created from a snapshot.
+func reseededTree(t *testing.T, raw []byte, at int64, key string) *Tree {
 	t.Helper()
 	x := New()
 	if err := x.Restore(bytes.NewReader(raw)); err != nil {
 		t.Fatal(err)
 	}
-	if err := x.Rebirth(at, []byte(key), [16]byte{1}); err != nil {
+	if err := x.Reseed(at, []byte(key), [16]byte{1}); err != nil {
 		t.Fatal(err)
 	}
 	return x
@@ -53,7 +53,7 @@ func TestZxidsIncreaseAcrossRepeatedRestores(t *testing.T) {
 				}
 			}
 		} else {
-			x = rebornTree(t, raw, now, fmt.Sprint("key", i))
+			x = reseededTree(t, raw, now, fmt.Sprint("key", i))
 		}
 		first := write(x, 9, now+1)
 		if first <= given {

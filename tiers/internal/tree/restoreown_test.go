@@ -21,11 +21,11 @@ func TestRestoreAdjustsControlZnodes(t *testing.T) {
 		d.must(0, put(store+"/chunk", "later"))
 		d.Raise(level)
 
-		reborn := d.reloaded()
-		if err := reborn.Rebirth(9000, []byte("key"), [16]byte{9}); err != nil {
+		reseeded := d.reloaded()
+		if err := reseeded.Reseed(9000, []byte("key"), [16]byte{9}); err != nil {
 			t.Fatal(err)
 		}
-		if got := !reborn.reloaded().exists(staged); got != want {
+		if got := !reseeded.reloaded().exists(staged); got != want {
 			t.Errorf("level %d: new cluster discarded staged values = %v, want %v", level, got, want)
 		}
 

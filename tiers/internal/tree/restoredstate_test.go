@@ -241,7 +241,7 @@ func TestStageRejectsInvalidSteps(t *testing.T) {
 	}
 }
 
-func TestRebirthResetsMembersAndAdvancesCounters(t *testing.T) {
+func TestNewClusterResetsMembersAndAdvancesCounters(t *testing.T) {
 	for seed := range uint64(10) {
 		w := txnGenerator{rand.New(rand.NewPCG(seed, 5))}
 		tr := New()
@@ -257,7 +257,7 @@ func TestRebirthResetsMembersAndAdvancesCounters(t *testing.T) {
 			t.Fatal(err)
 		}
 		const hour = 3600 * 1000
-		if err := tr.Rebirth(1000+hour, []byte("new"), [16]byte{1}); err != nil {
+		if err := tr.Reseed(1000+hour, []byte("new"), [16]byte{1}); err != nil {
 			t.Fatal(err)
 		}
 		checkCountersAdvance(t, &tr.content, &old.content)
