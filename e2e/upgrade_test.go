@@ -42,7 +42,7 @@ func buildNext(t *testing.T) string {
 	return build(t, `
 		cd .. && git ls-files -z -- ':!bench' | xargs -0 cp --parents -t "$1" && cd "$1"
 		grep -rl '_msgpack .*struct{}' --include='*.go' coord tiers | grep -v _test.go |
-			xargs perl -0pi -e 's/(_msgpack\s+struct\{\}.*?\n)\}/$1\tLater string\n}/sg'
+			xargs perl -0pi -e 's/(\n\t_msgpack\s+struct\{\}.*?\n)\}/$1\tLater string\n}/sg'
 		perl -pi -e 's/(NewestLevel Level = )(\d+)/$1 . ($2 + 1)/e' tiers/internal/tree/level.go
 		grep -rq 'Later string' --include='*.go' tiers/strong && grep -rq 'Later string' --include='*.go' tiers/eventual && ! git -C "$OLDPWD" diff --no-index --quiet tiers/internal/tree/level.go "$1/tiers/internal/tree/level.go"
 	`, "next")

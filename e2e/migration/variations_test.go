@@ -57,7 +57,7 @@ var variations = []variation{
 		},
 	},
 	{
-		name: "UDP port taken", layout: layout{voters: 2}, refusal: "UDP: --bind",
+		name: "UDP port taken", layout: layout{voters: 2}, refusal: "UDP: the member's address",
 		prepare: func(t *testing.T, e *ensemble) {
 			c, err := net.ListenPacket("udp", e.servers[1].quorum)
 			check(t, err)
