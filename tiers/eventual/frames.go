@@ -1,11 +1,13 @@
 package eventual
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -44,6 +46,22 @@ func hasGarbagePrefix(b []byte) bool {
 		}
 	}
 	return false
+}
+
+// nextFrame reads as many bytes as the next frame's header specifies, without verifying them. It
+// returns fewer at the end of the file, and only the header if the length is invalid.
+func nextFrame(r *bufio.Reader) ([]byte, error) {
+	b, err := r.Peek(frameHead)
+	if err == nil && bytes.HasPrefix(b, magic) && binary.BigEndian.Uint32(b[4:]) <= maxFrame {
+		b = make([]byte, frameHead+binary.BigEndian.Uint32(b[4:]))
+		var n int
+		n, err = io.ReadFull(r, b)
+		b = b[:n]
+	}
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = nil
+	}
+	return b, err
 }
 
 // readFrame decodes the first journal frame in b, and returns its length in bytes as n.
@@ -99,9 +117,9 @@ func appendFrame(b []byte, p *message) ([]byte, error) {
 	return append(b, body...), nil
 }
 
-// frames encodes records into journal frames of at most about maxBatchBytes each. If known is not
-// nil, its version vectors are stored in the last frame.
-func frames(rs []*crdt.Record, known *message) (fs [][]byte, err error) {
+// encodeFrames encodes records into journal frames of at most about maxBatchBytes, and calls write
+// with each. If known is not nil, its version vectors are stored in the last frame.
+func encodeFrames(rs []*crdt.Record, known *message, write func([]byte) error) error {
 	for len(rs) > 0 || known != nil {
 		n, size := 0, 0
 		for n < len(rs) && (n == 0 || size+rs[n].Size() <= maxBatchBytes) {
@@ -115,10 +133,12 @@ func frames(rs []*crdt.Record, known *message) (fs [][]byte, err error) {
 		p.records = rs[:n]
 		f, err := appendFrame(nil, p)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		fs = append(fs, f)
+		if err := write(f); err != nil {
+			return err
+		}
 		rs = rs[n:]
 	}
-	return fs, nil
+	return nil
 }

@@ -1,9 +1,10 @@
 package eventual
 
 import (
-	"bytes"
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -209,34 +210,50 @@ func (j *journal) replay(into *crdt.Map) (size int64, err error) {
 	})
 }
 
-// scan calls read at the start of each frame of the journal; read returns the frame's length. scan
-// returns the size of the file, excluding a torn final frame.
+// scan calls read with each frame of the journal; read returns the frame's length. scan returns the
+// size of the file, excluding a torn final frame. It holds only one frame in memory, because the
+// file can exceed the memory limit.
 func (j *journal) scan(read func([]byte) (int, error)) (size int64, err error) {
-	b, err := os.ReadFile(j.path)
+	f, err := os.Open(j.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
 	}
 	if err != nil {
 		return 0, fmt.Errorf("eventual: read %s: %w", j.path, err)
 	}
-	at := 0
-	for at < len(b) {
-		n, err := read(b[at:])
+	defer f.Close()
+	for r := bufio.NewReaderSize(f, 64<<10); ; {
+		b, err := nextFrame(r)
+		if err != nil {
+			return 0, fmt.Errorf("eventual: read %s: %w", j.path, err)
+		} else if len(b) == 0 {
+			return size, nil
+		}
+		n, err := read(b)
 		if errors.Is(err, errVersion) {
 			return 0, fmt.Errorf("eventual: %s at byte %d: %w: written by a newer release: start that release instead",
-				j.path, at, err)
+				j.path, size, err)
+		} else if err != nil {
+			return size, j.checkTorn(f, size, err)
 		}
-		if err != nil {
-			if wholeFrameAfter(b[at:]) || at == 0 && hasGarbagePrefix(b) {
-				return 0, fmt.Errorf("%w: %s at byte %d: %w: move the file away and restart to resync its records from the other members", ErrCorrupt, j.path, at, err)
-			}
-			j.log.Warn("discarding an incomplete last write in the eventual tier's journal",
-				"file", j.path, "bytes", len(b)-at, "err", err)
-			break
-		}
-		at += n
+		size += int64(n)
 	}
-	return int64(at), nil
+}
+
+// checkTorn returns ErrCorrupt unless the invalid frame at the given offset can be the result of a
+// crash during the last write.
+func (j *journal) checkTorn(f io.ReaderAt, at int64, cause error) error {
+	const maxWrite = frameHead + maxFrame
+	b, err := io.ReadAll(io.NewSectionReader(f, at, maxWrite+1))
+	if err != nil {
+		return fmt.Errorf("eventual: read %s: %w", j.path, err)
+	}
+	if len(b) > maxWrite || wholeFrameAfter(b) || at == 0 && hasGarbagePrefix(b) {
+		return fmt.Errorf("%w: %s at byte %d: %w: move the file away and restart to resync its records from the other members", ErrCorrupt, j.path, at, cause)
+	}
+	j.log.Warn("discarding an incomplete last write in the eventual tier's journal",
+		"file", j.path, "bytes", len(b), "err", cause)
+	return nil
 }
 
 // merge merges one journal frame into the map. Tombstones are aged from the time at which they were
@@ -265,13 +282,21 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 // rewrite atomically replaces the journal file with one that contains only the given records and
 // version vectors.
 func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
-	fs, err := frames(rs, known)
+	temp, err := atomicfile.Create(j.path, journalFile+".*")
 	if err != nil {
 		return fmt.Errorf("eventual: write %s: %w", j.path, err)
 	}
-	b := bytes.Join(fs, nil)
-	if err := replaceFile(j.path, b); err != nil {
+	var size int64
+	err = encodeFrames(rs, known, func(frame []byte) error {
+		size += int64(len(frame))
+		_, err := temp.Write(frame)
 		return err
+	})
+	if err == nil {
+		err = temp.Commit()
+	}
+	if err != nil {
+		return fmt.Errorf("eventual: write %s: %w", j.path, errors.Join(err, temp.Discard()))
 	}
 	f, err := os.OpenFile(j.path, os.O_WRONLY, 0)
 	if err != nil {
@@ -280,7 +305,7 @@ func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 	if j.file != nil {
 		err = j.file.Close()
 	}
-	j.file, j.size, j.base = f, int64(len(b)), int64(len(b))
+	j.file, j.size, j.base = f, size, size
 	if err != nil {
 		return fmt.Errorf("eventual: close %s: %w", j.path, err)
 	}
@@ -369,15 +394,11 @@ func (j *journal) flush(stopping bool) (err error) {
 }
 
 func (j *journal) write(rs []*crdt.Record, known *message) error {
-	fs, err := frames(rs, known)
-	if err != nil {
-		return err
-	}
 	j.dirty = j.dirty || len(rs) > 0
 	if known != nil {
 		j.dirty, j.vectorSavedAt = false, time.Now()
 	}
-	for _, f := range fs {
+	return encodeFrames(rs, known, func(f []byte) error {
 		if _, err := j.file.WriteAt(f, j.size); err != nil {
 			return errors.Join(err, j.file.Truncate(j.size))
 		}
@@ -385,8 +406,8 @@ func (j *journal) write(rs []*crdt.Record, known *message) error {
 			return err
 		}
 		j.size += int64(len(f))
-	}
-	return nil
+		return nil
+	})
 }
 
 func (j *journal) close() error {

@@ -5,12 +5,22 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
+
+// frames returns the journal frames that hold the records and vectors.
+func frames(rs []*crdt.Record, known *message) (fs [][]byte, err error) {
+	err = encodeFrames(rs, known, func(f []byte) error {
+		fs = append(fs, f)
+		return nil
+	})
+	return fs, err
+}
 
 // shuffledJournal returns a directory whose journal has n records in random order, as a compaction
 // leaves them.
@@ -60,5 +70,35 @@ func BenchmarkRestart(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func liveHeap() int64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
+}
+
+// A journal can be several times as large as the data, and thus exceed the memory limit.
+func TestJournalScanDoesNotLoadWholeFile(t *testing.T) {
+	const size = 32 << 20
+	rs, value := instances(32), make([]byte, size/32)
+	for _, r := range rs {
+		r.Data = value
+	}
+	j := &journal{path: filepath.Join(t.TempDir(), journalFile), log: testLogger()}
+	if err := j.rewrite(rs, nil); err != nil {
+		t.Fatal(err)
+	}
+	defer j.file.Close()
+	before, peak := liveHeap(), int64(0)
+	n, err := j.scan(func(b []byte) (int, error) {
+		peak = max(peak, liveHeap()-before)
+		return verifyFrame(b)
+	})
+	if err != nil || n < size || peak > size/4 {
+		t.Errorf("scan() = %d, %v with %d bytes in memory, want at least %d with at most %d",
+			n, err, peak, size, size/4)
 	}
 }
