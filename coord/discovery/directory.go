@@ -60,6 +60,7 @@ type followed struct {
 // NewDirectory returns a Directory of the services below dir. The integer argument is the maximum
 // number of services that it watches at a time. The options are passed to [Follow].
 func NewDirectory(node Reader, dir string, limit int, opts ...Option) *Directory {
+	opts = append([]Option{func(o *options) { o.reread = true }}, opts...)
 	d := &Directory{node: node, dir: dir, limit: limit, opts: opts, all: make(map[string]*followed)}
 	d.running, d.stop = context.WithCancel(context.Background())
 	d.work.Go(d.evictIdle)

@@ -18,6 +18,9 @@ const (
 	// pollTimeout limits a watcher's periodic check that it is up to date. It is longer than a
 	// leader election.
 	pollTimeout = 3 * time.Second
+	// rereadInterval is the minimum interval at which the watchers of a Directory reread all
+	// instances. They serve other clients, and an ACL change triggers no event.
+	rereadInterval = 23 * time.Second
 	// maxAge is how stale a watcher's data may be before the watcher considers itself partitioned.
 	// It is much longer than the intervals at which members and agents normally synchronize.
 	maxAge = 30 * time.Second
@@ -58,6 +61,10 @@ func (w *Watcher) poll(ctx context.Context) (changed bool) {
 	}
 	if w.partitioned = err; err == nil {
 		w.noteAsOf(began)
+		if !w.lastReread.IsZero() && began.Sub(w.lastReread) >= rereadInterval {
+			w.lastReread = began
+			w.events.Notify(tiers.Event{Path: w.dir})
+		}
 	}
 	changed = w.commit(changed)
 	// Staleness is not an error on a gossip-replicated path, because changes on this side of a

@@ -34,6 +34,7 @@ type options struct {
 	part    float64 // see KeepLost
 	confirm Check   // the zero Check disables Confirm
 	file    string  // see RememberIn
+	reread  bool    // see rereadInterval
 }
 
 func optionsOf(opts []Option) options {

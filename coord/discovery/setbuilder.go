@@ -72,7 +72,7 @@ func (b *setBuilder) learn(id string, is, last *Instance, now time.Time) bool {
 	case was == nil && is == nil:
 		return false
 	case was != nil && is != nil:
-		if was.Form == is.Form && bytes.Equal(was.Data, is.Data) {
+		if was.Form == is.Form && bytes.Equal(was.Data, is.Data) && was.State == is.State {
 			return false
 		}
 		if is.Since.Equal(now) && is.State == was.State {

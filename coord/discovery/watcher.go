@@ -42,6 +42,7 @@ type Watcher struct {
 	losses      lossQueries
 	cache       *cacheFile // nil without RememberIn
 	generation  uint32     // tiers.Contract.Generation of builder
+	lastReread  time.Time  // see rereadInterval; zero if the watcher does not reread
 
 	mu   sync.Mutex
 	err  error     // guarded by mu
@@ -71,6 +72,9 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	w.builder.set.number = uint64(time.Now().UnixMicro())
 	w.set.Store(w.builder.set)
 	w.losses.timer = time.NewTimer(pollInterval)
+	if o.reread {
+		w.lastReread = time.Now()
+	}
 	if o.file != "" {
 		w.cache = &cacheFile{file: o.file}
 	}

@@ -214,3 +214,19 @@ func TestKeptServicesAreListed(t *testing.T) {
 		}
 	})
 }
+
+func TestInstanceACLChangeTakesEffectWithin30Seconds(t *testing.T) {
+	withCatalog(t, catalog.Config{}, func(t *testing.T, x tree, c *catalog.Catalog) {
+		const path = "/services/a/1:1"
+		x.do(create("/services/a", ""), create(path, ""))
+		instancesOf(t, c, "a")
+		open := tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: tiers.OpenACL, Version: tiers.AnyVersion}
+		for want, op := range []tiers.Op{restricted(open), open} {
+			x.do(op)
+			<-time.After(30 * time.Second)
+			if got := instancesOf(t, c, "a").Len(); got != want {
+				t.Errorf("instances with the ACL %v = %d, want %d", op.ACL, got, want)
+			}
+		}
+	})
+}
