@@ -96,13 +96,16 @@ func (b *Budget) allLoaded() bool {
 }
 
 // Review starts to enforce a derived limit if the data leaves an eighth of the budget free, or if a
-// voter already enforces a limit that is no higher.
+// voter already enforces a limit that is no higher, and the data is within an eighth of it.
 func (b *Budget) Review() {
 	if b.limit == 0 || b.enforced.Load() || !b.allLoaded() {
 		return
 	}
-	cluster := b.Cluster().Bytes
-	if b.Used() <= b.own.Bytes/8*7 || cluster != 0 && cluster <= b.own.Bytes {
+	maxUsed := b.own.Bytes / 8 * 7
+	if cluster := b.Cluster().Bytes; cluster != 0 && cluster <= b.own.Bytes {
+		maxUsed = b.own.Bytes / 8 * 9
+	}
+	if b.Used() <= maxUsed {
 		b.enforced.Store(true)
 	}
 }

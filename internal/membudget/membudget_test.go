@@ -55,6 +55,7 @@ func TestExistingDataExemptsOnlyNewDerivedLimit(t *testing.T) {
 		"restart":             {open: NewDerived, used: full, previous: limit},
 		"lowered limit":       {open: NewDerived, used: full, previous: 2 * limit, exempt: true},
 		"joins equal voters":  {open: NewDerived, used: full, voters: full},
+		"upgrade, new voter":  {open: NewDerived, used: 2 * full, voters: full, exempt: true},
 	} {
 		b, used := x.open("one", limit), x.used
 		b.Resume(x.previous)
@@ -62,6 +63,7 @@ func TestExistingDataExemptsOnlyNewDerivedLimit(t *testing.T) {
 		b.Loaded(Replicated) // the data of the other tier is still unknown
 		b.Track(Eventual, func() int64 { return used })
 		b.Loaded(Eventual)
+		b.SetCluster(Cap{}) // the other voter has left
 		err := b.Admit(full, false)
 		if b.Status().Exempt != x.exempt || errors.Is(err, tiers.ErrNoSpace) == x.exempt {
 			t.Errorf("%s: status = %+v, Admit = %v; want exempt %v", name, b.Status(), err, x.exempt)
