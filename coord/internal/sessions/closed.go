@@ -44,23 +44,28 @@ func (c *closedSet) has(id tiers.SessionID) bool {
 }
 
 // announceClose records that the session is closed, reports that to the other members, and then
-// completes p. The report cannot confirm the close of a session that may own locks.
+// completes p. The report cannot confirm the close of a session that may own locks, so such a close
+// does not wait for it.
 func (m *Manager) announceClose(id tiers.SessionID, owns bool, p *tiers.Pending) {
 	m.mu.Lock()
 	m.closedIDs.add(id)
 	m.mu.Unlock()
 	done := func(majority bool) {
 		r := lease.UnconfirmedClose()
-		if majority && !owns {
+		if majority {
 			r.Zxid = m.cfg.Replicated.Zxid()
 		}
 		p.Complete(r, nil)
 	}
-	if m.cfg.Peers == nil {
-		done(true)
-		return
+	switch {
+	case m.cfg.Peers == nil:
+		done(!owns)
+	case owns:
+		m.cfg.Peers.ReportClosed(id, func(bool) {})
+		done(false)
+	default:
+		m.cfg.Peers.ReportClosed(id, done)
 	}
-	m.cfg.Peers.ReportClosed(id, done)
 }
 
 // closedElsewhere records another member's report of a closed session. If this member still hosts

@@ -263,3 +263,17 @@ func TestPendingAttachFailsWhenReadOnlyModeBegins(t *testing.T) {
 		}
 	})
 }
+
+func TestLockHolderCloseInReadOnlyModeDoesNotWaitForPeers(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
+		m := c.members[0]
+		l, _ := m.open(10 * time.Second)
+		m.mustCreate(l.ID, "/locks/1")
+		c.net.Partition([]string{"10.0.0.1"}, []string{"10.0.0.2"})
+		m.strong.setReadOnly(true)
+		before := time.Now()
+		if _, err := m.Close(t.Context(), l).Wait(t.Context()); err != nil || time.Since(before) > 0 {
+			t.Errorf("Close() took %v and returned %v, want immediate success", time.Since(before), err)
+		}
+	})
+}
