@@ -60,7 +60,7 @@ func TestRouteWithUnreadableZnodeSharesOneFeed(t *testing.T) {
 	})
 }
 
-func TestPipelinedWatchesOnLargeRouteStartFewFeeds(t *testing.T) {
+func TestPipelinedWatchesOnRouteWithLargeValueLimitFeedStarts(t *testing.T) {
 	inEachTopology(t, Config{MirrorBytes: 2 << 20}, func(t *testing.T, c *cluster, a *Agent) {
 		c.do(set("/config/a", strings.Repeat("x", 600_000)))
 		watchPipelined(c, a, 600, new(eventCounter))

@@ -72,7 +72,7 @@ func TestFailedSyncKeepsCertificate(t *testing.T) {
 	}
 }
 
-func TestCAOutlivesCertificates(t *testing.T) {
+func TestAddExtendsCALifetimeAndPreservesTrust(t *testing.T) {
 	for _, years := range []time.Duration{1, 19, 20, 21, 100} {
 		f := newTestFolder(t, years*Year)
 		for _, name := range []string{"one", "two"} {

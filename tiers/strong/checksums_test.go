@@ -247,7 +247,7 @@ func TestDivergedNonVoterIsQuarantined(t *testing.T) {
 	})
 }
 
-func TestNonVotersDoNotOutvoteVoter(t *testing.T) {
+func TestVoterChecksumOverridesNonVoterMajority(t *testing.T) {
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
 		for _, m := range c.others(leader) {
 			if err := leader.tier.Demote(m.name); err != nil {
