@@ -31,9 +31,10 @@ type run struct {
 	name          string
 	started, seen time.Time
 	replaces      bool // it joined during a rolling replacement
+	crashed       bool // it was last seen as a suspect
 }
 
-// hold records the changes of the group, and sets heldUntil for the participants in l.
+// hold records the changes of the group, and sets heldUntil and crashing for the participants in l.
 func (h *history) hold(s *State, now time.Time, l *lineup) {
 	for id, seat := range s.Seats {
 		if _, present := l.participants[id]; !present && len(s.Assignments[id]) == 0 &&
@@ -43,7 +44,11 @@ func (h *history) hold(s *State, now time.Time, l *lineup) {
 	}
 	running := h.recordRuns(s, now, l)
 	ended := make(map[string][]time.Time) // the starts of the processes that have ended, by name
+	crashes := make(map[string]int)       // by name
 	for process, r := range h.runs {
+		if r.crashed && r.seen.Before(now) { // its session has ended too
+			crashes[r.name]++
+		}
 		if running[process] == "" {
 			ended[r.name] = append(ended[r.name], r.started)
 		}
@@ -56,6 +61,10 @@ func (h *history) hold(s *State, now time.Time, l *lineup) {
 		if until := r.probation(ended[r.name]); now.Before(until) {
 			in.heldUntil, in.flapping = until, true
 		}
+		l.participants[id] = in
+	}
+	for id, in := range l.participants {
+		in.crashing = (in.flapping || in.suspect) && crashes[s.Instances[id].Name] >= crashLoopEnds
 		l.participants[id] = in
 	}
 }
@@ -85,7 +94,8 @@ func (h *history) recordRuns(s *State, now time.Time, l *lineup) (running map[st
 			h.runs[record.Process] = &run{name: record.Name, started: now,
 				replaces: record.Stateful && now.Before(h.retiredAt.Add(evenOutDelay))}
 		}
-		if h.runs[record.Process].seen = now; !in.suspect {
+		r := h.runs[record.Process]
+		if r.seen, r.crashed = now, in.suspect; !in.suspect {
 			running[record.Process] = id
 		}
 	}

@@ -21,6 +21,7 @@ type participant struct {
 	excused                           Excuses
 	heldUntil                         time.Time // rebalancing gives it no primaries until then; see history
 	flapping                          bool      // heldUntil is due to a crash loop
+	crashing                          bool      // its processes keep crashing, so it fails as a primary
 	stateful                          bool      // see Record
 	retiring                          bool      // it has no weight on request, as opposed to temporarily
 	unhealthy                         bool      // it cannot be a primary
@@ -35,7 +36,8 @@ func (a *participant) equal(b *participant) bool {
 		slices.Equal(a.stalled, b.stalled) && slices.Equal(a.unloadable, b.unloadable) &&
 		slices.Equal(a.unstablePrimaries, b.unstablePrimaries) &&
 		slices.Equal(a.unstableCopies, b.unstableCopies) && a.excused.equal(b.excused) &&
-		a.heldUntil.Equal(b.heldUntil) && a.flapping == b.flapping && a.retiring == b.retiring
+		a.heldUntil.Equal(b.heldUntil) && a.flapping == b.flapping && a.retiring == b.retiring &&
+		a.crashing == b.crashing
 }
 
 // instance is the planner's state for a participant.
@@ -88,17 +90,17 @@ func (in *instance) reported(role Role) []int {
 }
 
 // failed reports whether the instance has recently missed the deadline to load shard n (Secondary)
-// or to become its ready primary (Primary).
+// or to become its ready primary (Primary). A crashing instance cannot report that itself.
 func (in *instance) failed(n int, role Role) bool {
 	_, overdue := in.overdue[taskKey{n, role}]
-	return overdue || contains(in.reported(role), n)
+	return overdue || contains(in.reported(role), n) || role == Primary && in.crashing
 }
 
 // unstable reports whether the instance's callback for a role has recently failed after calling
 // ready, and has not been ready for long since.
 func (in *instance) unstable(n int, role Role) bool {
 	if role == Primary {
-		return contains(in.unstablePrimaries, n)
+		return in.crashing || contains(in.unstablePrimaries, n)
 	}
 	return contains(in.unstableCopies, n)
 }

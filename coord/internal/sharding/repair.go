@@ -96,16 +96,22 @@ func (p *planner) advance(n int) {
 func (p *planner) viable(n int, m *move) bool {
 	s := &p.shards[n]
 	switch {
+	case m.reason == reasonStalled:
+		return m.from == s.primary && p.canRescue(n, m.to) && !p.ready(n)
 	case !m.to.available() || p.cannotLoad(n, m.to) || s.copyOn(m.from) == nil:
 		return false
 	case m.role == Secondary:
 		return m.from != s.primary
-	case m.from != s.primary || m.to.failed(n, Primary):
-		return false
-	case m.reason == reasonStalled:
-		return !p.ready(n)
 	}
-	return !m.to.avoidPrimaries
+	return m.from == s.primary && !m.to.failed(n, Primary) && !m.to.avoidPrimaries
+}
+
+// canRescue reports whether the instance may replace the stalled primary of shard n. A draining
+// instance may if it still has the data.
+func (p *planner) canRescue(n int, in *instance) bool {
+	hasCopy := p.shards[n].copyOn(in) != nil && p.loaded(n, in)
+	return (in.available() || hasCopy && in.canLead() && !in.suspect) &&
+		!in.failed(n, Primary) && !p.cannotLoad(n, in)
 }
 
 // cancelMove abandons the move of shard n, if any. A copy that the move has added becomes surplus.
@@ -176,9 +182,7 @@ func (p *planner) replaceStalled(n int) {
 		s.move != nil && s.move.reason == reasonStalled {
 		return
 	}
-	to := pick(n, p.order, func(in *instance) bool {
-		return in.available() && !in.failed(n, Primary) && !p.cannotLoad(n, in)
-	}, p.bySuitability(n))
+	to := pick(n, p.order, func(in *instance) bool { return p.canRescue(n, in) }, p.bySuitability(n))
 	if to == nil {
 		return
 	}
@@ -261,8 +265,11 @@ func (p *planner) fill(n int) {
 }
 
 // secure reports whether shard n has a ready primary, and reliable data in all copies that are to
-// stay.
-func (p *planner) secure(n int) bool { return p.ready(n) && p.replicated(n) }
+// stay. The session of a crashed instance shows its copies as loaded until it expires.
+func (p *planner) secure(n int) bool {
+	return p.ready(n) && p.replicated(n) && !slices.ContainsFunc(p.shards[n].copies,
+		func(c *shardCopy) bool { return !c.surplus && c.suspect })
+}
 
 func (p *planner) replicated(n int) bool {
 	return !slices.ContainsFunc(p.shards[n].copies,
