@@ -57,9 +57,12 @@ func caughtUpZxid(r Replicated) tiers.Zxid {
 
 // arrivalZxid returns the zxid at which the session's client arrived at this member, for
 // tiers.Op.AsOf. If the client arrived before the member had caught up, the current zxid is used
-// and saved. Callers hold Manager.mu.
+// and saved, unless the client has left. Callers hold Manager.mu.
 func (s *session) arrivalZxid(r Replicated) tiers.Zxid {
 	if s.asOf == 0 {
+		if s.cut == nil && !s.closing {
+			return 1 // precedes every move, because the client may be attached elsewhere
+		}
 		s.asOf = caughtUpZxid(r)
 	}
 	return s.asOf

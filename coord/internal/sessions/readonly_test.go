@@ -277,3 +277,32 @@ func TestLockHolderCloseInReadOnlyModeDoesNotWaitForPeers(t *testing.T) {
 		}
 	})
 }
+
+func TestStartingMemberDoesNotTakeSessionOfDepartedClient(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
+		a, b := c.members[0], c.members[1]
+		l, _ := b.open(10 * time.Second)
+		b.mustCreate(l.ID, "/services/1")
+		advance(tick)
+		setStarting := func(starting bool) {
+			a.strong.mu.Lock()
+			a.strong.stale = starting
+			a.strong.mu.Unlock()
+			a.strong.setReadOnly(starting)
+		}
+		setStarting(true)
+		visit, err := a.AttachReadOnly(t.Context(), l.ID, l.Password[:], l.Timeout, func(error) {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.Detach(visit)
+		_, h := b.mustAttach(l)
+		advance(tick)
+		setStarting(false)
+		advance(3 * tick)
+		h.expectDisconnect(t, nil)
+		if at, _ := c.hostOf(l.ID); at.member != b.number {
+			t.Errorf("host = member %d, want member %d", at.member, b.number)
+		}
+	})
+}
