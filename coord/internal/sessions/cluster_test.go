@@ -380,7 +380,9 @@ func (s *strong) apply(txn *tiers.Txn) error {
 		c.mu.Unlock()
 		c.forEachReplica(func(s *strong) {
 			to.Hosted = s.m.number == self.member && s.m.incarnation == self.incarnation
-			s.onMove(to)
+			if _, caughtUp := s.Freshness(); to.Hosted || caughtUp { // as in a member
+				s.onMove(to)
+			}
 		})
 		return nil
 	case live && at != self:

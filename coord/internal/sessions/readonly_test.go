@@ -291,11 +291,10 @@ func TestStartingMemberDoesNotTakeSessionOfDepartedClient(t *testing.T) {
 			a.strong.setReadOnly(starting)
 		}
 		setStarting(true)
-		visit, err := a.AttachReadOnly(t.Context(), l.ID, l.Password[:], l.Timeout, func(error) {})
-		if err != nil {
-			t.Fatal(err)
-		}
+		b.stop()
+		visit, _ := a.mustAttach(l)
 		a.Detach(visit)
+		b.start()
 		_, h := b.mustAttach(l)
 		advance(tick)
 		setStarting(false)
