@@ -3,6 +3,7 @@
 package strong
 
 import (
+	"flag"
 	"testing"
 	_ "unsafe" // for go:linkname
 
@@ -61,6 +62,9 @@ func injectTornVotes(c *faultCluster) {
 	}
 }
 
+var rareBugs = flag.Bool("consensus.rare", false,
+	"also inject the bugs that take hundreds of seeds to find")
+
 func TestConsensusFindsInjectedBugs(t *testing.T) {
 	longtest.Require(t)
 	for _, bug := range []struct {
@@ -74,6 +78,9 @@ func TestConsensusFindsInjectedBugs(t *testing.T) {
 		{"torn vote", injectTornVotes, voteRestriction, 8000},
 	} {
 		t.Run(bug.name, func(t *testing.T) {
+			if bug.seeds > 1000 && !*rareBugs {
+				t.Skip("the search can take an hour: run .ci/explore, or pass -consensus.rare")
+			}
 			for seed := uint64(1); seed <= bug.seeds; seed++ {
 				var result consensusResult
 				t.Run("seed", func(t *testing.T) { result = runConsensusSeed(t, seed, bug.inject) })
