@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -147,10 +148,10 @@ func TestMonitoringReportsLeaderAndReadOnlyMode(t *testing.T) {
 		Voters: 2, Observers: 1, SyncedObservers: 1, LocalSessions: 5, Term: 4, Zxid: 7,
 		Fsync: zkcompat.Measure{Count: 4, Sum: 6 * time.Millisecond, Max: 3 * time.Millisecond},
 	}
-	var readOnly bool
+	var readOnly atomic.Bool
 	ts := newTestServer(t, func(c *zkcompat.Config) {
-		c.Server = func() zkcompat.ServerInfo { i := info; i.ReadOnly = readOnly; return i }
-		c.ReadOnly = func() bool { return readOnly }
+		c.Server = func() zkcompat.ServerInfo { i := info; i.ReadOnly = readOnly.Load(); return i }
+		c.ReadOnly = readOnly.Load
 	})
 	for word, want := range map[string]string{
 		"srvr": `(?s)\nMode: leader\nNode count: 0\nProposal sizes last/min/max: 89/36/323\n$`,
@@ -171,7 +172,7 @@ func TestMonitoringReportsLeaderAndReadOnlyMode(t *testing.T) {
 			t.Errorf("command %s = %s, want %s", name, got, want)
 		}
 	}
-	readOnly = true
+	readOnly.Store(true)
 	if got := ts.fourLetterWord("srvr"); !strings.Contains(got,
 		"GMT\nREAD-ONLY mode; serving only read-only clients\nLatency") ||
 		!strings.Contains(got, "\nMode: read-only\n") || strings.Contains(got, "Proposal") {
