@@ -56,6 +56,7 @@ func TestJournalRecoversFromNearlyFullDisk(t *testing.T) {
 		for i := range many { // peers replicate regardless of this member's free space
 			put(fmt.Sprint("/n", i), 4<<20)
 		}
+		synctest.Wait() // Measure reads the state of the journal's goroutine
 		if err := disk.Measure(); err != nil || disk.Now().Free < 10<<20 {
 			t.Errorf("free space = %v, %v; want at least 10 MiB", disk.Now(), err)
 		}
@@ -63,6 +64,7 @@ func TestJournalRecoversFromNearlyFullDisk(t *testing.T) {
 			put(fmt.Sprint("/n", i), 1)
 		}
 		<-time.After(3 * retryDisk)
+		synctest.Wait() // Measure reads the state of the journal's goroutine
 		if err := disk.Measure(); err != nil || disk.Now().Short() {
 			t.Errorf("free space after shrinking = %v, %v; want no shortage", disk.Now(), err)
 		}
