@@ -47,7 +47,7 @@ func (s *State) Missed(now *State, scope tiers.Scope, since tiers.Zxid) []tiers.
 		return []tiers.EventType{tiers.NodeDeleted}
 	case s.Missing:
 		data, children = true, now.Stat.NumChildren > 0
-	case since > 0 && s.Exists && now.Stat.Czxid > since && OneShot(scope):
+	case since > 0 && s.Stat.Czxid != 0 && now.Stat.Czxid > since && OneShot(scope):
 		return []tiers.EventType{tiers.NodeDeleted} // and created again
 	case since > 0 && now.Exists:
 		data, children = now.Stat.Mzxid > since, now.Stat.Pzxid > since

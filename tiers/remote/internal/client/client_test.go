@@ -67,7 +67,8 @@ func (s faultyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error)
 		<-time.After(delay)
 		s.h.slow <- delay
 	}
-	if time.Now().Before(s.h.staleUntil) {
+	lags := q.Watch != nil && q.Watch.Rearm && q.Watch.Since > s.h.Tier.Zxid()
+	if lags || time.Now().Before(s.h.staleUntil) {
 		return tiers.View{}, &tiers.StaleError{Path: q.Path}
 	}
 	return s.Tier.Read(ctx, q)

@@ -52,6 +52,7 @@ func (ws *watchTable) restore(
 			left = append(left, k.s)
 		}
 	}
+	lost = append(lost, ws.withPersistentWatches(missed)...)
 	ws.poll()
 	ws.mu.Unlock()
 	ws.abandon(lost)
@@ -166,6 +167,29 @@ func (ws *watchTable) exchange(ctx context.Context, l *protocol.Link, all []*att
 type missedEvent struct {
 	tiers.Event
 	s *subscription
+}
+
+// withPersistentWatches returns the SessionWatchers that have missed an event and also have a
+// persistent watch. A missed event has no exact position among the events of that watch, so it
+// could repeat or overtake one. The caller must hold ws.mu.
+func (ws *watchTable) withPersistentWatches(missed []missedEvent) (all []subscriber) {
+	for _, m := range missed {
+		if m.s.session {
+			all = append(all, m.s.watchers...)
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	persistent := make(map[*watchOwner]bool)
+	for _, s := range ws.byNumber { // includes the watches whose confirmation is in the inbox
+		if s.session && !s.once() {
+			for _, w := range s.watchers {
+				persistent[w.watchOwner] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(w subscriber) bool { return !persistent[w.watchOwner] })
 }
 
 // reportMissed delivers missed events in commit order. A watcher receives only the earliest event of

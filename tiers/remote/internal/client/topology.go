@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"sync"
@@ -69,6 +70,16 @@ func (c *Client) Whereabouts() (cluster string, members []string) {
 	c.topology.mu.Lock()
 	defer c.topology.mu.Unlock()
 	return c.topology.cluster, c.topology.members
+}
+
+// cachedCluster returns the ID of the cluster to which the zxids of cached data belong. Until the
+// first connection, that is the cluster that an earlier run has pinned.
+func (c *Client) cachedCluster() string {
+	if cluster, _ := c.Whereabouts(); cluster != "" {
+		return cluster
+	}
+	pinned, _ := c.pin.get()
+	return cmp.Or(c.pin.predecessor(), pinned)
 }
 
 // Alone reports whether the cluster was last reported to have no quorum, either by the most

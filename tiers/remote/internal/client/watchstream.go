@@ -39,7 +39,7 @@ func (s watchStream) Join(q tiers.Query, stat tiers.Stat) bool {
 }
 
 func (s watchStream) Resume(r watch.Resumption) {
-	cluster, _ := s.c.Whereabouts()
+	cluster := s.c.cachedCluster()
 	ws, key := &s.c.watches, keyOf(r.Watcher, watchKey{r.Path, r.Scope}, r.Caller)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
@@ -101,7 +101,7 @@ func (s watchStream) Correct(ev tiers.Event) {
 
 func (s watchStream) Invalidator(root string, since tiers.Zxid) func() {
 	ws := &s.c.watches
-	cluster, _ := s.c.Whereabouts()
+	cluster := s.c.cachedCluster()
 	ws.mu.Lock()
 	readAt := ws.tick()
 	ws.mu.Unlock()
