@@ -2,13 +2,13 @@ package coord
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -86,16 +86,9 @@ func (c *testCluster) startAll() {
 	}
 }
 
-// stores opens the member's simulated disk. It also creates placeholder files, without which Open
-// would report lost state.
+// stores opens the member's simulated disk.
 func (m *testMember) stores() (*strong.Stores, error) {
-	for _, name := range []string{"log", "stable.db"} {
-		if err := os.MkdirAll(filepath.Join(m.dir, datadir.StrongDir, name), 0o700); err != nil {
-			return nil, err
-		}
-	}
-	log, stable, snapshots := m.disk.Open()
-	return &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}, nil
+	return clustertest.OpenRaftStores(m.disk, filepath.Join(m.dir, datadir.StrongDir))
 }
 
 // close stops all members.
@@ -163,13 +156,10 @@ func (c *testCluster) Start(name string) error {
 		defer close(done)
 		<-last
 		c.net.Up(m.host)
-		var join []string
-		for _, x := range c.members {
-			join = append(join, x.host+":7400")
-		}
 		cfg := Config{
-			Name: m.name, Dir: m.dir, Bind: m.host + ":7400", Network: c.net.Host(m.host), Join: join,
-			BootstrapExpect: len(c.members), Tick: time.Second, Logger: testLogger(m.name),
+			Name: m.name, Dir: m.dir, Bind: m.host + ":7400", Network: c.net.Host(m.host),
+			Join: c.addresses(), BootstrapExpect: len(c.members), Tick: time.Second,
+			Logger: testLogger(m.name),
 		}
 		if c.tune != nil {
 			c.tune(&cfg)

@@ -16,6 +16,9 @@ import (
 
 // testNetwork is a simulated network on which a test starts members of any number of clusters. The
 // other cluster fixtures are built on it.
+//
+// Tests in package coord cannot use coordtest, because it imports coord. A new test that needs only
+// the public API belongs in package coord_test, where it can.
 type testNetwork struct {
 	t         *testing.T
 	net       *simnet.Net
@@ -55,13 +58,19 @@ func (w *testNetwork) start(name, ip, dir string, expect int, join ...string) *N
 // open starts a member with the given configuration at ip.
 func (w *testNetwork) open(cfg Config, ip string) *Node {
 	w.t.Helper()
+	n, err := w.tryOpen(cfg, ip)
+	failOnError(w.t, err)
+	return n
+}
+
+// tryOpen is like open, but returns the error instead of failing the test.
+func (w *testNetwork) tryOpen(cfg Config, ip string) (*Node, error) {
 	cfg.Bind, cfg.Network = ip+":7400", w.net.Host(ip)
 	n, err := Open(w.t.Context(), cfg)
-	if err != nil {
-		w.t.Fatal(err)
+	if err == nil {
+		w.t.Cleanup(func() { n.Close() })
 	}
-	w.t.Cleanup(func() { n.Close() })
-	return n
+	return n, err
 }
 
 // addNode starts a member at an unused address.
@@ -95,16 +104,10 @@ func (w *testNetwork) startVoters(n int) (ns []*Node) {
 func (w *testNetwork) startRelease(
 	r *membership.Release, name, ip, dir string, expect int, join ...string,
 ) (*Node, error) {
-	w.t.Helper()
-	n, err := Open(w.t.Context(), Config{
-		Name: name, Dir: dir, Bind: ip + ":7400", Join: join, BootstrapExpect: expect,
-		Network: w.net.Host(ip),
-		Logger:  testLogger(name + "@" + ip), releaseOverride: r,
-	})
-	if err == nil {
-		w.t.Cleanup(func() { n.Close() })
-	}
-	return n, err
+	return w.tryOpen(Config{
+		Name: name, Dir: dir, Join: join, BootstrapExpect: expect,
+		Logger: testLogger(name + "@" + ip), releaseOverride: r,
+	}, ip)
 }
 
 // mustStartRelease is like startRelease, but fails the test on error.

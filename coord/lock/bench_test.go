@@ -11,7 +11,8 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// threeNodes starts three members in this process, on real time and with durable logs.
+// threeNodes starts three members in this process, on real time and with durable logs. It does not
+// use coordtest, whose simulated disks would leave the cost of fsync out of the results.
 func threeNodes(b *testing.B) (nodes []*coord.Node) {
 	network := simnet.New(2)
 	join := []string{ip(0) + ":7400", ip(1) + ":7400", ip(2) + ":7400"}

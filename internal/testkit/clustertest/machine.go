@@ -48,14 +48,18 @@ func (m *Machine) RaftStores(dir string) (*strong.Stores, error) {
 	if _, err := os.Stat(dir); m.disk == nil || errors.Is(err, fs.ErrNotExist) {
 		m.disk = simdisk.New(0, 0)
 	}
-	// Create placeholders on the real disk, because a member refuses to restart if its Raft files
-	// are missing.
+	return OpenRaftStores(m.disk, dir)
+}
+
+// OpenRaftStores opens a member's Raft stores on a simulated disk. It also creates placeholders in
+// the real Raft directory, dir, because a member refuses to restart if its Raft files are missing.
+func OpenRaftStores(disk *simdisk.Disk, dir string) (*strong.Stores, error) {
 	for _, name := range []string{"log", "stable.db"} {
 		if err := os.MkdirAll(filepath.Join(dir, name), 0o700); err != nil {
 			return nil, fmt.Errorf("create the simulated Raft directory: %w", err)
 		}
 	}
-	log, stable, snapshots := m.disk.Open()
+	log, stable, snapshots := disk.Open()
 	return &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}, nil
 }
 
