@@ -79,8 +79,8 @@ func TestCommandsFailWithoutZooKeeperListener(t *testing.T) {
 	}
 }
 
-// TestSnapshotAndRestoreCommands sends the requests from ZooKeeper's admin guide.
-func TestSnapshotAndRestoreCommands(t *testing.T) {
+// The requests are those in ZooKeeper's admin guide.
+func TestSnapshotAndRestoreCommandsStreamBackups(t *testing.T) {
 	var restored string
 	h, err := Handler(Config{
 		Status: func() Status { return Status{} },

@@ -102,7 +102,7 @@ func TestDiscoveryReadinessIsIndependentOfOverallReadiness(t *testing.T) {
 	}
 }
 
-func TestReadinessComesFromStatusByDefault(t *testing.T) {
+func TestReadyzUsesStatusReadyFieldByDefault(t *testing.T) {
 	st := leaderStatus()
 	s := serve(t, admin.Config{Status: func() admin.Status { return st }})
 	if code, _ := get(t, s, "/readyz"); code != http.StatusOK {
@@ -185,7 +185,7 @@ func TestMetricsReflectStatus(t *testing.T) {
 	}
 }
 
-func TestStalenessIsAbsentWhileUnknown(t *testing.T) {
+func TestStalenessMetricIsOmittedWhileUnknown(t *testing.T) {
 	s := serve(t, admin.Config{Status: func() admin.Status { return admin.Status{Member: "one"} }})
 	if _, body := get(t, s, "/metrics"); strings.Contains(body, "\nstrata_staleness_seconds") ||
 		!strings.Contains(body, "strata_ready 0") {
@@ -193,8 +193,7 @@ func TestStalenessIsAbsentWhileUnknown(t *testing.T) {
 	}
 }
 
-// TestAgentOmitsMemberMetricsAndEndpoints matters because zero values would trigger alerts that are
-// meant for members.
+// If an agent exported member metrics with zero values, it would trigger the alerts for members.
 func TestAgentOmitsMemberMetricsAndEndpoints(t *testing.T) {
 	s := serve(t, admin.Config{Status: func() admin.Status {
 		return admin.Status{Member: "one", Role: admin.RoleAgent, Ready: true, Connections: 5}

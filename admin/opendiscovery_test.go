@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOpenDiscoveryGrantsNothingElse(t *testing.T) {
+func TestAnonymousDiscoveryRoleGrantsOnlyDiscoveryEndpoints(t *testing.T) {
 	required := map[string]Role{
 		"GET /v1/services": Reads, "GET /v1/services/api": Reads, "GET /v1/http_sd": Reads,
 		"GET /v1/openapi.yaml": Reads, "PUT /v1/services/api/one": Registers,

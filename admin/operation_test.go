@@ -10,6 +10,8 @@ import (
 	"testing"
 )
 
+// An upgrade, finalize, leave or member change needs both its callback in Config and the matching
+// Strata-Confirm header.
 func TestOperationsRunOnlyIfEnabledAndConfirmed(t *testing.T) {
 	var ran string
 	var result error

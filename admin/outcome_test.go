@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-func TestOutcomeParsesQueryAndMapsErrors(t *testing.T) {
+// /v1/outcome reports whether an earlier write was applied.
+func TestOutcomeEndpointParsesQueryAndMapsErrorsToStatusCodes(t *testing.T) {
 	t.Parallel()
 	var gotQuery OutcomeQuery
 	outcome, outcomeErr := Outcome{Fate: "applied", Zxid: 7}, error(nil)

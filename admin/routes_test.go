@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestRouteChangesRequireConfirmationUnlessDry(t *testing.T) {
+func TestRouteChangesRequireConfirmationExceptInDryRun(t *testing.T) {
 	var changes []RouteChange
 	changeErr := error(nil)
 	h, err := Handler(Config{

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 )
 
-func TestVerifyValidatesLimit(t *testing.T) {
+func TestVerifyEndpointValidatesLimitParameter(t *testing.T) {
 	s := serve(t, admin.Config{Status: leaderStatus,
 		Verify: func(_ context.Context, maxPaths int) (*admin.Comparison, error) {
 			return &admin.Comparison{TotalPaths: maxPaths}, nil

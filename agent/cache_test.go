@@ -27,7 +27,9 @@ func watchPipelined(c *cluster, a *Agent, n int, w tiers.Watcher) {
 	<-time.After(time.Second)
 }
 
-func TestRouteWithUnreadableZnodeSharesOneFeed(t *testing.T) {
+// An agent watches 400 znodes on a route that also has a znode that it may not read. It must not
+// open a change feed for each watch.
+func TestWatchesShareChangeFeedDespiteUnreadableZnode(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		c.reconfigure(enforceACLs)
 		secret := create("/config/secret", "")
@@ -60,7 +62,8 @@ func TestRouteWithUnreadableZnodeSharesOneFeed(t *testing.T) {
 	})
 }
 
-func TestPipelinedWatchesOnRouteWithLargeValueLimitFeedStarts(t *testing.T) {
+// An agent with a small cache watches 600 znodes on a route that also has a large value.
+func TestPipelinedWatchesOpenBoundedNumberOfChangeFeeds(t *testing.T) {
 	inEachTopology(t, Config{MirrorBytes: 2 << 20}, func(t *testing.T, c *cluster, a *Agent) {
 		c.do(set("/config/a", strings.Repeat("x", 600_000)))
 		watchPipelined(c, a, 600, new(eventCounter))

@@ -8,7 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The members of this cluster are not PartsReaders, like those of release 0.3.0.
+// Members of release 0.3.0 cannot read several paths in one request. The separate reads must all
+// stay between the preceding and the following write.
 func TestMultiReadIsSplitForOlderMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

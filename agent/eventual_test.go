@@ -39,9 +39,10 @@ func (l *eventLog) take() (events []tiers.Event) {
 	return events
 }
 
-// Results from the member and from the cache must be positioned between the events that they
-// reflect and those that they do not, on any member. A failover alone must fire nothing.
-func TestEventualPositionsAcrossFailovers(t *testing.T) {
+// On an eventual route, a read's sequence number must lie between those of the last event that it
+// reflects and the next event, whether a member or the cache serves it. A failover without a change
+// must fire no watch.
+func TestEventualReadsStayOrderedWithWatchEventsAcrossFailovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const path = "/services/app/value"
 		c := coordtest.NewCluster(t, 3)

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestReadErrNeedsMemberOrCachedData(t *testing.T) {
+func TestReadErrReportsUnavailableWithoutMemberOrCachedData(t *testing.T) {
 	for name, tc := range map[string]struct {
 		data   []tiers.Op
 		mirror []string

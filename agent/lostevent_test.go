@@ -116,7 +116,9 @@ func withOutdatedCache(t *testing.T, arm func(*testing.T, *Agent) (check func())
 	}
 }
 
-func TestOutdatedCacheReadLeadsToPersistentWatchEventOrDisconnect(t *testing.T) {
+// The cache lacks a change when the watches are added. Once the member recovers, a plain watcher
+// receives an event, and the watcher of a client session is notified that its watch was lost.
+func TestPersistentWatcherIsNotifiedAfterReadingOutdatedCache(t *testing.T) {
 	withOutdatedCache(t, func(t *testing.T, a *Agent) func() {
 		plain, client := new(eventCounter), new(sessionWatcher)
 		addWatch(t, a, "/config", tiers.ScopeRecursive, plain)
@@ -186,7 +188,7 @@ func TestWatchCoversRouteAddedBelowCachedSubtree(t *testing.T) {
 }
 
 // The ZooKeeper server arms a pipelined addWatch with a read, and then calls AddWatch.
-func TestPipelinedRecursiveWatchCoversMountedTrees(t *testing.T) {
+func TestPipelinedRecursiveWatchCoversNestedRoutes(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		c.reconfigure(new(faultyMember).install)
 		w := new(sessionWatcher)
@@ -210,7 +212,7 @@ func TestPipelinedRecursiveWatchCoversMountedTrees(t *testing.T) {
 	})
 }
 
-func TestStaleReadKeepsEarlierWatch(t *testing.T) {
+func TestReadRejectedAsStaleKeepsExistingWatch(t *testing.T) {
 	inEachTopology(t, Config{MirrorBytes: -1}, func(t *testing.T, c *cluster, a *Agent) {
 		c.reconfigure((&faultyMember{maxStaleness: 50 * time.Millisecond}).install)
 		var w eventCounter
@@ -228,7 +230,9 @@ func TestStaleReadKeepsEarlierWatch(t *testing.T) {
 	})
 }
 
-func TestDigestOverflowLosesNoEvent(t *testing.T) {
+// An agent's callers use 67,000 digest identities. Watches on protected znodes fire whether they
+// were set before or after those requests.
+func TestWatchesFireDespiteTooManyDigestIdentities(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		c.reconfigure(enforceACLs)
 		read := func(q tiers.Query) {

@@ -41,7 +41,7 @@ func (c *cluster) closeAgent(a *Agent) {
 	}
 }
 
-func TestConformanceThroughTwoRelays(t *testing.T) {
+func TestAgentBehindTwoRelaysConformsToTierContract(t *testing.T) {
 	longtest.Require(t)
 	for _, base := range []string{"", "/config"} {
 		t.Run("at "+base, func(t *testing.T) {

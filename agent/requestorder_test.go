@@ -59,6 +59,7 @@ func (m replayingMember) AddWatch(path string, scope tiers.Scope, w tiers.Watche
 	return m.Tier.AddWatch(path, scope, w)
 }
 
+// A restarted member sends old events while it replays its log. The agent must not deliver them.
 func TestPersistentWatchSkipsChangesThatMemberReplays(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		restored, added := new(eventCounter), new(sessionWatcher)
@@ -75,6 +76,8 @@ func TestPersistentWatchSkipsChangesThatMemberReplays(t *testing.T) {
 	})
 }
 
+// The agent serves a cached value during an outage, and the restarted member then replays an older
+// change. The agent reports the watch as lost instead of delivering that event.
 func TestPersistentWatchIsLostIfMemberIsBehindServedCache(t *testing.T) {
 	inEachTopology(t, Config{Mirror: []string{"/config/a"}}, func(t *testing.T, c *cluster, a *Agent) {
 		<-time.After(time.Second)
@@ -124,7 +127,7 @@ type allReadonly struct{ tiers.Tier }
 
 func (r allReadonly) Contract(string) tiers.Contract { return r.Tier.Contract("/config") }
 
-func TestAgentReturnsToOnlyLiveRelay(t *testing.T) {
+func TestAgentReconnectsToRestartedRelayAmongDeadAddresses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		r := c.relay(0)

@@ -94,7 +94,9 @@ func TestClientsSharePersistentWatch(t *testing.T) {
 	})
 }
 
-func TestWriteDoesNotOvertakeParkedRead(t *testing.T) {
+// A session reads and watches a znode while another client's identical watch is being set, and then
+// writes it. The read must return the value from before the write.
+func TestWriteDoesNotOvertakeReadThatWaitsForSharedWatch(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		clients := newSessionWatchers(t, a, 2)
 		c.net.SetDelay(time.Millisecond, time.Millisecond)

@@ -70,7 +70,8 @@ type recordingWatcher struct {
 
 func (w *recordingWatcher) Notify(ev tiers.Event) { w.received <- ev }
 
-func TestFailoverReportsFirstMissedChange(t *testing.T) {
+// The znode is deleted and recreated while the member is down. The event must be the deletion.
+func TestWatchReportsFirstChangeMissedDuringFailover(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		w := &recordingWatcher{received: make(chan tiers.Event, 10)}
 		getData(t, a, "/strong", w)
@@ -90,7 +91,7 @@ func TestFailoverReportsFirstMissedChange(t *testing.T) {
 }
 
 // The member rejects the read as stale while the session's later write is in flight.
-func TestPipelinedReadDoesNotFallBackPastWrite(t *testing.T) {
+func TestStaleReadDoesNotFallBackToCacheAfterLaterWrite(t *testing.T) {
 	cfg := Config{Mirror: []string{"/config/a"}}
 	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
 		m := new(faultyMember)
@@ -130,8 +131,8 @@ func TestClientsShareWatchesOnStrongAndMissingZnodes(t *testing.T) {
 }
 
 // A client that moves to another server restores its watches from the last zxid that it received.
-// That zxid must not pass a change that its watch on a cached value has missed.
-func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
+// An offline agent must therefore return a zxid from before any change that its cache lacks.
+func TestOfflineWatchReturnsZxidBeforeMissedChange(t *testing.T) {
 	cfg := Config{Mirror: []string{"/config/a"}}
 	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
 		m := new(faultyMember)
@@ -177,8 +178,9 @@ func TestOfflineWatchIsCoveredBySessionZxid(t *testing.T) {
 	})
 }
 
-// A ZooKeeper client starts at the agent's zxid, which requests that bypass the cache advance too.
-func TestIdleCacheCoversAgentZxid(t *testing.T) {
+// A new ZooKeeper client starts at the agent's zxid. Its watch on cached data must be accepted even
+// if an uncached read has advanced that zxid since the cache last changed.
+func TestOfflineAgentAcceptsWatchAtItsLatestZxid(t *testing.T) {
 	cfg := Config{Mirror: []string{"/config/a"}}
 	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
 		w := newSessionWatchers(t, a, 1)[0]
@@ -198,8 +200,9 @@ func TestIdleCacheCoversAgentZxid(t *testing.T) {
 	})
 }
 
-// The subtrees have different ages. Reading the newer one must neither pass a watch in the older
-// one nor prevent further watches there.
+// View.Unchecked means that no member has checked the session's watches for missed events. Two
+// cached subtrees have different ages, and reading the newer one must not prevent a watch in the
+// older one.
 func TestOfflineReadsAreUncheckedUntilReconnect(t *testing.T) {
 	cfg := Config{Mirror: []string{"/config/a", "/config/b"}}
 	inEachTopology(t, cfg, func(t *testing.T, c *cluster, a *Agent) {
@@ -247,7 +250,9 @@ func (f divergedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	}, nil
 }
 
-func TestCorrectedCacheFiresWatchesAtMember(t *testing.T) {
+// The agent has cached a wrong value from a diverged member. Once that member is quarantined, the
+// client that read the value receives an event and reads the correct one.
+func TestWatchFiresWhenDivergedCacheIsCorrected(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		c.reconfigure(func(h *remote.Host) { h.Feeder = divergedFeeder{h.Feeder} })
 		clients := newSessionWatchers(t, a, 2)

@@ -67,7 +67,9 @@ func inEachTopology(t *testing.T, cfg Config, f func(*testing.T, *cluster, *Agen
 	}
 }
 
-func TestEventPrecedesResponsesForOtherPaths(t *testing.T) {
+// One transaction changes a watched znode and two others. A client must receive the event before
+// any response that reflects the transaction.
+func TestWatchEventPrecedesLaterResponsesForOtherPaths(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		c.net.SetDelay(0, 5*time.Millisecond)
 		once, persistent := new(eventCounter), new(sessionWatcher)
@@ -177,7 +179,7 @@ func TestWatchSurvivesCacheEviction(t *testing.T) {
 	})
 }
 
-func TestManyWatchedNamesShareOneFeed(t *testing.T) {
+func TestWatchesOnManySiblingsShareChangeFeed(t *testing.T) {
 	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
 		const names = 4200 // more than the feeds of one connection
 		var w eventCounter
@@ -202,8 +204,7 @@ func TestManyWatchedNamesShareOneFeed(t *testing.T) {
 	})
 }
 
-// If a route is too large to cache whole, its children are still cached individually.
-func TestLargeRouteIsCachedByName(t *testing.T) {
+func TestChildrenOfOversizedRouteAreCachedIndividually(t *testing.T) {
 	inEachTopology(t, Config{MirrorBytes: 200_000}, func(t *testing.T, c *cluster, a *Agent) {
 		c.do(set("/config/a", strings.Repeat("x", 100_000)))
 		for i := range 80 {

@@ -39,7 +39,7 @@ func ephemeral(r *traffic.Request)  { r.Ephemeral = true }
 func sequential(r *traffic.Request) { r.Sequential = true }
 func constant(r *traffic.Request)   { r.Value = 42 }
 
-// Each key is the finding that its traffic must produce.
+// Each case generates the traffic of one anti-pattern. Its map key is the expected finding.
 func TestAdviserDetectsAntiPatterns(t *testing.T) {
 	for want, do := range map[string]func(*feeder){
 		"10.0.0.1 reads /config/app 50 times in 5s, without a watch": func(feed *feeder) {
@@ -202,7 +202,7 @@ func TestResumedSessionIsNotReportedAsAbandoned(t *testing.T) {
 	}
 }
 
-func TestLiveFindingsLastWhileTrafficContinues(t *testing.T) {
+func TestAntiPatternIsReportedOnlyWhileItsTrafficContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sink := &counter{}
 		l := Beside(sink)
@@ -267,7 +267,7 @@ func TestWellBehavedClientsProduceNoFindings(t *testing.T) {
 	}
 }
 
-func TestLockRecipeIsNotPolling(t *testing.T) {
+func TestLockRecipeIsNotReportedAsPolling(t *testing.T) {
 	feed := newFeeder()
 	for range 50 {
 		feed.send("10.0.0.1", "exists", "/locks/a")

@@ -95,7 +95,7 @@ func TestSessionRowKeepsClientAndTagAfterMerge(t *testing.T) {
 	}
 }
 
-func TestBoundedTablesFindLateHeavyClient(t *testing.T) {
+func TestReportFindsBusiestClientThatArrivesAfterTablesAreFull(t *testing.T) {
 	b := New()
 	for i := range 20_000 {
 		b.Add(request("exists", fmt.Sprintf("/n/%d", i), fmt.Sprintf("10.1.%d.%d", i/250, i%250), 0))

@@ -155,7 +155,7 @@ func TestFullRecordingRotatesAcrossConnections(t *testing.T) {
 	})
 }
 
-func TestFollowerReceivesAllMatchesDespiteSampling(t *testing.T) {
+func TestFollowStreamsAllMatchingRequestsDespiteSampling(t *testing.T) {
 	r := NewRecorder()
 	for r.pace.Every() == 1 { // until sampling begins
 		recordRead(r, "/busy")

@@ -103,7 +103,7 @@ func TestLimitsBoundThroughput(t *testing.T) {
 	}
 }
 
-func TestConcurrentRequestsShareSingleToken(t *testing.T) {
+func TestLastRateLimitTokenAdmitsOnlyOneConcurrentRequest(t *testing.T) {
 	now := time.Now()
 	for _, x := range []struct {
 		name  string
@@ -234,7 +234,7 @@ func TestInvalidLimitsAreRejected(t *testing.T) {
 	}
 }
 
-func TestUnchangedLimitKeepsCountsAcrossSet(t *testing.T) {
+func TestUpdatingLimitsKeepsCountersOfUnchangedLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := Limit{Tag: "report", Rate: 1}, Limit{Path: "/locks", Rate: 1}
 		g := gateOf(t, one)
@@ -255,7 +255,7 @@ func TestUnchangedLimitKeepsCountsAcrossSet(t *testing.T) {
 	})
 }
 
-func TestTrialPredictsThrottledRequests(t *testing.T) {
+func TestDryRunOfLimitPredictsThrottledRequests(t *testing.T) {
 	noon := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	for _, x := range []struct {
 		limit Limit

@@ -97,7 +97,7 @@ func TestWatchQuotaDelaysOnlyNewWatches(t *testing.T) {
 	})
 }
 
-func TestTrialPredictsSessionQuotaDelays(t *testing.T) {
+func TestDryRunOfSessionQuotaPredictsDelayedConnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // on fake time, counting takes no time
 		g, open := New(), 0
 		defer g.Count(func(func(*Client) bool) (sessions, watches int) { return open, 0 })()

@@ -87,7 +87,7 @@ func TestWrapperRecordsAndTagsApplicationRequests(t *testing.T) {
 	})
 }
 
-func TestBucketOfMatchesBounds(t *testing.T) {
+func TestLatenciesAtHistogramBoundsFallIntoCorrectBuckets(t *testing.T) {
 	for i := range Buckets - 1 {
 		if b := Bound(i); bucketOf(b-1) != i || bucketOf(b) != i+1 {
 			t.Errorf("buckets below and at %v = %d and %d, want %d and the next", b, bucketOf(b-1),
