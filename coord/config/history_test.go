@@ -21,7 +21,7 @@ type memory struct{ tier tiers.Tier }
 
 func (m memory) Tier() tiers.Tier { return m.tier }
 
-func TestLogAndRollbackRespectOwner(t *testing.T) {
+func TestHistoryAndRollbackKeepValuePrivateToOwner(t *testing.T) {
 	n, ctx, joe := newHistoryNode(t, 100), t.Context(), config.Digest("joe", "secret")
 	const path = "/config/app/limits"
 	for i, text := range []string{"max: 1\n", "max: 2\n", "max: 3\n"} {
@@ -63,7 +63,7 @@ func TestLogAndRollbackRespectOwner(t *testing.T) {
 	}
 }
 
-func TestBecauseRecordsMessageInHistory(t *testing.T) {
+func TestValueBecauseRecordsChangeMessageInHistory(t *testing.T) {
 	n := newHistoryNode(t, 100)
 	v, err := config.Bind[int](t.Context(), n, "/config/limit", config.JSON)
 	if err != nil {

@@ -21,10 +21,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// TestConfigModel applies random operations to a cluster and to a reference model. After every
-// operation, values and ACLs must match. After every restore and garbage collection, so must the
-// content and visibility of all previous versions. Even seeds run through an agent.
-func TestConfigModel(t *testing.T) {
+// After every operation, the values and ACLs of the cluster and the model must match. After every
+// restore and garbage collection, so must the content and visibility of all previous versions. Even
+// seeds run through an agent.
+func TestRandomConfigOperationsMatchReferenceModel(t *testing.T) {
 	for seed := range uint64(longtest.Pick(1, 8)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			runConfigModel(t, seed, func(m *configModel) {

@@ -14,7 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// This file holds the operations of TestConfigModel. Each updates the cluster and the model.
+// This file holds the operations of TestRandomConfigOperationsMatchReferenceModel. Each updates the
+// cluster and the model.
 
 func (m *configModel) set() {
 	value, chunked := m.randomValue()

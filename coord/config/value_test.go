@@ -105,7 +105,7 @@ func wantValue(t *testing.T, v *config.Value[features], checkout string, is erro
 	}
 }
 
-func TestValueAppearsAndChanges(t *testing.T) {
+func TestValueReflectsZnodeCreationAndUpdates(t *testing.T) {
 	withNode(t, func(t *testing.T, n node) {
 		v := bind(t, n)
 		defer v.Close()
@@ -158,7 +158,7 @@ func TestBadValueKeepsTheLastGoodOne(t *testing.T) {
 	})
 }
 
-func TestInvalidFirstValueRequiresDefault(t *testing.T) {
+func TestBindFailsOnUndecodableValueWithoutDefault(t *testing.T) {
 	withNode(t, func(t *testing.T, n node) {
 		n.write(t, ``)
 		_, err := config.Bind[features](t.Context(), n.node(), path, config.JSON)

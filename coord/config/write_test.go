@@ -97,7 +97,7 @@ func TestUpdateRetriesConflictsAndReturnsErrors(t *testing.T) {
 	})
 }
 
-func TestUpdateRequiresConditionalTier(t *testing.T) {
+func TestUpdateFailsOnTierWithoutConditionalWrites(t *testing.T) {
 	t.Parallel()
 	tier := memtier.New(memtier.Options{Contract: tiers.Contract{Tier: "eventual",
 		Ephemeral: true, MinorityWritable: true}})
@@ -113,7 +113,7 @@ func TestUpdateRequiresConditionalTier(t *testing.T) {
 	}
 }
 
-func TestUpdateRetriesAfterRecreation(t *testing.T) {
+func TestUpdateRetriesIfZnodeIsRecreatedConcurrently(t *testing.T) {
 	withNode(t, func(t *testing.T, n node) {
 		n.write(t, `{"checkout":"old"}`)
 		v := bind(t, n)

@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestChangeSetOverflowForcesRescan(t *testing.T) {
+func TestTooManyPendingChangesForceWatchToRescan(t *testing.T) {
 	t.Parallel()
 	c := newChanges("/a", true)
 	notify := func(n int) {

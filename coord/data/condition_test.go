@@ -93,6 +93,8 @@ func TestUpdateRetriesAfterRecreationDuringUpload(t *testing.T) {
 	})
 }
 
+// Extended operations are zxid conditions, absence checks and reads in a transaction. If a tier
+// lacks them, they fail with ErrContract before they are submitted.
 func TestExtendedOpsNeverReachTierWithoutSupport(t *testing.T) {
 	tr := withoutExtendedOps(t)
 	tr.put("/t", "old")

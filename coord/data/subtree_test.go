@@ -144,7 +144,7 @@ func (s statOnlyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, erro
 	return s.Tier.Read(ctx, q)
 }
 
-func TestGetSubtreeFailsIfTierIgnoresQuery(t *testing.T) {
+func TestGetSubtreeFailsOnTierWithoutSubtreeReads(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
 		tr.put("/t/a", "")
 		_, err := data.GetSubtree(t.Context(), memNode{statOnlyTier{tr.memory}}, "/t")

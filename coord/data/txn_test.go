@@ -115,7 +115,7 @@ func TestTxnIdentifiesFailedOperation(t *testing.T) {
 	})
 }
 
-func TestTxnReplansAfterConcurrentCreate(t *testing.T) {
+func TestTxnRetriesPutAfterConcurrentCreate(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
 		submits := 0
 		racing := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {

@@ -14,7 +14,7 @@ import (
 
 func appendX(value []byte, _ bool) ([]byte, error) { return append(value, 'x'), nil }
 
-func TestUpdateRetriesAfterInterference(t *testing.T) {
+func TestUpdateRetriesAfterConcurrentChange(t *testing.T) {
 	for name, c := range map[string]struct {
 		missing   bool
 		interfere func(tr *tree)
@@ -73,6 +73,8 @@ func TestUpdateRetriesAfterRecreationBeforeWrite(t *testing.T) {
 	})
 }
 
+// The znode is deleted and recreated between Update's read and its write. A tier without zxid
+// conditions cannot prevent the write, so Update returns ErrRecreated afterwards.
 func TestUpdateWithoutZxidChecksReportsRecreation(t *testing.T) {
 	tr := withoutExtendedOps(t)
 	tr.put("/t", "old")

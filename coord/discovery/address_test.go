@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestCheckAddr(t *testing.T) {
+func TestCheckAddrAcceptsOnlyDialableAddresses(t *testing.T) {
 	for _, addr := range []string{
 		"10.0.0.5:1", "127.0.0.1:65535", "[::1]:80", "[2001:db8::1]:80", "[fe80::1%eth0]:80", "a:1",
 		"db_1.example.com.:80", "bücher.example:80", "123456789012:80", "1.example:80",
@@ -41,7 +41,7 @@ func TestCheckAddr(t *testing.T) {
 	}
 }
 
-func TestResolveWildcard(t *testing.T) {
+func TestWildcardHostResolvesToBestLocalAddress(t *testing.T) {
 	const multihomed = "127.0.0.1 ::1 fe80::1 2001:db8::1 10.0.0.5 10.1.0.5"
 	for _, x := range []struct{ name, addr, facing, local, want string }{
 		{"cluster-facing", "[::]:80", "10.1.0.5", multihomed, "10.1.0.5:80"},

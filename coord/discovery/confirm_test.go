@@ -13,7 +13,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// TestConfirmDetectsCrashWithinOneInterval has enough instances to expose sequential checks.
+// With Confirm, the watcher probes the instances itself. There are so many that sequential probes
+// would exceed the interval.
 func TestConfirmDetectsCrashWithinOneInterval(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		var crashed atomic.Value

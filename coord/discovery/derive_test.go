@@ -9,6 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// Derive computes a value from a watcher's instances. It reuses the result until they change, and
+// postpones a slow computation even then.
 func TestDeriveCachesAndThrottlesRecomputation(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		w := c.watch(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-func TestDrainMarksThenUnregistersThenFinishes(t *testing.T) {
+func TestDrainSetsDrainingStateThenUnregistersThenRunsCallback(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
@@ -53,7 +53,7 @@ func TestDrainMarksThenUnregistersThenFinishes(t *testing.T) {
 	})
 }
 
-func TestDrainLeavesTimeForCallbackWhileUnavailable(t *testing.T) {
+func TestDrainLeavesTimeForShutdownCallbackDuringOutage(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()

@@ -84,6 +84,8 @@ func (l lossUnawareTier) Read(ctx context.Context, q tiers.Query) (tiers.View, e
 	return l.Tier.Read(ctx, q)
 }
 
+// The watcher cannot distinguish a deliberate removal from a session expiry, so it keeps the last
+// instance as a fallback until Remove is called.
 func TestRemovedInstanceIsRetainedIfMemberCannotReportCause(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a")
@@ -103,7 +105,7 @@ func TestRemovedInstanceIsRetainedIfMemberCannotReportCause(t *testing.T) {
 	})
 }
 
-func TestRegistrationSupersedesLossAtSameAddress(t *testing.T) {
+func TestNewRegistrationReplacesExpiredInstanceAtSameAddress(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a:1")
 		w := c.watch(t)
@@ -146,7 +148,7 @@ func TestFailClosedServiceRetainsNoInstances(t *testing.T) {
 	})
 }
 
-func TestMassLossRetainsInstances(t *testing.T) {
+func TestWatcherRetainsInstancesWhenMostExpireTogether(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b", "c", "d", "e")
 		w := c.watch(t)

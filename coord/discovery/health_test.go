@@ -39,6 +39,7 @@ func describeState(w *discovery.Watcher, id string) string {
 	return fmt.Sprintf("%v by %q: %s", i.State, i.By, i.Why)
 }
 
+// With Check.Mark, a failing health check changes the instance's state instead of unregistering it.
 func TestCheckWithMarkPublishesState(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
@@ -184,7 +185,7 @@ func TestProbesOfSimultaneousRegistrationsAreSpreadOut(t *testing.T) {
 	})
 }
 
-func TestHeartbeatControlsRegistration(t *testing.T) {
+func TestInstanceIsRegisteredOnlyWhileHeartbeatsAreHealthy(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()

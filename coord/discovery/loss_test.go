@@ -267,7 +267,7 @@ func TestRetainedInstancesSurviveMemberRestart(t *testing.T) {
 	})
 }
 
-func TestCallersAgreeUnderRandomEvents(t *testing.T) {
+func TestWatchersAgreeOnInstancesUnderRandomChangesAndCrashes(t *testing.T) {
 	longtest.Require(t)
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		random := rand.New(rand.NewPCG(1, 2))

@@ -49,7 +49,7 @@ func TestOperatorMarkSurvivesUpdatesAndSessionLoss(t *testing.T) {
 	})
 }
 
-func TestClearingMarkRestoresCheckResult(t *testing.T) {
+func TestClearingOperatorDrainRestoresHealthCheckState(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()
@@ -131,7 +131,9 @@ func TestMarkUsesNativeFormatAndPreservesOtherFields(t *testing.T) {
 	})
 }
 
-func TestMarkInForeignFormatSurvivesSessionLoss(t *testing.T) {
+// The state that an operator sets with Mark is kept when a ServerSet, Curator or Spring instance
+// registers again.
+func TestOperatorMarkSurvivesSessionLossInThirdPartyFormats(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()

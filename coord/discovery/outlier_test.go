@@ -73,7 +73,7 @@ func TestTransportEjectsSilentHostUntilItRecovers(t *testing.T) {
 	}
 }
 
-func TestTransportDoesNotBlameHostForCaller(t *testing.T) {
+func TestTransportDoesNotEjectHostAfterCancellationOrShortDeadline(t *testing.T) {
 	withClient(t, func(t *testing.T, _ *cluster, n *fakeNet, h *http.Client) {
 		for _, fault := range []string{"hangs", "drops"} {
 			n.set("a:1", fault)
@@ -120,7 +120,7 @@ func TestTransportUsesEjectedHostsAsLastResort(t *testing.T) {
 	})
 }
 
-func TestTransportLeavesEjectedZone(t *testing.T) {
+func TestTransportUsesOtherZoneWhenLocalHostsAreEjected(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		for _, zone := range []string{"a", "b"} {
 			c.create(0, zone+":1", fmt.Sprintf(`{"addr":"%s:1","meta":{"zone":%[1]q}}`, zone),
@@ -139,7 +139,7 @@ func TestTransportLeavesEjectedZone(t *testing.T) {
 	})
 }
 
-func TestTransportLiftsEjectionOfNewRegistration(t *testing.T) {
+func TestTransportReadmitsEjectedHostThatRegistersAgain(t *testing.T) {
 	withClient(t, func(t *testing.T, c *cluster, n *fakeNet, h *http.Client) {
 		h.Timeout = time.Second
 		n.set("a:1", "hangs")

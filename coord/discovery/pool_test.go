@@ -8,6 +8,8 @@ import (
 	"testing"
 )
 
+// A pool is a copy-on-write set of instances. Random edits must give the same result as on a map,
+// and leave the previous version unchanged.
 func TestPoolMatchesMapAndPreservesOldVersions(t *testing.T) {
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 1))

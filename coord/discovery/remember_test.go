@@ -14,7 +14,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestRememberInServesSavedInstancesWhileUnavailable(t *testing.T) {
+func TestWatcherStartsFromRememberInFileDuringOutage(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
 		file := filepath.Join(dir, "api.json")

@@ -34,7 +34,7 @@ func (c *countingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending
 	return c.Tier.Submit(ctx, txn)
 }
 
-// TestRegisterAndUpdateNeedOneTransaction matters on agents, where each request is a round trip.
+// The number of requests matters on agents, where each one is a round trip.
 func TestRegisterAndUpdateNeedOneTransaction(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		tier := &countingTier{Tier: c.Sessions.Tier()}

@@ -117,7 +117,7 @@ func TestDrainSurvivesUpdatesAndRestarts(t *testing.T) {
 	})
 }
 
-func TestDrainSurvivesForeignReregistration(t *testing.T) {
+func TestDrainSurvivesReregistrationByThirdPartyClient(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		for id, data := range map[string]string{
 			"curator": `{"address":"a","port":1}`,
@@ -159,7 +159,8 @@ func TestUndrainRestoresStateReportedByInstance(t *testing.T) {
 	}
 }
 
-// The registration keeps the mark in memory while its failing check keeps it unregistered.
+// An operator lifts a drain while a failing health check keeps the instance unregistered. The
+// instance must not return as draining when it recovers.
 func TestUndrainAppliesToUnregisteredInstance(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		m := f.member()
@@ -258,7 +259,7 @@ func TestConcurrentSettingsChangesAreMerged(t *testing.T) {
 	})
 }
 
-func TestSettingsHideIDsOfProtectedService(t *testing.T) {
+func TestSettingsDoNotLeakInstanceIDsOfProtectedService(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		owner := tiers.Identity{Scheme: "digest", ID: "owner:hash"}
 		f.create(0, "secret-host:1", "", tiers.Persistent)
@@ -351,7 +352,9 @@ func (l legacyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return l.Tier.Submit(ctx, txn)
 }
 
-func TestSettingsAreNotStoredAtLegacyMember(t *testing.T) {
+// Through a member of release 0.2.0, a drain takes effect but is not durable, and a policy change
+// fails.
+func TestServiceSettingsAreNotStoredThroughOlderMember(t *testing.T) {
 	withSettings(t, func(t *testing.T, f *settingsFixture) {
 		f.operator.Backend = legacyTier{f.operator.Backend}
 		f.create(0, "a", `{"addr":"a:1"}`, tiers.Persistent)

@@ -101,7 +101,7 @@ func call(h *http.Client, method, url, payload string) (string, error) {
 	return string(b), err
 }
 
-func TestTransportBalancesOnlyServiceHost(t *testing.T) {
+func TestTransportBalancesServiceRequestsAndPassesOthersThrough(t *testing.T) {
 	withClient(t, func(t *testing.T, _ *cluster, n *fakeNet, h *http.Client) {
 		for range 10 {
 			if body, err := call(h, "GET", "http://api/x", ""); err != nil ||

@@ -82,7 +82,7 @@ func TestWatcherReadsInstancesOfZooKeeperClients(t *testing.T) {
 	})
 }
 
-func TestWatcherKeepsLastKnownSet(t *testing.T) {
+func TestWatcherKeepsLastKnownInstancesDuringOutage(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member()
 		defer m.Leave()

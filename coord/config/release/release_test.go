@@ -216,7 +216,7 @@ func TestReleaseAppliesAtomicallyAndCanBeUndone(t *testing.T) {
 	}
 }
 
-func TestApplyRejectsRecreatedValue(t *testing.T) {
+func TestApplyRejectsValueRecreatedSincePrepare(t *testing.T) {
 	n, ctx := member(t), t.Context()
 	for name, path := range map[string]string{"history": "/config/a", "plain": "/app/a"} {
 		if _, err := n.Put(ctx, path, []byte("old")); err != nil {

@@ -24,7 +24,7 @@ type tree struct{ tier tiers.Tier }
 
 func (t tree) Tier() tiers.Tier { return t.tier }
 
-func TestRoundTripsDoNotGrowWithPaths(t *testing.T) {
+func TestReleaseOperationsDoNotNeedRoundTripPerPath(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := memtier.New(memtier.Options{Histories: 10})

@@ -206,7 +206,8 @@ func TestReleasesMustBeUndoneInReverseOrder(t *testing.T) {
 	f.check("/limit", "1", sharedACL)
 }
 
-func TestUndoRejectsRecordOfOtherVersions(t *testing.T) {
+// The record is edited to name a znode that the release never changed. Undo must not revert it.
+func TestUndoRejectsTamperedReleaseRecord(t *testing.T) {
 	f := newFixture(t)
 	for _, path := range []string{"/banner", "/admins"} {
 		f.do(tiers.OpCreate, path, "old", privateACL)
@@ -237,7 +238,7 @@ func TestLogSkipsMalformedRecords(t *testing.T) {
 	f.expect(f.undo("r"), nil)
 }
 
-func TestCollectedVersionIsUnavailable(t *testing.T) {
+func TestGarbageCollectedVersionCannotBeListedOrRestored(t *testing.T) {
 	f := newFixture(t)
 	chunkList := large.Needs("/model", f.putChunked("/model", "large"))[0].Path
 	f.apply("r", "/model", "small")
@@ -248,7 +249,9 @@ func TestCollectedVersionIsUnavailable(t *testing.T) {
 	f.expect(f.undo("r"), tiers.ErrNoRevision)
 }
 
-func TestRecreatedLargeValueRotatesKey(t *testing.T) {
+// A public value is made private, deleted by a release and restored by Undo. The next write must
+// not use the key from when it was public.
+func TestRecreatedLargeValueDoesNotReuseExposedEncryptionKey(t *testing.T) {
 	f := newFixture(t)
 	public, _ := manifest.Read("/model", f.putChunked("/model", "public"))
 	f.do(tiers.OpSetACL, "/model", "", privateACL)

@@ -51,8 +51,9 @@ func (f *fleet) bindOn(
 	return v
 }
 
-// The harness changes the leader 15 seconds after it starts.
-func TestVanishedCanaryRollsBack(t *testing.T) {
+// The canary exits at various times around the leader change that the fixture makes after 15
+// seconds.
+func TestReleaseRollsBackWhenCanaryStopsSendingHeartbeats(t *testing.T) {
 	for name, after := range map[string]time.Duration{
 		"immediately": 0, "before leader change": 9 * time.Second, "in last second": 31 * time.Second,
 	} {
@@ -68,7 +69,7 @@ func TestVanishedCanaryRollsBack(t *testing.T) {
 	}
 }
 
-func TestRestartDoesNotHideCrash(t *testing.T) {
+func TestCanaryCrashRollsBackReleaseDespiteQuickRestart(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		f.stageRelease(5*time.Second, "web-0")
 		f.awaitCanaries()
@@ -78,7 +79,7 @@ func TestRestartDoesNotHideCrash(t *testing.T) {
 	})
 }
 
-func TestExitBeforeOwnStageIsIgnored(t *testing.T) {
+func TestHostThatExitsBeforeItsStageDoesNotFailRelease(t *testing.T) {
 	onFleet(t, 3, func(f *fleet) {
 		f.stageRelease(10*time.Second, "web-0", "100%")
 		f.awaitCanaries()
@@ -136,7 +137,7 @@ func TestCanaryPartitionDelaysOrRollsBackRelease(t *testing.T) {
 	}
 }
 
-func TestHostThatMayNotReportKeepsStableValue(t *testing.T) {
+func TestCanaryWithoutPermissionToReportKeepsStableValue(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		link := &faultyTier{Tier: f.tier, err: tiers.ErrNoAuth}
 		link.down.Store(true)
@@ -149,7 +150,7 @@ func TestHostThatMayNotReportKeepsStableValue(t *testing.T) {
 	})
 }
 
-func TestMetricMustBeReportedThroughoutBake(t *testing.T) {
+func TestRolloutPausesWhenCanaryStopsReportingMetric(t *testing.T) {
 	var calls atomic.Int32
 	onFleet(t, 1, func(f *fleet) {
 		f.must(nil, f.begin("r", "max: 2", rollout.How{While: []string{"errors<1"}}, "web-0"))
@@ -162,7 +163,7 @@ func TestMetricMustBeReportedThroughoutBake(t *testing.T) {
 	}))
 }
 
-func TestHungHealthCheckIsNotEvidence(t *testing.T) {
+func TestRolloutPausesWhenCanaryHealthCheckHangs(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		hang, calls := make(chan struct{}), 0
 		defer close(hang)
@@ -179,6 +180,8 @@ func TestHungHealthCheckIsNotEvidence(t *testing.T) {
 
 func rejectStaged(limits) error { return errors.New("rejected") }
 
+// In a large fleet, the controller tracks only a sample of the hosts. A failed health check on any
+// other canary must still roll the release back.
 func TestCanaryOutsideSampleCanTriggerRollback(t *testing.T) {
 	for _, selector := range []string{"ring=canary", "50%"} {
 		t.Run(selector, func(t *testing.T) {
@@ -287,7 +290,8 @@ func TestStagedDeletionMustIncludeAllChildren(t *testing.T) {
 	})
 }
 
-func TestLegacyCanaryNeedsConfirmation(t *testing.T) {
+// The canary reports as Strata 0.2.0 does, without heartbeats.
+func TestCanaryOfOlderVersionPausesRolloutUntilResumed(t *testing.T) {
 	onFleet(t, 0, func(f *fleet) {
 		f.stageRelease(3*time.Second, "old")
 		f.overwrite(stage.ReportPath("r", "old", stage.Uses), "{}")
@@ -308,7 +312,7 @@ func TestAbsentNamedCanaryPausesRollout(t *testing.T) {
 	})
 }
 
-func TestDeletionOfBoundValuePausesRollout(t *testing.T) {
+func TestRolloutPausesIfItDeletesValueStillInUse(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		r := release.Release{Name: "r", Changes: []release.Change{{Path: "/config/a", Delete: true}}}
 		how := rollout.How{For: 5 * time.Second, Stages: []rollout.Stage{{Percent: 100}}}

@@ -9,7 +9,9 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-func TestJudgeDecidesStageFromEvidence(t *testing.T) {
+// Each case gives the reports of hosts and services, and the expected decision: wait, promote,
+// pause or roll back.
+func TestHealthReportsDecideWhetherStageIsPromoted(t *testing.T) {
 	t.Parallel()
 	has, silent := &Host{Name: "a", New: true}, &Host{Name: "b"}
 	unhealthy := func(n, of, others, ofOthers int) service {

@@ -51,7 +51,7 @@ func (f *fleet) render(as tiers.Identity, paths ...string) {
 	}
 }
 
-func TestReasonsOmitProtectedContent(t *testing.T) {
+func TestRollbackReasonsDoNotLeakProtectedValues(t *testing.T) {
 	const path, secret = "/config/secret", "918273645"
 	owner := config.Digest("owner", "password")
 	login := config.WithIdentity[limits](owner)
@@ -97,7 +97,7 @@ func TestReasonsOmitProtectedContent(t *testing.T) {
 	}
 }
 
-func TestStagedCreationWithLoginIsPrivate(t *testing.T) {
+func TestNewValueStagedWithCredentialsIsPrivateToOwner(t *testing.T) {
 	onFleet(t, 0, func(f *fleet) {
 		const path, secret = "/config/new", "918273645"
 		owner := config.Digest("owner", "password")

@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestGroupSnapshotFollowsStages(t *testing.T) {
+func TestGroupSnapshotReflectsStagingPromotionAndRollback(t *testing.T) {
 	onFleet(t, 2, func(f *fleet) {
 		g := config.NewGroup(config.On(f, config.Host{Name: "canary"}))
 		a, err1 := config.Bind[limits](f.Context(), g, "/config/a", config.YAML)
@@ -56,7 +56,7 @@ func TestGroupSnapshotFollowsStages(t *testing.T) {
 	})
 }
 
-func TestSnapshotRequiresHealthyStagedValue(t *testing.T) {
+func TestGroupSnapshotFailsWhileStagedValueIsUnhealthy(t *testing.T) {
 	onFleet(t, 1, func(f *fleet) {
 		f.stageRelease(time.Minute, "web-0")
 		f.awaitCanaries()

@@ -36,8 +36,9 @@ func randomDocument(r *rand.Rand, f config.Format) string {
 	return strings.ReplaceAll(text, "\n", pick("\n", "\r\n"))
 }
 
-// A rule that allows only the value n, or no value, must never let an application decode another.
-func TestApplicationDecodesValidatedValue(t *testing.T) {
+// Each rule requires a field to be n or absent. If the rule accepts a random document, an
+// application must not decode another number from it.
+func TestRulesAndApplicationsDecodeDocumentsIdentically(t *testing.T) {
 	t.Parallel()
 	for _, f := range []config.Format{config.JSON, config.YAML, config.TOML, config.DotEnv} {
 		for _, n := range []int{8, 10, 16} {

@@ -10,8 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// Each of these operations moves the path's next large value to a new store.
-func TestBudgetSpansStores(t *testing.T) {
+// A delete, a plain write or an ACL change moves the path's next large value to a new chunk store.
+// The size limit for previous versions applies to all of these stores together.
+func TestCollectorBudgetCoversAllChunkStoresOfPath(t *testing.T) {
 	const path, size = "/config/a", 10 << 10
 	for _, kind := range []tiers.OpKind{tiers.OpDelete, tiers.OpSetData, tiers.OpSetACL} {
 		synctest.Test(t, func(t *testing.T) {

@@ -188,8 +188,9 @@ type reader struct{ tier tiers.Tier }
 
 func (r reader) Tier() tiers.Tier { return r.tier }
 
-// A service without a znode stays listed only while its instances are retained.
-func TestKeptServicesAreListed(t *testing.T) {
+// The catalog retains removed instances if the member cannot report whether their removal was
+// deliberate.
+func TestDeletedServiceIsListedWhileInstancesAreRetained(t *testing.T) {
 	withCatalog(t, catalog.Config{}, func(t *testing.T, x tree, current *catalog.Catalog) {
 		c, err := catalog.Open(catalog.Config{Node: reader{lossUnaware{x.tier}}})
 		if err != nil {

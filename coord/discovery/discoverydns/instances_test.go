@@ -135,7 +135,7 @@ func TestFirstAddressFollowsWeights(t *testing.T) {
 	})
 }
 
-func TestZoneSpilloverIsExpressedInWeights(t *testing.T) {
+func TestSRVWeightsSendTrafficToOtherZonesIfLocalZoneIsSmall(t *testing.T) {
 	withServer(t, discoverydns.Config{Zone: "a"}, func(t *testing.T, x tree, s *discoverydns.Server) {
 		x.put("api", "", "api/1", `{"addr":"10.0.0.1:1","meta":{"zone":"a"}}`)
 		for n := 2; n <= 6; n++ {

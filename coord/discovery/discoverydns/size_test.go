@@ -169,8 +169,9 @@ func TestLargeServiceReturnsStableSubsetOfRecords(t *testing.T) {
 	})
 }
 
-// HAProxy pipelines a query for every SRV target that lacks an additional record.
-func TestLargeResponsesOnSockets(t *testing.T) {
+// One TCP connection must also serve many queries, because HAProxy pipelines a query for every SRV
+// target that lacks an additional record.
+func TestLargeSRVResponsesAreCompleteOverUDPAndTCP(t *testing.T) {
 	t.Parallel()
 	x, services := openCatalog(t)
 	registerDualStack(x, 20)

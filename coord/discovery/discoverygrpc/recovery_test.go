@@ -187,7 +187,7 @@ func TestReturningInstanceGetsCallsPromptly(t *testing.T) {
 	}
 }
 
-func TestRedialLetsSlowConnectionComplete(t *testing.T) {
+func TestSlowConnectionAttemptIsNotAbortedByRedial(t *testing.T) {
 	t.Parallel()
 	withFixture(t, "", func(t *testing.T, x *fixture) {
 		x.latency.Store(int64(5 * time.Second))
@@ -200,7 +200,7 @@ func TestRedialLetsSlowConnectionComplete(t *testing.T) {
 	})
 }
 
-func TestClientHealthCheckKeepsConnection(t *testing.T) {
+func TestFailingGRPCHealthCheckDoesNotCauseRedial(t *testing.T) {
 	t.Parallel()
 	withFixture(t, `{"healthCheckConfig":{"serviceName":""}}`, func(t *testing.T, x *fixture) {
 		x.wantSuccess(time.Second)
@@ -228,7 +228,7 @@ func TestResolverRetriesRefusedRead(t *testing.T) {
 	})
 }
 
-func TestLastKnownSetSurvivesIdleMode(t *testing.T) {
+func TestIdleChannelResumesWithLastKnownInstancesDuringOutage(t *testing.T) {
 	t.Parallel()
 	withFixture(t, "", func(_ *testing.T, x *fixture) {
 		x.wantSuccess(time.Second)
@@ -248,6 +248,8 @@ func TestLastKnownSetSurvivesIdleMode(t *testing.T) {
 	})
 }
 
+// The only instance loses its session, and is retained as a fallback. It must still receive calls
+// after the gRPC channel has been idle.
 func TestRetainedInstanceSurvivesIdleMode(t *testing.T) {
 	t.Parallel()
 	withFixture(t, "", func(t *testing.T, x *fixture) {
@@ -273,7 +275,8 @@ func TestRetainedInstanceSurvivesIdleMode(t *testing.T) {
 	})
 }
 
-func TestFailClosedServiceHasNoFallback(t *testing.T) {
+// With the fail-closed policy, the resolver does not fall back to the last known instances.
+func TestCallsToFailClosedServiceFailDuringOutage(t *testing.T) {
 	t.Parallel()
 	withFixture(t, "", func(t *testing.T, x *fixture) {
 		settings := tiers.OwnPath + "/services/" + url.PathEscape(dir)
@@ -301,7 +304,7 @@ func TestFailClosedServiceHasNoFallback(t *testing.T) {
 	})
 }
 
-func TestEmptySetStopsCalls(t *testing.T) {
+func TestCallsFailAfterLastInstanceDrainsOrUnregisters(t *testing.T) {
 	t.Parallel()
 	for _, config := range []string{"", `{"loadBalancingConfig":[{"round_robin":{}}]}`} {
 		withFixture(t, config, func(t *testing.T, x *fixture) {
@@ -328,7 +331,7 @@ func TestEmptySetStopsCalls(t *testing.T) {
 	}
 }
 
-func TestServiceConfigAppliesToEmptyService(t *testing.T) {
+func TestWaitForReadyConfigAppliesToServiceWithoutInstances(t *testing.T) {
 	t.Parallel()
 	config := `{"methodConfig":[{"name":[{}],"waitForReady":true}]}`
 	withFixture(t, config, func(t *testing.T, x *fixture) {

@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-func TestBodyIsEncodedOncePerSetAndKey(t *testing.T) {
+func TestResponseBodyIsCachedUntilInstancesChange(t *testing.T) {
 	var c bodyCache
 	encodings := 0
 	encode := func() []byte {

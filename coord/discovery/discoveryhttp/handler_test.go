@@ -113,7 +113,7 @@ func TestInstanceExpiresWithoutRenewals(t *testing.T) {
 	})
 }
 
-func TestRenewalAtAnotherFrontendLeavesNoGap(t *testing.T) {
+func TestInstanceStaysListedWhenRenewedAtAnotherHTTPServer(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		caller, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()

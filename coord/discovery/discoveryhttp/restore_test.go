@@ -102,7 +102,7 @@ func TestRestartKeepsRemainingTTL(t *testing.T) {
 	}
 }
 
-func TestRenewalDoesNotReplaceRecord(t *testing.T) {
+func TestRenewalDoesNotReplaceRegistrationFile(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
 		f, stop := c.frontend(t, storedIn(dir))
@@ -122,7 +122,7 @@ func TestRenewalDoesNotReplaceRecord(t *testing.T) {
 	})
 }
 
-func TestDrainKeepsLastReadyInstances(t *testing.T) {
+func TestShutdownDoesNotDrainLastReadyInstance(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		f, stop := c.frontend(t, storedIn(t.TempDir()))
 		defer stop()
@@ -136,6 +136,8 @@ func TestDrainKeepsLastReadyInstances(t *testing.T) {
 	})
 }
 
+// Two HTTP servers shut down concurrently, each with one instance of a service. The server that
+// stores its registrations undoes its drain, so that one instance stays ready.
 func TestDrainIsUndoneIfOtherInstancesStopToo(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		f, stop := c.frontend(t, storedIn(t.TempDir()))
@@ -150,7 +152,7 @@ func TestDrainIsUndoneIfOtherInstancesStopToo(t *testing.T) {
 	})
 }
 
-func TestRestoreSkipsMovedInstances(t *testing.T) {
+func TestRestartDoesNotRestoreInstancesRenewedOrDeletedElsewhere(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		other, stopOther := c.frontend(t, discoveryhttp.Config{})
 		defer stopOther()
@@ -295,7 +297,8 @@ func TestUnwritableStorageIsRetried(t *testing.T) {
 	})
 }
 
-func TestOverlappingProcessesShareStorage(t *testing.T) {
+// The new process starts with the same storage directory before the old one exits.
+func TestRegistrationsSurviveOverlapOfOldAndNewProcess(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		dir := t.TempDir()
 		old, stopOld := c.frontend(t, storedIn(dir))

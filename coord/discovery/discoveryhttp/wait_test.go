@@ -101,6 +101,8 @@ func TestLongPollIndexIsConsistentAcrossMembers(t *testing.T) {
 	})
 }
 
+// A long-polling client alternates between two members that list different instances. Every
+// response looks like a change, which must not make the client spin.
 func TestPollIsThrottledWhileMembersDisagree(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		// Separate directories stand in for the two sides of a partition.
