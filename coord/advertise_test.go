@@ -26,7 +26,7 @@ func TestDefaultAdvertiseAddressReplacesWildcardHost(t *testing.T) {
 	}
 }
 
-func TestParseAddresses(t *testing.T) {
+func TestParseAddressesSplitsListsAndExplainsInvalidAddresses(t *testing.T) {
 	got, err := ParseAddresses([]string{"10.0.0.1:7400", " a:1 ", "", "b:1, [fd00::1]:2,,"})
 	if want := []string{"10.0.0.1:7400", "a:1", "b:1", "[fd00::1]:2"}; err != nil ||
 		!slices.Equal(got, want) {

@@ -46,7 +46,7 @@ func startStrayCluster(t *testing.T, network *simnet.Net, host string) *Node {
 	return n
 }
 
-func TestAgentIgnoresStrayCluster(t *testing.T) {
+func TestAgentIgnoresOtherClusterAtCrashedMembersAddress(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -92,6 +92,8 @@ func TestAgentIgnoresStrayCluster(t *testing.T) {
 	})
 }
 
+// A new cluster replaces all members at the same addresses. The agent connects to it, and drops the
+// cached data and locks of the previous cluster.
 func TestAgentAdoptsRebuiltCluster(t *testing.T) {
 	t.Parallel()
 	for _, topology := range []string{"direct", "relay"} {
@@ -158,7 +160,7 @@ func testAdoption(t *testing.T, relayed bool) {
 	failOnError(t, err)
 }
 
-func TestAutoInstanceIgnoresStrayCluster(t *testing.T) {
+func TestAutoInstanceIgnoresOtherClusterAtCrashedVotersAddress(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		s.each(upTo(5), s.start)

@@ -8,9 +8,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A session that is ahead of an offline agent's disk cache keeps discovery, and never sees older
-// configuration.
-func TestResumedSessionReadsDiskCache(t *testing.T) {
+// A client has seen a later zxid than an offline agent's disk cache. It can still read service
+// registrations, but reads of configuration fail instead of returning an older value.
+func TestOutdatedDiskCacheServesDiscoveryButNotConfig(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, nil)

@@ -7,6 +7,7 @@ import (
 	"time"
 )
 
+// A voter that a probe has found quarantined stays in the reported list for probedQuarantineAge.
 func TestProbedQuarantineIsReportedUntilItExpires(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -16,8 +16,9 @@ func appendTxn(session tiers.SessionID, xid tiers.RequestID) tiers.Txn {
 	}}}
 }
 
-// A client reconnects and repeats its xid. The agent's member fails at each stage of the write.
-func TestAgentWritesOnceAfterReconnect(t *testing.T) {
+// A client reconnects and reuses an xid for a new write. The agent's member crashes at various
+// stages of that write.
+func TestAgentAppliesWriteExactlyOnceDespiteReusedXid(t *testing.T) {
 	t.Parallel()
 	for _, from := range []string{"same agent", "other agent", "member"} {
 		for _, xid := range []tiers.RequestID{0, 1} {

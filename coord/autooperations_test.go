@@ -111,7 +111,7 @@ func TestAutoNonVoterForwardsOperations(t *testing.T) {
 	})
 }
 
-func TestAutoReadyReturnsReason(t *testing.T) {
+func TestAutoInstanceReportsWhyItIsNotReady(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		expect := func(wait time.Duration, reason string) {

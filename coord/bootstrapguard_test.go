@@ -86,7 +86,9 @@ func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
 	}
 }
 
-func TestEvidenceFromReplicaBlocksBootstrapAcrossRestarts(t *testing.T) {
+// The only voter loses its disk, and learns from a replica that a cluster exists. It still refuses
+// to bootstrap when it restarts after the replica has stopped.
+func TestWipedVoterDoesNotBootstrapAfterContactWithReplica(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		voter := w.start("voter", "10.0.0.1", t.TempDir(), 0)

@@ -11,6 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// A member without a quorum can back up its local state, unless it has restarted and has not yet
+// applied its log.
 func TestStaleBackupRequiresReplayedLog(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

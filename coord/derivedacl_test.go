@@ -76,7 +76,7 @@ func expectWriters(t *testing.T, n *Node, path string, writers ...tiers.Identity
 	}
 }
 
-func TestRegistrationsDeriveTheirACL(t *testing.T) {
+func TestServiceRegistrationsDeriveACLFromParent(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		n := w.addNode(aclConfig(t, "one"))
@@ -99,7 +99,7 @@ func TestRegistrationsDeriveTheirACL(t *testing.T) {
 	})
 }
 
-func TestConfigValuesDeriveTheirACL(t *testing.T) {
+func TestConfigValuesDeriveACLFromParent(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		n := w.addNode(aclConfig(t, "one"))
@@ -124,7 +124,7 @@ func TestConfigValuesDeriveTheirACL(t *testing.T) {
 	})
 }
 
-func TestExplicitOpenACLIsNotDerived(t *testing.T) {
+func TestExplicitOpenACLIsKeptUnderProtectedParent(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		n := w.addNode(aclConfig(t, "one"))
@@ -137,7 +137,7 @@ func TestExplicitOpenACLIsNotDerived(t *testing.T) {
 	})
 }
 
-func TestACLsAreNotDerivedBelowLevel3(t *testing.T) {
+func TestACLsAreNotDerivedFromParentBelowFeatureLevel3(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.must(steps.MakeAll(t.Context(), tiers.As(c.node.Tier(), aclSuper), "/a/b"))

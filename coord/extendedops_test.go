@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestZxidConditionsRequireLevel3(t *testing.T) {
+func TestZxidConditionsRequireFeatureLevel3(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		ctx, dir, join := t.Context(), t.TempDir(), []string{"10.0.0.1:7400"}

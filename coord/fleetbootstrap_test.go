@@ -148,6 +148,8 @@ func TestFleetWipedInstanceWithoutJoinRejoins(t *testing.T) {
 	})
 }
 
+// One Join address belongs to a member with Role Voter. The instances with Role Auto must not form
+// a second cluster beside it.
 func TestFleetDoesNotBootstrapIfSeedIsMember(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 7, 3, func(t *testing.T, s *testFleet) {

@@ -128,7 +128,7 @@ func TestSlowVoterHandoverSucceedsOnlyIfDeadlineAllows(t *testing.T) {
 	}
 }
 
-func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
+func TestVoterHandoverSucceedsEvenIfSnapshotTransferExceedsJoinTimeout(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	withFleet(t, 4, 1, func(t *testing.T, s *testFleet) {
@@ -154,7 +154,7 @@ func TestHandoverSnapshotOutlastsJoinTimeout(t *testing.T) {
 
 // Without the status fields that release 0.2.0 lacks, the leader assumes that release's deadline,
 // and the stopping voters rely on Status.Out and the removal notice.
-func TestHandoverWithLegacyStatusFields(t *testing.T) {
+func TestVoterHandoverSucceedsWithStatusFormatOfOlderRelease(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
@@ -170,7 +170,9 @@ func TestHandoverWithLegacyStatusFields(t *testing.T) {
 	})
 }
 
-func TestHandoverShrinksIfSuccessorIsTooSlow(t *testing.T) {
+// Two of three voters shut down before the spare instance can catch up. The data must stay
+// readable.
+func TestVoterHandoverShrinksClusterIfSuccessorIsTooSlow(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
@@ -212,7 +214,7 @@ func TestVoterHandoverSucceedsEvenIfSuccessorExits(t *testing.T) {
 	}
 }
 
-func TestHandoverFailsIfSurvivorIsUnreachable(t *testing.T) {
+func TestVoterHandoverFailsIfOnlySuccessorIsUnreachable(t *testing.T) {
 	t.Parallel()
 	for _, timeout := range []time.Duration{5 * time.Second, time.Hour} {
 		withFleet(t, 7, 1, func(t *testing.T, s *testFleet) {
@@ -231,7 +233,7 @@ func TestHandoverFailsIfSurvivorIsUnreachable(t *testing.T) {
 	}
 }
 
-func TestHandoverWithoutQuorumIsBounded(t *testing.T) {
+func TestVoterHandoverWithoutQuorumFailsInsteadOfHanging(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 8, 3, func(t *testing.T, s *testFleet) {
 		s.each(s.boot(3)[:2], s.kill)

@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestHangsReportsStuckStateMachineAndDisk(t *testing.T) {
+func TestHangDetectionReportsStuckStateMachineAndDisk(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, 1, 1, nil)

@@ -11,7 +11,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
+// The holder's context must be canceled before the majority grants the lock again, whether or not
+// the partitioned member has applied the lock.
+func TestLockStaysExclusiveWhenAgentFailsOverToPartitionedMember(t *testing.T) {
 	t.Parallel()
 	for _, memberSawLock := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -60,8 +62,9 @@ func TestAgentKeepsDeadlineAfterFailoverToPartitionedMember(t *testing.T) {
 	}
 }
 
-// The response to an idle ZooKeeper owner's ping waits for this confirmation.
-func TestIdleOwnerIsRenewedBeforeNextBatch(t *testing.T) {
+// The renewal must not wait for the next batch of heartbeats, because the response to a ZooKeeper
+// client's ping waits for it.
+func TestHeartbeatOfIdleLockOwnerRenewsLeaseImmediately(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		n := w.startVoters(3)[0]

@@ -39,6 +39,8 @@ func copiesOfX(m *member) int {
 	})
 }
 
+// A crash, partition or outage interrupts each step of a route's move to the eventual tier. The
+// move completes or can be repeated, and loses no acknowledged write, live registration or watch.
 func TestMoveSurvivesFaults(t *testing.T) {
 	t.Parallel()
 	seed := uint64(0)

@@ -71,7 +71,7 @@ func registerAt(t *testing.T, n interface {
 	return s
 }
 
-func TestMoveCarriesZnodesAndWatches(t *testing.T) {
+func TestMoveToEventualTierKeepsZnodesAndWatches(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
 		ns := w.startVoters(3)
@@ -168,8 +168,7 @@ func TestMoveCarriesZnodesAndWatches(t *testing.T) {
 	})
 }
 
-// A non-voter forwards the move to a voter, and keeps its own registration through it.
-func TestMoveFromAutoInstanceWithoutVote(t *testing.T) {
+func TestAutoNonVoterForwardsRouteMoveAndKeepsItsRegistration(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		s.boot(4)

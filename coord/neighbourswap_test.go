@@ -9,7 +9,7 @@ import (
 
 // Gossip probes carry only a member name, so a member of another cluster that has the same name and
 // key acknowledges them.
-func TestMembersOfTwoClustersSwapAddresses(t *testing.T) {
+func TestTwoClustersRecoverAfterTheirMembersSwapAddresses(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {

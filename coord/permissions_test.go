@@ -248,9 +248,9 @@ func permissionRows(name, path string) []permissionRow {
 	}
 }
 
-// TestPermissionMatrix checks the table in docs/security.md with raw transactions, so that
-// client-side checks play no part. All control-plane znodes have open ACLs, as in release 0.2.0.
-func TestPermissionMatrix(t *testing.T) {
+// The test checks the table in docs/security.md with raw transactions, so that client-side checks
+// play no part. All control-plane znodes have open ACLs, as in release 0.2.0.
+func TestMembersEnforceDocumentedPermissions(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.seed(createOp(tiers.OwnPath, ""))
@@ -282,7 +282,7 @@ func TestPermissionMatrix(t *testing.T) {
 					}
 					if strings.HasSuffix(row.operation, "service settings") &&
 						c.node.member().strong.Level() < 2 {
-						continue // see TestServiceSettingsRequireLevel2
+						continue // see TestServiceSettingsRequireFeatureLevel2
 					}
 					err := via.submit(row.ops...)
 					if !errors.Is(err, want) {
@@ -339,7 +339,7 @@ func TestConfigHTTPAPIEnforcesPermissionMatrix(t *testing.T) {
 	})
 }
 
-func TestHealthReportsAreBoundToSender(t *testing.T) {
+func TestOnlySenderCanChangeItsRolloutHealthReports(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		c.beginRollout("sale")
@@ -367,7 +367,7 @@ func TestHealthReportsAreBoundToSender(t *testing.T) {
 	})
 }
 
-func TestProtectedRolloutThroughAgents(t *testing.T) {
+func TestRolloutOfProtectedValueCompletesThroughAgents(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		direct, relayed := c.connect()

@@ -88,7 +88,7 @@ func TestQuorumExcludesWipedVoters(t *testing.T) {
 	})
 }
 
-func TestQuorumErrWaitsForPromotion(t *testing.T) {
+func TestJoiningVoterReportsQuorumErrUntilPromoted(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 3, func(t *testing.T, w *testNetwork) {
 		nodes := w.startVoters(3)

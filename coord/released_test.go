@@ -46,7 +46,7 @@ type releasedZnode struct {
 
 // The data directory of every release opens with its znodes, ACLs, Stats, sessions and counters
 // intact. It also reopens after the current version has written to it.
-func TestReleasedDirectories(t *testing.T) {
+func TestDataDirectoriesOfEarlierReleasesOpenIntact(t *testing.T) {
 	archives, err := filepath.Glob("testdata/released/*/one.tar.gz")
 	if err != nil || len(archives) == 0 {
 		t.Fatalf("found no archives in testdata/released: %v", err)

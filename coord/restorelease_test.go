@@ -25,7 +25,7 @@ func newRestoreCluster(t *testing.T, w *testNetwork) (*podCluster, []byte, *lock
 	return c, raw, held
 }
 
-func TestRestoreWaitsForPartitionedHolder(t *testing.T) {
+func TestRestoreWaitsForLeaseOfPartitionedLockHolder(t *testing.T) {
 	t.Parallel()
 	for _, at := range []string{"leader", "follower"} {
 		t.Run(at, func(t *testing.T) {
@@ -106,7 +106,7 @@ func TestRestoreExpiresNoSessionWithValidLease(t *testing.T) {
 }
 
 // A restore that fails during its wait changes nothing, and leases are renewed again.
-func TestRestoreAbortedWhileWaitingForLeases(t *testing.T) {
+func TestRestoreAbortedWhileWaitingForLeasesChangesNothing(t *testing.T) {
 	t.Parallel()
 	for fault, want := range map[string]error{
 		"canceled": tiers.ErrUnknownOutcome, "leader lost": ErrNotRestored,
@@ -141,7 +141,7 @@ func TestRestoreAbortedWhileWaitingForLeases(t *testing.T) {
 	}
 }
 
-func TestRestoreSkipsVeryLongLeases(t *testing.T) {
+func TestRestoreDoesNotWaitForVeryLongLeases(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, func(cfg *Config) { cfg.MaxSessionTimeout = time.Hour })

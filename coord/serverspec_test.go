@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestServerSpecsArePublishedUnchanged(t *testing.T) {
+func TestConfigZnodeListsConfiguredZooKeeperServerAddresses(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		var nodes []*Node

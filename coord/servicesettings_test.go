@@ -13,12 +13,12 @@ type tierReader struct{ tier tiers.Tier }
 
 func (r tierReader) Tier() tiers.Tier { return r.tier }
 
-// The replicated tree cannot see the ACLs of an eventual route.
-func TestServiceSettingsFollowEventualACLs(t *testing.T) {
+// The settings are stored in the strong tier, but the ACL that applies is in the eventual tier.
+func TestChangingServiceSettingsRequiresWritePermissionOnService(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		if c.node.member().strong.Level() < 2 {
-			t.Skip("see TestServiceSettingsRequireLevel2")
+			t.Skip("see TestServiceSettingsRequireFeatureLevel2")
 		}
 		if tier := c.node.Tier().Contract("/services/db").Tier; tier != TierEventual {
 			t.Fatalf("tier of /services = %s, want eventual", tier)
@@ -60,7 +60,7 @@ func TestServiceSettingsFollowEventualACLs(t *testing.T) {
 	})
 }
 
-func TestServiceSettingsRequireLevel2(t *testing.T) {
+func TestServiceSettingsRequireFeatureLevel2(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
 		var want error

@@ -98,7 +98,7 @@ func testRestartWithConflictingRoutesIsRejected(t *testing.T, w *testNetwork) {
 
 // A cluster without committed settings, such as one created by release 0.1.0, keeps the routes in
 // its data directory.
-func TestRestartAtLevel0KeepsStoredRoutes(t *testing.T) {
+func TestRestartAtFeatureLevel0KeepsStoredRoutes(t *testing.T) {
 	cfg := Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Routes: eventualLockRoutes,
 		releaseOverride: &membership.Release{Version: "0.1.1"}}
 	n := openNode(t, cfg)

@@ -30,7 +30,7 @@ func TestMinimumStalenessBoundAllowsHealthyReads(t *testing.T) {
 	})
 }
 
-func TestSmallStalenessIsAcceptedWithWarning(t *testing.T) {
+func TestTooSmallMaxStalenessIsAcceptedWithWarning(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		routes := func(bound time.Duration) []Route {

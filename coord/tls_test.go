@@ -212,8 +212,7 @@ func TestRollingRestartEnablesTLS(t *testing.T) {
 	})
 }
 
-// CheckTLS errors name the file and the remedy.
-func TestCheckTLS(t *testing.T) {
+func TestCheckTLSExplainsInvalidCertificateFiles(t *testing.T) {
 	ca, other := newCA(t), newCA(t)
 	member := certs.Holder{Name: "one", Member: true}
 	good, foreign := tlsFiles(t, ca, member, year), tlsFiles(t, other, member, year)

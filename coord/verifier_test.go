@@ -51,7 +51,9 @@ func acceptsLegacyStream(t *testing.T, from, to *Node) bool {
 	return errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-func TestMemberAtReusedAddressCountsOnce(t *testing.T) {
+// A voter restarts at the address of another, crashed voter. The leader must not count its
+// acknowledgments for both.
+func TestMemberAtReusedAddressCountsOnceTowardQuorum(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for _, security := range securityModes {

@@ -8,6 +8,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// Each type that wraps a tiers.Tier must forward its optional interfaces, or declare why it does
+// not.
 func TestWrappersForwardCapabilities(t *testing.T) {
 	m := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"}).member()
 	wrappertest.Check(t, wrappertest.Wrapper{

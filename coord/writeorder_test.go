@@ -154,7 +154,9 @@ func (c *orderFixture) expectValue(m *testMember, want string) {
 	}
 }
 
-func TestAppliedWritesArePrefixAfterOutage(t *testing.T) {
+// If a partition drops one of a session's pipelined writes, none of the following ones may be
+// applied.
+func TestPipelinedWritesAreAppliedWithoutGapsAcrossPartition(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"member", "agent", "relay"} {
 		for _, strict := range []bool{true, false} {
@@ -197,7 +199,7 @@ func testPrefix(t *testing.T, c *orderFixture, h *holder, strict bool, outage ti
 	}
 }
 
-func TestEventualWritesContinueAfterDroppedWrite(t *testing.T) {
+func TestEventualWriteSucceedsAfterStrongWriteFailsWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
 		withOrderFixture(t, kind, 3, func(t *testing.T, c *orderFixture) {
@@ -226,7 +228,7 @@ func TestRejectedWriteDoesNotStopPipeline(t *testing.T) {
 	}
 }
 
-func TestDelayedWriteDoesNotFollowWriteOfNewConnection(t *testing.T) {
+func TestDelayedWriteOfOldConnectionDoesNotOverwriteNewerWrite(t *testing.T) {
 	t.Parallel()
 	for _, level := range []strong.Level{2, 3} {
 		for _, resumed := range []bool{false, true} {
@@ -247,7 +249,7 @@ func TestDelayedWriteDoesNotFollowWriteOfNewConnection(t *testing.T) {
 	}
 }
 
-func TestPreviousHolderCannotWriteAtSameEndpoint(t *testing.T) {
+func TestOldConnectionCannotWriteAfterSessionResumesAtSameServer(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
 		withOrderFixture(t, kind, 2, func(t *testing.T, c *orderFixture) {
@@ -292,7 +294,9 @@ func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
 	}
 }
 
-func TestReturningAgentDoesNotTakeSessionFromReader(t *testing.T) {
+// While its agent is partitioned, a client resumes its session at a member without writing there.
+// The agent's pending write must be dropped after healing.
+func TestReconnectingAgentDoesNotReclaimMovedSession(t *testing.T) {
 	t.Parallel()
 	withOrderFixture(t, "agent", 2, func(t *testing.T, c *orderFixture) {
 		old := c.open(c.entry("agent"))
@@ -399,7 +403,7 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 	}
 }
 
-func TestOnlyQuorumConfirmsClose(t *testing.T) {
+func TestSessionCloseIsConfirmedOnlyWithQuorum(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"agent", "member"} {
 		for _, outage := range []time.Duration{0, time.Millisecond, 4 * time.Second} {
@@ -423,7 +427,7 @@ func TestOnlyQuorumConfirmsClose(t *testing.T) {
 	}
 }
 
-func TestEventualWritesArePrefixAfterAgentReconnects(t *testing.T) {
+func TestPipelinedEventualWriteFailsIfAgentLosesPreviousWrite(t *testing.T) {
 	t.Parallel()
 	for _, strict := range []bool{true, false} {
 		withOrderFixture(t, fmt.Sprint("strict ", strict), 3, func(t *testing.T, c *orderFixture) {
@@ -453,9 +457,9 @@ func TestEventualWritesArePrefixAfterAgentReconnects(t *testing.T) {
 	}
 }
 
-// A restarted member applies its log only once there is a quorum. Its earlier writes must follow the
-// rules of the cluster's feature level too.
-func TestAppliedWritesArePrefixBeforeLogReplay(t *testing.T) {
+// A restarted member replays its log only once there is a quorum. A session submits one write
+// before the replay and one after it. The second must not be applied without the first.
+func TestPipelinedWritesAreAppliedWithoutGapsAcrossLogReplay(t *testing.T) {
 	t.Parallel()
 	withOrderFixture(t, "member", 3, func(t *testing.T, c *orderFixture) {
 		h := c.open(c.follower.endpoint()).resume(c.other.endpoint())

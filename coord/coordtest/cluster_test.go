@@ -251,6 +251,7 @@ func TestMisuseFailsTestWithExplanation(t *testing.T) {
 	})
 }
 
+// The same seed produces the same faults, and the log shows the command that replays them.
 func TestRandomFaultsAreReplayed(t *testing.T) {
 	schedule := func(seed uint64) string {
 		var r recorder

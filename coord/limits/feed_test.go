@@ -12,7 +12,7 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-func TestOpeningFeedCountsAsRead(t *testing.T) {
+func TestOpeningChangeFeedCountsTowardReadLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tree, g := memtier.New(memtier.Options{}), gate.New()
 		defer tree.Close()

@@ -30,7 +30,7 @@ type refusingTree struct{ tier *refusingTier }
 
 func (t refusingTree) Tier() tiers.Tier { return t.tier }
 
-func TestFollowRetriesUnavailableWatch(t *testing.T) {
+func TestFollowLoadsLimitsOnceTierBecomesAvailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, g := memtier.New(memtier.Options{}), gate.New()
 		defer m.Close()

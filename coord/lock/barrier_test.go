@@ -84,7 +84,7 @@ func TestBarrierRejectsInvalidPathAndReadonlyTier(t *testing.T) {
 
 // No waiter passes while the barrier exists, and all pass once it is removed. A Remove whose
 // response was lost must not delete a barrier that was created after it returned.
-func TestBarrierOverLossyTiers(t *testing.T) {
+func TestBarrierBlocksWaitersDespiteLostResponses(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {

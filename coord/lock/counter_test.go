@@ -236,7 +236,7 @@ func TestAddReportsUnknownOutcomeIfSessionExpires(t *testing.T) {
 
 // Responses are lost, sessions expire and callers time out. The counter must equal the sum of all
 // acknowledged deltas and a subset of the deltas with an unknown outcome.
-func TestCounterUnderRandomFaults(t *testing.T) {
+func TestCounterStaysAccurateUnderRandomFaults(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {

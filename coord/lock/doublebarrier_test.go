@@ -234,7 +234,7 @@ func TestDoubleBarrierIgnoresStaleReadyZnode(t *testing.T) {
 
 // In each round, no Enter returns before all participants have called Enter, and no Leave returns
 // before all have called Leave.
-func TestDoubleBarrierOverLossyTiers(t *testing.T) {
+func TestDoubleBarrierSynchronizesRoundsDespiteLostResponses(t *testing.T) {
 	const members, each, rounds = 3, 2, 6
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

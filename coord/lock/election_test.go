@@ -183,7 +183,7 @@ func TestObserversAreNotWokenByCandidates(t *testing.T) {
 }
 
 // A slow observer does not block the leader, and skips intermediate values.
-func TestSlowObserverSeesTheLatest(t *testing.T) {
+func TestSlowElectionObserverSkipsToLatestValue(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
@@ -249,7 +249,7 @@ func readonlyMember() (m *member, end func()) {
 
 // There are never two leaders. An observer on a lossy tier never returns to an earlier leader, and
 // eventually sees the final state.
-func TestElectionUnderRandomFaults(t *testing.T) {
+func TestElectionHasAtMostOneLeaderUnderRandomFaults(t *testing.T) {
 	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc {
 		t := s.cluster.t
 		watching := s.cluster.member(func(inner tiers.Tier) tiers.Tier {

@@ -54,9 +54,8 @@ func (m *costMeter) take() requestCost {
 	return cost
 }
 
-// TestHandoverCost pins the requests of all contenders together, which must not depend on the
-// length of the queue.
-func TestHandoverCost(t *testing.T) {
+// The test counts the requests of all contenders together, for several lengths of the queue.
+func TestLockHandoverNeedsConstantNumberOfRequests(t *testing.T) {
 	const dir, waiters = "/locks/handover", 8
 	for name, c := range map[string]struct {
 		acquire func(context.Context, lock.Node) (*lock.Held, error)

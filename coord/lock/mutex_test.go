@@ -284,7 +284,7 @@ func TestMutexWaitsForContendersOfOtherClients(t *testing.T) {
 	}
 }
 
-func TestCuratorNamedHolderExcludesDefaultContender(t *testing.T) {
+func TestMutexIsExclusiveAcrossCuratorAndDefaultZnodeNames(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()

@@ -32,7 +32,7 @@ func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, net
 
 // All recipes run on real members while the network is partitioned, frozen, asymmetric or slow. No
 // grants conflict, tokens increase, and no znodes are left.
-func TestRecipesUnderRandomNetworkFaults(t *testing.T) {
+func TestRecipesStaySafeUnderRandomNetworkFaults(t *testing.T) {
 	withRealMembers(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
 		const seed = 1
 		s := newFaultRun(nil)

@@ -41,8 +41,8 @@ func TestShardCountChangesOnlyWithoutMembers(t *testing.T) {
 	})
 }
 
-// TestShardCountOfPreviousRelease uses the znode of a 0.2.0 member, which stores no count.
-func TestShardCountOfPreviousRelease(t *testing.T) {
+// The znode of a 0.2.0 member lists its shards, but stores no count.
+func TestShardCountIsInferredFromMemberOfOlderRelease(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m, l := c.member(nil), newOwnershipLog()
 		defer m.Leave()

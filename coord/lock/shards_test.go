@@ -259,7 +259,7 @@ func TestShardsRejectInvalidArgumentsAndReadonlyTier(t *testing.T) {
 // Responses are lost, sessions expire, members leave and rejoin, and callbacks return early. No
 // shard has two owners, and tokens increase. After the faults, the assignment is complete, balanced
 // and stable.
-func TestShardsUnderRandomFaults(t *testing.T) {
+func TestShardsHaveAtMostOneOwnerUnderRandomFaults(t *testing.T) {
 	const count = 7
 	for seed := range uint64(9) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -251,7 +251,7 @@ func TestYieldGracePeriodRestartsAfterRecovery(t *testing.T) {
 	})
 }
 
-func TestYieldOnDisconnectPreventsAcquireInJeopardy(t *testing.T) {
+func TestAcquireWithYieldOnDisconnectFailsWhileRenewalsAreOverdue(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.partitionableMember()
 		defer m.Leave()

@@ -27,9 +27,9 @@ func TestSeedMajorityCountsUnreachableAndExpectedSeeds(t *testing.T) {
 	}
 }
 
-// An instance that merely lacks a majority does not propose, but accepts other proposals. One that
-// cannot rule out a cluster does neither.
-func TestBootstrapIsVetoedUnlessClusterIsRuledOut(t *testing.T) {
+// An instance that reaches only a minority of the seeds does not propose a bootstrap, but accepts
+// other proposals. An instance that cannot rule out an existing cluster does neither.
+func TestBootstrapIsVetoedWhileClusterMayAlreadyExist(t *testing.T) {
 	three := []string{"10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"}
 	for _, c := range []struct {
 		desc                  string

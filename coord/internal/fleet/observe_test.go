@@ -103,7 +103,7 @@ func decisionOf(o *observation) string {
 	return ""
 }
 
-func TestLeadershipGoesToVotersThatKeepRunning(t *testing.T) {
+func TestLeadershipTransferPrefersVotersThatAreNotStopping(t *testing.T) {
 	for voters, want := range map[string]string{ // see view
 		"a1*- b2 c3":    "b2 c3",
 		"a1*- b2- c3":   "c3",

@@ -44,7 +44,7 @@ func TestBootstrapRequiresEmptyMemberAtEveryJoinAddress(t *testing.T) {
 	}
 }
 
-func TestFoundingChoosesVotersOrRefuses(t *testing.T) {
+func TestBootstrapChoosesInitialVotersOrReportsWhyItCannot(t *testing.T) {
 	a, c, d, e := emptyVoter("a"), emptyVoter("c"), emptyVoter("d"), emptyVoter("e")
 	objecting := Greeting{Name: "e", Fresh: true, objection: "cluster x exists"}
 	older := Greeting{Name: "d", Fresh: true, release: Release{Newest: 1}}
@@ -91,6 +91,8 @@ func TestFoundingChoosesVotersOrRefuses(t *testing.T) {
 	}
 }
 
+// Before it bootstraps, a member waits for an existing cluster to contact it. That is unnecessary
+// on a port that the kernel has just chosen.
 func TestOnlyPortZeroSkipsDiscoveryDelay(t *testing.T) {
 	for bind, want := range map[string]time.Duration{
 		"127.0.0.1:0": 0, ":0": 0, "127.0.0.1:7000": time.Second, "malformed": time.Second,

@@ -19,7 +19,7 @@ func TestServerIDsAreUnique(t *testing.T) {
 	}
 }
 
-func TestWildcardIsNotPublished(t *testing.T) {
+func TestPublishedServerAddressReplacesWildcardHost(t *testing.T) {
 	m := &Peer{spec: "0.0.0.0:2888:3888"}
 	for before, want := range map[string]string{"zk1": "zk1", "10.0.0.9": "10.0.0.1"} {
 		if s := m.listed("10.0.0.1", "2888", []ensemble.Peer{{Host: before}}); s.Peers[0].Host != want {

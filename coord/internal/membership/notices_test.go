@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestNoticesAreLoggedOncePerCause(t *testing.T) {
+func TestJoinFailuresAreLoggedOncePerAddressAndCause(t *testing.T) {
 	read := func(port int, err error) error {
 		return fmt.Errorf(
 			"greet: %w",

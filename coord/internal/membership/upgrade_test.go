@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-func TestUpgradeWaitsForEveryMemberThatLacksTheLevel(t *testing.T) {
+func TestUpgradeWaitsUntilAllMembersSupportFeatureLevel(t *testing.T) {
 	peer := func(role Role, state string, newest strong.Level) Peer {
 		return Peer{
 			Member:     Member{Name: "b", Address: "b:1", Role: string(role), State: state},

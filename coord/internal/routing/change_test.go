@@ -32,7 +32,7 @@ func checkRejection(t *testing.T, desc string, err error, want string) {
 	}
 }
 
-func TestChangeComputesNewRoutes(t *testing.T) {
+func TestRouteChangeSetsAndRemovesRoutesOrIsRejected(t *testing.T) {
 	const before = "[/=strong /b=eventual]"
 	for _, c := range []struct{ set, remove, want, wantErr string }{
 		{"/a=readonly", "", "[/=strong /a=readonly /b=eventual]", ""},
@@ -70,6 +70,8 @@ func (c contractTier) Contract(string) tiers.Contract {
 	return tiers.Contract{Linearizable: c.linearizable}
 }
 
+// A change of tier that makes existing znodes inaccessible needs the Hide option. It is rejected
+// even then if they include ephemeral znodes that may be locks.
 func TestRouteChangeRequiresHideAndRefusesToHideLocks(t *testing.T) {
 	table := &Table{trees: []*Tree{
 		{Name: TierStrong, Tier: contractTier{linearizable: true}},
@@ -95,6 +97,8 @@ func TestRouteChangeRequiresHideAndRefusesToHideLocks(t *testing.T) {
 	}
 }
 
+// While a migration from ZooKeeper can still be rolled back, only strong and readonly routes are
+// allowed.
 func TestReversibleMigrationAllowsOnlyReplicatedRoutes(t *testing.T) {
 	for _, c := range []struct {
 		phase           migration.Phase

@@ -61,7 +61,7 @@ func TestMoveRejectsLocksAndOversizedZnodes(t *testing.T) {
 	}
 }
 
-func TestMovePlanMergesTrafficAndReportsGaps(t *testing.T) {
+func TestMovePlanSumsClientTrafficAndReportsIncompleteStatistics(t *testing.T) {
 	use := func(client string, requests, last int64) strongops.Use {
 		return strongops.Use{Client: client, Requests: requests, Last: time.Unix(last, 0)}
 	}

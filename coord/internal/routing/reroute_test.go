@@ -13,6 +13,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// Routing a path to the eventual tier makes its strong znodes inaccessible. They reappear when the
+// route is removed.
 func TestChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, testChangeRoutesHidesAndRevealsZnodes)

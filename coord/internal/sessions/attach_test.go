@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestReattachAtSameMemberReplacesHolder(t *testing.T) {
+func TestReattachAtSameMemberDisconnectsPreviousConnection(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, first := m.open(10 * time.Second)
@@ -119,6 +119,8 @@ func TestEndedSessionStaysEndedAfterHomeRestart(t *testing.T) {
 	}
 }
 
+// A session that owns an ephemeral znode is registered in the Raft log. Attaching it at another
+// member commits an entry, after which the previous member rejects its writes.
 func TestRegisteredSessionMovesThroughLog(t *testing.T) {
 	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
@@ -412,7 +414,8 @@ func TestConcurrentAttachesLeaveOneHolder(t *testing.T) {
 	}
 }
 
-func TestLateHandoverKeepsSessionForRetry(t *testing.T) {
+// The previous member gives up the session, but its response arrives after the deadline of Attach.
+func TestAttachCanBeRetriedAfterSessionHandoverTimesOut(t *testing.T) {
 	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		c.net.SetDelay(400*time.Millisecond, 400*time.Millisecond)

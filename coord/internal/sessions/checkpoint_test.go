@@ -20,6 +20,8 @@ func (l *checkpointLog) Zxid() tiers.Zxid                     { return l.zxid }
 func (l *checkpointLog) Freshness() (time.Duration, bool)     { return 0, l.zxid != 0 }
 func (l *checkpointLog) OnSessionEnd(f func(tiers.SessionID)) { l.end = f }
 
+// Before it has replayed its log, a restarted member uses the checkpoint to determine whether a
+// session owns ephemeral znodes, owns none, or is unknown.
 func TestCheckpointClassifiesSessionsAfterRestart(t *testing.T) {
 	const owner, expired, reader = 1, 2, 3
 	path, log := filepath.Join(t.TempDir(), "ownership"), new(checkpointLog)

@@ -7,9 +7,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The first ephemeral create of a resumed session submits two registrations: the claim, and the one
-// that opens the session. An outage can drop the second after the first was sent.
-func TestDroppedOpenKeepsCommittedClaim(t *testing.T) {
+// The first ephemeral create of a resumed session submits two log entries: one claims the session
+// for this member, and one opens it. If an outage drops the second, heartbeats and Close must still
+// reach the replicated tree.
+func TestSessionStaysRegisteredIfOnlyFirstRegistrationCommits(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)

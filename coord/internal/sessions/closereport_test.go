@@ -7,9 +7,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A member without a quorum closes a session whose client it has refused for too long. If the
-// client holds a lock at another member by then, only the log may decide.
-func TestReportedCloseKeepsLocksAtHost(t *testing.T) {
+// A member without a quorum closes a session whose client has since reconnected to another member.
+// That member must keep the connection and the session's lock.
+func TestCloseAtMemberWithoutQuorumKeepsLocksHeldElsewhere(t *testing.T) {
 	runCluster(t, 3, func(t *testing.T, c *cluster) {
 		host, lagging := c.members[0], c.members[1]
 		l, _ := host.open(10 * time.Second)

@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestOwnerAttachedWithoutQuorumHasNoLease(t *testing.T) {
+func TestLockOwnerAttachedWithoutQuorumHasNoLease(t *testing.T) {
 	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
@@ -31,7 +31,9 @@ func TestOwnerAttachedWithoutQuorumHasNoLease(t *testing.T) {
 	})
 }
 
-func TestStaleMemberCannotDetermineOwnership(t *testing.T) {
+// The client has seen a later zxid than the member, so it may hold locks that the member has not
+// applied.
+func TestLeaseIsUnknownWhileMemberIsBehindClient(t *testing.T) {
 	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)
@@ -52,6 +54,7 @@ func TestStaleMemberCannotDetermineOwnership(t *testing.T) {
 	})
 }
 
+// A client reconnects with a longer session timeout while there is no quorum to commit it.
 func TestUncommittedTimeoutDoesNotExtendLease(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
@@ -67,7 +70,7 @@ func TestUncommittedTimeoutDoesNotExtendLease(t *testing.T) {
 	})
 }
 
-func TestLeaseLastsFromCreateUntilLastDelete(t *testing.T) {
+func TestSessionHasLeaseFromFirstEphemeralCreateUntilLastDelete(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(20 * time.Second)
@@ -92,9 +95,9 @@ func TestLeaseLastsFromCreateUntilLastDelete(t *testing.T) {
 	})
 }
 
-// A create that a stale member submits must not hide the locks that the session has acquired
-// through other members: the member knows of no confirmed heartbeat that protects them.
-func TestPendingCreateDoesNotRenewInheritedLock(t *testing.T) {
+// A session acquires a lock, fails over to a lagging member, and submits another create. Until that
+// commits, no confirmed heartbeat protects the first lock, so SafeUntil must not be in the future.
+func TestUncommittedCreateDoesNotRenewLeaseOfEarlierLock(t *testing.T) {
 	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(10 * time.Second)

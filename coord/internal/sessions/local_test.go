@@ -118,7 +118,7 @@ func TestLocalSessionExpiresOnceItsWritesComplete(t *testing.T) {
 	})
 }
 
-func TestRegistrationPrecedesFirstEphemeral(t *testing.T) {
+func TestSessionIsOpenedInEachTierBeforeItsFirstEphemeral(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)
@@ -213,6 +213,8 @@ func TestFailedRegistrationIsRetried(t *testing.T) {
 	})
 }
 
+// Once a session is registered in the Raft log, its member does not expire it locally, but waits
+// for the leader's decision.
 func TestOnlyLogExpiresRegisteredSession(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
@@ -229,7 +231,7 @@ func TestOnlyLogExpiresRegisteredSession(t *testing.T) {
 	})
 }
 
-func TestSafeUntilFollowsRegistrationAndRenewals(t *testing.T) {
+func TestSafeUntilIsOneTimeoutAfterRegistrationOrLastRenewal(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
 		l, _ := m.open(10 * time.Second)

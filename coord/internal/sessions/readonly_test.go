@@ -278,6 +278,8 @@ func TestLockHolderCloseInReadOnlyModeDoesNotWaitForPeers(t *testing.T) {
 	})
 }
 
+// A client briefly attaches to a member that is catching up, and then returns to its previous
+// member. The session must stay there when the first one has caught up.
 func TestStartingMemberDoesNotTakeSessionOfDepartedClient(t *testing.T) {
 	runCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := c.members[0], c.members[1]

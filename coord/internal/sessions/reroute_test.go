@@ -13,7 +13,7 @@ import (
 const movingPath = "/moving"
 
 // The route may change between any two route lookups of an ephemeral create.
-func TestEphemeralCreateRacesRouteChange(t *testing.T) {
+func TestSessionSurvivesRouteChangeDuringEphemeralCreate(t *testing.T) {
 	for _, change := range [][2]string{
 		{"/locks", "/services"}, {"/services", "/locks"}, {"/locks", "/own"}, {"/own", "/services"},
 		{"closed", "/locks"}, {"closed", "/services"},

@@ -7,6 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// Each type that wraps a tiers.Tier must forward its optional interfaces, or declare why it does
+// not.
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
 		Type:          "Tier",

@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
-func TestParseConditionAndHolds(t *testing.T) {
+func TestMetricConditionsAreParsedAndEvaluated(t *testing.T) {
 	t.Parallel()
 	for _, x := range []struct {
 		text, want string

@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestAudienceSelectsByPointNameAndLabel(t *testing.T) {
+func TestAudienceSelectsHostsByPercentageNameAndLabel(t *testing.T) {
 	t.Parallel()
 	all, tenth := 10_000, 0
 	for i := range all {

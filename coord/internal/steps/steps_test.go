@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestCheckPathAndParent(t *testing.T) {
+func TestCheckPathRejectsInvalidPathsAndParentDropsLastElement(t *testing.T) {
 	t.Parallel()
 	for _, bad := range []string{"", "/", "a", "a/b", "/a/", "/a//b", "//a", "/a\x00b"} {
 		if err := steps.CheckPath(bad); !errors.Is(err, tiers.ErrBadArguments) {

@@ -19,7 +19,7 @@ func open(t *testing.T, path string) *fence.File {
 	return f
 }
 
-func TestFileSurvivesARestart(t *testing.T) {
+func TestFileStoreKeepsHighestTokenAcrossRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, "tokens")
