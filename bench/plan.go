@@ -177,36 +177,6 @@ func (g group) order(round int) []string {
 // runsInDriver reports whether the system runs inside the driver process instead of as a cluster.
 func runsInDriver(system string) bool { return system == embedded || system == report.Machine }
 
-// warmup returns the unmeasured workloads that precede the first step that sends requests.
-// ZooKeeper's warm-up is longer because of its JIT compiler. Strata's fills the heap once, because
-// the first access to each page is slow in a virtual machine.
-func (g group) warmup(system string) []load.Spec {
-	if g.noWarmup {
-		return nil
-	}
-	mixed := load.Spec{Kind: "closed", Op: "mixed", Root: strongRoot, Sessions: 16, Depth: 16,
-		Keys: keyCount, Size: valueSize, Duration: time.Second}
-	if g.roundTrip > 0 { // the delay dominates, so a short warm-up is enough
-		mixed.Keys, mixed.Duration = wanKeyCount, 3*time.Second
-		return []load.Spec{mixed}
-	}
-	switch system {
-	case report.ZooKeeper:
-		mixed.Duration = 5 * time.Second
-		specs := append([]load.Spec{mixed}, g.jitWarmup...)
-		if !g.once { // three JVMs on two cores keep compiling for about half a minute
-			mixed.Op, mixed.Duration = "set", 25*time.Second
-			specs = append(specs, mixed)
-		}
-		return specs
-	case report.Etcd:
-		mixed.Op = "set"
-	case report.Strata, report.Baseline:
-		mixed.Op, mixed.Sessions, mixed.Depth, mixed.Duration = "set", 64, 32, 2*time.Second
-	}
-	return []load.Spec{mixed}
-}
-
 // estimate returns the approximate duration of the step on an otherwise idle machine.
 func (s step) estimate(system string) time.Duration {
 	d := s.spec.Warmup + s.spec.Duration + 300*time.Millisecond

@@ -162,6 +162,9 @@ func (r *runner) runOnCluster(ctx context.Context, g group, system string, round
 			r.recordFailures(ctx, steps[i:], system, round, notReady)
 			break
 		}
+		if g.awaitsCompiler(system, s) {
+			r.awaitCompiler(ctx, d, s, round)
+		}
 		results, err := r.runStep(ctx, d, s)
 		if ctx.Err() != nil {
 			break
@@ -170,23 +173,6 @@ func (r *runner) runOnCluster(ctx context.Context, g group, system string, round
 		if err != nil && s.action == populate {
 			r.recordFailures(ctx, steps[i+1:], system, round, fmt.Errorf("%s failed", s.name))
 			break
-		}
-	}
-	return nil
-}
-
-// warmUp runs the warm-up workloads of a group. It retries each of them once, because a new cluster
-// may still change its leader.
-func (r *runner) warmUp(ctx context.Context, d *deployment, g group) error {
-	for _, spec := range g.warmup(d.system) {
-		_, err := r.runStep(ctx, d, step{spec: spec})
-		if err != nil {
-			if err = d.Wait(ctx); err == nil {
-				_, err = r.runStep(ctx, d, step{spec: spec})
-			}
-		}
-		if err != nil {
-			return fmt.Errorf("warm-up: %w", err)
 		}
 	}
 	return nil

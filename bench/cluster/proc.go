@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -37,6 +38,29 @@ func UsageOf(pids []int) Usage {
 		sum.RSS += parseStatus(string(status))
 	}
 	return sum
+}
+
+// CompilerCPU returns the total CPU time of the JIT compiler threads of the given JVMs.
+func CompilerCPU(pids []int) (sum time.Duration) {
+	for _, pid := range pids {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
+		for _, file := range threads {
+			if stat, err := os.ReadFile(file); err == nil {
+				sum += parseCompilerStat(string(stat))
+			}
+		}
+	}
+	return sum
+}
+
+// parseCompilerStat is like parseStat, but returns 0 unless the thread is a HotSpot compiler. Linux
+// truncates their names, such as "C2 CompilerThread0", to 15 bytes.
+func parseCompilerStat(s string) time.Duration {
+	cpu, err := parseStat(s)
+	if err != nil || !strings.Contains(s, " CompilerThre)") {
+		return 0
+	}
+	return cpu
 }
 
 // parseStat returns the CPU time in the contents of /proc/PID/stat. The second field is the program

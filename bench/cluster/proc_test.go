@@ -83,3 +83,13 @@ func FuzzParseStat(f *testing.F) {
 		}
 	})
 }
+
+func TestCompilerTimeExcludesOtherThreads(t *testing.T) {
+	for name, want := range map[string]time.Duration{
+		"C1 CompilerThre": 3 * time.Second, "C2 CompilerThre": 3 * time.Second, "SyncThread:1": 0,
+	} {
+		if got := parseCompilerStat("7 (" + name + ") S 1 1 1 0 -1 0 0 0 0 0 200 100 0 0"); got != want {
+			t.Errorf("compiler time of thread %q = %v, want %v", name, got, want)
+		}
+	}
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/bench/cluster"
+	"github.com/strata-coord/strata/bench/load"
+	"github.com/strata-coord/strata/bench/report"
+)
+
+const (
+	// A JVM is warm once its JIT compiler takes at most this share of its CPU time.
+	maxCompilerShare = 0.05
+	compilerWindow   = 3 * time.Second // over which that share is measured
+	compilerTimeout  = 4 * time.Minute
+)
+
+// warmup returns the unmeasured workloads that precede the first step that sends requests.
+// ZooKeeper's warm-up is longer because of its JIT compiler. Strata's fills the heap once, because
+// the first access to each page is slow in a virtual machine.
+func (g group) warmup(system string) []load.Spec {
+	if g.noWarmup {
+		return nil
+	}
+	mixed := load.Spec{Kind: "closed", Op: "mixed", Root: strongRoot, Sessions: 16, Depth: 16,
+		Keys: keyCount, Size: valueSize, Duration: time.Second}
+	if g.roundTrip > 0 { // the delay dominates, so a short warm-up is enough
+		mixed.Keys, mixed.Duration = wanKeyCount, 3*time.Second
+		return []load.Spec{mixed}
+	}
+	switch system {
+	case report.ZooKeeper:
+		mixed.Duration = 5 * time.Second
+		return append([]load.Spec{mixed}, g.jitWarmup...)
+	case report.Etcd:
+		mixed.Op = "set"
+	case report.Strata, report.Baseline:
+		mixed.Op, mixed.Sessions, mixed.Depth, mixed.Duration = "set", 64, 32, 2*time.Second
+	}
+	return []load.Spec{mixed}
+}
+
+// warmUp runs the warm-up workloads of a group. It retries each of them once, because a new cluster
+// may still change its leader.
+func (r *runner) warmUp(ctx context.Context, d *deployment, g group) error {
+	for _, spec := range g.warmup(d.system) {
+		_, err := r.runStep(ctx, d, step{spec: spec})
+		if err != nil {
+			if err = d.Wait(ctx); err == nil {
+				_, err = r.runStep(ctx, d, step{spec: spec})
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("warm-up: %w", err)
+		}
+	}
+	return nil
+}
+
+// awaitsCompiler reports whether s is repeated until the system's JIT compiler is idle. That
+// excludes the workloads that grow the tree or inject faults.
+func (g group) awaitsCompiler(system string, s step) bool {
+	repeatable := s.spec.Kind == "locks" || s.spec.Kind == "connect" ||
+		s.spec.Kind == "closed" && s.spec.Op != "create"
+	return repeatable && system == report.ZooKeeper && !g.noWarmup && !g.once
+}
+
+// awaitCompiler repeats s until the JVMs are warm. No fixed duration suffices: compilation competes
+// with the workload for the CPU, and resumes whenever the workload changes. The wait does not count
+// toward the plan's time limit. If it fails, the results carry a note.
+func (r *runner) awaitCompiler(ctx context.Context, d *deployment, s step, round int) {
+	s.spec.Duration = compilerWindow
+	began, pids, warm := time.Now(), d.PIDs(), false
+	for !warm && time.Since(began) < compilerTimeout {
+		compiler, total := cluster.CompilerCPU(pids), cluster.UsageOf(pids).CPU
+		if _, err := r.runStep(ctx, d, s); err != nil {
+			break
+		}
+		compiler, total = cluster.CompilerCPU(pids)-compiler, cluster.UsageOf(pids).CPU-total
+		// The difference is negative if a compiler thread has exited.
+		warm = compiler >= 0 && compiler.Seconds() <= maxCompilerShare*total.Seconds()
+	}
+	r.logf("  warm-up for %s: %v", s.name, time.Since(began).Round(time.Second))
+	if r.plan.limit > 0 {
+		r.plan.limit += time.Since(began)
+	}
+	if !warm {
+		r.notes = append(r.notes,
+			fmt.Sprintf("ZooKeeper was not warm for %s in round %d.", s.name, round))
+	}
+}
