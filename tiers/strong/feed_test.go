@@ -19,15 +19,15 @@ import (
 
 // runFeedScenario runs caches that follow feeds at random members during partitions, while
 // transactions write /a and /b together. It returns the violations that the caches observe.
-func runFeedScenario(t *testing.T, seed uint64, plant func(*Tier)) (violations []string) {
+func runFeedScenario(t *testing.T, seed uint64, inject func(*Tier)) (violations []string) {
 	r := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, 3)
 	c.form()
 	c.members[0].do(t, 0, create("/a", "", tiers.Persistent), create("/b", "", tiers.Persistent))
 	for _, m := range c.members {
 		c.ready(m)
-		if plant != nil {
-			plant(m.tier)
+		if inject != nil {
+			inject(m.tier)
 		}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -129,7 +129,7 @@ func TestFeedsStayConsistentUnderPartitions(t *testing.T) {
 func TestInjectedBugsInFeedAreDetected(t *testing.T) {
 	longtest.Require(t)
 	now := func() (time.Time, bool) { return time.Now(), true }
-	for name, plant := range map[string]func(*Tier) feed.Options{
+	for name, inject := range map[string]func(*Tier) feed.Options{
 		"Fresh": func(x *Tier) feed.Options {
 			return feed.Options{Tree: x.tree, Fresh: now, Order: func() uint64 { return 1 }}
 		},
@@ -143,7 +143,7 @@ func TestInjectedBugsInFeedAreDetected(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					found = len(runFeedScenario(t, seed, func(x *Tier) {
 						x.feeds.feeder.Close()
-						x.feeds.feeder = feed.New(plant(x))
+						x.feeds.feeder = feed.New(inject(x))
 					})) > 0
 				})
 			}

@@ -50,8 +50,8 @@ const (
 	flaws // the number of flaws
 )
 
-// plant injects the bug into the member that c configures.
-func (f flaw) plant(c *Config) {
+// inject adds the bug to the member that c configures.
+func (f flaw) inject(c *Config) {
 	switch f {
 	case flawShortLog:
 		wrapStable(c, func(s raft.StableStore) raft.StableStore { return noHighWaterStore{s} })

@@ -16,8 +16,8 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
-// planted describes an injected bug, the faults that trigger it, and the checks that detect it.
-type planted struct {
+// injectedBug describes an injected bug, the faults that trigger it, and the checks that detect it.
+type injectedBug struct {
 	name  string
 	flaw  flaw
 	found []string // the failure must contain one of these strings
@@ -25,13 +25,13 @@ type planted struct {
 	first uint64 // the first seed; 0 means 1
 }
 
-var plantedBugs = flag.Int(
-	"planted.bugs", 0, "limit TestInjectedBugsAreDetected to the first n bugs; 0 runs all",
+var maxInjectedBugs = flag.Int(
+	"injected.bugs", 0, "limit TestInjectedBugsAreDetected to the first n bugs; 0 runs all",
 )
 
-// plantedSeeds is the number of seeds within which a bug must be detected. The rarest bug appears
+// injectedBugSeeds is the number of seeds within which a bug must be detected. The rarest bug appears
 // in one seed out of ten.
-const plantedSeeds = 150
+const injectedBugSeeds = 150
 
 // every returns a schedule that repeats steps in each period. Step times are relative to the
 // period.
@@ -66,8 +66,8 @@ func resets(n int) []faults.Step {
 // fastPace is a high request rate that does not depend on the faults.
 var fastPace = pace{60 * ms, 60 * ms}
 
-// plantedCases lists the injected bugs. They run under the workload of TestFaults.
-var plantedCases = []planted{
+// injectedBugs lists the injected bugs. They run under the workload of TestFaults.
+var injectedBugs = []injectedBug{
 	{
 		name: "stale read after deposition", flaw: flawNoRound,
 		found: []string{"real-time order", "stale or lost", "linearizability", "back in time"},
@@ -320,7 +320,7 @@ var plantedCases = []planted{
 	},
 }
 
-// TestInjectedBugsAreDetected checks that the fault suite detects each planted bug with one of the
+// TestInjectedBugsAreDetected checks that the fault suite detects each injected bug with one of the
 // expected checks, and that every seed that fails with the bug passes without it.
 //
 // A seed does not fix the goroutine schedule, so a bug can cause another failure first: a member
@@ -328,15 +328,15 @@ var plantedCases = []planted{
 // The search then continues with the next seed.
 func TestInjectedBugsAreDetected(t *testing.T) {
 	longtest.Require(t)
-	bugs := plantedCases
-	if *plantedBugs > 0 {
-		bugs = bugs[:min(*plantedBugs, len(bugs))]
+	bugs := injectedBugs
+	if *maxInjectedBugs > 0 {
+		bugs = bugs[:min(*maxInjectedBugs, len(bugs))]
 	}
 	for _, p := range bugs {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
 			first := max(p.first, 1)
-			for seed := first; seed < first+plantedSeeds; seed++ {
+			for seed := first; seed < first+injectedBugSeeds; seed++ {
 				failure := p.run(t, seed, p.flaw)
 				if failure == "" {
 					continue
@@ -355,7 +355,7 @@ func TestInjectedBugsAreDetected(t *testing.T) {
 					}
 				}
 			}
-			t.Errorf("none of the checks %q detected the bug in %d seeds", p.found, plantedSeeds)
+			t.Errorf("none of the checks %q detected the bug in %d seeds", p.found, injectedBugSeeds)
 		})
 	}
 }
@@ -366,7 +366,7 @@ func firstLine(s string) string {
 }
 
 // run runs one seed with flaw f and returns the failure, or "" if all checks pass.
-func (p *planted) run(t *testing.T, seed uint64, f flaw) string {
+func (p *injectedBug) run(t *testing.T, seed uint64, f flaw) string {
 	x := p.trial
 	x.seed, x.size, x.rounds = seed, max(x.size, 3), 1
 	tune := x.tune
@@ -374,7 +374,7 @@ func (p *planted) run(t *testing.T, seed uint64, f flaw) string {
 		if tune != nil {
 			tune(c)
 		}
-		f.plant(c)
+		f.inject(c)
 	}
 	if f == flawShortLog {
 		x.prepare = func(c *faultCluster) {
@@ -405,7 +405,7 @@ func TestInjectedBugsCorruptSnapshotIsRejectedByFollower(t *testing.T) {
 	runWithSimDisks(t, 3, func(c *Config) {
 		onlySnapshots(c)
 		if c.Name == faulty || faulty == "" {
-			flawSendCorruptSnapshot.plant(c)
+			flawSendCorruptSnapshot.inject(c)
 		}
 	}, func(t *testing.T, c *faultCluster) {
 		leader, late := c.leaderAndFollower()

@@ -6,13 +6,13 @@ import (
 	"testing"
 )
 
-// TestInjectedBugsAreDetected validates the checks: each planted bug causes the expected violation
+// TestInjectedBugsAreDetected validates the checks: each injected bug causes the expected violation
 // within 60 seeds, and the same seed passes without the bug.
 func TestInjectedBugsAreDetected(t *testing.T) {
 	for _, x := range []struct {
-		name       string
-		plantedBug plantedBug
-		found      string // prefix of the expected violation
+		name        string
+		injectedBug injectedBug
+		found       string // prefix of the expected violation
 	}{
 		{"a feed resumes one change too late", bugResumeLate, "warning: cached subtree failed"},
 		{"staleness ignores transit time", bugUnderstateAge, "staleness understated"},
@@ -23,7 +23,7 @@ func TestInjectedBugsAreDetected(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			dir := t.TempDir()
 			for seed := uint64(1); seed <= 60; seed++ {
-				if !slices.ContainsFunc(runSchedule(t, seed, x.plantedBug, dir, false).violations,
+				if !slices.ContainsFunc(runSchedule(t, seed, x.injectedBug, dir, false).violations,
 					func(s string) bool {
 						return strings.HasPrefix(s, x.found)
 					}) {

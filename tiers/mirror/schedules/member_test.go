@@ -54,7 +54,7 @@ func (m *member) start() {
 	if m.view != nil {
 		order := m.id<<32 + m.starts
 		o.Tree, o.Order = m.view, func() uint64 { return order }
-		if m.w.plantedBug == bugForeignPosition {
+		if m.w.injectedBug == bugForeignPosition {
 			o.Order = func() uint64 { return 1 }
 		}
 	}
@@ -102,7 +102,7 @@ func (m *member) catchUp() {
 func (m *member) apply(s *state) {
 	if m.view != nil {
 		changes := s.changes
-		if n := len(changes) / 2; m.w.plantedBug == bugPartialTxn && n > 0 {
+		if n := len(changes) / 2; m.w.injectedBug == bugPartialTxn && n > 0 {
 			changes, m.rest = changes[:n], append(m.rest, changes[n:]...)
 		}
 		m.view.apply(changes)

@@ -21,9 +21,9 @@ var (
 	)
 )
 
-// runSchedule runs the schedule for seed with an optional planted bug, keeping files in dir. It
+// runSchedule runs the schedule for seed with an optional injected bug, keeping files in dir. It
 // uses one processor so that simultaneous events run in a reproducible order.
-func runSchedule(t *testing.T, seed uint64, f plantedBug, dir string, verbose bool) *simulation {
+func runSchedule(t *testing.T, seed uint64, f injectedBug, dir string, verbose bool) *simulation {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	dir = filepath.Join(dir, fmt.Sprint(seed))
 	defer os.RemoveAll(dir)

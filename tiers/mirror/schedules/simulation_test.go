@@ -13,34 +13,34 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// plantedBug is a bug that TestInjectedBugsAreDetected injects to validate the checks. The zero
+// injectedBug is a bug that TestInjectedBugsAreDetected injects to validate the checks. The zero
 // value is no bug.
-type plantedBug uint8
+type injectedBug uint8
 
 const (
-	bugResumeLate      plantedBug = iota + 1 // a feed resumes one change too late
-	bugUnderstateAge                         // staleness is measured from the arrival of a batch
-	bugPartialTxn                            // a member applies a transaction in two steps
-	bugForeignPosition                       // a gossip member accepts another member's position
-	bugDropEvent                             // a watcher misses some events
+	bugResumeLate      injectedBug = iota + 1 // a feed resumes one change too late
+	bugUnderstateAge                          // staleness is measured from the arrival of a batch
+	bugPartialTxn                             // a member applies a transaction in two steps
+	bugForeignPosition                        // a gossip member accepts another member's position
+	bugDropEvent                              // a watcher misses some events
 )
 
 // simulation is one schedule: members, the relays and agents that they feed, and faults. Only failf
 // may be called outside the schedule goroutine.
 type simulation struct {
 	*rand.Rand
-	plantedBug plantedBug
-	gossip     bool
-	dir        string // for disks
-	model      *model
-	members    []*member
-	nodes      []*cacheNode
-	faults     []fault  // faults enabled in this schedule
-	network    *network // if nil, nodes call each other directly
-	log        *slog.Logger
-	work       sync.WaitGroup
-	begun      time.Time
-	trace      uint64 // hash of all observed states
+	injectedBug injectedBug
+	gossip      bool
+	dir         string // for disks
+	model       *model
+	members     []*member
+	nodes       []*cacheNode
+	faults      []fault  // faults enabled in this schedule
+	network     *network // if nil, nodes call each other directly
+	log         *slog.Logger
+	work        sync.WaitGroup
+	begun       time.Time
+	trace       uint64 // hash of all observed states
 
 	mu         sync.Mutex
 	violations []string // guarded by mu
@@ -48,8 +48,8 @@ type simulation struct {
 }
 
 // newSimulation builds a simulation deterministically from seed.
-func newSimulation(seed uint64, f plantedBug, dir string, verbose bool) *simulation {
-	w := &simulation{Rand: rand.New(rand.NewPCG(seed, 5)), plantedBug: f, dir: dir, begun: time.Now()}
+func newSimulation(seed uint64, f injectedBug, dir string, verbose bool) *simulation {
+	w := &simulation{Rand: rand.New(rand.NewPCG(seed, 5)), injectedBug: f, dir: dir, begun: time.Now()}
 	if verbose {
 		w.eventLog = []string{}
 	}

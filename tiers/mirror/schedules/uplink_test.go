@@ -54,7 +54,7 @@ func (l *uplink) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	}
 	l.connected = true
 	s := &stream{
-		l: l, feed: f, left: -1, late: l.w.plantedBug == bugResumeLate && len(q.From) > 0,
+		l: l, feed: f, left: -1, late: l.w.injectedBug == bugResumeLate && len(q.From) > 0,
 		rand: randForNow(l.seed + uint64(len(q.Path))), after: time.Duration(len(q.Path) - len(top)),
 	}
 	if l.meanLifetime > 0 {
@@ -168,7 +168,7 @@ func (s *stream) Next(ctx context.Context) (*tiers.Batch, error) {
 		}
 	}
 	b := s.rest[0]
-	if s.rest = s.rest[1:]; s.l.w.plantedBug == bugUnderstateAge && b.Complete {
+	if s.rest = s.rest[1:]; s.l.w.injectedBug == bugUnderstateAge && b.Complete {
 		b = withChanges(b, b.Changes)
 		b.Fresh = time.Now()
 	}

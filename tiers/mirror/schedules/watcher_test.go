@@ -36,7 +36,7 @@ func (e *eventChecker) Notify(ev tiers.Event) {
 		e.childEvents = append(e.childEvents, ev.Zxid)
 		return
 	}
-	if e.eventCount++; e.w.plantedBug == bugDropEvent && e.eventCount%16 == 0 {
+	if e.eventCount++; e.w.injectedBug == bugDropEvent && e.eventCount%16 == 0 {
 		return
 	}
 	if e.events = append(e.events, ev); ev.Data != nil && e.eventCount%4 == 0 {

@@ -27,7 +27,7 @@ type crashModel struct {
 	named       map[string]bool
 	marks       [][]byte // all versions of the mark file; any of them may survive
 	crashOnSync bool     // the process dies during the next fsync of a segment
-	flaw        string   // a planted bug
+	flaw        string   // an injected bug
 
 	file *walFile
 	log  raft.LogStore
