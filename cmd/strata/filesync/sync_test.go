@@ -14,12 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/filesync"
-	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -226,28 +224,11 @@ func TestDiffChangesNothing(t *testing.T) {
 
 func TestFollowSurvivesMemberCrashesAndQuorumLoss(t *testing.T) {
 	t.Parallel()
-	disks, dir := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		network := simnet.New(1)
-		addrs := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}
-		nodes := make(map[string]*coord.Node)
-		for i, addr := range addrs {
-			name := fmt.Sprint("m", i)
-			n, err := coord.Open(t.Context(), coord.Config{Name: name, Dir: filepath.Join(disks, name),
-				Bind: addr, Join: addrs, BootstrapExpect: 3, Network: network.Host(addr[:8])})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer n.Close()
-			nodes[name] = n
-		}
-		a, err := agent.Open(t.Context(),
-			agent.Config{Members: addrs, Network: network.Host("10.0.1.1")})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { <-time.After(time.Minute) }() // memberlist does not wait for its last probe
-		defer a.Close()
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
+		a := c.Agent(c.AddAgent())
+		running := map[string]int{"m0": 0, "m1": 1, "m2": 2}
 		file := filepath.Join(dir, "a")
 		s, err := filesync.New(filesync.Config{Tree: a, Targets: oneTarget("/config/a", file)})
 		if err != nil {
@@ -278,15 +259,12 @@ func TestFollowSurvivesMemberCrashesAndQuorumLoss(t *testing.T) {
 		}
 		kill := func() {
 			name := a.Member()
-			network.Down(addrs[name[1]-'0'][:8])
-			if err := nodes[name].Abort(); err != nil {
-				t.Error(err)
-			}
-			delete(nodes, name)
+			c.Crash(running[name])
+			delete(running, name)
 		}
 		for _, value := range []string{"first", "second"} {
-			for _, n := range nodes {
-				if _, err := data.Put(t.Context(), n, "/config/a", []byte(value)); err != nil {
+			for _, i := range running {
+				if _, err := data.Put(t.Context(), c.Node(i), "/config/a", []byte(value)); err != nil {
 					t.Fatal(err)
 				}
 				break
