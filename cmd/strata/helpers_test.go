@@ -26,6 +26,12 @@ type member struct {
 // startMember runs "strata serve" until the member is stopped or the test ends.
 func startMember(t *testing.T, name, dir string, args ...string) *member {
 	t.Helper()
+	return startMemberWithLog(t, t.Output(), name, dir, args...)
+}
+
+// startMemberWithLog is like startMember, but writes the member's stderr to log.
+func startMemberWithLog(t *testing.T, log io.Writer, name, dir string, args ...string) *member {
+	t.Helper()
 	args = append([]string{"serve", "--name", name, "--data-dir", dir, "--bind", "127.0.0.1:0",
 		"--zk-listen", "", "--admin-listen", "127.0.0.1:0", "--log-level", "error"}, args...)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -33,7 +39,7 @@ func startMember(t *testing.T, name, dir string, args ...string) *member {
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		if code := execute(ctx, newRoot(), args, w, t.Output()); code != 0 {
+		if code := execute(ctx, newRoot(), args, w, log); code != 0 {
 			err = fmt.Errorf("exit code %d", code)
 		}
 		w.CloseWithError(fmt.Errorf("the member exited: %v", err))

@@ -2,6 +2,8 @@ package main
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -62,5 +64,67 @@ func TestNewInstallationRequiresPasswordsFromAgents(t *testing.T) {
 		client.Close()
 		stop()
 		m.stop()
+	}
+}
+
+// A digest login with a wrong password succeeds as another identity, so the hint in the later
+// permission error is the user's only clue.
+func TestPermissionErrorAfterLoginSuggestsCheckingPassword(t *testing.T) {
+	t.Parallel()
+	members := " --members " + startMember(t, "one", t.TempDir()).addrs["members"]
+	expectCommand(t, "set /mine 7"+members+loginArgs(t, "bob"), 0, "")
+	wrong := filepath.Join(t.TempDir(), "login")
+	write(t, wrong, "bob:mistyped\n")
+	expectCommand(t, "get /mine"+members+" --login "+wrong, 1,
+		"authenticated as digest:bob: check the password")
+	out := expectCommand(t, "get /mine"+members, 1, "use --login")
+	if strings.Contains(out, "password") {
+		t.Errorf("get without --login printed %q, want no mention of a password", out)
+	}
+}
+
+// An agent of release 0.3.0 sends only a login's hash. Its ZooKeeper clients receive a bare NoAuth,
+// so the member must log the cause.
+func TestMemberWarnsOncePerConnectionAboutLoginWithoutPassword(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	expectCommand(t, "ca --dir "+dir+" --member one=127.0.0.1 --agent web", 0, "")
+	log, err := os.Create(filepath.Join(dir, "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	m := startMemberWithLog(t, log, "one", t.TempDir(), "--tls-dir", dir+"/one", "--log-level", "warn")
+	web := agent.TLS{Cert: dir + "/web/cert.pem", Key: dir + "/web/key.pem", CA: dir + "/web/ca.pem"}
+	// The command sends the password, and must cause no warning.
+	expectCommand(t, "set /mine 7 --members "+m.addrs["members"]+" --member-tls-cert "+web.Cert+
+		loginArgs(t, "bob"), 0, "")
+
+	a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}, TLS: web})
+	if err != nil {
+		t.Fatal(err)
+	}
+	q := tiers.Query{Path: "/mine", Caller: []tiers.Identity{config.Digest("bob", "secret")}}
+	for range 3 {
+		if _, err := a.Tier().Read(t.Context(), q); !errors.Is(err, tiers.ErrNoAuth) {
+			t.Errorf("read with only the hash = %v, want ErrNoAuth", err)
+		}
+	}
+	a.Close()
+	m.stop()
+
+	text, err := os.ReadFile(log.Name())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var connections []string // the agent's address in each warning
+	for line := range strings.Lines(string(text)) {
+		if strings.Contains(line, "the agent did not send its password") {
+			_, addr, _ := strings.Cut(line, " agent=")
+			connections = append(connections, addr)
+		}
+	}
+	if len(connections) != 1 || !strings.HasPrefix(connections[0], "127.0.0.1:") {
+		t.Errorf("warnings name %q, want the agent's address once; log:\n%s", connections, text)
 	}
 }
