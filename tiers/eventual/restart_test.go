@@ -102,3 +102,27 @@ func TestJournalScanDoesNotLoadWholeFile(t *testing.T) {
 			n, err, peak, size, size/4)
 	}
 }
+
+// Encoding all records before the first write would double the member's memory use. The test
+// interrupts a compaction at its last record, and expects the earlier frames in the temporary file.
+func TestJournalCompactionWritesOneFrameAtATime(t *testing.T) {
+	rs, value := instances(4), make([]byte, maxBatchBytes) // one frame per record
+	for _, r := range rs {
+		r.Data = value
+	}
+	j := &journal{path: filepath.Join(t.TempDir(), journalFile), log: testLogger()}
+	func() {
+		defer func() { _ = recover() }()
+		err := j.rewrite(append(rs, nil), nil)
+		t.Fatalf("rewrite() = %v, want a panic at the nil record", err)
+	}()
+	temps, err := filepath.Glob(j.path + ".*")
+	if err != nil || len(temps) != 1 {
+		t.Fatalf("temporary files = %q, %v, want one", temps, err)
+	}
+	j.path = temps[0]
+	want := int64(len(rs)-1) * maxBatchBytes // the last frame was still being assembled
+	if n, err := j.scan(verifyFrame); err != nil || n < want {
+		t.Errorf("scan() of the temporary file = %d, %v, want at least %d bytes", n, err, want)
+	}
+}
