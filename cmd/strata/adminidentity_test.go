@@ -31,7 +31,7 @@ func clientOf(t *testing.T, dir string) *http.Client {
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
 }
 
-func TestAdminUsersHaveACLIdentities(t *testing.T) {
+func TestAdminAPIEnforcesZnodeACLsForItsUsers(t *testing.T) {
 	t.Parallel()
 	ca, dir, users := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "users.yaml")
 	expectCommand(t, "ca --dir "+ca+" --member one=127.0.0.1 --agent web --agent db", 0, "")

@@ -9,9 +9,9 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// TestHostLimitAppliesToClientsOfItsAgent relies on members seeing an agent's clients under the
-// agent's address, even if they connect to the agent from another one.
-func TestHostLimitAppliesToClientsOfItsAgent(t *testing.T) {
+// Members attribute an agent's clients to the agent's address, even if they connect to the agent
+// from another one.
+func TestRateLimitOnAgentAddressThrottlesItsClients(t *testing.T) {
 	m := startMember(t, "one", t.TempDir())
 	addrs, stop := startAgent(t, "--members", m.addrs["members"])
 	defer stop()

@@ -86,7 +86,7 @@ func TestAgentWatchesProtectedZnodes(t *testing.T) {
 	}
 }
 
-func TestAgentFourLetterWords(t *testing.T) {
+func TestAgentFourLetterWordsReportWatchesAndEphemerals(t *testing.T) {
 	m := startMember(t, "one", t.TempDir(), "--zk-listen", "127.0.0.1:0")
 	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--four-letter-words", "*")
 	t.Cleanup(stop)

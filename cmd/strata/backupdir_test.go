@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func TestBackupKeepsNewestOfItsCluster(t *testing.T) {
+func TestBackupKeepFlagDeletesOnlyOlderBackupsOfSameCluster(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	backUp := func(m *member) string {
 		t.Helper()

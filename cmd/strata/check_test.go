@@ -33,7 +33,8 @@ const memberYAML = "# größer\nname: one\nenforce-quota: true\ndisk-reserve: 10
 	"route: [\"/services=eventual\", \"/config=readonly,max-staleness=30s\"]\ntick: 500ms\n" +
 	"admin-hosts: [\"yes\", \"1\"]\n"
 
-func TestCheckOutputRoundTripsInEveryEncoding(t *testing.T) {
+// The output of --check is itself a configuration file with the same settings.
+func TestCheckFlagPrintsSameSettingsForEveryFileEncoding(t *testing.T) {
 	code, printed, stderr := runCheck(t, memberYAML)
 	if code != 0 || stderr != "" {
 		t.Fatalf("--check: exit %d, stderr %q, want 0 and no errors", code, stderr)

@@ -24,7 +24,7 @@ var commandsWithoutData = []string{
 	"migrate finalize", "migrate rollback", "migrate run", "migrate status",
 }
 
-func TestCommandTreeIsConsistent(t *testing.T) {
+func TestEveryCommandFollowsHelpFlagAndAliasConventions(t *testing.T) {
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		words := strings.Fields(cmd.CommandPath())[1:]

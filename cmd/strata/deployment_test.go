@@ -15,7 +15,7 @@ import (
 )
 
 // A container's working directory is its volume, and its host name changes at every run.
-func TestDefaultsAdoptExistingData(t *testing.T) {
+func TestDefaultNameAndDataDirFollowExistingData(t *testing.T) {
 	host, err := os.Hostname()
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestDefaultsAdoptExistingData(t *testing.T) {
 	expect("strata-data", "8b71de02", "--data-dir", "strata-data")
 }
 
-func TestCAReportsNewClusterKey(t *testing.T) {
+func TestCACommandReportsWhetherItGeneratedClusterKey(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expectCommand(t, "ca --dir old --member one --years 20", 0, "a new cluster key")
 	expectCommand(t, "ca --dir old --member two --years 40", 0, "extended")
@@ -98,6 +98,8 @@ func TestCommandReportsFormingCluster(t *testing.T) {
 		"get", "/a", "--members", addrs[0])
 }
 
+// If the default address refuses a command's connection, but a member runs on this host, the error
+// gives that member's address and the flag needed to connect.
 func TestDefaultAddressErrorNamesLocalMember(t *testing.T) {
 	t.Chdir(t.TempDir())
 	expectCommand(t, "ca --dir . --member one", 0, "")

@@ -9,9 +9,8 @@ import (
 	"testing"
 )
 
-// TestKeyCommandAndKeyFileErrors checks that serve reports a missing or invalid cluster key before
-// it writes any data.
-func TestKeyCommandAndKeyFileErrors(t *testing.T) {
+// The error is reported before serve writes any data. The test also covers "strata key".
+func TestServeRejectsMissingOrInvalidClusterKey(t *testing.T) {
 	var out, errs bytes.Buffer
 	if code := run([]string{"key"}, &out, &errs); code != 0 || errs.Len() != 0 ||
 		strings.Count(out.String(), "\n") != 1 {

@@ -41,9 +41,8 @@ func expectValidArgs(t *testing.T, args ...string) {
 	}
 }
 
-// TestPackagedConfiguration checks that the packages' configuration files are valid, even with
-// their commented settings enabled.
-func TestPackagedConfiguration(t *testing.T) {
+// The files are also valid with their commented settings enabled.
+func TestPackagedConfigurationFilesAreValid(t *testing.T) {
 	setting := regexp.MustCompile(`(?m)^#([a-z-]+: )`)
 	for command, name := range map[string]string{"serve": "strata.yaml", "agent": "agent.yaml"} {
 		file := filepath.Join(packaging, "etc", name)

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// Only a signed-in user with the role change may override a service's ACL.
-func TestServiceOperatorsOverHTTP(t *testing.T) {
+// Only an authenticated user with the role "change" may drain an instance or set the policy of a
+// service whose ACL forbids it.
+func TestOverridingServiceACLOverHTTPRequiresChangeRole(t *testing.T) {
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users.yaml")
 	write(t, users, "alice: {role: change, token: a-token-of-alice}\n"+

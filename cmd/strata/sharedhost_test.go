@@ -49,7 +49,9 @@ func tokenFileOf(dir, addr string) string {
 	return filepath.Join(dir, "admin-"+port+".token")
 }
 
-func TestUntrustedLoopbackNeedsCredentialBeyondProbes(t *testing.T) {
+// With --trust-loopback=false, the rest of the admin API requires a credential even from local
+// clients.
+func TestUntrustedLoopbackServesOnlyHealthAndMetricsAnonymously(t *testing.T) {
 	t.Parallel()
 	m := startMember(t, "one", t.TempDir(), "--trust-loopback=false")
 	agentAddrs, stop := startAgent(t, "--members", m.addrs["members"], "--trust-loopback=false",

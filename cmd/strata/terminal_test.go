@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
-func TestCommandsEscapeOnlyCharacterDevices(t *testing.T) {
+// Every character device counts as a terminal.
+func TestCommandOutputIsEscapedForTerminalsButNotFiles(t *testing.T) {
 	for path, want := range map[string]bool{os.DevNull: true, t.TempDir() + "/out": false} {
 		f, err := os.Create(path)
 		if err != nil {

@@ -34,7 +34,9 @@ func (h *hosts) expectState(name string, want rollout.State) {
 	}
 }
 
-func TestServiceMustSurviveBakeTime(t *testing.T) {
+// The bake time is the period for which a staged value is observed before it is released. A restart
+// counts as an exit.
+func TestReleaseIsRolledBackIfServiceExitsDuringBakeTime(t *testing.T) {
 	for _, event := range []string{"none", "exit", "restart"} {
 		t.Run(event, func(t *testing.T) {
 			c := filesync.Config{Signal: "URG", PIDFile: t.TempDir() + "/pid"} // sleep ignores URG

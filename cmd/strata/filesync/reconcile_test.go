@@ -63,8 +63,9 @@ func (l *fixture) newSyncer(c filesync.Config) func() error {
 	}
 }
 
-// Every disturbance must be repaired by exactly one update, and idle hours must cause none.
-func TestConvergesForDays(t *testing.T) {
+// For simulated days, the test changes the file and its inputs. Each change must cause exactly one
+// update of the file, and idle hours must cause none.
+func TestSyncedFileConvergesAfterEachDisturbance(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		l := &fixture{memtier.New(memtier.Options{}), t, t.TempDir()}
@@ -189,7 +190,8 @@ func TestFilesAreWrittenEvenIfStoppedServiceFailsToReload(t *testing.T) {
 	}
 }
 
-func TestSignalWaitsForProcess(t *testing.T) {
+// Files are written even while the PID file is missing, empty or stale.
+func TestReloadSignalIsDeferredUntilServiceRuns(t *testing.T) {
 	l := newFixture(t)
 	pass := l.newSyncer(filesync.Config{Targets: oneTarget("/config/a", l.file("a")),
 		Signal: "TERM", PIDFile: l.file("pid")})
@@ -224,7 +226,7 @@ func TestSyncRestoresLocallyModifiedLargeFile(t *testing.T) {
 	l.expectFile("a", value)
 }
 
-func TestCheckCoversIncludedFiles(t *testing.T) {
+func TestCheckCommandValidatesNewContentOfIncludedFiles(t *testing.T) {
 	l := newFixture(t)
 	l.put("/config/main", "main")
 	l.write("unmanaged", "x")

@@ -171,7 +171,7 @@ func TestFailedCheckRollsBackRelease(t *testing.T) {
 	})
 }
 
-func TestStoppedServiceDoesNotPromoteRelease(t *testing.T) {
+func TestStagedReleaseIsNotPromotedWhileServiceIsStopped(t *testing.T) {
 	c := filesync.Config{Signal: "HUP", PIDFile: filepath.Join(t.TempDir(), "missing")}
 	onHosts(t, 2, c, func(h *hosts) {
 		h.expectUpdated()

@@ -206,7 +206,7 @@ max {{ (value "/config/limits" | fromYaml).max }} {{ children "/config" | join "
 	l.expectFiles("x=server 10.0.0.1:80;server 10.0.0.2:80;\nmax 5 limits false\n")
 }
 
-func TestDiffChangesNothing(t *testing.T) {
+func TestDiffReportsChangesWithoutWritingFiles(t *testing.T) {
 	l := newFixture(t)
 	l.put("/config/a", "1\n2\n")
 	l.write("a", "1\n")

@@ -48,7 +48,7 @@ func TestPreviewLeaveCountsRemainingVoters(t *testing.T) {
 	}
 }
 
-func TestStatusWithoutLeaderIsConsistent(t *testing.T) {
+func TestStatusWithoutLeaderOmitsUpgradeAdviceAndFailureTolerance(t *testing.T) {
 	s := &admin.Status{
 		Upgrade: &admin.Upgrade{Newest: 2},
 		Quorum:  &admin.Quorum{Voters: 3, Available: 3, FailureTolerance: 1},
@@ -95,7 +95,8 @@ func TestQuorumLineExplainsLagAndQuarantine(t *testing.T) {
 	}
 }
 
-func TestReadyAutoInstanceNamesItsMembersProblem(t *testing.T) {
+// An instance with the auto role can be ready while its own member is unhealthy.
+func TestStatusReportsLagOrQuarantineEvenIfReady(t *testing.T) {
 	for want, s := range map[string]*admin.Status{
 		"lagging":     {Lagging: true},
 		"quarantined": {Checksum: &admin.ChecksumStatus{State: divergence.Diverged}},

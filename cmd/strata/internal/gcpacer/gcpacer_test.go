@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestPercentDependsOnHeapAndDataSize(t *testing.T) {
+func TestGCPercentDependsOnHeapAndDataSize(t *testing.T) {
 	for _, row := range []struct {
 		live              uint64
 		data              int64
@@ -29,7 +29,7 @@ func TestPercentDependsOnHeapAndDataSize(t *testing.T) {
 	}
 }
 
-func TestHeadroomFitsMemoryLimit(t *testing.T) {
+func TestMemoryLimitCapsGCPercent(t *testing.T) {
 	t.Setenv("GOGC", "100")
 	c := Start(1<<30, 128<<20)
 	starting := c.percentFor(8 << 20)

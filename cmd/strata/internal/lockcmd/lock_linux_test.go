@@ -223,7 +223,7 @@ func TestExitStopsRemainingProcesses(t *testing.T) {
 	}
 }
 
-func TestDeletedZnodeStopsGroup(t *testing.T) {
+func TestDeletingLockZnodeTerminatesChildProcessGroup(t *testing.T) {
 	j := newFixture(t).startJob()
 	j.must(j.node.Delete(j.ctx, lockPath+"/"+j.contenders()[0]))
 	j.expect("TERM\n")
@@ -231,7 +231,7 @@ func TestDeletedZnodeStopsGroup(t *testing.T) {
 	j.expectExit(exitLost)
 }
 
-func TestFailedRenewalsStopGroup(t *testing.T) {
+func TestFailedSessionRenewalsTerminateChildProcessGroup(t *testing.T) {
 	j := newFixture(t).startJob("--session-timeout", "4s")
 	j.must(j.node.Close())
 	j.expect("TERM\n")
@@ -239,7 +239,7 @@ func TestFailedRenewalsStopGroup(t *testing.T) {
 	j.expectExit(exitLost)
 }
 
-func TestWatchdogKillsGroupOfKilledHolder(t *testing.T) {
+func TestWatchdogKillsChildProcessesIfLockHolderIsKilled(t *testing.T) {
 	j := newFixture(t).startJob("--session-timeout", "40s")
 	j.must(j.cmd.Process.Kill())
 	j.expect("")
@@ -249,7 +249,7 @@ func TestWatchdogKillsGroupOfKilledHolder(t *testing.T) {
 	}
 }
 
-func TestWatchdogKillsGroupOfStoppedHolder(t *testing.T) {
+func TestWatchdogKillsChildProcessesIfLockHolderIsSuspended(t *testing.T) {
 	j := newFixture(t).startJob("--session-timeout", "4s")
 	j.must(j.cmd.Process.Signal(unix.SIGSTOP))
 	j.expect("")

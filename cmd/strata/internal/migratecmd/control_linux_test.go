@@ -94,7 +94,7 @@ func withTimeout(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func TestStopWaitsForLateExit(t *testing.T) {
+func TestStopWaitsUntilZooKeeperHasExited(t *testing.T) {
 	h := parallelHost(t)
 	defer time.AfterFunc(4*time.Second, serveSrvr(t, h)).Stop()
 	check(t, h.stopZooKeeper(t.Context()))
@@ -198,4 +198,4 @@ func TestAmbiguousDigestSizeListsEveryAlgorithm(t *testing.T) {
 	}
 }
 
-func TestMemberSettingsIncludeAccept(t *testing.T) { standaloneHost(t, "--accept", "mystery") }
+func TestMemberSettingsParseAcceptFlag(t *testing.T) { standaloneHost(t, "--accept", "mystery") }

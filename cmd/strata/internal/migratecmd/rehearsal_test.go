@@ -51,6 +51,8 @@ func stoppedHost(t *testing.T, name string, change func(map[string]*migration.Zn
 	return h
 }
 
+// All servers must start from the data of one source server. A server downloads that data if its
+// own differs in minor metadata, and first reports an error if the znodes differ.
 func TestStageDownloadsOrReportsDataThatDiffersFromSource(t *testing.T) {
 	type znodes = map[string]*migration.Znode
 	type sessions = migration.Sessions
@@ -107,7 +109,8 @@ func TestStageDownloadsOrReportsDataThatDiffersFromSource(t *testing.T) {
 	}
 }
 
-func TestCheckFreeIgnoresAddressOfAnotherHost(t *testing.T) {
+// Behind NAT, a server's configured address is on none of its interfaces.
+func TestPortCheckTestsLocalPortIfAddressIsNotLocal(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	defer l.Close()

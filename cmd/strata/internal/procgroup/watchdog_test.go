@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestWatchKillsAtLatestDeadline(t *testing.T) {
+func TestWatchdogKillsProcessGroupAtMostRecentDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		defer w.Close()
@@ -26,7 +26,7 @@ func TestWatchKillsAtLatestDeadline(t *testing.T) {
 	})
 }
 
-func TestWatchRejectsInvalidGroups(t *testing.T) {
+func TestWatchdogRejectsInvalidProcessGroups(t *testing.T) {
 	for _, line := range []string{"0 0", "1 0", "-1 0", "x", "42"} {
 		if watch(strings.NewReader(line), func(int) { t.Errorf("%q: killed", line) }) == nil {
 			t.Errorf("watch(%q) = nil, want an error", line)

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestMemoryLimitReducesOnlyDefaults(t *testing.T) {
+func TestMemoryLimitShrinksDefaultBufferSizesButNotExplicitOnes(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "160MiB")
 	for _, x := range []struct {
 		args                   []string

@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-func TestZooKeysAreClassified(t *testing.T) {
+// Such keys block a migration, unless a flag replaces them. Harmless keys do not.
+func TestUnknownAndUnsupportedZooCfgKeysAreReported(t *testing.T) {
 	const (
 		tls      = "secureClientPort=2281\nssl.keyStore.location=k.jks\n"
 		provider = "authProvider.1=org.apache.zookeeper.server.auth."

@@ -8,6 +8,8 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
+// A trial reports which clients a rate limit would throttle. Its table has one row per client, and
+// ends with the number of clients that did not fit.
 func TestPrintTrialGroupsSessionsAndCountsOmittedClients(t *testing.T) {
 	a := trialRecord{Limit: gate.Limit{Rate: 10}, Seconds: 10}
 	for i := range 600 {

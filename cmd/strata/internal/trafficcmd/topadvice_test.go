@@ -54,7 +54,7 @@ func TestSuggestedLimitIsShellQuotedAndReportedOnceActive(t *testing.T) {
 	}
 }
 
-func TestBroaderLimitReplacesTheSuggestion(t *testing.T) {
+func TestTopSuggestsNoRateLimitIfExistingOneCoversClient(t *testing.T) {
 	c := &topCommand{}
 	c.admin.Flags = NewTop().Flags()
 	f := advice.Finding{Habit: advice.Polling, Path: "/app/x",

@@ -290,9 +290,9 @@ func (w *fakeEnsemble) settle() {
 	}
 }
 
-// TestCrashAtEveryStep interrupts a cutover and a rollback at every event of one server, and then
-// resumes or aborts.
-func TestCrashAtEveryStep(t *testing.T) {
+// The command, one server's migration agent or both crash. The operation is then resumed or
+// aborted.
+func TestCutoverAndRollbackRecoverFromCrashAtEveryStep(t *testing.T) {
 	for _, to := range []System{Strata, ZooKeeper} {
 		for _, crash := range []string{"command", "agent", "both", "both permanently"} {
 			for _, victim := range []string{"a", "b"} { // a lags; b is usually the source
@@ -380,6 +380,8 @@ func TestReportedDowntimeIncludesInterruptedCutover(t *testing.T) {
 	})
 }
 
+// Fence moves a data directory aside and prevents a server from recreating it. Unfence puts either
+// the original or newly staged data in its place.
 func TestFenceBlocksDirectoryAndUnfenceInstallsChosenData(t *testing.T) {
 	d := Dir(filepath.Join(t.TempDir(), "version-2"))
 	if err := d.Probe(); errors.Is(err, errors.ErrUnsupported) {
@@ -408,7 +410,7 @@ func TestFenceBlocksDirectoryAndUnfenceInstallsChosenData(t *testing.T) {
 	}
 }
 
-func TestStageRestoresOwnerAndMode(t *testing.T) {
+func TestStagedDataGetsOwnerAndModeOfOriginalDirectory(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("fences require Linux")
 	}

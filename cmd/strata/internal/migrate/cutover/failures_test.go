@@ -52,9 +52,9 @@ func (w *fakeEnsemble) wantUntouched(t *testing.T) {
 	}
 }
 
-// TestFailureAtEachStep fails each Host method on one, two and all servers, in both directions. The
-// command must end with one system serving, and fakeEnsemble.write verifies that no write is lost.
-func TestFailureAtEachStep(t *testing.T) {
+// Each Host method fails on one, two and all servers, during a cutover and a rollback. Either
+// ZooKeeper or Strata must serve afterwards, and fakeEnsemble.write verifies that no write is lost.
+func TestOneSystemServesAfterFailureAtAnyStep(t *testing.T) {
 	for _, to := range []System{Strata, ZooKeeper} {
 		for _, tc := range []struct {
 			method    string
@@ -101,6 +101,8 @@ func TestFailureAtEachStep(t *testing.T) {
 	}
 }
 
+// A failed switch falls back to the previous system. That system may reuse its previous data only
+// if the new system has acknowledged no write.
 func TestFallbackResumesOnlyIfNothingWasAcknowledged(t *testing.T) {
 	for _, to := range []System{Strata, ZooKeeper} {
 		for _, acks := range []bool{false, true} {
@@ -160,7 +162,8 @@ func TestAbortRecoversFromFailedFallback(t *testing.T) {
 	}
 }
 
-func TestAbortKeepsSystemThatHasServed(t *testing.T) {
+// Strata loses its quorum after the cutover. Only a rollback may return to ZooKeeper.
+func TestAbortDoesNotUndoCompletedCutover(t *testing.T) {
 	withEnsemble(t, ZooKeeper, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Observe", Strata, "a", "b", "c")
 		_, err := c.Abort(t.Context())
@@ -219,7 +222,7 @@ func TestDivergenceAfterRehearsalNeverOverridesMajority(t *testing.T) {
 	}
 }
 
-func TestStatusReportsObservations(t *testing.T) {
+func TestStatusReportsStopErrorsAndServersThatAreNotServing(t *testing.T) {
 	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Fence", ZooKeeper, "a")
 		w.inject("Start", Strata, "b")

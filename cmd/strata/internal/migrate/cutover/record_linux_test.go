@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRecordBelongsToOwnerOfDirectory(t *testing.T) {
+func TestStateFileWrittenByRootBelongsToDirectoryOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("requires root")
 	}

@@ -36,7 +36,7 @@ func TestServerThatExitsAfterAbortIsRestarted(t *testing.T) {
 	}
 }
 
-func TestStartWithoutEffectIsRepeatedAfterDelay(t *testing.T) {
+func TestStartIsRetriedAfterDelayIfZooKeeperStaysDown(t *testing.T) {
 	withEnsemble(t, Strata, func(t *testing.T, w *fakeEnsemble, c *Coordinator) {
 		w.inject("Fence", ZooKeeper, "a", "b", "c")
 		c.Switch(t.Context(), Strata, false)

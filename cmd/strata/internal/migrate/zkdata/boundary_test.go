@@ -15,7 +15,7 @@ import (
 // that cross the limits. The file "stats" has the Stat fields that it then returned.
 const boundaries = "testdata/3.8.0-boundaries"
 
-func TestReplayMatchesZooKeeperAtBoundaries(t *testing.T) {
+func TestLogReplayMatchesZooKeeperWhenCountersOverflow(t *testing.T) {
 	s := must(Load(dirsAt(boundaries)))
 	for line := range strings.Lines(string(must(os.ReadFile(boundaries + "/stats")))) {
 		var path string
@@ -37,7 +37,7 @@ func TestReplayMatchesZooKeeperAtBoundaries(t *testing.T) {
 	}
 }
 
-func TestCounterWrapsAroundWithoutDigests(t *testing.T) {
+func TestChildCounterWrapsAroundInLogWithoutDigests(t *testing.T) {
 	tree := initialTree()
 	tree.exact = true
 	tree.update("/", func(n *node) { n.creates = math.MaxInt32 })

@@ -72,7 +72,7 @@ func TestLoadRejectsLogsMissingBetweenEpochs(t *testing.T) {
 	}
 }
 
-func TestRealLogsDoNotContradictTheTree(t *testing.T) {
+func TestLogsWrittenByZooKeeperReplayWithoutConflicts(t *testing.T) {
 	for _, dir := range []string{withoutSnapshot, gzipTorn, snappyFuzzy} {
 		tree, latest := initialTree(), tiers.Zxid(0)
 		if snapshots := must(list(dir, "snapshot.")); len(snapshots) > 0 {

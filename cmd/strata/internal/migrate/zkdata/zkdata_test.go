@@ -116,7 +116,8 @@ type collector map[string]migration.Znode
 func (c collector) Put(path string, z *migration.Znode) { c[path] = *z }
 func (c collector) Remove(path string)                  { delete(c, path) }
 
-func TestPreloadAndTailEqualFullLoad(t *testing.T) {
+// Part of the log is loaded first. The remaining transactions come from disk or from a peer.
+func TestIncrementalLoadEqualsFullLoad(t *testing.T) {
 	full, want := must(Load(dirsAt(snappyFuzzy))), collector{}
 	full.Convert(want, full.NextZxid())
 	for _, fromPeer := range []bool{false, true} {
@@ -165,7 +166,7 @@ func TestConvertDecodesSpecialEphemeralOwners(t *testing.T) {
 	}
 }
 
-func TestLengthsDoNotCauseAllocations(t *testing.T) {
+func TestHugeLengthFieldsCauseNoLargeAllocations(t *testing.T) {
 	huge := string(binary.BigEndian.AppendUint32(nil, maxField))
 	zeros := strings.Repeat("\x00", 8)
 	var before, after runtime.MemStats
