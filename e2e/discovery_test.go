@@ -40,7 +40,7 @@ type backend struct {
 type surface func() ([]string, error)
 
 // Every kind of caller sees the same instances after each of a random sequence of events.
-func TestDiscoverySurfacesAgree(t *testing.T) {
+func TestAllDiscoveryInterfacesReturnSameInstances(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	c := startCluster(t, "--tick", "1s")

@@ -86,9 +86,9 @@ default = FILE:%[2]s/log
 	return k
 }
 
-// TestKerberos authenticates the Java client, which does not request mutual authentication, and
-// kazoo, which does. Each client prints its identity and whether it can read /hbase and /alice.
-func TestKerberos(t *testing.T) {
+// kazoo requests mutual authentication, and the Java client does not. Each client prints its
+// identity and whether it can read /hbase and /alice.
+func TestJavaAndKazooClientsAuthenticateWithKerberos(t *testing.T) {
 	const (
 		aes256, aes256SHA2 = "aes256-cts-hmac-sha1-96", "aes256-cts-hmac-sha384-192"
 		// The clients request different service principals.

@@ -60,8 +60,8 @@ var (
 	storyLength = flag.Int("compare.lines", 50, "number of lines in each random story")
 )
 
-// TestRandomRequestsMatchZooKeeper runs random stories, and minimizes those in which the servers
-// differ.
+// Random request scripts (stories) run against both ZooKeeper and Strata. A script whose results
+// differ is minimized.
 func TestRandomRequestsMatchZooKeeper(t *testing.T) {
 	clear(frameCounts)
 	defer func() { t.Log(frameCounts) }()

@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-func TestParseStories(t *testing.T) {
+// A story is a script of requests that is sent to both ZooKeeper and Strata.
+func TestParseStoriesExpandsParametersAndRejectsInvalidSyntax(t *testing.T) {
 	stories, err := ParseStories(`
 # remark
 == cross {x} | x=a b | y=1 2
@@ -106,6 +107,8 @@ func TestCompareIgnoresOnlyServerSpecificValues(t *testing.T) {
 	}
 }
 
+// A Ledger lists the known differences from ZooKeeper. It reports differences that are not listed,
+// and listed ones that did not occur.
 func TestLedgerMatchesExpectedDifferences(t *testing.T) {
 	for _, c := range []struct {
 		pattern, s string
@@ -130,8 +133,7 @@ func TestLedgerMatchesExpectedDifferences(t *testing.T) {
 	}
 }
 
-// Every permanent difference must be in the manual.
-func TestExpectedIsDocumented(t *testing.T) {
+func TestPermanentDifferencesFromZooKeeperAreDocumented(t *testing.T) {
 	text, err := os.ReadFile("../../docs/zk-compat.md")
 	if err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestRandomGeneratesValidDeterministicStories(t *testing.T) {
+func TestRandomRequestScriptsAreValidAndDeterministic(t *testing.T) {
 	verbsSeen := map[string]int{}
 	for seed := range uint64(50) {
 		s := Random(seed, 60)

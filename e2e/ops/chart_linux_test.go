@@ -12,7 +12,7 @@ import (
 
 const chart = " packaging/helm/strata "
 
-func TestManifestsAreCurrent(t *testing.T) {
+func TestKubernetesManifestsMatchHelmChart(t *testing.T) {
 	t.Parallel()
 	m := boot(t, "helm")
 	m.run("helm lint --strict" + chart + "; mkdir generated; packaging/helm/generate generated")

@@ -116,7 +116,7 @@ func testBackupTimer(t *testing.T, g *guide.Page) {
 
 // An upgrade keeps both an edited and an unedited configuration file, and with them the trust in
 // local clients that existing scripts rely on.
-func TestUpgradeFromRelease(t *testing.T) {
+func TestPackageUpgradeKeepsConfigurationFiles(t *testing.T) {
 	t.Parallel()
 	for format, install := range map[string][2]string{
 		"deb": {installOldDeb, installDeb}, "rpm": {installOldRPM, installRPM},

@@ -22,7 +22,7 @@ import (
 
 // The cluster starts three times: on the release's files, on files that the current binary has
 // written to, and at the highest feature level.
-func TestClusterKeepsStoredState(t *testing.T) {
+func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 	forEachFixture(t, anyFixture, func(t *testing.T, w *workspace) {
 		want := maps.Clone(w.want.Znodes)
 		var members []*server
@@ -126,7 +126,7 @@ func (w *workspace) openAutoRole(bind string) (*coord.Node, context.Context) {
 	return node, ctx
 }
 
-func TestAutoRoleOpensDirectory(t *testing.T) {
+func TestAutoRoleNodeOpensDataDirectoryOfEarlierReleases(t *testing.T) {
 	forEachFixture(t, hasAllFeatures, func(t *testing.T, w *workspace) {
 		node, ctx := w.openAutoRole(freeAddr(t))
 		for _, path := range autoRolePaths {

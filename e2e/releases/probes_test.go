@@ -78,6 +78,8 @@ var (
 const instanceJSON = `{"address": "192.0.2.1:80", "ttl": "30s", "zone": "b", "version": "1.2",
 	"weight": 0.5, "ports": {"admin": 81}, "metadata": {"team": "x"}, "load": 0.7}`
 
+// Running servers must still expose the routes, JSON fields and metrics that each release's
+// surface.txt lists.
 func TestServersKeepReleasedSurface(t *testing.T) {
 	hasSurface := func(f *fixture) bool { return len(f.surfaces) > 0 }
 	forEachFixture(t, hasSurface, func(t *testing.T, w *workspace) {

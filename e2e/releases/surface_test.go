@@ -53,7 +53,7 @@ func (s surface) appendTo(t *testing.T, name string) {
 }
 
 // Commands and flags that --help no longer shows still count.
-func TestCommandLineKeepsReleasedSurface(t *testing.T) {
+func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	t.Parallel()
 	w, got := newWorkspace(t, fixtures[len(fixtures)-1]), surface{}
 	w.probeHelp(got, "")

@@ -97,7 +97,7 @@ func TestCheckDetectsConsistencyViolationsInHistory(t *testing.T) {
 	}
 }
 
-func TestUnknownWritesDoNotExhaustSearch(t *testing.T) {
+func TestCheckFindsStaleReadDespiteManyWritesWithUnknownOutcome(t *testing.T) {
 	h := History{at(2, Write, "a", 1), at(3, Read, Initial, 0)}
 	for i := range 200 {
 		h = append(h, at(1, Write, strconv.Itoa(i+1), 0).with(Unknown))
@@ -107,7 +107,7 @@ func TestUnknownWritesDoNotExhaustSearch(t *testing.T) {
 	}
 }
 
-func TestProgressRequiresEveryWorkload(t *testing.T) {
+func TestProgressCheckRequiresOneSuccessPerOperationKind(t *testing.T) {
 	var h History
 	for _, kind := range []Kind{Read, Write, Add, List, Hold, Notify} {
 		h = append(h, at(1, kind, "", 0))
