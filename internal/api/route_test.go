@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 )
 
-func TestRouteSyntaxMatchesCoord(t *testing.T) {
+func TestParseRouteAcceptsRoutesFormattedByCoord(t *testing.T) {
 	for _, want := range []coord.Route{
 		{Prefix: "/a", Tier: coord.TierStrong, History: coord.MostHistory},
 		{Prefix: "/b", Tier: coord.TierReadonly, MaxStaleness: coord.LeastStaleness},

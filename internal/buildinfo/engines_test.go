@@ -8,6 +8,8 @@ import (
 	"testing"
 )
 
+// The versions of core dependencies, such as hashicorp/raft, that are listed as tested must be
+// those in go.mod.
 func TestTestedEnginesMatchGoMod(t *testing.T) {
 	mod, err := os.ReadFile("../../go.mod")
 	if err != nil {
@@ -20,7 +22,7 @@ func TestTestedEnginesMatchGoMod(t *testing.T) {
 	}
 }
 
-func TestUntestedEnginesAreReported(t *testing.T) {
+func TestUntestedVersionsOfCoreDependenciesAreReported(t *testing.T) {
 	const raft = "github.com/hashicorp/raft"
 	tested := testedEngines()[raft]
 	for _, tc := range []struct {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNormalizeTextAndCheckUTF8(t *testing.T) {
+func TestTextIsNormalizedAndEncodingErrorsNameTheLine(t *testing.T) {
 	for in, want := range map[string]string{
 		"a\nb":                  "a\nb",
 		"\xef\xbb\xbfa\r\nb\rc": "a\nb\nc",

@@ -11,7 +11,7 @@ import (
 
 // The test measures CPU time, which other processes do not affect. No test in this package may
 // run in parallel with it.
-func TestCostIsLinear(t *testing.T) {
+func TestDecodingTimeIsLinearInDocumentSize(t *testing.T) {
 	cpuTime := func() time.Duration {
 		var usage syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {

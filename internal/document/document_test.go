@@ -115,7 +115,7 @@ type allTypes struct {
 }
 
 // Version 0.2.0 used these libraries directly, and must interoperate in both directions.
-func TestInteroperatesWithLibraries(t *testing.T) {
+func TestEncodingInteroperatesWithJSONYAMLAndTOMLLibraries(t *testing.T) {
 	value := allTypes{Embedded{1}, "x", 2, 1 << 60, new(true), []byte{1, 255},
 		[3]float64{1, 1e-9, 1e30}, map[int]string{404: "a"}, []any{1, -1, 1.5, "s"},
 		time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC), time.Minute, netip.MustParseAddr("192.0.2.1"),

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestUpdatePreservesText(t *testing.T) {
+func TestUpdatePreservesCommentsAndUnchangedFields(t *testing.T) {
 	type pool struct{ Size int }
 	type settings struct {
 		Limit int

@@ -110,6 +110,8 @@ func TestDialMemberProbesLegacyPeerUntilItIsUpgraded(t *testing.T) {
 	})
 }
 
+// A peer of an old release is identified by a separate probe. If another process takes over its
+// address during the probe, that process must not receive the stream.
 func TestLegacyStreamDoesNotReachNextOwnerOfAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, a := simnet.New(1), &fakeVerifier{name: "a"}

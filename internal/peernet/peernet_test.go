@@ -177,6 +177,8 @@ func TestOneWayMessagesKeepOrderAndCoalesceWhileDialing(t *testing.T) {
 	c.Tell(1, []byte("after Close"))
 }
 
+// Post sends a one-way message, and returns false unless the client is connected. A connection
+// reset calls Client.Lost.
 func TestPostNeedsConnectionAndReportsItsLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
@@ -215,7 +217,7 @@ func TestPostNeedsConnectionAndReportsItsLoss(t *testing.T) {
 	})
 }
 
-func TestOrderedCallsKeepOrderAndPassBlockedCall(t *testing.T) {
+func TestOrderedCallsRunInOrderWhileUnorderedCallBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		n.SetDelay(time.Millisecond, 5*time.Millisecond)

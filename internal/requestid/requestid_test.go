@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestLayoutIsStable(t *testing.T) {
+func TestRequestIDBitLayoutIsStable(t *testing.T) {
 	if id := Epoch(3).Qualify(5); id != 0x8000_0006_0000_0014 {
 		t.Errorf("Qualify = %#x, want 0x8000000600000014", id)
 	}
@@ -19,7 +19,7 @@ func TestLayoutIsStable(t *testing.T) {
 	}
 }
 
-func TestRetryKeepsXidAndNeverRepeats(t *testing.T) {
+func TestEachRetryGetsNewRequestIDWithSameXid(t *testing.T) {
 	ids := []tiers.RequestID{Epoch(0).Qualify(7)}
 	for i := range 10 {
 		id := Retry(ids[i])

@@ -86,7 +86,7 @@ func TestDoRetriesOnlyTransientErrors(t *testing.T) {
 	})
 }
 
-func TestDoReportsTheCauseOnce(t *testing.T) {
+func TestDoDoesNotRepeatCancellationInErrorMessage(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	err := retry.Do(ctx, func(error) bool { return true }, ctx.Err)

@@ -98,7 +98,7 @@ func TestRedirectedAwayDetectsAnotherHost(t *testing.T) {
 	}
 }
 
-func TestNestedCallsShareDeliveryLimit(t *testing.T) {
+func TestNestedRetryingTransportsDoNotMultiplyAttempts(t *testing.T) {
 	retrying := func(base http.RoundTripper) http.RoundTripper {
 		return transportFunc(func(r *http.Request) (*http.Response, error) {
 			call := roundtrip.NewCall(base, r)

@@ -34,7 +34,7 @@ func TestLoginMatchesZooKeeper(t *testing.T) {
 	}
 }
 
-func TestCheckRejectsIdentitiesThatAreNotProved(t *testing.T) {
+func TestSuperUsersRejectsUnauthenticatedAndMalformedIdentities(t *testing.T) {
 	for _, id := range []tiers.Identity{
 		{Scheme: Digest, ID: "bob:hunter2"}, Address("10.0.0.1"), tiers.Anyone, tiers.Tag("a"),
 		Subject("admin"), Principal(""), Super(),

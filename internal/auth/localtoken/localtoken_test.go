@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestTokenIsOnlyForItsListener(t *testing.T) {
+func TestTokenMatchesOnlyLoopbackAddressesOfItsListener(t *testing.T) {
 	for _, c := range []struct {
 		listener, peer string
 		want           bool
@@ -41,7 +41,7 @@ func TestTokenIsOnlyForItsListener(t *testing.T) {
 	}
 }
 
-func TestWriteReplacesReadableFile(t *testing.T) {
+func TestWriteReplacesWorldReadableTokenFileWithPrivateOne(t *testing.T) {
 	token, err := New(t.TempDir(), netip.MustParseAddrPort("127.0.0.1:80"))
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func expectOwner(t *testing.T, want owner, paths ...string) {
 	}
 }
 
-func TestAdoptCoversNewAncestorsAndFailedWrites(t *testing.T) {
+func TestAdoptChownsNewFilesAndParentsEvenIfWriteFails(t *testing.T) {
 	serviceDir(t)
 	failure := errors.New("failure")
 	err := Adopt("a/b", func() error {
@@ -51,7 +51,7 @@ func TestAdoptCoversNewAncestorsAndFailedWrites(t *testing.T) {
 	expectOwner(t, service, "a", "a/b", "a/b/c", "a/b/c/file")
 }
 
-func TestAdoptCoversReplacedFile(t *testing.T) {
+func TestAdoptChownsReplacedFile(t *testing.T) {
 	serviceDir(t)
 	must(t, os.WriteFile("file", nil, 0o600), Adopt("file", func() error {
 		return errors.Join(os.WriteFile("temp", nil, 0o600), os.Rename("temp", "file"))

@@ -86,7 +86,7 @@ func TestStartErrorNamesProcess(t *testing.T) {
 	}
 }
 
-func TestBinaryPrefersEnvironment(t *testing.T) {
+func TestBinaryReturnsPrebuiltPathFromEnvironment(t *testing.T) {
 	want := filepath.Join(t.TempDir(), "prebuilt")
 	t.Setenv(BinaryEnv, want)
 	if got, err := Binary(t.TempDir()); err != nil || got != want {

@@ -28,7 +28,7 @@ func last(t *testing.T, l raft.LogStore) uint64 {
 	return n
 }
 
-func TestCrashKeepsUnsyncedWritesAccordingToTail(t *testing.T) {
+func TestCrashKeepsLosesOrTearsUnsyncedWritesAsRequested(t *testing.T) {
 	for tail, want := range map[Tail]func(n uint64) bool{
 		TailKept: func(n uint64) bool { return n == 20 },
 		TailLost: func(n uint64) bool { return n == 10 },

@@ -173,7 +173,7 @@ func TestNetworkSimulatesResetsAddressErrorsAndPacketLoss(t *testing.T) {
 	})
 }
 
-func TestFreezeHoldsAndThawDelivers(t *testing.T) {
+func TestFrozenHostReceivesTrafficOnlyAfterThaw(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
 		client, server := pair(t, n)
