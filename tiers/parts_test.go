@@ -222,7 +222,7 @@ func TestMultiReadIgnoredByTierFailsAsUnavailable(t *testing.T) {
 
 // A tree without replicated zxids reports the member's current zxid, which can be later than the
 // state at which the same request read the replicated tree.
-func TestUnionReadsReportExactPositions(t *testing.T) {
+func TestReadAcrossTreesReportsZxidOfReplicatedTree(t *testing.T) {
 	root, mounted := newHooked(t), newHooked(t, "/mount")
 	mounted.contract = func(c *tiers.Contract) { c.Tier, c.ReplicatedZxids = "local", false }
 	mounted.onRead = func(_ tiers.Query, v *tiers.View) { v.Zxid, v.Seq = 1<<50, 7 }

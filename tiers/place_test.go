@@ -9,6 +9,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
+// Relay wraps the future (Pending) of a request. The wrapper must keep the write's ID and its
+// position in the tier's request order.
 func TestRelayedPendingKeepsOrderPositionAndWriteID(t *testing.T) {
 	in := tiers.NewPending(tiers.WriteID{Member: 1, Incarnation: 2, Number: 3})
 	at := tiers.Place{Order: t, Number: 7}
@@ -57,8 +59,9 @@ func (a *placelessTier) Follow(
 	return a.wrap(a.Tier.Follow(ctx, q, in))
 }
 
-// The router passes a tier only that tier's own Pendings, even after reads whose views the router
-// has amended, and never blocks on a response.
+// The tier records no position (Place) in its futures, so it can order a read only after a future
+// that it created. The router must pass it those, even after amending a read's result, and must not
+// block on a response.
 func TestRouterOrdersReadsOnTierWithoutPlaces(t *testing.T) {
 	tier := &placelessTier{memtier.New(memtier.Options{}), make(map[*tiers.Pending]*tiers.Pending)}
 	other := memtier.New(memtier.Options{})

@@ -293,7 +293,7 @@ func TestFollowKeepsSessionOrderAcrossTrees(t *testing.T) {
 	}
 }
 
-func TestFollowWaitsAcrossTreesWithoutSession(t *testing.T) {
+func TestSessionlessReadWaitsForPrecedingWriteToAnotherTree(t *testing.T) {
 	r, strong, _ := newTestRouter(t)
 	release := strong.Hold()
 	w := r.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create("/x", "")}})

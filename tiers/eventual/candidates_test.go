@@ -141,7 +141,8 @@ func TestHiddenEphemeralReappearsWhenWinnerCloses(t *testing.T) {
 	})
 }
 
-// A delete removes the hidden candidates for a path as well as the visible one.
+// If several sessions have created one path concurrently, only one record is visible. A delete
+// removes the hidden records as well.
 func TestDeleteRemovesAllCandidates(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)

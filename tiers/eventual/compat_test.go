@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-func TestOldReleaseNeverSkipsDroppedTombstones(t *testing.T) {
+// A member of release 0.3.0 would otherwise never receive the deletion.
+func TestSyncIsRefusedToOldReleaseThatMissedDroppedTombstone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(c *Config) { c.DropTombstones = func() bool { return true } })
 		m := c.members[0]

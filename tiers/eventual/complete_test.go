@@ -44,8 +44,9 @@ func TestCompleteWaitsForInitialSync(t *testing.T) {
 	})
 }
 
-// After a scale-down, gossip can list exited members as alive long after the source has left.
-func TestCompleteAfterSourceLeaves(t *testing.T) {
+// A joining member fetches all records from a peer that then leaves. The only other peer has
+// exited, but gossip still lists it as alive, as after a scale-down.
+func TestInitialSyncCompletesEvenIfSourceMemberLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, func(cfg *Config) { cfg.ProbeInterval = time.Hour })
 		c.stop(c.members[1])

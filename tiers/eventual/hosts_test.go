@@ -65,9 +65,9 @@ func withRegister(t *testing.T, n int, f func(t *testing.T, c *cluster, d *fakeR
 	})
 }
 
-// A dead member's ephemeral stays until the Register ends its session, and is then deleted
-// permanently, even if gossip has no majority.
-func TestRegisterControlsEphemeralExpiry(t *testing.T) {
+// A dead member's ephemeral stays until the Register, the quorum's session table, expires its
+// session. It is then deleted permanently, even if gossip has no majority.
+func TestQuorumDecidesWhenEphemeralsOfDeadMemberExpire(t *testing.T) {
 	withRegister(t, 3, func(t *testing.T, c *cluster, d *fakeRegister) {
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		d.set(func() { d.lives[id] = LifeLive })
@@ -137,8 +137,9 @@ func TestHostAcceptsTombstoneOfExpiredSession(t *testing.T) {
 	})
 }
 
-// A session unknown to the Register is added to it once its member has been unreachable for the
-// session timeout. Without quorum, its ephemerals are kept and reported by Kept.
+// A session that the quorum's session table (Register) lacks is added to it once its member has
+// been unreachable for the session timeout. Without quorum, its ephemerals are kept and reported by
+// Kept.
 func TestOrphanedSessionsAreAddedToRegister(t *testing.T) {
 	longtest.Require(t)
 	withRegister(t, 3, func(t *testing.T, c *cluster, d *fakeRegister) {

@@ -38,7 +38,8 @@ type tombstoneSim struct {
 	fast       atomic.Pointer[member] // its clock is an hour ahead
 }
 
-// Each condition for dropping a tombstone has an episode that fails without it.
+// Garbage collection of tombstones must neither resurrect nor lose a znode. Each condition for
+// dropping a tombstone has a scenario (episode) that fails without it.
 func TestDroppedTombstonesChangeNoZnode(t *testing.T) {
 	episodes := map[string]func(*tombstoneSim){
 		"churn":            (*tombstoneSim).churn,

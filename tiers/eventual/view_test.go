@@ -125,8 +125,8 @@ func TestViewHidesEphemeralsOfUnreachableHost(t *testing.T) {
 	}
 }
 
-// Any other rearmed watch is treated as having missed a change.
-func TestRearmSucceedsOnlyIfZnodeIsStillMissing(t *testing.T) {
+// After a reconnect, the eventual tier treats every other watch as having missed a change.
+func TestWatchIsRestoredOnlyIfZnodeIsStillMissing(t *testing.T) {
 	w := newTestView("/services")
 	w.applyRemote(crdt.Record{Path: "/services/a"})
 	for _, x := range []struct {

@@ -257,7 +257,7 @@ func TestReadWaitsForAtLeastZxid(t *testing.T) {
 	})
 }
 
-func TestFollowAtLeastFallsBackToOwningTier(t *testing.T) {
+func TestReadFallsBackToOwningTierIfReplicaLacksRequiredZxid(t *testing.T) {
 	c := newFakeReplica(t)
 	tier := readonly.New(c, c.leader, readonly.Options{})
 	c.write(t, create("/x", "old"))
@@ -458,7 +458,7 @@ func TestLaggingReplicaDoesNotRejectValidWrites(t *testing.T) {
 	})
 }
 
-func TestRearmDependsOnPositionInsteadOfAge(t *testing.T) {
+func TestRestoringWatchRequiresClientZxidButIgnoresMaxStaleness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{MaxStaleness: time.Second})

@@ -159,7 +159,7 @@ func TestRetrySucceedsAfterStoreFailure(t *testing.T) {
 	}
 }
 
-func TestRearmSucceedsOnlyWithoutMissedChange(t *testing.T) {
+func TestWatchIsRestoredOnlyIfItMissedNoChange(t *testing.T) {
 	const data, children = tiers.ScopeData, tiers.ScopeChildren
 	existing := tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 5, Pzxid: 7}}
 	unordered := tiers.View{Stat: existing.Stat}

@@ -39,7 +39,7 @@ func TestCandidatesAtOneAddressDoNotShareAVote(t *testing.T) {
 	})
 }
 
-func TestUnadmittedMemberRejectsQuorumRequests(t *testing.T) {
+func TestMemberRejectsTermAndPreVoteRequestsUntilAdmitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 2, func(cfg *Config) { cfg.Guard = true })
 		peer := c.members[0].tier.peers.Get(c.members[1].name)

@@ -17,10 +17,10 @@ import (
 // cost is the average cost of one request, summed over three members and the simulated network.
 type cost struct{ entries, logBytes, allocs, allocBytes float64 }
 
-// TestRequestBudgets limits the cost of the hot paths. It runs on fake time, so the results do not
-// depend on the speed of the machine. Raise a budget only after `bench/run compare` shows that the
-// change does not reduce throughput.
-func TestRequestBudgets(t *testing.T) {
+// The test limits the cost of the hot paths. It runs on fake time, so the results do not depend on
+// the speed of the machine. Raise a budget only after `bench/run compare` shows that the change
+// does not reduce throughput.
+func TestRequestCostsStayWithinBudget(t *testing.T) {
 	value := strings.Repeat("x", 100)
 	for _, test := range []struct {
 		name   string

@@ -279,7 +279,7 @@ func TestTwoOfFiveDivergedMembersAreQuarantined(t *testing.T) {
 	})
 }
 
-func TestDifferenceWithoutMajorityIsOnlyReported(t *testing.T) {
+func TestChecksumMismatchWithoutMajorityIsOnlyReported(t *testing.T) {
 	for name, voters := range map[string]int{"two voters": 2, "three different replicas": 3} {
 		t.Run(name, func(t *testing.T) {
 			runChecksumCluster(t, voters, func(t *testing.T, c *cluster, leader *member) {
@@ -301,7 +301,7 @@ func TestDifferenceWithoutMajorityIsOnlyReported(t *testing.T) {
 	}
 }
 
-func TestConflictIsResolvedWhenThirdVoterReturns(t *testing.T) {
+func TestChecksumConflictIsResolvedWhenThirdVoterReturns(t *testing.T) {
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
 		m, down := c.others(leader)[0], c.others(leader)[1]
 		c.stop(down)
@@ -397,7 +397,7 @@ func startWriter(t *testing.T, m *member) (stop func()) {
 	}
 }
 
-func TestRoutineOperationsRaiseNoAlarm(t *testing.T) {
+func TestRoutineOperationsCauseNoChecksumMismatch(t *testing.T) {
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
 		check := func(operation string) {
 			for range 30 {
@@ -443,7 +443,7 @@ func TestRoutineOperationsRaiseNoAlarm(t *testing.T) {
 	})
 }
 
-func TestMajorityOfOutdatedConfigurationIsIgnored(t *testing.T) {
+func TestChecksumMajorityOfOutdatedVoterSetCausesNoQuarantine(t *testing.T) {
 	runChecksumCluster(t, 1, func(t *testing.T, _ *cluster, m *member) {
 		outdated := []Server{{Name: "m2", Voter: true}}
 		reply := checksumReply{Known: true, Sum: 2, VoterSet: voterSetHash([]string{"m2", "m3", "m4"})}
@@ -454,7 +454,7 @@ func TestMajorityOfOutdatedConfigurationIsIgnored(t *testing.T) {
 	})
 }
 
-func TestOtherVersionOrClusterIsNotCompared(t *testing.T) {
+func TestChecksumsOfOtherVersionOrClusterAreNotCompared(t *testing.T) {
 	runChecksumCluster(t, 1, func(t *testing.T, _ *cluster, m *member) {
 		cluster := clusterOf(m.tier.tree)
 		for q, want := range map[checksumRequest]bool{

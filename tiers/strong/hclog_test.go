@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestIsDeliberateRecognizesLocalClose(t *testing.T) {
+func TestLocalCloseErrorIsDistinguishedFromPeerDisconnect(t *testing.T) {
 	for err, want := range map[error]bool{
 		fmt.Errorf("read: %w", net.ErrClosed):                        true,
 		errors.New("msgpack decode error: " + net.ErrClosed.Error()): true,

@@ -17,7 +17,7 @@ func idleCluster(t *testing.T) *cluster {
 }
 
 // Every message wakes up two processes, so messages determine the CPU cost of an idle cluster.
-func TestIdleMessageBudget(t *testing.T) {
+func TestIdleClusterStaysWithinMessageBudget(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		// Per second, a follower answers 13 heartbeats, 3 empty appends and up to 5 term checks. It

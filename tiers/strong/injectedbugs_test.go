@@ -29,8 +29,8 @@ var maxInjectedBugs = flag.Int(
 	"injected.bugs", 0, "limit TestInjectedBugsAreDetected to the first n bugs; 0 runs all",
 )
 
-// injectedBugSeeds is the number of seeds within which a bug must be detected. The rarest bug appears
-// in one seed out of ten.
+// injectedBugSeeds is the number of seeds within which a bug must be detected. The rarest bug
+// appears in one seed out of ten.
 const injectedBugSeeds = 150
 
 // every returns a schedule that repeats steps in each period. Step times are relative to the

@@ -126,6 +126,8 @@ func TestFollowerCatchesUpIfSnapshotEndsAtItsLastConflictingEntry(t *testing.T) 
 	})
 }
 
+// A voter installs a snapshot that has a later term but a lower index than its own stale log. It
+// must not vote for a candidate that has only that stale log.
 func TestVoterComparesCandidateWithInstalledSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

@@ -129,7 +129,9 @@ func TestFullMemoryBudgetSurvivesRestart(t *testing.T) {
 	})
 }
 
-func TestNewDerivedLimitDoesNotRejectExistingData(t *testing.T) {
+// The member restarts with a budget that is derived from a memory limit, and must still accept
+// writes.
+func TestMemberIsExemptFromNewMemoryBudgetThatItsDataAlreadyFills(t *testing.T) {
 	var limit int64
 	runWithSimDisks(t, 1, derivedLimits(func(string) int64 { return limit }), func(t *testing.T, c *faultCluster) {
 		m := c.members[0]

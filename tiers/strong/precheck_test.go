@@ -135,6 +135,8 @@ func TestPredictingWriteFailureRequiresQuorum(t *testing.T) {
 	})
 }
 
+// The caller times out while a follower is confirming that a write to a missing znode must fail. A
+// later query must report that write as failed.
 func TestTimedOutWritePredictedToFailHasFailedOutcome(t *testing.T) {
 	withFollower(t, func(t *testing.T, c *cluster, m *member, id tiers.SessionID) {
 		c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
@@ -153,7 +155,7 @@ func TestTimedOutWritePredictedToFailHasFailedOutcome(t *testing.T) {
 }
 
 // A rejected write must not be reported with the outcome of an earlier write with the same xid.
-func TestOutcomeOfRejectedWrite(t *testing.T) {
+func TestRejectedWriteDoesNotInheritOutcomeOfReusedXid(t *testing.T) {
 	withFollower(t, func(t *testing.T, c *cluster, m *member, id tiers.SessionID) {
 		write := func(request tiers.RequestID) {
 			txn := tiers.Txn{Session: id, Request: request, Ops: []tiers.Op{create("/a", "", 0)}}

@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestRestartedMemberIsComparedBeforeItIsReady(t *testing.T) {
+func TestRestartedMemberComparesChecksumsBeforeItIsReady(t *testing.T) {
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
 		m := c.others(leader)[0]
 		c.diverge([]*member{m}, set("/a", "wrong"))
@@ -44,7 +44,9 @@ func TestUnresponsiveMemberDoesNotDelayStart(t *testing.T) {
 	})
 }
 
-func TestLeaderInConflictSendsNoSnapshot(t *testing.T) {
+// The leader has diverged from one follower while the other is down. Its snapshot would give the
+// wrong data a majority, and the correct follower would be quarantined.
+func TestLeaderWithDisputedChecksumSendsNoSnapshot(t *testing.T) {
 	t.Run("running", func(t *testing.T) { testConflictWithoutSnapshot(t, false) })
 	t.Run("restarted", func(t *testing.T) { testConflictWithoutSnapshot(t, true) })
 }

@@ -179,6 +179,8 @@ func TestElectionsDoNotTriggerReadOnlyMode(t *testing.T) {
 	})
 }
 
+// The timer measures how long a member has had no contact. A pause of the member's own process
+// counts as at most two ticks.
 func TestSilenceTimerDiscountsProcessPauses(t *testing.T) {
 	now := time.Now()
 	s := silenceTimer{every: time.Second, last: now}

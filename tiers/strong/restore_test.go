@@ -244,6 +244,8 @@ func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
 	})
 }
 
+// A backup restore waits for the leases of lock holders to expire. If the member that requested it
+// stops meanwhile, the restore is abandoned and the sessions remain usable.
 func TestRestoreIsDroppedIfRequesterStopsDuringLeaseWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

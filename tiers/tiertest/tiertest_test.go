@@ -48,11 +48,11 @@ func TestMemtierConformanceInRealTime(t *testing.T) {
 	})
 }
 
-func TestConformanceWithSessionTable(t *testing.T) {
+func TestMemtierWithSessionTableConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{New: singleMember(memtier.Options{}, true), Bubble: synctest.Test})
 }
 
-func TestConformanceWithMinimalContract(t *testing.T) {
+func TestConformanceSuitePassesWithMinimalContract(t *testing.T) {
 	o := memtier.Options{Contract: minimalContract, Mounts: []string{"/services"}}
 	for name, withSessions := range map[string]bool{"Ops": false, "Sessions": true} {
 		t.Run(name, func(t *testing.T) {

@@ -39,8 +39,9 @@ func (a *testWriter) tombstone(r *Record) *Record {
 		Changed: r.Changed, Version: r.Version})
 }
 
-// The most recently created live candidate is visible. When it is deleted, the candidate that
-// replaces it gets a later change clock.
+// Several sessions can create one path concurrently, each with its own record (candidate). The most
+// recently created live one is visible. When it is deleted, its replacement gets a later change
+// clock.
 func TestShownReturnsNewestLiveCandidate(t *testing.T) {
 	a := testWriter{m: New(), origin: Origin{Name: "a", Incarnation: 1}}
 	var last uint64

@@ -168,6 +168,8 @@ func TestDeltaDoesNotResendPulledRecords(t *testing.T) {
 	}
 }
 
+// Once no record from a member's previous run (incarnation) remains, Forget removes that run's
+// version vector entry. Its records still count as seen, so they cannot be resurrected.
 func TestForgetCollapsesIncarnationsWithoutRecords(t *testing.T) {
 	m := New()
 	first, second, other := Origin{"a", 1}, Origin{"a", 2}, Origin{"b", 1}

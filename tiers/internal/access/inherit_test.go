@@ -8,7 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestInheritedACLGrantsUseToCreator(t *testing.T) {
+func TestACLInheritedFromParentGivesCreatorAccess(t *testing.T) {
 	const r, c, use, all = tiers.PermRead, tiers.PermCreate, usePerms, tiers.PermAll
 	var (
 		root    = tiers.Identity{Scheme: "digest", ID: "root:h"}
@@ -58,7 +58,7 @@ func TestInheritedACLGrantsUseToCreator(t *testing.T) {
 	}
 }
 
-func TestInheritedStaysWithinMaxACL(t *testing.T) {
+func TestInheritedACLStaysWithinLengthLimit(t *testing.T) {
 	entries := []tiers.ACL{{Perms: tiers.PermCreate, Who: tiers.Anyone}}
 	for i := 1; i < tiers.MaxACL; i++ {
 		id := tiers.Identity{Scheme: "sasl", ID: "user" + strconv.Itoa(i)}

@@ -32,6 +32,8 @@ func expect(t *testing.T, table *Table, dir, want string, caller ...tiers.Identi
 	}
 }
 
+// The table records ephemeral znodes that were lost to session expiry. Recreating or deleting such
+// a znode clears its name and data, and deleting the parent drops all of its records.
 func TestCreatesAndDeletesClearLosses(t *testing.T) {
 	var table Table
 	for n, name := range []string{"a", "b", "c"} {

@@ -160,7 +160,8 @@ func TestRolloutReportsRequireHostIdentityAndReadPermission(t *testing.T) {
 	check("claim of a member", denied, put(host+"-member,live.1", ""), web, local, alice)
 }
 
-func TestOnlyExpiredRecordsCanBePruned(t *testing.T) {
+// The same rule applies to the records of releases.
+func TestAnonymousCallerDeletesOnlyRolloutRecordsBeyondRetention(t *testing.T) {
 	for dir, retained := range map[string]int{"releases/": 1000, "rollouts/": 200} {
 		d := legacyControlPlane(t, 1)
 		for i := range retained + 1 { // Apply alone accepts these, as members of 0.2.0 do.

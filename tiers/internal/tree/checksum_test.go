@@ -259,6 +259,8 @@ func TestJournalReconstructsStateAtEarlierLogIndexes(t *testing.T) {
 	}
 }
 
+// A journal records changes so that replicas can be compared at an earlier log index. If it is
+// opened while a log entry is being applied, it covers only states from the end of that entry.
 func TestJournalOpenedDuringEntryStartsAtNextCheckpoint(t *testing.T) {
 	d := newDriver(t)
 	d.Checkpoint(1)
@@ -271,7 +273,7 @@ func TestJournalOpenedDuringEntryStartsAtNextCheckpoint(t *testing.T) {
 	}
 }
 
-func TestJournalAndListingAreBounded(t *testing.T) {
+func TestJournalListTruncatesLongPathsAndFailsWhenFull(t *testing.T) {
 	d := newDriver(t)
 	long := "/" + strings.Repeat("p", 2*maxListedPath)
 	d.must(0, createWithPath(long, 0))

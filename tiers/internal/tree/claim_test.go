@@ -41,7 +41,7 @@ func TestSupersededConnectionCannotReattach(t *testing.T) {
 	}
 }
 
-func TestConnectionsAreReplicatedOnlyFromLevel3(t *testing.T) {
+func TestSessionConnectionIDIsStoredOnlyFromFeatureLevel3(t *testing.T) {
 	for _, level := range []Level{Level2, Level3} {
 		named, unnamed := newDriver(t), newDriver(t)
 		named.Raise(level)

@@ -35,7 +35,7 @@ func checkEndedSet(t *testing.T, e *endedSet, model map[uint64]bool) {
 	}
 }
 
-func TestEndedSetMatchesModel(t *testing.T) {
+func TestClosedSessionSetMatchesModel(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	e, model := newEndedSet(), map[uint64]bool{}
 	addRun := func(first, n uint64) {
@@ -82,7 +82,7 @@ func TestEndedSetMatchesModel(t *testing.T) {
 	checkEndedSet(t, e, model)
 }
 
-func TestEndedSetIsCompact(t *testing.T) {
+func TestClosedSessionSetIsCompact(t *testing.T) {
 	for step, maxBytes := range map[int]int{1: 16, 2: pageIDs / 8, 1000: 512} {
 		e := newEndedSet()
 		for id := 0; id < pageIDs; id += step {
@@ -95,7 +95,7 @@ func TestEndedSetIsCompact(t *testing.T) {
 	}
 }
 
-func TestEndedSetRejectsInvalidRuns(t *testing.T) {
+func TestClosedSessionSetRejectsInvalidIDRanges(t *testing.T) {
 	for _, run := range [][2]uint64{{5, 0}, {5, maxRun + 1}, {math.MaxUint64 - 1, 3}} {
 		if newEndedSet().addRun(run[0], run[1]) {
 			t.Errorf("addRun(%d, %d) = true, want false", run[0], run[1])

@@ -29,7 +29,7 @@ func treeWithLargeSession(t *testing.T, level Level) *driver {
 
 var closeSessionOp = tiers.Op{Kind: tiers.OpCloseSession}
 
-func TestCloseDeletesAllEphemeralsAtFirstLevel(t *testing.T) {
+func TestSessionCloseDeletesAllEphemeralsAtFeatureLevel1(t *testing.T) {
 	d := treeWithLargeSession(t, FirstLevel)
 	z := d.Zxid()
 	d.must(1, closeSessionOp)

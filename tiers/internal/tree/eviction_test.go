@@ -14,7 +14,7 @@ func deletionOf(path string) tiers.Op {
 	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
 }
 
-func TestChurnDoesNotEvictOtherHistories(t *testing.T) {
+func TestZnodeChurnDoesNotEvictVersionHistoryOfOtherZnodes(t *testing.T) {
 	job := strings.Repeat("j", 1000)
 	for name, churn := range map[string]func(id string) []tiers.Op{
 		"deleted siblings": func(id string) []tiers.Op {
@@ -48,7 +48,7 @@ func TestChurnDoesNotEvictOtherHistories(t *testing.T) {
 	}
 }
 
-func TestEvictionIsIndependentOfSnapshots(t *testing.T) {
+func TestHistoryEvictionIsIndependentOfSnapshots(t *testing.T) {
 	const room = 30_000
 	d, r := newHistoryDriver(t, 10, room, 0), rand.New(rand.NewPCG(1, 1))
 	var dirs []string

@@ -26,7 +26,7 @@ func createSized(path string, size int) tiers.Op {
 	return op
 }
 
-func TestFootprintMatchesHeap(t *testing.T) {
+func TestMemoryEstimateMatchesMeasuredHeap(t *testing.T) {
 	for name, x := range map[string]struct {
 		n     int
 		opsOf func(path string) []tiers.Op

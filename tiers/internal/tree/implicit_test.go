@@ -21,8 +21,9 @@ func emptyImplicitPaths(t *Tree) (paths []string) {
 	return paths
 }
 
-// Each change happens after the leader has proposed the deletion.
-func TestReapKeepsImplicitParentThatWasAdopted(t *testing.T) {
+// An implicit parent is created automatically, and deleted once it is empty. Each change happens
+// after the leader has proposed that deletion.
+func TestReapKeepsImplicitParentThatClientHasModified(t *testing.T) {
 	setData := tiers.Op{Kind: tiers.OpSetData, Path: "/p", Version: tiers.AnyVersion}
 	setACL := tiers.Op{Kind: tiers.OpSetACL, Path: "/p", ACL: tiers.OpenACL}
 	remove := func(path string) tiers.Op {
@@ -60,7 +61,7 @@ func TestReapKeepsImplicitParentThatWasAdopted(t *testing.T) {
 	}
 }
 
-func TestImplicitParentsAreReplicatedOnlyFromLevel3(t *testing.T) {
+func TestImplicitParentsAreReplicatedOnlyFromFeatureLevel3(t *testing.T) {
 	for level, want := range map[Level][]string{Level2: nil, Level3: {"/p"}} {
 		implicit, ordinary := newDriver(t), newDriver(t)
 		implicit.Raise(level)
@@ -85,7 +86,7 @@ func TestImplicitParentsAreReplicatedOnlyFromLevel3(t *testing.T) {
 	}
 }
 
-func TestRestoreBelowLevel3DropsImplicitParents(t *testing.T) {
+func TestRestoreBelowFeatureLevel3DropsImplicitParents(t *testing.T) {
 	for level, want := range map[Level][]string{Level2: nil, Level3: {"/p", "/q"}} {
 		backup, running := newDriver(t), newDriver(t)
 		backup.Raise(Level3)

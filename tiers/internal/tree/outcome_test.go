@@ -213,6 +213,8 @@ func TestOutcomesAreFinal(t *testing.T) {
 	}
 }
 
+// Sealing makes an unknown outcome final: a request that has not been applied yet is rejected if it
+// arrives later, even after a snapshot is restored.
 func TestSealedRequestIsNeverApplied(t *testing.T) {
 	t.Parallel()
 	tr := New()

@@ -75,7 +75,7 @@ func TestExtendedChecksCompareZxidsAndExistence(t *testing.T) {
 	}
 }
 
-func TestGetsAreLimitedInSize(t *testing.T) {
+func TestTxnFailsIfItsReadsExceedMaxReadBytes(t *testing.T) {
 	r := newOpRunner(t, Level3)
 	r.mustApply(tiers.Op{Kind: tiers.OpCreate, Path: "/a", ACL: tiers.OpenACL,
 		Data: make([]byte, 1<<20-len("/a"))})
@@ -90,7 +90,7 @@ func TestGetsAreLimitedInSize(t *testing.T) {
 }
 
 // The expected errors are those with which release 0.3.0 rejects an unknown op.
-func TestExtendedOpsFailBelowLevel3(t *testing.T) {
+func TestExtendedOpsFailBelowFeatureLevel3(t *testing.T) {
 	r := newOpRunner(t, Level2)
 	for kind := tiers.OpGet; kind.IsExtended(); kind++ {
 		for path, want := range map[string]error{

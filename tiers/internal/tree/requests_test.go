@@ -65,6 +65,8 @@ func TestOutcomeOfDetectsReusedXids(t *testing.T) {
 	}
 }
 
+// Once an xid is sealed (declared never applied), all retries of that request are rejected. A later
+// connection may reuse the xid, which makes its outcome ambiguous.
 func TestSealByXidCoversRetriesButNotLaterConnections(t *testing.T) {
 	tr, epoch := New(), requestid.Epoch(5)
 	if err := applyRequest(tr, epoch.Qualify(1)); err != nil {

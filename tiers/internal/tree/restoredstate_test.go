@@ -96,7 +96,7 @@ func checkCountersAdvance(t *testing.T, now, old *content) {
 	})
 }
 
-func TestStageAdvancesCountersBeyondBackupAndCurrentState(t *testing.T) {
+func TestBackupRestoreAdvancesCountersBeyondBackupAndCurrentState(t *testing.T) {
 	for seed := range uint64(20) {
 		w := txnGenerator{rand.New(rand.NewPCG(seed, 4))}
 		tr := New()
@@ -156,7 +156,7 @@ func TestStageAdvancesCountersBeyondBackupAndCurrentState(t *testing.T) {
 	}
 }
 
-func TestStageOfForeignBackupIgnoresItsSessions(t *testing.T) {
+func TestRestoreOfAnotherClustersBackupIgnoresItsSessions(t *testing.T) {
 	d := newDriver(t)
 	d.SetKey([]byte("theirs"))
 	d.must(9, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Second})
@@ -175,7 +175,7 @@ func TestStageOfForeignBackupIgnoresItsSessions(t *testing.T) {
 	}
 }
 
-func TestStageRejectsInvalidSteps(t *testing.T) {
+func TestBackupRestoreRejectsMissingRepeatedAndInvalidChunks(t *testing.T) {
 	d := newDriver(t)
 	for i := range 3000 {
 		d.must(0, createWithPath(fmt.Sprint("/a-long-name-so-that-there-is-more-than-one-piece-of-this-", i), 0))

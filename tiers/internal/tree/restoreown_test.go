@@ -6,7 +6,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestRestoreAdjustsControlZnodes(t *testing.T) {
+func TestRestoreKeepsLargeValueChunksAndDiscardsStagedValues(t *testing.T) {
 	const store, staged = tiers.PiecesPath + "/store", stagedValuesRoot + "/sale"
 	// Level 1 must restore exactly as release 0.2.0 does.
 	for level, want := range map[Level]bool{1: false, NewestLevel: true} {

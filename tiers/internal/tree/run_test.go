@@ -11,9 +11,9 @@ type ignoreEvents struct{}
 
 func (ignoreEvents) Notify(tiers.Event) {}
 
-// A run must end before a transaction that can notify a client, whose earlier responses would
-// otherwise be overtaken.
-func TestRunEndsBeforeNotification(t *testing.T) {
+// ApplyRun applies consecutive transactions as one batch. A notification from within the batch
+// would overtake the responses to its earlier transactions.
+func TestApplyRunStopsBeforeTxnThatCanNotifyClient(t *testing.T) {
 	quiet := tiers.Txn{Ops: []tiers.Op{overwrite("/quiet", "x")}}
 	for _, test := range []struct {
 		name string

@@ -47,7 +47,8 @@ func TestChunkReuseKeepsSnapshotsIntact(t *testing.T) {
 	}
 }
 
-func TestSharedPathsAreDecodedButNotRetained(t *testing.T) {
+// The paths of a decoded batch share memory, which an event must not keep alive.
+func TestWatchEventsDoNotRetainDecoderPathBuffer(t *testing.T) {
 	want := &Batch{Origin: Origin{1, 1}, First: 1}
 	for i := range 200 {
 		path := fmt.Sprintf("/%s%d", strings.Repeat("x", i), i)

@@ -82,6 +82,8 @@ func TestFailedMultiLeavesNoTrace(t *testing.T) {
 	}
 }
 
+// Each member numbers its writes consecutively. Apply rejects a duplicate number, a skipped number,
+// and a write from before the member's last restart.
 func TestApplyRejectsRepeatsGapsAndOldIncarnations(t *testing.T) {
 	tr := New()
 	apply := func(o Origin, n uint64) error {

@@ -147,6 +147,8 @@ func TestAddIgnoresInvalidScopes(t *testing.T) {
 	}
 }
 
+// After Survey, each call of Surveyed returns the watches added since the previous call, until
+// Surveyed(true) stops the recording.
 func TestSurveyedReportsWatchesAddedDuringSurvey(t *testing.T) {
 	h, e := New(), &recorder{}
 	h.Add("/", tiers.ScopeRecursive, e)

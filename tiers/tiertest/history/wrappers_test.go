@@ -7,6 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// A type that wraps a tier must not hide the tier's optional interfaces, such as tiers.Feeder.
 func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
 		Type: "Client",

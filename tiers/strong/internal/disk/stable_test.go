@@ -200,7 +200,7 @@ func TestStableHaltsOnInvariantViolation(t *testing.T) {
 	}
 }
 
-func TestRepairTermRaisesLoweredTerm(t *testing.T) {
+func TestRepairTermRaisesStoredTermToThatOfVoteOrLog(t *testing.T) {
 	for _, tc := range []struct{ term, vote, log, want uint64 }{
 		{0, 0, 0, 0}, {5, 5, 4, 5}, {4, 5, 4, 5}, {4, 3, 6, 6},
 	} {

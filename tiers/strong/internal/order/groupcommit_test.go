@@ -121,6 +121,8 @@ func TestGroupCommitBatchesConcurrentWriters(t *testing.T) {
 	})
 }
 
+// Two groups of clients alternate. If they are large, the leader briefly delays the next log entry,
+// so that the group that has just committed can join it.
 func TestGroupCommitWaitsForPreviousClientsUnderHeavyLoad(t *testing.T) {
 	for _, test := range []struct {
 		group int // transactions in each of two groups of clients

@@ -185,7 +185,7 @@ func answerOne(o *Outbox, n uint64) (*tiers.Pending, []*Read) {
 	return pending[0], reads
 }
 
-func TestRunOfConsecutiveWritesEndsAtQueuedRead(t *testing.T) {
+func TestWritesAreNotAppliedAsOneBatchAcrossQueuedRead(t *testing.T) {
 	o := NewOutbox()
 	add := func(n int) {
 		for range n {
@@ -208,6 +208,8 @@ func TestRunOfConsecutiveWritesEndsAtQueuedRead(t *testing.T) {
 	}
 }
 
+// An installed snapshot may already contain pending writes. A queued read must not observe a later
+// write of its own session, so it fails instead.
 func TestSnapshotFailsOnlyReadsThatPrecedeWriteOfTheirSession(t *testing.T) {
 	o, now := NewOutbox(), time.Unix(1, 0)
 	read := func(s tiers.SessionID) *Read {
@@ -230,7 +232,7 @@ func TestSnapshotFailsOnlyReadsThatPrecedeWriteOfTheirSession(t *testing.T) {
 	}
 }
 
-func TestWithdrawnWriteStopsItsPipeline(t *testing.T) {
+func TestWriteThatTimesOutUnsentFailsLaterWritesOfItsPipeline(t *testing.T) {
 	o, now, pipeline := NewOutbox(), time.Unix(1, 0), new(tiers.Pipeline)
 	add := func(at time.Time) *tiers.Pending {
 		return o.Add(tiers.Txn{Session: 1, Pipeline: pipeline}, 100, at, origin)

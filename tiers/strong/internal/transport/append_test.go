@@ -69,6 +69,8 @@ func serveLog(follower *Transport, last, requests *atomic.Uint64) {
 	}
 }
 
+// The transport sends more log entries than Raft requested, so that a lagging follower needs fewer
+// round trips. Raft's own request must stay unchanged.
 func TestAppendEntriesReadsAheadWithoutModifyingRequests(t *testing.T) {
 	for _, tc := range []struct {
 		entries      uint64
@@ -168,6 +170,8 @@ func TestHeartbeatIsAcknowledgedAndQueuedWhileRaftIsBusy(t *testing.T) {
 	})
 }
 
+// The check of whether an incoming snapshot is outdated must wait until Raft is idle, because the
+// previous RPC may still change the log.
 func TestSnapshotIsFilteredAfterRaftFinishesPreviousRPC(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, follower := openPair(t, 0, 0)
@@ -184,7 +188,7 @@ func TestSnapshotIsFilteredAfterRaftFinishesPreviousRPC(t *testing.T) {
 	})
 }
 
-func TestLogIsNeededUntilFollowerStopsResponding(t *testing.T) {
+func TestLogIsRetainedForFollowerUntilItStopsResponding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f followers
 		check := func(when string, term uint64, want ...uint64) {
@@ -208,6 +212,8 @@ func TestLogIsNeededUntilFollowerStopsResponding(t *testing.T) {
 	})
 }
 
+// The pipeline sends new entries before Raft requests it. A deposed leader must stop doing so,
+// because its commit index may already come from the next leader.
 func TestEntriesAreNotSentAheadWithCommitIndexOfLaterTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader, _ := openPair(t, 0, 0)
