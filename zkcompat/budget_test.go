@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// TestAllocationBudgets limits the allocations per pipelined request, including the in-memory tier.
-func TestAllocationBudgets(t *testing.T) {
+// The counts include the allocations of the in-memory tier.
+func TestPipelinedRequestsStayWithinAllocationBudget(t *testing.T) {
 	for _, test := range []struct {
 		request jute.NodeOp
 		budget  float64

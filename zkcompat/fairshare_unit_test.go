@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestClosedConnectionReturnsItsShare(t *testing.T) {
+func TestClosingBusyConnectionRaisesInFlightLimitOfOthers(t *testing.T) {
 	var shares fairShare
 	shares.init()
 	conns := make([]conn, 4)

@@ -37,6 +37,8 @@ func (o *testOutput) wantReply(s *slot, zxid tiers.Zxid, err error) {
 	}
 }
 
+// A watch could not be restored after zxid 5. The client will restore it from the last zxid that it
+// receives, so replies report at most 5, and those that reveal a later change fail.
 func TestUnrestoredWatchFailsRepliesThatShowLaterChanges(t *testing.T) {
 	o := newTestOutput(t)
 	o.request("", true).gap = watchGap{5, untilReconnect}
@@ -50,6 +52,8 @@ func TestUnrestoredWatchFailsRepliesThatShowLaterChanges(t *testing.T) {
 	o.wantReply(eventual, 5, nil)
 }
 
+// A watch could not be restored after zxid 5. Later events are not sent, because they could
+// overtake an event that this watch has missed.
 func TestUnrestoredWatchWithholdsLaterEvents(t *testing.T) {
 	o := newTestOutput(t)
 	o.request("", true).gap = watchGap{5, untilReconnect}
@@ -59,6 +63,8 @@ func TestUnrestoredWatchWithholdsLaterEvents(t *testing.T) {
 	o.expect("1", "/a@5")
 }
 
+// A disconnected agent sets a watch on cached data at zxid 5. Replies report at most that zxid
+// until one comes from a member again.
 func TestOfflineWatchLimitsZxidUntilChecked(t *testing.T) {
 	o := newTestOutput(t)
 	newer := tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 7}, Unchecked: true}
@@ -71,6 +77,8 @@ func TestOfflineWatchLimitsZxidUntilChecked(t *testing.T) {
 	}
 }
 
+// An event is only known to have occurred between zxids 5 and 8. A read at zxid 6 cannot be ordered
+// with it and fails, whereas reads at 4 and 8 succeed.
 func TestReadFailsIfEventWithInexactZxidMayBeLater(t *testing.T) {
 	o := newTestOutput(t)
 	for range 3 {
@@ -86,6 +94,8 @@ func TestReadFailsIfEventWithInexactZxidMayBeLater(t *testing.T) {
 	o.wantReply(o.requests[2], 8, nil)
 }
 
+// An event is only known to have occurred between zxids 5 and 8. Unlike a read, a write at zxid 6
+// still returns its result.
 func TestWriteKeepsResultAfterEventWithInexactZxid(t *testing.T) {
 	o := newTestOutput(t)
 	o.notify(tiers.Event{Type: tiers.NodeDeleted, Path: "/b", Zxid: 5, Until: 8})
@@ -93,7 +103,7 @@ func TestWriteKeepsResultAfterEventWithInexactZxid(t *testing.T) {
 }
 
 // The server answers some requests itself, possibly between two events of one transaction.
-func TestLocalReplyDoesNotPassTransactionInProgress(t *testing.T) {
+func TestLocalReplyReportsZxidBelowPartlyDeliveredTransaction(t *testing.T) {
 	o := newTestOutput(t)
 	o.change("/a", 5)
 	if s := o.request("", false); s.floor != 4 {

@@ -112,7 +112,9 @@ func (c *rawClient) pingAnswered() bool {
 	return err == nil
 }
 
-func TestOwnerTimesOutAndIsDisconnectedBeforeDeadline(t *testing.T) {
+// Without a quorum, the server stops responding early enough for the client's read timeout to fire
+// first. Clients without ephemerals stay connected.
+func TestEphemeralOwnerIsDisconnectedBeforeItsLeaseExpires(t *testing.T) {
 	t.Parallel()
 	for _, interval := range []time.Duration{time.Millisecond, time.Second, leaseTimeout / 3} {
 		for _, unknown := range []bool{false, true} {
@@ -140,7 +142,7 @@ func TestOwnerTimesOutAndIsDisconnectedBeforeDeadline(t *testing.T) {
 	}
 }
 
-func TestElectionDelaysOwnerWithoutDisconnecting(t *testing.T) {
+func TestBriefQuorumLossDelaysEphemeralOwnerWithoutDisconnecting(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
@@ -159,6 +161,8 @@ func TestElectionDelaysOwnerWithoutDisconnecting(t *testing.T) {
 	})
 }
 
+// While no quorum can renew its session, a client that owns ephemerals may reconnect only in
+// read-only mode.
 func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -186,7 +190,9 @@ func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
 	})
 }
 
-func TestUnconfirmedCloseOfHeldOwnerReturnsConnectionLoss(t *testing.T) {
+// The server is withholding replies from an owner of ephemerals, because it cannot confirm the
+// session's lease. The withheld reply is sent before the error.
+func TestCloseSessionReturnsConnectionLossIfLeaseIsUnconfirmed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
@@ -203,6 +209,8 @@ func TestUnconfirmedCloseOfHeldOwnerReturnsConnectionLoss(t *testing.T) {
 	})
 }
 
+// The server cannot determine whether a session is alive. It refuses the client's reconnects for
+// one session timeout, and then reports the session as expired.
 func TestUnknownSessionExpiresAfterRetryingForItsTimeout(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -220,7 +228,8 @@ func TestUnknownSessionExpiresAfterRetryingForItsTimeout(t *testing.T) {
 	})
 }
 
-func TestLedgerAdmitsOnlyNonOwnersAfterRestart(t *testing.T) {
+// The server relies on its ledger, a file that records which sessions own no ephemerals.
+func TestRestartWithoutQuorumResumesOnlySessionsWithoutEphemerals(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "ownership")
@@ -249,6 +258,8 @@ func TestLedgerAdmitsOnlyNonOwnersAfterRestart(t *testing.T) {
 	})
 }
 
+// A client owns an ephemeral and has seen a later zxid than a disconnected agent. It may reconnect
+// only in read-only mode, and its reads still require that zxid.
 func TestOfflineAgentResumesReadOnlyOwnerThatIsAhead(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -140,7 +140,8 @@ func (ts *testServer) resumeReadOnly(old *rawClient, wantReadOnly bool) *rawClie
 	return c
 }
 
-func TestConnectionLossClosesConnectionWhenServiceReturns(t *testing.T) {
+// The client keeps its session, and other clients stay connected.
+func TestClientThatGotConnectionLossIsDisconnectedWhenQuorumReturns(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(*rawClient){
 		"read":  func(c *rawClient) { c.do(get("/", false), jute.CodeConnectionLoss) },

@@ -61,7 +61,9 @@ func (c *rawClient) expectReplay(xid int32, paths ...string) {
 	}
 }
 
-func TestReplayRevealsChildrenWithoutListing(t *testing.T) {
+// CuratorCache lists a directory only if its cversion has changed, which is unreliable on eventual
+// routes. The server therefore replays the children as events of the recursive watch.
+func TestFirstReadOfWatchedEventualDirectorySendsEventPerChild(t *testing.T) {
 	t.Parallel()
 	c, _ := newReplayClient(t, "/services", "/services/api", "/services/api/a")
 	for range 2 { // Each addWatch can belong to another cache.
@@ -73,7 +75,7 @@ func TestReplayRevealsChildrenWithoutListing(t *testing.T) {
 	}
 }
 
-func TestReplaySkipsStrongUnwatchedAndUnreadableZnodes(t *testing.T) {
+func TestChildEventReplaySkipsStrongUnwatchedAndUnreadableZnodes(t *testing.T) {
 	t.Parallel()
 	c, _ := newReplayClient(t, "/strong", "/strong/a", "/services", "/services/api",
 		"/services/api/b")
@@ -90,7 +92,7 @@ func TestReplaySkipsStrongUnwatchedAndUnreadableZnodes(t *testing.T) {
 	c.expectNoEvent()
 }
 
-func TestReplayRetriesFailedReads(t *testing.T) {
+func TestChildEventReplayRetriesFailedReads(t *testing.T) {
 	t.Parallel()
 	c, tier := newReplayClient(t, "/services", "/services/a")
 	c.addWatch("/services", jute.AddRecursive)
@@ -98,7 +100,7 @@ func TestReplayRetriesFailedReads(t *testing.T) {
 	c.expectReplay(c.sendOp(get("/services", false)), "/services/a")
 }
 
-func TestReplayOfLargeDirectoryKeepsSlowClientConnected(t *testing.T) {
+func TestChildEventReplayOfLargeDirectoryKeepsSlowClientConnected(t *testing.T) {
 	t.Parallel()
 	paths := []string{"/services"}
 	for i := range 400 { // 16 MB of events, four times the connection's limit

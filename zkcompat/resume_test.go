@@ -10,6 +10,8 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
+// A client reconnects with a zxid that this cluster has never reached. Its session is reported as
+// expired, but it can open a new one.
 func TestAgentExpiresSessionWithForeignZxid(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.SessionsWait = true })
@@ -44,7 +46,7 @@ func (r readonlyConfig) Contract(path string) tiers.Contract {
 	return c
 }
 
-func TestSetWatchesIsQuietOnUnchangedReadonlyRoutes(t *testing.T) {
+func TestSetWatchesFiresNoEventOnUnchangedReadonlyRoutes(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = readonlyConfig{c.Tier} })
 	c := ts.connect()

@@ -137,7 +137,8 @@ func TestSASLDigestAuthenticatesAndAuthorizes(t *testing.T) {
 	if code, _ := resumed.saslToken(sent); code != 0 {
 		t.Errorf("correct password: code = %d, want 0", code)
 	}
-	if code, _ := resumed.saslToken(sent); code != jute.CodeAuthFailed { // a nonce is valid only once
+	// A nonce is valid only once.
+	if code, _ := resumed.saslToken(sent); code != jute.CodeAuthFailed {
 		t.Errorf("replayed response: code = %d, want AuthFailed", code)
 	}
 	resumed.expectClosed()

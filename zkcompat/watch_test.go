@@ -288,7 +288,8 @@ func (c *rawClient) recreate(path string) int64 {
 	return c.do(create(path, ""), jute.CodeOK).Zxid
 }
 
-func TestSetWatchesDefersWatchesWithoutService(t *testing.T) {
+// The reply does not advance the client's zxid, so the next setWatches reports the missed events.
+func TestSetWatchesOnUnavailableTierForcesReconnectAfterRecovery(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t)
 	c := ts.connect()

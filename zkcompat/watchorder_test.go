@@ -84,6 +84,8 @@ func (o outdatedCache) Follow(ctx context.Context, q tiers.Query, _ *tiers.Pendi
 	return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 }
 
+// The reply that sets a watch on outdated cached data reports that data's zxid, so that the watch
+// misses no change if the client restores it at another server.
 func TestWatchOnOutdatedCacheRewindsClientZxid(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) { c.Tier = outdatedCache{c.Tier} })

@@ -333,7 +333,7 @@ func TestDecoderIsAsLenientAsZooKeeper(t *testing.T) {
 	}
 }
 
-func TestWatchPartsAddUpToWholeRequest(t *testing.T) {
+func TestSetWatchesDecodedInBatchesEqualsWholeRequest(t *testing.T) {
 	q := jute.SetWatches{Since: 7, Data: []string{"/a", "/b", "/c"}, Exist: []string{},
 		Children: []string{"/d"}, Persistent: []string{""}, Recursive: []string{"/e", "/f"}}
 	for _, v2 := range []bool{false, true} {
