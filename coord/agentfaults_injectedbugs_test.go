@@ -201,7 +201,7 @@ func TestInjectedBugsAreDetectedByAgentFaultSuite(t *testing.T) {
 			[]string{"out of nothing"},
 		},
 	}
-	for _, x := range selectPlanted(bugs) {
+	for _, x := range selectInjectedBugs(bugs) {
 		t.Run(x.name, func(t *testing.T) {
 			for seed := uint64(2); seed <= 40; seed += 2 {
 				violations, _ := agentTrial{seed: seed, open: x.flaw.open, faults: x.faults}.run(t)

@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual"
 )
 
-// plantedSessionBug is an injected bug, the faults that trigger it, and the checks that detect it.
-type plantedSessionBug struct {
+// injectedSessionBug is an injected bug, the faults that trigger it, and the checks that detect it.
+type injectedSessionBug struct {
 	name   string
 	tune   func(*Config)
 	faults func(*rand.Rand) nemesis.Schedule
@@ -24,13 +24,13 @@ type plantedSessionBug struct {
 	found  []string // prefixes of the violations that count as detection
 }
 
-var plantedBugs = flag.Int("planted.bugs", 0,
+var maxInjectedBugs = flag.Int("injected.bugs", 0,
 	"number of bugs that each TestInjectedBugs test injects; 0 means all")
 
-// selectPlanted returns the bugs that the -planted.bugs flag selects.
-func selectPlanted[T any](bugs []T) []T {
-	if *plantedBugs > 0 {
-		return bugs[:min(*plantedBugs, len(bugs))]
+// selectInjectedBugs returns the bugs that the -injected.bugs flag selects.
+func selectInjectedBugs[T any](bugs []T) []T {
+	if *maxInjectedBugs > 0 {
+		return bugs[:min(*maxInjectedBugs, len(bugs))]
 	}
 	return bugs
 }
@@ -143,7 +143,7 @@ func flawedStats(flaw func(*tiers.Stat)) func(*Config) {
 // TestSessionAndEphemeralsShareLifetime detects each of them.
 func TestInjectedBugsAreDetectedBySessionFaultSuite(t *testing.T) {
 	longtest.Require(t)
-	bugs := []plantedSessionBug{
+	bugs := []injectedSessionBug{
 		{
 			name: "heartbeats are not forwarded", tune: flawedLogs(flawedLog{dropHeartbeats: true}),
 			faults: restartSchedule, steady: true, found: []string{"session expired early",
@@ -192,7 +192,7 @@ func TestInjectedBugsAreDetectedBySessionFaultSuite(t *testing.T) {
 				"members differ"},
 		},
 	}
-	for _, x := range selectPlanted(bugs) {
+	for _, x := range selectInjectedBugs(bugs) {
 		t.Run(x.name, func(t *testing.T) {
 			t.Parallel()
 			// Scheduling is nondeterministic, and a seed detects the rarest bug only 40% of the
