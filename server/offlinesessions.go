@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -38,7 +39,12 @@ type offlineSessions struct {
 type offlineSession struct {
 	session tiers.SessionID
 	cut     func(error)
+	// needsQuorum is set if a member has failed to attach the session without one.
+	needsQuorum bool
 }
+
+// quorumPollInterval is how often the agent checks whether such a session can be attached.
+const quorumPollInterval = 250 * time.Millisecond
 
 // firstOfflineGrip keeps the connection IDs (Lease.Grip) of offline sessions distinct from those
 // that the cluster issues, which count from 1.
@@ -69,10 +75,12 @@ func (v *offlineSessions) unreachable(err error) bool {
 	return errors.Is(err, tiers.ErrUnavailable) && v.agent.Member() == ""
 }
 
-// password returns the password of a local session.
+// password returns the password of a local session. It changes when the agent switches to another
+// cluster, so that the session expires: its client's zxid and watches belong to the previous one.
 func (v *offlineSessions) password(id tiers.SessionID) (p [16]byte) {
 	mac := hmac.New(sha256.New, v.secret[:])
-	_ = binary.Write(mac, binary.BigEndian, int64(id)) // never fails
+	generation := v.agent.Tier().Contract("/").Generation
+	_ = binary.Write(mac, binary.BigEndian, []int64{int64(id), int64(generation)}) // never fails
 	copy(p[:], mac.Sum(nil))
 	return p
 }
@@ -87,9 +95,9 @@ func (v *offlineSessions) Open(
 	}
 	var id [8]byte
 	rand.Read(id[:])
-	l.ID = tiers.SessionID(binary.BigEndian.Uint64(id[:])>>1 | 1)
-	l.Password = v.password(l.ID)
-	return v.enter(l, timeout, cut), nil
+	local := tiers.SessionID(binary.BigEndian.Uint64(id[:])>>1 | 1)
+	password := v.password(local)
+	return v.enter(offlineSession{session: local, cut: cut}, password[:], timeout), nil
 }
 
 // Attach resumes a cluster session. If no member can verify it, the client is served offline.
@@ -118,9 +126,14 @@ func (v *offlineSessions) AttachSeen(
 	if !v.unreachable(err) {
 		return l, err
 	}
-	l = tiers.Lease{ID: id}
-	copy(l.Password[:], password)
-	return v.enter(l, timeout, cut), nil
+	return v.enter(offlineSession{session: id, cut: cut}, password, timeout), nil
+}
+
+// AttachReadOnly implements tiers.ReadOnlySessions. Until a quorum returns, the client cannot write.
+func (v *offlineSessions) AttachReadOnly(
+	_ context.Context, id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
+) (tiers.Lease, error) {
+	return v.enter(offlineSession{session: id, cut: cut, needsQuorum: true}, password, timeout), nil
 }
 
 // SafeUntil implements tiers.SafeSessions. For a session that is served while no member is
@@ -142,14 +155,15 @@ func ownershipFile(dir string) string {
 	return filepath.Join(dir, "ownership")
 }
 
-// enter registers a client connection that is served from the cache because no member is reachable.
-func (v *offlineSessions) enter(l tiers.Lease, timeout time.Duration, cut func(error)) tiers.Lease {
-	l.Timeout = min(max(timeout, time.Second), maxOfflineTimeout)
+// enter registers a client connection whose session is not attached at a member.
+func (v *offlineSessions) enter(x offlineSession, password []byte, timeout time.Duration) tiers.Lease {
+	l := tiers.Lease{ID: x.session, Timeout: min(max(timeout, time.Second), maxOfflineTimeout)}
+	copy(l.Password[:], password)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.last++
 	l.Grip = v.last
-	v.here[l.Grip] = offlineSession{l.ID, cut}
+	v.here[l.Grip] = x
 	v.ids[l.ID]++
 	if !v.waits {
 		v.waits = true
@@ -158,19 +172,38 @@ func (v *offlineSessions) enter(l tiers.Lease, timeout time.Duration, cut func(e
 	return l
 }
 
-// disconnectWhenOnline waits for a member, and then disconnects all offline clients.
+// disconnectWhenOnline disconnects each offline client once the cluster can attach its session. It
+// returns when no such client is left.
 func (v *offlineSessions) disconnectWhenOnline() {
-	if v.agent.Ready(v.ctx) != nil {
-		return
+	for v.agent.Ready(v.ctx) == nil {
+		var due []offlineSession
+		quorumLost := v.agent.QuorumLost()
+		v.mu.Lock()
+		for grip, x := range v.here {
+			if !x.needsQuorum || !quorumLost {
+				due = append(due, x)
+				v.remove(grip)
+			}
+		}
+		left := len(v.here) > 0
+		v.waits = left
+		v.mu.Unlock()
+		for _, x := range due {
+			x.cut(tiers.ErrSessionMoved)
+		}
+		if !left || retry.Sleep(v.ctx, quorumPollInterval) != nil {
+			return
+		}
 	}
-	v.mu.Lock()
-	here := v.here
-	v.waits = false
-	v.here = make(map[uint64]offlineSession)
-	clear(v.ids)
-	v.mu.Unlock()
-	for _, x := range here {
-		x.cut(tiers.ErrSessionMoved)
+}
+
+// remove unregisters an offline connection, if it is registered. Callers hold mu.
+func (v *offlineSessions) remove(grip uint64) {
+	if x, ok := v.here[grip]; ok {
+		delete(v.here, grip)
+		if v.ids[x.session]--; v.ids[x.session] == 0 {
+			delete(v.ids, x.session)
+		}
 	}
 }
 
@@ -179,12 +212,7 @@ func (v *offlineSessions) disconnectWhenOnline() {
 func (v *offlineSessions) leave(l tiers.Lease) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if _, ok := v.here[l.Grip]; ok {
-		delete(v.here, l.Grip)
-		if v.ids[l.ID]--; v.ids[l.ID] == 0 {
-			delete(v.ids, l.ID)
-		}
-	}
+	v.remove(l.Grip)
 	return l.Grip > firstOfflineGrip
 }
 

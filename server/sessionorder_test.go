@@ -37,7 +37,7 @@ type simulation struct {
 
 const simulatedPeerPort, simulatedClientPort = ":7400", ":2181"
 
-func newSimulation(t *testing.T, s sessionorder.Scenario) simulation {
+func newSimulation(t *testing.T, s sessionorder.Scenario, agents ...func(*agent.Config)) simulation {
 	c := coordtest.NewCluster(t, s.Members, coordtest.Seed(s.Seed))
 	for i := s.Members; i < s.Nodes(); i++ {
 		c.AddAgent(func(cfg *agent.Config) {
@@ -47,6 +47,9 @@ func newSimulation(t *testing.T, s sessionorder.Scenario) simulation {
 			}
 			if i < s.Members+s.Relays {
 				cfg.Listen = c.Host(i) + simulatedPeerPort
+			}
+			for _, configure := range agents {
+				configure(cfg)
 			}
 		})
 	}

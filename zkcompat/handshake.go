@@ -184,7 +184,7 @@ func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease
 // refused indefinitely. A member does refuse them, as ZooKeeper does, because their cluster may be
 // running elsewhere.
 func (s *Server) isForeignZxid(ctx context.Context, z tiers.Zxid) bool {
-	if !s.cfg.SessionsWait || z <= s.cfg.Applied() || s.cfg.Alone() {
+	if !s.cfg.SessionsWait || z <= s.cfg.Applied() || s.cfg.Alone() || s.cfg.ReadOnly() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout/2)
@@ -207,7 +207,7 @@ func (s *Server) awaitZxid(ctx context.Context, z tiers.Zxid, readOnly bool) (ti
 	if applied >= z {
 		return applied, nil
 	}
-	if s.cfg.Alone() && !readOnly {
+	if s.cfg.Alone() && !readOnly || s.cfg.SessionsWait && s.cfg.ReadOnly() {
 		return z, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)

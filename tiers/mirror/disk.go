@@ -15,7 +15,7 @@ type kind uint8
 
 const (
 	live     kind = iota // received from the source
-	fromDisk             // loaded from disk; served only while the source is unreachable
+	fromDisk             // loaded from disk; served only while Config.Cut reports true
 	foreign              // belongs to a different cluster; never served
 )
 

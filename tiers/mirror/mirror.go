@@ -44,8 +44,8 @@ type Config struct {
 	// Home returns the source's cluster and the identity with which it is read. If nil, they are
 	// unknown.
 	Home func() disk.Cluster
-	// Cut reports whether the source is unreachable, in which case data loaded from disk is served.
-	// If nil, the source is always considered reachable.
+	// Cut reports whether the source is unreachable or has no quorum, in which case data loaded from
+	// disk is served. If nil, the source is always considered reachable.
 	Cut func() bool
 	// Moved is called when the source turns out to belong to a different cluster than before.
 	Moved func()

@@ -40,6 +40,13 @@ func (t *Tier) Staleness() (age time.Duration, known bool) {
 // outage.
 func (t *Tier) noMemberReachable() bool { return t.up.Cut() || t.up.FeedsOnly() }
 
+// noQuorumReachable reports whether the disk cache may be served. A member that has restarted
+// without a quorum can neither update the cache nor serve its reads.
+func (t *Tier) noQuorumReachable() bool {
+	r, ok := t.up.(tiers.QuorumReporter)
+	return t.up.Cut() || ok && r.Alone()
+}
+
 // mayReadOffline reports whether the cache may serve a read that failed upstream with err. That
 // includes reads that went to the member only to set a watch.
 func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
@@ -62,7 +69,8 @@ func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, o
 	}
 	c := t.up.Contract(q.Path) // the contract may not have been known when the read began
 	seen := t.marks.of(q.Session)
-	if v, ok, err = t.readFallback(q, &c, &seen); ok || !t.noMemberReachable() {
+	v, ok, err = t.readFallback(q, &c, &seen)
+	if ok || !t.noMemberReachable() && !t.noQuorumReachable() {
 		return v, ok, err
 	}
 	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) {
@@ -93,14 +101,14 @@ func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, o
 	case <-x.ctx.Done():
 	case <-ctx.Done():
 	}
-	return t.read(q, &c, &seen)
+	return t.readFallback(q, &c, &seen)
 }
 
 // Memory returns the cached subtree from which a relay can stream the changes of path to other
-// agents, and starts caching it if necessary. While no member is reachable, it prefers a subtree
+// agents, and starts caching it if necessary. While no quorum is reachable, it prefers a subtree
 // that is stored on disk. It returns nil if the cache is full.
 func (t *Tier) Memory(path string) *Copy {
-	if t.up.Cut() && t.mirror.Find(path) == nil {
+	if t.noQuorumReachable() && t.mirror.Find(path) == nil {
 		if top, ok := t.stored(path); ok {
 			path = top
 		}

@@ -104,7 +104,7 @@ func Over(up Upstream, o Options) *Tier {
 		Source: up, Caller: []tiers.Identity{{Scheme: "super"}}, Zxid: up.Zxid,
 		Replicated: func(path string) bool { return up.Contract(path).ReplicatedZxids },
 		Own:        o.Own, Room: max(o.Room, 1), Idle: idleTime, Logger: o.Logger,
-		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: up.Cut,
+		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: t.noQuorumReachable,
 		Moved: t.marks.forget,
 	})
 	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {

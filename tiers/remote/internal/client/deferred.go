@@ -132,6 +132,9 @@ func (rc *recovery) rearm(ctx context.Context) error {
 			if len(left) == 0 || rc.link.Err() != nil || ctx.Err() != nil {
 				return
 			}
+			// Clients that have lost their persistent watches reconnect and set them again. Those
+			// wait for activate, because each retry would disconnect the clients once more.
+			due = func(s *subscription, _ *baseline) bool { return s.once() }
 			if time.Since(begun) > restoreTimeout {
 				// Without zxids, nothing shows when a response would overtake a missed event.
 				ws.giveUp(slices.DeleteFunc(left, func(s *subscription) bool {
