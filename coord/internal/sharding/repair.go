@@ -231,14 +231,19 @@ func (p *planner) selectCopies(n int) (staying int) {
 			trueFirst(a.instance == s.primary, b.instance == s.primary),
 			trueFirst(!a.draining(), !b.draining()),
 			trueFirst(p.reliable(n, a.instance), p.reliable(n, b.instance)),
+			trueFirst(!a.absent, !b.absent), // an absent copy misses writes, and may never return
 			trueFirst(!a.surplus, !b.surplus), byCopies(a.instance, b.instance))
 	})
 	for i, c := range ranked {
+		wasSurplus := c.surplus
 		c.surplus = staying > p.spec.Secondaries || c.instance == donor ||
 			p.cannotLoad(n, c.instance) || slices.ContainsFunc(ranked[:i],
 			func(x *shardCopy) bool { return !x.surplus && x.zone == c.zone })
 		if !c.surplus {
 			staying++
+			if wasSurplus {
+				s.stableAt = time.Time{} // the time so far was measured without this copy
+			}
 		}
 	}
 	return staying
@@ -265,10 +270,11 @@ func (p *planner) fill(n int) {
 }
 
 // secure reports whether shard n has a ready primary, and reliable data in all copies that are to
-// stay. The session of a crashed instance shows its copies as loaded until it expires.
+// stay. The session of a crashed instance shows its copies as loaded until it expires, and an
+// absent instance may have lost its data, so neither counts.
 func (p *planner) secure(n int) bool {
 	return p.ready(n) && p.replicated(n) && !slices.ContainsFunc(p.shards[n].copies,
-		func(c *shardCopy) bool { return !c.surplus && c.suspect })
+		func(c *shardCopy) bool { return !c.surplus && (c.suspect || c.absent && c.stateful) })
 }
 
 func (p *planner) replicated(n int) bool {

@@ -193,6 +193,11 @@ func (s *simulation) store(at slot) (changed bool) {
 		if holder := s.holder(n); !s.serving[n] || holder == at.id {
 			s.t.Fatalf("%v was dropped while the shard had no other ready primary", at)
 		}
+		for _, c := range s.shards[n].copies {
+			if c.absent && c.stateful && !c.surplus {
+				s.t.Fatalf("%v was dropped while the shard depended on the absent instance %s", at, c.id)
+			}
+		}
 	}
 	if a.Role == "" && loaded && !s.poisoned[n] && !s.instances[at.id].retiring {
 		if left := len(s.shards[n].copies); left <= s.spec.Secondaries && s.registered[at.id].Zone == "" {
