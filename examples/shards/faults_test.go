@@ -47,6 +47,7 @@ func TestStoreLosesNoAcknowledgedWrite(t *testing.T) {
 
 func runSchedule(t *testing.T, seed uint64) {
 	d := newDeployment(t, seed)
+	defer d.logStateIfFailed()
 	w := startWorkload(t, d)
 	defer w.stop()
 	w.awaitWrites()
@@ -167,6 +168,34 @@ func (d *deployment) startInstance(ctx context.Context, h *host, transport http.
 	return nil
 }
 
+// logStateIfFailed logs the group's status, and each shard's in-sync set and running replicas.
+func (d *deployment) logStateIfFailed() {
+	if !d.t.Failed() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(d.t.Context(), 30*time.Second)
+	defer cancel()
+	observer := d.cluster.Agent(d.observer)
+	status, err := shard.Inspect(ctx, observer, group)
+	d.t.Logf("Inspect() = %+v, %v", status, err)
+	for n := range shards {
+		set, err := readInSync(ctx, observer, n)
+		d.t.Logf("readInSync(%d) = %v, %v; running replicas: %v", n, set, err, d.runningReplicas(n, nil))
+	}
+}
+
+// runningReplicas returns the replicas of shard n on all hosts but excluded, which may be nil.
+func (d *deployment) runningReplicas(n int, excluded *host) (refs []replicaRef) {
+	for _, h := range d.hosts {
+		for _, s := range h.servers.Range {
+			if r := s.(*server).replicas[n].Load(); r != nil && h != excluded {
+				refs = append(refs, r.ref)
+			}
+		}
+	}
+	return refs
+}
+
 func (d *deployment) pause(low, high time.Duration) {
 	time.Sleep(low + time.Duration(d.rnd.Int64N(int64(high-low))))
 }
@@ -175,22 +204,13 @@ func (d *deployment) randomHost() *host { return d.hosts[d.rnd.IntN(len(d.hosts)
 
 // crash stops a host as soon as every shard has an in-sync replica on another host.
 func (d *deployment) crash(victim *host) {
-	survives := func(n int, ref replicaRef) bool {
-		return slices.ContainsFunc(d.hosts, func(h *host) bool {
-			s, running := h.servers.Load(ref.Addr)
-			if h == victim || !running {
-				return false
-			}
-			r := s.(*server).replicas[n].Load()
-			return r != nil && r.ref == ref
-		})
-	}
 	await(d.t, "in-sync replicas on other hosts", func() bool {
 		ctx, cancel := context.WithTimeout(d.t.Context(), 5*time.Second)
 		defer cancel()
 		for n := range shards {
 			set, _ := readInSync(ctx, d.cluster.Agent(d.observer), n)
-			if !slices.ContainsFunc(set, func(ref replicaRef) bool { return survives(n, ref) }) {
+			survivors := d.runningReplicas(n, victim)
+			if !slices.ContainsFunc(set, func(ref replicaRef) bool { return slices.Contains(survivors, ref) }) {
 				return false
 			}
 		}
