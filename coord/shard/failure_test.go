@@ -90,7 +90,7 @@ func TestSourceStaysLoadedUntilSuccessorIsReady(t *testing.T) {
 	})
 }
 
-func TestHealthCheckGatesShardsButKeepsCopies(t *testing.T) {
+func TestUnhealthyInstanceServesNoShardsButKeepsCopies(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 4}, func(t *testing.T, g *group) {
 		var log copyLog
 		var aFails, bFails atomic.Bool

@@ -93,9 +93,9 @@ func TestTransportRetriesOnlyWhenSafe(t *testing.T) {
 	})
 }
 
-// pipeTransport returns a transport to in-memory servers. The instance b responds to everything.
-// The instance a is silent, except that it sends a late response for /late, and a late body for
-// /body. If reachable is false, dials to a hang.
+// pipeTransport returns a transport to in-memory servers. Instance "b" always responds.
+// Instance "a" hangs, except that it sends a late response for /late, and a late body for
+// /body. If reachable is false, dials to "a" hang.
 func pipeTransport(t *testing.T, router *shard.Router, reachable bool) *shard.Transport {
 	serve := func(conn net.Conn, addr string) {
 		defer conn.Close()

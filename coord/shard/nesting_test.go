@@ -21,14 +21,14 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// The hosts of a web. The primary is also the only instance of the service "users".
+// These are the test servers' addresses. The primary is also the only instance of the service "users".
 const (
 	primaryAddr = "10.0.0.1:1"
 	otherAddr   = "10.0.0.2:1"
 	proxyAddr   = "10.0.0.3:1"
 )
 
-// web has HTTP servers on a simulated network, and builds transports to them.
+// web is a fixture that runs HTTP servers on a simulated network, and builds transports to them.
 type web struct {
 	t        *testing.T
 	net      *simnet.Net
@@ -127,7 +127,7 @@ func post(client *http.Client, url string) string {
 	return fmt.Sprint(response.StatusCode, " ", strings.TrimSpace(string(body)))
 }
 
-// describe responds with its name, and the request's Host header, path and body.
+// describe returns a handler that responds with name, and the request's Host header, path and body.
 func describe(name string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if to := r.URL.Query().Get("redirect"); to != "" {
@@ -289,9 +289,9 @@ func middleware030(instance *shard.Instance, next http.Handler) http.Handler {
 	})
 }
 
-// TestTransportWithOldServer checks that a 0.3.0 server serves routed requests, except fenced
+// A 0.3.0 server serves routed requests, except fenced
 // requests that carry a lock's token.
-func TestTransportWithOldServer(t *testing.T) {
+func TestTransportWorksWithOldServerUnlessFencedByLock(t *testing.T) {
 	withWeb(t, func(t *testing.T, w *web) {
 		mux := http.NewServeMux()
 		mux.Handle("/plain", describe("old"))

@@ -307,7 +307,7 @@ func TestJoinRejectsInvalidOrMismatchedSpec(t *testing.T) {
 	})
 }
 
-func TestJoinChecksAddr(t *testing.T) {
+func TestJoinRejectsInvalidAddr(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
 		node := g.node("a")
 		defer node.Leave()

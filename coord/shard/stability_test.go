@@ -91,8 +91,8 @@ func TestOccasionalPrimaryFailureKeepsInstanceActive(t *testing.T) {
 	}
 }
 
-// The coordinator keeps the restart history in memory, so a must be the coordinator, not x.
-func TestCrashLoopRegainsNoPrimaries(t *testing.T) {
+// The coordinator keeps the restart history in memory, so "a" must be the coordinator, not "x".
+func TestCrashLoopingInstanceGetsNoPrimariesUntilStable(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 4, Secondaries: 1}, func(t *testing.T, g *group) {
 		cfg := shard.Config{Replica: loadsIn(100 * time.Millisecond)}
 		g.join("a", cfg)

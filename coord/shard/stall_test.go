@@ -96,7 +96,7 @@ func TestStalledPrimaryIsReplacedEvenIfCallbackHangs(t *testing.T) {
 	})
 }
 
-func TestOnlyInstanceRetriesAfterStall(t *testing.T) {
+func TestStalledPrimaryIsRetriedIfNoOtherInstanceExists(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
 		var calls atomic.Int32
 		a := g.join("a", shard.Config{PrepareTimeout: time.Second,
@@ -128,7 +128,7 @@ func expectDrainError(t *testing.T, instance *shard.Instance, want string) {
 	}
 }
 
-func TestDrainExplainsRemainingShards(t *testing.T) {
+func TestDrainErrorReportsRemainingShardsAndCause(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 12}, func(t *testing.T, g *group) {
 		a := g.join("a", shard.Config{})
 		g.expect(g.router(), "a:12")

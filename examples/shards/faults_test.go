@@ -21,7 +21,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("store.seed", 1, "first seed of TestStoreLosesNoAcknowledgedWrite")
-	seeds     = flag.Uint64("store.seeds", 4, "number of seeds that it runs")
+	seeds     = flag.Uint64("store.seeds", 4, "number of consecutive seeds to run")
 )
 
 const (

@@ -32,7 +32,7 @@ func (p *process) copies() (count int) {
 	return count
 }
 
-// simulation plays a group's instances for a roster and a planner. In each step, the instances
+// simulation models a group's instances for a roster and a planner. In each step, the instances
 // carry out a random part of their assignments. It checks the safety rules after every plan.
 type simulation struct {
 	*planner

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestShardOf pins the hash to the test vectors in docs/sharding.md, and checks its distribution.
-func TestShardOf(t *testing.T) {
+// The test vectors are published in docs/sharding.md.
+func TestShardOfMatchesTestVectorsAndSpreadsKeys(t *testing.T) {
 	got := []int{ShardOf("", 10_000), ShardOf("a", 10_000), ShardOf("foobar", 10_000)}
 	if !slices.Equal(got, []int{641, 864, 233}) {
 		t.Errorf("test vectors = %v, want [641 864 233]", got)

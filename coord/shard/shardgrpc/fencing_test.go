@@ -134,7 +134,7 @@ func TestRoutingKeepsLockToken(t *testing.T) {
 	}
 }
 
-// busyOnce refuses every other stream.
+// busyOnce is a service that rejects every other stream with Unavailable, starting with the first.
 type busyOnce struct{ service }
 
 func (b *busyOnce) Watch(_ *health.HealthCheckRequest, stream health.Health_WatchServer) error {
@@ -166,9 +166,9 @@ func TestFencedStreamIsRetried(t *testing.T) {
 	})
 }
 
-// TestConnWithOldServer checks that a 0.3.0 server serves routed calls, and that a fenced call with
+// A 0.3.0 server serves routed calls, and that a fenced call with
 // a lock's token fails with advice to upgrade.
-func TestConnWithOldServer(t *testing.T) {
+func TestConnWorksWithOldServerUnlessFencedByLock(t *testing.T) {
 	withPrimary(t, func(t *testing.T, p *primary) {
 		// A 0.3.0 server behaves like the current one if it does not see TokenKey.
 		hide := func(ctx context.Context) context.Context {

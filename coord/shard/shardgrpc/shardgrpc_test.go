@@ -107,7 +107,7 @@ func TestCallsAreRetriedUntilExecutedOnce(t *testing.T) {
 	})
 }
 
-// silent responds to no call, apart from the first message of a stream.
+// silent is a service whose calls hang. Its streams hang after their first message.
 type silent struct {
 	health.UnimplementedHealthServer
 }
