@@ -44,7 +44,7 @@ func TestWatcherTracksInstances(t *testing.T) {
 	})
 }
 
-func TestWatcherReadsInstancesOfZooKeeperClients(t *testing.T) {
+func TestWatcherUsesZnodeNameWhenDataHasNoAddr(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		w := c.watch(t)
 		defer w.Close()

@@ -57,6 +57,7 @@ func (f *fleet) runSteps(s *rollout.Steerer, n int) (err error) {
 	return err
 }
 
+// The rollout ends despite the malformed state, in most cases by reverting the canary.
 func TestControllerSurvivesMalformedState(t *testing.T) {
 	const record = tiers.OwnPath + "/rollouts/r"
 	remove := func(path string) func(*fleet) {

@@ -31,14 +31,14 @@ func zxidAt(ms int64) tiers.Zxid {
 // restoredZxid returns the zxid at which a cluster continues after restoring a backup. Its inputs
 // are the backup's last zxid and timestamp, and the last zxid of the cluster that it is restored
 // into, or 0 for a new cluster. The random seed must differ for each restore.
-func restoredZxid(saved, present tiers.Zxid, since, now int64, chance []byte) tiers.Zxid {
+func restoredZxid(saved, present tiers.Zxid, since, now int64, seed []byte) tiers.Zxid {
 	// This is an upper bound on the zxids that the original cluster can have issued since the state
 	// was saved.
-	gone := saved + zxidAt(max(now, since)) - zxidAt(since) + precisionMS*zxidsPerMilli
+	maxIssued := saved + zxidAt(max(now, since)) - zxidAt(since) + precisionMS*zxidsPerMilli
 	start, within := zxidAt(now), uint64(precisionMS*zxidsPerMilli)
-	if now <= since || start < gone {
-		start, within = max(zxidAt(since), gone), dayMS*zxidsPerMilli
+	if now <= since || start < maxIssued {
+		start, within = max(zxidAt(since), maxIssued), dayMS*zxidsPerMilli
 	}
-	sum := sha256.Sum256(chance)
+	sum := sha256.Sum256(seed)
 	return max(start, present) + 1 + tiers.Zxid(binary.BigEndian.Uint64(sum[:])%within)
 }
