@@ -71,6 +71,8 @@ func TestAgentServesDiskCacheWhileItsMemberHasNoQuorum(t *testing.T) {
 		s.watchAtAgent(t, conn.Session(), cachedPath)
 
 		s.Crash(agentIndex)
+		s.net.Up(s.Host(1)) // refuse connections, so that the agent reaches member 0 without a delay
+		s.net.Up(s.Host(2))
 		s.Restart(agentIndex)
 		<-time.After(5 * time.Second)
 		events := make(chan jute.WatcherEvent, 2)

@@ -15,17 +15,25 @@ import (
 
 // A new session has no zxid that would tell a restarted member's old changes from new ones.
 func TestRestartedMemberDoesNotReplayLogToPersistentWatch(t *testing.T) {
+	t.Run("member", func(t *testing.T) { testLogReplay(t, 0) })
+	t.Run("agent", func(t *testing.T) { testLogReplay(t, agentIndex) })
+}
+
+// testLogReplay sets a persistent watch at the given node while only one restarted member runs.
+func testLogReplay(t *testing.T, node int) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSimulation(t, sessionorder.Scenario{Members: 3})
+		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1})
 		if _, err := s.Node(0).Put(t.Context(), "/old", nil); err != nil {
 			t.Fatalf("create /old: %v", err)
 		}
-		for i := range 3 {
+		for i := range agentIndex + 1 {
 			s.Crash(i)
 		}
 		s.Restart(0)
 		<-time.After(10 * time.Second)
-		dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.Dial(ctx, 0) }
+		s.Restart(agentIndex)
+		<-time.After(time.Second)
+		dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.Dial(ctx, node) }
 		conn, err := zkclient.Dial(t.Context(), dial, "", zkclient.Session{Timeout: 40 * time.Second})
 		if err != nil {
 			t.Fatalf("connect without a quorum: %v", err)

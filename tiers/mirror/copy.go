@@ -103,6 +103,7 @@ func (c *Copy) Path() string { return c.path }
 func (c *Copy) Wait(ctx context.Context) bool {
 	select {
 	case <-c.tried:
+	case <-c.ready:
 	case <-c.ctx.Done():
 	case <-ctx.Done():
 	}
@@ -256,7 +257,7 @@ func (c *Copy) follow(tried func()) error {
 	d := &pendingUpdate{of: q.Have, all: len(q.Have) == 0, nodes: make(map[string]*node),
 		newFeed: true}
 	for {
-		b, err := f.Next(c.ctx)
+		b, err := c.nextBatch(f)
 		if err != nil {
 			return err
 		}

@@ -3,8 +3,10 @@ package mirror
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
@@ -120,6 +122,26 @@ func (c *Copy) activateDiskState() {
 	defer c.mu.Unlock()
 	c.state, c.kind, c.changed, c.generation = 1, fromDisk, time.Now(), generation
 	close(c.ready)
+}
+
+// diskStatePoll is how often a subtree whose feed is silent checks whether to serve the disk's data.
+const diskStatePoll = 250 * time.Millisecond
+
+// nextBatch waits for the next batch of f, and meanwhile activates the data from disk if that
+// becomes necessary: a member that has restarted without a quorum accepts a feed, but sends nothing.
+func (c *Copy) nextBatch(f tiers.Feed) (*tiers.Batch, error) {
+	if c.state == 0 && c.home.cluster != "" {
+		ctx, cancel := context.WithCancel(c.ctx)
+		var poller sync.WaitGroup // has the run goroutine's access to c while that is blocked
+		defer poller.Wait()
+		defer cancel()
+		poller.Go(func() {
+			for c.state == 0 && retry.Sleep(ctx, diskStatePoll) == nil {
+				c.activateDiskState()
+			}
+		})
+	}
+	return f.Next(c.ctx)
 }
 
 // hasDiskState waits until loadFromDisk has finished, and reports whether it found data.

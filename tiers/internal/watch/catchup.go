@@ -13,9 +13,18 @@ var errReplaying = fmt.Errorf("%w: the member is replaying its log, so its event
 // its watches instead of receiving the event. It must be called before the first Fire.
 func (h *Hub) AwaitCatchUp(caughtUp func() bool) { h.caughtUp = caughtUp }
 
-// dismiss removes the watches of w and notifies it, if it is a SessionWatcher. It reports whether
-// it is one.
+// Forwarder is a watcher that forwards events to the SessionWatchers of another process.
+type Forwarder interface {
+	// RejectReplay precedes the event of a replayed change. It returns true if it has notified the
+	// other process of the cause instead, so that the event must be dropped.
+	RejectReplay(cause error) bool
+}
+
+// dismiss ends the watches of w if it must not receive replayed changes, and reports whether it did.
 func (h *Hub) dismiss(w tiers.Watcher) bool {
+	if f, ok := w.(Forwarder); ok {
+		return f.RejectReplay(errReplaying)
+	}
 	s, ok := w.(tiers.SessionWatcher)
 	if ok {
 		h.Remove("", tiers.ScopeAny, s)

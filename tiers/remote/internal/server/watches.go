@@ -5,6 +5,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
@@ -38,6 +39,17 @@ func (w *agentWatch) Notify(ev tiers.Event) {
 			}}
 		},
 	})
+}
+
+var _ watch.Forwarder = (*agentWatch)(nil)
+
+// RejectReplay disconnects the agent, which then treats a persistent watch as after any failover. A
+// one-shot watch starts from the state that its read returned, so its events are exact.
+func (w *agentWatch) RejectReplay(cause error) bool {
+	if !w.once {
+		w.conn.link.Fail(cause)
+	}
+	return !w.once
 }
 
 // registerWatch records the watch of a request, or returns nil if it has none. It returns
