@@ -59,10 +59,12 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 		agent := openNode(t, Config{Role: Agent, Join: join, Network: w.net.Host("10.0.1.1")})
 		ready(t, three, agent)
 		before := agent.Stats().Reconnects
-		for _, n := range []*Node{three, one} { // the second Upgrade is a no-op
+		for _, n := range []*Node{one, two, three} { // the leader decides, whichever member is called
 			until(t, "all members support the new level", func() bool {
 				return len(n.Outlook().Waits) == 0
 			})
+		}
+		for _, n := range []*Node{three, one} { // the second Upgrade is a no-op
 			if u, err := n.Upgrade(t.Context()); err != nil || u.Level != int(strong.NewestLevel) ||
 				len(u.Waits) > 0 {
 				t.Errorf("Upgrade at %s = %+v, %v, want the newest level", n.Name(), u, err)
