@@ -103,7 +103,7 @@ func withServers(m *testing.M) (int, error) {
 			return 1, fmt.Errorf("%s exited during the tests: %v\n%s", s, s.State(), s.logTail())
 		}
 	}
-	if code != 0 && testing.Verbose() {
+	if code != 0 {
 		for _, s := range strata {
 			fmt.Fprintf(os.Stderr, "log of %s:\n%s\n", s, s.logTail())
 		}
@@ -227,6 +227,7 @@ func (t *target) start(bin, dir string) (started []*server, err error) {
 			"--join", strings.Join(binds, ","), "--bootstrap-expect", strconv.Itoa(*members),
 			"--route", "/="+*route, "--tick", fmt.Sprintf("%dms", tickMillis),
 			"--container-check-interval", "500ms", "--enforce-quota", "--reconfig-enabled",
+			"--disk-deadline", "30s", // a stalled member refuses connections, and stories do not retry
 		); err != nil {
 			return started, err
 		}
