@@ -33,7 +33,12 @@ func (g group) warmup(system string) []load.Spec {
 	switch system {
 	case report.ZooKeeper:
 		mixed.Duration = 5 * time.Second
-		return append([]load.Spec{mixed}, g.jitWarmup...)
+		specs := append([]load.Spec{mixed}, g.jitWarmup...)
+		if !g.once { // for the workloads that awaitCompiler cannot repeat
+			mixed.Op, mixed.Duration = "set", 25*time.Second
+			specs = append(specs, mixed)
+		}
+		return specs
 	case report.Etcd:
 		mixed.Op = "set"
 	case report.Strata, report.Baseline:

@@ -19,7 +19,8 @@ import (
 // offlineSessions lets clients connect to an agent and read its cache while no member is reachable.
 // It issues local sessions that no member knows and that own nothing. Once a member is reachable,
 // it disconnects these clients. When they reconnect, they resume their cluster session or receive
-// one.
+// one. It also serves read-only clients whose sessions cannot move to the agent's member, until a
+// quorum returns.
 type offlineSessions struct {
 	tiers.SafeSessions // the cluster's session table
 
@@ -232,8 +233,7 @@ func (v *offlineSessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pendi
 	return v.SafeSessions.Close(ctx, l)
 }
 
-// isOffline reports whether the session's client connected while no member was reachable, and is
-// served only from the cache.
+// isOffline reports whether the session has a client here, but is not attached at a member.
 func (v *offlineSessions) isOffline(id tiers.SessionID) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
