@@ -77,6 +77,11 @@ func (s *Steerer) gather(ctx context.Context, t *stepState) error {
 		in.Tells.Below = min(1, max(firstShare, in.Tells.Below*sampleGrowth))
 		return s.commit(ctx, t)
 	}
+	// The hosts of the previous leader report only after their failover. A percentage of the other
+	// hosts alone would select too many canaries.
+	if t.inherited && t.now < lostAfter(in.Heartbeat) {
+		return nil
+	}
 	return s.startStage(ctx, t)
 }
 

@@ -95,13 +95,31 @@ func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
 				want, previous = rollout.Released, next
 			}
 			if last.State != want || have(previous) != hosts || want == rollout.Back && maxHosts > 1 {
-				t.Errorf("rollout %s is %s (%s), want %s; %d of %d hosts have %s; it reached %d hosts while staged",
-					next, last.State, last.Why, want, have(previous), hosts, previous, maxHosts)
+				t.Errorf("rollout %s is %s (%s), want %s; %d of %d hosts have %s; it reached %d hosts while staged; log: %v",
+					next, last.State, last.Why, want, have(previous), hosts, previous, maxHosts, last.Log)
 			}
 			if v, _, err := data.Get(ctx, tree, "/config/b"); err != nil || string(v) != previous {
 				t.Errorf("Get(/config/b) = %q, %v, want %s", v, err, previous)
 			}
 			c.Restart(leader)
+		}
+	})
+}
+
+// The leader changes while it gathers reports, and most hosts report only after their failover.
+func TestNewLeaderSizesFirstStageAfterHostsHaveFailedOver(t *testing.T) {
+	onFleet(t, 2, func(f *fleet) {
+		<-time.After(12500 * time.Millisecond) // onFleet changes the leader after 15 s
+		if err := f.begin("r", "max: 2", rollout.How{For: time.Minute}, "5%"); err != nil {
+			f.Fatal(err)
+		}
+		<-time.After(8 * time.Second)
+		for i := 2; i < 20; i++ {
+			f.start(i)
+		}
+		<-time.After(30 * time.Second)
+		if got := f.hostsWith(2); len(got) != 1 {
+			f.Errorf("canaries = %v, want 1 of the 20 hosts", got)
 		}
 	})
 }

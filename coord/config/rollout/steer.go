@@ -45,6 +45,8 @@ type releaseState struct {
 	now      time.Duration
 	lastStep time.Time
 	lastOK   time.Duration // when a step last succeeded
+	// inherited means that an earlier controller had already begun to gather reports.
+	inherited bool
 
 	phase     phase
 	since     time.Time // when the phase began
@@ -135,7 +137,7 @@ func (s *Steerer) steer(ctx context.Context, name string) (err error) {
 	}
 	if t.releaseState == nil {
 		t.releaseState = &releaseState{lastStep: time.Now(), watch: make(map[string]*watch),
-			redacted: make(map[string]bool)}
+			redacted: make(map[string]bool), inherited: t.entry.Tells.Below > firstShare}
 		s.courses[name] = t.releaseState
 	}
 	t.now += min(time.Since(t.lastStep), maxTick)
