@@ -162,18 +162,17 @@ func (l *loop) run(accepts bool) {
 	var n int
 	var failed error
 	var calls []readyEvent
-	wait := func(fd uintptr) bool {
-		for {
-			n, failed = rawsock.Poll(fd, events[:])
-			if !errors.Is(failed, syscall.EINTR) {
-				return n != 0
-			}
-		}
-	}
-	for l.raw.Read(wait) == nil && failed == nil {
-		accept := false
+	var accept bool
+	// The poll does not block. It runs under l.mu, so that an event of a closed connection cannot be
+	// attributed to a new one that reuses the descriptor.
+	poll := func(epoll uintptr) bool {
 		l.mu.Lock()
-		for _, e := range events[:n] {
+		defer l.mu.Unlock()
+		for failed = syscall.EINTR; errors.Is(failed, syscall.EINTR); {
+			n, failed = rawsock.Poll(epoll, events[:])
+		}
+		accept = false
+		for _, e := range events[:max(n, 0)] {
 			switch fd := int(e.Fd); {
 			case accepts && fd == l.all.fd:
 				accept = true
@@ -182,7 +181,9 @@ func (l *loop) run(accepts bool) {
 				calls = append(calls, readyEvent{l.byFD[fd], e.Events&hungUp != 0})
 			}
 		}
-		l.mu.Unlock()
+		return n != 0
+	}
+	for l.raw.Read(poll) == nil && failed == nil {
 		for _, x := range calls {
 			x.conn.handleEvent(x.ends)
 		}
