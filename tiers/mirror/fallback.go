@@ -64,19 +64,19 @@ func (t *Tier) readFallback(
 
 // fallbackNeed returns how recent the cache must be to serve a read that no member can.
 func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) Need {
-	if t.noMemberReachable() {
+	if t.suspendsOrder() {
 		return Need{Age: c.MaxStaleness}
 	}
 	return Need{Zxid: seen.zxid, Age: c.MaxStaleness}
 }
 
-// fallbackFreshness returns the time up to which such a cache must contain all writes, or zero. The
-// events that a session receives during a failover precede the member's first responses.
+// fallbackFreshness returns the time up to which such a cache must contain all writes, or zero.
+// Outside the replicated tree, only time shows that the cache reflects the session's events.
 func (t *Tier) fallbackFreshness(c *tiers.Contract, seen *mark) time.Time {
-	if c.ReplicatedZxids || t.noMemberReachable() {
+	if c.ReplicatedZxids || t.suspendsOrder() {
 		return time.Time{}
 	}
-	return seen.resynced
+	return seen.lastEvent
 }
 
 // resume registers the watch of a cached read, to be set on the next member that can check it.

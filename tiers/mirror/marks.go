@@ -30,11 +30,10 @@ type mark struct {
 	zxid  tiers.Zxid // cached reads must include this commit
 	open  int        // the number of transactions in flight
 	fresh freshness
-	// resynced is when the session last received an event that it had missed outside the replicated
-	// tree. A member was reachable then.
-	resynced time.Time
-	events   uint64 // the number of events that the session has received
-	writes   uint64 // the number of transactions that it has submitted
+	// lastEvent is when the session last received an event outside the replicated tree.
+	lastEvent time.Time
+	events    uint64 // the number of events that the session has received
+	writes    uint64 // the number of transactions that it has submitted
 }
 
 // freshness is a session's minimum requirement for cached reads: the cache must contain every write
@@ -97,6 +96,7 @@ func (m *marks) observeEvent(id tiers.SessionID, ev *tiers.Event, replicated boo
 			x.zxid = max(x.zxid, shown)
 		} else {
 			m.raiseFreshness(id, x, false, ev.Seq)
+			x.lastEvent = x.fresh.other
 		}
 	})
 }

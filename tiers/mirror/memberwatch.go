@@ -78,9 +78,6 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 			return
 		}
 	}
-	if id := sessionOf(w); resync && id != 0 && !t.up.Contract(ev.Path).ReplicatedZxids {
-		t.marks.change(id, func(x *mark) { x.resynced = time.Now() })
-	}
 	t.mirror.Shown(max(ev.Zxid, ev.Until))
 	t.marks.observeEvent(sessionOf(w), &ev, t.up.Contract(ev.Path).ReplicatedZxids)
 }

@@ -34,10 +34,12 @@ func (t *Tier) Staleness() (age time.Duration, known bool) {
 	return age, known
 }
 
-// noMemberReachable reports whether no member can be reached. In that case, the cache serves reads
-// even to a session that has seen a later zxid. Cached subtrees lag each other by up to half a
-// second, so otherwise a client's last write could make the whole cache unreadable during an
-// outage.
+// suspendsOrder reports whether the failover has failed, so that the cache serves reads even if it
+// lacks a change that a session has seen. Otherwise, the last write or event before an outage could
+// make the cache unreadable for all of it.
+func (t *Tier) suspendsOrder() bool { return t.up.Cut() }
+
+// noMemberReachable reports whether reads can be served only by this cache or by a relay's.
 func (t *Tier) noMemberReachable() bool { return t.up.Cut() || t.up.FeedsOnly() }
 
 // noQuorumReachable reports whether the disk cache may be served. A member that has restarted

@@ -93,7 +93,8 @@ func (t *Tier) readPartsOffline(
 	}
 	v.Unchecked = true
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
-	if whole, ok := t.mirror.readParts(q, t.fallbackNeed(&c, &seen), time.Time{}); ok {
+	need, fresh := t.fallbackNeed(&c, &seen), t.fallbackFreshness(&c, &seen)
+	if whole, ok := t.mirror.readParts(q, need, fresh); ok {
 		t.position(q, &c, &seen, &whole)
 		whole.Unchecked = true
 		return whole, true, nil

@@ -71,7 +71,7 @@ func (m *Mirror) copyFor(path string) *Copy {
 // v. The caller must hold c.mu.
 func (c *Copy) isRecent(q *tiers.Query, need Need, freshAfter time.Time, v *tiers.View) bool {
 	at := c.zxidNow()
-	if !c.canServe() || len(c.barriers) > 0 || c.replicated && at < max(q.AtLeast, need.Zxid) {
+	if !c.canServe() || c.isBlocked() || c.replicated && at < max(q.AtLeast, need.Zxid) {
 		return false
 	}
 	v.Zxid, v.Staleness = at, max(c.m.clock.Now().Sub(c.fresh), 1)
