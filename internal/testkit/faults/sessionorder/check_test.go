@@ -314,6 +314,18 @@ var cases = []struct {
 		}
 		c.get(a, c.change(jute.OpSetData, a))
 	}},
+	{"watch is set after a missed create and delete", watchFires, func(c scripted, violate bool) {
+		if c.watchMissing(flagZnode); !violate {
+			c.failover = c.now()
+		}
+		c.change(jute.OpCreate, flagZnode)
+		c.change(jute.OpDelete, flagZnode)
+		write := c.change(jute.OpSetData, a)
+		list := c.send(jute.OpGetChildren, dir)
+		list.watches = []watch{{childWatch, dir}}
+		c.respond(list, jute.CodeOK, observation{dir, children, "a,b,quiet"})
+		c.get(a, write)
+	}},
 	{"event is repeated", eventsAreTrue, func(c scripted, violate bool) {
 		c.watch(jute.OpAddWatch, watch{persistentWatch, a})
 		c.change(jute.OpSetData, a)

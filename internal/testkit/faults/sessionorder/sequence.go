@@ -118,9 +118,9 @@ func (s *sequence) suspend(match func(watch) bool) (found bool) {
 	return found
 }
 
-// assumeFailover is called for a message that has no other explanation. An agent that fails over
-// restores its one-shot watches as setWatches does, without notifying its clients. The result
-// reports whether the message should be checked again on that assumption.
+// assumeFailover treats the matching watches as restored ones if the connection's agent has failed
+// over, and reports whether there were any. An agent restores its one-shot watches as setWatches
+// does, without notifying its clients.
 func (s *sequence) assumeFailover(match func(watch) bool) bool {
 	if !s.followsFailover() || !s.suspend(match) {
 		return false
@@ -205,6 +205,9 @@ func (s *sequence) checkResponse(m message, limit int) {
 		return
 	}
 	s.floor = floor
+	// A failover can hide a create and a delete from a watch. Allow that now, because an earlier
+	// position may explain this response but not the next one.
+	s.assumeFailover(func(w watch) bool { return w.kind == existWatch })
 	reachable := s.reachable(limit)
 	for i, c := range reachable {
 		if c.position == s.t.positions[r] { // the pending watches precede the session's own write
@@ -217,9 +220,7 @@ func (s *sequence) checkResponse(m message, limit int) {
 		return c.unsent != 0 && atomic || c.position > limit || !s.t.explains(r, c.position)
 	})
 	if len(next) == 0 {
-		if s.assumeFailover(func(w watch) bool { return w.kind == existWatch }) {
-			s.checkResponse(m, limit)
-		} else if r.writes() && s.followsFailover() && s.streamed <= floor &&
+		if r.writes() && s.followsFailover() && s.streamed <= floor &&
 			s.cursors[0].position > floor {
 			// The undated events that one-shot watches missed can precede an earlier write.
 			s.cursors = []cursor{{position: floor}}
