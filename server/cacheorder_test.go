@@ -52,3 +52,38 @@ func testOutageAfterEvent(t *testing.T, relays int) {
 	}
 	t.Error("getData still fails after 30s, want the cached value")
 }
+
+// The member has missed an eventual write, and cannot check the watch on the readonly route.
+func TestFailoverToLaggingMemberCausesNoEventLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const path = "/services/a"
+		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1},
+			func(cfg *agent.Config) { cfg.Mirror = []string{"/config", "/services"} })
+		put := func(path, value string) {
+			if _, err := s.Node(1).Put(t.Context(), path, []byte(value)); err != nil {
+				t.Fatalf("set %s: %v", path, err)
+			}
+			<-time.After(5 * time.Second)
+		}
+		put(cachedPath, "")
+		put(path, "old")
+		s.Crash(0)
+		put(path, "new")
+		s.watchAtAgent(t, zkclient.Session{}, cachedPath)
+		conn, fired := s.watchAtAgent(t, zkclient.Session{}, path), make(chan jute.WatcherEvent, 1)
+		conn.OnEvent(func(e jute.WatcherEvent) { fired <- e })
+		s.Crash(1)
+		s.Crash(2)
+		<-time.After(15 * time.Second)
+		s.Restart(0)
+		select {
+		case <-fired:
+		case <-time.After(20 * time.Second):
+			t.Fatal("got no event, want one for the member's older state")
+		}
+		r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpGetData, Path: path, Watch: true})
+		if <-time.After(3 * time.Second); !bytes.Contains(r.Body, []byte("old")) || len(fired) > 0 {
+			t.Errorf("reread = %v, %q, then %d events; want the old value and no event", &r, r.Body, len(fired))
+		}
+	})
+}

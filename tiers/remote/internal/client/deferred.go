@@ -3,10 +3,10 @@ package client
 import (
 	"context"
 	"math"
-	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -126,33 +126,37 @@ func (rc *recovery) rearm(ctx context.Context) error {
 	c.inbox.put(func() {
 		ws.attach(rc.link)
 		ws.presentCredentials(rc.link)
-		due := func(s *subscription, _ *baseline) bool { return s.once() || s.session }
-		for begun := time.Now(); ; {
-			left := ws.restore(ctx, ws.selectDeferred(due), rc.progress)
-			if len(left) == 0 || rc.link.Err() != nil || ctx.Err() != nil {
-				return
-			}
-			// Clients that have lost their persistent watches reconnect and set them again. Those
-			// wait for activate, because each retry would disconnect the clients once more.
-			due = func(s *subscription, _ *baseline) bool { return s.once() }
-			if time.Since(begun) > restoreTimeout {
-				// Without zxids, nothing shows when a response would overtake a missed event.
-				ws.giveUp(slices.DeleteFunc(left, func(s *subscription) bool {
-					return ws.treeOf(s.path) == replicatedTree
-				}))
-				return
-			}
-			select {
-			case <-time.After(retryDelay):
-			case <-ctx.Done():
-				return
-			}
-		}
+		// Clients that lose their persistent watches reconnect and set them again. Those wait for
+		// activate, because each retry would disconnect the clients once more.
+		persistent := func(s *subscription, _ *baseline) bool { return s.session && !s.once() }
+		ws.restore(ctx, ws.selectDeferred(persistent), rc.progress)
+		rc.rearmOneShot(ctx, replicatedTree)
+		// Eventual watches come last: until activate, their clients reread from the cache, and would
+		// be notified again. Without zxids, nothing shows when a response would overtake a missed
+		// event, so they cannot stay deferred.
+		ws.giveUp(rc.rearmOneShot(ctx, otherTrees))
 	})
 	if err := c.inbox.flush(ctx); err != nil {
 		return err
 	}
 	return rc.link.Err()
+}
+
+// rearmOneShot restores the one-shot watches of a tree. It returns those that the member cannot
+// check within restoreTimeout, or nil if the recovery has failed.
+func (rc *recovery) rearmOneShot(ctx context.Context, tree int) []*subscription {
+	ws := &rc.c.watches
+	due := func(s *subscription, _ *baseline) bool { return s.once() && ws.treeOf(s.path) == tree }
+	for begun := time.Now(); ctx.Err() == nil; _ = retry.Sleep(ctx, retryDelay) {
+		left := ws.restore(ctx, ws.selectDeferred(due), rc.progress)
+		if rc.link.Err() != nil || ctx.Err() != nil {
+			break
+		}
+		if len(left) == 0 || time.Since(begun) > restoreTimeout {
+			return left
+		}
+	}
+	return nil
 }
 
 // activate lets a recovered connection take requests, and restores the remaining watches before
