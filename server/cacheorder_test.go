@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -53,7 +54,13 @@ func testOutageAfterEvent(t *testing.T, relays int) {
 	t.Error("getData still fails after 30s, want the cached value")
 }
 
-// The member has missed an eventual write, and cannot check the watch on the readonly route.
+// slowWatcher delays the goroutine that delivers events.
+type slowWatcher struct{}
+
+func (slowWatcher) Notify(tiers.Event) { <-time.After(300 * time.Millisecond) }
+
+// The member has missed an eventual write, and cannot check the watch on the readonly route. A slow
+// watcher makes the client's reread arrive before the agent has finished its recovery.
 func TestFailoverToLaggingMemberCausesNoEventLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const path = "/services/a"
@@ -72,6 +79,11 @@ func TestFailoverToLaggingMemberCausesNoEventLoop(t *testing.T) {
 		s.watchAtAgent(t, zkclient.Session{}, cachedPath)
 		conn, fired := s.watchAtAgent(t, zkclient.Session{}, path), make(chan jute.WatcherEvent, 1)
 		conn.OnEvent(func(e jute.WatcherEvent) { fired <- e })
+		slow := &tiers.WatchSpec{Watcher: slowWatcher{}, Scope: tiers.ScopeData}
+		q := tiers.Query{Path: path, Want: tiers.WantData, Watch: slow}
+		if _, err := s.Agent(agentIndex).Tier().Read(t.Context(), q); err != nil {
+			t.Fatalf("watch %s: %v", path, err)
+		}
 		s.Crash(1)
 		s.Crash(2)
 		<-time.After(15 * time.Second)

@@ -131,9 +131,13 @@ func (rc *recovery) rearm(ctx context.Context) error {
 		persistent := func(s *subscription, _ *baseline) bool { return s.session && !s.once() }
 		ws.restore(ctx, ws.selectDeferred(persistent), rc.progress)
 		rc.rearmOneShot(ctx, replicatedTree)
-		// Eventual watches come last: until activate, their clients reread from the cache, and would
-		// be notified again. Without zxids, nothing shows when a response would overtake a missed
-		// event, so they cannot stay deferred.
+		// A reread after an eventual event must wait for the member instead of using the offline
+		// cache. These watches come last, so that a lagging member does not prolong that wait.
+		if ctx.Err() == nil && rc.link.Err() == nil {
+			c.rpc.resume()
+		}
+		// Without zxids, nothing shows when a response would overtake a missed event, so these
+		// watches cannot stay deferred.
 		ws.giveUp(rc.rearmOneShot(ctx, otherTrees))
 	})
 	if err := c.inbox.flush(ctx); err != nil {

@@ -274,6 +274,15 @@ func (d *dispatcher) failAll(err error) {
 	}
 }
 
+// resume undoes failAll, so that new requests wait for a connection.
+func (d *dispatcher) resume() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.c.ctx.Err() == nil { // a closed client must keep failing them
+		d.refused = nil
+	}
+}
+
 // await blocks until the given condition, which is called with d.mu held, returns true. If ctx is
 // done first, the error includes the last connection failure.
 func (d *dispatcher) await(ctx context.Context, is func() bool) error {
