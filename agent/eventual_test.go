@@ -122,14 +122,14 @@ func (l *hookedLog) Notify(ev tiers.Event) {
 }
 
 // The session receives a missed event while the agent recovers, and then sets a watch on cached data
-// that lacks a change of the same state. The read waits for the member, unless the outage was so
-// long that requests fail immediately.
+// that lacks a change of the same state. The read waits for the member, even if the outage was so
+// long that requests failed immediately.
 func TestEventualReadDuringRecoveryIsOrderedWithMissedEvents(t *testing.T) {
-	t.Run("short", func(t *testing.T) { testReadDuringRecovery(t, 5*time.Second, false) })
-	t.Run("long", func(t *testing.T) { testReadDuringRecovery(t, 20*time.Second, true) })
+	t.Run("short", func(t *testing.T) { testReadDuringRecovery(t, 5*time.Second) })
+	t.Run("long", func(t *testing.T) { testReadDuringRecovery(t, 20*time.Second) })
 }
 
-func testReadDuringRecovery(t *testing.T, outage time.Duration, fromCache bool) {
+func testReadDuringRecovery(t *testing.T, outage time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		const first, second = "/services/first", "/services/second"
 		c := coordtest.NewCluster(t, 1)
@@ -164,15 +164,12 @@ func testReadDuringRecovery(t *testing.T, outage time.Duration, fromCache bool) 
 		<-time.After(outage)
 		c.Heal()
 		r, err := (<-cached).Wait(t.Context())
-		if err != nil || (r.View.Stat.Version == 0) != fromCache {
-			t.Fatalf("read = %+v, %v; want the outdated version: %t", r.View, err, fromCache)
-		}
-		if !fromCache {
-			return
+		if err != nil || r.View.Stat.Version != 1 {
+			t.Fatalf("read = %+v, %v; want version 1", r.View, err)
 		}
 		<-time.After(time.Second)
-		if events := w.take(); len(events) != 2 || events[1].Seq <= r.View.Seq {
-			t.Errorf("events = %+v, want the second one after the read at %d", events, r.View.Seq)
+		if events := w.take(); len(events) != 1 {
+			t.Errorf("events = %+v, want only the one for %s", events, first)
 		}
 	})
 }
