@@ -326,6 +326,26 @@ var cases = []struct {
 		c.respond(list, jute.CodeOK, observation{dir, children, "a,b,quiet"})
 		c.get(a, write)
 	}},
+	{"write falls between a missed create and delete", watchFires, func(c scripted, violate bool) {
+		c.watchMissing(flagZnode)
+		c.change(jute.OpCreate, flagZnode)
+		write := c.send(jute.OpSetData, a)
+		if c.commit(write); !violate {
+			c.change(jute.OpDelete, flagZnode)
+		}
+		c.failover = c.now()
+		c.respond(write, jute.CodeOK)
+	}},
+	{"read falls between the events of a multi", eventOrder, func(c scripted, violate bool) {
+		c.getAndWatch(a, nil)
+		c.getAndWatch(b, nil)
+		write := c.change(jute.OpSetData, a, b)
+		c.event(nodeDataChanged, a)
+		if c.watch(jute.OpAddWatch, watch{persistentWatch, flagZnode}); violate {
+			c.get(a, write)
+		}
+		c.event(nodeDataChanged, b)
+	}},
 	{"event is repeated", eventsAreTrue, func(c scripted, violate bool) {
 		c.watch(jute.OpAddWatch, watch{persistentWatch, a})
 		c.change(jute.OpSetData, a)

@@ -214,8 +214,8 @@ func (s *sequence) checkResponse(m message, limit int) {
 			reachable[i].unsent |= c.optional
 		}
 	}
-	// removeWatches shows no znode, so its response may come between two events of one write.
-	atomic := r.op != jute.OpRemoveWatches
+	// These responses show no znode, so they may come between two events of one write.
+	atomic := r.op != jute.OpRemoveWatches && r.op != jute.OpAddWatch
 	next := slices.DeleteFunc(slices.Clone(reachable), func(c cursor) bool {
 		return c.unsent != 0 && atomic || c.position > limit || !s.t.explains(r, c.position)
 	})
@@ -234,7 +234,7 @@ func (s *sequence) checkResponse(m message, limit int) {
 	s.cursors = next
 	if len(r.shown) > 0 || r.writes() {
 		s.confirmPending()
-		s.checkRestored()
+		s.checkRestored(m)
 	}
 	s.updateWatches(m)
 	if !atomic {
@@ -271,7 +271,13 @@ func (s *sequence) updateWatches(m message) {
 
 // checkRestored verifies that the restored watches have missed no change up to the current
 // response. They are ordinary watches from then on.
-func (s *sequence) checkRestored() {
+func (s *sequence) checkRestored(m message) {
+	// After a failover, the response to a write can show an older state than the one on which the
+	// agent has restored its watches.
+	restoredBy := 0
+	if m.request.writes() && s.followsFailover() {
+		restoredBy = s.t.limit(m.at)
+	}
 	for w, since := range s.restored {
 		changes := []event{{nodeDataChanged, w.path}, {nodeDeleted, w.path}}
 		if w.kind == childWatch {
@@ -279,7 +285,8 @@ func (s *sequence) checkRestored() {
 		}
 		next := slices.DeleteFunc(slices.Clone(s.cursors), func(c cursor) bool {
 			if w.kind == existWatch { // even ZooKeeper misses a znode that was deleted again
-				return s.t.exists(w.path, c.position)
+				return s.t.exists(w.path, c.position) &&
+					!s.t.happened(c.position, restoredBy, event{nodeDeleted, w.path})
 			}
 			return s.t.happened(since.high, c.position, changes...)
 		})
