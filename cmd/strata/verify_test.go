@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,18 +16,18 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
-// unusedAddress returns a loopback address whose port was free a moment ago.
+// unusedAddress returns a loopback address that stays free while its server restarts.
 func unusedAddress(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addr, err := ports.Free()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return addr
 }
 
 // expectOutput runs a command, and checks its exit code and that it prints each of the texts.
