@@ -219,6 +219,7 @@ final class Later extends Basics {
             way.lead(from(1));
             other.reconnected(1);
             other.hears(asList("NodeDataChanged " + at));
+            other.zk.exists(at, false); // a missed event can arrive before setWatches has completed
             other.forget();
             List<String> want = new ArrayList<>();
             for (int turn = 0; turn < 2; turn++) {
