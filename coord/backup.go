@@ -69,7 +69,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: back up the ACLs of eventual routes: %w", err)
 	}
-	info, err := strong.BackupWith(ctx, m.strong, w, m.affiliation.ClusterID(), acls)
+	info, err := strong.BackupWith(ctx, m.strong, w, m.clusterName(), acls)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: %w", err)
 	}
