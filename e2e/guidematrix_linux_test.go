@@ -118,7 +118,8 @@ release() {
 	strata config release apply release.yaml
 }
 register() {
-	strata services register "$1" 10.0.0.9:80 > register.log 2>&1 & pid=$!
+	: > register.log # the background job may start after the first grep
+	strata services register "$1" 10.0.0.9:80 >> register.log 2>&1 & pid=$!
 	until grep -q 'registered\|denied' register.log || ! kill -0 $pid; do sleep 0.1; done
 	kill -9 $pid; wait $pid; ! grep denied register.log >&2 && grep registered register.log
 }
