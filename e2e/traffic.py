@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """strata traffic and strata top tell what kazoo asks: from packets, and at a member and an agent."""
+import ctypes
 import json
 import os
 import signal
@@ -194,7 +195,18 @@ def callers_over_http_are_told_to_come_again():
     until("it is not limited any more", lambda: code("/v1/tree?path=/") == 200)
 
 
+def isolate_network():
+    """Moves this process to a new network namespace. The loopback traffic of other tests would
+    overflow the capture buffer."""
+    binary()  # the build may need the network
+    clone_newnet = 0x40000000
+    if ctypes.CDLL(None, use_errno=True).unshare(clone_newnet) != 0:
+        sys.exit("create a network namespace, which needs root: " + os.strerror(ctypes.get_errno()))
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+
 if __name__ == "__main__":
+    isolate_network()
     sys.exit(harness.run([it_tells_who_asks_what, a_member_and_its_agent_tell_it_too, a_limit_holds_the_noisy_client_back,
                           clients_wait_for_sessions_and_watches, a_busy_znode_drives_nobody,
                           callers_over_http_are_told_to_come_again], sys.argv[1:]))
