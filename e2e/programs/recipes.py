@@ -227,12 +227,15 @@ class Cases:
 
     def double_barrier(self):
         inside = []
+        # kazoo's enter() can hang, or recreate "ready", if another client is already leaving.
+        entered = threading.Barrier(3)
 
         def work(k, name):
             d = DoubleBarrier(k, self.path("double"), 3, name)
             d.enter()
             inside.append(name)
             seen = len(inside)
+            entered.wait(PATIENCE)
             d.leave()
             return seen
 
