@@ -77,6 +77,8 @@ func (c scripted) respond(r *request, code jute.Code, shown ...observation) {
 	c.received = append(c.received, message{at: r.answered, request: r})
 }
 
+func (c scripted) failOver() { c.failovers = append(c.failovers, c.now()) }
+
 func (c scripted) event(kind eventType, path string) {
 	c.received = append(c.received, message{at: c.now(), event: event{kind, path}})
 }
@@ -209,14 +211,14 @@ var cases = []struct {
 		c.getAndWatch(a, nil)
 		write := c.send(jute.OpSetData, b)
 		if c.commit(write); !violate {
-			c.failover = c.now()
+			c.failOver()
 		}
 		c.change(jute.OpSetData, a)
 		c.event(nodeDataChanged, a)
 		c.respond(write, jute.CodeOK)
 	}},
 	{"persistent event overtakes a write after a failover", eventOrder, func(c scripted, violate bool) {
-		if c.failover = c.now(); violate {
+		if violate {
 			c.watch(jute.OpAddWatch, watch{persistentWatch, a})
 			c.get(a, nil)
 		} else {
@@ -224,6 +226,7 @@ var cases = []struct {
 		}
 		write := c.send(jute.OpSetData, b)
 		c.commit(write)
+		c.failOver()
 		c.change(jute.OpSetData, a)
 		c.event(nodeDataChanged, a)
 		c.respond(write, jute.CodeOK)
@@ -298,7 +301,7 @@ var cases = []struct {
 	}},
 	{"only a failover may merge changes", eventsAreTrue, func(c scripted, violate bool) {
 		if !violate {
-			c.failover = c.now()
+			c.failOver()
 		}
 		c.getAndWatch(flagZnode, c.change(jute.OpCreate, flagZnode))
 		c.change(jute.OpDelete, flagZnode)
@@ -307,7 +310,7 @@ var cases = []struct {
 		c.get(flagZnode, created)
 	}},
 	{"agent misses an existing znode", watchFires, func(c scripted, violate bool) {
-		c.failover = c.now()
+		c.failOver()
 		c.watchMissing(flagZnode)
 		if c.change(jute.OpCreate, flagZnode); !violate {
 			c.change(jute.OpDelete, flagZnode)
@@ -316,7 +319,7 @@ var cases = []struct {
 	}},
 	{"watch is set after a missed create and delete", watchFires, func(c scripted, violate bool) {
 		if c.watchMissing(flagZnode); !violate {
-			c.failover = c.now()
+			c.failOver()
 		}
 		c.change(jute.OpCreate, flagZnode)
 		c.change(jute.OpDelete, flagZnode)
@@ -333,7 +336,18 @@ var cases = []struct {
 		if c.commit(write); !violate {
 			c.change(jute.OpDelete, flagZnode)
 		}
-		c.failover = c.now()
+		c.failOver()
+		c.respond(write, jute.CodeOK)
+	}},
+	{"failover excuses only a write in flight", watchFires, func(c scripted, violate bool) {
+		c.watchMissing(flagZnode)
+		c.change(jute.OpCreate, flagZnode)
+		c.failOver()
+		write := c.send(jute.OpSetData, a)
+		c.commit(write)
+		if c.change(jute.OpDelete, flagZnode); !violate {
+			c.failOver()
+		}
 		c.respond(write, jute.CodeOK)
 	}},
 	{"read falls between the events of a multi", eventOrder, func(c scripted, violate bool) {

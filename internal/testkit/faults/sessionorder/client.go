@@ -44,7 +44,7 @@ type client struct {
 type link struct {
 	*connection
 	wire     *zkclient.Conn
-	upstream int64 // the result of upstreamOf before the handshake, at an agent
+	upstream int64 // the result of upstreamOf at the last message or before the handshake
 	inFlight int
 	progress time.Duration // when inFlight last decreased or left zero
 	// mustClose is set once the server is obliged to close the connection. The client then keeps
@@ -246,8 +246,12 @@ func (c *client) complete(l *link, r *request, reply zkclient.Reply) {
 // receive records a message. The caller holds the run's lock.
 func (c *client) receive(l *link, m message) {
 	l.received = append(l.received, m)
-	if l.atAgent && l.failover == 0 && (l.upstream == 0 || c.upstreamOf(l.node) != l.upstream) {
-		l.failover = m.at
+	if l.atAgent {
+		upstream := c.upstreamOf(l.node)
+		if upstream == 0 || upstream != l.upstream {
+			l.failovers = append(l.failovers, m.at)
+		}
+		l.upstream = upstream
 	}
 	if l.left == 0 {
 		c.watches.update(m)

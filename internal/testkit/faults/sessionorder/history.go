@@ -51,9 +51,9 @@ type connection struct {
 	// of its data. Only an agent without a member may do that.
 	heldBack bool
 	dialed   time.Duration
-	// failover is when the client first received a message after its agent had lost its member, or
-	// that member its quorum. It is 0 if that did not happen. Only then can watches miss changes.
-	failover time.Duration
+	// failovers holds the time of each message before which, since the previous message, the agent
+	// was without its member or that member without a quorum. Only then can watches miss changes.
+	failovers []time.Duration
 	// left is when the client stopped using the connection's responses and events, or 0 if it has
 	// not. The connection may stay open, and send further writes.
 	left     time.Duration

@@ -122,16 +122,18 @@ func (s *sequence) suspend(match func(watch) bool) (found bool) {
 // over, and reports whether there were any. An agent restores its one-shot watches as setWatches
 // does, without notifying its clients.
 func (s *sequence) assumeFailover(match func(watch) bool) bool {
-	if !s.followsFailover() || !s.suspend(match) {
+	if !s.failedOverSince(0) || !s.suspend(match) {
 		return false
 	}
 	s.dropUnwatched()
 	return true
 }
 
-// followsFailover reports whether the connection's agent has failed over before the current message.
-func (s *sequence) followsFailover() bool {
-	return s.conn.failover != 0 && s.conn.failover <= s.messages[s.index].at
+// failedOverSince reports whether the connection's agent has failed over between start and the
+// current message.
+func (s *sequence) failedOverSince(start time.Duration) bool {
+	i, _ := slices.BinarySearch(s.conn.failovers, start)
+	return i < len(s.conn.failovers) && s.conn.failovers[i] <= s.messages[s.index].at
 }
 
 // dropUnwatched stops expecting the unsent events that no watch covers any longer.
@@ -220,7 +222,7 @@ func (s *sequence) checkResponse(m message, limit int) {
 		return c.unsent != 0 && atomic || c.position > limit || !s.t.explains(r, c.position)
 	})
 	if len(next) == 0 {
-		if r.writes() && s.followsFailover() && s.streamed <= floor &&
+		if r.writes() && s.failedOverSince(r.sent) && s.streamed <= floor &&
 			s.cursors[0].position > floor {
 			// The undated events that one-shot watches missed can precede an earlier write.
 			s.cursors = []cursor{{position: floor}}
@@ -272,10 +274,10 @@ func (s *sequence) updateWatches(m message) {
 // checkRestored verifies that the restored watches have missed no change up to the current
 // response. They are ordinary watches from then on.
 func (s *sequence) checkRestored(m message) {
-	// After a failover, the response to a write can show an older state than the one on which the
-	// agent has restored its watches.
+	// The response to a write that was in flight during a failover can show an older state than
+	// the one on which the agent has restored its watches.
 	restoredBy := 0
-	if m.request.writes() && s.followsFailover() {
+	if m.request.writes() && s.failedOverSince(m.request.sent) {
 		restoredBy = s.t.limit(m.at)
 	}
 	for w, since := range s.restored {
