@@ -304,7 +304,7 @@ func (f *fsm) applyRun(at int64, from tree.Origin, first uint64, txns []tiers.Tx
 	f.precheck.lastFailed.Store(results[len(results)-1].Err != nil)
 	for i, p := range pending {
 		if p != nil {
-			p.Complete(results[i].Receipt, results[i].Err)
+			p.Complete(results[i].Receipt(), results[i].Err)
 		}
 	}
 	completeReads(after, f.placed.readAll(after))

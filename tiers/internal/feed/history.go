@@ -91,14 +91,17 @@ func (h *History) since(at uint64, f func(path string, was *access.List)) (ok bo
 	return true
 }
 
-// dropOldest evicts the oldest entry.
+// dropOldest evicts a thousandth of the entries, and at least one. Evicting several together lets
+// their cache misses overlap.
 func (h *History) dropOldest() {
-	e := &h.entries[h.first]
-	h.floor = e.at
-	h.bytes -= len(e.path)
-	*e = entry{}
-	h.first = (h.first + 1) & (len(h.entries) - 1)
-	h.n--
+	for range max(1, h.n/1024) {
+		e := &h.entries[h.first]
+		h.floor = e.at
+		h.bytes -= len(e.path)
+		*e = entry{}
+		h.first = (h.first + 1) & (len(h.entries) - 1)
+		h.n--
+	}
 }
 
 func (h *History) grow() {

@@ -16,34 +16,27 @@ import (
 // rolls the transaction back but consumes n, and returns that op's *tiers.OpError with all results
 // in the receipt.
 func (t *Tree) Apply(at int64, from Origin, n uint64, txn *tiers.Txn) (tiers.Receipt, error) {
-	t.mu.Lock()
-	r, err := t.apply(at, from, n, txn, make([]tiers.Result, len(txn.Ops)))
-	t.mu.Unlock()
-	t.changes.callbacks.flush()
-	return r, err
+	r := t.ApplyRun(at, from, n, []tiers.Txn{*txn}, nil)[0]
+	return r.Receipt(), r.Err
 }
 
+// apply applies the next transaction of the run that a belongs to.
 func (t *Tree) apply(
-	at int64, from Origin, n uint64, txn *tiers.Txn, results []tiers.Result,
-) (tiers.Receipt, error) {
-	if err := t.writes.advance(from, n, t.changes.bugs); err != nil {
-		return tiers.Receipt{Zxid: t.zxid}, err
+	a *txnApplier, at int64, n uint64, txn *tiers.Txn, results []tiers.Result,
+) Applied {
+	if err := t.writes.advance(a.from, n, t.changes.bugs); err != nil {
+		return Applied{Zxid: t.zxid, Err: err}
 	}
-	a := txnApplier{
-		changes: &t.changes,
-		at:      t.clock(at), z: t.zxid + 1, from: from, txn: t.changes.atLevel(txn), results: results,
-	}
+	a.at, a.z, a.txn, a.results, a.readBytes = t.clock(at), t.zxid+1, a.atLevel(txn), results, 0
 	failed, err := a.applyOps(n)
-	var r tiers.Receipt
 	if err == nil {
-		t.commit(a.z, from, txn)
-		r = tiers.Receipt{Zxid: a.z, Results: a.results}
+		t.commit(a.z, a.from, txn)
 	} else {
-		r, err = a.fail(failed, err)
+		err = a.fail(failed, err)
 	}
-	r.Write = from.write(n)
-	t.writes.outcomes.add(newOutcome(t.at, from, n, txn, &r, failed, err), t.snapshotting.Load())
-	return r, err
+	r := Applied{Zxid: t.zxid, Results: results, Write: a.from.write(n), Err: err}
+	t.writes.outcomes.add(newOutcome(t.at, a.from, n, txn, &r, failed), t.snapshotting.Load())
+	return r
 }
 
 // applyOps applies the transaction's ops in order, and returns the index and error of the first
@@ -92,7 +85,7 @@ func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.changes.reset()
 }
 
-// txnApplier applies one transaction. Each op sees the changes of the ops before it.
+// txnApplier applies the transactions of one run. Each op sees the changes of the ops before it.
 type txnApplier struct {
 	*changes
 	at       int64
@@ -100,14 +93,16 @@ type txnApplier struct {
 	from     Origin
 	txn      *tiers.Txn
 	results  []tiers.Result
-	admitted bool // checkSession has passed, and no op has changed the session since
+	hint     hint            // locates the znode of the first op
+	admitted tiers.SessionID // has passed checkSession, and has not changed since
 
 	readBytes int // total size of the results of get ops so far
 }
 
-// fail rolls back the transaction after op i has failed, and builds its receipt and error.
-func (a *txnApplier) fail(i int, err error) (tiers.Receipt, error) {
+// fail rolls back the transaction after op i has failed, and builds its results and error.
+func (a *txnApplier) fail(i int, err error) error {
 	a.rollback()
+	a.admitted = 0
 	for j := range a.results {
 		switch {
 		case j < i:
@@ -122,14 +117,14 @@ func (a *txnApplier) fail(i int, err error) (tiers.Receipt, error) {
 	if i < len(a.txn.Ops) {
 		e.Op, e.Path = a.txn.Ops[i].Kind.String(), a.txn.Ops[i].Path
 	}
-	return tiers.Receipt{Zxid: a.zxid, Results: a.results}, e
+	return e
 }
 
 // checkSession rejects a transaction whose session has ended or has moved to a different member. It
 // accepts sessions that the tree does not know, because sessions are replicated only when
 // necessary.
 func (a *txnApplier) checkSession() error {
-	if a.admitted || a.txn.Session == 0 {
+	if a.txn.Session == a.admitted || a.txn.Session == 0 {
 		return nil
 	}
 	s := a.sessions.get(a.txn.Session)
@@ -139,13 +134,13 @@ func (a *txnApplier) checkSession() error {
 	case s == nil && a.sessions.ended.has(a.txn.Session):
 		return tiers.ErrSessionExpired
 	}
-	a.admitted = true
+	a.admitted = a.txn.Session
 	return nil
 }
 
 func (a *txnApplier) applyOp(op *tiers.Op, r *tiers.Result) error {
 	if op.Kind == tiers.OpOpenSession { // skips checkSession, so it can take over a session
-		a.admitted = false
+		a.admitted = 0
 		return a.openSession(a.txn.Session, op, a.from, a.z)
 	}
 	if err := a.checkSession(); err != nil {
@@ -165,7 +160,7 @@ func (a *txnApplier) applyOp(op *tiers.Op, r *tiers.Result) error {
 	case tiers.OpGet:
 		return a.get(op, r)
 	case tiers.OpCloseSession:
-		a.admitted = false
+		a.admitted = 0
 		a.endSession(a.txn.Session, a.z, false)
 		return nil
 	}

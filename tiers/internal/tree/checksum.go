@@ -65,16 +65,25 @@ func hashWords(words ...uint64) (h uint64) {
 const minCachedHash = 96
 
 // newPacked returns the concatenation of head and data. Every packed znode in a tree must come from
-// newPacked.
+// newPacked. It may overwrite the spare capacity of head.
 func newPacked(head, data []byte) packed {
 	size := len(head) + len(data)
 	capacity := size
 	if size >= minCachedHash {
 		capacity = (size+7)&^7 + 8 // aligned, so that the hash never spans two cache lines
 	}
-	p := make(packed, size, capacity)
-	copy(p[copy(p, head):], data)
-	if size >= minCachedHash {
+	if capacity > cap(head) {
+		return withCachedHash(append(append(make(packed, 0, capacity), head...), data...))
+	}
+	// Hashing a new allocation would wait for its cache misses, so hash first and then copy.
+	staged := withCachedHash(append(head[:len(head):capacity], data...))[:capacity]
+	p := make(packed, len(staged))
+	copy(p, staged)
+	return p[:size]
+}
+
+func withCachedHash(p packed) packed {
+	if len(p) >= minCachedHash {
 		binary.LittleEndian.PutUint64(p.cachedHash(), xxhash.Sum64(p))
 	}
 	return p

@@ -40,7 +40,7 @@ func (m moment) History() *feed.History { return &m.t.history }
 func (m moment) Read(to *tiers.Change) bool {
 	var z state
 	znodes := m.t.znodes
-	e := znodes.live[znodes.shard(to.Path)].probableEntry(znodes.mark(to.Path))
+	e, _ := znodes.live[znodes.shard(to.Path)].probableEntry(znodes.mark(to.Path))
 	if e != nil && e.key == to.Path {
 		to.Path = e.key // share the tree's copy of the string
 		m.t.unpack(e.key, e.value, &z)

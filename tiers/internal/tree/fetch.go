@@ -16,9 +16,9 @@ const (
 	minPrefetch = 4
 )
 
-// prefetchRun loads the znodes that txns will change into the CPU cache. The caller must hold
-// Tree.mu.
-func (c *content) prefetchRun(txns []tiers.Txn) {
+// prefetchRun loads the znodes that txns will change into the CPU cache, and may store their
+// locations in hints. The caller must hold Tree.mu.
+func (c *content) prefetchRun(txns []tiers.Txn, hints *[MaxPrefetch]hint) {
 	if len(txns) < minPrefetch {
 		return
 	}
@@ -26,7 +26,7 @@ func (c *content) prefetchRun(txns []tiers.Txn) {
 	for i := range txns {
 		paths[i] = txns[i].Ops[0].Path
 	}
-	c.prefetch(paths[:len(txns)])
+	c.prefetch(paths[:len(txns)], hints)
 }
 
 // Prefetch loads the znodes at up to MaxPrefetch paths into the CPU cache, ahead of reading them.
@@ -34,13 +34,13 @@ func (t *Tree) Prefetch(paths []string) {
 	if len(paths) >= minPrefetch {
 		t.mu.RLock()
 		defer t.mu.RUnlock()
-		t.prefetch(paths)
+		t.prefetch(paths, new([MaxPrefetch]hint))
 	}
 }
 
 // prefetch performs the dependent loads of a lookup in separate passes over all paths, so that the
 // cache misses of each pass overlap.
-func (c *content) prefetch(paths []string) {
+func (c *content) prefetch(paths []string, hints *[MaxPrefetch]hint) {
 	if len(paths) < minPrefetch || c.znodes.size < prefetchThreshold {
 		return
 	}
@@ -51,7 +51,8 @@ func (c *content) prefetch(paths []string) {
 	}
 	lookups, sum := buf[:len(paths)], 0
 	for i, path := range paths {
-		lookups[i].shard, lookups[i].mark = &c.znodes.live[c.znodes.shard(path)], c.znodes.mark(path)
+		hints[i].shard = uint32(c.znodes.shard(path))
+		lookups[i].shard, lookups[i].mark = &c.znodes.live[hints[i].shard], c.znodes.mark(path)
 	}
 	for _, l := range lookups {
 		if len(l.shard.marks) > 0 {
@@ -60,7 +61,7 @@ func (c *content) prefetch(paths []string) {
 		}
 	}
 	for i, l := range lookups {
-		lookups[i].entry = l.shard.probableEntry(l.mark)
+		lookups[i].entry, hints[i].slot = l.shard.probableEntry(l.mark)
 	}
 	for _, l := range lookups {
 		if e := l.entry; e != nil && len(e.value) > 0 {
@@ -72,11 +73,11 @@ func (c *content) prefetch(paths []string) {
 
 // probableEntry returns the first hash table entry with the given partial hash, or nil. It compares
 // no keys, so the entry may belong to another key, which is good enough for prefetching.
-func (s *shard[K, V]) probableEntry(mark uint32) *entry[K, V] {
+func (s *shard[K, V]) probableEntry(mark uint32) (_ *entry[K, V], slot uint32) {
 	for i := s.home(mark); i < len(s.marks) && s.marks[i] != 0; i++ {
 		if s.marks[i] == mark {
-			return &s.entries[i]
+			return &s.entries[i], uint32(i)
 		}
 	}
-	return nil
+	return nil, 0
 }

@@ -160,7 +160,7 @@ func (r *reader) array(minElementSize int) int {
 		r.fail("expected an array")
 		return 0
 	}
-	if n > uint64(len(r.b)/minElementSize) {
+	if n*uint64(minElementSize) > uint64(len(r.b)) { // n has at most 32 bits
 		r.fail("array length exceeds the input")
 		return 0
 	}

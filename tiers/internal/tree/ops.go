@@ -172,7 +172,7 @@ func (a *txnApplier) delete(op *tiers.Op) error {
 func (a *txnApplier) target(
 	op *tiers.Op, z *state,
 ) (at cursor[string, packed], list []tiers.ACL, err error) {
-	at = a.znodes.locate(op.Path)
+	at = a.znodes.locate(op.Path, a.hint)
 	there := at.entry != nil
 	if there {
 		a.unpack(op.Path, at.value, z)

@@ -29,7 +29,7 @@ const (
 // pack encodes z with the encoded ACL list, which is empty for the open ACL. Afterwards z.data
 // aliases the result.
 func (z *state) pack(list string) packed {
-	var room [128]byte
+	var room [256]byte
 	b := append(room[:0], byte(z.kind))
 	if z.data == nil {
 		b[0] |= flagNull

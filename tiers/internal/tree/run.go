@@ -12,10 +12,18 @@ import (
 // under a single acquisition of the tree's lock. It bounds how long readers wait.
 const MaxRun = 64
 
-// Applied is the result of one transaction in a call to ApplyRun, as Apply would return it.
+// Applied is the result of one transaction. It has only the fields of tiers.Receipt that a write
+// sets, because a whole receipt is expensive to copy.
 type Applied struct {
-	Receipt tiers.Receipt
+	Zxid    tiers.Zxid
+	Results []tiers.Result
+	Write   tiers.WriteID
 	Err     error
+}
+
+// Receipt returns the transaction's receipt.
+func (a *Applied) Receipt() tiers.Receipt {
+	return tiers.Receipt{Zxid: a.Zxid, Results: a.Results, Write: a.Write}
 }
 
 // ApplyRun applies one or more leading transactions of txns under a single acquisition of the
@@ -29,12 +37,15 @@ func (t *Tree) ApplyRun(
 ) []Applied {
 	t.mu.Lock()
 	txns = txns[:runLength(t.hub, txns)]
-	t.prefetchRun(txns)
+	var hints [MaxRun]hint
+	t.prefetchRun(txns, &hints)
 	perOp := make([]tiers.Result, len(txns[0].Ops)+len(txns)-1) // the others have one op each
+	a := txnApplier{changes: &t.changes, from: from}
 	for i := range txns {
 		n := len(txns[i].Ops)
-		r, err := t.apply(at, from, first+uint64(i), &txns[i], perOp[:n:n])
-		results, perOp = append(results, Applied{r, err}), perOp[n:]
+		a.hint = hints[i]
+		results = append(results, t.apply(&a, at, first+uint64(i), &txns[i], perOp[:n:n]))
+		perOp = perOp[n:]
 	}
 	t.mu.Unlock()
 	t.changes.callbacks.flush()
@@ -44,16 +55,19 @@ func (t *Tree) ApplyRun(
 // ApplyBatch applies a batch whose results are not needed on this member. It skips transactions
 // that were already applied, and stops at a gap in the numbers or at an obsolete incarnation.
 func (t *Tree) ApplyBatch(at int64, b *Batch) {
+	var hints [MaxRun]hint
 	for i := 0; i < len(b.Txns); {
 		var err error
 		t.mu.Lock()
 		end := i + runLength(t.hub, b.Txns[i:])
-		t.prefetchRun(b.Txns[i:end])
-		for ; i < end; i++ {
+		t.prefetchRun(b.Txns[i:end], &hints)
+		a := txnApplier{changes: &t.changes, from: b.Origin}
+		for start := i; i < end; i++ {
+			a.hint = hints[i-start]
 			n := len(b.Txns[i].Ops)
 			clear(t.results)
 			t.results = slices.Grow(t.results[:0], n)[:n]
-			_, err = t.apply(at, b.Origin, b.First+uint64(i), &b.Txns[i], t.results)
+			err = t.apply(&a, at, b.First+uint64(i), &b.Txns[i], t.results).Err
 		}
 		if cap(t.results) > maxRetainedCap {
 			t.results = nil

@@ -214,8 +214,15 @@ type cursor[K cmp.Ordered, V any] struct {
 	shard        int
 }
 
+// hint is the probable location of a key in a table. A wrong hint only costs time.
+type hint struct{ shard, slot uint32 }
+
 // locate finds k, so that the caller can read and replace its value with a single lookup.
-func (t *table[K, V]) locate(k K) cursor[K, V] {
+func (t *table[K, V]) locate(k K, h hint) cursor[K, V] {
+	if s, i := &t.live[h.shard], int(h.slot); i < len(s.marks) && s.marks[i] != 0 &&
+		s.entries[i].key == k {
+		return cursor[K, V]{entry: &s.entries[i], shard: int(h.shard)}
+	}
 	c := cursor[K, V]{shard: t.shard(k)}
 	s := &t.live[c.shard]
 	if i, ok := s.find(t.mark(k), k); ok {

@@ -168,18 +168,16 @@ func (w *writes) last(from Origin) (last uint64, state startState) {
 	return 0, startForgotten
 }
 
-// newOutcome describes the result of a transaction. failed is the index of the op that caused err.
-func newOutcome(
-	at int64, from Origin, n uint64, txn *tiers.Txn, r *tiers.Receipt, failed int, err error,
-) outcome {
+// newOutcome describes the result of a transaction. failed is the index of the op that failed.
+func newOutcome(at int64, from Origin, n uint64, txn *tiers.Txn, r *Applied, failed int) outcome {
 	o := outcome{
 		origin: from, number: n, session: txn.Session, request: txn.Request,
-		zxid: r.Zxid, at: at, code: codeOf(err),
+		zxid: r.Zxid, at: at, code: codeOf(r.Err),
 	}
 	switch {
-	case err != nil && failed < len(txn.Ops):
+	case r.Err != nil && failed < len(txn.Ops):
 		o.op, o.path = uint16(min(failed, 1<<16-1)), txn.Ops[failed].Path
-	case err == nil:
+	case r.Err == nil:
 		for i := range r.Results {
 			switch kind := txn.Ops[i].Kind; {
 			case kind == tiers.OpCreate && o.path == "":
