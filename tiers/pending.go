@@ -13,7 +13,7 @@ type Pending struct {
 
 	mu      sync.Mutex
 	done    atomic.Bool // set under mu, after which receipt and err are immutable
-	receipt Receipt
+	receipt storedReceipt
 	err     error
 	first   func(Receipt, error)   // first completion callback; avoids a slice in the common case
 	then    []func(Receipt, error) // further completion callbacks, called in order
@@ -24,7 +24,8 @@ type Pending struct {
 
 // Completed returns a Pending that has already completed with the given result.
 func Completed(r Receipt, err error) *Pending {
-	p := &Pending{receipt: r, err: err}
+	p := &Pending{err: err}
+	p.receipt.store(&r)
 	p.done.Store(true)
 	return p
 }
@@ -74,7 +75,8 @@ func (p *Pending) Complete(r Receipt, err error) bool {
 		p.mu.Unlock()
 		return false
 	}
-	p.receipt, p.err = r, err
+	p.receipt.store(&r)
+	p.err = err
 	p.done.Store(true)
 	first, then, ch := p.first, p.then, p.ch
 	p.first, p.then = nil, nil
@@ -118,7 +120,7 @@ func (p *Pending) Then(f func(Receipt, error)) {
 	switch {
 	case p.done.Load():
 		p.mu.Unlock()
-		f(p.receipt, p.err)
+		f(p.receipt.load(), p.err)
 		return
 	case p.first == nil:
 		p.first = f
@@ -146,7 +148,7 @@ func (p *Pending) Done() <-chan struct{} {
 func (p *Pending) Wait(ctx context.Context) (Receipt, error) {
 	select {
 	case <-p.Done():
-		return p.receipt, p.err
+		return p.receipt.load(), p.err
 	case <-ctx.Done():
 		return Receipt{}, p.Unknown(context.Cause(ctx))
 	}
@@ -157,7 +159,7 @@ func (p *Pending) Result() (r Receipt, err error, done bool) {
 	if !p.done.Load() {
 		return Receipt{}, nil, false
 	}
-	return p.receipt, p.err, true
+	return p.receipt.load(), p.err, true
 }
 
 // Answered reports whether p has completed.

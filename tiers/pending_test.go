@@ -3,12 +3,39 @@ package tiers_test
 import (
 	"context"
 	"errors"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
 )
+
+// A Pending stores its Receipt field by field, so this test fails if a new field is overlooked.
+func TestPendingPreservesEachReceiptField(t *testing.T) {
+	var want tiers.Receipt
+	var check func(name string, v reflect.Value)
+	check = func(name string, v reflect.Value) {
+		switch {
+		case v.Kind() == reflect.Struct:
+			for field, value := range v.Fields() {
+				check(name+"."+field.Name, value)
+			}
+			return
+		case v.Kind() == reflect.Slice:
+			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
+		case v.Kind() == reflect.Bool:
+			v.SetBool(true)
+		default:
+			v.Set(reflect.ValueOf(1).Convert(v.Type()))
+		}
+		if got, _, _ := tiers.Completed(want, nil).Result(); !reflect.DeepEqual(got, want) {
+			t.Errorf("with only %s set, Result() = %+v, want %+v", name, got, want)
+		}
+		v.SetZero()
+	}
+	check("Receipt", reflect.ValueOf(&want).Elem())
+}
 
 func TestPendingCompletesOnce(t *testing.T) {
 	p := new(tiers.Pending)
@@ -56,6 +83,32 @@ func TestCanceledWaitReturnsUnknownOutcome(t *testing.T) {
 	if _, _, done := p.Result(); done {
 		t.Error("a canceled Wait completed the Pending")
 	}
+}
+
+// A Pending stores its Receipt field by field, so this test fails if a new field is overlooked.
+func TestPendingPreservesEachReceiptField(t *testing.T) {
+	var want tiers.Receipt
+	var check func(name string, v reflect.Value)
+	check = func(name string, v reflect.Value) {
+		switch {
+		case v.Kind() == reflect.Struct:
+			for field, value := range v.Fields() {
+				check(name+"."+field.Name, value)
+			}
+			return
+		case v.Kind() == reflect.Slice:
+			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
+		case v.Kind() == reflect.Bool:
+			v.SetBool(true)
+		default:
+			v.Set(reflect.ValueOf(1).Convert(v.Type()))
+		}
+		if got, _, _ := tiers.Completed(want, nil).Result(); !reflect.DeepEqual(got, want) {
+			t.Errorf("with only %s set, Result() = %+v, want %+v", name, got, want)
+		}
+		v.SetZero()
+	}
+	check("Receipt", reflect.ValueOf(&want).Elem())
 }
 
 func TestPendingCompletesOnceUnderConcurrency(t *testing.T) {

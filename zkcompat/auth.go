@@ -175,7 +175,8 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	if user != "" && !c.authenticate(identity.Principal(user)) {
 		return l.refuse(s, failed, "sasl", "the connection has too many credentials")
 	}
-	s.token, s.zxid = reply, zxidNone
+	s.zxid = zxidNone
+	s.appendBody = func(b []byte) []byte { return jute.AppendBuffer(b, reply) }
 	return c.reply(s, jute.CodeOK)
 }
 

@@ -296,7 +296,7 @@ func (c *conn) open(s *slot) bool {
 
 // complete stores a request's result in s and marks its reply as ready. The caller must not use s
 // afterwards.
-func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
+func (c *conn) complete(s *slot, r *tiers.Receipt, err error) {
 	cause := s.refuseLarge(r.View.Data, err)
 	g := guardOf(c)
 	if len(r.Results) > 0 {
@@ -307,7 +307,8 @@ func (c *conn) complete(s *slot, r tiers.Receipt, err error) {
 		cause, unchecked = fmt.Errorf("%w: %w", tiers.ErrUnavailable, errLeaseUnconfirmed), false
 	}
 	alive := c.out.fill(s, func() {
-		s.receipt, s.err, s.fatal = r, cause, isSessionMoved(cause)
+		s.receipt.set(r)
+		s.err, s.fatal = cause, isSessionMoved(cause)
 		if unchecked {
 			c.out.markUnchecked(s, r.View.Zxid)
 		}

@@ -58,7 +58,8 @@ func (c *conn) dispatch(body []byte) error {
 	case jute.OpCheckWatches, jute.OpRemoveWatches:
 		return c.findWatches(s, d)
 	case jute.OpWhoAmI:
-		s.identities = c.out.caller
+		caller := c.out.caller
+		s.appendBody = func(b []byte) []byte { return appendIdentities(b, caller) }
 		return c.reply(s, jute.CodeOK)
 	case jute.OpCloseSession:
 		return c.closeSession(s)
@@ -108,6 +109,6 @@ func (c *conn) finishCloseSession(s *slot, p *tiers.Pending) error {
 		r, err = tiers.Receipt{}, tiers.ErrUnavailable
 	}
 	c.out.markReaderActive()
-	c.complete(s, r, err)
+	c.complete(s, &r, err)
 	return errGracefulClose
 }

@@ -163,7 +163,7 @@ func TestOutputOrdersRepliesAndEvents(t *testing.T) {
 		"a multiRead has a position in each tree": func(o *testOutput) {
 			s := o.request("", false)
 			s.op = jute.OpMultiRead
-			s.parts = []part{{view: tiers.View{Zxid: 5}}, {view: tiers.View{Zxid: 7, Seq: 1}}}
+			s.parts = []part{{view: view{Zxid: 5}}, {view: view{Zxid: 7, Seq: 1}}}
 			o.change("/a", 5)
 			o.change("/a", 6)
 			o.change("/e", 2)
@@ -216,7 +216,7 @@ func TestReplyZxidStaysBelowUnsentEvent(t *testing.T) {
 	eventual := o.request("/e", false)
 	o.request("/a", false)
 	o.change("/a", 9)
-	o.fill(eventual, func() { eventual.receipt = tiers.Receipt{Zxid: 10, Seq: 1} })
+	o.fill(eventual, func() { eventual.receipt = receipt{Zxid: 10, Seq: 1} })
 	o.expect("1")
 	if eventual.headerZxid != 8 {
 		t.Errorf("header zxid = %d, want 8", eventual.headerZxid)

@@ -96,7 +96,7 @@ func (o *output) checkHorizon(s *slot) {
 	at := o.replicatedPosition(s)
 	overtaken := at < h.reported && len(s.receipt.Results) == 0
 	if at > 0 && (overtaken || o.lastChangeShown(s) > h.checked) {
-		s.err, s.receipt, s.parts = errUnordered, tiers.Receipt{}, nil
+		s.err, s.receipt, s.parts = errUnordered, receipt{}, nil
 	}
 }
 

@@ -13,7 +13,7 @@ func (o *testOutput) read(v tiers.View) *slot {
 	s := o.request("/a", v.Armed)
 	s.op = jute.OpGetData
 	o.fill(s, func() {
-		if s.receipt.View = v; v.Unchecked && v.Armed {
+		if s.receipt.View.set(&v); v.Unchecked && v.Armed {
 			o.markUnchecked(s, v.Zxid)
 		}
 	})
@@ -23,7 +23,7 @@ func (o *testOutput) read(v tiers.View) *slot {
 // write queues a write of /a that was applied at z.
 func (o *testOutput) write(z tiers.Zxid) *slot {
 	s := o.request("/a", false)
-	o.fill(s, func() { s.receipt = tiers.Receipt{Zxid: z, Results: make([]tiers.Result, 1)} })
+	o.fill(s, func() { s.receipt = receipt{Zxid: z, Results: make([]tiers.Result, 1)} })
 	return s
 }
 
@@ -48,7 +48,7 @@ func TestUnrestoredWatchFailsRepliesThatShowLaterChanges(t *testing.T) {
 	o.wantReply(o.read(tiers.View{Zxid: 9, Stat: tiers.Stat{Mzxid: 6}}), 0, errUnordered)
 	o.wantReply(o.write(10), 0, errUnordered)
 	eventual := o.request("/e", false)
-	o.fill(eventual, func() { eventual.receipt.View = tiers.View{Zxid: 10, Seq: 1} })
+	o.fill(eventual, func() { eventual.receipt.View = view{Zxid: 10, Seq: 1} })
 	o.wantReply(eventual, 5, nil)
 }
 

@@ -33,11 +33,12 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	after := c.prepareRead(&q)
 	store := func(i int, v tiers.View, err error) {
 		p := &s.parts[i]
-		if p.view, p.err = v, err; err == nil && p.op == jute.OpGetData {
+		p.view.set(&v)
+		if p.err = err; err == nil && p.op == jute.OpGetData {
 			p.err = refuseLarge(parts[i].Path, v.Data)
 		}
 	}
 	p := tiers.FollowParts(context.Background(), c.srv.cfg.Tier, q, after, store)
-	c.track(s, p, func(r tiers.Receipt, err error) { c.complete(s, r, err) })
+	c.track(s, p, s.answer)
 	return nil
 }

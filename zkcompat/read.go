@@ -20,11 +20,8 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	}
 	s.subject.path, s.subject.watch = query.Path, q.Watch
 	respond := s.answer
-	if q.Op == jute.OpGetData {
-		s.reads = query.Path
-		if replay := c.out.replay; replay != nil {
-			respond = replay.afterRead(query.Path, respond)
-		}
+	if replay := c.out.replay; replay != nil && q.Op == jute.OpGetData {
+		respond = replay.afterRead(query.Path, respond)
 	}
 	if !c.open(s) {
 		return errGone
@@ -37,10 +34,10 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 // refuseLarge returns the error for a completed read: err, or an error if a getData request has
 // read a value that is stored in chunks, which ZooKeeper clients cannot reassemble.
 func (s *slot) refuseLarge(data []byte, err error) error {
-	if s.reads == "" || err != nil {
+	if s.op != jute.OpGetData || err != nil {
 		return err
 	}
-	return refuseLarge(s.reads, data)
+	return refuseLarge(s.subject.path, data)
 }
 
 // refuseLarge returns an error if data is the manifest of a chunked large value, which ZooKeeper
@@ -103,25 +100,25 @@ func (c *conn) ephemerals(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	c.follow(s, tiers.Query{Path: prefix, Want: tiers.WantEphemerals},
-		func(r tiers.Receipt, err error) { c.complete(s, r, err) })
+	c.follow(s, tiers.Query{Path: prefix, Want: tiers.WantEphemerals}, s.answer)
 	return nil
 }
 
 // sync handles a sync request. It replies once this member's view of the path is as current as a
 // linearizable read. The reply echoes the path without validating it.
 func (c *conn) sync(s *slot, d *jute.Decoder) error {
-	if s.path = d.NullString(); d.Err() != nil {
+	path := d.NullString()
+	if d.Err() != nil {
 		return c.replyMalformed(s)
 	}
-	if c.refuses(s.path.S) {
+	if c.refuses(path.S) {
 		return c.notReadOnly(s)
 	}
-	s.subject.path = rooted(s.path.S)
+	s.subject.path = rooted(path.S)
+	s.appendBody = func(b []byte) []byte { return jute.AppendNullString(b, path) }
 	if !c.open(s) {
 		return errGone
 	}
-	c.follow(s, tiers.Query{Path: rooted(s.path.S), Want: tiers.WantNothing, Fresh: true},
-		func(r tiers.Receipt, err error) { c.complete(s, r, err) })
+	c.follow(s, tiers.Query{Path: rooted(path.S), Want: tiers.WantNothing, Fresh: true}, s.answer)
 	return nil
 }

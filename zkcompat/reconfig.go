@@ -37,7 +37,7 @@ func (c *conn) reconfig(s *slot, d *jute.Decoder) error {
 	}
 	before, p := c.out.lastInFlight(), new(tiers.Pending)
 	s.request = p // order later reads after the reconfiguration
-	p.Then(func(r tiers.Receipt, err error) { c.complete(s, r, err) })
+	p.Then(func(r tiers.Receipt, err error) { c.complete(s, &r, err) })
 	c.srv.work.Go(func() { p.Complete(c.srv.reconfigure(before, r)) })
 	return nil
 }

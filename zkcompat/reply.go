@@ -94,26 +94,27 @@ func (s *slot) appendRecord(b []byte) []byte {
 		return appendStat(jute.AppendACLs(b, wireACL(v.ACL)), &v.Stat)
 	case jute.OpGetAllChildrenNumber:
 		return jute.AppendInt(b, v.Count)
-	case jute.OpSync:
-		return jute.AppendNullString(b, s.path)
+	case jute.OpSync, jute.OpSASL, jute.OpWhoAmI:
+		return s.appendBody(b)
 	case jute.OpMulti:
 		return s.appendMulti(b)
 	case jute.OpMultiRead:
 		return s.appendMultiRead(b)
 	case jute.OpAddWatch:
 		return jute.AppendInt(b, 0)
-	case jute.OpSASL:
-		return jute.AppendBuffer(b, s.token)
-	case jute.OpWhoAmI:
-		b = jute.AppendInt(b, int32(len(s.identities)))
-		for _, id := range s.identities {
-			user := id.ID
-			if id.Scheme == "digest" {
-				user, _, _ = strings.Cut(user, ":")
-			}
-			b = jute.AppendString(jute.AppendString(b, id.Scheme), user)
+	}
+	return b
+}
+
+// appendIdentities appends the body of a whoAmI reply, which omits password hashes.
+func appendIdentities(b []byte, ids []tiers.Identity) []byte {
+	b = jute.AppendInt(b, int32(len(ids)))
+	for _, id := range ids {
+		user := id.ID
+		if id.Scheme == "digest" {
+			user, _, _ = strings.Cut(user, ":")
 		}
-		return b
+		b = jute.AppendString(jute.AppendString(b, id.Scheme), user)
 	}
 	return b
 }

@@ -3,13 +3,12 @@ package zkcompat
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 func BenchmarkAppendReply(b *testing.B) {
 	s := &slot{op: jute.OpGetData, xid: 1,
-		receipt: tiers.Receipt{View: tiers.View{Data: make([]byte, 100)}}}
+		receipt: receipt{View: view{Data: make([]byte, 100)}}}
 	buf := make([]byte, 0, 1024)
 	b.ReportAllocs()
 	for b.Loop() {

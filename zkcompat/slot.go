@@ -13,76 +13,106 @@ import (
 // slot is one request's entry in a connection's reply queue. The reader creates it, the goroutine
 // that obtains the result fills it, and the sender encodes it. The result fields belong to the
 // filling goroutine until the slot is filled, and to the sender afterwards.
+//
+// Most of the cost of a pipelined request is cache misses, so keep the struct small.
 type slot struct {
+	conn *conn
+	// answer is the completion callback that fills the slot. It is allocated once and reused when
+	// the slot is recycled.
+	answer  func(tiers.Receipt, error)
+	request *tiers.Pending // the slot's latest tier request; only the reader accesses it
+	ticket  *gate.Ticket   // released when the request completes; nil if no limit applies
+	xid     int32
+	op      jute.Opcode
+
+	recyclable bool // no reference to the slot remains after sending, so it can be recycled
+	// noReply suppresses the reply frame. It is set on all but the last part of a split setWatches
+	// request.
+	noReply bool
+
+	// The result of the request.
+	filled  bool // guarded by output.mu
+	fatal   bool // close the connection instead of sending this reply
+	zxid    zxidRule
+	code    jute.Code // the reply's error code, if err is nil
+	waiting int32     // operations still in flight; guarded by output.mu
+	err     error
+	subject subject // orders the reply relative to watch events
+	receipt receipt
+
 	seq  uint64 // position in the connection's request sequence, starting at 1
-	xid  int32
-	op   jute.Opcode
-	cost int // the request's size in bytes, plus weight once it is queued
+	cost int    // the request's size in bytes, plus weight once it is queued
 	// weight is the extra memory charged for a request with many operations, whose decoded form is
 	// larger than its encoding.
 	weight        int
+	floor         tiers.Zxid // the connection's highest known zxid when the request arrived
+	headerZxid    tiers.Zxid // see chooseZxid
 	at            time.Time
 	took          time.Duration    // latency from arrival to sending; set by the sender
 	length        int              // approximate size of the reply; set by the sender
 	trafficRecord *traffic.Request // the record for Config.Traffic; nil if not sampled
-	ticket        *gate.Ticket     // released when the request completes; nil if no limit applies
 	// large collects the big znode values in the reply, which are written to the socket without
 	// being copied into the send buffer. If it is nil, all values are copied.
 	large *[]large
 
-	conn *conn
-	// answer is the completion callback that fills the slot. It is allocated once and reused when
-	// the slot is recycled.
-	answer     func(tiers.Receipt, error)
-	recyclable bool // no reference to the slot remains after sending, so it can be recycled
-
-	floor tiers.Zxid // the connection's highest known zxid when the request arrived
-
-	request *tiers.Pending // the slot's latest tier request; only the reader accesses it
-
-	subject subject // orders the reply relative to watch events
-
 	// Request-specific fields that are needed to encode the reply.
-	path  jute.NullString // for sync: the path to echo
-	reads string          // for getData: the path that is read
-	parts []part          // for multiRead: the result of each operation
-	ops   []jute.Opcode   // for multi: the opcode of each operation
-	late  []lateEvent     // for setWatches: missed events, sent before the reply
-	gap   watchGap        // set if the request leaves a watch that may have missed changes
-	// noReply suppresses the reply frame. It is set on all but the last part of a split setWatches
-	// request.
-	noReply    bool
-	identities []tiers.Identity // for whoAmI: the client's credentials
-	token      []byte           // for sasl: the server's token
+	gap   watchGap      // set if the request leaves a watch that may have missed changes
+	parts []part        // for multiRead: the result of each operation
+	late  []lateEvent   // for setWatches: missed events, sent before the reply
+	ops   []jute.Opcode // for multi: the opcode of each operation
+	// appendBody appends the body of a sync, sasl or whoAmI reply.
+	appendBody func([]byte) []byte
+}
 
-	// The result of the request.
-	filled     bool // guarded by output.mu
-	waiting    int  // operations still in flight; guarded by output.mu
-	receipt    tiers.Receipt
-	err        error
-	code       jute.Code // the reply's error code, if err is nil
-	zxid       zxidRule
-	headerZxid tiers.Zxid // see chooseZxid
-	fatal      bool       // close the connection instead of sending this reply
+// receipt holds the fields of a tiers.Receipt that a reply needs.
+type receipt struct {
+	Zxid    tiers.Zxid
+	Seq     tiers.Seq
+	Results []tiers.Result
+	View    view
+}
+
+// view holds the fields of a tiers.View that a reply needs.
+type view struct {
+	Zxid      tiers.Zxid
+	Seq       tiers.Seq
+	Count     int32
+	Unchecked bool
+	Data      []byte
+	Children  []string
+	ACL       []tiers.ACL
+	Stat      tiers.Stat
+}
+
+func (r *receipt) set(from *tiers.Receipt) {
+	r.Zxid, r.Seq, r.Results = from.Zxid, from.Seq, from.Results
+	r.View.set(&from.View)
+}
+
+func (v *view) set(from *tiers.View) {
+	v.Zxid, v.Seq, v.Count, v.Unchecked = from.Zxid, from.Seq, from.Count, from.Unchecked
+	v.Data, v.Children, v.ACL, v.Stat = from.Data, from.Children, from.ACL, from.Stat
 }
 
 // newSlot is the New function of Server.slots.
 func newSlot() any {
 	s := new(slot)
-	s.answer = func(r tiers.Receipt, err error) { s.conn.complete(s, r, err) }
+	s.answer = func(r tiers.Receipt, err error) { s.conn.complete(s, &r, err) }
 	return s
 }
 
 // recycle makes x available for another request.
 func (s *Server) recycle(x *slot) {
-	*x = slot{answer: x.answer}
+	answer := x.answer
+	*x = slot{}
+	x.answer = answer
 	s.slots.Put(x)
 }
 
 // part is the result of one operation of a multiRead.
 type part struct {
 	op   jute.Opcode
-	view tiers.View
+	view view
 	err  error
 }
 
@@ -135,7 +165,7 @@ func (s *slot) size() int {
 	return n
 }
 
-func viewSize(v *tiers.View) int {
+func viewSize(v *view) int {
 	n := 68 + len(v.Data)
 	for _, name := range v.Children {
 		n += 4 + len(name)
@@ -188,7 +218,7 @@ const MaxReply = 64 << 20
 
 // tooLong replaces a reply that exceeds MaxReply with an error.
 func (s *slot) tooLong() {
-	s.receipt = tiers.Receipt{Zxid: s.position()}
+	s.receipt = receipt{Zxid: s.position()}
 	s.parts, s.late = nil, nil
 	s.err = fmt.Errorf("%w: it would be %d bytes, and the limit is %d: request less data at a time",
 		errReplyTooLarge, s.length, MaxReply)

@@ -55,7 +55,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 		return errGone
 	}
 	if c.out.lastInFlight() == nil {
-		c.complete(s, tiers.Receipt{Zxid: s.floor}, c.srv.cfg.Tier.AddWatch(path, scope, c))
+		c.complete(s, &tiers.Receipt{Zxid: s.floor}, c.srv.cfg.Tier.AddWatch(path, scope, c))
 		return nil
 	}
 	// The watch must not fire for the connection's earlier requests, so set it in request order
@@ -74,7 +74,7 @@ func (c *conn) addWatch(s *slot, d *jute.Decoder) error {
 				err = added
 			}
 		}
-		c.complete(s, r, err)
+		c.complete(s, &r, err)
 	})
 	return nil
 }
@@ -106,7 +106,7 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 		if !find(c, path, scope) {
 			err = tiers.ErrNoWatcher
 		}
-		c.complete(s, tiers.Receipt{Zxid: s.floor}, err)
+		c.complete(s, &tiers.Receipt{Zxid: s.floor}, err)
 		return nil
 	}
 	if c.stream == nil && c.out.hasPending() {
@@ -208,7 +208,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	add(q.Exist, tiers.WantStat, true, tiers.NodeCreated, 0)
 	add(q.Children, tiers.WantChildren, false, tiers.NodeChildrenChanged, tiers.NodeDeleted)
 	s.subject.watch = true
-	s.late, s.waiting = make([]lateEvent, len(all)), len(all)
+	s.late, s.waiting = make([]lateEvent, len(all)), int32(len(all))
 	if !c.open(s) {
 		return errGone
 	}
@@ -218,7 +218,7 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 	}
 	if len(all) == 0 || err != nil {
 		s.late = nil
-		c.complete(s, tiers.Receipt{Zxid: s.floor}, err)
+		c.complete(s, &tiers.Receipt{Zxid: s.floor}, err)
 		return nil
 	}
 	for i := range all {

@@ -38,6 +38,9 @@ func Dropped(err error) bool {
 // that drops a transaction later must fail the pipeline itself.
 func Submit(ctx context.Context, t tiers.Tier, txn tiers.Txn) *tiers.Pending {
 	p := t.Submit(ctx, txn)
+	if !p.Answered() {
+		return p
+	}
 	if _, err, _ := p.Result(); Dropped(err) && len(txn.Ops) > 0 &&
 		t.Contract(txn.Ops[0].Path).ReplicatedZxids {
 		txn.Pipeline.Fail(ErrGap)

@@ -2,6 +2,7 @@ package strong
 
 import (
 	"slices"
+	"sync"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -11,9 +12,10 @@ import (
 // placedReads executes reads that must run at a specific point between this member's transactions,
 // so that each client sees its requests take effect in order.
 type placedReads struct {
-	tree   *tree.Tree
-	outbox *order.Outbox
-	fresh  *freshness
+	tree    *tree.Tree
+	outbox  *order.Outbox
+	fresh   *freshness
+	buffers sync.Pool // of zeroed *[maxPlaced]answer
 }
 
 type answer struct {
@@ -37,39 +39,39 @@ func (p *placedReads) readEach(as []answer, fs []*order.Read) []answer {
 		}
 		p.tree.Prefetch(paths[:len(chunk)])
 		for _, f := range chunk {
-			as = append(as, p.read(f))
+			as = append(as, answer{})
+			p.read(f, &as[len(as)-1])
 		}
 	}
 	return as
 }
 
-func (p *placedReads) read(f *order.Read) (a answer) {
+func (p *placedReads) read(f *order.Read, a *answer) {
 	if f.Evaluate != nil {
 		f.Evaluate()
-		return a
+		return
 	}
 	if f.Start != nil {
 		if a.err = f.Start(); a.err != nil {
-			return a
+			return
 		}
 	}
 	if !f.Shown {
 		a.view, a.err = p.tree.Read(f.Query)
-		return a
+		return
 	}
 	age, _ := p.fresh.age() // before the data, so that the data is at least this fresh
 	a.view, a.err = p.tree.Read(f.Query)
 	a.view.Staleness = age
-	return a
 }
 
 func completeReads(fs []*order.Read, as []answer) {
 	for i, f := range fs {
-		complete(f, as[i])
+		complete(f, &as[i])
 	}
 }
 
-func complete(f *order.Read, a answer) {
+func complete(f *order.Read, a *answer) {
 	f.Pending.Complete(tiers.Receipt{Zxid: a.view.Zxid, View: a.view}, a.err)
 }
 
@@ -81,13 +83,21 @@ const maxPlaced = 64
 // because a later transaction was applied. A read that follows an unapplied transaction is deferred
 // until that transaction is applied.
 func (p *placedReads) run(fs []*order.Read) {
+	if len(fs) == 0 {
+		return
+	}
 	var dueBuf [maxPlaced]*order.Read
-	due, as := dueBuf[:0], make([]answer, 0, min(len(fs), maxPlaced))
+	buf, _ := p.buffers.Get().(*[maxPlaced]answer)
+	if buf == nil {
+		buf = new([maxPlaced]answer)
+	}
+	defer p.buffers.Put(buf)
 	for some := range slices.Chunk(fs, maxPlaced) {
 		p.outbox.Applying.Lock()
-		due = p.outbox.TakeDue(due[:0], some)
-		as = p.readEach(as[:0], due)
+		due := p.outbox.TakeDue(dueBuf[:0], some)
+		as := p.readEach(buf[:0], due)
 		p.outbox.Applying.Unlock()
 		completeReads(due, as)
+		clear(as)
 	}
 }

@@ -36,16 +36,15 @@ type readOnlyMode struct {
 	// outside that mode, and is guarded by mu.
 	since   time.Time
 	changed chan struct{} // closed and replaced when readOnly changes; guarded by mu
-	// leaderless is when this member was first seen to have no leader, or zero if it has one. It is
-	// guarded by mu.
-	leaderless time.Time
+
+	// leaderless is when this member was first seen to have no leader, or nil if it has one.
+	leaderless atomic.Pointer[time.Time]
 }
 
 func newMode(e *engine, t *tree.Tree, p *placedReads, ended func()) *readOnlyMode {
-	return &readOnlyMode{
-		engine: e, tree: t, placed: p, ended: ended,
-		changed: make(chan struct{}), leaderless: time.Now(),
-	}
+	m := &readOnlyMode{engine: e, tree: t, placed: p, ended: ended, changed: make(chan struct{})}
+	m.leaderless.Store(new(time.Now()))
+	return m
 }
 
 // confirmed records that a ReadIndex round has confirmed a quorum and the given commit index.
@@ -243,16 +242,15 @@ func (m *readOnlyMode) checkAvailable(now time.Time) error {
 	if m.removed.Load() {
 		return m.unavailable()
 	}
-	leader := m.epoch().leader
-	m.mu.Lock()
-	switch {
-	case leader != "":
-		m.leaderless = time.Time{}
-	case m.leaderless.IsZero():
-		m.leaderless = now
+	var since time.Time
+	switch first, hasLeader := m.leaderless.Load(), m.epoch().leader != ""; {
+	case hasLeader && first != nil:
+		m.resetLeaderless()
+	case first != nil:
+		since = *first
+	case !hasLeader:
+		m.leaderless.CompareAndSwap(nil, new(now))
 	}
-	since := m.leaderless
-	m.mu.Unlock()
 	if m.readOnly.Load() {
 		since = m.silentSince()
 	}
@@ -264,8 +262,4 @@ func (m *readOnlyMode) checkAvailable(now time.Time) error {
 
 // resetLeaderless records that a leader was reachable, so that checkAvailable times the next outage
 // from its beginning.
-func (m *readOnlyMode) resetLeaderless() {
-	m.mu.Lock()
-	m.leaderless = time.Time{}
-	m.mu.Unlock()
-}
+func (m *readOnlyMode) resetLeaderless() { m.leaderless.Store(nil) }

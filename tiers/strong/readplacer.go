@@ -79,7 +79,9 @@ func (fo *readPlacer) placeLocal(f *order.Read) {
 	case err != nil:
 		f.Pending.Complete(tiers.Receipt{}, err)
 	case !waits:
-		complete(f, fo.placed.read(f))
+		var a answer
+		fo.placed.read(f, &a)
+		complete(f, &a)
 	}
 }
 

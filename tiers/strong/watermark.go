@@ -1,12 +1,15 @@
 package strong
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+)
 
 // watermark is a monotonically increasing number for which callers can wait. The zero value is
 // ready to use, and it is safe for concurrent use.
 type watermark struct {
 	mu      sync.Mutex
-	level   uint64
+	level   atomic.Uint64 // written under mu
 	waiters []levelWaiter // unordered and usually short
 }
 
@@ -15,21 +18,17 @@ type levelWaiter struct {
 	f     func()
 }
 
-func (w *watermark) load() uint64 {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.level
-}
+func (w *watermark) load() uint64 { return w.level.Load() }
 
 // advance raises the watermark and runs the callbacks that have become due on the calling
 // goroutine. It ignores values that do not exceed the current one.
 func (w *watermark) advance(to uint64) {
 	w.mu.Lock()
-	if to <= w.level {
+	if to <= w.load() {
 		w.mu.Unlock()
 		return
 	}
-	w.level = to
+	w.level.Store(to)
 	var due []func()
 	rest := w.waiters[:0]
 	for _, x := range w.waiters {
@@ -51,7 +50,7 @@ func (w *watermark) advance(to uint64) {
 // Otherwise f runs on the goroutine that calls advance, and must not block.
 func (w *watermark) onReach(level uint64, f func()) {
 	w.mu.Lock()
-	if level > w.level {
+	if level > w.load() {
 		w.waiters = append(w.waiters, levelWaiter{level, f})
 		w.mu.Unlock()
 		return

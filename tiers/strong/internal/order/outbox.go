@@ -136,15 +136,24 @@ func (o *Outbox) inFlightCost() int64 { return o.given.Load() - o.done.Load() }
 // Growth estimates how many bytes the pending transactions can add to the tree's memory.
 func (o *Outbox) Growth() int64 { return o.growth.Load() }
 
-// leave updates the accounting for a transaction that is removed from the outbox. The caller must
-// hold o.mu.
-func (o *Outbox) leave(x *Txn) {
-	o.done.Add(costOf(x.size))
-	o.growth.Add(-x.growth)
-	o.length.Add(-1)
-	if o.last[x.Txn.Session] == x.number {
-		delete(o.last, x.Txn.Session)
+// removeThrough removes the transactions up to the given number, and calls removed for each. The
+// caller must hold o.mu.
+func (o *Outbox) removeThrough(number uint64, removed func(*Txn)) {
+	var n int
+	var cost, growth int64
+	for ; n < len(o.txns) && o.txns[n].number <= number; n++ {
+		x := &o.txns[n]
+		cost, growth = cost+costOf(x.size), growth+x.growth
+		if o.last[x.Txn.Session] == x.number {
+			delete(o.last, x.Txn.Session)
+		}
+		removed(x)
 	}
+	o.done.Add(cost)
+	o.growth.Add(-growth)
+	o.length.Add(int32(-n))
+	clear(o.txns[:n])
+	o.txns = o.txns[n:]
 }
 
 // Unanswered reports whether the session has a pending transaction in the outbox.
@@ -163,19 +172,15 @@ func (o *Outbox) Answer(
 ) (_ []*tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	start := len(pending)
 	for n := first; n <= last; n++ {
-		var p *tiers.Pending
-		for len(o.txns) > 0 && o.txns[0].number <= n {
-			if o.txns[0].number == n {
-				p = o.txns[0].Pending
-			}
-			o.leave(&o.txns[0])
-			o.txns[0] = Txn{}
-			o.txns = o.txns[1:]
-		}
-		pending = append(pending, p)
-		reads = o.release(reads, n)
+		pending, reads = append(pending, nil), o.release(reads, n)
 	}
+	o.removeThrough(last, func(x *Txn) {
+		if x.number >= first {
+			pending[start+int(x.number-first)] = x.Pending
+		}
+	})
 	o.answered = max(o.answered, last)
 	o.cursor = max(o.cursor, last+1)
 	o.dropTaken()
@@ -290,12 +295,7 @@ func (o *Outbox) TakeOvertaken() (reads []*Read) {
 func (o *Outbox) SkipTo(n uint64) (unknown []*tiers.Pending, reads []*Read) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for len(o.txns) > 0 && o.txns[0].number <= n {
-		unknown = append(unknown, o.txns[0].Pending)
-		o.leave(&o.txns[0])
-		o.txns[0] = Txn{}
-		o.txns = o.txns[1:]
-	}
+	o.removeThrough(n, func(x *Txn) { unknown = append(unknown, x.Pending) })
 	o.answered = max(o.answered, n)
 	o.cursor = max(o.cursor, n+1)
 	for m := range o.readsAfter {
