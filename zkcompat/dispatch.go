@@ -19,8 +19,7 @@ func (c *conn) dispatch(body []byte) error {
 	if h.Xid > 0 {
 		c.lease.Load().xids.Observe(tiers.RequestID(h.Xid))
 	}
-	s := c.srv.slots.Get().(*slot)
-	s.conn, s.xid, s.op, s.cost = c, h.Xid, h.Op, len(body)
+	s := &slot{conn: c, xid: h.Xid, op: h.Op, cost: len(body)}
 	c.takeTicket(s)
 	switch {
 	case h.Op == jute.OpAuth:

@@ -26,7 +26,6 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	if !c.open(s) {
 		return errGone
 	}
-	s.recyclable = true
 	c.follow(s, query, respond)
 	return nil
 }

@@ -226,7 +226,7 @@ func (q *sender) encode() bool {
 	return true
 }
 
-// append encodes one item into buf, records its metrics in t, and recycles its slot if possible.
+// append encodes one item into buf and records its metrics in t.
 func (q *sender) append(it *item, t *tally) {
 	c, s := q.conn, it.slot
 	switch {
@@ -250,9 +250,6 @@ func (q *sender) append(it *item, t *tally) {
 	t.reply(s.op, s.took, len(q.buf)-start+s.uncopiedBytes())
 	if s.trafficRecord != nil {
 		s.reportTraffic(len(q.buf) - start + s.uncopiedBytes())
-	}
-	if s.recyclable {
-		c.srv.recycle(s)
 	}
 }
 

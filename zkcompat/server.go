@@ -31,7 +31,6 @@ type Server struct {
 	// stops them after all connections have finished.
 	loops      *loops
 	readers    sync.Pool    // pool of *bufio.Reader
-	slots      sync.Pool    // pool of *slot
 	next       chan *conn   // passes connections to idle workers
 	idle       atomic.Int32 // the number of idle workers
 	logLimiter *logLimiter
@@ -76,7 +75,6 @@ func Listen(cfg Config) (*Server, error) {
 	}
 	s.ctx, s.stop = context.WithCancel(ctx)
 	s.writers, s.next = newWriters(), make(chan *conn)
-	s.slots.New = newSlot
 	s.readers.New = func() any { return bufio.NewReaderSize(nil, 8<<10) }
 	wrap := plain
 	if cfg.TLS != nil && cfg.TLS.Unify {

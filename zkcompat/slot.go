@@ -14,18 +14,15 @@ import (
 // that obtains the result fills it, and the sender encodes it. The result fields belong to the
 // filling goroutine until the slot is filled, and to the sender afterwards.
 //
-// Most of the cost of a pipelined request is cache misses, so keep the struct small.
+// Most of the cost of a pipelined request is cache misses, so keep the struct small. Slots are not
+// pooled, because new ones are adjacent in memory and therefore faster.
 type slot struct {
-	conn *conn
-	// answer is the completion callback that fills the slot. It is allocated once and reused when
-	// the slot is recycled.
-	answer  func(tiers.Receipt, error)
+	conn    *conn
 	request *tiers.Pending // the slot's latest tier request; only the reader accesses it
 	ticket  *gate.Ticket   // released when the request completes; nil if no limit applies
 	xid     int32
 	op      jute.Opcode
 
-	recyclable bool // no reference to the slot remains after sending, so it can be recycled
 	// noReply suppresses the reply frame. It is set on all but the last part of a split setWatches
 	// request.
 	noReply bool
@@ -94,20 +91,8 @@ func (v *view) set(from *tiers.View) {
 	v.Data, v.Children, v.ACL, v.Stat = from.Data, from.Children, from.ACL, from.Stat
 }
 
-// newSlot is the New function of Server.slots.
-func newSlot() any {
-	s := new(slot)
-	s.answer = func(r tiers.Receipt, err error) { s.conn.complete(s, &r, err) }
-	return s
-}
-
-// recycle makes x available for another request.
-func (s *Server) recycle(x *slot) {
-	answer := x.answer
-	*x = slot{}
-	x.answer = answer
-	s.slots.Put(x)
-}
+// answer is the completion callback that fills the slot.
+func (s *slot) answer(r tiers.Receipt, err error) { s.conn.complete(s, &r, err) }
 
 // part is the result of one operation of a multiRead.
 type part struct {

@@ -19,7 +19,6 @@ func (c *conn) handleWrite(s *slot, d *jute.Decoder) error {
 	if c.refuses(q.Path) {
 		return c.dropWrite(s)
 	}
-	s.recyclable = true
 	return c.submit(s, c.txnOp(&q))
 }
 
