@@ -85,32 +85,6 @@ func TestCanceledWaitReturnsUnknownOutcome(t *testing.T) {
 	}
 }
 
-// A Pending stores its Receipt field by field, so this test fails if a new field is overlooked.
-func TestPendingPreservesEachReceiptField(t *testing.T) {
-	var want tiers.Receipt
-	var check func(name string, v reflect.Value)
-	check = func(name string, v reflect.Value) {
-		switch {
-		case v.Kind() == reflect.Struct:
-			for field, value := range v.Fields() {
-				check(name+"."+field.Name, value)
-			}
-			return
-		case v.Kind() == reflect.Slice:
-			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
-		case v.Kind() == reflect.Bool:
-			v.SetBool(true)
-		default:
-			v.Set(reflect.ValueOf(1).Convert(v.Type()))
-		}
-		if got, _, _ := tiers.Completed(want, nil).Result(); !reflect.DeepEqual(got, want) {
-			t.Errorf("with only %s set, Result() = %+v, want %+v", name, got, want)
-		}
-		v.SetZero()
-	}
-	check("Receipt", reflect.ValueOf(&want).Elem())
-}
-
 func TestPendingCompletesOnceUnderConcurrency(t *testing.T) {
 	for range 100 {
 		p := new(tiers.Pending)

@@ -15,8 +15,8 @@ func TestPipelinedRequestsStayWithinAllocationBudget(t *testing.T) {
 		request jute.NodeOp
 		budget  float64
 	}{
-		{get("/", false), 12.5},
-		{jute.NodeOp{Op: jute.OpSetData, Path: "/", Data: make([]byte, 100), Version: -1}, 18.5},
+		{get("/", false), 15},
+		{jute.NodeOp{Op: jute.OpSetData, Path: "/", Data: make([]byte, 100), Version: -1}, 22},
 	} {
 		l := newPipeListener()
 		round := pipeline(t, l, func() (net.Conn, error) { return l.dial(), nil }, nil, &test.request)

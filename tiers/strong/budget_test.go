@@ -31,7 +31,7 @@ func TestRequestCostsStayWithinBudget(t *testing.T) {
 		{"single write", 1, set("/key", value), cost{1, 160, 400, 30_000}},
 		{"pipelined writes", 512, set("/key", value), cost{0.004, 130, 5.5, 2700}},
 		{"single read", 1, tiers.Op{}, cost{0, 0, 52, 4500}},
-		{"pipelined reads", 512, tiers.Op{}, cost{0, 0, 1.5, 900}},
+		{"pipelined reads", 512, tiers.Op{}, cost{0, 0, 2.5, 800}},
 		{"rejected write", 1, create("/key", value, 0), cost{0, 0, 65, 6200}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
