@@ -89,6 +89,31 @@ func TestACLsAreReplicatedAndPersisted(t *testing.T) {
 	})
 }
 
+// Servers filter events by their ACL, so an open one would disclose the znode's name.
+func TestDeletionEventCarriesLastACL(t *testing.T) {
+	disks := withDataDirs(t)
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, disks)
+		op := create("/services/secret", tiers.Persistent)
+		op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "bob:x"}}}
+		events := make(chan tiers.Event, 10)
+		for _, m := range c.members {
+			if err := m.tier.AddWatch(op.Path, tiers.ScopePersistent, watcher(events)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		remove := tiers.Op{Kind: tiers.OpDelete, Path: op.Path, Version: tiers.AnyVersion}
+		for _, write := range []tiers.Op{op, remove} {
+			c.members[0].do(t, 0, write)
+			for range c.members {
+				if e := <-events; len(e.ACL) != 1 || e.ACL[0] != op.ACL[0] {
+					t.Errorf("ACL of %v = %v, want %v", e.Type, e.ACL, op.ACL)
+				}
+			}
+		}
+	})
+}
+
 func TestSequenceRestartsForNewParentAndWrapsAround(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withMemberNumbers)

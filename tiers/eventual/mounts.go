@@ -24,7 +24,7 @@ func (t *Tier) SetMounts(mounts []string) error {
 	}
 	for m := range was {
 		v.recordFeedChange(m, v.znodes[m])
-		v.prune(m)
+		v.prune(m, openList)
 	}
 	clear(v.precounted)
 	v.fire()

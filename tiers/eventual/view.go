@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 	"github.com/strata-coord/strata/tiers/internal/loss"
 	"github.com/strata-coord/strata/tiers/internal/watch"
@@ -206,10 +207,10 @@ func (v *view) fire() {
 	v.events = v.events[:0]
 }
 
-// event queues a watch event for z, to be delivered by fire.
-func (v *view) event(t tiers.EventType, path string, z *znode, data []byte) {
+// event queues a watch event, to be delivered by fire.
+func (v *view) event(t tiers.EventType, path string, acl *access.List, data []byte) {
 	v.events = append(v.events, tiers.Event{
-		Type: t, Path: path, Zxid: v.zxid(), ACL: z.list().Entries, Data: data,
+		Type: t, Path: path, Zxid: v.zxid(), ACL: acl.Entries, Data: data,
 	})
 }
 
@@ -265,7 +266,7 @@ func (v *view) refresh(path string) {
 	case now.Record != nil && z == nil:
 		v.ensureZnode(path, now.Record.Data)
 	case z != nil:
-		was := z.record
+		was, acl := z.record, z.list()
 		_, last := z.clocks()
 		changed := last != now.Changed
 		v.recordFeedChange(path, z)
@@ -277,10 +278,10 @@ func (v *view) refresh(path string) {
 			if was != nil && was.Session != 0 && len(z.extra().kids) == 0 {
 				v.recordLoss(was)
 			}
-			v.prune(path)
+			v.prune(path, acl)
 		}
 		if v.znodes[path] != nil && differ(was, z.record, changed) {
-			v.event(tiers.NodeDataChanged, path, z, z.data())
+			v.event(tiers.NodeDataChanged, path, z.list(), z.data())
 		}
 	}
 }
@@ -331,15 +332,15 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 		siblings = len(parent.ext.kids)
 	}
 	v.losses.Created(path, siblings)
-	v.event(tiers.NodeCreated, path, z, data)
-	v.event(tiers.NodeChildrenChanged, up, parent, nil)
+	v.event(tiers.NodeCreated, path, z.list(), data)
+	v.event(tiers.NodeChildrenChanged, up, parent.list(), nil)
 	return z
 }
 
 // prune removes the znode at path if it has no record and no children and is not a mount point, and
 // then does the same for its ancestors. The caller must already have reported the change of path
-// with recordFeedChange.
-func (v *view) prune(path string) {
+// with recordFeedChange. acl is the znode's last ACL, which protects the deletion event.
+func (v *view) prune(path string, acl *access.List) {
 	z := v.znodes[path]
 	if z == nil || z.record != nil || len(z.extra().kids) > 0 || v.mounts[path] || path == "/" {
 		return
@@ -357,9 +358,9 @@ func (v *view) prune(path string) {
 	if parent.record != nil && parent.record.Container {
 		v.trackReapable(up)
 	}
-	v.event(tiers.NodeDeleted, path, z, nil)
-	v.event(tiers.NodeChildrenChanged, up, parent, nil)
-	v.prune(up)
+	v.event(tiers.NodeDeleted, path, acl, nil)
+	v.event(tiers.NodeChildrenChanged, up, parent.list(), nil)
+	v.prune(up, parent.list())
 }
 
 // count adds a visible record to the statistics in v.totals if by is 1, or subtracts it if by is
