@@ -124,6 +124,8 @@ func (q *eventQueue) waits(tree treeID, e *event, unsent []*slot) bool {
 			return true // the reply shows no znodes, and its watches may cover any tree
 		case s.op == jute.OpRemoveWatches && s.filled && e.arrival > r.filled:
 			return true
+		case s.op == jute.OpWhoAmI && s == unsent[0]:
+			return true // no earlier reply can show the change
 		case r.tree != tree && s.op != jute.OpMultiRead:
 			continue
 		case !s.filled:

@@ -160,6 +160,14 @@ func TestOutputOrdersRepliesAndEvents(t *testing.T) {
 			o.result(2, 9)
 			o.expect("1", "2", "/a@5")
 		},
+		"whoAmI precedes a later change": func(o *testOutput) {
+			o.request("/a", false)
+			o.request("", false).op = jute.OpWhoAmI
+			o.result(2, 0)
+			o.change("/a", 5)
+			o.result(1, 4)
+			o.expect("1", "2", "/a@5")
+		},
 		"a multiRead has a position in each tree": func(o *testOutput) {
 			s := o.request("", false)
 			s.op = jute.OpMultiRead
