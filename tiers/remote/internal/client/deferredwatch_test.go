@@ -55,3 +55,30 @@ func TestWatchWaitsForStaleMember(t *testing.T) {
 		})
 	}
 }
+
+// The member catches up between two polls, so the watcher has one deferred and one live watch.
+func TestDeferredWatchThatIsSetAgainFiresOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{})
+		h.apply(create("/a", tiers.Persistent))
+		c, events := h.client(), make(eventChan, 10)
+		setWatch := func() {
+			watch := &tiers.WatchSpec{Watcher: events, Scope: tiers.ScopeData}
+			if _, err := c.Read(t.Context(), tiers.Query{Path: "/a", Watch: watch}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		setWatch()
+		h.kill(0)
+		h.staleUntil = time.Now().Add(20*time.Second + time.Millisecond)
+		h.start(0)
+		<-time.After(time.Until(h.staleUntil))
+		for change := 1; change <= 2; change++ {
+			setWatch()
+			h.apply(tiers.Op{Kind: tiers.OpSetData, Path: "/a", Version: tiers.AnyVersion})
+			if <-time.After(time.Second); len(events) != change {
+				t.Fatalf("got %d events for %d changes, want one each", len(events), change)
+			}
+		}
+	})
+}

@@ -258,6 +258,9 @@ func (ws *watchTable) conclude(
 		return missed, lost
 	}
 	ws.deferred.remove(s)
+	if len(events) > 0 && s.once() {
+		ws.leaveDuplicates(s, k.from.zxid)
+	}
 	for _, what := range events {
 		m := missedEvent{ws.eventAt(s.path, what, v, since), s}
 		// The Stat dates only the last change, but the event must precede every response that shows
@@ -271,6 +274,19 @@ func (ws *watchTable) conclude(
 	}
 	ws.record(s, v, err)
 	return missed, lost
+}
+
+// leaveDuplicates removes the one-shot watches that the watchers of s set again while s was
+// deferred. s has missed a change after the given zxid, which the member is about to report for
+// those watches too. The caller must hold ws.mu.
+func (ws *watchTable) leaveDuplicates(s *subscription, since int64) {
+	for _, w := range s.watchers {
+		for _, t := range slices.Clone(w.watches[s.watchKey]) {
+			if t != s && ws.isLive(t) && t.position > 0 && t.position <= since {
+				ws.leave(t, w.watchOwner)
+			}
+		}
+	}
 }
 
 // spansTrees reports whether a route at or below path is outside the replicated tree.
