@@ -70,7 +70,8 @@ func (f flaw) change(t *Tier) {
 	case flawNoRound:
 		t.readIndex.confirmTerm = func(context.Context, <-chan struct{}, uint64) error { return nil }
 	case flawNoWait:
-		t.rounds.applied = &watermark{level: math.MaxUint64}
+		t.rounds.applied = new(watermark)
+		t.rounds.applied.advance(math.MaxUint64)
 	case flawEarlyAck:
 		t.enqueue = func(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending {
 			p := t.outbox.Add(txn, size, now, from)
