@@ -151,13 +151,8 @@ func crash(t *testing.T, e *ensemble, victim *server, command, step string) {
 
 // checkFence starts ZooKeeper as a supervisor would, and expects it to exit.
 func checkFence(t *testing.T, s *server) {
-	run(t, "sh", s.file("start"))
-	pid, err := os.ReadFile(s.file("pid"))
-	check(t, err)
-	until(t, "the fenced ZooKeeper exits", func() bool {
-		cmdline, _ := os.ReadFile("/proc/" + strings.TrimSpace(string(pid)) + "/cmdline")
-		return len(cmdline) == 0
-	})
+	supervisor := start(t, "sh", "-c", ". "+s.file("start")+"; wait; echo exited")
+	until(t, "the fenced ZooKeeper exits", func() bool { return len(supervisor.printed("exited")) > 0 })
 }
 
 // checkExport starts a standalone ZooKeeper from an export, in which a session's ephemeral znode
