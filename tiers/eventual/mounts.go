@@ -2,7 +2,9 @@ package eventual
 
 import (
 	"fmt"
+	"maps"
 	"path"
+	"slices"
 	"strings"
 )
 
@@ -22,9 +24,13 @@ func (t *Tier) SetMounts(mounts []string) error {
 		v.mounts[m] = true
 		v.ensureZnode(m, []byte{})
 	}
-	for m := range was {
-		v.recordFeedChange(m, v.znodes[m])
-		v.prune(m, openList)
+	for _, m := range slices.AppendSeq(slices.Clone(mounts), maps.Keys(was)) {
+		if z := v.znodes[m]; z != nil {
+			v.recordFeedChange(m, z)
+			acl := z.versionedACL()
+			v.deriveACLs(m, z, acl)
+			v.prune(m, acl.List)
+		}
 	}
 	clear(v.precounted)
 	v.fire()

@@ -67,7 +67,7 @@ func (w *writer) set(txn *tiers.Txn, acl []tiers.ACL, now time.Time) ([]*crdt.Re
 	switch {
 	case z == nil:
 		return nil, tiers.ErrNoNode
-	case !w.t.view.writeACL(op.Path).Allows(perm, txn.Caller):
+	case !z.allows(perm, txn.Caller):
 		return nil, tiers.ErrNoAuth
 	}
 	r := w.next(op.Path, now)
@@ -78,7 +78,7 @@ func (w *writer) set(txn *tiers.Txn, acl []tiers.ACL, now time.Time) ([]*crdt.Re
 		r.Container, r.TTL = old.Container, old.TTL
 		r.Session, r.Timeout, r.Host, r.Attached = old.Session, old.Timeout, old.Host, old.Attached
 	} else {
-		r.ACL = storedACL(w.t.view.writeACL(op.Path).Entries)
+		r.ACL = storedACL(z.list().Entries)
 	}
 	if op.Kind == tiers.OpSetData {
 		r.Data = bytes.Clone(op.Data)
@@ -98,9 +98,9 @@ func (w *writer) delete(txn *tiers.Txn, now time.Time) ([]*crdt.Record, error) {
 	if v.mounts[path] || path == "/" {
 		return nil, tiers.ErrBadArguments
 	}
-	z, parent := v.znodes[path], tiers.ParentPath(path)
+	z, parent := v.znodes[path], v.znodes[tiers.ParentPath(path)]
 	switch {
-	case v.znodes[parent] != nil && !v.writeACL(parent).Allows(tiers.PermDelete, txn.Caller):
+	case parent != nil && !parent.allows(tiers.PermDelete, txn.Caller):
 		return nil, tiers.ErrNoAuth
 	case z == nil:
 		return nil, tiers.ErrNoNode
@@ -151,7 +151,7 @@ func (w *writer) create(
 	switch {
 	case parent == nil:
 		return nil, tiers.ErrNoNode
-	case !w.t.view.writeACL(parentPath).Allows(tiers.PermCreate, txn.Caller):
+	case !parent.allows(tiers.PermCreate, txn.Caller):
 		return nil, tiers.ErrNoAuth
 	case !op.Mode.IsSequential() && w.t.view.znodes[path] != nil:
 		return nil, tiers.ErrNodeExists
@@ -165,7 +165,7 @@ func (w *writer) create(
 		}
 	}
 	if access.Inherits(op) {
-		acl = storedACL(w.t.view.writeACL(parentPath).Inherited(op.Inherit, txn.Caller))
+		acl = storedACL(parent.list().Inherited(op.Inherit, txn.Caller))
 	}
 	r := w.next(path, now)
 	r.Data, r.Ctime, r.ACL = bytes.Clone(op.Data), r.Mtime, acl
@@ -179,21 +179,6 @@ func (w *writer) create(
 	}
 	res.Path = path
 	return []*crdt.Record{r}, nil
-}
-
-// writeACL returns the ACL that governs changes to an existing znode and to its list of children.
-// An implicit parent has none of its own, and counts as a shared child of its nearest ancestor that
-// has. Otherwise a deletion that raced with a create on another member would leave it open.
-func (v *view) writeACL(path string) *access.List {
-	at := path
-	for v.znodes[at].record == nil && !v.mounts[at] && at != "/" {
-		at = tiers.ParentPath(at)
-	}
-	list := v.znodes[at].list()
-	if at == path || list == openList {
-		return list
-	}
-	return access.New(list.Inherited(tiers.InheritShared, nil))
 }
 
 // storedACL returns acl as a record stores it, which is nil for the open ACL.

@@ -9,6 +9,47 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+func TestImplicitParentFollowsTheReadPermissionsOfItsAncestor(t *testing.T) {
+	tier, err := Open(Config{Name: "one", Identity: [16]byte{1}, Bind: "127.0.0.1:0",
+		Mounts: []string{"/services"}, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tier.Close()
+	const parent = "/services/eu/api"
+	web := tiers.Identity{Scheme: "x509", ID: "CN=web"}
+	private, importer := []tiers.ACL{{Perms: tiers.PermAll, Who: web}}, NewImporter(tier)
+	write := func(path string, acl []tiers.ACL) error {
+		return importer.Write([]Imported{{Path: path, ACL: acl}})
+	}
+	var previous tiers.Stat
+	expect := func(after string, err, want error) {
+		t.Helper()
+		if err != nil {
+			t.Fatalf("%s: %v", after, err)
+		}
+		q := tiers.Query{Path: parent, Want: tiers.WantChildren}
+		if _, err := tier.Read(t.Context(), q); !errors.Is(err, want) {
+			t.Errorf("anonymous listing after %s = %v, want %v", after, err, want)
+		}
+		// Caches compare only the Stat.
+		v, err := tiers.As(tier, web).Read(t.Context(), q)
+		if err != nil || v.Stat == previous {
+			t.Errorf("listing as web after %s = %+v, %v, want a new Stat", after, v.Stat, err)
+		}
+		previous = v.Stat
+	}
+	expect("creating the child",
+		errors.Join(write("/services", private), write(parent+"/a", private)), tiers.ErrNoAuth)
+	expect("opening the ancestor", write("/services", tiers.OpenACL), nil)
+	expect("protecting the ancestor", write("/services", private), tiers.ErrNoAuth)
+	expect("adding a mount point", tier.SetMounts([]string{"/services", "/services/eu"}), nil)
+	expect("removing the mount point", tier.SetMounts([]string{"/services"}), tiers.ErrNoAuth)
+	expect("creating the parent", write(parent, tiers.OpenACL), nil)
+	importer.Clear(func(path string) bool { return path == parent })
+	expect("deleting the parent", nil, tiers.ErrNoAuth)
+}
+
 // A parent that one member deletes while another creates a child remains as an implicit parent.
 func TestImplicitParentIsProtectedByItsAncestor(t *testing.T) {
 	tier, err := Open(Config{Name: "one", Identity: [16]byte{1}, Bind: "127.0.0.1:0",

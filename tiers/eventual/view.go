@@ -266,7 +266,7 @@ func (v *view) refresh(path string) {
 	case now.Record != nil && z == nil:
 		v.ensureZnode(path, now.Record.Data)
 	case z != nil:
-		was, acl := z.record, z.list()
+		was, acl := z.record, z.versionedACL()
 		_, last := z.clocks()
 		changed := last != now.Changed
 		v.recordFeedChange(path, z)
@@ -278,9 +278,13 @@ func (v *view) refresh(path string) {
 			if was != nil && was.Session != 0 && len(z.extra().kids) == 0 {
 				v.recordLoss(was)
 			}
-			v.prune(path, acl)
+			v.prune(path, acl.List)
 		}
-		if v.znodes[path] != nil && differ(was, z.record, changed) {
+		if v.znodes[path] == nil {
+			return
+		}
+		v.deriveACLs(path, z, acl)
+		if differ(was, z.record, changed) {
 			v.event(tiers.NodeDataChanged, path, z.list(), z.data())
 		}
 	}
@@ -320,6 +324,7 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 	}
 	up, name := tiers.SplitPath(path)
 	parent := v.ensureZnode(up, []byte{})
+	v.deriveACLs(path, z, z.versionedACL())
 	v.recordFeedChange(up, parent)
 	if kids := parent.ensureExtra().kids; kids == nil {
 		parent.ext.kids = map[string]struct{}{name: {}}

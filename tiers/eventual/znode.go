@@ -33,6 +33,8 @@ type znodeExtra struct {
 	uncounted uint32 // changes caused by release 0.1.0 records, which carry no count
 	listClock uint64
 	mark      uint8 // see crdt.Changes.Mark; 0 while records are outstanding
+
+	derivedVersion int32 // the Aversion of an implicit parent; see deriveACLs
 }
 
 var (
@@ -140,5 +142,7 @@ func (z *znode) fillStat(s *tiers.Stat) {
 		s.Ctime, s.Mtime, s.Version = r.Ctime, r.Mtime, r.Version
 		s.EphemeralOwner, s.DataLength = tiers.SessionID(r.Session), int32(len(r.Data))
 		s.Aversion = r.Aversion
+	} else {
+		s.Aversion = m.derivedVersion
 	}
 }
