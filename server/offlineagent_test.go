@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -131,6 +132,29 @@ func TestOfflineSessionExpiresWhenAgentSwitchesCluster(t *testing.T) {
 		if _, err := s.dialAgent(t, session); !errors.Is(err, zkclient.ErrExpired) {
 			t.Errorf("resume the session = %v, want %v", err, zkclient.ErrExpired)
 		}
+	})
+}
+
+// The client reconnects immediately, while the agent is still connecting to the new cluster.
+func TestSessionSeesNothingOfTheClusterThatReplacesItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newOfflineAgent(t)
+		conn := s.watchAtAgent(t, zkclient.Session{}, cachedPath)
+		conn.OnEvent(func(e jute.WatcherEvent) { t.Errorf("got the event %+v, want none", e) })
+		for i := range 3 {
+			s.Wipe(i)
+			s.Restart(i)
+		}
+		polltest.Until(t, "the agent switches clusters", 100*time.Microsecond, time.Minute,
+			func() bool { return s.Agent(agentIndex).Tier().Contract("/").Generation > 0 })
+		polltest.Until(t, "the session expires", time.Millisecond, time.Minute, func() bool {
+			_, err := s.dialAgent(t, conn.Session())
+			if err == nil {
+				t.Fatal("the agent resumed a session of the previous cluster")
+			}
+			return errors.Is(err, zkclient.ErrExpired)
+		})
+		<-time.After(time.Second)
 	})
 }
 

@@ -54,6 +54,10 @@ const firstOfflineGrip = 1 << 63
 // maxOfflineTimeout equals the default maximum session timeout of a member.
 const maxOfflineTimeout = 40 * time.Second
 
+// errSwitchingClusters does not match tiers.ErrUnavailable, after which a read-only client would
+// resume its session.
+var errSwitchingClusters = errors.New("cannot resume a session while the agent switches clusters: reconnect")
+
 func newOfflineSessions(a agentNode) *offlineSessions {
 	v := &offlineSessions{
 		SafeSessions: a.Sessions(), agent: a, last: firstOfflineGrip,
@@ -124,7 +128,9 @@ func (v *offlineSessions) AttachSeen(
 	default:
 		l, err = v.SafeSessions.Attach(ctx, id, password, timeout, cut)
 	}
-	if !v.unreachable(err) {
+	if errors.Is(err, lease.ErrClusterReplaced) {
+		return l, errSwitchingClusters
+	} else if !v.unreachable(err) {
 		return l, err
 	}
 	return v.enter(offlineSession{session: id, cut: cut}, password, timeout), nil

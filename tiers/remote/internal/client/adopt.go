@@ -2,13 +2,13 @@ package client
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -20,9 +20,6 @@ const (
 	// mismatchLogInterval rate-limits warnings about peers of another cluster.
 	mismatchLogInterval = time.Minute
 )
-
-var errClusterReplaced = fmt.Errorf("%w: the cluster was replaced by a rebuilt one",
-	tiers.ErrUnavailable)
 
 // adoption tracks the client's switch from the cluster that it was restricted (pinned) to, to a
 // re-created cluster with a new ID. See ADR 36.
@@ -154,7 +151,7 @@ func (a *adoption) adopt(w *protocol.Welcome) {
 		return
 	}
 	// Requests may depend on sessions, versions or zxids of the old cluster: never resend them.
-	c.rpc.failAll(errClusterReplaced)
+	c.rpc.failAll(lease.ErrClusterReplaced)
 	c.sessions.mu.Lock()
 	sessions := slices.Collect(maps.Values(c.sessions.byGrip))
 	clear(c.sessions.taken)
@@ -162,6 +159,7 @@ func (a *adoption) adopt(w *protocol.Welcome) {
 	for _, h := range sessions {
 		c.sessions.notifyLost(h, tiers.ErrSessionExpired)
 	}
+	c.inbox.put(c.watches.abandonAll) // includes the watches of sessions that are served offline
 	if c.inbox.flush(c.ctx) != nil {
 		return
 	}

@@ -167,6 +167,15 @@ func (ws *watchTable) notify(to []tiers.Watcher, ev *tiers.Event, derived bool) 
 	}
 }
 
+// abandonAll abandons the watches of every SessionWatcher.
+func (ws *watchTable) abandonAll() {
+	var all []subscriber
+	ws.mu.Lock()
+	ws.each(func(s *subscription) { all = append(all, s.watchers...) })
+	ws.mu.Unlock()
+	ws.abandon(all)
+}
+
 // abandon removes all watches of the given SessionWatchers, and notifies those that had any.
 func (ws *watchTable) abandon(watchers []subscriber) {
 	for _, w := range watchers {
