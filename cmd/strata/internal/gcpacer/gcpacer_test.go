@@ -3,6 +3,7 @@ package gcpacer
 import (
 	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"testing"
 )
 
@@ -49,9 +50,10 @@ func TestPacerAdaptsToLiveHeapAndRestoresGOGC(t *testing.T) {
 	held = make([]byte, 300<<20)
 	c.Started()
 	now := func() int {
-		p := debug.SetGCPercent(100)
-		debug.SetGCPercent(p)
-		return p
+		// Reading GOGC with SetGCPercent could overwrite a concurrent update by the pacer.
+		sample := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+		metrics.Read(sample)
+		return int(sample[0].Value.Uint64())
 	}
 	for range 10000 {
 		runtime.GC() // the pacer's cleanup runs on another goroutine
