@@ -188,13 +188,15 @@ func (e *ensemble) migrate(t *testing.T, cause, command string, flags ...string)
 // footprint describes ZooKeeper's processes, and the entries of its dataDir and dataLogDir.
 func (e *ensemble) footprint(t *testing.T) (text string) {
 	for _, s := range e.servers {
+		var system string // a single probe times out if the server stalls for a second
+		until(t, s.client+" serves", func() bool { system = s.system(); return system != "" })
 		pid, err := os.ReadFile(s.file("pid"))
 		check(t, err)
 		entries, _ := filepath.Glob(s.file("*"))
 		logs, _ := filepath.Glob(s.file("log/*"))
 		entries = slices.DeleteFunc(entries,
 			func(e string) bool { return e == s.file("strata-migrate.json") })
-		text += fmt.Sprintln(s.system(), string(pid), entries, logs)
+		text += fmt.Sprintln(system, string(pid), entries, logs)
 	}
 	return text
 }
