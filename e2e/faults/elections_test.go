@@ -180,6 +180,9 @@ func fullLoad(t *testing.T, c *cluster) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// The handshakes compete with the load, so they may take longer than the load phase.
+	dialCtx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	defer cancel()
 	ctx, stop := context.WithTimeout(t.Context(), *electionLoad)
 	defer stop()
 	var (
@@ -188,7 +191,7 @@ func fullLoad(t *testing.T, c *cluster) {
 	)
 	for _, m := range c.members {
 		for range conns {
-			conn, err := m.connect(ctx, zkclient.Session{Timeout: 20 * time.Second})
+			conn, err := m.connect(dialCtx, zkclient.Session{Timeout: 20 * time.Second})
 			if err != nil {
 				t.Fatal(err)
 			}
