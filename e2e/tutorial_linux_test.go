@@ -24,7 +24,8 @@ import (
 // an error.
 
 // tutorialPrelude defines the assertions. prints retries, because the script runs faster than a
-// reader types and some changes propagate asynchronously.
+// reader types and some changes propagate asynchronously. kill first waits for the process to open
+// a socket, which the tutorials' servers do after they install their signal handlers.
 const tutorialPrelude = `set -euo pipefail
 trap 'echo "failed: $BASH_COMMAND"' ERR
 prints() {
@@ -38,6 +39,14 @@ prints() {
 fails() {
   echo "+ $1"
   if eval "$1"; then echo "want an error"; exit 1; fi
+}
+kill() {
+  local deadline=$((SECONDS + 30))
+  until [[ $(readlink /proc/"$1"/fd/* || true) == *socket:* ]]; do
+    if ((SECONDS > deadline)); then echo "process $1 has no socket"; exit 1; fi
+    sleep 0.1
+  done
+  builtin kill "$1"
 }
 python3() { /usr/bin/python3 "$@"; }
 `
