@@ -3,6 +3,7 @@ package e2e
 import (
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -184,8 +185,12 @@ func (l *zkLock) retry(f func() error) error {
 	}
 }
 
+// isConnectionLoss reports whether a request failed for lack of a connection. If go-zookeeper cannot
+// write a request, it returns the socket's error.
 func isConnectionLoss(err error) bool {
-	return errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrNoServer)
+	var socketErr *net.OpError
+	return errors.Is(err, zk.ErrConnectionClosed) || errors.Is(err, zk.ErrNoServer) ||
+		errors.As(err, &socketErr)
 }
 
 func sequence(znode string) (int, error) {
