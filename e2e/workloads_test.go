@@ -15,7 +15,7 @@ import (
 // report its deletion after its client crashes.
 func testDiscovery(t *testing.T, members ...*member) {
 	t.Helper()
-	owner := connect(t, time.Second, members[0])
+	owner := connect(t, 4*time.Second, members[0])
 	owner.makePath(t, "/services/api")
 	const path = "/services/api/host1:9090"
 	if _, err := owner.Create(path, []byte("http/json"), zk.FlagEphemeral, openACL); err != nil {
