@@ -109,6 +109,8 @@ func testAgentFailover(t *testing.T, c cluster, agent *member) {
 	if _, err := crashed.Create("/app/gone", nil, zk.FlagEphemeral, openACL); err != nil {
 		t.Fatal(err)
 	}
+	// An eventual write survives the loss of its member only once another member has it.
+	until(t, "the registration is replicated", other.checkExists("/services/api/one:1", true))
 	killed.signal(t, syscall.SIGKILL)
 	crashed.kill()
 	until(t, "another client changes the watched znode", func() error {

@@ -39,6 +39,10 @@ func TestReplicaServesWithoutAVote(t *testing.T) {
 	if _, err := c.Set("/config/color", []byte("blue"), 0); err != nil {
 		t.Fatalf("Set at the replica: %v", err)
 	}
+	// Reads on a readonly route are local, and the replica can apply a write before the voter.
+	if _, err := writer.Sync("/config/color"); err != nil {
+		t.Fatalf("Sync at the voter: %v", err)
+	}
 	if data, _, err := writer.Get("/config/color"); err != nil || string(data) != "blue" {
 		t.Errorf("Get at the voter = %q, %v; want blue", data, err)
 	}

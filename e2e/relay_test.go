@@ -52,6 +52,12 @@ func TestAgentClientsSurviveRelayCrashes(t *testing.T) {
 		}
 	}
 	run("set", "/config/a", "0")
+	for _, m := range c { // the watch and the final check read from a member's local state
+		reader := connect(t, 10*time.Second, m)
+		for _, path := range []string{"/config/a", "/services/api/one:1"} {
+			until(t, m.name+" has "+path, reader.checkExists(path, true))
+		}
+	}
 	expectLines, stopWatch := startWatch(t, "/config/a",
 		append([]string{"--members", relayAddrs}, web...)...)
 	expectLines("present /config/a 0", "complete /config/a")
