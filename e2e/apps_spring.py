@@ -46,6 +46,7 @@ def instances_find_each_other():
         until("each instance finds both", look)
 
     finds_both(1)
+    until("both instances are replicated to the probe's member", lambda: len(probe("children", PLACE)) == 2)
     registered = probe("children", PLACE)
     for member in cluster:
         member.process.kill()
