@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Clients of the JVM against real members: zkCli.sh, the Java client in several versions, Curator.   jvm.py [CASE...]
 
-It needs Debian's zookeeper, maven and default-jdk-headless, and Maven Central for the jars that jvm/pom.xml names.
+It needs Debian's zookeeper, maven, default-jdk-headless and python3-kazoo, and Maven Central for the jars that jvm/pom.xml names.
 """
 import glob
 import os

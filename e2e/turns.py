@@ -11,6 +11,7 @@ class Driver:
 
     def __init__(self, process):
         self.process, self.read = process, 0
+        self.zk = None  # the client address, if the process is also the server
 
     def tell(self, *words):
         self.process.p.stdin.write(" ".join(map(str, words)) + "\n")
@@ -52,7 +53,7 @@ def go(*args):
     p = Process([program, *args], stdin=subprocess.PIPE)
     d = Driver(p)
     clients = p.said("clients ").split()[1]
-    d.read = 1
+    d.read, d.zk = 1, clients
     return d, clients
 
 
@@ -121,8 +122,10 @@ def election(a, b):
 
 def latch(a, b):
     """Curator's LeaderLatch."""
+    probe = harness.Probe(a.zk or b.zk)
     a.take("l1", "latch:first")
     b.tell("take", "l2", "latch:second")
+    harness.until("the second candidate is queued", lambda: len(probe("children", "/turns/latch")) == 2)
     b.waits()
     a.tell("take", "l3", "latch:third")
     a.waits()
