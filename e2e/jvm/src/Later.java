@@ -95,14 +95,14 @@ final class Later extends Basics {
     private void ttl() throws Exception {
         String at = root + "/ttl";
         Stat stat = new Stat();
-        long begin = System.nanoTime();
-        client.zk.create(at, null, Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT_WITH_TTL, stat, 1_000);
         String second = client.zk.create(at + "-", null, Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT_SEQUENTIAL_WITH_TTL, stat, 3_600_000);
-        client.zk.exists(at, true);
+        long begin = System.nanoTime();
+        client.zk.create(at, null, Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT_WITH_TTL, stat, 3_000);
+        Cases.check(client.zk.exists(at, true) != null, "%s expired before its watch was set", at);
         client.hears(asList("NodeDeleted " + at));
         client.forget();
         long tookMs = (System.nanoTime() - begin) / 1_000_000;
-        Cases.check(tookMs > 800, "it took %d ms", tookMs);
+        Cases.check(tookMs > 2_800, "it took %d ms", tookMs);
         Cases.check(client.zk.exists(second, false) != null, "the one with an hour is gone");
         client.zk.delete(second, 0);
     }
