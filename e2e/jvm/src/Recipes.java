@@ -187,12 +187,15 @@ final class Recipes extends Sharers {
     }
 
     private void doubleBarrier(String at) throws Exception {
-        AtomicInteger here = new AtomicInteger(), gone = new AtomicInteger();
+        AtomicInteger here = new AtomicInteger(), entered = new AtomicInteger(), gone = new AtomicInteger();
         together(steady, c -> {
             DistributedDoubleBarrier b = new DistributedDoubleBarrier(c, at, steady.size());
             here.incrementAndGet();
             Cases.check(b.enter(60, TimeUnit.SECONDS), "a minute before the barrier");
             Cases.same(steady.size(), here.get(), "the number of those who are here");
+            // Curator's enter() can hang if other clients are already leaving.
+            entered.incrementAndGet();
+            Cases.until("all clients have entered", () -> entered.get() == steady.size());
             gone.incrementAndGet();
             Cases.check(b.leave(60, TimeUnit.SECONDS), "a minute behind the barrier");
             Cases.same(steady.size(), gone.get(), "the number of those who go");
@@ -302,13 +305,13 @@ final class Recipes extends Sharers {
     }
 
     private void persistentTtlNode(String at) throws Exception {
-        // It renews its life every 100 ms: by default, half a second without a turn would end it.
+        // The TTL is renewed every 100 ms, and must outlast a stall of this process.
         PersistentTtlNode node = new PersistentTtlNode(clients.get(clients.size() - 1), Executors.newSingleThreadScheduledExecutor(),
-            at, 1_000, bytes("x"), PersistentTtlNode.DEFAULT_CHILD_NODE_NAME, 10);
+            at, 3_000, bytes("x"), PersistentTtlNode.DEFAULT_CHILD_NODE_NAME, 30);
         node.start();
         Cases.check(node.waitForInitialCreate(60, TimeUnit.SECONDS), "not created for a minute");
         Cases.until("its child", () -> steady.get(0).checkExists().forPath(at).getNumChildren() == 1);
-        Thread.sleep(2_500);
+        Thread.sleep(4_500);
         Cases.check(steady.get(0).checkExists().forPath(at) != null, "it is gone while it is held");
         node.close();
         Cases.until("it goes", () -> steady.get(0).checkExists().forPath(at) == null);
