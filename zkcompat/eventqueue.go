@@ -132,6 +132,10 @@ func (q *eventQueue) waits(tree treeID, e *event, unsent []*slot) bool {
 			return true
 		}
 		if state, change := s.positionIn(tree), e.positionIn(tree); state > 0 && change > 0 {
+			if tree == replicatedTree && s.receipt.View.Unchecked {
+				// A cache shows a change only after its event, and then only from until onward.
+				change = max(change, int64(e.until))
+			}
 			return state < change // later replies show at least this state
 		}
 		// Without positions, a reply may show every change that was delivered before its result.

@@ -110,3 +110,16 @@ func TestLocalReplyReportsZxidBelowPartlyDeliveredTransaction(t *testing.T) {
 		t.Errorf("zxid of a local reply = %d, want 4", s.floor)
 	}
 }
+
+// The result is still queued when the agent reconnects, for example while its lease is unconfirmed.
+func TestUndatedEventFollowsOlderResultFromOfflineCache(t *testing.T) {
+	for state, want := range map[tiers.Zxid][]string{6: {"1", "/a@5"}, 8: {"/a@5", "1"}} {
+		o := newTestOutput(t)
+		s := o.request("/a", false)
+		o.notify(tiers.Event{Type: tiers.NodeDataChanged, Path: "/a", Zxid: 5, Until: 8})
+		o.fill(s, func() { s.receipt.View.Zxid, s.receipt.View.Unchecked = state, true })
+		if o.expect(want...); s.err != nil {
+			t.Errorf("the read at zxid %v failed: %v", state, s.err)
+		}
+	}
+}
