@@ -1,9 +1,11 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,7 +43,7 @@ func newOfflineAgent(t *testing.T) simulation {
 
 // dialAgent opens or resumes a ZooKeeper session at the agent.
 func (s simulation) dialAgent(t *testing.T, session zkclient.Session) (*zkclient.Conn, error) {
-	session.Timeout = 40 * time.Second
+	session.Timeout = cmp.Or(session.Timeout, 40*time.Second)
 	dial := func(ctx context.Context, _ string) (net.Conn, error) { return s.Dial(ctx, agentIndex) }
 	conn, err := zkclient.Dial(t.Context(), dial, "", session)
 	if err == nil {
@@ -190,5 +192,45 @@ func TestLockHolderResumesReadOnlyAfterAgentFailsOverToMinority(t *testing.T) {
 		if r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpDelete, Path: "/lock", Version: -1}); !r.OK() {
 			t.Errorf("delete /lock = %v, want success", &r)
 		}
+	})
+}
+
+// The agent withholds a lock holder's cached response until a member has confirmed the lease. By
+// then, it has also found the changes that the client's watch has missed.
+func TestWithheldResponsePrecedesMissedEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1},
+			func(cfg *agent.Config) { cfg.Mirror = []string{"/config"} })
+		put := func(path, value string) {
+			if _, err := s.Node(0).Put(t.Context(), path, []byte(value)); err != nil {
+				t.Fatalf("set %s: %v", path, err)
+			}
+		}
+		put(cachedPath, "old")
+		<-time.After(5 * time.Second)
+		conn := s.watchAtAgent(t, zkclient.Session{Timeout: 15 * time.Second}, cachedPath)
+		create := jute.NodeOp{Op: jute.OpCreate, Path: "/lock", Flags: 1,
+			ACL: []jute.ACL{{Perms: 31, Scheme: jute.NullString{S: "world", Valid: true}, ID: "anyone"}}}
+		if r := conn.Do(t.Context(), create); !r.OK() {
+			t.Fatalf("create the ephemeral znode: %v", &r)
+		}
+		<-time.After(2 * time.Second)
+		put("/config/other", "") // only the cache learns this zxid
+		<-time.After(50 * time.Millisecond)
+		heal := s.Block([][2]int{{0, agentIndex}, {1, agentIndex}, {2, agentIndex}})
+		put(cachedPath, "new")
+		put(cachedPath, "newer")
+		<-time.After(6 * time.Second)
+		order := make(chan string, 2)
+		conn.OnEvent(func(jute.WatcherEvent) { order <- "event" })
+		get := append(jute.AppendString(nil, cachedPath), 0)
+		conn.Send(jute.OpGetData, get, func(r zkclient.Reply) { order <- string(r.Body) })
+		<-time.After(500 * time.Millisecond)
+		heal()
+		if first := <-order; !strings.Contains(first, "old") {
+			t.Fatalf("first message = %q, want the cached value", first)
+		}
+		polltest.Until(t, "the event arrives", time.Second, time.Minute,
+			func() bool { return len(order) == 1 })
 	})
 }
