@@ -33,6 +33,9 @@ func (o *output) collectBatch(batch []item) []item {
 			break
 		}
 		s := o.slots[0]
+		if o.passesUnrestored(s) {
+			s.err, s.fatal = errUnordered, true
+		}
 		if s.fatal {
 			o.dead = s.err
 			break

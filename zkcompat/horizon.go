@@ -3,6 +3,7 @@ package zkcompat
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -24,6 +25,8 @@ type horizon struct {
 	lastUnchecked uint64
 	// reported is a zxid that includes all changes whose events have been sent without an exact date.
 	reported tiers.Zxid
+	// unrestored holds the other trees in which the client has yet to restore a watch.
+	unrestored []treeID
 }
 
 // watchGap describes a watch that is complete only up to a zxid. The zero value means that there is
@@ -57,6 +60,24 @@ func (h *horizon) withholds(tree treeID, e *event) bool {
 // given zxid. Callers hold mu.
 func (o *output) markUnchecked(s *slot, since tiers.Zxid) {
 	s.gap = watchGap{since, max(s.gap.lastUnchecked, o.lastSeq())}
+}
+
+// markUnrestored records that s has failed to restore a watch on path, which is complete up to the
+// given zxid. Callers hold mu.
+func (o *output) markUnrestored(s *slot, path string, since tiers.Zxid) {
+	s.gap = watchGap{since, untilReconnect}
+	h, tree := o.needHorizon(), o.events.treeOf(path)
+	if tree != replicatedTree && !slices.Contains(h.unrestored, tree) {
+		h.unrestored = append(h.unrestored, tree)
+	}
+}
+
+// passesUnrestored reports whether s shows a tree of horizon.unrestored, where no position can prove
+// that the watch has missed nothing. That tree serves again, perhaps without a quorum, so the client
+// must reconnect now instead of waiting for closeInterrupted. Callers hold mu.
+func (o *output) passesUnrestored(s *slot) bool {
+	return o.horizon != nil && !s.receipt.View.Unchecked &&
+		slices.ContainsFunc(o.horizon.unrestored, func(t treeID) bool { return o.shownIn(s, t) > 0 })
 }
 
 // chooseZxid sets the zxid to which the reply in s may advance the client. It fails the request if
@@ -93,25 +114,25 @@ func (o *output) checkHorizon(s *slot) {
 	}
 	// A write keeps its result even if an undated event has overtaken it. Otherwise an ordinary
 	// failover would hide the outcome of an applied write.
-	at := o.replicatedPosition(s)
+	at := tiers.Zxid(o.shownIn(s, replicatedTree))
 	overtaken := at < h.reported && len(s.receipt.Results) == 0
 	if at > 0 && (overtaken || o.lastChangeShown(s) > h.checked) {
 		s.err, s.receipt, s.parts = errUnordered, receipt{}, nil
 	}
 }
 
-// replicatedPosition returns the state of the replicated tree that s shows, or 0 if it shows none.
-func (o *output) replicatedPosition(s *slot) tiers.Zxid {
+// shownIn returns the state of the tree that s shows, or 0 if it shows none.
+func (o *output) shownIn(s *slot, tree treeID) int64 {
 	if path := s.subject.path; s.op != jute.OpMultiRead &&
-		(path == "" || o.events.treeOf(path) != replicatedTree) {
+		(path == "" || o.events.treeOf(path) != tree) {
 		return 0
 	}
-	return tiers.Zxid(s.positionIn(replicatedTree))
+	return s.positionIn(tree)
 }
 
 // lastChangeShown returns a zxid that includes every change of the replicated tree that s shows.
 func (o *output) lastChangeShown(s *slot) tiers.Zxid {
-	at := o.replicatedPosition(s)
+	at := tiers.Zxid(o.shownIn(s, replicatedTree))
 	if stat := &s.receipt.View.Stat; s.err == nil && (s.op == jute.OpExists ||
 		s.op == jute.OpGetData || s.op == jute.OpGetChildren || s.op == jute.OpGetChildren2) {
 		return min(at, max(stat.Mzxid, stat.Pzxid))

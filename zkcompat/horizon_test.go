@@ -123,3 +123,19 @@ func TestUndatedEventFollowsOlderResultFromOfflineCache(t *testing.T) {
 		}
 	}
 }
+
+// A watch on an eventual route could not be restored. A reply from that tree could show the change
+// that it has missed, so the client must restore it first. An offline cache stays readable.
+func TestUnrestoredEventualWatchClosesConnectionWhenItsTreeResponds(t *testing.T) {
+	o := newTestOutput(t)
+	o.markUnrestored(o.request("", true), "/e/watched", 5)
+	o.result(1, 5)
+	o.read(tiers.View{Zxid: 5})
+	cached := o.request("/e", false)
+	o.fill(cached, func() { cached.receipt.View = view{Seq: 1, Unchecked: true} })
+	o.request("/e", false)
+	o.result(4, 2)
+	if o.expect("1", "2", "3"); !errors.Is(o.dead, errUnordered) {
+		t.Errorf("the output closed with %v, want %v", o.dead, errUnordered)
+	}
+}

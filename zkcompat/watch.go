@@ -227,8 +227,10 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 			s.late[i] = lateEvent{missed, all[i].query.Path}
 			if !known || c.isUnchecked(all[i].query.Path, &r.View) {
 				c.out.mu.Lock()
-				if c.out.markUnchecked(s, since); !known {
-					s.gap.lastUnchecked = untilReconnect
+				if known {
+					c.out.markUnchecked(s, since)
+				} else {
+					c.out.markUnrestored(s, all[i].query.Path, since)
 				}
 				c.out.mu.Unlock()
 			}
