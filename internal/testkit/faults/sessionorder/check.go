@@ -203,11 +203,13 @@ func canFail(r *request) bool {
 
 // checkClosed verifies that a session neither resumes nor writes after its close was acknowledged.
 // It allows reads on an older connection, which a lagging ZooKeeper server also serves, and a
-// read-only connection, whose server has no quorum with which to verify the session.
+// connection to a server that cannot know of the close: one that is read-only, or a member that has
+// been partitioned from a quorum since before the close.
 func (k *checker) checkClosed(session []*connection) {
 	var closed *request
 	for _, c := range session {
-		if closed != nil && c.dialed > closed.answered && !c.readOnly {
+		if closed != nil && c.dialed > closed.answered && !c.readOnly &&
+			(c.partitioned == 0 || c.partitioned > closed.sent) {
 			k.report(closedStaysClosed, c, "the session was resumed", closed)
 		}
 		for _, r := range c.requests {

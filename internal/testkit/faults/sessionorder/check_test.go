@@ -397,6 +397,11 @@ var cases = []struct {
 		}
 		c.reconnect()
 	}},
+	{"member is partitioned only after the close", closedStaysClosed, func(c scripted, violate bool) {
+		r := c.send(jute.OpCloseSession)
+		c.respond(r, jute.CodeOK)
+		c.reconnect().partitioned = either(violate, r.sent, r.answered)
+	}},
 	{"closed session writes", closedStaysClosed, func(c scripted, violate bool) {
 		next := c.reconnect()
 		next.respond(next.send(jute.OpCloseSession), jute.CodeOK)

@@ -71,9 +71,26 @@ func (n *nemesis) block(from, to []int) {
 
 func (n *nemesis) drop(blocked [][2]int) {
 	heal := n.deployment.Block(blocked)
+	n.recordPartition(blocked)
 	n.wait(1, 13)
+	n.recordPartition(nil)
 	n.logf("heal the network")
 	heal()
+}
+
+// recordPartition sets run.partitioned.
+func (n *nemesis) recordPartition(blocked [][2]int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.partitioned = map[int]time.Duration{}
+	for a := range n.scenario.Members {
+		reachable := slices.DeleteFunc(interval(0, n.scenario.Members), func(b int) bool {
+			return slices.Contains(blocked, [2]int{a, b}) || slices.Contains(blocked, [2]int{b, a})
+		})
+		if len(reachable) <= n.scenario.Members/2 {
+			n.partitioned[a] = n.now()
+		}
+	}
 }
 
 func links(from, to []int) (all [][2]int) {

@@ -51,6 +51,8 @@ type connection struct {
 	// of its data. Only an agent without a member may do that.
 	heldBack bool
 	dialed   time.Duration
+	// partitioned is since when the member had been partitioned from a quorum at the dial, or 0.
+	partitioned time.Duration
 	// failovers holds the time of each message before which, since the previous message, the agent
 	// was without its member or that member without a quorum. Only then can watches miss changes.
 	failovers []time.Duration

@@ -43,13 +43,15 @@ type run struct {
 	start      time.Time
 	workers    sync.WaitGroup
 
-	mu         sync.Mutex // guards the fields below, and all records in the history
-	history    history
-	clock      time.Duration
-	lastID     int
-	faulted    bool              // the first fault has begun
-	latestName map[string]string // by directory, the znode that was most recently named
-	suspects   map[*link]bool    // the connections in use that the server must close
+	mu      sync.Mutex // guards the fields below, and all records in the history
+	history history
+	clock   time.Duration
+	lastID  int
+	faulted bool // the first fault has begun
+	// partitioned holds the members that blocked links separate from a quorum, and since when.
+	partitioned map[int]time.Duration
+	latestName  map[string]string // by directory, the znode that was most recently named
+	suspects    map[*link]bool    // the connections in use that the server must close
 }
 
 // Run drives a new deployment with the scenario's clients and faults. It fails the test with the
