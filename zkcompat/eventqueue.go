@@ -132,8 +132,8 @@ func (q *eventQueue) waits(tree treeID, e *event, unsent []*slot) bool {
 			return true
 		}
 		if state, change := s.positionIn(tree), e.positionIn(tree); state > 0 && change > 0 {
-			if tree == replicatedTree && s.receipt.View.Unchecked {
-				// A cache shows a change only after its event, and then only from until onward.
+			if tree == replicatedTree && (e.arrival > r.filled || s.receipt.View.Unchecked) {
+				// No result shows a change before its event arrives, and a cache then waits for until.
 				change = max(change, int64(e.until))
 			}
 			return state < change // later replies show at least this state

@@ -3,7 +3,6 @@ package zkcompat
 import (
 	"fmt"
 	"math"
-	"slices"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -25,8 +24,8 @@ type horizon struct {
 	lastUnchecked uint64
 	// reported is a zxid that includes all changes whose events have been sent without an exact date.
 	reported tiers.Zxid
-	// unrestored holds the other trees in which the client has yet to restore a watch.
-	unrestored []treeID
+	// unrestored holds the paths in other trees whose watches the client has yet to restore.
+	unrestored map[treeID]map[string]bool
 }
 
 // watchGap describes a watch that is complete only up to a zxid. The zero value means that there is
@@ -43,7 +42,7 @@ const untilReconnect = math.MaxUint64
 // needHorizon returns the connection's horizon, and creates it if necessary. Callers hold mu.
 func (o *output) needHorizon() *horizon {
 	if o.horizon == nil {
-		o.horizon = &horizon{checked: math.MaxInt64}
+		o.horizon = &horizon{checked: math.MaxInt64, unrestored: make(map[treeID]map[string]bool)}
 	}
 	return o.horizon
 }
@@ -67,17 +66,29 @@ func (o *output) markUnchecked(s *slot, since tiers.Zxid) {
 func (o *output) markUnrestored(s *slot, path string, since tiers.Zxid) {
 	s.gap = watchGap{since, untilReconnect}
 	h, tree := o.needHorizon(), o.events.treeOf(path)
-	if tree != replicatedTree && !slices.Contains(h.unrestored, tree) {
-		h.unrestored = append(h.unrestored, tree)
+	if tree == replicatedTree {
+		return
 	}
+	if h.unrestored[tree] == nil {
+		h.unrestored[tree] = make(map[string]bool)
+	}
+	h.unrestored[tree][path] = true
 }
 
 // passesUnrestored reports whether s shows a tree of horizon.unrestored, where no position can prove
 // that the watch has missed nothing. That tree serves again, perhaps without a quorum, so the client
-// must reconnect now instead of waiting for closeInterrupted. Callers hold mu.
+// must reconnect now instead of waiting for closeInterrupted. An offline cache counts only for the
+// watched znodes themselves, because it may lack them indefinitely. Callers hold mu.
 func (o *output) passesUnrestored(s *slot) bool {
-	return o.horizon != nil && !s.receipt.View.Unchecked &&
-		slices.ContainsFunc(o.horizon.unrestored, func(t treeID) bool { return o.shownIn(s, t) > 0 })
+	if o.horizon == nil {
+		return false
+	}
+	for tree, paths := range o.horizon.unrestored {
+		if o.shownIn(s, tree) > 0 && (!s.receipt.View.Unchecked || paths[s.subject.path]) {
+			return true
+		}
+	}
+	return false
 }
 
 // chooseZxid sets the zxid to which the reply in s may advance the client. It fails the request if

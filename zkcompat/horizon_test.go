@@ -139,3 +139,25 @@ func TestUnrestoredEventualWatchClosesConnectionWhenItsTreeResponds(t *testing.T
 		t.Errorf("the output closed with %v, want %v", o.dead, errUnordered)
 	}
 }
+
+// An offline agent has since loaded the watched znode from its relay.
+func TestUnrestoredEventualWatchClosesConnectionWhenItsZnodeIsCached(t *testing.T) {
+	o := newTestOutput(t)
+	o.markUnrestored(o.request("", true), "/e/watched", 5)
+	o.result(1, 5)
+	cached := o.request("/e/watched", false)
+	o.fill(cached, func() { cached.receipt.View = view{Seq: 1, Unchecked: true} })
+	if o.expect("1"); !errors.Is(o.dead, errUnordered) {
+		t.Errorf("the output closed with %v, want %v", o.dead, errUnordered)
+	}
+}
+
+// The cache served the first read before the agent had noticed the partition.
+func TestUndatedEventFollowsResultsThatArrivedBeforeIt(t *testing.T) {
+	o := newTestOutput(t)
+	first := o.read(tiers.View{Zxid: 6})
+	o.read(tiers.View{Zxid: 6, Unchecked: true})
+	o.notify(tiers.Event{Type: tiers.NodeDataChanged, Path: "/a", Zxid: 5, Until: 8})
+	o.expect("1", "2", "/a@5")
+	o.wantReply(first, 4, nil)
+}
