@@ -1,8 +1,6 @@
 package mirror
 
 import (
-	"time"
-
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
@@ -36,7 +34,9 @@ func (t *Tier) readCurrent(
 ) (v tiers.View, ok bool, err error) {
 	atMember, fresh := t.armsAtMember(q), seen.fresh.after(c.ReplicatedZxids)
 	if atMember {
-		fresh = time.Time{} // the shared watch proves that the znode is current
+		// The shared watch proves that the znode reflects the session's events, but not that it
+		// reaches the start of a new persistent watch, which this time records for all trees.
+		fresh = seen.fresh.replicated
 	}
 	need := Need{Zxid: seen.zxid, Age: c.MaxStaleness}
 	if v, ok, err = t.mirror.read(q, need, fresh, !atMember); !ok {
