@@ -104,31 +104,37 @@ func TestFailoverToLaggingMemberCausesNoEventLoop(t *testing.T) {
 // delays. Another session's watch on the znode therefore still appears to be current.
 func TestWatchedReadAfterAddWatchShowsEarlierChanges(t *testing.T) {
 	for _, route := range []string{"/config", "/services"} {
-		synctest.Test(t, func(t *testing.T) {
-			s := newSimulation(t, sessionorder.Scenario{Members: 1, Agents: 3},
-				func(cfg *agent.Config) { cfg.Mirror = []string{route} })
-			put := func(path, value string) {
-				if _, err := s.Node(0).Put(t.Context(), path, []byte(value)); err != nil {
-					t.Fatalf("set %s: %v", path, err)
-				}
-			}
-			path := route + "/a"
-			put(path, "old")
-			<-time.After(5 * time.Second)
-			s.watchAtAgent(t, zkclient.Session{}, path)
-			conn := s.watchAtAgent(t, zkclient.Session{}, route)
-			if err := s.Agent(agentIndex).Tier().AddWatch("/slow", tiers.ScopePersistent, slowWatcher{}); err != nil {
-				t.Fatalf("add the slow watcher: %v", err)
-			}
-			<-time.After(2 * time.Second)
-			put("/slow", "")
-			put(path, "new")
-			add := jute.AppendInt(jute.AppendString(nil, route), jute.AddRecursive)
-			conn.Send(jute.OpAddWatch, add, func(zkclient.Reply) {})
-			r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpGetData, Path: path, Watch: true})
-			if !bytes.Contains(r.Body, []byte("new")) {
-				t.Errorf("getData %s = %v, %.8q, want the new value", path, &r, r.Body)
-			}
-		})
+		for name, relays := range map[string]int{"direct": 0, "relay": 1} {
+			t.Run(name+route, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { testWatchedReadAfterAddWatch(t, route, relays) })
+			})
+		}
+	}
+}
+
+func testWatchedReadAfterAddWatch(t *testing.T, route string, relays int) {
+	s := newSimulation(t, sessionorder.Scenario{Members: 1, Relays: relays, Agents: 3 - relays},
+		func(cfg *agent.Config) { cfg.Mirror = []string{route} })
+	put := func(path, value string) {
+		if _, err := s.Node(0).Put(t.Context(), path, []byte(value)); err != nil {
+			t.Fatalf("set %s: %v", path, err)
+		}
+	}
+	path := route + "/a"
+	put(path, "old")
+	<-time.After(5 * time.Second)
+	s.watchAtAgent(t, zkclient.Session{}, path)
+	conn := s.watchAtAgent(t, zkclient.Session{}, route)
+	if err := s.Agent(agentIndex).Tier().AddWatch("/slow", tiers.ScopePersistent, slowWatcher{}); err != nil {
+		t.Fatalf("add the slow watcher: %v", err)
+	}
+	<-time.After(2 * time.Second)
+	put("/slow", "")
+	put(path, "new")
+	add := jute.AppendInt(jute.AppendString(nil, route), jute.AddRecursive)
+	conn.Send(jute.OpAddWatch, add, func(zkclient.Reply) {})
+	r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpGetData, Path: path, Watch: true})
+	if !bytes.Contains(r.Body, []byte("new")) {
+		t.Errorf("getData %s = %v, %.8q, want the new value", path, &r, r.Body)
 	}
 }

@@ -35,8 +35,8 @@ func (t *Tier) readCurrent(
 	atMember, fresh := t.armsAtMember(q), seen.fresh.after(c.ReplicatedZxids)
 	if atMember {
 		// The shared watch proves that the znode reflects the session's events, but not that it
-		// reaches the start of a new persistent watch, which this time records for all trees.
-		fresh = seen.fresh.replicated
+		// reaches the start of a new persistent watch.
+		fresh = seen.fresh.all
 	}
 	need := Need{Zxid: seen.zxid, Age: c.MaxStaleness}
 	if v, ok, err = t.mirror.read(q, need, fresh, !atMember); !ok {

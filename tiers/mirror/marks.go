@@ -37,17 +37,17 @@ type mark struct {
 }
 
 // freshness is a session's minimum requirement for cached reads: the cache must contain every write
-// acknowledged before these times. There is one time for the Raft-replicated tree and one for all
-// others.
+// acknowledged before these times. The time all applies to every tree, and other, which is never
+// earlier, only to trees without replicated zxids.
 type freshness struct {
-	replicated, other time.Time
-	seq               tiers.Seq // of the last event that was delivered before other
+	all, other time.Time
+	seq        tiers.Seq // of the last event that was delivered before other
 }
 
 // include raises f to at least g.
 func (f *freshness) include(g *freshness) {
-	if g.replicated.After(f.replicated) {
-		f.replicated = g.replicated
+	if g.all.After(f.all) {
+		f.all = g.all
 	}
 	if g.other.After(f.other) {
 		f.other = g.other
@@ -58,7 +58,7 @@ func (f *freshness) include(g *freshness) {
 // after returns the time up to which a cache of the given kind of tree must contain all writes.
 func (f *freshness) after(replicated bool) time.Time {
 	if replicated {
-		return f.replicated
+		return f.all
 	}
 	return f.other
 }
@@ -74,7 +74,7 @@ func (m *marks) requireFresh(id tiers.SessionID, replicated bool) {
 func (m *marks) raiseFreshness(id tiers.SessionID, x *mark, replicated bool, seq tiers.Seq) {
 	now := freshness{other: time.Now(), seq: seq}
 	if replicated {
-		now.replicated = now.other
+		now.all = now.other
 	}
 	x.fresh.include(&now)
 	if m.anyFresh.include(&now); id == 0 {
