@@ -166,22 +166,25 @@ func (e *event) positionIn(tree treeID) int64 {
 	return int64(e.seq)
 }
 
-// positionIn returns the state of the tree that the result in s shows, or 0 if that is unknown.
+// positionIn returns the state of the tree that the result in s shows, or 0 if that is unknown. An
+// interrupted operation has no position, because it may have failed ahead of its turn.
 func (s *slot) positionIn(tree treeID) (at int64) {
-	if s.interrupted() {
-		return 0 // the request may have failed ahead of its turn
-	}
 	if s.op != jute.OpMultiRead {
+		if s.interrupted() {
+			return 0
+		}
 		if tree == replicatedTree {
 			return int64(s.position())
 		}
 		return int64(max(s.receipt.Seq, s.receipt.View.Seq))
 	}
 	for i := range s.parts {
-		if v := &s.parts[i].view; tree != replicatedTree {
-			at = max(at, int64(v.Seq))
-		} else if v.Seq == 0 {
-			at = max(at, int64(v.Zxid))
+		switch p := &s.parts[i]; {
+		case codeOf(p.err) == jute.CodeConnectionLoss:
+		case tree != replicatedTree:
+			at = max(at, int64(p.view.Seq))
+		case p.view.Seq == 0:
+			at = max(at, int64(p.view.Zxid))
 		}
 	}
 	return at

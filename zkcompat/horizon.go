@@ -24,8 +24,8 @@ type horizon struct {
 	lastUnchecked uint64
 	// reported is a zxid that includes all changes whose events have been sent without an exact date.
 	reported tiers.Zxid
-	// unrestored holds the paths in other trees whose watches the client has yet to restore.
-	unrestored map[treeID]map[string]bool
+	// unrestored holds the watches in other trees that the client has yet to restore.
+	unrestored map[treeID]*unrestoredWatches
 }
 
 // watchGap describes a watch that is complete only up to a zxid. The zero value means that there is
@@ -42,7 +42,7 @@ const untilReconnect = math.MaxUint64
 // needHorizon returns the connection's horizon, and creates it if necessary. Callers hold mu.
 func (o *output) needHorizon() *horizon {
 	if o.horizon == nil {
-		o.horizon = &horizon{checked: math.MaxInt64, unrestored: make(map[treeID]map[string]bool)}
+		o.horizon = &horizon{checked: math.MaxInt64, unrestored: make(map[treeID]*unrestoredWatches)}
 	}
 	return o.horizon
 }
@@ -59,36 +59,6 @@ func (h *horizon) withholds(tree treeID, e *event) bool {
 // given zxid. Callers hold mu.
 func (o *output) markUnchecked(s *slot, since tiers.Zxid) {
 	s.gap = watchGap{since, max(s.gap.lastUnchecked, o.lastSeq())}
-}
-
-// markUnrestored records that s has failed to restore a watch on path, which is complete up to the
-// given zxid. Callers hold mu.
-func (o *output) markUnrestored(s *slot, path string, since tiers.Zxid) {
-	s.gap = watchGap{since, untilReconnect}
-	h, tree := o.needHorizon(), o.events.treeOf(path)
-	if tree == replicatedTree {
-		return
-	}
-	if h.unrestored[tree] == nil {
-		h.unrestored[tree] = make(map[string]bool)
-	}
-	h.unrestored[tree][path] = true
-}
-
-// passesUnrestored reports whether s shows a tree of horizon.unrestored, where no position can prove
-// that the watch has missed nothing. That tree serves again, perhaps without a quorum, so the client
-// must reconnect now instead of waiting for closeInterrupted. An offline cache counts only for the
-// watched znodes themselves, because it may lack them indefinitely. Callers hold mu.
-func (o *output) passesUnrestored(s *slot) bool {
-	if o.horizon == nil {
-		return false
-	}
-	for tree, paths := range o.horizon.unrestored {
-		if o.shownIn(s, tree) > 0 && (!s.receipt.View.Unchecked || paths[s.subject.path]) {
-			return true
-		}
-	}
-	return false
 }
 
 // chooseZxid sets the zxid to which the reply in s may advance the client. It fails the request if
@@ -125,25 +95,25 @@ func (o *output) checkHorizon(s *slot) {
 	}
 	// A write keeps its result even if an undated event has overtaken it. Otherwise an ordinary
 	// failover would hide the outcome of an applied write.
-	at := tiers.Zxid(o.shownIn(s, replicatedTree))
+	at := o.zxidShown(s)
 	overtaken := at < h.reported && len(s.receipt.Results) == 0
 	if at > 0 && (overtaken || o.lastChangeShown(s) > h.checked) {
 		s.err, s.receipt, s.parts = errUnordered, receipt{}, nil
 	}
 }
 
-// shownIn returns the state of the tree that s shows, or 0 if it shows none.
-func (o *output) shownIn(s *slot, tree treeID) int64 {
+// zxidShown returns the state of the replicated tree that s shows, or 0 if it shows none.
+func (o *output) zxidShown(s *slot) tiers.Zxid {
 	if path := s.subject.path; s.op != jute.OpMultiRead &&
-		(path == "" || o.events.treeOf(path) != tree) {
+		(path == "" || o.events.treeOf(path) != replicatedTree) {
 		return 0
 	}
-	return s.positionIn(tree)
+	return tiers.Zxid(s.positionIn(replicatedTree))
 }
 
 // lastChangeShown returns a zxid that includes every change of the replicated tree that s shows.
 func (o *output) lastChangeShown(s *slot) tiers.Zxid {
-	at := tiers.Zxid(o.shownIn(s, replicatedTree))
+	at := o.zxidShown(s)
 	if stat := &s.receipt.View.Stat; s.err == nil && (s.op == jute.OpExists ||
 		s.op == jute.OpGetData || s.op == jute.OpGetChildren || s.op == jute.OpGetChildren2) {
 		return min(at, max(stat.Mzxid, stat.Pzxid))

@@ -124,34 +124,6 @@ func TestUndatedEventFollowsOlderResultFromOfflineCache(t *testing.T) {
 	}
 }
 
-// A watch on an eventual route could not be restored. A reply from that tree could show the change
-// that it has missed, so the client must restore it first. An offline cache stays readable.
-func TestUnrestoredEventualWatchClosesConnectionWhenItsTreeResponds(t *testing.T) {
-	o := newTestOutput(t)
-	o.markUnrestored(o.request("", true), "/e/watched", 5)
-	o.result(1, 5)
-	o.read(tiers.View{Zxid: 5})
-	cached := o.request("/e", false)
-	o.fill(cached, func() { cached.receipt.View = view{Seq: 1, Unchecked: true} })
-	o.request("/e", false)
-	o.result(4, 2)
-	if o.expect("1", "2", "3"); !errors.Is(o.dead, errUnordered) {
-		t.Errorf("the output closed with %v, want %v", o.dead, errUnordered)
-	}
-}
-
-// An offline agent has since loaded the watched znode from its relay.
-func TestUnrestoredEventualWatchClosesConnectionWhenItsZnodeIsCached(t *testing.T) {
-	o := newTestOutput(t)
-	o.markUnrestored(o.request("", true), "/e/watched", 5)
-	o.result(1, 5)
-	cached := o.request("/e/watched", false)
-	o.fill(cached, func() { cached.receipt.View = view{Seq: 1, Unchecked: true} })
-	if o.expect("1"); !errors.Is(o.dead, errUnordered) {
-		t.Errorf("the output closed with %v, want %v", o.dead, errUnordered)
-	}
-}
-
 // The cache served the first read before the agent had noticed the partition.
 func TestUndatedEventFollowsResultsThatArrivedBeforeIt(t *testing.T) {
 	o := newTestOutput(t)
@@ -160,4 +132,29 @@ func TestUndatedEventFollowsResultsThatArrivedBeforeIt(t *testing.T) {
 	o.notify(tiers.Event{Type: tiers.NodeDataChanged, Path: "/a", Zxid: 5, Until: 8})
 	o.expect("1", "2", "/a@5")
 	o.wantReply(first, 4, nil)
+}
+
+// partialMultiRead completes s as a multiRead whose eventual part has failed, and whose other part
+// shows the given zxid.
+func (o *testOutput) partialMultiRead(s *slot, at tiers.Zxid) *slot {
+	s.op = jute.OpMultiRead
+	o.fill(s, func() {
+		s.parts = []part{{path: "/e", err: tiers.ErrUnavailable}, {path: "/a", view: view{Zxid: at}}}
+	})
+	return s
+}
+
+func TestPartlyFailedMultiReadPrecedesLaterEvent(t *testing.T) {
+	o := newTestOutput(t)
+	s := o.request("", false)
+	o.change("/a", 6)
+	o.partialMultiRead(s, 5)
+	o.expect("1", "/a@6")
+}
+
+func TestUnrestoredWatchFailsPartlyFailedMultiRead(t *testing.T) {
+	o := newTestOutput(t)
+	o.markUnrestored(o.request("", true), "/a", 5)
+	o.result(1, 5)
+	o.wantReply(o.partialMultiRead(o.request("", false), 6), 0, errUnordered)
 }

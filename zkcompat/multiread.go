@@ -24,7 +24,8 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	parts := make([]tiers.Part, len(ops))
 	for i := range ops {
 		q := queryOf(&ops[i])
-		s.parts[i].op, parts[i] = ops[i].Op, tiers.Part{Path: q.Path, Want: q.Want}
+		s.parts[i].op, s.parts[i].path = ops[i].Op, q.Path
+		parts[i] = tiers.Part{Path: q.Path, Want: q.Want}
 	}
 	if !c.open(s) {
 		return errGone

@@ -97,6 +97,7 @@ func (s *slot) answer(r tiers.Receipt, err error) { s.conn.complete(s, &r, err) 
 // part is the result of one operation of a multiRead.
 type part struct {
 	op   jute.Opcode
+	path string
 	view view
 	err  error
 }

@@ -1,0 +1,66 @@
+package zkcompat
+
+import (
+	"errors"
+	"strconv"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// A watch on /e/a could not be restored. An offline agent may since have loaded that znode from its
+// relay, but the rest of its cache stays readable.
+func TestUnrestoredEventualWatchClosesConnectionBeforeItsChangeIsShown(t *testing.T) {
+	for name, tc := range map[string]struct {
+		op              jute.Opcode
+		path            string
+		offline, closes bool
+	}{
+		"other tree":           {jute.OpGetData, "/a", false, false},
+		"same tree":            {jute.OpGetData, "/e/b", false, true},
+		"cached znode":         {jute.OpGetData, "/e/a", true, true},
+		"cached listing":       {jute.OpGetChildren, "/e", true, true},
+		"other cached znode":   {jute.OpGetData, "/e", true, false},
+		"other cached listing": {jute.OpGetChildren, "/e/b", true, false},
+	} {
+		v := view{Zxid: 5, Seq: 1, Unchecked: tc.offline}
+		served := part{op: tc.op, path: tc.path, view: v}
+		failed := part{op: jute.OpGetData, path: "/e/a", view: v, err: tiers.ErrUnavailable}
+		for form, parts := range map[string][]part{
+			"single": nil, "multiRead": {served}, "partial multiRead": {failed, served},
+		} {
+			t.Run(name+"/"+form, func(t *testing.T) {
+				o := newTestOutput(t)
+				o.markUnrestored(o.request("", true), "/e/a", 5)
+				o.result(1, 5)
+				s := o.request(tc.path, false)
+				if s.op = tc.op; parts != nil {
+					s.op, s.subject.path, s.parts = jute.OpMultiRead, "", parts
+				}
+				o.fill(s, func() { s.receipt.View = v })
+				if !tc.closes {
+					o.expect("1", "2")
+				} else if o.expect("1"); !errors.Is(o.dead, errUnordered) {
+					t.Errorf("the output closed with %v, want %v", o.dead, errUnordered)
+				}
+			})
+		}
+	}
+}
+
+func TestUnrestoredWatchesAboveLimitCoverEveryZnode(t *testing.T) {
+	const limit = maxEventBytes / eventOverhead
+	o := newTestOutput(t)
+	s := o.request("", true)
+	for i := range 2 * limit {
+		o.markUnrestored(s, "/e/"+strconv.Itoa(i), 5)
+	}
+	u := o.horizon.unrestored[o.events.treeOf("/e")]
+	if len(u.paths) > limit {
+		t.Errorf("stored %d paths, want at most %d", len(u.paths), limit)
+	}
+	if last := "/e/" + strconv.Itoa(2*limit-1); !u.passedBy(jute.OpGetData, last, true) {
+		t.Errorf("passedBy(%s) = false, want true", last)
+	}
+}
