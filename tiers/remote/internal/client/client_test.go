@@ -71,7 +71,11 @@ func (s faultyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error)
 	if lags || time.Now().Before(s.h.staleUntil) {
 		return tiers.View{}, &tiers.StaleError{Path: q.Path}
 	}
-	return s.Tier.Read(ctx, q)
+	v, err := s.Tier.Read(ctx, q)
+	if !s.Contract(q.Path).ReplicatedZxids {
+		v.Seq = tiers.Seq(s.h.Tier.Zxid())
+	}
+	return v, err
 }
 
 func newTestCluster(t testing.TB, members int, o memtier.Options) *testCluster {

@@ -99,3 +99,22 @@ func TestDeferredWatchDoesNotRepeatEventOfPersistentWatch(t *testing.T) {
 		}
 	})
 }
+
+// A cached result has the last position that its session received, even if it shows an older state.
+// The event that its watch has missed must follow it, although the member's state is unchanged.
+func TestMissedEventualEventFollowsEarlierPositions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{Contract: tiers.Contract{Tier: "eventual"}})
+		c, events := h.client(), make(eventChan, 10)
+		h.apply(create("/a", tiers.Persistent))
+		v, err := c.Read(t.Context(), tiers.Query{Path: "/"})
+		if err != nil {
+			t.Fatalf("read /: %v", err)
+		}
+		c.WatchStream().Resume(watch.Resumption{Watcher: events, Path: "/a", Scope: tiers.ScopeData,
+			State: watch.State{Missing: true}})
+		if ev := <-events; ev.Type != tiers.NodeCreated || ev.Seq <= v.Seq {
+			t.Errorf("got %v at Seq %d, want NodeCreated after %d", ev.Type, ev.Seq, v.Seq)
+		}
+	})
+}
