@@ -30,7 +30,7 @@ func (t *Tier) readFallback(
 		})
 	}
 	resumes := t.stream != nil && t.armsAtMember(q)
-	if resumes && q.Watch.Rearm && contract.ReplicatedZxids && t.resumeRestored(q) {
+	if t.restoresAtMember(q, contract) && t.resumeRestored(q) {
 		return tiers.View{Zxid: q.Watch.Since, Armed: true, Unchecked: true}, true, missingErr(q)
 	}
 	c := t.mirror.Find(q.Path)
@@ -88,6 +88,11 @@ func (t *Tier) resume(q *tiers.Query, v *tiers.View, err error) {
 		r.State = watch.StateOf(&v.Stat, err)
 	}
 	t.stream.Resume(r)
+}
+
+// restoresAtMember reports whether q restores a watch that a member can check by its zxid.
+func (t *Tier) restoresAtMember(q *tiers.Query, c *tiers.Contract) bool {
+	return t.stream != nil && t.armsAtMember(q) && q.Watch.Rearm && c.ReplicatedZxids
 }
 
 // resumeRestored registers the watch that a reconnecting client restores, if the cache is too old

@@ -34,6 +34,8 @@ type mark struct {
 	lastEvent time.Time
 	events    uint64 // the number of events that the session has received
 	writes    uint64 // the number of transactions that it has submitted
+
+	replicatedReads, otherReads *readQueue // nil until needed
 }
 
 // freshness is a session's minimum requirement for cached reads: the cache must contain every write
@@ -164,6 +166,21 @@ func (m *marks) count(id tiers.SessionID, by int) {
 	}
 }
 
+// queueRead records a Follow that a session sends to the member.
+func (m *marks) queueRead(id tiers.SessionID, replicated, follows bool) (turn readTurn) {
+	m.change(id, func(x *mark) {
+		q := &x.otherReads
+		if replicated {
+			q = &x.replicatedReads
+		}
+		if *q == nil {
+			*q = new(readQueue)
+		}
+		turn = (*q).push(follows)
+	})
+	return turn
+}
+
 func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -182,12 +199,12 @@ func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 }
 
 // rotate bounds memory use by forgetting the sessions that have been idle since the previous
-// rotation, unless they have transactions in flight. The caller must hold m.mu.
+// rotation, unless they have requests in flight. The caller must hold m.mu.
 func (m *marks) rotate(now time.Time) {
 	last := m.older
 	m.older, m.recent, m.turned = m.recent, make(map[tiers.SessionID]*mark), now
 	for id, x := range last {
-		if _, later := m.older[id]; !later && x.open > 0 {
+		if m.older[id] == nil && (x.open > 0 || x.replicatedReads.busy() || x.otherReads.busy()) {
 			m.recent[id] = x
 		}
 	}

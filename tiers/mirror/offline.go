@@ -61,49 +61,56 @@ func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
 			t.armsAtMember(q))
 }
 
-// readOffline serves a read from the in-memory cache, falling back to the relay and then the disk
-// cache. ok is false if none of them can serve it.
-func (t *Tier) readOffline(ctx context.Context, q *tiers.Query) (v tiers.View, ok bool, err error) {
+// readOffline serves a read from the in-memory cache, after loadOffline. It does not block.
+func (t *Tier) readOffline(q *tiers.Query) (v tiers.View, ok bool, err error) {
 	if q.Want == tiers.WantParts {
-		return t.readPartsOffline(q, false, func(one *tiers.Query) (tiers.View, bool, error) {
-			return t.readOffline(ctx, one)
-		})
+		return t.readPartsOffline(q, false, t.readOffline)
 	}
 	c := t.up.Contract(q.Path) // the contract may not have been known when the read began
 	seen := t.marks.of(q.Session)
-	v, ok, err = t.readFallback(q, &c, &seen)
-	if ok || !t.noMemberReachable() && !t.noQuorumReachable() {
-		return v, ok, err
+	return t.readFallback(q, &c, &seen)
+}
+
+// loadOffline tries to load the znodes that q needs from the relay, and then from the disk cache.
+func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
+	if q.Want == tiers.WantParts {
+		_, _ = q.ReadParts(func(one tiers.Query) (tiers.View, error) { // readOffline rejects bad parts
+			t.loadOffline(ctx, &one)
+			return tiers.View{}, nil
+		})
+		return
 	}
-	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) {
-		if v, ok, err = t.read(q, &c, &seen); ok {
-			return v, ok, err
-		}
+	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
+	cached := func() bool {
+		_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen), t.fallbackFreshness(&c, &seen), false)
+		return ok
 	}
-	if t.disk == nil {
-		return v, false, nil
+	if t.restoresAtMember(q, &c) || cached() || !t.noMemberReachable() && !t.noQuorumReachable() {
+		return
+	}
+	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) && cached() || t.disk == nil {
+		return
 	}
 	x := t.mirror.Find(q.Path)
 	if x == nil {
 		top, ok := t.stored(q.Path)
 		if !ok {
-			return v, false, nil
+			return
 		}
 		if x = t.mirror.Use(top); x == nil {
-			return v, false, nil
+			return
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, initialLoadTimeout)
 	defer cancel()
 	if !x.hasDiskState(ctx) {
-		return v, false, nil
+		return
 	}
 	select {
 	case <-x.ready:
 	case <-x.ctx.Done():
 	case <-ctx.Done():
 	}
-	return t.readFallback(q, &c, &seen)
 }
 
 // Memory returns the cached subtree from which a relay can stream the changes of path to other

@@ -207,7 +207,8 @@ func (t *Tier) readThrough(
 	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
 	if t.mayReadOffline(&q, err) {
-		if v, ok, err := t.readOffline(ctx, &q); ok {
+		t.loadOffline(ctx, &q)
+		if v, ok, err := t.readOffline(&q); ok {
 			return v, err
 		}
 	}
@@ -352,11 +353,13 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 func (t *Tier) followBypass(
 	ctx context.Context, q tiers.Query, c tiers.Contract, after *tiers.Pending,
 ) *tiers.Pending {
+	turn := t.marks.queueRead(q.Session, c.ReplicatedZxids, after != nil)
 	in := t.up.Follow(ctx, q, after)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
 		q, c := q, c // copies, so that the closure captures them by value
 		err = t.finishBypass(&q, &c, &r.View, err)
+		turn.finish(err)
 		p.Complete(r, err)
 	})
 	return p
@@ -375,6 +378,7 @@ func (t *Tier) followMember(
 		}
 	}
 	keep := t.keepsWatch(&q)
+	turn := t.marks.queueRead(q.Session, c.ReplicatedZxids, after != nil)
 	in := t.followUpstream(ctx, q, after)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
@@ -382,24 +386,29 @@ func (t *Tier) followMember(
 		tell := func() {
 			t.observeRead(&q, &c, &r.View, err, func(err error) {
 				err = t.finishRead(&q, &c, &r.View, err, heard, keep)
+				turn.finish(err)
 				p.Complete(r, err)
 			})
 		}
-		// The cache cannot order a read with earlier writes that are in flight, or with later ones.
+		// The cache cannot order a read with earlier writes that are in flight, with later writes,
+		// or with later reads that have completed.
 		ordered := func() bool {
 			now := t.marks.of(q.Session)
-			return now.open == 0 && now.writes == writes
+			return now.open == 0 && now.writes == writes && !turn.overtaken()
 		}
 		if !t.mayReadOffline(&q, err) || !ordered() {
 			tell()
 			return
 		}
-		t.mirror.work.Go(func() { // in a goroutine, because it may wait for the disk
-			if v, ok, err := t.readOffline(t.mirror.ctx, &q); ok && ordered() {
-				p.Complete(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
-			} else {
-				tell()
+		t.mirror.work.Go(func() {
+			if t.loadOffline(t.mirror.ctx, &q); turn.wait(t.mirror.ctx) && ordered() {
+				if v, ok, err := t.readOffline(&q); ok && ordered() {
+					turn.finish(err)
+					p.Complete(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
+					return
+				}
 			}
+			tell()
 		})
 	})
 	return p
