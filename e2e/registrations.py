@@ -4,6 +4,7 @@
 kazoo, go-zookeeper and Curator hold them. It needs what jvm.py needs.
 """
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -52,7 +53,16 @@ def instances_outlive_restarts_and_pauses():
         said += watcher.lines[len(cluster):]
         assert not said, "after %s: %d lines, %r" % (after, len(said), said[:20])
 
+    def connected_sessions():
+        return {sid for m in cluster for sid in re.findall(r"sid=(\w+)", m.word("cons"))}
+
+    sessions = connected_sessions()
+    assert len(sessions) >= sum(HOLD.values()), "only %d sessions are connected" % len(sessions)
+
     def pause(process):
+        # A client that fails over from one paused member to the next can stay disconnected for
+        # longer than its timeout, and Curator then reports LOST for a live session.
+        until("all sessions reconnect", lambda: sessions <= connected_sessions())
         process.p.send_signal(signal.SIGSTOP)
         time.sleep(PAUSE)
         process.p.send_signal(signal.SIGCONT)
