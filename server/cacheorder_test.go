@@ -138,3 +138,31 @@ func testWatchedReadAfterAddWatch(t *testing.T, route string, relays int) {
 		t.Errorf("getData %s = %v, %.8q, want the new value", path, &r, r.Body)
 	}
 }
+
+// Strong and readonly routes share one order. A read that lacks a change places the new watch before
+// that change, so the client would expect events that the member never sends.
+func TestCachedReadAfterStrongAddWatchShowsEarlierChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const path = "/config/a"
+		s := newSimulation(t, sessionorder.Scenario{Members: 1, Agents: 3},
+			func(cfg *agent.Config) { cfg.Mirror = []string{"/config"} })
+		put := func(path, value string) {
+			if _, err := s.Node(0).Put(t.Context(), path, []byte(value)); err != nil {
+				t.Fatalf("set %s: %v", path, err)
+			}
+		}
+		put(path, "old")
+		s.net.SetDelay(time.Microsecond, time.Microsecond)
+		<-time.After(5 * time.Second)
+		conn := s.watchAtAgent(t, zkclient.Session{}, "/")
+		put("/config/b", "") // the feed pauses after this update
+		synctest.Wait()
+		put(path, "new")
+		add := jute.AppendInt(jute.AppendString(nil, "/strong"), jute.AddPersistent)
+		conn.Send(jute.OpAddWatch, add, func(zkclient.Reply) {})
+		r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpGetData, Path: path})
+		if !bytes.Contains(r.Body, []byte("new")) {
+			t.Errorf("getData %s = %v, %.8q, want the new value", path, &r, r.Body)
+		}
+	})
+}
