@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,19 +28,14 @@ func testOutageAfterEvent(t *testing.T, relays int) {
 	const path = "/services/a"
 	s := newSimulation(t, sessionorder.Scenario{Members: 1, Relays: relays, Agents: 3 - relays},
 		func(cfg *agent.Config) { cfg.Mirror = []string{"/services"} })
-	put := func(path, value string) {
-		if _, err := s.Node(0).Put(t.Context(), path, []byte(value)); err != nil {
-			t.Fatalf("set %s: %v", path, err)
-		}
-	}
-	put(path, "old")
+	s.put(t, 0, path, "old")
 	s.net.SetDelay(time.Microsecond, time.Microsecond)
 	<-time.After(5 * time.Second)
 	conn, fired := s.watchAtAgent(t, zkclient.Session{}, path), make(chan jute.WatcherEvent, 1)
 	conn.OnEvent(func(e jute.WatcherEvent) { fired <- e })
-	put("/services/b", "")
+	s.put(t, 0, "/services/b", "")
 	synctest.Wait()
-	put(path, "new")
+	s.put(t, 0, path, "new")
 	<-fired
 	start := time.Now()
 	s.Crash(0)
@@ -67,9 +63,7 @@ func TestFailoverToLaggingMemberCausesNoEventLoop(t *testing.T) {
 		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1},
 			func(cfg *agent.Config) { cfg.Mirror = []string{"/config", "/services"} })
 		put := func(path, value string) {
-			if _, err := s.Node(1).Put(t.Context(), path, []byte(value)); err != nil {
-				t.Fatalf("set %s: %v", path, err)
-			}
+			s.put(t, 1, path, value)
 			<-time.After(5 * time.Second)
 		}
 		put(cachedPath, "")
@@ -115,13 +109,8 @@ func TestWatchedReadAfterAddWatchShowsEarlierChanges(t *testing.T) {
 func testWatchedReadAfterAddWatch(t *testing.T, route string, relays int) {
 	s := newSimulation(t, sessionorder.Scenario{Members: 1, Relays: relays, Agents: 3 - relays},
 		func(cfg *agent.Config) { cfg.Mirror = []string{route} })
-	put := func(path, value string) {
-		if _, err := s.Node(0).Put(t.Context(), path, []byte(value)); err != nil {
-			t.Fatalf("set %s: %v", path, err)
-		}
-	}
 	path := route + "/a"
-	put(path, "old")
+	s.put(t, 0, path, "old")
 	<-time.After(5 * time.Second)
 	s.watchAtAgent(t, zkclient.Session{}, path)
 	conn := s.watchAtAgent(t, zkclient.Session{}, route)
@@ -129,8 +118,8 @@ func testWatchedReadAfterAddWatch(t *testing.T, route string, relays int) {
 		t.Fatalf("add the slow watcher: %v", err)
 	}
 	<-time.After(2 * time.Second)
-	put("/slow", "")
-	put(path, "new")
+	s.put(t, 0, "/slow", "")
+	s.put(t, 0, path, "new")
 	add := jute.AppendInt(jute.AppendString(nil, route), jute.AddRecursive)
 	conn.Send(jute.OpAddWatch, add, func(zkclient.Reply) {})
 	r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpGetData, Path: path, Watch: true})
@@ -146,23 +135,86 @@ func TestCachedReadAfterStrongAddWatchShowsEarlierChanges(t *testing.T) {
 		const path = "/config/a"
 		s := newSimulation(t, sessionorder.Scenario{Members: 1, Agents: 3},
 			func(cfg *agent.Config) { cfg.Mirror = []string{"/config"} })
-		put := func(path, value string) {
-			if _, err := s.Node(0).Put(t.Context(), path, []byte(value)); err != nil {
-				t.Fatalf("set %s: %v", path, err)
-			}
-		}
-		put(path, "old")
+		s.put(t, 0, path, "old")
 		s.net.SetDelay(time.Microsecond, time.Microsecond)
 		<-time.After(5 * time.Second)
 		conn := s.watchAtAgent(t, zkclient.Session{}, "/")
-		put("/config/b", "") // the feed pauses after this update
+		s.put(t, 0, "/config/b", "") // the feed pauses after this update
 		synctest.Wait()
-		put(path, "new")
+		s.put(t, 0, path, "new")
 		add := jute.AppendInt(jute.AppendString(nil, "/strong"), jute.AddPersistent)
 		conn.Send(jute.OpAddWatch, add, func(zkclient.Reply) {})
 		r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpGetData, Path: path})
 		if !bytes.Contains(r.Body, []byte("new")) {
 			t.Errorf("getData %s = %v, %.8q, want the new value", path, &r, r.Body)
 		}
+
+		<-time.After(5 * time.Second)
+		s.put(t, 0, "/config/b", "")
+		synctest.Wait()
+		s.put(t, 0, path, "newer")
+		tier := s.Agent(agentIndex).Tier()
+		if err := tier.AddWatch("/strong", tiers.ScopePersistent, sessionlessWatcher{}); err != nil {
+			t.Fatalf("add a watcher without a session: %v", err)
+		}
+		v, err := tier.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
+		if string(v.Data) != "newer" {
+			t.Errorf("read %s without a session = %q, %v, want the newer value", path, v.Data, err)
+		}
 	})
+}
+
+// The second request fails ahead of its turn, while the first waits for the member.
+func TestReadAfterFailedRequestFollowsEarlierReads(t *testing.T) {
+	for name, node := range map[string]int{"member": 0, "agent": agentIndex} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testReadAfterFailedRequest(t, node) })
+		})
+	}
+}
+
+func testReadAfterFailedRequest(t *testing.T, node int) {
+	const path = "/config/a"
+	s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1},
+		func(cfg *agent.Config) { cfg.Mirror = []string{"/config"} })
+	s.put(t, 1, path, "old")
+	session, err := s.NewSession(t.Context(), node, 20*time.Second)
+	if err != nil {
+		t.Fatalf("open a session: %v", err)
+	}
+	defer session.Close(t.Context())
+	s.net.SetDelay(time.Microsecond, time.Microsecond)
+	<-time.After(5 * time.Second)
+	s.put(t, 1, "/config/b", "") // the feed pauses after this update
+	synctest.Wait()
+	s.put(t, 1, path, "new")
+	s.put(t, 1, "/strong", "")
+	follow := func(ctx context.Context, path string, after *tiers.Pending) *tiers.Pending {
+		q := tiers.Query{Path: path, Want: tiers.WantData, Session: session.ID()}
+		return session.Tier().Follow(ctx, q, after)
+	}
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	failed := follow(canceled, "/strong", follow(t.Context(), "/strong", nil))
+	<-failed.Done()
+	r, err := follow(t.Context(), path, failed).Wait(t.Context())
+	if string(r.View.Data) != "new" {
+		t.Errorf("read %s = %q, %v, want the new value", path, r.View.Data, err)
+	}
+}
+
+// sessionlessWatcher requires ordered events for the reads that have no session.
+type sessionlessWatcher struct{ slowWatcher }
+
+var _ tiers.SessionWatcher = sessionlessWatcher{}
+
+func (sessionlessWatcher) Session() tiers.SessionID { return 0 }
+func (sessionlessWatcher) WatchesLost(error)        {}
+
+// put writes a znode at a member.
+func (s simulation) put(t *testing.T, member int, path, value string) {
+	t.Helper()
+	if _, err := s.Node(member).Put(t.Context(), path, []byte(value)); err != nil {
+		t.Fatalf("set %s: %v", path, err)
+	}
 }

@@ -84,10 +84,10 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 
 // observeArmed is called when a persistent watch has been set on the member. It ensures that the
 // watcher's subsequent cached reads reflect all earlier changes, for which the watch gets no
-// events. A watcher without a session affects all readers, so it counts only if its watch can cover
-// cached znodes.
+// events. As in observeEvent, only a SessionWatcher orders cached reads with uncached znodes.
 func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
-	if sessionOf(w) != 0 || scope == tiers.ScopeRecursive || !t.up.Contract(path).Linearizable {
+	_, ordered := w.(tiers.SessionWatcher)
+	if ordered || scope == tiers.ScopeRecursive || !t.up.Contract(path).Linearizable {
 		t.marks.requireFresh(sessionOf(w), true)
 	}
 }

@@ -334,7 +334,7 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	if bypassesCache(&q, &c) {
 		return t.followBypass(ctx, q, c, after)
 	}
-	first := after == nil || after.Answered() // before the mark, which must include that result
+	first := t.isNext(q.Session, &c, after) // before the mark, which must include earlier results
 	if seen := t.marks.of(q.Session); first && seen.open == 0 {
 		if v, ok, err := t.read(&q, &c, &seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
@@ -346,6 +346,20 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 		t.prefetch(q.Path)
 	}
 	return t.followMember(ctx, q, after)
+}
+
+// isNext reports whether a read that follows after has no earlier read to wait for. A request can
+// fail ahead of its turn, so its completion implies nothing about the session's other reads.
+func (t *Tier) isNext(id tiers.SessionID, c *tiers.Contract, after *tiers.Pending) bool {
+	if after == nil || !after.Answered() {
+		return after == nil
+	}
+	t.herds.flush(id)
+	seen := t.marks.of(id)
+	if c.ReplicatedZxids {
+		return !seen.replicatedReads.busy()
+	}
+	return !seen.otherReads.busy()
 }
 
 // followBypass sends a Follow that bypasses the cache. The result must be recorded before the
