@@ -2,6 +2,7 @@ package zkcompat
 
 import (
 	"math"
+	"slices"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -17,7 +18,7 @@ const eventOverhead = 100
 // A tier delivers an event before any result that shows the change, but may deliver it before older
 // results too. An event therefore waits until the requests that were in flight when it arrived have
 // results, and is then merged with them by position: the zxid in the replicated tree, and tiers.Seq
-// in others. Trees share no order, so each has its own FIFO, and an event never waits for the
+// in others. Trees share no order, so each has its own queue, and an event never waits for the
 // result of a request to another tree.
 //
 // output.mu guards it.
@@ -74,11 +75,22 @@ func (q *eventQueue) push(ev *tiers.Event) {
 	e, id := event{ev.Type, ev.Path, ev.Zxid, ev.Until, ev.Seq, q.arrivals}, q.treeOf(ev.Path)
 	for t := q.trees; t != nil; t = t.next {
 		if t.id == id {
-			t.events = append(t.events, e)
+			t.insert(&e)
 			return
 		}
 	}
 	q.trees = &treeEvents{id, []event{e}, q.trees}
+}
+
+// insert queues e ahead of the events that are known to be later. A watch that an agent restores can
+// report a change before other watches report earlier ones. Their events must not wait behind it,
+// because it may have to follow a reply that they must precede.
+func (t *treeEvents) insert(e *event) {
+	i, latest := len(t.events), max(e.zxid, e.until)
+	for t.id == replicatedTree && latest > 0 && i > 0 && t.events[i-1].zxid > latest {
+		i--
+	}
+	t.events = slices.Insert(t.events, i, *e)
 }
 
 // next returns the tree with the oldest event that may precede all the given unsent replies, or nil

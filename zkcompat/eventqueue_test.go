@@ -110,6 +110,21 @@ func TestOutputOrdersRepliesAndEvents(t *testing.T) {
 			o.result(1, 5)
 			o.expect("/e@5", "1", "/e@6")
 		},
+		"an event passes a later change that a restored watch has reported": func(o *testOutput) {
+			o.request("/a", false)
+			o.change("/b", 7)
+			o.change("/a", 5)
+			o.change("/c", 5)
+			o.result(1, 5)
+			o.expect("/a@5", "/c@5", "1", "/b@7")
+		},
+		"an undated event does not delay an earlier one": func(o *testOutput) {
+			o.request("/a", false)
+			o.change("/a", 5)
+			o.result(1, 5)
+			o.notify(tiers.Event{Type: tiers.NodeDataChanged, Path: "/b", Zxid: 2, Until: 7})
+			o.expect("/a@5", "1", "/b@2")
+		},
 		"an event does not wait for later requests": func(o *testOutput) {
 			o.change("/a", 5)
 			o.request("/a", true)
