@@ -65,9 +65,10 @@ func (c *Copy) addBarrier(f *barrier) {
 	}
 }
 
-// isBlocked reports whether a barrier prevents reads. The caller must hold c.mu.
+// isBlocked reports whether a barrier or an absence prevents reads. The caller must hold c.mu.
 func (c *Copy) isBlocked() bool {
-	return len(c.barriers) > 0 && (c.m.suspendsOrder == nil || !c.m.suspendsOrder())
+	return (len(c.barriers) > 0 || c.absences.contradicted) &&
+		(c.m.suspendsOrder == nil || !c.m.suspendsOrder())
 }
 
 // catchUp waits until the cache reflects every change that this process has already learned of from
@@ -99,8 +100,11 @@ func (c *Copy) satisfies(f *barrier) bool {
 	if f.previous != nil && f.previous.done {
 		f.previous = nil
 	}
-	return c.fresh.After(f.known.Add(c.m.clock.Slept())) || f.previous == nil && f.satisfied(c)
+	return c.isFreshAfter(f.known) || f.previous == nil && f.satisfied(c)
 }
+
+// isFreshAfter reports whether the cache contains all writes up to t. The caller must hold c.mu.
+func (c *Copy) isFreshAfter(t time.Time) bool { return c.fresh.After(t.Add(c.m.clock.Slept())) }
 
 // expireBarrier stops a caller from waiting any longer for the cache to catch up with a change.
 // Cached reads remain blocked until it has caught up.

@@ -65,6 +65,7 @@ type Copy struct {
 	fresh    time.Time
 	changed  time.Time  // when the contents last changed; guarded by mu
 	barriers []*barrier // changes that the cache has yet to reflect; guarded by mu
+	absences absences   // guarded by mu
 	// owners counts the cached ephemeral znodes by session. Guarded by mu.
 	owners map[tiers.SessionID]int
 	// wanted lists the paths that were requested while a whole-route cache was loading. Guarded by
@@ -392,6 +393,7 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	}
 	c.reportCorrections(own, verified, complete)
 	c.resolveStaleRead(len(steps) > 0)
+	c.checkAbsences()
 	tell := c.releaseBarriers(false)
 	c.mu.Unlock()
 	c.m.firing.Unlock()

@@ -78,7 +78,7 @@ func (c *Copy) isRecent(q *tiers.Query, need Need, freshAfter time.Time, v *tier
 	if need.Age > 0 && v.Staleness > need.Age {
 		return false
 	}
-	return freshAfter.IsZero() || c.fresh.After(freshAfter.Add(c.m.clock.Slept()))
+	return freshAfter.IsZero() || c.isFreshAfter(freshAfter)
 }
 
 // cacheable reports whether q reads one znode in a way that the cache can serve.

@@ -308,6 +308,9 @@ func (t *Tier) observeRead(
 		done(err)
 		return
 	}
+	if missing && !c.ReplicatedZxids {
+		x.recordAbsence(readPath(q.Path))
+	}
 	f := &barrier{known: time.Now(), satisfied: reflectsRead(readPath(q.Path), v, err)}
 	// Return the result without waiting for the cache if the cache has no watch events to deliver
 	// first: either it has no watches, or the session's watches are set on the member, which has
@@ -436,19 +439,26 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	in := t.up.Submit(ctx, txn)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
-		t.marks.count(txn.Session, -1)
 		t.mirror.Shown(t.up.Zxid())
-		if len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids {
+		replicated := len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids
+		if replicated {
 			t.marks.observe(txn.Session, r.Zxid)
 		}
+		// The write counts as in flight until its result restricts the session's cached reads.
 		copies := t.copiesOf(txn.Ops)
 		if len(copies) == 0 || errors.Is(err, tiers.ErrUnknownOutcome) {
+			t.marks.count(txn.Session, -1)
 			p.Complete(r, err)
 			return
 		}
 		txn, result := txn, r // only a write to a cached subtree moves them to the heap
-		t.afterEvents(copies, reflectsWrite(&txn, &result, err), false,
-			func() { p.Complete(result, err) })
+		if !replicated {
+			t.recordUndated(&txn, &result, err)
+		}
+		t.afterEvents(copies, reflectsWrite(&txn, &result, err), false, func() {
+			t.marks.count(txn.Session, -1)
+			p.Complete(result, err)
+		})
 	})
 	return p
 }
