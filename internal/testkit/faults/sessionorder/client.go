@@ -102,7 +102,7 @@ func (c *client) connect(ctx context.Context) (*link, error) {
 	if l.atAgent = l.node >= c.scenario.Members; l.atAgent {
 		l.upstream = c.upstreamOf(l.node)
 	}
-	l.dialed, l.partitioned = c.now(), c.partitioned[l.node]
+	l.dialed, l.partitioned = c.now(), c.partitionedSince(l.node)
 	c.session.BaseXid += c.xidStep
 	c.mu.Unlock()
 	var err error

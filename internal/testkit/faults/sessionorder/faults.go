@@ -73,7 +73,9 @@ func (n *nemesis) drop(blocked [][2]int) {
 	heal := n.deployment.Block(blocked)
 	n.recordPartition(blocked)
 	n.wait(1, 13)
-	n.recordPartition(nil)
+	n.mu.Lock()
+	n.healed = n.now()
+	n.mu.Unlock()
 	n.logf("heal the network")
 	heal()
 }
@@ -82,7 +84,7 @@ func (n *nemesis) drop(blocked [][2]int) {
 func (n *nemesis) recordPartition(blocked [][2]int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.partitioned = map[int]time.Duration{}
+	n.partitioned, n.healed = map[int]time.Duration{}, 0
 	for a := range n.scenario.Members {
 		reachable := slices.DeleteFunc(interval(0, n.scenario.Members), func(b int) bool {
 			return slices.Contains(blocked, [2]int{a, b}) || slices.Contains(blocked, [2]int{b, a})
@@ -91,6 +93,18 @@ func (n *nemesis) recordPartition(blocked [][2]int) {
 			n.partitioned[a] = n.now()
 		}
 	}
+}
+
+// rejoinTime is how long a member may still lack a quorum after its links have been restored.
+const rejoinTime = time.Second
+
+// partitionedSince returns since when a partition has kept the member from a quorum, or 0. The
+// caller must hold r.mu.
+func (r *run) partitionedSince(member int) time.Duration {
+	if r.healed != 0 && r.now() > r.healed+rejoinTime {
+		return 0
+	}
+	return r.partitioned[member]
 }
 
 func links(from, to []int) (all [][2]int) {

@@ -50,6 +50,7 @@ type run struct {
 	faulted bool // the first fault has begun
 	// partitioned holds the members that blocked links separate from a quorum, and since when.
 	partitioned map[int]time.Duration
+	healed      time.Duration     // when that partition ended, or 0
 	latestName  map[string]string // by directory, the znode that was most recently named
 	suspects    map[*link]bool    // the connections in use that the server must close
 }
