@@ -200,10 +200,10 @@ func (v *view) hide(host crdt.Origin, session int64, hide bool) {
 // fire delivers the queued events of a change. The caller must hold v.mu.
 func (v *view) fire() {
 	v.seq++
-	for _, e := range v.events {
-		e.Seq = v.seq
-		v.hub.Fire(e)
+	for i := range v.events {
+		v.events[i].Seq = v.seq
 	}
+	v.hub.Fire(v.events...)
 	v.events = v.events[:0]
 }
 

@@ -78,9 +78,7 @@ func (t *Tree) commit(z tiers.Zxid, from Origin, by *tiers.Txn) {
 	t.changes.recordVersions(from, by)
 	t.summary.update(&t.content)
 	if t.Quarantined() == nil {
-		for _, ev := range t.changes.events {
-			t.hub.Fire(ev)
-		}
+		t.hub.Fire(t.changes.events...)
 	}
 	t.changes.reset()
 }

@@ -33,7 +33,7 @@ func (t *Tree) replaceContent(now *content) {
 	t.losses.recordMissed(&old, &t.content)
 	d.compareArea(t.hub.Surveyed(true))
 	if t.Quarantined() == nil && !t.changes.bugs.dropRestoreEvents() {
-		d.each(t.hub.Fire)
+		t.hub.Fire(d.events()...)
 	}
 	t.mu.Unlock()
 	t.changes.callbacks.flush()
@@ -55,19 +55,17 @@ type pathEvents struct {
 	gone, rest []tiers.Event
 }
 
-// each calls f with every event. Deletions come first, children before parents, and the other
-// events follow, parents before children.
-func (d *stateDiff) each(f func(tiers.Event)) {
+// events returns all events. Deletions come first, children before parents, and the other events
+// follow, parents before children.
+func (d *stateDiff) events() []tiers.Event {
+	all := make([]tiers.Event, 0, len(d.found))
 	for i := len(d.found) - 1; i >= 0; i-- {
-		for _, ev := range d.found[i].gone {
-			f(ev)
-		}
+		all = append(all, d.found[i].gone...)
 	}
 	for i := range d.found {
-		for _, ev := range d.found[i].rest {
-			f(ev)
-		}
+		all = append(all, d.found[i].rest...)
 	}
+	return all
 }
 
 // compareArea compares the given watched paths in the old and new states, and adds a watch event

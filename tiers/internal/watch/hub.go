@@ -2,6 +2,7 @@
 package watch
 
 import (
+	"slices"
 	"strings"
 	"sync"
 
@@ -31,6 +32,10 @@ type Hub struct {
 	// spare is an empty slice that the next Fire reuses. It is guarded by mu.
 	spare []tiers.Watcher
 	muted func(path string) bool // see Mute; guarded by mu
+	// firing is set while Fire delivers several events, and late holds the scopes that were added
+	// meanwhile. Both are guarded by mu.
+	firing bool
+	late   map[*watch]scopes
 
 	caughtUp func() bool // see AwaitCatchUp; may be nil
 }
@@ -64,6 +69,12 @@ func (h *Hub) Add(path string, s tiers.Scope, w tiers.Watcher) {
 			h.byPath[path] = p
 		}
 		x = o.add(p)
+	}
+	if h.firing {
+		if h.late == nil {
+			h.late = make(map[*watch]scopes)
+		}
+		h.late[x] |= add &^ x.has
 	}
 	h.set(x, x.has|add)
 	h.survey.record(path, add)
@@ -115,13 +126,41 @@ func (h *Hub) Remove(path string, s tiers.Scope, w tiers.Watcher) bool {
 	return true
 }
 
-// Fire delivers ev once to each watcher with a matching watch, and removes the matching one-shot
-// watches. A deletion removes both the data watch and the child watch of the znode. Watchers are
-// called in no particular order and without the hub's lock. Calls to Fire must not be concurrent.
-func (h *Hub) Fire(ev tiers.Event) {
-	if !h.filter.mayMatch(ev.Path) {
+// Fire delivers the events of one transaction in order, each once to every watcher with a matching
+// watch, and removes the matching one-shot watches. A deletion removes both the data watch and the
+// child watch of the znode. A watch that is added concurrently applies to all of the events or to
+// none, so reads must no longer return the previous state.
+//
+// Watchers are called in no particular order and without the hub's lock. Calls to Fire must not be
+// concurrent.
+func (h *Hub) Fire(events ...tiers.Event) {
+	if !slices.ContainsFunc(events, func(ev tiers.Event) bool { return h.filter.mayMatch(ev.Path) }) {
 		return
 	}
+	if len(events) > 1 {
+		h.setFiring(true)
+		defer h.setFiring(false)
+	}
+	for _, ev := range events {
+		h.deliver(ev)
+	}
+}
+
+func (h *Hub) setFiring(firing bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.firing, h.late = firing, nil
+}
+
+// active returns the scopes of x that precede the current transaction. The caller must hold h.mu.
+func (h *Hub) active(x *watch) scopes {
+	if h.late == nil { // avoids a map access for each watch
+		return x.has
+	}
+	return x.has &^ h.late[x]
+}
+
+func (h *Hub) deliver(ev tiers.Event) {
 	to := h.match(ev)
 	replayed := len(to) > 0 && h.caughtUp != nil && !h.caughtUp()
 	for _, w := range to {
@@ -164,12 +203,13 @@ func (h *Hub) matchExact(
 ) []tiers.Watcher {
 	n := 0 // number of watches that remain
 	for i, x := range p.watches {
-		if x.has&matching != 0 {
+		active := h.active(x)
+		if active&matching != 0 {
 			x.owner.lastEvent = h.fires
 			to = append(to, x.owner.watcher)
 		}
-		if x.has&oneShot != 0 {
-			if h.set(x, x.has&^oneShot); x.has == 0 {
+		if fired := active & oneShot; fired != 0 {
+			if h.set(x, x.has&^fired); x.has == 0 {
 				h.disown(x)
 				continue
 			}
@@ -197,7 +237,7 @@ func (h *Hub) matchRecursive(to []tiers.Watcher, path string) []tiers.Watcher {
 	for p, ok := up.Next(); ok; p, ok = up.Next() {
 		to = h.reuse(to, p.recursive)
 		for _, x := range p.watches[:p.recursive] {
-			if x.owner.lastEvent != h.fires {
+			if x.owner.lastEvent != h.fires && h.active(x)&recursive != 0 {
 				x.owner.lastEvent = h.fires
 				to = append(to, x.owner.watcher)
 			}

@@ -59,28 +59,41 @@ func (ws *watchTable) treeOf(path string) int {
 // no other change of the same tree in between.
 type change struct {
 	id   uint64 // watchTable.clock when it was first reported
+	txn  uint64 // the ID of the first reported change of its transaction
 	what tiers.EventType
 	path string
 	zxid tiers.Zxid
 	seq  tiers.Seq
 }
 
-// identify returns the ID of the change that s has reported with ev. The caller must hold ws.mu.
-func (ws *watchTable) identify(s *subscription, ev *tiers.Event, tree int) uint64 {
+// sameTxn reports whether ev belongs to the same transaction as c.
+func (ws *watchTable) sameTxn(c *change, ev *tiers.Event, tree int) bool {
+	if tree == replicatedTree {
+		return ev.Zxid > 0 && ev.Zxid == c.zxid
+	}
+	return ev.Seq != 0 && ev.Seq == c.seq && ws.c.Contract(ev.Path).Tier == ws.c.Contract(c.path).Tier
+}
+
+// identify returns the change that s has reported with ev. The caller must hold ws.mu.
+func (ws *watchTable) identify(s *subscription, ev *tiers.Event, tree int) *change {
 	latest := &ws.latest[tree]
 	// A transaction can make the same change twice, so a subscription's second report is a new one.
-	same := *latest == change{latest.id, ev.Type, ev.Path, ev.Zxid, ev.Seq} &&
+	same := *latest == change{latest.id, latest.txn, ev.Type, ev.Path, ev.Zxid, ev.Seq} &&
 		s.last[tree] != latest.id
 	if tree == otherTrees && ev.Seq == 0 { // without a position, s must predate the change
 		same = same && s.confirmed != 0 && s.confirmed < latest.id
 	}
 	if !same {
-		*latest = change{ws.tick(), ev.Type, ev.Path, ev.Zxid, ev.Seq}
+		id := ws.tick()
+		if !ws.sameTxn(latest, ev, tree) {
+			latest.txn = id
+		}
+		*latest = change{id, latest.txn, ev.Type, ev.Path, ev.Zxid, ev.Seq}
 		for _, t := range ws.byPath[ev.Path] {
 			t.outdated = tree == otherTrees // elsewhere, zxids keep readers from older states
 		}
 	}
-	return latest.id
+	return latest
 }
 
 // deliverEvent notifies the watchers of an event from the member.
@@ -119,16 +132,16 @@ func (ws *watchTable) deliverEvent(e *protocol.Event) {
 	ws.notify(to, &ev, false)
 }
 
-// fire records that s reports the change with the given ID, and appends the watchers that have not
-// received that change yet. A persistent watch skips a change that another subscription had reported
-// before it was set. The caller must hold ws.mu.
+// fire records that s reports the change c, and appends the watchers that have not received it yet.
+// A persistent watch skips a transaction if any subscription had reported a part of it before the
+// watch was set. The caller must hold ws.mu.
 func (ws *watchTable) fire(
-	to []tiers.Watcher, s *subscription, ev *tiers.Event, tree int, id uint64,
+	to []tiers.Watcher, s *subscription, ev *tiers.Event, tree int, c *change,
 ) []tiers.Watcher {
-	s.last[tree] = id
+	s.last[tree] = c.id
 	for _, w := range s.watchers {
-		if w.last[tree] != id && (s.once() || w.joined < id) {
-			w.last[tree], to = id, append(to, w.watcher)
+		if w.last[tree] != c.id && (s.once() || w.joined < c.txn) {
+			w.last[tree], to = c.id, append(to, w.watcher)
 		}
 	}
 	switch {
@@ -151,7 +164,7 @@ func (ws *watchTable) fireDerived(ev *tiers.Event, all ...*subscription) (to []t
 	tree, id := ws.treeOf(ev.Path), ws.tick()
 	for _, s := range all {
 		if !s.done {
-			to = ws.fire(to, s, ev, tree, id)
+			to = ws.fire(to, s, ev, tree, &change{id: id, txn: id})
 		}
 	}
 	return to

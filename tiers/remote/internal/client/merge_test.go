@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
@@ -72,6 +73,36 @@ func TestJoinedWatchSkipsChangeThatWasAlreadyReported(t *testing.T) {
 	ws.change(2, persistent)
 	if ws.change(3, persistent); w.Load() != 2 {
 		t.Errorf("got %d events for two changes, want 2", w.Load())
+	}
+}
+
+func TestJoinedWatchSkipsRestOfTransaction(t *testing.T) {
+	for _, contract := range []tiers.Contract{replicated, {Tier: "eventual"}} {
+		t.Run(contract.Tier, func(t *testing.T) {
+			ws, old, joined := newScriptedTable(t, contract), new(eventCounter), new(eventCounter)
+			number := ws.arm(old, tiers.ScopeRecursive)
+			change := func(path string, position int) {
+				e := protocol.Event{
+					Watches: []uint64{number}, Type: int32(tiers.NodeDataChanged), Path: path,
+					Zxid: int64(position),
+				}
+				if !contract.ReplicatedZxids {
+					e.Zxid, e.Seq = 1, uint64(position)
+				}
+				ws.deliverEvent(&e)
+			}
+			change("/a/1", 2)
+			if !ws.join(joined, keyOf(joined, watchKey{"/a", tiers.ScopeRecursive}, nil), nil) {
+				t.Fatal("join() = false, want true")
+			}
+			change("/a/2", 2)
+			change("/a/1", 3)
+			change("/a/2", 3)
+			if old.Load() != 4 || joined.Load() != 2 {
+				t.Errorf("the old and the joined watch got %d and %d events, want 4 and 2",
+					old.Load(), joined.Load())
+			}
+		})
 	}
 }
 
