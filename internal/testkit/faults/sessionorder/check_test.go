@@ -217,6 +217,19 @@ var cases = []struct {
 		c.event(nodeDataChanged, a)
 		c.respond(write, jute.CodeOK)
 	}},
+	{"event overtakes a rejected write after a failover", eventOrder, func(c scripted, violate bool) {
+		c.getAndWatch(a, nil)
+		rejected := c.send(jute.OpDelete, flagZnode)
+		if !violate {
+			c.failOver()
+		}
+		created := c.change(jute.OpCreate, flagZnode)
+		c.change(jute.OpSetData, a)
+		c.change(jute.OpDelete, flagZnode) // this state also explains the rejection, but not the read
+		c.event(nodeDataChanged, a)
+		c.respond(rejected, jute.CodeNoNode, observation{path: flagZnode})
+		c.get(flagZnode, created)
+	}},
 	{"persistent event overtakes a write after a failover", eventOrder, func(c scripted, violate bool) {
 		if violate {
 			c.watch(jute.OpAddWatch, watch{persistentWatch, a})

@@ -207,6 +207,13 @@ func (s *sequence) checkResponse(m message, limit int) {
 		return
 	}
 	s.floor = floor
+	// The undated events that one-shot watches missed can precede an earlier write. Allow that even
+	// if a later position explains a rejected write, because it may not explain the next response.
+	if r.writes() && s.failedOverSince(r.sent) && s.streamed <= floor &&
+		s.cursors[0].position > floor {
+		s.cursors = slices.Insert(s.cursors, 0, cursor{position: floor})
+		s.assumeFailover(watch.oneShot)
+	}
 	// A failover can hide a create and a delete from a watch. Allow that now, because an earlier
 	// position may explain this response but not the next one.
 	s.assumeFailover(func(w watch) bool { return w.kind == existWatch })
@@ -222,15 +229,7 @@ func (s *sequence) checkResponse(m message, limit int) {
 		return c.unsent != 0 && atomic || c.position > limit || !s.t.explains(r, c.position)
 	})
 	if len(next) == 0 {
-		if r.writes() && s.failedOverSince(r.sent) && s.streamed <= floor &&
-			s.cursors[0].position > floor {
-			// The undated events that one-shot watches missed can precede an earlier write.
-			s.cursors = []cursor{{position: floor}}
-			s.assumeFailover(watch.oneShot)
-			s.checkResponse(m, limit)
-		} else {
-			s.failEventOrder(r, reachable, limit)
-		}
+		s.failEventOrder(r, reachable, limit)
 		return
 	}
 	s.cursors = next
