@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -130,6 +131,7 @@ func TestShutdownDoesNotDrainLastReadyInstance(t *testing.T) {
 		other, stopOther := c.frontend(t, storedIn(t.TempDir()))
 		defer stopOther()
 		other.wantResponse(201, "", "PUT", api+"/b:1", "")
+		clustertest.Advance(time.Second) // until f has seen b:1
 		f.Drain(t.Context())
 		other.Drain(t.Context())
 		f.wantRegistered("a:1=draining b:1")
@@ -146,6 +148,7 @@ func TestDrainIsUndoneIfOtherInstancesStopToo(t *testing.T) {
 		other, stopOther := c.frontend(t, discoveryhttp.Config{})
 		defer stopOther()
 		other.wantResponse(201, "", "PUT", api+"/b:1", "")
+		clustertest.Advance(time.Second) // until f has seen b:1
 		time.AfterFunc(time.Millisecond, func() { other.Drain(t.Context()) })
 		f.Drain(t.Context())
 		f.wantRegistered("a:1 b:1=draining")
