@@ -56,8 +56,7 @@ func (n *Node) ReadOnly() bool { return fromMember(n, (*member).readOnly) }
 // ReadOnlyChanged returns a channel that is closed the next time that [Node.ReadOnly] changes.
 func (n *Node) ReadOnlyChanged() <-chan struct{} { return fromMember(n, (*member).readOnlyChanged) }
 
-// syncPollInterval is how often a member that is waiting to become ready checks whether it has
-// received the other members' data for the eventual tier.
+// syncPollInterval is how often a member that is waiting to become ready checks syncErr.
 const syncPollInterval = 20 * time.Millisecond
 
 // maxApplyStall is how long the state machine may spend on one log entry before the member reports
@@ -73,7 +72,7 @@ func (m *member) ready(ctx context.Context) error {
 	if why := context.Cause(m.agreement.Valid()); why != nil {
 		return why
 	}
-	for err == nil && !m.eventual.Complete() {
+	for err == nil && m.syncErr() != nil {
 		select {
 		case <-ctx.Done():
 			err = context.Cause(ctx)
@@ -126,6 +125,14 @@ func (m *member) readyErr() error {
 	}
 	if err := m.strong.CatchUpErr(); err != nil {
 		return err
+	}
+	return m.syncErr()
+}
+
+// syncErr reports what a registered member must still receive before it is ready.
+func (m *member) syncErr() error {
+	if m.strong.Level() > 0 && m.agreement.Provisional() { // level 0 commits no settings
+		return errors.New("waiting for the leader to commit the cluster's routes")
 	}
 	if !m.eventual.Complete() {
 		return errors.New("fetching the znodes of eventual routes from the other members")

@@ -212,3 +212,34 @@ func TestSessionTimeoutsFollowNewTick(t *testing.T) {
 		t.Errorf("Open = timeout %v, %v, want the new minimum of 1s", lease.Timeout, err)
 	}
 }
+
+// The first committed settings move tiers.OwnPath out of an eventual root, which hides earlier
+// writes there and disconnects agents. That must happen before a new member serves clients.
+func TestNewMemberWithEventualRootIsReadyOnlyWithFinalRoutes(t *testing.T) {
+	t.Parallel()
+	poll := func(check func(*Node) error) func(*testing.T, *Node) {
+		return func(t *testing.T, n *Node) {
+			for deadline := time.Now().Add(time.Minute); check(n) != nil; {
+				if now := <-time.After(time.Millisecond); now.After(deadline) {
+					t.Fatal(check(n))
+				}
+			}
+		}
+	}
+	for name, wait := range map[string]func(*testing.T, *Node){
+		"Ready":        func(t *testing.T, n *Node) { ready(t, n) },
+		"ReadyErr":     poll((*Node).ReadyErr),
+		"DiscoveryErr": poll((*Node).DiscoveryErr),
+	} {
+		t.Run(name, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				n := w.addNode(Config{Name: "one", Dir: t.TempDir(),
+					Routes: []Route{{Prefix: "/", Tier: TierEventual}}})
+				wait(t, n)
+				if got := n.Tier().Contract(tiers.OwnPath).Tier; got != TierReadonly {
+					t.Errorf("tier of %s = %s, want %s", tiers.OwnPath, got, TierReadonly)
+				}
+			})
+		})
+	}
+}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -148,6 +149,15 @@ func (a *Agreement) Current() Settings {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.current.clone()
+}
+
+// Provisional reports whether this member is new and the first committed settings will move
+// tiers.OwnPath to another store. That hides earlier writes there, and disconnects agents.
+func (a *Agreement) Provisional() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return !a.established && a.current.Revision == 0 &&
+		Lookup(a.current.Routes, tiers.OwnPath).tree() != TierStrong
 }
 
 // History returns the version retention rules of the current routes.
