@@ -26,8 +26,5 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: go.mod
-          check-latest: true
+      - uses: ./.github/actions/go
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...

@@ -8,7 +8,11 @@ permissions:
   contents: write
 
 jobs:
+  test:
+    uses: ./.github/workflows/all.yml
+
   release:
+    needs: test
     runs-on: ubuntu-latest
     env:
       GH_TOKEN: ${{ github.token }}
@@ -16,10 +20,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # Go derives the version from the tag
-      - uses: actions/setup-go@v5
-        with:
-          go-version-file: go.mod
-          check-latest: true
+      - uses: ./.github/actions/go
       - run: packaging/release
       - uses: docker/setup-buildx-action@v3
       - name: Build the images
@@ -32,4 +33,4 @@ jobs:
       - name: Create a draft release
         run: |
           gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." \
-            dist/*.tar.gz dist/*.tar dist/*.deb dist/*.rpm dist/sha256sums
+            dist/*.tar.gz dist/*.tgz dist/*.tar dist/*.deb dist/*.rpm dist/sha256sums

@@ -5,9 +5,7 @@ runs:
   steps:
     - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       shell: bash
-    - uses: actions/setup-go@v5
-      with:
-        go-version-file: go.mod
+    - uses: ./.github/actions/go
     - uses: mamba-org/setup-micromamba@v2
       with:
         micromamba-binary-path: /usr/local/bin/micromamba

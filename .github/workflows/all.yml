@@ -1,0 +1,24 @@
+name: All tests
+
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_call:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  all:
+    runs-on: ubuntu-latest
+    timeout-minutes: 300
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --init # the tests create network, mount and PID namespaces
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # the compatibility checks build earlier releases
+      - uses: ./.github/actions/setup
+      - run: .ci/run all
