@@ -21,6 +21,17 @@ func TestKubernetesManifestsMatchHelmChart(t *testing.T) {
 	}
 }
 
+func TestReleasedChartHasVersionAndImageOfRelease(t *testing.T) {
+	t.Parallel()
+	m := boot(t, "archive")
+	version := strings.TrimPrefix(strings.Fields(m.run("dist/strata_linux_*/strata version"))[1], "v")
+	archive := "strata-" + version + ".tgz"
+	m.run("helm lint --strict dist/" + archive)
+	m.expect("helm show chart dist/"+archive, "\nversion: "+version)
+	m.expect("helm template dist/"+archive, "image: strata:"+strings.TrimSuffix(version, "+dirty"))
+	m.expect("cd dist; sha256sum --check sha256sums", archive+": OK")
+}
+
 func TestChartValidatesValues(t *testing.T) {
 	t.Parallel()
 	m := boot(t, "values")
@@ -49,10 +60,10 @@ func TestChartValidatesValues(t *testing.T) {
 	}
 }
 
-// testManifests upgrades an installation of release 0.3.0, whose Secrets stay as they are.
-func testManifests(t *testing.T, g *guide.Page) {
+// testManifests upgrades an installation of an earlier release, whose Secrets stay as they are.
+func testManifests(t *testing.T, g *guide.Page, from string) {
 	k := bootKubernetes(t)
-	const old = "/mnt/tools/dist-0.3.0/"
+	old := releaseDir(from)
 	k.run(old + "strata_linux_*/strata ca --member strata=strata --agent node")
 	k.apply(g.Block(t, "secret generic strata-agent"))
 	k.apply("kubectl apply -f " + old + "kubernetes")

@@ -31,7 +31,9 @@ func TestDeploymentGuide(t *testing.T) {
 func TestKubernetesGuide(t *testing.T) {
 	t.Parallel()
 	guide.Read(t, "../../docs/kubernetes.md").Check(t, scenarios{
-		"chart": testChart, "cert-manager": testCertManager, "manifests": testManifests,
+		"chart": testChart, "cert-manager": testCertManager,
+		"manifests-0.3.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.3.0") },
+		"manifests-0.4.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.4.0") },
 	}, map[string]string{
 		"kubectl delete pvc":    "requires a kubelet",
 		"ls /backups":           "requires a kubelet",

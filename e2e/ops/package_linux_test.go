@@ -5,6 +5,7 @@ package ops
 import (
 	"os/exec"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/e2e/internal/guide"
@@ -12,12 +13,13 @@ import (
 
 const (
 	// dpkg fails at a conffile prompt, because its standard input is empty.
-	installDeb    = "dpkg -i dist/*.deb"
-	installOldDeb = "dpkg -i /mnt/tools/dist-0.3.0/*.deb"
+	installDeb = "dpkg -i dist/*.deb"
 	// The machine has no rpm database that could provide /bin/sh.
-	installRPM    = "rpm -U --nodeps dist/*.rpm"
-	installOldRPM = "rpm -U --nodeps /mnt/tools/dist-0.3.0/*.rpm"
+	installRPM = "rpm -U --nodeps dist/*.rpm"
 )
+
+// releaseDir returns the directory in which .ci/packaging has built an earlier release.
+func releaseDir(version string) string { return "/mnt/tools/dist-" + version + "/" }
 
 func testPackagedCluster(t *testing.T, g *guide.Page) {
 	machines := bootNetwork(t, "one", "two", "three", "web")
@@ -118,25 +120,35 @@ func testBackupTimer(t *testing.T, g *guide.Page) {
 // local clients that existing scripts rely on.
 func TestPackageUpgradeKeepsConfigurationFiles(t *testing.T) {
 	t.Parallel()
-	for format, install := range map[string][2]string{
-		"deb": {installOldDeb, installDeb}, "rpm": {installOldRPM, installRPM},
+	for _, c := range []struct {
+		from, format, install string
+		trustsLoopback        bool
+	}{
+		{"0.3.0", "deb", installDeb, true},
+		{"0.3.0", "rpm", installRPM, true},
+		{"0.4.0", "deb", installDeb, false},
+		{"0.4.0", "rpm", installRPM, false},
 	} {
-		t.Run(format, func(t *testing.T) {
+		t.Run(c.from+"-"+c.format, func(t *testing.T) {
 			t.Parallel()
 			m := boot(t, "one")
-			m.run(install[0])
+			m.run(strings.Replace(c.install, "dist/", releaseDir(c.from), 1))
 			m.run("echo 'log-format: json' >> /etc/strata/strata.yaml; cp -a /etc/strata before")
 			m.run("systemctl enable --now strata")
 			m.await("strata set /kept yes", "")
 
-			m.run(install[1])
+			m.run(c.install)
 			m.run("diff -r before /etc/strata; systemctl is-enabled strata")
 			m.run("cmp /proc/$(systemctl show -P MainPID strata)/exe dist/strata_linux_*/strata")
 			m.await("strata get /kept", "yes")
-			m.run(asNobody + "strata backup /tmp/backup")
+			if backup := asNobody + "strata backup /tmp/backup"; c.trustsLoopback {
+				m.run(backup)
+			} else {
+				m.expectFailure(backup, "token")
+			}
 			m.expect("systemctl start strata-backup; ls /var/lib/strata-backup", ".strata")
 
-			if format == "deb" {
+			if c.format == "deb" {
 				m.run(installDeb + "; dpkg --remove strata; " + installDeb)
 				m.run("diff -r before /etc/strata")
 			} else {
