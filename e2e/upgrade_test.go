@@ -27,6 +27,7 @@ const (
 	release010 = "6992969"
 	release020 = "318f4e0"
 	release030 = "fa557438"
+	release040 = "2da7f73b"
 )
 
 // buildRelease builds an earlier release from the repository's history.

@@ -16,7 +16,8 @@ import (
 // under load. The upgrade and the downgrade use the same order, so old agents run with new members
 // and new agents with old members.
 func TestRollingUpgradeWithAgents(t *testing.T) {
-	for version, commit := range map[string]string{"0.2.0": release020, "0.3.0": release030} {
+	releases := map[string]string{"0.2.0": release020, "0.3.0": release030, "0.4.0": release040}
+	for version, commit := range releases {
 		t.Run(version, func(t *testing.T) {
 			old := buildRelease(t, commit) // before Parallel, so that no build slows down a cluster
 			t.Parallel()

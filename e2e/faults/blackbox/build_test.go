@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const previousRelease = "fa557438" // 0.3.0
+const previousRelease = "2da7f73b" // 0.4.0
 
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }
