@@ -75,6 +75,9 @@ linters:
     rules:
       - path: ^(cmd|examples|bench|e2e)/
         linters: [forbidigo]
+      # A blocked test can be stopped only with a panic.
+      - path: ^internal/testkit/faketime/
+        linters: [forbidigo]
       # An error from Close matters only after a write, where the caller joins it.
       - text: value of .*[cC]lose. is not checked
         linters: [errcheck]

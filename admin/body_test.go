@@ -8,10 +8,10 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // oneConnListener accepts the connections that are sent to conns. A nil value closes it.
@@ -36,7 +36,7 @@ func TestStalledRequestBodyClosesConnection(t *testing.T) {
 	for name, header := range map[string]string{"refused": "",
 		"read": "Strata-Confirm: restore\r\n"} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				h, err := admin.Handler(admin.Config{Status: leaderStatus,
 					Restore: func(_ context.Context, backup io.Reader) (admin.Restored, error) {
 						_, err := io.Copy(io.Discard, backup)

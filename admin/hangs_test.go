@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // timedGet sends a GET request to h and measures how long it takes.
@@ -23,7 +24,7 @@ func timedGet(h http.Handler, path string) (code int, body string, took time.Dur
 }
 
 func TestDiagnosticsRespondWhileMemberIsStalled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var hangs atomic.Pointer[chan struct{}]
 		blockIfStalled := func() {
 			if until := hangs.Load(); until != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
@@ -178,7 +179,7 @@ func TestAgentConformsToTierContract(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{
-				Bubble: synctest.Test, Base: c.base,
+				Bubble: faketime.Test, Base: c.base,
 				New: func(t *testing.T, _ int) *tiertest.Cluster {
 					backend := newCluster(t, 1)
 					backend.do(create("/config", ""))
@@ -192,7 +193,7 @@ func TestAgentConformsToTierContract(t *testing.T) {
 }
 
 func TestCachedReadsContinueWithoutMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.do(create("/config", ""), create("/config/a", "1"), create("/locks", "1"))
 		a := c.open(Config{Patience: time.Second})
@@ -245,7 +246,7 @@ func TestCachedReadsContinueWithoutMembers(t *testing.T) {
 // While members restart, reads are monotonic and never understate their staleness, and watchers
 // receive the last change.
 func TestReadsAreMonotonicAcrossFailovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(time.Millisecond, 10*time.Millisecond)
 		c.do(create("/config", ""), create("/config/n", "0"), create("/strong", "0"))

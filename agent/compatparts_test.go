@@ -3,15 +3,15 @@ package agent
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Members of release 0.3.0 cannot read several paths in one request. The separate reads must all
 // stay between the preceding and the following write.
 func TestMultiReadIsSplitForOlderMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.do(create("/a", "0"))
 		a := c.open(Config{}).Tier()

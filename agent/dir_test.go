@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -46,7 +46,7 @@ func (c *countingConn) Read(b []byte) (int, error) {
 // only the changes.
 func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.do(create("/config", ""), create("/config/a", `"1"`), create("/config/api", ""),
 			create("/locks", ""))

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -43,7 +43,7 @@ func (l *eventLog) take() (events []tiers.Event) {
 // reflects and the next event, whether a member or the cache serves it. A failover without a change
 // must fire no watch.
 func TestEventualReadsStayOrderedWithWatchEventsAcrossFailovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const path = "/services/app/value"
 		c := coordtest.NewCluster(t, 3)
 		a := c.Agent(c.AddAgent())
@@ -130,7 +130,7 @@ func TestEventualReadDuringRecoveryIsOrderedWithMissedEvents(t *testing.T) {
 }
 
 func testReadDuringRecovery(t *testing.T, outage time.Duration) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const first, second = "/services/first", "/services/second"
 		c := coordtest.NewCluster(t, 1)
 		node := c.AddAgent(func(cfg *agent.Config) { cfg.Mirror = []string{second} })

@@ -3,9 +3,9 @@ package agent
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,7 +22,7 @@ func TestReadErrReportsUnavailableWithoutMemberOrCachedData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1)
 				c.do(append([]tiers.Op{create("/config", "")}, tc.data...)...)
 				a := c.open(Config{Dir: dir, Mirror: tc.mirror})

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -39,7 +39,7 @@ func (c *cluster) checkUnavailable(a *Agent) {
 // While all members are down, a chain of relays serves cached reads, even to agents that connect
 // during the outage. Operations that need a member fail immediately.
 func TestRelaysServeCacheWhileMembersAreDown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.do(create("/config", ""), create("/config/a", ""), create("/config/a/n", "1"),
 			create("/config/b", ""), create("/locks", "1"))
@@ -98,7 +98,7 @@ func TestRelaysServeCacheWhileMembersAreDown(t *testing.T) {
 // own disk cache starts even without the relay.
 func TestRelayStartsFromDiskWithoutMembers(t *testing.T) {
 	dirs := []string{t.TempDir(), t.TempDir()}
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.do(create("/config", ""), create("/config/a", ""), create("/config/a/n", "1"),
 			create("/config/b", ""), create("/locks", "1"))

@@ -5,11 +5,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -40,7 +40,7 @@ func readTogether(t *testing.T, tier tiers.Tier, paths ...string) []tiers.PartRe
 }
 
 func TestMultiReadThroughAgentReturnsConsistentSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3)
 		member := c.Node(0).Tier()
 		putAll(t, member, tiers.OpCreate, "0", "/a", "/b", "/config", "/config/x", "/config/x/a",
@@ -77,7 +77,7 @@ func TestMultiReadThroughAgentReturnsConsistentSnapshot(t *testing.T) {
 }
 
 func TestCachedMultiReadNeedsNoMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1)
 		member := c.Node(0).Tier()
 		putAll(t, member, tiers.OpCreate, "v", "/config", "/config/x", "/config/y", "/config/z")
@@ -115,7 +115,7 @@ func TestCachedMultiReadNeedsNoMember(t *testing.T) {
 }
 
 func TestOversizedMultiReadFailsWithoutReconnect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1)
 		a := c.Agent(c.AddAgent())
 		got := readTogether(t, a.Tier(), "/", "/"+strings.Repeat("x", 16<<20))

@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
@@ -46,7 +46,7 @@ func TestAgentBehindTwoRelaysConformsToTierContract(t *testing.T) {
 	for _, base := range []string{"", "/config"} {
 		t.Run("at "+base, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{
-				Bubble: synctest.Test, Base: base,
+				Bubble: faketime.Test, Base: base,
 				New: func(t *testing.T, _ int) *tiertest.Cluster {
 					c := newCluster(t, 1)
 					c.do(create("/config", ""))
@@ -64,7 +64,7 @@ func TestAgentBehindTwoRelaysConformsToTierContract(t *testing.T) {
 }
 
 func TestRelayUsesOneFeedForAllAgents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.do(create("/config", ""), create("/config/n", "0"))
 		r := c.relay(0)
@@ -96,7 +96,7 @@ func TestRelayUsesOneFeedForAllAgents(t *testing.T) {
 // While relays and members restart, an agent keeps its session and lock, reads its own writes, and
 // receives the last change. It connects directly to a member while no relay is running.
 func TestAgentSurvivesRelayAndMemberRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(time.Millisecond, 5*time.Millisecond)
 		c.do(create("/config", ""), create("/config/n", "0"), create("/locks", ""))
@@ -174,7 +174,7 @@ func TestAgentSurvivesRelayAndMemberRestarts(t *testing.T) {
 
 // The failover must be fast enough to keep sessions alive.
 func TestAgentFailsOverFromUnresponsiveRelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.do(create("/config", ""), create("/config/n", "0"))
 		relays := []*Agent{c.relay(0), c.relay(1)}
@@ -225,7 +225,7 @@ func TestOpenRejectsInvalidListenAddress(t *testing.T) {
 
 // A relay fetches each chunk once for all its agents. Without it, they read from a member.
 func TestRelayCachesChunksForItsAgents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		c.do(create(tiers.OwnPath, ""), create(tiers.PiecesPath, ""))
 		const n = 20

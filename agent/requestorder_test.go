@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 )
@@ -128,7 +128,7 @@ type allReadonly struct{ tiers.Tier }
 func (r allReadonly) Contract(string) tiers.Contract { return r.Tier.Contract("/config") }
 
 func TestAgentReconnectsToRestartedRelayAmongDeadAddresses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		r := c.relay(0)
 		live := r.Addr().String()

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 )
@@ -274,7 +274,7 @@ func TestWatchFiresWhenDivergedCacheIsCorrected(t *testing.T) {
 
 // The member cannot confirm that it has sent its events, but the relay still sends changes.
 func TestRelayUpdateFiresOnlyChangedWatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.do(create("/config", ""), create("/config/a", "0"), create("/config/b", "0"))
 		var refuse atomic.Bool

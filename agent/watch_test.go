@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -52,7 +53,7 @@ func addWatch(t *testing.T, a *Agent, path string, scope tiers.Scope, w tiers.Wa
 func inEachTopology(t *testing.T, cfg Config, f func(*testing.T, *cluster, *Agent)) {
 	for _, topology := range []string{"direct", "relay"} {
 		t.Run(topology, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c, cfg := newCluster(t, 1), cfg
 				c.do(create("/config", ""), create("/config/a", "0"), create("/config/b", "0"),
 					create("/strong", "0"))

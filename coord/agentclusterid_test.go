@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
@@ -14,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
@@ -49,7 +49,7 @@ func startStrayCluster(t *testing.T, network *simnet.Net, host string) *Node {
 func TestAgentIgnoresOtherClusterAtCrashedMembersAddress(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		putValue(t, c.members[0].current(), "/site", "ours")
@@ -98,7 +98,7 @@ func TestAgentAdoptsRebuiltCluster(t *testing.T) {
 	t.Parallel()
 	for _, topology := range []string{"direct", "relay"} {
 		t.Run(topology, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testAdoption(t, topology == "relay") })
+			faketime.Test(t, func(t *testing.T) { testAdoption(t, topology == "relay") })
 		})
 	}
 }

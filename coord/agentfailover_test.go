@@ -3,10 +3,10 @@ package coord
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,7 +14,7 @@ import (
 // session stays detached and expires, but the agent can open a new one.
 func TestAgentSessionExpiresAfterFailoverToMemberThatLacksIt(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		c.net.SetDelay(0, 2*time.Millisecond)

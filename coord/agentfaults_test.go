@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
@@ -67,7 +67,7 @@ type agentTrial struct {
 
 // run returns the violations and the log of injected faults.
 func (x agentTrial) run(t *testing.T) (violations []string, report nemesis.Report) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		w := &agentWorkload{seed: x.seed, steady: x.steady, rec: history.New(), open: x.open}
 		if w.open == nil {
 			w.open = func(ctx context.Context, cfg agent.Config) (agentAPI, error) {

@@ -10,12 +10,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,7 +23,7 @@ import (
 // ErrNotMember.
 func TestAgentNodeSurvivesMemberRestartsAndRejectsMemberOperations(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		join := []string{"10.0.0.1:7400", "10.0.0.2:7400", "10.0.0.3:7400"}

@@ -3,11 +3,11 @@ package coord
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,7 +16,7 @@ import (
 func TestAgentNodeServesDiskCacheWithoutMembers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, nil)
 		defer c.close()
 		cfg := Config{

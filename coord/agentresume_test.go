@@ -2,9 +2,9 @@ package coord
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -12,7 +12,7 @@ import (
 // registrations, but reads of configuration fail instead of returning an older value.
 func TestOutdatedDiskCacheServesDiscoveryButNotConfig(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, nil)
 		defer c.close()
 		served := map[string]bool{"/services/a": true, "/config/a": false}

@@ -8,13 +8,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
@@ -46,7 +46,7 @@ func TestAgentsConformToTierContracts(t *testing.T) {
 		t.Run("at "+base, func(t *testing.T) {
 			t.Parallel()
 			tiertest.Run(t, tiertest.Harness{
-				Members: 3, Base: base, SessionTimeout: 4 * time.Second, Bubble: synctest.Test,
+				Members: 3, Base: base, SessionTimeout: 4 * time.Second, Bubble: faketime.Test,
 				Histories: base == "/config",
 				New: func(t *testing.T, n int) *tiertest.Cluster {
 					c := newTestCluster(t, 1, n, nil)
@@ -120,7 +120,7 @@ func (x *credentials) token(name string) agent.TLS {
 // claims. A renewed certificate takes effect without a restart.
 func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
 		c := newTestCluster(t, 1, 3, x.members())
 		defer c.close()
@@ -193,7 +193,7 @@ func TestAgentsKeepLocksAndRegistrationsAcrossMemberCrashes(t *testing.T) {
 }
 
 func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var tune func(*Config)
 		files := make([]agent.TLS, 4)
 		x := &credentials{t, newCA(t)}

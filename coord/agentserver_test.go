@@ -3,14 +3,15 @@ package coord
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // A voter that a probe has found quarantined stays in the reported list for probedQuarantineAge.
 func TestProbedQuarantineIsReportedUntilItExpires(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var p probedQuarantines
 		p.note("a")
 		p.note("b")

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,7 +24,7 @@ func TestAgentAppliesWriteExactlyOnceDespiteReusedXid(t *testing.T) {
 		for _, xid := range []tiers.RequestID{0, 1} {
 			for _, delay := range []time.Duration{5, 25, 45} {
 				t.Run(fmt.Sprintf("%s/xid %d/%d ms", from, xid, delay), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
+					faketime.Test(t, func(t *testing.T) {
 						testWriteAfterReconnect(t, from, xid, delay*time.Millisecond)
 					})
 				})
@@ -70,7 +70,7 @@ func testWriteAfterReconnect(t *testing.T, from string, xid tiers.RequestID, del
 
 func TestAgentWriteOutcomeCanBeQueriedByXid(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		ctx := t.Context()

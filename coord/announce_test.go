@@ -5,10 +5,10 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // dialCounter counts established connections.
@@ -27,7 +27,7 @@ func (d dialCounter) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 func TestLeaderlessMembersReuseConnections(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var dials atomic.Int64
 		c := newTestCluster(t, 1, 5, func(cfg *Config) {
 			cfg.Network = dialCounter{cfg.Network, &dials}

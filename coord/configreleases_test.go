@@ -7,11 +7,11 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	releases "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -33,7 +33,7 @@ func (w *commitRecorder) Notify(ev tiers.Event) {
 // at most once. Undoing the last release restores the values of the previous one.
 func TestConfigReleasesAreAtomicAcrossLeaderCrashes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 9, 3, nil)
 		defer c.close()
 		witness := c.members[2] // never crashes

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -20,7 +20,7 @@ func newMemoryTier(t *testing.T, mounts ...string) *memtier.Tier {
 
 // The customTier wrapper preserves the wrapped tier's contract, except that it replaces zxids.
 func TestCustomTierConformsToContract(t *testing.T) {
-	tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test,
+	tiertest.Run(t, tiertest.Harness{Bubble: faketime.Test,
 		New: func(t *testing.T, _ int) *tiertest.Cluster {
 			own := &customTier{Tier: newMemoryTier(t), name: "own",
 				zxid: func() tiers.Zxid { return 1 << 40 }}

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -15,7 +15,7 @@ import (
 // applied its log.
 func TestStaleBackupRequiresReplayedLog(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		putValue(t, c.members[0].current(), "/a", "1")
@@ -38,7 +38,7 @@ func TestStaleBackupRequiresReplayedLog(t *testing.T) {
 
 func TestVoterWithExpiredCertificateIsUnavailable(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
 		secure := x.members()
 		shortLived := tlsFiles(t, x.ca, certs.Holder{Name: "m3", Member: true}, 30*time.Second)

@@ -3,10 +3,10 @@ package coord
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,7 +14,7 @@ import (
 // existing and new sessions. The registrations that it accepts survive the return of the quorum.
 func TestDiscoveryIsServedWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 7, 3, nil)
 		defer c.close()
 		register := func(n *Node, path string) tiers.Lease {

@@ -3,11 +3,11 @@ package coord
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // namedWatcher is a discovery watcher and the name of its node.
@@ -21,7 +21,7 @@ type namedWatcher struct {
 // This holds on eventual and strong routes, and behind a relay.
 func TestWatchersKeepInstancesDuringPartition(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 5, 3, nil)
 		defer c.close()
 		open := func(host, listen string, members ...string) *agent.Agent {

@@ -4,16 +4,16 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestHangDetectionReportsStuckStateMachineAndDisk(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, 1, 1, nil)
 		disk := simdisk.New(1, time.Millisecond)
 		c.members[0].disk = disk

@@ -2,16 +2,16 @@ package coord
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestLaggingMemberIsNotReady(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newStoppedCluster(t, 1, 3, nil)
 		c.startAll()
 		defer c.close()

@@ -3,11 +3,11 @@ package coord
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,7 +16,7 @@ import (
 func TestLockStaysExclusiveWhenAgentFailsOverToPartitionedMember(t *testing.T) {
 	t.Parallel()
 	for _, memberSawLock := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			c := newTestCluster(t, 1, 3, nil)
 			defer c.close()
 			// The timeout leaves enough time for the failover.

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -119,7 +119,7 @@ func (x *fanoutFixture) close() {
 // many agents.
 func TestChangesReachManyAgents(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 5, nil)
 		defer c.close()
 		c.net.SetDelay(200*time.Microsecond, 2*time.Millisecond)

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,7 +20,7 @@ func TestMinorityClientIsNotifiedOfExpiryAfterHealing(t *testing.T) {
 }
 
 func testMinorityExpiry(t *testing.T, leads bool) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 11, 3, nil)
 		defer c.close()
 		isolated := slices.IndexFunc(c.members, func(m *testMember) bool { return (m.name == c.Leader()) == leads })

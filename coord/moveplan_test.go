@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/strongops"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/book"
 )
@@ -78,7 +78,7 @@ func TestRouteMoveRequiresFeatureLevel2(t *testing.T) {
 
 func TestMovePreviewListsClientsOfAllMembers(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, func(cfg *Config) {
 			if cfg.Name != "m3" {
 				cfg.Traffic, cfg.Tag = strongops.Beside(book.NewRecorder()), "app-"+cfg.Name

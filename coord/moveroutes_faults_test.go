@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -52,7 +52,7 @@ func TestMoveSurvivesFaults(t *testing.T) {
 				continue
 			}
 			t.Run(fmt.Sprint(step.name, " ", fault, " ", seed), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testMoveFault(t, seed, step.reached, fault) })
+				faketime.Test(t, func(t *testing.T) { testMoveFault(t, seed, step.reached, fault) })
 			})
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -205,7 +205,7 @@ func TestAutoNonVoterForwardsRouteMoveAndKeepsItsRegistration(t *testing.T) {
 
 func TestMoveKeepsRegistrationAndWatchesBehindRelay(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
 		defer c.close()
 		n := c.members[0].current()

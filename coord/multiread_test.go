@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strconv"
 	"testing"
-	"testing/synctest"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -57,7 +57,7 @@ func checkPartsShowOneState(t *testing.T, writer, reader tiers.Tier, first, last
 
 func TestMultiReadReturnsConsistentSnapshot(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Tag = "test" // adds the meter to the chain
 		}))

@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -25,6 +24,7 @@ import (
 	recipesteps "github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 	"github.com/strata-coord/strata/zkcompat"
@@ -68,7 +68,7 @@ type aclFixture struct {
 func withACLFixture(t *testing.T, f func(*testing.T, *aclFixture)) {
 	for _, level := range []strong.Level{1, 2} {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := &aclFixture{creds: &credentials{t, newCA(t)}}
 				secure, binary := c.creds.members(), membership.CurrentRelease()
 				binary.Newest = level

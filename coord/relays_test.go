@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -34,7 +34,7 @@ func (x *credentials) relay(c *testCluster, i int) *agent.Agent {
 // regardless of the relay's permissions. No ip ACL matches it.
 func TestRelayEnforcesEachAgentsOwnPermissions(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
 		c := newTestCluster(t, 1, 3, x.members())
 		defer c.close()

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -33,7 +33,7 @@ func TestRouteChangeDoesNotReportLiveSessionsExpired(t *testing.T) {
 		"move": moveX, "hide": {Set: moveX.Set, Hide: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testCreatesAcrossSwitch(t, change) })
+			faketime.Test(t, func(t *testing.T) { testCreatesAcrossSwitch(t, change) })
 		})
 	}
 }

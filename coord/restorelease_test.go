@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -143,7 +143,7 @@ func TestRestoreAbortedWhileWaitingForLeasesChangesNothing(t *testing.T) {
 
 func TestRestoreDoesNotWaitForVeryLongLeases(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, func(cfg *Config) { cfg.MaxSessionTimeout = time.Hour })
 		defer c.close()
 		n := c.members[0].current()

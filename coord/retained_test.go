@@ -3,10 +3,10 @@ package coord
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -14,7 +14,7 @@ import (
 // it keeps per member and since when. The registrations expire once a quorum returns.
 func TestStatusCountsRegistrationsRetainedWithoutQuorum(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 11, 3, nil)
 		defer c.close()
 		last := c.members[2].current()

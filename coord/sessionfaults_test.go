@@ -13,9 +13,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -43,7 +43,7 @@ const serviceDir = "/services/api"
 
 // run returns the violations and the log of injected faults.
 func (x sessionTrial) run(t *testing.T) (violations []string, report nemesis.Report) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, x.seed, 3, x.tune)
 		defer c.close()
 		n := nemesis.New(c, x.seed)

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -18,7 +18,7 @@ func TestConfiguredSessionTimeoutMustBeWithinClusterBounds(t *testing.T) {
 	t.Parallel()
 	const timeout = 70 * time.Second // above the default maximum
 	for _, role := range []coord.Role{coord.Voter, coord.Auto} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
 				cfg.Role, cfg.SessionTimeout, cfg.MaxSessionTimeout = role, timeout, 90*time.Second
 			}))

@@ -5,8 +5,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // Shutdown returns at its deadline even if a goroutine hangs. The directory stays locked until that
@@ -55,7 +56,7 @@ func TestShutdownReturnsDespiteHungGoroutine(t *testing.T) {
 // The shutdown status names the step that hangs.
 func TestHungShutdownStepDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := new(Node)
 		release, wrong := make(chan struct{}), errors.New("wrong")
 		n.stopping.steps.run("the disk", func() error { <-release; return wrong })

@@ -3,16 +3,16 @@ package coord
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // The smallest supported staleness bound rejects no read in a healthy cluster.
 func TestMinimumStalenessBoundAllowsHealthyReads(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, func(cfg *Config) {
 			cfg.Routes = []Route{{Prefix: "/config", Tier: TierReadonly,
 				MaxStaleness: LeastStaleness}}
@@ -32,7 +32,7 @@ func TestMinimumStalenessBoundAllowsHealthyReads(t *testing.T) {
 
 func TestTooSmallMaxStalenessIsAcceptedWithWarning(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		routes := func(bound time.Duration) []Route {
 			return []Route{{Prefix: "/config", Tier: TierReadonly, MaxStaleness: bound}}
 		}

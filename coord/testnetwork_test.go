@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -34,7 +34,7 @@ func (w *testNetwork) Net() *simnet.Net { return w.net }
 
 // withNetwork runs f on fake time.
 func withNetwork(t *testing.T, seed uint64, f func(t *testing.T, w *testNetwork)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		// memberlist does not wait for its last probe, which must time out
 		t.Cleanup(func() { <-time.After(time.Minute) })
 		w := newTestNetwork(t, seed)

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -41,7 +41,7 @@ func (x *tracer) Begin(
 // leads.
 func TestAgentWriteIsTracedToLeaderDisk(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := &tracer{steps: make(map[string]string)}
 		c := newTestCluster(t, 1, 3, func(cfg *Config) { cfg.Tracer = x })
 		defer c.close()

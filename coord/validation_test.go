@@ -9,11 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -148,7 +148,7 @@ func (w *ruleChecker) Notify(ev tiers.Event) {
 // No invalid value is committed while rules and values change concurrently and leaders crash.
 func TestRulesAreEnforcedAcrossLeaderCrashes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 7, 3, nil)
 		defer c.close()
 		c.net.SetDelay(0, 20*time.Millisecond)

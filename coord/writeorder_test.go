@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -36,7 +36,7 @@ func withOrderFixture(
 ) {
 	t.Run(fmt.Sprintf("%s/level %d", name, level), func(t *testing.T) {
 		t.Parallel()
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			old := membership.CurrentRelease()
 			old.Newest = level
 			c := &orderFixture{testCluster: newTestCluster(t, 1, 3, func(cfg *Config) {

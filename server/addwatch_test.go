@@ -3,8 +3,8 @@ package server
 import (
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -16,7 +16,7 @@ func (w *hookWatcher) Notify(tiers.Event) { w.f() }
 
 // A create has two events. The directory's watch is added between them.
 func TestAddWatchSkipsTransactionInProgress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newSimulation(t, sessionorder.Scenario{Members: 3})
 		for _, dir := range []string{"/dir", "/config/dir", "/services/dir"} {
 			add := func(path string, scope tiers.Scope, f func()) {

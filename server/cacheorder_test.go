@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
@@ -19,7 +20,7 @@ import (
 func TestAgentServesCacheOlderThanEventOnlyAfterTenSeconds(t *testing.T) {
 	for name, relays := range map[string]int{"direct": 0, "relay": 1} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testOutageAfterEvent(t, relays) })
+			faketime.Test(t, func(t *testing.T) { testOutageAfterEvent(t, relays) })
 		})
 	}
 }
@@ -58,7 +59,7 @@ func (slowWatcher) Notify(tiers.Event) { <-time.After(300 * time.Millisecond) }
 // The member has missed an eventual write, and cannot check the watch on the readonly route. A slow
 // watcher makes the client's reread arrive before the agent has finished its recovery.
 func TestFailoverToLaggingMemberCausesNoEventLoop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const path = "/services/a"
 		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1},
 			func(cfg *agent.Config) { cfg.Mirror = []string{"/config", "/services"} })
@@ -100,7 +101,7 @@ func TestWatchedReadAfterAddWatchShowsEarlierChanges(t *testing.T) {
 	for _, route := range []string{"/config", "/services"} {
 		for name, relays := range map[string]int{"direct": 0, "relay": 1} {
 			t.Run(name+route, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testWatchedReadAfterAddWatch(t, route, relays) })
+				faketime.Test(t, func(t *testing.T) { testWatchedReadAfterAddWatch(t, route, relays) })
 			})
 		}
 	}
@@ -131,7 +132,7 @@ func testWatchedReadAfterAddWatch(t *testing.T, route string, relays int) {
 // Strong and readonly routes share one order. A read that lacks a change places the new watch before
 // that change, so the client would expect events that the member never sends.
 func TestCachedReadAfterStrongAddWatchShowsEarlierChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const path = "/config/a"
 		s := newSimulation(t, sessionorder.Scenario{Members: 1, Agents: 3},
 			func(cfg *agent.Config) { cfg.Mirror = []string{"/config"} })
@@ -168,7 +169,7 @@ func TestCachedReadAfterStrongAddWatchShowsEarlierChanges(t *testing.T) {
 func TestReadAfterFailedRequestFollowsEarlierReads(t *testing.T) {
 	for name, node := range map[string]int{"member": 0, "agent": agentIndex} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testReadAfterFailedRequest(t, node) })
+			faketime.Test(t, func(t *testing.T) { testReadAfterFailedRequest(t, node) })
 		})
 	}
 }

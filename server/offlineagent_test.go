@@ -7,10 +7,10 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -66,7 +66,7 @@ func (s simulation) watchAtAgent(t *testing.T, session zkclient.Session, path st
 }
 
 func TestAgentServesDiskCacheWhileItsMemberHasNoQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newOfflineAgent(t)
 		conn := s.watchAtAgent(t, zkclient.Session{}, cachedPath)
 		s.Restart(0)
@@ -94,7 +94,7 @@ func TestAgentServesDiskCacheWhileItsMemberHasNoQuorum(t *testing.T) {
 
 // The agent waits for its lagging member to check another client's one-shot watch.
 func TestPersistentWatchCausesNoReconnectLoopWhileAgentRecovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s, connections := newOfflineAgent(t), 0
 		s.watchAtAgent(t, zkclient.Session{}, cachedPath)
 		s.Restart(0)
@@ -118,7 +118,7 @@ func TestPersistentWatchCausesNoReconnectLoopWhileAgentRecovers(t *testing.T) {
 
 // The client would otherwise restore its watches from a zxid of the previous cluster.
 func TestOfflineSessionExpiresWhenAgentSwitchesCluster(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newOfflineAgent(t)
 		session := s.watchAtAgent(t, zkclient.Session{}, cachedPath).Session()
 		for i := range 3 {
@@ -139,7 +139,7 @@ func TestOfflineSessionExpiresWhenAgentSwitchesCluster(t *testing.T) {
 
 // The client reconnects immediately, while the agent is still connecting to the new cluster.
 func TestSessionSeesNothingOfTheClusterThatReplacesItsOwn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newOfflineAgent(t)
 		conn := s.watchAtAgent(t, zkclient.Session{}, cachedPath)
 		conn.OnEvent(func(e jute.WatcherEvent) { t.Errorf("got the event %+v, want none", e) })
@@ -162,7 +162,7 @@ func TestSessionSeesNothingOfTheClusterThatReplacesItsOwn(t *testing.T) {
 
 // The session's member is down, and the remaining one cannot move the session without a quorum.
 func TestLockHolderResumesReadOnlyAfterAgentFailsOverToMinority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1})
 		<-time.After(5 * time.Second)
 		conn := s.watchAtAgent(t, zkclient.Session{AllowReadOnly: true}, "/")
@@ -198,7 +198,7 @@ func TestLockHolderResumesReadOnlyAfterAgentFailsOverToMinority(t *testing.T) {
 // The agent withholds a lock holder's cached response until a member has confirmed the lease. By
 // then, it has also found the changes that the client's watch has missed.
 func TestWithheldResponsePrecedesMissedEvent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1},
 			func(cfg *agent.Config) { cfg.Mirror = []string{"/config"} })
 		put := func(path, value string) {

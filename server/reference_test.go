@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -186,7 +187,7 @@ func renderMetrics(t *testing.T) string {
 func TestMetricsReference(t *testing.T) {
 	const file = "../docs/reference/metrics.md"
 	var want string
-	synctest.Test(t, func(t *testing.T) { want = renderMetrics(t) })
+	faketime.Test(t, func(t *testing.T) { want = renderMetrics(t) })
 	if *update {
 		if err := os.WriteFile(file, []byte(want), 0o600); err != nil {
 			t.Fatal(err)

@@ -5,9 +5,9 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -21,7 +21,7 @@ func TestRestartedMemberDoesNotReplayLogToPersistentWatch(t *testing.T) {
 
 // testLogReplay sets a persistent watch at the given node while only one restarted member runs.
 func testLogReplay(t *testing.T, node int) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1})
 		if _, err := s.Node(0).Put(t.Context(), "/old", nil); err != nil {
 			t.Fatalf("create /old: %v", err)

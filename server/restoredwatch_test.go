@@ -3,9 +3,9 @@ package server
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -14,7 +14,7 @@ import (
 // The restarted member cannot check the watch on /old without a quorum. The agent therefore restores
 // it on the first response, and learns that /old has changed before it learns that /new has.
 func TestRestoredWatchDoesNotDelayEarlierEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1})
 		s.put(t, 0, "/old", "")
 		s.put(t, 0, "/new", "")

@@ -6,12 +6,12 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/session"
@@ -24,7 +24,7 @@ var orderSearch = sessionorder.NewSearch(flag.CommandLine, 0, 1)
 // replaces the server's ZooKeeper listener with one on the simulated network.
 func TestSessionOrder(t *testing.T) {
 	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
-		synctest.Test(t, func(t *testing.T) { sessionorder.Run(t, s, newSimulation(t, s)) })
+		faketime.Test(t, func(t *testing.T) { sessionorder.Run(t, s, newSimulation(t, s)) })
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,7 +31,7 @@ func (x *slowTable) Open(
 
 // A caller that waits for another caller's Open returns when its own context ends.
 func TestSharedReturnsWhenCallerContextEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := &slowTable{ready: make(chan struct{})}
 		k := NewKeeper("the test", nil, x, slog.New(slog.DiscardHandler))
 		first := make(chan *Session, 1)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -67,7 +68,7 @@ func (x *fakeTable) Close(context.Context, tiers.Lease) *tiers.Pending {
 func runWithSession(t *testing.T, f func(t *testing.T, x *fakeTable, s *Session)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := new(fakeTable)
 		s, err := Open(t.Context(), nil, x, 10*time.Second)
 		if err != nil {

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -72,7 +72,7 @@ func TestStandingResetsWhenSessionOwnsNothing(t *testing.T) {
 
 // The context ends if the machine is suspended beyond the lease, but survives a short suspension.
 func TestSystemSleepCountsAgainstLease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var asleep time.Duration
 		x := new(fakeTable)
 		x.setSafe(time.Now().Add(10 * time.Second)) // a session without a lease is polled less often

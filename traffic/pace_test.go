@@ -2,12 +2,13 @@ package traffic
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestSamplerReturnsToFullRateAfterBurst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var p Pace
 		for range 2 {
 			for range 50_000 {

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/gate"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -108,7 +108,7 @@ func TestRateLimitDelaysWatchEvents(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				l, g := newPipeListener(), gate.New()
 				newTestServer(t, withListener(l), withGate(g))
 				noisy, other := l.connect(t), l.connect(t)

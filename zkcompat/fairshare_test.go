@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -71,7 +72,7 @@ func TestFairShareLimitsInFlightRequestsOfBusyClient(t *testing.T) {
 // reply. The limit is lifted once the other clients have been idle for a while.
 func TestFairShareLimitExpires(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const many = 100
 		l := newPipeListener()
 		ts := newTestServer(t, withListener(l))

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic/gate"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -80,7 +80,7 @@ func TestConcurrencyLimitQueuesRequestsInOrder(t *testing.T) {
 // A client keeps its session during long throttling, even if it sends no pings.
 func TestThrottledClientKeepsSession(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		ts := newTestServer(t, withListener(l), withGate(g))
 		noisy := l.connect(t)

@@ -5,9 +5,9 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -87,7 +87,7 @@ func (c connFromIP) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(
 
 func TestSessionLimitDisconnectsBeforeHandshakeTimeout(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		newTestServer(t, withListener(l), withGate(g))
 		setLimit(t, g, gate.Limit{Client: "10.0.0.0/24", Sessions: 1})
@@ -118,7 +118,7 @@ func TestSessionLimitDisconnectsBeforeHandshakeTimeout(t *testing.T) {
 // the session timeout.
 func TestWatchLimitDelaysExtraWatch(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		l, g := newPipeListener(), gate.New()
 		newTestServer(t, withListener(l), withGate(g))
 		noisy, quiet := l.connect(t), l.connect(t)

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -25,7 +25,7 @@ func (c *rawClient) sendBacklog() (requests int32) {
 // ping replies, although its own pings are queued behind the writes.
 func TestBackloggedClientReceivesKeepalives(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const timeout, duration = 4 * time.Second, time.Minute
 		l := newPipeListener()
 		ts := newTestServer(t, withListener(l))

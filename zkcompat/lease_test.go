@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
@@ -118,7 +119,7 @@ func TestEphemeralOwnerIsDisconnectedBeforeItsLeaseExpires(t *testing.T) {
 	t.Parallel()
 	for _, interval := range []time.Duration{time.Millisecond, time.Second, leaseTimeout / 3} {
 		for _, unknown := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				ts := newLeaseServer(t, "")
 				owner, reader := ts.listener.connect(t), ts.listener.connect(t)
 				owner.createEphemeral("/lock")
@@ -144,7 +145,7 @@ func TestEphemeralOwnerIsDisconnectedBeforeItsLeaseExpires(t *testing.T) {
 
 func TestBriefQuorumLossDelaysEphemeralOwnerWithoutDisconnecting(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		owner := ts.listener.connect(t)
 		owner.createEphemeral("/lock")
@@ -165,7 +166,7 @@ func TestBriefQuorumLossDelaysEphemeralOwnerWithoutDisconnecting(t *testing.T) {
 // read-only mode.
 func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		owner := ts.listener.connect(t)
 		owner.createEphemeral("/lock")
@@ -194,7 +195,7 @@ func TestUnconfirmedOwnerResumesOnlyReadOnly(t *testing.T) {
 // session's lease. The withheld reply is sent before the error.
 func TestCloseSessionReturnsConnectionLossIfLeaseIsUnconfirmed(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		owner := ts.listener.connect(t)
 		owner.createEphemeral("/lock")
@@ -213,7 +214,7 @@ func TestCloseSessionReturnsConnectionLossIfLeaseIsUnconfirmed(t *testing.T) {
 // one session timeout, and then reports the session as expired.
 func TestUnknownSessionExpiresAfterRetryingForItsTimeout(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		old := ts.listener.connect(t)
 		ts.unknown.Store(true)
@@ -231,7 +232,7 @@ func TestUnknownSessionExpiresAfterRetryingForItsTimeout(t *testing.T) {
 // The server relies on its ledger, a file that records which sessions own no ephemerals.
 func TestRestartWithoutQuorumResumesOnlySessionsWithoutEphemerals(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "ownership")
 		ts := newLeaseServer(t, file)
 		owner, reader := ts.listener.connect(t), ts.listener.connect(t)
@@ -262,7 +263,7 @@ func TestRestartWithoutQuorumResumesOnlySessionsWithoutEphemerals(t *testing.T) 
 // only in read-only mode, and its reads still require that zxid.
 func TestOfflineAgentResumesReadOnlyOwnerThatIsAhead(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, filepath.Join(t.TempDir(), "ownership"))
 		owner := ts.listener.connect(t)
 		owner.createEphemeral("/lock")

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -53,7 +54,7 @@ func TestBackloggedSessionExpiresAfterClientHostDies(t *testing.T) {
 		"rate-limited":        {n: 500, size: 1, limits: []gate.Limit{{Op: "write", Rate: 0.001}}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				const timeout = 4 * time.Second
 				l, g := newPipeListener(), gate.New()
 				ts := newTestServer(t, withListener(l), withGate(g))

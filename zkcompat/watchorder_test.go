@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/zkcompat"
@@ -14,7 +15,7 @@ import (
 
 func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier, pipes := memtier.New(memtier.Options{Contract: memtier.Full}), newPipeListener()
 		t.Cleanup(tier.Close)
 		newTestServerWithTier(t, tier, tier, withListener(pipes))
@@ -59,7 +60,7 @@ func TestPersistentWatchSkipsChangesBeforeClientZxid(t *testing.T) {
 
 // Fake time keeps the server from closing the connection before the second write arrives.
 func TestReadOnlyConnectionRejectsWritesUntilItCloses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		l := newPipeListener()
 		ts := newReadOnlyCapableServer(t, withListener(l),
 			func(c *zkcompat.Config) { c.SendOnAfter = time.Hour })

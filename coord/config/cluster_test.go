@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
@@ -13,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -31,7 +31,7 @@ const members = 3
 func onCluster(t *testing.T, routes []coord.Route, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, members, coordtest.Seed(1),
 			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Routes = routes }))
 		f(t, &cluster{

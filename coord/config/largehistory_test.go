@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
@@ -15,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -23,7 +23,7 @@ import (
 // Validators receive the value instead of its manifest.
 func TestChunksAreKeptWhileReferenced(t *testing.T) {
 	longtest.Require(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
 			c.Routes = []coord.Route{{Prefix: "/config", Tier: coord.TierReadonly, History: 2}}
 			c.CheckValues = map[string]func(string, []byte) error{

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
@@ -16,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
@@ -136,7 +136,7 @@ type configModel struct {
 }
 
 func runConfigModel(t *testing.T, seed uint64, run func(*configModel)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1, coordtest.Seed(seed))
 		m := &configModel{T: t, rand: rand.New(rand.NewPCG(seed, 1)), node: c.Node(0),
 			history: make(map[string][]modelVersion)}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -40,7 +41,7 @@ func (r reader) Tier() tiers.Tier { return r.tier }
 func withNode(t *testing.T, f func(t *testing.T, n node)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier := memtier.New(memtier.Options{})
 		defer tier.Close()
 		f(t, node{tier, synctest.Wait})

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -21,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func inBubble(t *testing.T, f func(*testing.T)) {
 	t.Parallel()
-	synctest.Test(t, f)
+	faketime.Test(t, f)
 }
 
 func must[T any](v T, err error) T {
@@ -39,7 +39,7 @@ func must[T any](v T, err error) T {
 }
 
 func TestPackageExampleCancelsLockOfIsolatedNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3)
 		held, _ := lock.New(c.Node(0), "/locks/job").Acquire(t.Context())
 		c.Isolate(0)
@@ -255,7 +255,7 @@ func TestMisuseFailsTestWithExplanation(t *testing.T) {
 func TestRandomFaultsAreReplayed(t *testing.T) {
 	schedule := func(seed uint64) string {
 		var r recorder
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			r.T = t
 			c := coordtest.NewCluster(&r, 3, coordtest.Seed(seed))
 			c.AddAgent()

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"iter"
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -15,7 +15,7 @@ type tierTree struct{ tier tiers.Tier }
 func (t tierTree) Tier() tiers.Tier { return t.tier }
 
 func TestWatchSkipsUnreadableZnodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier := memtier.New(memtier.Options{})
 		defer tier.Close()
 		apply := func(kind tiers.OpKind, path string, perms tiers.Perm) {

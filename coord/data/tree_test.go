@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -35,7 +36,7 @@ func onEachTier(t *testing.T, f func(t *testing.T, tr *tree)) {
 	for _, c := range []tiers.Contract{memtier.Full, small} {
 		t.Run(c.Tier, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				m := memtier.New(memtier.Options{Contract: c, Mounts: []string{"/mount"}})
 				defer m.Close()
 				f(t, &tree{memory: m, exposed: m, t: t})

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,7 +22,7 @@ const defaultMaxTxn = 4 << 20
 // onCluster runs f on fake time. The first three nodes are members, and the fourth is an agent.
 func onCluster(t *testing.T, f func(t *testing.T, nodes []strata.Client)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 		c.SetLatency(time.Millisecond, 3*time.Millisecond)
 		agent := c.Agent(c.AddAgent())

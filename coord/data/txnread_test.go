@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -83,7 +83,7 @@ func TestTxnReadIsAtomicWithWrite(t *testing.T) {
 
 func TestTxnRoundTripsDoNotDependOnSize(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const latency = 10 * time.Millisecond
 		c := coordtest.NewCluster(t, 3)
 		agent := c.Agent(c.AddAgent())

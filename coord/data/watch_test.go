@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -148,7 +149,7 @@ func (m *failoverTier) moveTo(t *testing.T, to tiers.Tier) {
 // that it has already reported.
 func TestWatchNeverRegressesAfterFailover(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var members [2]*tree
 		for i := range members {
 			m := memtier.New(memtier.Options{})

@@ -3,10 +3,10 @@ package discovery_test
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -16,7 +16,7 @@ type tierReader struct{ tier tiers.Tier }
 func (r tierReader) Tier() tiers.Tier { return r.tier }
 
 func TestDirectoryFollowsACLChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier := memtier.New(memtier.Options{})
 		defer tier.Close()
 		d := discovery.NewDirectory(tierReader{tier}, "/apps", 1)

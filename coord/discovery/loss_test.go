@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
@@ -15,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -44,7 +44,7 @@ type lossFixture struct {
 
 func withLossFixture(t *testing.T, dir string, test func(*testing.T, *lossFixture)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.ContainerCheckInterval, cfg.Tick = cleanInterval, time.Second
 		}))

@@ -5,18 +5,18 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Ephemeral creates are throttled whether they are sequential, concurrent or pipelined. The session
 // keeps its write order even when its member crashes, and its lock releases are not delayed.
 func TestThrottledSessionKeepsOrderAndReleasesLocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newGatedCluster(t, 3)
 		gate, noisy, quiet := c.gate, c.noisy, c.quiet
 		s, err := noisy.Session(t.Context())

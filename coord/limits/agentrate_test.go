@@ -6,17 +6,17 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // An agent that exceeds its limit is delayed, but keeps its session and ephemeral znodes.
 func TestRateLimitThrottlesOnlyMatchingAgent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newGatedCluster(t, 1)
 		gate, noisy, quiet := c.gate, c.noisy, c.quiet
 		s, err := noisy.Session(t.Context())

@@ -4,20 +4,20 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // An agent at its session limit must wait to open another session. It keeps its existing sessions
 // and locks, even when its member crashes.
 func TestSessionLimitRejectsOnlyNewSessions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newGatedCluster(t, 3)
 		gate, noisy, quiet := c.gate, c.noisy, c.quiet
 		held, err := lock.New(noisy, "/lock").Acquire(t.Context()) // opens the first session

@@ -4,10 +4,10 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -31,7 +31,7 @@ type refusingTree struct{ tier *refusingTier }
 func (t refusingTree) Tier() tiers.Tier { return t.tier }
 
 func TestFollowLoadsLimitsOnceTierBecomesAvailable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		m, g := memtier.New(memtier.Options{}), gate.New()
 		defer m.Close()
 		if err := limits.Set(t.Context(), tree{m}, limits.Limit{Tag: "x", Rate: 2}); err != nil {

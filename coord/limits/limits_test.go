@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -29,7 +30,7 @@ func names(all []limits.Limit) (s []string) {
 
 // Follow and List reflect each limit that is set, replaced, removed or expired.
 func TestFollowAndListTrackLimitChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		m := memtier.New(memtier.Options{})
 		defer m.Close()
 		c, ctx, g := tree{m}, t.Context(), gate.New()

@@ -4,16 +4,16 @@ import (
 	"errors"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
 func TestReadLimitAppliesToEachPathOfMultiRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tree, g := memtier.New(memtier.Options{}), gate.New()
 		defer tree.Close()
 		if err := g.Set([]limits.Limit{{Path: "/a", Op: gate.ReadOps, Rate: 1}}); err != nil {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/netip"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -15,7 +15,7 @@ import (
 // Pipelined writes are applied in order, at the limit's rate. A request that must not wait, such as
 // a lock release or a read, flushes the writes queued before it.
 func TestWriteQueuesThrottleInOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tree, g := memtier.New(memtier.Options{}), new(Gate)
 		defer tree.Close()
 		p := Over(tree, g, netip.MustParseAddr("10.0.0.7"), "").(*limitedTier)

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata"
@@ -16,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,7 +24,7 @@ const cleanupInterval = 2 * time.Second
 // withAgent runs f in a bubble, with one member, which has index 0, and an agent with index 1.
 func withAgent(t *testing.T, f func(t *testing.T, c *coordtest.Cluster, a strata.Client)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.ContainerCheckInterval = cleanupInterval
 		}))
@@ -155,7 +155,7 @@ func TestObserverFollowsRecreatedElection(t *testing.T) {
 
 func TestMutexExcludesWhileCleanupRacesWithContenders(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(1),
 			coordtest.Configure(func(_ int, cfg *coord.Config) {
 				cfg.ContainerCheckInterval = 15 * time.Millisecond

@@ -6,13 +6,13 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
@@ -21,7 +21,7 @@ import (
 func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *simnet.Net)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(2))
 		nodes := []*coord.Node{c.Node(0), c.Node(1), c.Node(2)}
 		// The simulator offers further faults, such as one-way partitions.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata"
@@ -12,12 +11,13 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // Instances run on three real members and an agent, on fake time.
 func TestGroupAndRoutersSurvivePartitions(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ctx, c := t.Context(), coordtest.NewCluster(t, 3, coordtest.Seed(3))
 		agent := c.AddAgent()
 		c.WaitReady()

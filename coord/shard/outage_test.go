@@ -7,12 +7,12 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // copyLog counts the copies that Replica callbacks have loaded and unloaded.
@@ -66,7 +66,7 @@ type agentGroup struct {
 }
 
 func withAgents(t *testing.T, test func(*testing.T, *agentGroup)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		test(t, &agentGroup{Cluster: coordtest.NewCluster(t, 1),
 			primaryLog: &primaryLog{t: t, latest: make(map[int]tenure)}, agents: make(map[string]int)})
 	})

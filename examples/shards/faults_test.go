@@ -11,12 +11,12 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 var (
@@ -40,7 +40,7 @@ func TestStoreLosesNoAcknowledgedWrite(t *testing.T) {
 		seed := *firstSeed + i
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { runSchedule(t, seed) })
+			faketime.Test(t, func(t *testing.T) { runSchedule(t, seed) })
 		})
 	}
 }

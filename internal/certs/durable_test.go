@@ -10,8 +10,9 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func newTestFolder(t *testing.T, lifetime time.Duration) *Folder {
@@ -81,7 +82,7 @@ func TestAddExtendsCALifetimeAndPreservesTrust(t *testing.T) {
 			}
 		}
 	}
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		f := newTestFolder(t, Year)
 		if _, _, err := f.Add(Holder{Name: "old"}, 5*Year); err != nil {
 			t.Fatal(err)

@@ -110,7 +110,8 @@ func check(f *source) (violations []string) {
 			report("imports %s: %s", p, reason)
 		}
 	}
-	if !f.test && !in(f.dir, programs...) {
+	// Package faketime can stop a blocked test only with a panic.
+	if !f.test && !in(f.dir, programs...) && !in(f.dir, "internal/testkit/faketime") {
 		f.calls(func(at token.Position, call string) {
 			switch call {
 			case "panic", "os.Exit", "log.Fatal", "log.Fatalf", "log.Fatalln", "log.Panic",

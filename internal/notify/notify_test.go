@@ -5,11 +5,11 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,7 +20,7 @@ var (
 )
 
 func TestSignalCoalescesRepeatedNotifications(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s, start := notify.NewSignal(), time.Now()
 		for range 3 {
 			s.Notify(tiers.Event{})
@@ -34,7 +34,7 @@ func TestSignalCoalescesRepeatedNotifications(t *testing.T) {
 }
 
 func TestLoopBacksOffAndWaitsForChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		loop := notify.Loop{Wake: notify.NewSignal(), Backoff: testBackoff,
 			Retryable: func(err error) bool { return errors.Is(err, errTransient) }}
 		time.AfterFunc(10*time.Second, loop.Wake.Set)
@@ -54,7 +54,7 @@ func TestLoopBacksOffAndWaitsForChanges(t *testing.T) {
 }
 
 func TestLoopStopsWhenDoneOrCanceled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		cause := errors.New("shutdown")
 		for _, tc := range []struct {
 			done      bool

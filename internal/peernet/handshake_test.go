@@ -11,7 +11,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func key(b byte, size int) []byte { return bytes.Repeat([]byte{b}, size) }
@@ -234,7 +235,7 @@ func TestUnansweredHandshakeEndsOnCancelOrTimeout(t *testing.T) {
 	if err := <-running; !errors.Is(err, context.Canceled) {
 		t.Errorf("Dial() = %v, want Canceled", err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		a, b := net.Pipe()
 		go io.Copy(io.Discard, b)
 		defer a.Close()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -66,7 +67,7 @@ func assertDial(t *testing.T, p *peernet.Port, name string, want error) {
 }
 
 func TestDialMemberVerifiesBothEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n, a, b := simnet.New(1), &fakeVerifier{name: "a"}, &fakeVerifier{name: "b"}
 		p := openVerified(t, n, "10.0.0.1", a)
 		openVerified(t, n, "10.0.0.2", b)
@@ -91,7 +92,7 @@ func TestDialMemberVerifiesBothEnds(t *testing.T) {
 }
 
 func TestDialMemberProbesLegacyPeerUntilItIsUpgraded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n, a, b := simnet.New(1), &fakeVerifier{name: "a"}, &fakeVerifier{name: "b"}
 		p, legacy := openVerified(t, n, "10.0.0.1", a), openVerified(t, n, "10.0.0.2", nil)
 		a.probe = func() (peernet.Identity, error) { return b.Identity(), nil }
@@ -113,7 +114,7 @@ func TestDialMemberProbesLegacyPeerUntilItIsUpgraded(t *testing.T) {
 // A peer of an old release is identified by a separate probe. If another process takes over its
 // address during the probe, that process must not receive the stream.
 func TestLegacyStreamDoesNotReachNextOwnerOfAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n, a := simnet.New(1), &fakeVerifier{name: "a"}
 		p, previous := openVerified(t, n, "10.0.0.1", a), openVerified(t, n, "10.0.0.2", nil)
 		a.probe = func() (peernet.Identity, error) {
@@ -133,7 +134,7 @@ func TestLegacyStreamDoesNotReachNextOwnerOfAddress(t *testing.T) {
 }
 
 func TestReverifyClosesRejectedStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n, b := simnet.New(1), &fakeVerifier{name: "b"}
 		p := openVerified(t, n, "10.0.0.1", &fakeVerifier{name: "a"})
 		q := openVerified(t, n, "10.0.0.2", b)
@@ -152,7 +153,7 @@ func TestReverifyClosesRejectedStreams(t *testing.T) {
 }
 
 func TestMalformedIdentityRequestIsDropped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		openVerified(t, n, "10.0.0.2", &fakeVerifier{name: "b"})
 		for name, request := range map[string]string{

@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -180,7 +181,7 @@ func TestOneWayMessagesKeepOrderAndCoalesceWhileDialing(t *testing.T) {
 // Post sends a one-way message, and returns false unless the client is connected. A connection
 // reset calls Client.Lost.
 func TestPostNeedsConnectionAndReportsItsLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		p, q := open(t, n.Host("10.0.0.1"), "10.0.0.1:1"), open(t, n.Host("10.0.0.2"), "10.0.0.2:1")
 		var received []string
@@ -218,7 +219,7 @@ func TestPostNeedsConnectionAndReportsItsLoss(t *testing.T) {
 }
 
 func TestOrderedCallsRunInOrderWhileUnorderedCallBlocks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		n.SetDelay(time.Millisecond, 5*time.Millisecond)
 		p, q := open(t, n.Host("10.0.0.1"), "10.0.0.1:1"), open(t, n.Host("10.0.0.2"), "10.0.0.2:1")
@@ -265,7 +266,7 @@ func TestOrderedCallsRunInOrderWhileUnorderedCallBlocks(t *testing.T) {
 // A reply of an Idle method is sent with the next ordinary reply, when the batch is full, or after
 // a delay.
 func TestIdleRepliesAreBatched(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const idle, prompt = 1, 2
 		n := simnet.New(1)
 		p, q := open(t, n.Host("10.0.0.1"), "10.0.0.1:1"), open(t, n.Host("10.0.0.2"), "10.0.0.2:1")
@@ -313,7 +314,7 @@ func TestIdleRepliesAreBatched(t *testing.T) {
 }
 
 func TestBrokenConnectionFailsPendingCallsAndRedials(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		p, q := open(t, n.Host("10.0.0.1"), "10.0.0.1:1"), open(t, n.Host("10.0.0.2"), "10.0.0.2:1")
 		stall := make(chan struct{})

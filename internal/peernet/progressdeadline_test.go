@@ -6,10 +6,10 @@ import (
 	"net"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -47,7 +47,7 @@ func TestProgressDeadlineFailsOnlyStalledTransfers(t *testing.T) {
 		{"no reply", 1 << 30, time.Hour, false},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				host := simnet.New(1).Host("10.0.0.1")
 				l, err := host.Listen("10.0.0.1:1")
 				if err != nil {

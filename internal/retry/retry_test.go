@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestSleepEndsAtDurationOrCancellation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		cause, start := errors.New("shutdown"), time.Now()
 		ctx, cancel := context.WithTimeoutCause(t.Context(), 3*time.Second, cause)
 		defer cancel()
@@ -65,7 +65,7 @@ func TestBackoffJitterStaysWithinBounds(t *testing.T) {
 func TestDoRetriesOnlyTransientErrors(t *testing.T) {
 	transient, fatal := errors.New("transient"), errors.New("fatal")
 	retryable := func(err error) bool { return errors.Is(err, transient) }
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		for _, last := range []error{nil, fatal} {
 			results, start := []error{transient, transient, last}, time.Now()
 			err := retry.Do(t.Context(), retryable, func() error {

@@ -3,9 +3,9 @@ package strongops
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/book"
 )
@@ -13,7 +13,7 @@ import (
 func all(string) bool { return true }
 
 func TestRecorderGroupsRequestsByPathAndExpiresThem(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r := Beside(book.NewRecorder())
 		for _, path := range []string{"/a/b/c/1", "/a/b/c/2"} {
 			r.Record(&traffic.Request{For: 2, Op: "setData", Path: path, Conditional: true})

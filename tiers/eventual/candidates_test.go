@@ -6,9 +6,9 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -63,7 +63,7 @@ func TestCloseSessionKeepsRecreatedEphemeral(t *testing.T) {
 	const standby, owner = 1, 2
 	for name, partitioned := range map[string]bool{"connected": false, "partitioned": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				a, b := c.members[0], c.members[1]
 				b.do(t, standby, open(time.Hour))
@@ -95,7 +95,7 @@ func TestCloseSessionKeepsRecreatedEphemeral(t *testing.T) {
 // Two sessions create the same path during a partition. The later znode is visible after healing,
 // and the earlier one reappears when the later one's session closes.
 func TestHiddenEphemeralReappearsWhenWinnerCloses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		c.net.Partition([]string{a.ip}, []string{b.ip, c.members[2].ip})
@@ -144,7 +144,7 @@ func TestHiddenEphemeralReappearsWhenWinnerCloses(t *testing.T) {
 // If several sessions have created one path concurrently, only one record is visible. A delete
 // removes the hidden records as well.
 func TestDeleteRemovesAllCandidates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
 		c.net.Partition([]string{a.ip}, []string{b.ip})
@@ -178,7 +178,7 @@ func TestDeleteRemovesAllCandidates(t *testing.T) {
 // Zxids and Cversion converge on all members, never decrease, and survive a full restart and
 // tombstone expiry.
 func TestStatsConvergeAndNeverDecrease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, withDataDirs(t), func(c *Config) { c.TombstoneAge = time.Minute })
 		paths := []string{"/services", "/services/p", "/services/p/0", "/services/p/1", "/services/p/2"}
 		last := make(map[string]tiers.Stat)

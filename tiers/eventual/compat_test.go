@@ -2,9 +2,9 @@ package eventual
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -12,7 +12,7 @@ import (
 
 // A member of release 0.3.0 would otherwise never receive the deletion.
 func TestSyncIsRefusedToOldReleaseThatMissedDroppedTombstone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, func(c *Config) { c.DropTombstones = func() bool { return true } })
 		m := c.members[0]
 		// from030 returns a message of release 0.3.0 with the given version vector.

@@ -3,16 +3,16 @@ package eventual
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // A joining member is complete only once it has fetched the existing records. A member without
 // reachable peers is complete within discoveryTimeout.
 func TestCompleteWaitsForInitialSync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a := c.members[0]
 		const records = 3000
@@ -47,7 +47,7 @@ func TestCompleteWaitsForInitialSync(t *testing.T) {
 // A joining member fetches all records from a peer that then leaves. The only other peer has
 // exited, but gossip still lists it as alive, as after a scale-down.
 func TestInitialSyncCompletesEvenIfSourceMemberLeaves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, func(cfg *Config) { cfg.ProbeInterval = time.Hour })
 		c.stop(c.members[1])
 		source, joiner := c.members[0], &member{name: "m3", ip: "10.0.0.3"}

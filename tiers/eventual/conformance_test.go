@@ -2,14 +2,14 @@ package eventual
 
 import (
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
 
 func TestEventualTierConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
-		Members: 3, Bubble: synctest.Test, Base: "/services",
+		Members: 3, Bubble: faketime.Test, Base: "/services",
 		New: func(t *testing.T, n int) *tiertest.Cluster {
 			c := newCluster(t, n, withMemberNumbers)
 			x := &tiertest.Cluster{

@@ -5,17 +5,17 @@ import (
 	"log/slog"
 	"net"
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // memberlist calls its delegates with its locks held, so a delegate that blocks or calls memberlist
 // would deadlock. Here there is no memberlist, and no goroutine consumes the notifications.
 func TestDelegatesNeitherBlockNorCallMemberlist(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // synctest detects a blocked delegate
+	faketime.Test(t, func(t *testing.T) { // synctest detects a blocked delegate
 		tier := &Tier{cfg: Config{Name: "m1", Meta: []byte("voter")},
 			log: slog.New(slog.DiscardHandler), origin: crdt.Origin{Name: "m1", Incarnation: 1}}
 		g, err := newGossip(tier)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/freespace"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -37,7 +38,7 @@ func TestJournalRecoversFromNearlyFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	var other atomic.Int64
 	disk := tinyDisk(dir, 160<<20, &other) // the reserve is 40 MiB
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		m := crdt.New()
 		j, err := openJournal(dir, m, disk, nil, testLogger())
 		if err != nil {
@@ -88,7 +89,7 @@ func TestJournalRecoversFromNearlyFullDisk(t *testing.T) {
 }
 
 func TestNearlyFullDiskRejectsLargeWritesFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var free atomic.Int64
 		dir := t.TempDir()
 		c := newCluster(t, 1, func(cfg *Config) {

@@ -6,15 +6,15 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 func TestEphemeralCreationAndDeletionReachAllMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		events := make(chan tiers.Event, 10)
@@ -58,7 +58,7 @@ func (w watcher) Notify(e tiers.Event) { w <- e }
 // Both sides accept reads and writes during a partition that outlasts memberlist's record of dead
 // nodes, and converge after it heals.
 func TestMembersConvergeAfterLongPartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		a.do(t, 1, open(time.Hour))
@@ -90,7 +90,7 @@ func TestMembersConvergeAfterLongPartition(t *testing.T) {
 // A dead member's ephemerals are removed after the session timeout, but only by members that can
 // reach a majority.
 func TestEphemeralsOfDeadMemberExpireOnlyWithMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		const timeout = 10 * time.Second
@@ -120,7 +120,7 @@ func TestEphemeralsOfDeadMemberExpireOnlyWithMajority(t *testing.T) {
 }
 
 func TestSessionKeepsEphemeralsAfterMovingToAnotherMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		a.do(t, 1, open(10*time.Second))
@@ -145,7 +145,7 @@ func TestSessionKeepsEphemeralsAfterMovingToAnotherMember(t *testing.T) {
 // Znodes survive a restart of the only member. A torn journal tail is dropped, and any other
 // corruption makes Open fail.
 func TestRestartRecoversZnodesFromJournal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		m := c.members[0]
 		c.stop(m)
@@ -216,7 +216,7 @@ func TestRestartRecoversZnodesFromJournal(t *testing.T) {
 }
 
 func TestConcurrentWritesConvergeDespitePacketLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(time.Millisecond, 40*time.Millisecond)
 		c.net.SetLoss(0.2)

@@ -2,9 +2,9 @@ package eventual
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -13,7 +13,7 @@ import (
 // The feed reports both changes. A restarted member must not accept a feed position from its
 // previous run.
 func TestFeedReportsHiddenAndRestoredInstances(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		a.do(t, 0, create("/services/api", tiers.Persistent))

@@ -7,13 +7,13 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/vmihailenco/msgpack/v5"
 	"go.uber.org/goleak"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -30,7 +30,7 @@ func (m *member) memberInfo(name string) (x Member) {
 }
 
 func TestMembersReportsIdentityAndMetadata(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		m := b.memberInfo("m1")
@@ -57,7 +57,7 @@ func TestMembersReportsIdentityAndMetadata(t *testing.T) {
 
 // A member that leaves gracefully no longer counts toward the majority; one that crashes does.
 func TestMembersThatLeftDoNotCountTowardMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		b.do(t, id, open(10*time.Second))
@@ -98,7 +98,7 @@ func TestMembersThatLeftDoNotCountTowardMajority(t *testing.T) {
 }
 
 func TestMemberRejoinsWithNewAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		c.stop(b)
@@ -118,7 +118,7 @@ func TestMemberRejoinsWithNewAddress(t *testing.T) {
 
 // Restarted members find each other through the peer addresses stored on disk.
 func TestRejoinWithoutSeeds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir()} // removed after the members have stopped
 		c := newCluster(t, 2)
 		for i, m := range c.members {
@@ -144,7 +144,7 @@ func TestRejoinWithoutSeeds(t *testing.T) {
 
 // A dead member is forgotten after TombstoneAge, or when Forget is called.
 func TestDeadMembersAreForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const age = 10 * time.Minute
 		c := newCluster(t, 4, func(c *Config) { c.TombstoneAge = age })
 		a := c.members[3]
@@ -175,7 +175,7 @@ func TestDeadMembersAreForgotten(t *testing.T) {
 // A returning member receives all records in messages of bounded size. Records that overflow the
 // outbox are delivered too.
 func TestLargeBacklogIsReplicated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
 		c.stop(b)
@@ -208,7 +208,7 @@ func TestLargeBacklogIsReplicated(t *testing.T) {
 }
 
 func TestStalenessTracksReachablePeers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a := c.members[0]
 		staleness := func() time.Duration {
@@ -243,7 +243,7 @@ func TestStalenessTracksReachablePeers(t *testing.T) {
 
 // A write lost with its connection is resent without waiting for another write or for anti-entropy.
 func TestWriteIsResentAfterConnectionReset(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, func(c *Config) { c.SyncInterval = time.Hour })
 		a, b := c.members[0], c.members[1]
 		<-time.After(time.Minute)
@@ -259,7 +259,7 @@ func TestWriteIsResentAfterConnectionReset(t *testing.T) {
 }
 
 func TestDeltasWithWrongLabelOrEncodingAreRejected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.members[0].tier.replicator
 		x := sampleMessage()
@@ -334,7 +334,7 @@ func TestRepeatedOpenAndCloseLeaksNoGoroutines(t *testing.T) {
 // Three rolling restarts rotate the gossip key without splitting the cluster. A member with no key
 // or a wrong key can neither join nor be discovered.
 func TestKeyRotationKeepsClusterConnectedAndExcludesOutsiders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 		old, next := key(1), key(2)
 		keys := peernet.Keys{old}
@@ -392,7 +392,7 @@ func forgedAlive(t *testing.T, name string, ip net.IP) []byte {
 
 func TestUnencryptedPacketIsAcceptedOnlyWithoutKeys(t *testing.T) {
 	for _, keys := range []peernet.Keys{nil, {bytes.Repeat([]byte{1}, 16)}} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			c := newCluster(t, 2, func(c *Config) { c.Keys = keys })
 			from, err := c.net.Host("10.0.1.1").ListenPacket("10.0.1.1:7400")
 			if err != nil {
@@ -416,7 +416,7 @@ func TestUnencryptedPacketIsAcceptedOnlyWithoutKeys(t *testing.T) {
 // A superseded record is kept for its child list count and resembles a tombstone. It must not
 // trigger delete and create events for a znode that only moved to another member.
 func TestHostChangeFiresNoWatchEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
 		a.do(t, id, open(time.Hour))

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -57,7 +58,7 @@ func (d *fakeRegister) set(f func()) {
 // withRegister runs f with a cluster of n members that share a fakeRegister.
 func withRegister(t *testing.T, n int, f func(t *testing.T, c *cluster, d *fakeRegister)) {
 	disks := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		d := &fakeRegister{lives: make(map[tiers.SessionID]Life)}
 		f(t, newCluster(t, n, func(cfg *Config) {
 			cfg.Register, cfg.Expire, cfg.Dir = d, false, filepath.Join(disks, cfg.Name)
@@ -242,7 +243,7 @@ func TestSuspendedSessionRegainsEphemerals(t *testing.T) {
 // member that owns the session according to the Register adopts all its ephemerals.
 func TestSessionOwnerAdoptsEphemeralsCreatedAcrossPartition(t *testing.T) {
 	registers := make(map[string]*fakeRegister)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, func(cfg *Config) {
 			registers[cfg.Name] = &fakeRegister{lives: map[tiers.SessionID]Life{id: LifeLive}}
 			cfg.Register, cfg.Expire = registers[cfg.Name], false
@@ -277,7 +278,7 @@ func TestSessionOwnerAdoptsEphemeralsCreatedAcrossPartition(t *testing.T) {
 // that receives its heartbeats hosts its ephemerals, regardless of timestamps.
 func TestSessionMovesToMemberWithSlowClockWithoutQuorum(t *testing.T) {
 	registers := make(map[string]*fakeRegister)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, func(cfg *Config) {
 			registers[cfg.Name] = &fakeRegister{noQuorum: true}
 			cfg.Register, cfg.Expire = registers[cfg.Name], false
@@ -362,7 +363,7 @@ func TestSuspensionDoesNotDeleteEphemeralsOfLiveSession(t *testing.T) {
 // In an even split, the half with the first member by name removes the other half's ephemerals. The
 // other half keeps all ephemerals.
 func TestEvenSplitIsDecidedByFirstMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4)
 		a, b, x, y := c.members[0], c.members[1], c.members[2], c.members[3]
 		for i, m := range []*member{a, y} {

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/freespace"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
@@ -67,7 +68,7 @@ func load(t *testing.T, dir string) *crdt.Map {
 
 func TestJournalPersistsMissedRecordsAfterDiskRecovers(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		m := crdt.New()
 		j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
 		if err != nil {
@@ -102,7 +103,7 @@ func TestJournalPersistsMissedRecordsAfterDiskRecovers(t *testing.T) {
 
 func TestJournalCompactionDropsSupersededRecords(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		m := crdt.New()
 		j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
 		if err != nil {

@@ -3,12 +3,13 @@ package eventual
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestLeaveSucceedsDespiteUnresponsivePeer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(cfg *Config) { cfg.ProbeInterval = time.Hour })
 		leaver, observer := c.members[0], c.members[1]
 		c.net.Partition([]string{leaver.ip, observer.ip}, []string{c.members[2].ip})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -27,7 +28,7 @@ func (c deadlineHook) Deadline() (time.Time, bool) {
 // memberlist panics if Leave is called after Shutdown. The hook starts Close at the last moment
 // before the call, when the timeout is computed.
 func TestCloseDuringLeaveDoesNotPanic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier := newCluster(t, 2).members[0].tier
 		var closing sync.WaitGroup
 		defer closing.Wait()
@@ -46,7 +47,7 @@ func TestCloseDuringLeaveDoesNotPanic(t *testing.T) {
 }
 
 func TestConcurrentLeaveSetMetaAndCloseReturn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier := newCluster(t, 3).members[0].tier
 		var calls sync.WaitGroup
 		for _, call := range []func() error{
@@ -71,7 +72,7 @@ func TestConcurrentLeaveSetMetaAndCloseReturn(t *testing.T) {
 }
 
 func TestSetMetaAndJoinFailAfterLeave(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		tier := c.members[0].tier
 		if err := tier.Leave(t.Context()); err != nil {
@@ -92,7 +93,7 @@ func TestSetMetaAndJoinFailAfterLeave(t *testing.T) {
 }
 
 func TestGossipCallsFailAfterClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		tier := c.members[0].tier
 		c.stop(c.members[0])
@@ -113,7 +114,7 @@ func TestGossipCallsFailAfterClose(t *testing.T) {
 func TestRestartedMemberOverridesHigherIncarnation(t *testing.T) {
 	for _, downtime := range []time.Duration{0, 15 * time.Second, 2 * time.Minute} {
 		t.Run(fmt.Sprint("down for ", downtime), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				m := c.members[0]
 				for i := range 20 { // each update increments the incarnation number
@@ -140,7 +141,7 @@ func TestRestartedMemberOverridesHigherIncarnation(t *testing.T) {
 // memberlist processes packets before Create has recorded the local member. An announcement from
 // the member's previous run could then replace that record (hashicorp/memberlist 180).
 func TestTransportDeliversNoPacketBeforeStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const addr = "10.0.0.1:7400"
 		port, err := peernet.Open(simnet.New(1).Host("10.0.0.1"), addr, peernet.Options{})
 		if err != nil {
@@ -170,7 +171,7 @@ func TestTransportDeliversNoPacketBeforeStart(t *testing.T) {
 // memberlist's queue can drop a broadcast (hashicorp/memberlist 263 and 324). The periodic exchange
 // of the full member list must deliver the update instead.
 func TestMetadataArrivesWithoutBroadcast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		// Without probes, a suspicion cannot cause another announcement.
 		c := newCluster(t, 3, func(cfg *Config) { cfg.ProbeInterval = time.Hour })
 		m := c.members[0]

@@ -3,16 +3,16 @@ package eventual
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestWritesReachFiftyMembersQuickly(t *testing.T) {
 	longtest.Require(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const n = 50
 		c := newCluster(t, n)
 		<-time.After(10 * time.Second)

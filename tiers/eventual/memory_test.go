@@ -9,10 +9,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -37,7 +37,7 @@ func TestLongAbsenceDoesNotResurrectDeletedZnodes(t *testing.T) {
 	for name, stop := range map[string]bool{"stopped": true, "partitioned": false} {
 		t.Run(name, func(t *testing.T) {
 			disks := withDataDirs(t)
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 4, disks, func(c *Config) { c.TombstoneAge = age })
 				a, writer, absent := c.members[0], c.members[1], c.members[3]
 				for i := range 20 {
@@ -89,7 +89,7 @@ func TestLongAbsenceDoesNotResurrectDeletedZnodes(t *testing.T) {
 
 func TestRestartDoesNotRestoreEphemeralsOfDeadMember(t *testing.T) {
 	disks := withDataDirs(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, disks)
 		b, crashed := c.members[1], c.members[2]
 		crashed.do(t, id, open(30*time.Second))
@@ -116,7 +116,7 @@ func TestRestartDoesNotRestoreEphemeralsOfDeadMember(t *testing.T) {
 // One member's clock is five years fast. Its peers log its name, do not adopt its time, and can
 // still update and delete its znodes.
 func TestRecordsFromFutureClockAreTolerated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var logged bytes.Buffer
 		c := newCluster(t, 2, func(c *Config) { c.TombstoneAge = 10 * time.Minute })
 		a, b := c.members[0], c.members[1]
@@ -198,7 +198,7 @@ func (c countingNetwork) Dial(ctx context.Context, addr string) (net.Conn, error
 // member downloads only the changes.
 func TestRecordsAreFetchedOnce(t *testing.T) {
 	disks := withDataDirs(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 6, disks)
 		a, joiner := c.members[0], c.members[5]
 		c.stop(joiner)

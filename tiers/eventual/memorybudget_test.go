@@ -4,14 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestFullMemoryBudgetRejectsOnlyWritesThatAddData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		budget := membudget.New("one", 8<<20) // a budget of 1 MiB
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Memory = budget })
 		try := func(op tiers.Op, size int) error {

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -15,7 +15,7 @@ import (
 // than the TTL. This holds when the responsible member is down and after a full restart.
 func TestContainersAndTTLZnodesAreReaped(t *testing.T) {
 	disks := withDataDirs(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, disks)
 		a, b := c.members[0], c.members[1]
 		ttl := create("/services/ttl", tiers.PersistentTTL)
@@ -59,7 +59,7 @@ func TestContainersAndTTLZnodesAreReaped(t *testing.T) {
 // ACLs are enforced on other members, attached to events, and kept across restarts.
 func TestACLsAreReplicatedAndPersisted(t *testing.T) {
 	disks := withDataDirs(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, disks)
 		a, b := c.members[0], c.members[1]
 		bob := []tiers.Identity{{Scheme: "digest", ID: "bob:x"}}
@@ -92,7 +92,7 @@ func TestACLsAreReplicatedAndPersisted(t *testing.T) {
 // Servers filter events by their ACL, so an open one would disclose the znode's name.
 func TestDeletionEventCarriesLastACL(t *testing.T) {
 	disks := withDataDirs(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, disks)
 		op := create("/services/secret", tiers.Persistent)
 		op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "bob:x"}}}
@@ -115,7 +115,7 @@ func TestDeletionEventCarriesLastACL(t *testing.T) {
 }
 
 func TestSequenceRestartsForNewParentAndWrapsAround(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withMemberNumbers)
 		m := c.members[0]
 		next := func() string {

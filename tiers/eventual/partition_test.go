@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -17,7 +17,7 @@ import (
 // A client updates its ephemeral during a partition and then moves to the other side, which lacks
 // the update. The update survives, and no member that had it reverts to older data.
 func TestUpdateSurvivesSessionMoveAcrossPartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		a.do(t, id, open(time.Hour))
@@ -114,7 +114,7 @@ func TestChildListStatsAreUniqueWhileSessionsExpire(t *testing.T) {
 
 // The new member needs several messages to catch up, while another member keeps writing.
 func TestChildListStatConvergesOnJoiningMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a := c.members[0]
 		c.net.SetDelay(5*time.Millisecond, 10*time.Millisecond)
@@ -147,7 +147,7 @@ func (m *member) advanceClock(d time.Duration) {
 // different zxids, even while the hybrid clock is ahead of the wall clock.
 func TestZxidsAreNotReusedAfterCrash(t *testing.T) {
 	disks := withDataDirs(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, disks)
 		a, b := c.members[0], c.members[1]
 		seen := make(childListHistory)
@@ -189,7 +189,7 @@ func TestZxidsAreNotReusedAfterCrash(t *testing.T) {
 // Two members update one znode concurrently while the hybrid clock is ahead of the wall clock. The
 // watcher on the losing member is also notified of the winning update.
 func TestConcurrentSetDataNotifiesWatchersOfWinner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		a.advanceClock(30 * time.Second)
@@ -218,7 +218,7 @@ func TestConcurrentSetDataNotifiesWatchersOfWinner(t *testing.T) {
 // A child list change counts toward Cversion even if its record is superseded.
 func TestCversionSurvivesRestart(t *testing.T) {
 	disks := withDataDirs(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, disks)
 		a := c.members[0]
 		lives := crdt.Record{Path: "/services/e", Epoch: 9, Clock: 9,

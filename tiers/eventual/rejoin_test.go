@@ -4,12 +4,13 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestUnresponsiveSeedsDoNotDelayJoin(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		live := c.members[0].ip + ":7400"
 		c.options = append(c.options, func(cfg *Config) {

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,7 +36,7 @@ func (m *member) createSequential(
 }
 
 func TestSequenceNumbersAreUniqueAcrossMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3, withMemberNumbers)
 		m := c.members
 		m[0].do(t, 0, create("/services/q", tiers.Persistent))
@@ -79,7 +79,7 @@ func TestSequenceNumbersAreUniqueAcrossMembers(t *testing.T) {
 
 // A number is never reused after a restart, even if its znode was deleted.
 func TestSequenceNumbersAreNotReusedAfterRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c := newCluster(t, 1, withMemberNumbers, func(cfg *Config) { cfg.Dir = dir })
 		m := c.members[0]
@@ -150,7 +150,7 @@ func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 }
 
 func TestSequentialCreateRequiresValidMemberNumber(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var number uint32
 		c := newCluster(t, 1, func(cfg *Config) {
 			cfg.Number = func() (uint32, bool) { return number, number != 0 }

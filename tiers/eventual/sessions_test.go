@@ -3,9 +3,9 @@ package eventual
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -26,7 +26,7 @@ func (m *member) record(path string) (r crdt.Record) {
 // A client moves to the other side of a partition. Its previous host expires the session later, so
 // that tombstone has the higher clock, but the new host's records win.
 func TestNewHostWinsOverLaterExpiryOnPreviousHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		a.do(t, id, open(10*time.Second))
@@ -74,7 +74,7 @@ func TestNewHostWinsOverLaterExpiryOnPreviousHost(t *testing.T) {
 func TestLateRecordsFollowSessionState(t *testing.T) {
 	for name, end := range map[string]bool{"live": false, "ended": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				a, b := c.members[0], c.members[1]
 				a.do(t, id, open(time.Hour))
@@ -103,7 +103,7 @@ func TestLateRecordsFollowSessionState(t *testing.T) {
 // After a member restarts, its previous ephemerals expire after the session timeout unless their
 // sessions reconnect.
 func TestRestartedHostExpiresSessionsThatDoNotReconnect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		const timeout = 20 * time.Second
@@ -137,7 +137,7 @@ func TestRestartedHostExpiresSessionsThatDoNotReconnect(t *testing.T) {
 }
 
 func TestReconnectedHostRestoresItsEphemerals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
 		a.do(t, id, open(5*time.Second))
@@ -187,7 +187,7 @@ func TestReconnectedHostRestoresItsEphemerals(t *testing.T) {
 
 // The update comes from a partitioned member that has not received the session's close.
 func TestSetDataDoesNotResurrectEphemeralOfClosedSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, x := c.members[0], c.members[2]
 		a.do(t, id, open(time.Hour))
@@ -215,7 +215,7 @@ func TestSetDataDoesNotResurrectEphemeralOfClosedSession(t *testing.T) {
 
 func TestMovedAndClosedSessionsLeaveNoState(t *testing.T) {
 	longtest.Require(t)
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2)
 		a, b := c.members[0], c.members[1]
 		for i := range 20 {
@@ -246,7 +246,7 @@ func TestMovedAndClosedSessionsLeaveNoState(t *testing.T) {
 // A client moves across a partition from a member whose clock is fast. The member that receives its
 // heartbeats becomes the host of its ephemeral.
 func TestSessionMovesFromMemberWithFastClock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		a, b := c.members[0], c.members[1]
 		c.net.Partition([]string{a.ip}, []string{b.ip, c.members[2].ip})

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -97,7 +97,7 @@ func TestDeletedZnodeDoesNotReappearInLaggingCache(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				tier, up := newCacheBeforeCreate(t)
 				observe(t, tier, up.tree)
 				for range 40 {
@@ -115,7 +115,7 @@ func TestDeletedZnodeDoesNotReappearInLaggingCache(t *testing.T) {
 
 // The read starts while the result of the delete is being recorded, or afterwards.
 func TestSessionReadsParentAfterDeleteOfUncachedChild(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier, up := newCacheBeforeCreate(t)
 		id := tiers.SessionID(1)
 		read := func() {

@@ -3,16 +3,16 @@ package mirror
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Downstream clients may be allowed to read znodes that ACLs hide from this cache. A cache that
 // lacks such znodes serves no feeds and accepts no watches that would miss them.
 func TestCacheWithHiddenZnodesRefusesFeedsAndWatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		web, db := tiers.Identity{Scheme: "x509", ID: "CN=web"},
 			tiers.Identity{Scheme: "x509", ID: "CN=db"}
@@ -82,7 +82,7 @@ func TestCacheWithHiddenZnodesRefusesFeedsAndWatches(t *testing.T) {
 
 // With Config.Own, a read without a caller uses the identity of the cache.
 func TestReadWithoutCallerUsesCacheIdentity(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		web := tiers.Identity{Scheme: "x509", ID: "CN=web"}
 		op := create("/a/web")

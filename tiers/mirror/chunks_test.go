@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -28,7 +28,7 @@ func (s *slowChunkTier) Read(context.Context, tiers.Query) (tiers.View, error) {
 
 func TestChunkCacheCoalescesReadsAndEvicts(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := new(slowChunkTier)
 		m := New(Config{})
 		defer m.Close()

@@ -2,14 +2,14 @@ package mirror
 
 import (
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // A read can find the cache of a whole route just before that is dropped for being too large.
 func TestPathIsCachedWhenRouteIsDroppedConcurrently(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		contract := memtier.Full
 		contract.Tier, contract.Linearizable = "readonly", false
 		tree := memtier.New(memtier.Options{Contract: contract})

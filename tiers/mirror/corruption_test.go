@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,7 +37,7 @@ func (x *lossyFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 }
 
 func TestCacheRepairsItselfAfterLostChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		r := rand.New(rand.NewPCG(1, 1))
 		m := New(Config{Source: &lossySource{s.tree, 3}})

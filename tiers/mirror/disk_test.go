@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -115,7 +116,7 @@ func get(t *testing.T, tier *Tier, path string) (string, time.Duration) {
 // and fetches only the changes after reconnecting.
 func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		up := newFlakyUpstream(t, "one")
 		up.do(t, create("/a"), create("/a/x"), set("/a/x", "1"), create("/b"))
 		for i := range 500 {
@@ -172,7 +173,7 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 // State persisted for another identity or cluster is not served, even if all versions match.
 func TestDiskCacheIsScopedToClusterAndIdentity(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		one, two := newFlakyUpstream(t, "one"), newFlakyUpstream(t, "two")
 		for up, data := range map[*flakyUpstream]string{one: "1", two: "2"} {
 			up.do(t, create("/a"), create("/a/x"), set("/a/x", data))
@@ -217,7 +218,7 @@ func TestDiskCacheIsScopedToClusterAndIdentity(t *testing.T) {
 // An unchanged cache is not rewritten, and a constantly changing one is saved periodically.
 func TestDiskWritesAreSkippedWhenIdleAndThrottledWhenBusy(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		up := newFlakyUpstream(t, "one")
 		up.do(t, create("/a"), create("/a/x"))
 		tier, stop := startTier(t, up, dir, "web")

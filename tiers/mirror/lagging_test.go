@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -59,7 +60,7 @@ func TestCacheDoesNotRegressOnLaggingSource(t *testing.T) {
 		{remove("/a/x"), remove("/a")},
 	} {
 		for _, replicated := range []bool{true, false} {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				var c switchableSource
 				do := func(i int, ops ...tiers.Op) {
 					t.Helper()
@@ -117,7 +118,7 @@ func TestCacheDoesNotRegressOnLaggingSource(t *testing.T) {
 // A missing root looks the same before its creation and after its deletion, so equal empty states
 // do not prove that the new source has caught up.
 func TestEmptyCacheDoesNotReplayEventsFromLaggingSource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var c switchableSource
 		do := func(i int, op tiers.Op) {
 			t.Helper()
@@ -164,7 +165,7 @@ func (a *splitSource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 
 // A nested cache takes over only once it has every change that the outer cache has exposed.
 func TestNestedCacheWaitsForLaggingSource(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var a splitSource
 		for i := range a.rest.trees {
 			a.rest.trees[i] = memtier.New(memtier.Options{})
@@ -212,7 +213,7 @@ func TestNestedCacheWaitsForLaggingSource(t *testing.T) {
 
 func TestNestedCacheIgnoresDiskStateOlderThanOuterCache(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		up := newFlakyUpstream(t, "one")
 		up.do(t, create("/a"), create("/a/b"), set("/a/b", "old"))
 		start := func(source tiers.Feeder) (m *Mirror, stop func()) {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -185,7 +186,7 @@ func (f gatedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 }
 
 func TestWatchEventsAreDerivedFromCoalescedChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		source := &gatedSource{Feeder: s.tree}
 		m := New(Config{Source: source})
@@ -236,7 +237,7 @@ func TestWatchEventsAreDerivedFromCoalescedChanges(t *testing.T) {
 }
 
 func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		for _, op := range []tiers.Op{create("/a/b"), create("/a/c"), create("/a/c/d"),
 			set("/a/b", "1")} {
@@ -296,7 +297,7 @@ func TestReadHitsOnlyWhenCacheMatchesTree(t *testing.T) {
 }
 
 func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		m := New(Config{Source: s.tree})
 		defer m.Close()
@@ -337,7 +338,7 @@ func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
 // Idle caches are evicted unless they are watched or pinned. A subtree that exceeds the capacity is
 // not cached.
 func TestIdleAndOversizedCachesAreEvicted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)
 		for _, path := range []string{"/a/kept", "/a/used", "/a/watched", "/a/large", "/a/idle"} {
 			if _, err := s.do(create(path), set(path, path)); err != nil {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -49,7 +49,7 @@ func (f *stallingFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 func TestCacheOlderThanWriteIsServedOnlyAfterFailoverHasFailed(t *testing.T) {
 	for name, write := range map[string]tiers.Op{"cached path": set("/a", "new"), "other path": create("/b")} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { testOutageAfterWrite(t, write) })
+			faketime.Test(t, func(t *testing.T) { testOutageAfterWrite(t, write) })
 		})
 	}
 }

@@ -3,15 +3,15 @@ package mirror
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 func TestNestedCachesDeliverEachEventOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		local := memtier.Full
 		local.Tier, local.Linearizable = "readonly", false
 		tree := memtier.New(memtier.Options{Contract: local})

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -29,7 +29,7 @@ func (s *divergedSource) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 // The replicas have different data under the same Stat. The relay reloads its cache, and forwards
 // the correction to an agent that has not been notified of the quarantine.
 func TestQuarantineReplacesDivergedData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		replica := func(data string) *gatedSource {
 			s := newRecordedTree(t)
 			if _, err := s.do(set("/a", data)); err != nil {

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -43,7 +44,7 @@ func TestRejectedReadIsServedFromCacheInRequestOrder(t *testing.T) {
 		"later read of another tree":  {later: "/services"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				tree := memtier.New(memtier.Options{})
 				defer tree.Close()
 				txn := tiers.Txn{Ops: []tiers.Op{create("/config")}}

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -44,7 +44,7 @@ func TestMirrorConformsToTierContract(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{
-				Bubble: synctest.Test,
+				Bubble: faketime.Test,
 				New: func(t *testing.T, _ int) *tiertest.Cluster {
 					tree := memtier.New(memtier.Options{Contract: local})
 					sessions := memtier.NewSessions(tree, time.Second, time.Minute)
@@ -98,7 +98,7 @@ func (l delayedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 // than readBarrierTimeout, the read fails.
 func TestReadWaitsForWatchEvent(t *testing.T) {
 	for _, by := range []time.Duration{2 * time.Second, 15 * time.Second} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			local := memtier.Full
 			local.Tier, local.Linearizable = "readonly", false
 			tree := memtier.New(memtier.Options{Contract: local})
@@ -137,7 +137,7 @@ func TestReadWaitsForWatchEvent(t *testing.T) {
 // The time that an upstream response waits for watch events counts toward its staleness.
 func TestStalenessIncludesBarrierWait(t *testing.T) {
 	for _, bound := range []time.Duration{0, 100 * time.Millisecond} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			local := memtier.Full
 			local.Tier, local.Linearizable, local.MaxStaleness = "readonly", false, bound
 			tree := memtier.New(memtier.Options{Contract: local})
@@ -173,7 +173,7 @@ func TestStalenessIncludesBarrierWait(t *testing.T) {
 }
 
 func TestBadVersionIsReturnedAfterWatchEvent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		local := memtier.Full
 		local.Tier, local.Linearizable = "readonly", false
 		tree := memtier.New(memtier.Options{Contract: local})

@@ -4,13 +4,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // A client can watch and read one znode of a large directory without caching the directory.
 func TestUncachedViewWatchesWithoutCaching(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		local := memtier.Full
 		local.Tier, local.Linearizable = "eventual", false
 		tree := memtier.New(memtier.Options{Contract: local})

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/readonly"
 	"github.com/strata-coord/strata/tiers/tiertest"
@@ -118,7 +119,7 @@ var readers = map[string]func(*testing.T, tiers.Tier, tiers.Query) (tiers.View, 
 	"Follow": follow}
 
 func TestReadsAreLocalAndReportStaleness(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{})
 		z := c.write(t, create("/x", "old"))
@@ -183,7 +184,7 @@ func (r *recorder) Notify(ev tiers.Event) {
 }
 
 func TestReadsFailBeyondMaxStaleness(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{MaxStaleness: 10 * time.Second})
 		if got := tier.Contract("/x"); got.Tier != "readonly" || got.Linearizable ||
@@ -230,7 +231,7 @@ func TestReadsFailBeyondMaxStaleness(t *testing.T) {
 }
 
 func TestReadWaitsForAtLeastZxid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{})
 		c.write(t, create("/x", "old"))
@@ -292,7 +293,7 @@ func (w currentReplica) WaitZxid(ctx context.Context, z tiers.Zxid) error {
 func TestReadonlyTierConformsToTierContract(t *testing.T) {
 	for name, routed := range map[string]bool{"Standalone": false, "Routed": true} {
 		t.Run(name, func(t *testing.T) {
-			tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test, Base: "/config",
+			tiertest.Run(t, tiertest.Harness{Bubble: faketime.Test, Base: "/config",
 				Histories: true, New: func(t *testing.T, _ int) *tiertest.Cluster {
 					strong := memtier.New(memtier.Options{Mounts: []string{"/config"}, Histories: 10})
 					t.Cleanup(strong.Close)
@@ -386,7 +387,7 @@ func TestOwningTierCanFollowReadonlyRead(t *testing.T) {
 
 // Queueing time counts toward staleness, since the age of the result is otherwise unknown.
 func TestFollowFailsAfterWaitingBeyondMaxStaleness(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		strong := memtier.New(memtier.Options{})
 		defer strong.Close()
 		tier := readonly.New(currentReplica{strong}, strong,
@@ -439,7 +440,7 @@ func TestReadonlyRouteSharesTreeWithStrongRoute(t *testing.T) {
 }
 
 func TestLaggingReplicaDoesNotRejectValidWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{})
 		c.write(t, create("/old", ""))
@@ -459,7 +460,7 @@ func TestLaggingReplicaDoesNotRejectValidWrites(t *testing.T) {
 }
 
 func TestRestoringWatchRequiresClientZxidButIgnoresMaxStaleness(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFakeReplica(t)
 		tier := readonly.New(c, c.leader, readonly.Options{MaxStaleness: time.Second})
 		applied := c.write(t, create("/x", "1"))

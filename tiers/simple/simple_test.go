@@ -3,8 +3,8 @@ package simple_test
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/simple"
 	"github.com/strata-coord/strata/tiers/tiertest"
@@ -60,7 +60,7 @@ func TestSimpleTierConformsToTierContract(t *testing.T) {
 			cluster := func(t *testing.T, _ int) *tiertest.Cluster {
 				return &tiertest.Cluster{Members: []tiertest.Member{{Tier: make(t)}}}
 			}
-			tiertest.Run(t, tiertest.Harness{Bubble: synctest.Test, Base: base, New: cluster})
+			tiertest.Run(t, tiertest.Harness{Bubble: faketime.Test, Base: base, New: cluster})
 		})
 	}
 	run("Standalone", "", func(t *testing.T) tiers.Tier { return open(t, "/", newFaultyStore()) })

@@ -2,13 +2,14 @@ package strong
 
 import (
 	"testing"
-	"testing/synctest"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestCandidatesAtOneAddressDoNotShareAVote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		voter := c.members[2]
@@ -40,7 +41,7 @@ func TestCandidatesAtOneAddressDoNotShareAVote(t *testing.T) {
 }
 
 func TestMemberRejectsTermAndPreVoteRequestsUntilAdmitted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 2, func(cfg *Config) { cfg.Guard = true })
 		peer := c.members[0].tier.peers.Get(c.members[1].name)
 		for _, admitted := range []bool{false, true} {

@@ -3,11 +3,11 @@ package strong
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -21,7 +21,7 @@ func (c *cluster) wipe(m *member) {
 // restarts under the same name, it must not help the third member, which lacks the write, to win an
 // election.
 func TestWipedVoterCannotVoteUntilReadmitted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		wiped := make(map[string]byte)
 		c := tunedCluster(t, 3, func(cfg *Config) {
 			cfg.Guard = true
@@ -94,7 +94,7 @@ func TestWipedVoterCannotVoteUntilReadmitted(t *testing.T) {
 
 // A new member remains a non-voter until it has caught up, so that it cannot stall the quorum.
 func TestAddPromotesMemberOnlyAfterCatchUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 4)
 		joining := c.members[3]
 		var voters []Server

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,7 +24,7 @@ func backupOf(t *testing.T, tier *Tier) []byte {
 }
 
 func TestReadBackupVerifiesBackup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		tier := c.members[0].tier
@@ -69,7 +70,7 @@ func TestReadBackupVerifiesBackup(t *testing.T) {
 
 // A backup waits for a snapshot in progress. A canceled or failed backup does not block later ones.
 func TestBackupWaitsForSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		tier := c.members[0].tier
@@ -130,7 +131,7 @@ func FuzzReadBackup(f *testing.F) {
 
 // When a Raft snapshot becomes due, the unread part of a backup is spooled to a file.
 func TestSlowBackupReaderDoesNotBlockSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c := tunedCluster(t, 1, func(cfg *Config) { cfg.Dir = dir })
 		c.form()

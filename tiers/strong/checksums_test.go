@@ -17,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -25,7 +26,7 @@ import (
 // runChecksumCluster runs test on fake time, with a cluster of n voters that has the znode /a.
 func runChecksumCluster(t *testing.T, n int, test func(*testing.T, *cluster, *member)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, n)
 		c.form()
 		leader := c.leader("")

@@ -2,8 +2,8 @@ package strong
 
 import (
 	"testing"
-	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -39,7 +39,7 @@ func conformance(
 
 func TestStrongTierConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
-		Members: 3, Bubble: synctest.Test, Histories: true,
+		Members: 3, Bubble: faketime.Test, Histories: true,
 		New: conformance(func(s *Tier) tiers.Tier { return s }, nil),
 	})
 }
@@ -47,7 +47,7 @@ func TestStrongTierConformsToTierContract(t *testing.T) {
 // All guarantees, including session order, also hold when writes queue in the backlog.
 func TestConformanceWithBacklog(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
-		Members: 3, Bubble: synctest.Test, Histories: true,
+		Members: 3, Bubble: faketime.Test, Histories: true,
 		New: conformance(func(s *Tier) tiers.Tier { return s }, forceBacklog),
 	})
 }

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"testing"
 	"testing/cryptotest"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
@@ -106,7 +106,7 @@ func runConsensusSeed(
 		result.report += "Goroutines:\n" + string(stacks[:runtime.Stack(stacks, true)])
 	}()
 	pprof.Do(t.Context(), pprof.Labels("seed", fmt.Sprint(seed)), func(context.Context) {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			x := newConsensusRun(t, seed)
 			if prepare != nil {
 				prepare(x.cluster)

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
@@ -15,7 +15,7 @@ import (
 
 // runWithSimDisks runs f on a formed cluster of members with simulated disks, on fake time.
 func runWithSimDisks(t *testing.T, size int, tune func(*Config), f func(t *testing.T, c *faultCluster)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, size, tune)
 		defer c.stop()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -5,11 +5,11 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -85,7 +85,7 @@ func TestFailoverTakesOneFastElection(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, test.members)
 				c.net.SetDelay(100*time.Microsecond, time.Millisecond)
 				c.form()
@@ -136,7 +136,7 @@ func TestPartitionedFollowerDoesNotDeposeLeader(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				c.form()
 				leader := c.leader("")
@@ -163,7 +163,7 @@ func TestPartitionedFollowerDoesNotDeposeLeader(t *testing.T) {
 // A hung leader is replaced just as quickly if the previous leader has only just resumed.
 func TestConsecutiveHungLeadersAreReplacedQuickly(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(100*time.Microsecond, time.Millisecond)
 		c.form()
@@ -213,7 +213,7 @@ func TestConsecutiveHungLeadersAreReplacedQuickly(t *testing.T) {
 // time. A healthy leader stays, and a hung one is replaced.
 func TestFailureTimeoutAdaptsToWANLatency(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.net.SetDelay(18*time.Millisecond, 40*time.Millisecond)
 		c.form()
@@ -330,7 +330,7 @@ func TestDetectorReportsLeaderFailure(t *testing.T) {
 // A member that restarts after a minute of downtime counts toward the quorum within 500 ms.
 func TestRestartedMemberRejoinsQuorumQuickly(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -356,7 +356,7 @@ func TestRestartedMemberRejoinsQuorumQuickly(t *testing.T) {
 func TestElectionSucceedsOnSlowDisks(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		for _, m := range c.members {
 			c.stop(m)

@@ -13,11 +13,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
@@ -241,7 +241,7 @@ type trial struct {
 }
 
 func (x trial) run(t *testing.T) (o outcome) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		begun := time.Now()
 		c := newFaultCluster(t, x.seed, x.size, x.tune)
 		defer c.stop()

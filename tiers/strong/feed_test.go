@@ -8,9 +8,9 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
@@ -116,7 +116,7 @@ func runFeedScenario(t *testing.T, seed uint64, inject func(*Tier)) (violations 
 func TestFeedsStayConsistentUnderPartitions(t *testing.T) {
 	longtest.Require(t)
 	for seed := range uint64(3) {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			for _, w := range runFeedScenario(t, seed, nil) {
 				t.Errorf("seed %d: %s", seed, w)
 			}
@@ -140,7 +140,7 @@ func TestInjectedBugsInFeedAreDetected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			found := false
 			for seed := uint64(0); seed < 5 && !found; seed++ {
-				synctest.Test(t, func(t *testing.T) {
+				faketime.Test(t, func(t *testing.T) {
 					found = len(runFeedScenario(t, seed, func(x *Tier) {
 						x.feeds.feeder.Close()
 						x.feeds.feeder = feed.New(inject(x))
@@ -155,7 +155,7 @@ func TestInjectedBugsInFeedAreDetected(t *testing.T) {
 }
 
 func TestFeedSendsDifferencesAfterRestore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		m := c.members[0]

@@ -3,17 +3,18 @@ package strong
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // A member's own snapshot holds the last committed configuration, which may not be its latest, so
 // it must not affect session timing. An installed snapshot must, because the voters may have
 // changed.
 func TestOnlyInstalledSnapshotsUpdateSessionVoters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 5, snapshotOften)
 		defer c.stop()
 		if err := c.form(t.Context()); err != nil {

@@ -3,8 +3,9 @@ package strong
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // idleCluster returns three members that have been idle for two seconds.
@@ -19,7 +20,7 @@ func idleCluster(t *testing.T) *cluster {
 // Every message wakes up two processes, so messages determine the CPU cost of an idle cluster.
 func TestIdleClusterStaysWithinMessageBudget(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		// Per second, a follower answers 13 heartbeats, 3 empty appends and up to 5 term checks. It
 		// sends up to 5 ReadIndex requests and about 7 probes.
 		const seconds, budget = 20, 36
@@ -58,7 +59,7 @@ func TestIdleFailoverIsFast(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			for step := range time.Duration(9) {
 				phase := step * 23 * time.Millisecond
-				synctest.Test(t, func(t *testing.T) {
+				faketime.Test(t, func(t *testing.T) {
 					c := idleCluster(t)
 					<-time.After(phase)
 					leader, begin := c.leader(""), time.Now()
@@ -80,7 +81,7 @@ func TestIdleFailoverIsFast(t *testing.T) {
 // An idle leader survives a pause that is shorter than the timeout less one Raft heartbeat.
 func TestIdleLeaderSurvivesShortPauses(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := idleCluster(t)
 		leader, before := c.leader(""), c.maxTerm()
 		for range 20 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
@@ -20,7 +21,7 @@ import (
 func TestFollowerCatchesUpAfterCrashDuringSnapshotInstall(t *testing.T) {
 	for _, divergent := range []int{3, 40} { // the log ends before or after the snapshot
 		t.Run(fmt.Sprintf("%d divergent entries", divergent), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { crashDuringSnapshotInstall(t, divergent) })
+			faketime.Test(t, func(t *testing.T) { crashDuringSnapshotInstall(t, divergent) })
 		})
 	}
 }
@@ -84,7 +85,7 @@ func crashDuringSnapshotInstall(t *testing.T, divergent int) {
 }
 
 func TestFollowerCatchesUpIfSnapshotEndsAtItsLastConflictingEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 3, func(c *Config) {
 			c.tune = func(rc *raft.Config) { rc.TrailingLogs = 1 }
 		})
@@ -129,7 +130,7 @@ func TestFollowerCatchesUpIfSnapshotEndsAtItsLastConflictingEntry(t *testing.T) 
 // A voter installs a snapshot that has a later term but a lower index than its own stale log. It
 // must not vote for a candidate that has only that stale log.
 func TestVoterComparesCandidateWithInstalledSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		voter := c.leader("")

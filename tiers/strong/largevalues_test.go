@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -108,7 +108,7 @@ func (c *cluster) limitBandwidth(to string, rate int) {
 func TestMemberCatchesUpOverSlowLink(t *testing.T) {
 	for _, snapshot := range []bool{false, true} {
 		t.Run(fmt.Sprintf("snapshot=%v", snapshot), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				c.limitBandwidth("10.0.0.3", 2<<20)
 				c.form()
@@ -161,7 +161,7 @@ func TestLargeValuesCauseNoElection(t *testing.T) {
 	longtest.Require(t)
 	for _, slow := range []string{"network", "disk"} {
 		t.Run(slow, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := tunedCluster(t, 3, func(cfg *Config) { cfg.MaxTxn = 32 << 20 })
 				if slow == "network" {
 					c.limitBandwidth("10.0.0.", 10<<20)
@@ -196,7 +196,7 @@ func TestLargeValuesCauseNoElection(t *testing.T) {
 
 // An entry that the log could not read back is rejected, regardless of MaxTxn.
 func TestEntriesAboveLogLimitAreRejected(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 1, func(cfg *Config) { cfg.MaxTxn = 256 << 20 })
 		c.form()
 		m := c.members[0]

@@ -5,16 +5,16 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // A cluster starts at the feature level of its first member, and only the leader raises it. A
 // backup from a higher level cannot be restored, because some members may be unable to read it.
 func TestFeatureLevelGatesRestoreAndSettings(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		old, later := newCluster(t, 3), newCluster(t, 1)
 		old.form()
 		later.members[0].tier.BeginAt(NewestLevel, nil)
@@ -57,7 +57,7 @@ func TestFeatureLevelGatesRestoreAndSettings(t *testing.T) {
 // A member whose binary is too old for the feature level halts without losing data, and resumes
 // after an upgrade.
 func TestOutdatedMemberHaltsUntilUpgraded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		old := true
 		c := tunedCluster(t, 3, func(cfg *Config) { cfg.firstRelease = old && cfg.Name == "m3" })
 		c.form()

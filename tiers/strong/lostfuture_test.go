@@ -3,14 +3,15 @@ package strong
 import (
 	"reflect"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // Raft abandons some futures when it shuts down. Each would leak a goroutine unless it is bound to
 // the shutdown channel.
 func TestFuturesAreBoundToRaftShutdown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		tier := c.members[0].tier

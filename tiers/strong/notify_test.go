@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,7 +36,7 @@ func FuzzNotification(f *testing.F) {
 // A new leader commits its configuration. Reads on followers must not wait for CommitTimeout to
 // learn of that commit.
 func TestReadsResumePromptlyAfterFailover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		old := c.leader("")

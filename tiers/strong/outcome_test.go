@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -38,7 +38,7 @@ func outcomeAt(t *testing.T, m *member, id tiers.WriteID, settle bool) tiers.Out
 }
 
 func TestOutcomeSurvivesElectionsAndRestarts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -108,7 +108,7 @@ func TestOutcomeSurvivesElectionsAndRestarts(t *testing.T) {
 // A write that was rejected because it could not be sent is never applied, and its ID is not
 // reused.
 func TestUnsentWriteIsNeverApplied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -143,7 +143,7 @@ func TestUnknownOutcomesResolveUnderFaults(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				c.net.SetDelay(100*time.Microsecond, 5*time.Millisecond)
 				c.form()

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -74,7 +74,7 @@ func (c *cluster) overload() (stop func() (bytes int)) {
 // Under overload, lock and session operations stay fast, small writes overtake large ones, and the
 // large ones still make progress.
 func TestUrgentWritesStayFastUnderOverload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		stop := c.overload()
 		time.Sleep(4 * time.Second) // the members measure the log's throughput
@@ -111,7 +111,7 @@ func TestUrgentWritesStayFastUnderOverload(t *testing.T) {
 // Under overload, sessionless writes that would wait too long are rejected with a retry delay, so
 // every write gets a timely response.
 func TestSessionlessWritesAreThrottledUnderOverload(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		m := c.others(c.leader(""))[0]
 		m.do(t, 0, create("/x", "", tiers.Persistent))
@@ -161,7 +161,7 @@ func TestSessionlessWritesAreThrottledUnderOverload(t *testing.T) {
 // A write that is canceled in the backlog is never applied, and its error reports that. The
 // session's earlier and later writes are applied.
 func TestWriteCanceledInBacklogIsNotApplied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		m := c.members[0]
 		id, _ := tiers.NewSessionID(1, 1, 1)
@@ -198,7 +198,7 @@ func TestWriteCanceledInBacklogIsNotApplied(t *testing.T) {
 }
 
 func TestUrgentClassifiesTransactions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		m := c.members[0]

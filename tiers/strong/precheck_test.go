@@ -7,17 +7,17 @@ import (
 	"math/rand/v2"
 	"reflect"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // withFollower runs f with a follower of a three-member cluster and a session that it hosts.
 func withFollower(t *testing.T, f func(t *testing.T, c *cluster, m *member, id tiers.SessionID)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		m := c.others(c.leader(""))[0]

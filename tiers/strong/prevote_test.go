@@ -5,12 +5,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
 )
 
 // A voter learns of a new leader from Raft before its detector's next tick.
 func TestVoterDoesNotReportNewLeaderAsFailed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		voter := c.others(c.leader(""))[0].tier.elections
@@ -28,7 +29,7 @@ func TestVoterDoesNotReportNewLeaderAsFailed(t *testing.T) {
 }
 
 func TestPreVoteIsAbandonedIfLeaderAppears(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		follower, term := c.others(c.leader(""))[0].tier.elections, c.maxTerm()

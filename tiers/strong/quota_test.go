@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -46,7 +47,7 @@ func (m *member) limit(t *testing.T, path, limits string) {
 
 // The leader's EnforceQuota setting applies to writes through every member.
 func TestQuotaIsEnforcedByTheLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		enforced := "m1"
 		c := tunedCluster(t, 3, func(cfg *Config) { cfg.EnforceQuota = cfg.Name == enforced })
 		c.form()
@@ -84,7 +85,7 @@ func TestQuotaIsEnforcedByTheLeader(t *testing.T) {
 }
 
 func TestLeaderLogsExceededQuotaOncePerMinute(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		logs := map[string]*logBuffer{"m1": {}, "m2": {}, "m3": {}}
 		c := tunedCluster(
 			t, 3,

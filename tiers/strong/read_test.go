@@ -5,12 +5,13 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // A read that waits for a zxid must fail once the member can no longer reach that zxid.
 func TestReadAtLeastFailsWhenMemberCannotCatchUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		m := c.others(c.leader(""))[0]
@@ -49,7 +50,7 @@ func TestReadAtLeastFailsWhenMemberCannotCatchUp(t *testing.T) {
 }
 
 func TestLeaderReportsNoLastContact(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		old := c.leader("")

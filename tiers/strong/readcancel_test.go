@@ -5,9 +5,9 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -41,7 +41,7 @@ func TestCanceledReadSetsNoWatch(t *testing.T) {
 	}
 	for name, overloaded := range map[string]bool{"outbox": false, "backlog": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := slowCluster(t, logSpeed)
 				m := c.members[0]
 				id, _ := tiers.NewSessionID(1, 1, 1)

@@ -3,9 +3,9 @@ package strong
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,7 +36,7 @@ func local(path string) tiers.Query {
 func TestIsolatedMemberEntersAndLeavesReadOnlyMode(t *testing.T) {
 	for name, ofLeader := range map[string]bool{"Leader": true, "Follower": false} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 3)
 				c.form()
 				isolated := c.leader("")
@@ -114,7 +114,7 @@ func TestIsolatedMemberEntersAndLeavesReadOnlyMode(t *testing.T) {
 // A read that follows a write in flight when read-only mode begins waits for that write, but not
 // for a quorum of its own.
 func TestReadOnlyReadWaitsOnlyForPrecedingWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		isolated := c.others(c.leader(""))[0]
@@ -147,7 +147,7 @@ func TestReadOnlyReadWaitsOnlyForPrecedingWrite(t *testing.T) {
 }
 
 func TestElectionsDoNotTriggerReadOnlyMode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		c.form()
 		began := make(map[string]<-chan struct{})
@@ -203,7 +203,7 @@ func TestSilenceTimerDiscountsProcessPauses(t *testing.T) {
 // When read-only mode ends, the member sends its sessions' heartbeats without waiting for the next
 // batch.
 func TestHeartbeatsAreSentWhenReadOnlyModeEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		isolated := c.others(c.leader(""))[0]

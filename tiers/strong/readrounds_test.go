@@ -10,13 +10,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // A ReadIndex request that carries a voter's current term confirms the leader's term, provided that
 // the two members form a quorum.
 func TestReadIndexRequestConfirmsLeaderTerm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -53,7 +54,7 @@ func TestReadIndexRequestConfirmsLeaderTerm(t *testing.T) {
 
 // Two of five members are not a quorum, even if one of them is the leader.
 func TestMinorityWithLeaderServesNoReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 5)
 		c.form()
 		old := c.leader("")
@@ -82,7 +83,7 @@ func TestMinorityWithLeaderServesNoReads(t *testing.T) {
 
 // Concurrent reads share ReadIndex rounds, and each still observes all earlier acknowledged writes.
 func TestConcurrentReadsObserveAcknowledgedWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		c.members[0].do(t, 0, create("/x", "0", tiers.Persistent))
@@ -102,7 +103,7 @@ func TestConcurrentReadsObserveAcknowledgedWrites(t *testing.T) {
 }
 
 func TestReadWaitsForPendingWritesOfSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		for n, m := range c.members {
@@ -126,7 +127,7 @@ func TestReadWaitsForPendingWritesOfSession(t *testing.T) {
 }
 
 func TestBlockedReadReturnsOnCancelOrClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		m := c.others(c.leader(""))[0]
@@ -172,7 +173,7 @@ func TestBlockedReadReturnsOnCancelOrClose(t *testing.T) {
 
 // A read waits at most about Config.Patience for its index to be applied.
 func TestReadTimesOutIfIndexIsNeverApplied(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		tier := c.members[0].tier

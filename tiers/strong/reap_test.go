@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -35,7 +35,7 @@ func (m *member) has(t *testing.T, path string) bool {
 }
 
 func TestReaperDeletesContainersAndTTLZnodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const interval = 50 * time.Millisecond
 		c := tunedCluster(t, 3, func(cfg *Config) { cfg.ReapInterval = interval })
 		c.form()
@@ -85,7 +85,7 @@ func TestReaperDeletesContainersAndTTLZnodes(t *testing.T) {
 }
 
 func TestReaperIsRateLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 1, func(cfg *Config) { cfg.ReapInterval = time.Second })
 		c.form()
 		m := c.members[0]

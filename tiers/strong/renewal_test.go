@@ -2,9 +2,9 @@ package strong
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -35,7 +35,7 @@ func sessionAtFollower(
 // A confirmed renewal must hold, even if the leader had already decided to expire the session and
 // is still writing that entry to a slow disk.
 func TestPendingExpiryDoesNotBreakConfirmedRenewal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const id, timeout = tiers.SessionID(5), 2 * time.Second
 		c, leader, host := sessionAtFollower(t, id, timeout)
 		defer c.stop()
@@ -97,7 +97,7 @@ func TestQuorumRecordsRenewalTimeWithoutRoundingDown(t *testing.T) {
 
 // The next leader renews a session whose expiry was proposed but never committed.
 func TestRenewalsResumeAfterUncommittedExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
 		if err := c.form(t.Context()); err != nil {
@@ -139,7 +139,7 @@ func TestRenewalsResumeAfterUncommittedExpiry(t *testing.T) {
 
 // A host that has not yet applied a session's expiry must not obtain a renewal for it.
 func TestExpiredSessionIsNotRenewedAtLaggingHost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const id, timeout = tiers.SessionID(5), 2 * time.Second
 		c, leader, host := sessionAtFollower(t, id, timeout)
 		defer c.stop()
@@ -161,7 +161,7 @@ func TestExpiredSessionIsNotRenewedAtLaggingHost(t *testing.T) {
 // A sole voter confirms a renewal, promotes the other members and fails. The next leader has no
 // record of the renewal, but must still honor it.
 func TestRenewalSurvivesChangeOfVoters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
 		if err := c.form(t.Context()); err != nil {
@@ -233,7 +233,7 @@ func TestRenewalRequiresLeadersVoterSet(t *testing.T) {
 // A restarted voter has forgotten its heartbeats and cannot confirm an expiry, but the other voters
 // form a quorum without it.
 func TestVoterRestartDoesNotDelayExpiry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const id, timeout = tiers.SessionID(5), 4 * time.Second
 		c, leader, host := sessionAtFollower(t, id, timeout)
 		defer c.stop()

@@ -7,13 +7,14 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Consecutive snapshot installations without an applied entry in between indicate a lack of
 // progress. The member logs a warning for each one after the first.
 func TestRepeatedSnapshotInstallsLogWarning(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var log logBuffer
 		c := tunedCluster(
 			t, 1, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) },

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -60,7 +61,7 @@ func snapshotOf(t *testing.T, m *member) string {
 }
 
 func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -174,7 +175,7 @@ func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
 
 // A restore that loses its leader changes nothing, and its staged chunks are discarded.
 func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -247,7 +248,7 @@ func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
 // A backup restore waits for the leases of lock holders to expire. If the member that requested it
 // stops meanwhile, the restore is abandoned and the sessions remain usable.
 func TestRestoreIsDroppedIfRequesterStopsDuringLeaseWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -18,7 +19,7 @@ import (
 
 // A snapshot that is older than a member's applied index changes neither its tree nor its log.
 func TestOlderSnapshotIsNotInstalled(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
 		if err := c.form(t.Context()); err != nil {
@@ -112,7 +113,7 @@ func agreeSoon(t *testing.T, c *faultCluster) error {
 // A follower whose disk stays full receives ever older entries, and then a snapshot. Its state must
 // never move backward, and it catches up once it has free space.
 func TestFollowerWithFullDiskNeverRegresses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, snapshotOften)
 		defer c.stop()
 		if err := c.form(t.Context()); err != nil {
@@ -156,7 +157,7 @@ func TestFollowerWithFullDiskNeverRegresses(t *testing.T) {
 func TestDeposedLeaderCatchesUpFromShorterSnapshot(t *testing.T) {
 	watchdog := time.AfterFunc(30*time.Second, func() { panic("the leader spins") })
 	defer watchdog.Stop()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, func(c *Config) {
 			tune := c.tune
 			c.tune = func(rc *raft.Config) {

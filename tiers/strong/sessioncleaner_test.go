@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -70,7 +70,7 @@ func TestSmallGroupsAreDeletedFirst(t *testing.T) {
 // The ephemeral znodes of an expired session are deleted in chunks, even if the leader fails after
 // the first chunk.
 func TestChunkedEphemeralDeletionSurvivesFailover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const n = 20_000
 		c := newCluster(t, 3)
 		c.form()
@@ -106,7 +106,7 @@ func TestChunkedEphemeralDeletionSurvivesFailover(t *testing.T) {
 // At the first feature level, most ephemeral znodes are deleted in chunks before the session
 // closes, so that other writes can interleave.
 func TestCloseDeletesEphemeralsInChunksAtFirstLevel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const n = 10_000
 		c := newCluster(t, 3)
 		c.form()
@@ -127,7 +127,7 @@ func TestCloseDeletesEphemeralsInChunksAtFirstLevel(t *testing.T) {
 
 // The number of deletions per log entry is bounded, even if many sessions expire together.
 func TestMassExpiryIsSplitAcrossEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		m := c.members[0]

@@ -2,9 +2,9 @@ package strong
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -92,7 +92,7 @@ func TestUnacknowledgedHeartbeatsAreRequeued(t *testing.T) {
 }
 
 func TestPauseDoesNotCountTowardSessionTimeouts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const interval, timeout = 100 * time.Millisecond, 4 * time.Second
 		s := newSessionTimes()
 		run := func(d time.Duration) {

@@ -8,14 +8,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestWritesAreVisibleAtEveryMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		for _, m := range c.members {
@@ -35,7 +35,7 @@ func TestWritesAreVisibleAtEveryMember(t *testing.T) {
 }
 
 func TestSingleMemberKeepsStateAcrossRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()
 		m := c.members[0]
@@ -54,7 +54,7 @@ func TestSingleMemberKeepsStateAcrossRestart(t *testing.T) {
 
 // A pipelined read observes exactly the writes before it, even while later writes are in flight.
 func TestFollowPreservesPipelineOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		m := c.others(c.leader(""))[0]
@@ -84,7 +84,7 @@ func TestFollowPreservesPipelineOrder(t *testing.T) {
 
 // Writes in flight when the leader fails are retried and applied exactly once, in order.
 func TestWritesApplyExactlyOnceAcrossElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -150,7 +150,7 @@ func TestWritesApplyExactlyOnceAcrossElection(t *testing.T) {
 
 // An isolated leader rejects requests instead of serving stale data, while the majority continues.
 func TestIsolatedLeaderServesNoStaleReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		old := c.leader("")
@@ -190,7 +190,7 @@ func TestIsolatedLeaderServesNoStaleReads(t *testing.T) {
 // A session survives a leader change while its host reports heartbeats, and expires one timeout
 // after the last heartbeat.
 func TestSessionExpiresOneTimeoutAfterLastHeartbeat(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -238,7 +238,7 @@ func TestSessionExpiresOneTimeoutAfterLastHeartbeat(t *testing.T) {
 // An isolated leader expires no sessions. The majority expires those that the isolated member
 // hosts.
 func TestOnlyMajorityExpiresSessions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -264,7 +264,7 @@ func TestOnlyMajorityExpiresSessions(t *testing.T) {
 }
 
 func TestAddJoinsVotersAndNonVoters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		first := c.members[0]
 		if err := first.tier.Bootstrap(
@@ -297,7 +297,7 @@ func TestAddJoinsVotersAndNonVoters(t *testing.T) {
 }
 
 func TestHandoverTransfersLeadershipQuickly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		old := c.leader("")
@@ -314,7 +314,7 @@ func TestHandoverTransfersLeadershipQuickly(t *testing.T) {
 }
 
 func TestCloseFailsPendingRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3) // not bootstrapped, so requests stay pending
 		m := c.members[0]
 		w := m.tier.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{set("/", "x")}})
@@ -336,7 +336,7 @@ func TestCloseFailsPendingRequests(t *testing.T) {
 
 // Without a leader, the first request fails after Config.Patience, and later ones fail promptly.
 func TestRequestsFailAsUnavailableWithoutLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		m := c.members[0]
 		begun := time.Now()

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -25,7 +25,7 @@ func (s slowSnapshotSource) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, 
 // A second leadership transfer to a follower whose replication is blocked can leave Raft's
 // transfer flag set, so that the member rejects writes whenever it leads (hashicorp/raft 696).
 func TestLeaderAcceptsWritesAfterFailedTransfers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 3, func(c *Config) {
 			c.tune = func(rc *raft.Config) { rc.TrailingLogs = 1 }
 			open := c.Stores

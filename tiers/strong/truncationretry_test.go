@@ -3,9 +3,9 @@ package strong
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -13,7 +13,7 @@ import (
 // A follower whose write fails just after it truncates its log accepts the leader's entries once
 // its disk recovers.
 func TestFailedAppendAfterTruncationIsRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
 		if err := c.form(t.Context()); err != nil {

@@ -3,16 +3,16 @@ package strong
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
 // A leader that cannot store a membership change steps down. Raft on that member still uses the
 // change until it receives a later configuration, so the next leader must recommit its own.
 func TestUnstoredMembershipChangeIsOverwritten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newFaultCluster(t, 1, 3, nil)
 		defer c.stop()
 		if err := c.form(t.Context()); err != nil {

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -27,7 +28,7 @@ func (c *cluster) try(tier tiers.Tier, s tiers.SessionID, op tiers.Op) (tiers.Re
 
 // The receiving member rejects a write that is invalid in any state, without a log entry.
 func TestInvalidWritesAreRejectedWithoutLogEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		leader := c.leader("")
@@ -91,7 +92,7 @@ func (l localFirst) Follow(
 
 // A read that follows an immediately rejected write still observes the session's earlier writes.
 func TestReadAfterRejectedWriteKeepsSessionOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
 		m := c.others(c.leader(""))[0]

@@ -2,9 +2,9 @@ package tiertest_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -34,7 +34,7 @@ var minimalContract = tiers.Contract{Tier: "small", Ephemeral: true, MinorityWri
 
 func TestMemtierConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
-		New: singleMember(memtier.Options{Histories: 10}, false), Bubble: synctest.Test,
+		New: singleMember(memtier.Options{Histories: 10}, false), Bubble: faketime.Test,
 		Histories: true,
 	})
 }
@@ -49,7 +49,7 @@ func TestMemtierConformanceInRealTime(t *testing.T) {
 }
 
 func TestMemtierWithSessionTableConformsToTierContract(t *testing.T) {
-	tiertest.Run(t, tiertest.Harness{New: singleMember(memtier.Options{}, true), Bubble: synctest.Test})
+	tiertest.Run(t, tiertest.Harness{New: singleMember(memtier.Options{}, true), Bubble: faketime.Test})
 }
 
 func TestConformanceSuitePassesWithMinimalContract(t *testing.T) {
@@ -57,7 +57,7 @@ func TestConformanceSuitePassesWithMinimalContract(t *testing.T) {
 	for name, withSessions := range map[string]bool{"Ops": false, "Sessions": true} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{New: singleMember(o, withSessions), Base: "/services",
-				Bubble: synctest.Test})
+				Bubble: faketime.Test})
 		})
 	}
 }
@@ -92,15 +92,15 @@ func TestRouterConformance(t *testing.T) {
 		"Nested": "/services/strict"} {
 		t.Run(name, func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{New: routed(false, false), Base: base,
-				Bubble: synctest.Test})
+				Bubble: faketime.Test})
 		})
 		t.Run(name+"Rerouted", func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{New: routed(false, true), Base: base,
-				Bubble: synctest.Test})
+				Bubble: faketime.Test})
 		})
 		t.Run(name+"WithSessions", func(t *testing.T) {
 			tiertest.Run(t, tiertest.Harness{New: routed(true, false), Base: base,
-				Bubble: synctest.Test})
+				Bubble: faketime.Test})
 		})
 	}
 }

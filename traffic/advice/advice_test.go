@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -203,7 +203,7 @@ func TestResumedSessionIsNotReportedAsAbandoned(t *testing.T) {
 }
 
 func TestAntiPatternIsReportedOnlyWhileItsTrafficContinues(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		sink := &counter{}
 		l := Beside(sink)
 		for i := range 100 {

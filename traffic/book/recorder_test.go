@@ -3,9 +3,9 @@ package book
 import (
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -19,7 +19,7 @@ func recordRead(r *Recorder, path string) {
 }
 
 func TestReportCoversRequestedWindowUpToOneHour(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		for minute := range 90 {
 			for range 10 {
@@ -54,7 +54,7 @@ func TestReportCoversRequestedWindowUpToOneHour(t *testing.T) {
 }
 
 func TestReportDurationApproximatesRequestedWindow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		for i := range 9000 {
 			recordRead(r, "/a")
@@ -78,7 +78,7 @@ func TestReportDurationApproximatesRequestedWindow(t *testing.T) {
 // Under load the recorder samples few requests and still estimates the totals. When the load ends,
 // it records every request again.
 func TestSamplingEstimatesTotalsUnderLoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		const rate, seconds = 200_000, 20
 		added := 0
@@ -115,7 +115,7 @@ func TestSamplingEstimatesTotalsUnderLoad(t *testing.T) {
 
 // While sampling, the recorder selects each connection in turn for full recording.
 func TestFullRecordingRotatesAcrossConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r := NewRecorder()
 		const connections = 512
 		var whole [connections]int

@@ -4,8 +4,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // Callers that wait outside the gate share the limit, and the retry delays keep their rejected
@@ -24,7 +25,7 @@ func TestAdmitEnforcesSharedLimitWithFewRetries(t *testing.T) {
 		{"two bounds", Limit{Rate: 100, Concurrent: 1}, 900, 1015, 1500},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				x.limit.Client = "10.0.0.0/24"
 				g := gateOf(t, x.limit)
 				var admitted, refused atomic.Int64

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -68,7 +69,7 @@ func TestLimitsBoundThroughput(t *testing.T) {
 		{"two bounds", Limit{Rate: 500, Concurrent: 1}, 3, 0, 4900, 5060},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				x.limit.Client = "10.0.0.0/24"
 				g := gateOf(t, x.limit)
 				var work sync.WaitGroup
@@ -140,7 +141,7 @@ func TestLastRateLimitTokenAdmitsOnlyOneConcurrentRequest(t *testing.T) {
 }
 
 func TestCanceledWaiterReleasesItsSlot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		g := gateOf(t, Limit{Tag: "report", Concurrent: 1})
 		ticket := func() *Ticket { return NewPass(noisy).Ask(g, &get, time.Now(), time.Hour) }
 		first, second, third := ticket(), ticket(), ticket()
@@ -235,7 +236,7 @@ func TestInvalidLimitsAreRejected(t *testing.T) {
 }
 
 func TestUpdatingLimitsKeepsCountersOfUnchangedLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		one, two := Limit{Tag: "report", Rate: 1}, Limit{Path: "/locks", Rate: 1}
 		g := gateOf(t, one)
 		sendFor(g, noisy, get, 0, time.Second, 3*time.Second)

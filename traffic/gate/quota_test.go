@@ -4,17 +4,17 @@ import (
 	"context"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
 
 // A request that sets a watch waits for free quota, up to its maximum wait. Other requests do not
 // wait.
 func TestWatchQuotaDelaysOnlyNewWatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		g := gateOf(t, Limit{Tag: "report", Watches: 3})
 		var watchCount atomic.Int32 // also changed by timers
 		watchCount.Store(1)
@@ -98,7 +98,7 @@ func TestWatchQuotaDelaysOnlyNewWatches(t *testing.T) {
 }
 
 func TestDryRunOfSessionQuotaPredictsDelayedConnects(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // on fake time, counting takes no time
+	faketime.Test(t, func(t *testing.T) { // on fake time, counting takes no time
 		g, open := New(), 0
 		defer g.Count(func(func(*Client) bool) (sessions, watches int) { return open, 0 })()
 		trial, err := g.Trial(Limit{Client: "10.0.0.7", Sessions: 3})

@@ -5,9 +5,9 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -19,7 +19,7 @@ type counter struct {
 func (c *counter) Record(*traffic.Request) { c.requests++ }
 
 func TestLogsSlowRequestsWithRateLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		sink := &counter{}
 		l := Beside(sink, 100*time.Millisecond, slog.New(slog.NewTextHandler(&out, nil)))

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic"
@@ -35,7 +35,7 @@ func (s *slow) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 }
 
 func TestWrapperRecordsAndTagsApplicationRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		records, below := new(sink), &slow{Tier: memtier.New(memtier.Options{})}
 		m := New(Config{Tag: "shop", Sink: records, Sums: true})
 		tree := m.Over(below)

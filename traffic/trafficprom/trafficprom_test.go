@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
@@ -36,7 +36,7 @@ func series(t *testing.T, c prometheus.Collector) map[string]float64 {
 }
 
 func TestRateIsAveragedOverObservedPeriod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		all := book.NewRecorder()
 		c := New(all, advice.Beside(all))
 		for range 99 {

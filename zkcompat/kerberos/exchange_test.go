@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/oiweiwei/gokrb5.fork/v9/iana/etypeID"
 	"github.com/oiweiwei/gokrb5.fork/v9/messages"
 	"github.com/oiweiwei/gokrb5.fork/v9/types"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
@@ -91,7 +91,7 @@ func TestExchangeValidatesTicketAuthenticatorAndFinalToken(t *testing.T) {
 		"oversized": {final(func([]byte) []byte { return make([]byte, maxToken+1) }), "larger"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				a := load(t, Config{})
 				for _, mutual := range []bool{false, true} {
 					l := newLogin()
@@ -105,7 +105,7 @@ func TestExchangeValidatesTicketAuthenticatorAndFinalToken(t *testing.T) {
 }
 
 func TestRotatedKeytabIsReloaded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		v1, v2 := serviceKey(service, 1, aes256), serviceKey(service, 2, aes256)
 		alias := serviceKey("zookeeper/alias", 300, aes256)
 		path := newKeytab(t, v1, alias)
@@ -158,7 +158,7 @@ func TestLoadRejectsInvalidConfigWithoutLeakingKeys(t *testing.T) {
 }
 
 func TestReplayIsRefusedWhileTheAuthenticatorIsValid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		a, l := load(t, Config{}), newLogin()
 		l.editAuth = func(a *types.Authenticator) { a.CTime = a.CTime.Add(DefaultMaxSkew) }
 		token := l.request(t)

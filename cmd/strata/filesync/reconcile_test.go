@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/filesync"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -67,7 +68,7 @@ func (l *fixture) newSyncer(c filesync.Config) func() error {
 // update of the file, and idle hours must cause none.
 func TestSyncedFileConvergesAfterEachDisturbance(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		l := &fixture{memtier.New(memtier.Options{}), t, t.TempDir()}
 		defer l.Close()
 		const text = `{{ exists "/config/optional" }} {{ (value "/config/a" | fromJson).n }}`

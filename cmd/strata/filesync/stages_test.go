@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/filesync"
@@ -17,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -43,7 +43,7 @@ func onHosts(t *testing.T, n int, hooks filesync.Config, test func(h *hosts)) {
 	for range n {
 		dirs = append(dirs, t.TempDir())
 	}
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := memtier.Full
 		c.Tier, c.Linearizable = "readonly", false
 		m := memtier.New(memtier.Options{Contract: c, Histories: 10})

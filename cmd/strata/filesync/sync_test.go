@@ -11,13 +11,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -225,7 +225,7 @@ func TestDiffReportsChangesWithoutWritingFiles(t *testing.T) {
 func TestFollowSurvivesMemberCrashesAndQuorumLoss(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 		a := c.Agent(c.AddAgent())
 		running := map[string]int{"m0": 0, "m1": 1, "m2": 2}

@@ -3,13 +3,13 @@ package configprom_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/configprom"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -20,7 +20,7 @@ func (n node) Tier() tiers.Tier { return n.tier }
 
 func TestCollectorExportsAgeAndStaleness(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier := memtier.New(memtier.Options{})
 		defer tier.Close()
 		all := config.NewGroup(node{tier})

@@ -4,10 +4,10 @@ import (
 	"context"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -26,7 +26,7 @@ func (t tree) Tier() tiers.Tier { return t.tier }
 
 func TestReleaseOperationsDoNotNeedRoundTripPerPath(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		m := memtier.New(memtier.Options{Histories: 10})
 		defer m.Close()
 		r := release.Release{Name: "sale"}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
@@ -13,13 +12,14 @@ import (
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // The leader that drives a staged rollout crashes. An unhealthy release reaches at most one host
 // and is rolled back everywhere. A healthy release reaches all hosts.
 func TestRolloutsFinishAcrossLeaderCrashes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(5))
 		polltest.Until(t, "the settings are committed", 5*time.Millisecond, 30*time.Second,
 			func() bool { return c.Node(0).Settings().Revision > 0 })

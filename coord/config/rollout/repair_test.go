@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -33,7 +33,7 @@ func (f *fleet) replaceIn(path, from, to string) {
 // withManualSteps runs test with one host, the release "r" and no controller.
 func withManualSteps(t *testing.T, test func(f *fleet)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := memtier.Full
 		c.Tier, c.Linearizable = "readonly", false
 		f := &fleet{T: t, tier: memtier.New(memtier.Options{Contract: c, Histories: 10})}

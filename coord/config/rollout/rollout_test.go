@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -45,7 +46,7 @@ func (f *fleet) Tier() tiers.Tier { return f.tier }
 func onFleet(t *testing.T, hosts int, test func(f *fleet), opts ...config.Option[limits]) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := memtier.Full
 		c.Tier, c.Linearizable = "readonly", false
 		f := &fleet{T: t, tier: memtier.New(memtier.Options{Contract: c, Histories: 10})}

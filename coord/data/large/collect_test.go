@@ -3,9 +3,9 @@ package large
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -15,7 +15,7 @@ import (
 func TestCollectorBudgetCoversAllChunkStoresOfPath(t *testing.T) {
 	const path, size = "/config/a", 10 << 10
 	for _, kind := range []tiers.OpKind{tiers.OpDelete, tiers.OpSetData, tiers.OpSetACL} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			x := &tree{Tier: memtier.New(memtier.Options{Histories: 100}), t: t}
 			defer x.Close()
 			var versions [][]byte

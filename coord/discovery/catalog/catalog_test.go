@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/catalog"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -52,7 +53,7 @@ func restricted(op tiers.Op) tiers.Op {
 // withCatalog runs f on fake time, and checks for leaked goroutines and watches.
 func withCatalog(t *testing.T, cfg catalog.Config, f func(*testing.T, tree, *catalog.Catalog)) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := tree{memtier.New(memtier.Options{Mounts: []string{"/services"}}), t}
 		defer x.tier.Close()
 		cfg.Node = x

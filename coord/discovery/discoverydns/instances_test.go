@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // expect checks the response for a name in the default domain.
@@ -39,7 +40,7 @@ func srvWeights(t *testing.T, s *discoverydns.Server, name string) map[int]float
 
 func TestResponsesListSameInstancesAsClientSidePick(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x, services := openCatalog(t)
 		s, err := discoverydns.New(discoverydns.Config{Services: services})
 		if err != nil {

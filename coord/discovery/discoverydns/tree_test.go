@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/miekg/dns"
 
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -68,7 +68,7 @@ func withServer(
 	t *testing.T, cfg discoverydns.Config, f func(*testing.T, tree, *discoverydns.Server),
 ) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x, services := openCatalog(t)
 		cfg.Services = services
 		s, err := discoverydns.New(cfg)

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -48,7 +49,7 @@ type fixture struct {
 
 func withFixture(t *testing.T, config string, f func(*testing.T, *fixture)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		x := &fixture{t: t, tree: newTree(t), instance: &server{addr: "a:1"}}
 		x.start()
 		x.put(t, x.instance, "")

@@ -6,12 +6,12 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -53,7 +53,7 @@ func (h httpClient) get(query string) (ids string, index uint64) {
 // Two HTTP clients keep their registrations when a member crashes. One renews and long-polls
 // through an agent. The other uses the crashed member and switches to another.
 func TestDiscoveryOverHTTPSurvivesMemberCrash(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(3),
 			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Tick = time.Second }))
 		a := c.Agent(c.AddAgent())

@@ -8,10 +8,10 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // FuzzRequest checks that a body is either rejected with a 4xx status or yields a valid instance.
@@ -61,7 +61,7 @@ func (l oneConnListener) Addr() net.Addr { return new(net.TCPAddr) }
 
 func TestStalledRequestBodyTimesOut(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		ours, theirs := net.Pipe()
 		l := oneConnListener{conns: make(chan net.Conn, 1)}
 		l.conns <- theirs

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -29,7 +30,7 @@ func (a fakeDNS) Limited() uint64            { return 2 }
 
 func TestMetricsReportServicesChecksAndDNS(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tier := memtier.New(memtier.Options{Mounts: []string{"/services"}})
 		defer tier.Close()
 		put := func(path, data string) {

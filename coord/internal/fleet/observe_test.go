@@ -4,10 +4,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // Each case changes the reports of the voters a (the leader), b and c and of the spare instance d.
@@ -55,7 +55,7 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 			func(rs reports) { stop(rs, "a", "b", "c") }, replaceAfter + time.Second, "halt d"},
 	} {
 		t.Run(c.desc, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				ap := &autopilot{
 					instance: &Instance{name: "a", cfg: Config{Voters: 3, ReplaceAfter: replaceAfter}},
 					reports:  make(reports),

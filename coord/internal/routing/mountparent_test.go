@@ -3,10 +3,10 @@ package routing_test
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -29,7 +29,7 @@ func TestParentOfMountPointIsNotDeleted(t *testing.T) {
 		"TTL znode, eventual dir": {"/services", expiring, coord.TierStrong, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				n := startCluster(t, 1)[0]
 				remove := func(path string) tiers.Op {
 					return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}

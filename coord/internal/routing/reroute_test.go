@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -17,7 +18,7 @@ import (
 // route is removed.
 func TestChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testChangeRoutesHidesAndRevealsZnodes)
+	faketime.Test(t, testChangeRoutesHidesAndRevealsZnodes)
 }
 
 func testChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
@@ -105,7 +106,7 @@ func testChangeRoutesHidesAndRevealsZnodes(t *testing.T) {
 // previous one.
 func TestChangeRoutesFailsWhileMemberIsDown(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, testChangeRoutesFailsWhileMemberIsDown)
+	faketime.Test(t, testChangeRoutesFailsWhileMemberIsDown)
 }
 
 func testChangeRoutesFailsWhileMemberIsDown(t *testing.T) {
@@ -147,7 +148,7 @@ func TestRecursiveWatchCoversNestedRoutesAfterHide(t *testing.T) {
 			eventualX},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				n := startCluster(t, 1)[0]
 				do(t, n.Tier(), 0, create("/x", tiers.Persistent))
 				do(t, n.Tier(), 0, create("/x/in", tiers.Persistent))

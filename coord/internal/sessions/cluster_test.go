@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -66,7 +67,7 @@ type member struct {
 func runCluster(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{
 			t: t, net: simnet.New(1), zxid: 7, live: make(map[tiers.SessionID]host),
 			ended: make(map[tiers.SessionID]bool), owners: make(map[tiers.SessionID]bool),

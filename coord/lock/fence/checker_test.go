@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock/fence"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func wantStale(t *testing.T, err error, token, highest int64) {
@@ -79,7 +80,7 @@ func TestDoReturnsErrorOfFunction(t *testing.T) {
 // that has returned.
 func TestDoCancelsAndAwaitsPreviousHolder(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := fence.NewChecker(nil)
 		var ended time.Time
 		old := make(chan error, 1)
@@ -119,7 +120,7 @@ func TestDoCancelsAndAwaitsPreviousHolder(t *testing.T) {
 func TestDoNeverRunsDifferentTokensConcurrently(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(20) {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			c := fence.NewChecker(nil)
 			var mu sync.Mutex
 			running := make(map[int64]int)

@@ -2,16 +2,16 @@ package align_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 const ms = time.Millisecond
 
 func TestUntilReturnsTimeToNextMultiple(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // fake time starts on a full second
+	faketime.Test(t, func(t *testing.T) { // fake time starts on a full second
 		if got := align.Until(200 * ms); got != 200*ms {
 			t.Errorf("Until on a multiple = %v, want a full period", got)
 		}
@@ -23,7 +23,7 @@ func TestUntilReturnsTimeToNextMultiple(t *testing.T) {
 }
 
 func TestTickerFiresOnMultiplesOfPeriod(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		start := time.Now()
 		time.Sleep(70 * ms)
 		tick := align.NewTicker(200 * ms)

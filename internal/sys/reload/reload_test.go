@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/reload"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func write(t *testing.T, file, text string) {
@@ -27,7 +27,7 @@ func write(t *testing.T, file, text string) {
 func TestValueReloadsChangedFilesAndKeepsLastGoodValue(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "f")
 	write(t, file, "one")
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		loads := 0
 		v, err := reload.New([]string{file}, func() (string, error) {

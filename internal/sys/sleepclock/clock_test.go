@@ -2,12 +2,13 @@ package sleepclock
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestNowIncludesTimeAsleep(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var asleep time.Duration
 		c := Of(func() time.Duration { return asleep })
 		then := c.Now()

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
@@ -35,7 +36,7 @@ func (c *Cluster) Stop() {
 // goroutine is leaked. Watches are counted when test returns, before t.Cleanup functions run.
 func Run(t *testing.T, o memtier.Options, test func(*testing.T, *Cluster)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := New(o)
 		defer c.Stop()
 		test(t, c)

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
@@ -95,7 +95,7 @@ func TestSameSeedGeneratesSameSchedule(t *testing.T) {
 
 func TestNemesisHealsAllFaultsBeforeReturning(t *testing.T) {
 	for seed := range uint64(50) {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			w := newStubCluster()
 			n := New(w, seed)
 			start := time.Now()
@@ -122,7 +122,7 @@ func TestNemesisHealsAllFaultsBeforeReturning(t *testing.T) {
 }
 
 func TestStepsRunOnScheduleAgainstSelectedMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		w := newStubCluster()
 		n := New(w, 1)
 		s := Schedule{Length: time.Minute, Steps: []Step{
@@ -147,7 +147,7 @@ func TestStepsRunOnScheduleAgainstSelectedMembers(t *testing.T) {
 }
 
 func TestClockAppliesJumpDriftAndCorrection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		c := NewClock()
 		c.Jump(-time.Hour)
 		c.Drift(0.5)

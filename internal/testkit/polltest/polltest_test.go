@@ -3,9 +3,9 @@ package polltest_test
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -28,7 +28,7 @@ func TestUntilPollsUntilConditionHoldsOrTimesOut(t *testing.T) {
 		{5 * time.Second, 6, ""},
 		{5*time.Second + 1, 6, "ready: timed out after 5s: condition is false"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			r, start, calls := &recorder{TB: t}, time.Now(), 0
 			polltest.Until(r, "ready", time.Second, 5*time.Second, func() bool {
 				calls++
@@ -43,7 +43,7 @@ func TestUntilPollsUntilConditionHoldsOrTimesOut(t *testing.T) {
 }
 
 func TestUntilNoErrorReportsLastError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r, calls := &recorder{TB: t}, 0
 		polltest.UntilNoError(r, "ready", time.Second, 2*time.Second, func() error {
 			calls++

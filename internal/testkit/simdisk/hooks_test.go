@@ -7,12 +7,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestInterceptedWriteTakesEffectBetweenHooks(t *testing.T) {
 	for _, done := range []bool{false, true} {
 		for _, crash := range []bool{false, true} {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				d := New(1, time.Millisecond)
 				d.SetHooks(Hooks{Intercept: func(c Call) Injection {
 					if c.Op != AppendLog || c.Done != done {
@@ -38,7 +40,7 @@ func TestInterceptedWriteTakesEffectBetweenHooks(t *testing.T) {
 }
 
 func TestDelayBlocksOneCallUntilCrash(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		d := New(1, time.Millisecond)
 		var changes []string
 		d.SetHooks(Hooks{

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func entries(from, to uint64) (ls []*raft.Log) {
@@ -36,7 +38,7 @@ func TestCrashKeepsLosesOrTearsUnsyncedWritesAsRequested(t *testing.T) {
 	} {
 		seen := make(map[uint64]bool)
 		for seed := range uint64(30) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				d := New(seed, time.Millisecond)
 				log, stable, _ := d.Open()
 				if err := log.StoreLogs(entries(1, 10)); err != nil {
@@ -77,7 +79,7 @@ func TestCrashKeepsLosesOrTearsUnsyncedWritesAsRequested(t *testing.T) {
 }
 
 func TestDiskInjectsErrorsLatencyAndFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		d := New(1, time.Millisecond)
 		log, _, snapshots := d.Open()
 		d.Set(Faults{FailWrites: 1})
@@ -126,7 +128,7 @@ func TestDiskInjectsErrorsLatencyAndFullDisk(t *testing.T) {
 }
 
 func TestSnapshotIsAtomicAcrossCrash(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		d := New(1, time.Millisecond)
 		for i := range uint64(4) {
 			_, _, snapshots := d.Open()
@@ -167,7 +169,7 @@ func TestSnapshotIsAtomicAcrossCrash(t *testing.T) {
 
 // Each repair restores only its own bit, even after a crash.
 func TestCorruptionIsRepairedInAnyOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		d := New(1, time.Millisecond)
 		log, _, snapshots := d.Open()
 		if err := log.StoreLogs(entries(1, recentEntries+1)); err != nil {

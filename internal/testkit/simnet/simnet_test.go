@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // pair returns both ends of a connection from host a to host b.
@@ -37,7 +39,7 @@ func pair(t *testing.T, n *Net) (client, server net.Conn) {
 }
 
 func TestStreamKeepsOrderThroughDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := New(1)
 		n.SetDelay(10*time.Millisecond, 50*time.Millisecond)
 		start := time.Now()
@@ -67,7 +69,7 @@ func TestStreamKeepsOrderThroughDelay(t *testing.T) {
 }
 
 func TestPartitionStallsStreamsAndDropsPackets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := New(1)
 		client, server := pair(t, n)
 		p, err := n.Host("a").ListenPacket("a:0")
@@ -129,7 +131,7 @@ func TestPartitionStallsStreamsAndDropsPackets(t *testing.T) {
 }
 
 func TestNetworkSimulatesResetsAddressErrorsAndPacketLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := New(1)
 		client, server := pair(t, n)
 		failed := make(chan error)
@@ -174,7 +176,7 @@ func TestNetworkSimulatesResetsAddressErrorsAndPacketLoss(t *testing.T) {
 }
 
 func TestFrozenHostReceivesTrafficOnlyAfterThaw(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := New(1)
 		client, server := pair(t, n)
 		p, err := n.Host("a").ListenPacket("a:0")
@@ -216,7 +218,7 @@ func TestFrozenHostReceivesTrafficOnlyAfterThaw(t *testing.T) {
 }
 
 func TestNetworkSimulatesDelayDuplicationAndPartialPartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := New(1)
 		n.SetLinkDelay("a", "b", 30*time.Millisecond, 30*time.Millisecond)
 		n.SetDuplicate(1)

@@ -5,12 +5,13 @@ import (
 	"io"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestTapDelaysOneDirection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := New(1)
 		n.SetTaps(func(string, string) Tap {
 			return func(data []byte, reply bool) time.Duration {
@@ -36,7 +37,7 @@ func TestTapDelaysOneDirection(t *testing.T) {
 }
 
 func TestSenderCrashDuringInterceptedWriteLosesData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := New(1)
 		n.SetTaps(func(dialer, _ string) Tap {
 			return func([]byte, bool) time.Duration {

@@ -11,16 +11,16 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
 // TestThrottleDelaysAndRejectsOnlyMatchingRequests also checks that renewals are exempt.
 func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var c Limits
 		c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
 		set := func(all ...gate.Limit) {
@@ -98,7 +98,7 @@ func TestThrottleDelaysAndRejectsOnlyMatchingRequests(t *testing.T) {
 }
 
 func TestAdminUsersAreLimitedByIdentity(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var c Limits
 		c.Init(NewTraffic(0, slog.New(slog.DiscardHandler)), 32, slog.New(slog.DiscardHandler))
 		h, err := admin.Handler(admin.Config{

@@ -10,9 +10,9 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -25,7 +25,7 @@ var feedSeeds = flag.Uint64("feed.seeds", 5,
 func TestFeedsDeliverLogPrefixes(t *testing.T) {
 	for seed := range *feedSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { checkLogPrefixes(t, seed) })
+			faketime.Test(t, func(t *testing.T) { checkLogPrefixes(t, seed) })
 		})
 	}
 }

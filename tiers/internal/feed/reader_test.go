@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -45,7 +46,7 @@ func firstComplete() bool { return true }
 // A reader that caches 100,000 znodes and switches members receives only the changes that it
 // missed.
 func TestSwitchingSourceSendsOnlyMissedChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const znodes, missed = 100_000, 50
 		log, ms, fs := newMembers(t, znodes)
 		var c tiertest.Copy
@@ -82,7 +83,7 @@ func TestSwitchingSourceSendsOnlyMissedChanges(t *testing.T) {
 // A slow reader of a large tree receives only the latest states, and so catches up despite frequent
 // changes.
 func TestSlowReaderCatchesUpUnderWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const znodes = 10_000
 		_, ms, fs := newMembers(t, znodes)
 		var c tiertest.Copy
@@ -114,7 +115,7 @@ func TestSlowReaderCatchesUpUnderWrites(t *testing.T) {
 // A reader that falls behind the retained history gets ErrUnavailable, and then resynchronizes by
 // comparing digests.
 func TestReaderBehindHistoryFailsAndResynchronizes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		_, ms, fs := newMembers(t, 100)
 		var c tiertest.Copy
 		r := feed(t, fs[0], c.Query("/a", nil, false))
@@ -149,7 +150,7 @@ func TestReaderBehindHistoryFailsAndResynchronizes(t *testing.T) {
 }
 
 func TestReadersWithSameVisibilityShareBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		_, ms, fs := newMembers(t, 2000)
 		callers := [][]tiers.Identity{nil, {ann}, {{Scheme: "ip", ID: "::1"}}}
 		var rs []tiers.Feed
@@ -187,7 +188,7 @@ func TestReadersWithSameVisibilityShareBatches(t *testing.T) {
 }
 
 func TestFeederDetachesFromTreeWithoutReaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		_, ms, fs := newMembers(t, 10)
 		for range 2 {
 			r := feed(t, fs[0], tiers.FeedQuery{Path: "/"})
@@ -211,7 +212,7 @@ func TestFeederDetachesFromTreeWithoutReaders(t *testing.T) {
 
 // A member that is behind the reader's position sends nothing until it has caught up.
 func TestLaggingMemberWaitsForReadersPosition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		log, ms, fs := newMembers(t, 10)
 		ms[0].commit(tiers.Change{Path: "/a/1", Data: []byte("new")})
 		var c tiertest.Copy

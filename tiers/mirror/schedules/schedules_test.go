@@ -8,8 +8,9 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 var (
@@ -28,7 +29,7 @@ func runSchedule(t *testing.T, seed uint64, f injectedBug, dir string, verbose b
 	dir = filepath.Join(dir, fmt.Sprint(seed))
 	defer os.RemoveAll(dir)
 	var w *simulation
-	synctest.Test(t, func(*testing.T) {
+	faketime.Test(t, func(*testing.T) {
 		w = newSimulation(seed, f, dir, verbose)
 		w.run()
 	})

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -53,7 +54,7 @@ func (b eventChan) Notify(ev tiers.Event) {
 // history.
 func runWorkload(t *testing.T, seed uint64, wrap func(tiers.Tier) tiers.Tier) (err error) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		inner := memtier.New(memtier.Options{})
 		defer inner.Close()
 		rec := New()

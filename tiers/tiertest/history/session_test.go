@@ -3,9 +3,9 @@ package history
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -40,7 +40,7 @@ func TestEarlyAndLateExpiryAreDetected(t *testing.T) {
 			r.SessionEnded(1)
 		}, "early expiry"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			rec := New()
 			rec.SessionOpened(1, 10*time.Second)
 			rec.SessionRenewed(1, time.Now())

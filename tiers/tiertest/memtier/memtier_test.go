@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -74,7 +75,7 @@ func TestSessionIsLocalUntilItsFirstEphemeral(t *testing.T) {
 }
 
 func TestSessionExpiresOneTimeoutAfterLastTouch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tree, s := newSessionTable(t)
 		lost := make(chan error, 1)
 		l, err := s.Open(t.Context(), 4*time.Second, func(err error) { lost <- err })
@@ -107,7 +108,7 @@ func TestSessionExpiresOneTimeoutAfterLastTouch(t *testing.T) {
 }
 
 func TestAttachDisplacesPreviousHolder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tree, s := newSessionTable(t)
 		lost := make(chan error, 1)
 		l, err := s.Open(t.Context(), 4*time.Second, func(err error) { lost <- err })
@@ -153,7 +154,7 @@ func TestAttachDisplacesPreviousHolder(t *testing.T) {
 }
 
 func TestDetachedSessionLivesForItsTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		tree, s := newSessionTable(t)
 		l, err := s.Open(t.Context(), 4*time.Second, func(error) {
 			t.Error("a detached holder was notified")

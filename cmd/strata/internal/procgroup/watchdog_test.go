@@ -5,12 +5,13 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestWatchdogKillsProcessGroupAtMostRecentDeadline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		defer w.Close()
 		killed := make(chan int, 2)

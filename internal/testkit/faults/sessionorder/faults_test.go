@@ -2,12 +2,13 @@ package sessionorder
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestPartitionExemptsOnlyMinorityUntilItRejoins(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := nemesis{run: &run{scenario: Scenario{Members: 3}, start: time.Now()}}
 		expect := func(when string, member int, want bool) {
 			t.Helper()

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -52,7 +52,7 @@ func TestFailedReadLeavesWatchesUnchanged(t *testing.T) {
 	} {
 		for state, want := range map[string]int{"no earlier watch": 0, "earlier watch": 1} {
 			t.Run(tc.name+"/"+state, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				faketime.Test(t, func(t *testing.T) {
 					contract := memtier.Full
 					contract.Linearizable, contract.MaxStaleness = false, tc.maxStaleness
 					h := newTestCluster(t, 1, memtier.Options{Contract: contract})
@@ -91,7 +91,7 @@ func TestFailedReadLeavesWatchesUnchanged(t *testing.T) {
 }
 
 func TestUnwatchCoversReplacementByCanceledRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c, w := h.client(), new(eventCounter)
 		q := tiers.Query{Path: "/", Watch: &tiers.WatchSpec{Watcher: w, Scope: tiers.ScopeData}}
@@ -112,7 +112,7 @@ func TestUnwatchCoversReplacementByCanceledRead(t *testing.T) {
 }
 
 func TestCanceledOpenReleasesItsSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
 		h.net.SetDelay(oneWayDelay, oneWayDelay)

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 	"github.com/strata-coord/strata/tiers/remote/internal/server"
@@ -13,7 +14,7 @@ import (
 )
 
 func TestUntrustedAgentCannotImpersonate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
 		a, b := h.client(), h.client()
@@ -105,7 +106,7 @@ func (c *credentialWatcher) Identities() []tiers.Identity { return c.identity }
 
 // Events reveal no foreign digests, and "auth" prefers a client's credentials to the agent's.
 func TestEventsAreFilteredByACL(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
 		ann, bob := tiers.Identity{Scheme: "digest", ID: "ann:hash"},
@@ -154,7 +155,7 @@ func TestEventsAreFilteredByACL(t *testing.T) {
 }
 
 func TestMovedSessionRejectsPreviousHolder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		a, b := h.client(), h.client()
 		lost := make(chan error, 1)

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -41,7 +42,7 @@ func (h *testCluster) connections() (connections, agents int) {
 }
 
 func TestChunksAreReadFromFollowers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.leader = 1
 		chunk := create(tiers.PiecesPath+"/a", tiers.Persistent)

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/server"
@@ -183,7 +183,7 @@ func (h *testCluster) clientOf(addrs []string) *Client {
 
 func TestRemoteClientConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{
-		Bubble: synctest.Test, Histories: true,
+		Bubble: faketime.Test, Histories: true,
 		New: func(t *testing.T, _ int) *tiertest.Cluster {
 			c := newTestCluster(t, 1, memtier.Options{Histories: 10}).client()
 			return &tiertest.Cluster{Members: []tiertest.Member{{Tier: c, Sessions: c.Sessions()}}}
@@ -194,7 +194,7 @@ func TestRemoteClientConformsToTierContract(t *testing.T) {
 // Transit time counts toward staleness and its bound.
 func TestStalenessIncludesTransitTime(t *testing.T) {
 	for _, bound := range []time.Duration{0, 90 * time.Millisecond} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			local := memtier.Full
 			local.Linearizable, local.MaxStaleness = false, bound
 			h := newTestCluster(t, 1, memtier.Options{Contract: local})
@@ -227,7 +227,7 @@ func (c *eventCounter) Notify(tiers.Event) { c.Add(1) }
 func TestFailoverPreservesWritesSessionsAndWatches(t *testing.T) {
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				runFailoverWorkload(t, rand.New(rand.NewPCG(seed, 1)))
 			})
 		})
@@ -327,7 +327,7 @@ type slowWatcher struct{}
 func (slowWatcher) Notify(tiers.Event) { <-time.After(500 * time.Millisecond) }
 
 func TestSessionGrantedJustBeforeFailoverStaysUsable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.identity = server.Agent{} // untrusted, so it may use only attached sessions
 		c := h.client()
@@ -356,7 +356,7 @@ func TestSessionGrantedJustBeforeFailoverStaysUsable(t *testing.T) {
 }
 
 func TestClientFollowsRedirectToMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		const addr = "10.0.0.9:7400"
 		l, err := h.net.Host("10.0.0.9").Listen(addr)
@@ -377,7 +377,7 @@ func TestClientFollowsRedirectToMember(t *testing.T) {
 }
 
 func TestSessionSurvivesSilentMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		c := h.client()
 		lease, err := c.Sessions().Open(t.Context(), 4*time.Second, func(err error) {
@@ -422,7 +422,7 @@ func TestSessionSurvivesSilentMember(t *testing.T) {
 
 // An oversize transaction is rejected by the client, or else discarded by the server.
 func TestOversizeTxnKeepsConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.kill(0)
 		h.maxTxn = 1 << 20

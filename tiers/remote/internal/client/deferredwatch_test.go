@@ -2,9 +2,9 @@ package client
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -12,7 +12,7 @@ import (
 func TestWatchWaitsForStaleMember(t *testing.T) {
 	for _, writer := range []string{"agent", "during outage", "after outage"} {
 		t.Run(writer, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				h := newTestCluster(t, 1, memtier.Options{})
 				c, events := h.client(), make(eventChan, 10)
 				write := func(when string, tier tiers.Tier) {
@@ -58,7 +58,7 @@ func TestWatchWaitsForStaleMember(t *testing.T) {
 
 // The member catches up between two polls, so the watcher has one deferred and one live watch.
 func TestDeferredWatchThatIsSetAgainFiresOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.apply(create("/a", tiers.Persistent))
 		c, events := h.client(), make(eventChan, 10)

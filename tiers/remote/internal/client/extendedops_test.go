@@ -4,9 +4,9 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -14,7 +14,7 @@ import (
 func TestTxnReadNeverReturnsLaterValueAfterLostResponse(t *testing.T) {
 	for changed, want := range map[string]error{"/other": nil, "/read": tiers.ErrUnknownOutcome} {
 		t.Run(changed[1:], func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				h := newTestCluster(t, 3, memtier.Options{})
 				c := h.client()
 				read := create("/read", tiers.Persistent)
@@ -49,7 +49,7 @@ func TestTxnReadNeverReturnsLaterValueAfterLostResponse(t *testing.T) {
 }
 
 func TestExtendedOpsAreNotSentToOldMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
 		c.noExtended.Store(true)

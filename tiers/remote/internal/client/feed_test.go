@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/server"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -54,7 +55,7 @@ func (c *feedCache) sum() (sum uint64) {
 
 // A remote feed delivers every change and never overstates its freshness.
 func TestFeedDeliversChangesAndResumesAfterReconnect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.net.SetDelay(2*time.Millisecond, 20*time.Millisecond)
 		c := h.client()
@@ -125,7 +126,7 @@ func TestFeedDeliversChangesAndResumesAfterReconnect(t *testing.T) {
 }
 
 func TestSlowFeedReaderSkipsIntermediateStates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
 		op := create("/a", tiers.Persistent)
@@ -170,7 +171,7 @@ func (r countingConn) Read(b []byte) (int, error) {
 
 // The idle batches of all feeds share a write, twice per second.
 func TestIdleFeedsShareHeartbeatWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		var n atomic.Int64
 		c, err := Open(Config{
@@ -210,7 +211,7 @@ func TestIdleFeedsShareHeartbeatWrites(t *testing.T) {
 }
 
 func TestFeedOmitsZnodesThatAgentCannotRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
 		secret := create("/a", tiers.Persistent)

@@ -2,14 +2,14 @@ package client
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestHeartbeatsAreSentTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		for _, timeout := range []time.Duration{noTimeout, 10 * time.Second, time.Second} {
 			at, x := make(map[time.Time]bool), new(sessionTable)
 			x.init(nil)

@@ -2,9 +2,9 @@ package client
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -12,7 +12,7 @@ import (
 
 // withLockTxn runs f on fake time with a new session and a transaction that makes it an owner.
 func withLockTxn(t *testing.T, f func(*testing.T, *testCluster, *Client, tiers.Txn)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
 		l, err := c.Sessions().Open(t.Context(), 10*time.Second, func(error) {})

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 	"github.com/strata-coord/strata/tiers/remote/internal/server"
@@ -30,7 +31,7 @@ func newPasswordCluster(t *testing.T) (h *testCluster, ann tiers.Identity) {
 }
 
 func TestDigestRequiresPassword(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h, ann := newPasswordCluster(t)
 		expect := func(when string, c *Client, want error) {
 			t.Helper()
@@ -70,7 +71,7 @@ func TestDigestRequiresPassword(t *testing.T) {
 }
 
 func TestLoginPrecedesRecoveryAfterFailover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h, ann := newPasswordCluster(t)
 		c := h.client()
 		defer c.Login(ann, "secret")()
@@ -94,7 +95,7 @@ func TestLoginPrecedesRecoveryAfterFailover(t *testing.T) {
 }
 
 func TestPasswordsAreSentOnlyIfRequired(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h, _ := newPasswordCluster(t)
 		h.identity = server.Agent{Trusted: true}
 		c := h.client()

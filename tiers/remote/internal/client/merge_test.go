@@ -2,9 +2,9 @@ package client
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -22,7 +22,7 @@ func TestWatchIsNotMergedIntoOneThatOvertookTheInbox(t *testing.T) {
 		"restored": {tiers.ScopePersistent, restoreSecondWatch},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				h := newTestCluster(t, 1, memtier.Options{})
 				c, first, release := h.client(), new(eventCounter), make(chan struct{})
 				c.inbox.put(func() {

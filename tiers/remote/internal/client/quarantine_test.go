@@ -2,14 +2,14 @@ package client
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 func TestClientDiscoversMembersThroughOneWithoutQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.alone.Store(0b011)
 		if got := h.clientOf(h.addrs[:1]).Member(); got != "m3" {
@@ -19,7 +19,7 @@ func TestClientDiscoversMembersThroughOneWithoutQuorum(t *testing.T) {
 }
 
 func TestClientFailsOverOnceAnotherMemberHasQuorum(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		h.alone.Store(0b11)
 		c := h.clientOf(h.addrs[:1])
@@ -36,7 +36,7 @@ func TestClientFailsOverOnceAnotherMemberHasQuorum(t *testing.T) {
 }
 
 func TestClientCountsEachQuarantineOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
 		expect := func(when string, want uint32) {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -18,7 +18,7 @@ type eventChan chan tiers.Event
 func (h eventChan) Notify(ev tiers.Event) { h <- ev }
 
 func TestMissedDeletionIsReportedAfterReconnect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c := h.client()
 		created, err := tiers.Do(t.Context(), c, tiers.Txn{
@@ -48,7 +48,7 @@ func TestMissedDeletionIsReportedAfterReconnect(t *testing.T) {
 }
 
 func TestDetachDuringFailoverReleasesSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		h.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
 		c := h.client()
@@ -75,7 +75,7 @@ func TestDetachDuringFailoverReleasesSession(t *testing.T) {
 }
 
 func TestRearmWithoutChangeSendsNoEvent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c, events := h.client(), make(eventChan, 10)
 		if _, err := c.Read(t.Context(), tiers.Query{
@@ -132,7 +132,7 @@ func (h *testCluster) loseAttachResponse(c *Client) {
 
 // The client reclaims a session that its own lost attempt moved, but not one that another took.
 func TestSessionIsReclaimedOnlyFromOwnLateAttach(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
 		c, lost := h.client(), make(chan error, 1)
@@ -160,7 +160,7 @@ func TestSessionIsReclaimedOnlyFromOwnLateAttach(t *testing.T) {
 }
 
 func TestSlowRecoveryContinuesWhileItProgresses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 2, memtier.Options{})
 		c := h.client()
 		const watches = 100

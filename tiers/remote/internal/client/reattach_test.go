@@ -3,9 +3,9 @@ package client
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -14,7 +14,7 @@ func TestReconnectedHolderKeepsSessionAfterLostAttach(t *testing.T) {
 	const timeout = 10 * time.Second
 	for name, elsewhere := range map[string]bool{"here": false, "elsewhere": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				h := newTestCluster(t, 1, memtier.Options{})
 				h.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
 				c, lost := h.client(), make(chan error, 1)
@@ -51,7 +51,7 @@ func TestReconnectedHolderKeepsSessionAfterLostAttach(t *testing.T) {
 }
 
 func TestFailoverReattachesSessionToNewestConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c, lost := h.client(), make(chan error, 1)
 		l, err := c.Sessions().Open(t.Context(), time.Minute, func(err error) { lost <- err })

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -20,7 +20,7 @@ func TestSettledWriteReportsItsOwnVersion(t *testing.T) {
 		"set if": {Kind: tiers.OpSetData, Path: "/old", Version: 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				h := newTestCluster(t, 3, memtier.Options{})
 				c := h.client()
 				do := func(t *testing.T, to tiers.Tier, op tiers.Op) tiers.Receipt {
@@ -65,7 +65,7 @@ func TestSettledWriteReportsItsOwnVersion(t *testing.T) {
 }
 
 func TestWriteOvertakenByReattachIsResent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.refused = true
 		c := h.client()
@@ -88,7 +88,7 @@ func TestWriteOvertakenByReattachIsResent(t *testing.T) {
 
 // A resent read must not show the effect of a write that followed it.
 func TestReadsBeforeSettledWriteAreNotResent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		c := h.client()
 		l, err := c.Sessions().Open(t.Context(), 10*time.Second, func(error) {})
@@ -131,7 +131,7 @@ func TestReadsBeforeSettledWriteAreNotResent(t *testing.T) {
 }
 
 func TestWritesWithLostResponsesAreResolvedConcurrently(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		h.outcomeDelay = 3 * time.Millisecond
 		c := h.client()
@@ -190,7 +190,7 @@ func (s faultyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 }
 
 func TestRejectedWriteIsNotResentAfterLaterWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		c := h.client()
 		submit := func(path string) *tiers.Pending {

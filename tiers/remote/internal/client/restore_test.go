@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -29,7 +30,7 @@ func (h *testCluster) apply(op tiers.Op) {
 // An agent starts offline and serves a znode from its disk cache. Its first member has restarted,
 // and has not applied the znode's creation yet.
 func TestWatchFromDiskCacheWaitsUntilMemberReplaysLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h, events := newTestCluster(t, 1, memtier.Options{}), make(eventChan, 10)
 		h.kill(0)
 		dial := func(ctx context.Context, addr string) (net.Conn, error) {
@@ -59,7 +60,7 @@ func TestWatchFromDiskCacheWaitsUntilMemberReplaysLog(t *testing.T) {
 
 // A client of an offline agent can present a zxid that precedes a znode that it has read.
 func TestRestoredWatchWithOldZxidReportsNoDeletion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h, events := newTestCluster(t, 1, memtier.Options{}), make(eventChan, 10)
 		h.apply(create("/other", tiers.Persistent))
 		since := h.Tier.Zxid()
@@ -75,7 +76,7 @@ func TestRestoredWatchWithOldZxidReportsNoDeletion(t *testing.T) {
 // A session has a persistent watch at a lagging member, which cannot check its one-shot watch on
 // the same znode until the znode has changed.
 func TestDeferredWatchDoesNotRepeatEventOfPersistentWatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		c, both, oneShot := h.client(), new(sessionCounter), new(sessionCounter)
 		h.apply(create("/a", tiers.Persistent))
@@ -103,7 +104,7 @@ func TestDeferredWatchDoesNotRepeatEventOfPersistentWatch(t *testing.T) {
 // A cached result has the last position that its session received, even if it shows an older state.
 // The event that its watch has missed must follow it, although the member's state is unchanged.
 func TestMissedEventualEventFollowsEarlierPositions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{Contract: tiers.Contract{Tier: "eventual"}})
 		c, events := h.client(), make(eventChan, 10)
 		h.apply(create("/a", tiers.Persistent))

@@ -4,16 +4,16 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // Adding the route of tiers.OwnPath keeps the connection. Other route changes close it.
 func TestRouteChangesReconnectExceptForOwnPath(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.kill(0)
 		var changed atomic.Pointer[chan struct{}]

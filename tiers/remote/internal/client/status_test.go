@@ -9,13 +9,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // Try fails immediately without a member, and the client connects once one starts.
 func TestTryFailsImmediatelyWithoutMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.kill(0)
 		strong := tiers.Contract{Tier: "strong", Linearizable: true}
@@ -68,7 +69,7 @@ func (b *failingConn) Write(p []byte) (int, error) {
 }
 
 func TestReconnectsAfterFailureFollowingHandshake(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		var dials atomic.Int32
 		c, err := Open(Config{Members: h.addrs, Dial: func(
@@ -95,7 +96,7 @@ func TestReconnectsAfterFailureFollowingHandshake(t *testing.T) {
 }
 
 func TestAdoptingNewClusterResetsZxid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		for _, path := range []string{"/a", "/b"} {
 			txn := tiers.Txn{Ops: []tiers.Op{create(path, tiers.Persistent)}}

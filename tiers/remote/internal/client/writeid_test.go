@@ -4,16 +4,16 @@ import (
 	"errors"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // An agent that settles by plain xid must not receive the outcome of an acknowledged write.
 func TestPlainXidDoesNotMatchAcknowledgedWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 3, memtier.Options{})
 		c := h.client()
 		c.rpc.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/client"
@@ -55,7 +56,7 @@ type idleWatcher struct{}
 func (idleWatcher) Notify(tiers.Event) {}
 
 func TestQuotaLimitsOnlyItsAgent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		s, connect := startServer(t)
 		greedy := connect("CN=web")
 		s.quotas.mu.Lock()
@@ -133,7 +134,7 @@ func TestQuotaLimitsOnlyItsAgent(t *testing.T) {
 
 // Requests wait while the quota is exhausted, but a sole request is always admitted.
 func TestRequestsWaitForQuota(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		a, done := new(quota), make(chan struct{})
 		if !a.acquire(2*maxRequestBytes, done) {
 			t.Fatal("a sole oversize request was not admitted")

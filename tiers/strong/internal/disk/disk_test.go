@@ -7,11 +7,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
@@ -131,7 +131,7 @@ func (s *failingStable) SetUint64(key []byte, v uint64) error {
 
 // Raft panics if it cannot store its term, so that write must never return an error.
 func TestFailedTermWriteIsRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
 		inner := &failingStable{raft.NewInmemStore(), 20}
 		s := Stable{inner, d}
@@ -165,7 +165,7 @@ func TestFailedTermWriteIsRetried(t *testing.T) {
 // Installing a snapshot should delete the preceding log. If that fails or is interrupted, stale
 // entries remain, and must not block the entries that follow the snapshot.
 func TestLogContinuesAfterInstalledSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
 		store, _, snapshots := simdisk.New(1, time.Millisecond).Open()
 		l, err := NewLog(LogConfig{

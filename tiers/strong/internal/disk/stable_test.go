@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
@@ -73,7 +74,7 @@ func (v voter) grants(candidate string, term, logTerm uint64) bool {
 
 // Stable and the campaign guard recognize these keys, and take a vote's term from the first.
 func TestRaftContractStoresTermBeforeVote(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var keys []string
 		v := startVoter(t, raft.NewInmemStore(),
 			hookedStable{raft.NewInmemStore(), func(key string) error {
@@ -90,7 +91,7 @@ func TestRaftContractStoresTermBeforeVote(t *testing.T) {
 
 // The transport relies on this to filter a snapshot against the entries that Raft has stored.
 func TestRaftContractHandlesOneRPCAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		stalled, resume := false, make(chan struct{})
 		v := startVoter(t, raft.NewInmemStore(), hookedStable{raft.NewInmemStore(), func(string) error {
 			if stalled {
@@ -120,7 +121,7 @@ func TestRaftContractHandlesOneRPCAtATime(t *testing.T) {
 func TestInterruptedVoteIsNotGrantedToPreviousCandidate(t *testing.T) {
 	for completed := range 4 {
 		t.Run(fmt.Sprint("crash after write ", completed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
 				log, store, left := raft.NewInmemStore(), raft.NewInmemStore(), 100
 				if err := log.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogNoop}); err != nil {
 					t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,7 +17,7 @@ type backlogFixture struct{ *Backlog }
 
 // withBacklog runs test with a backlogFixture, on fake time.
 func withBacklog(t *testing.T, test func(t *testing.T, e *backlogFixture)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		e := &backlogFixture{NewBacklog(NewOutbox(), time.Minute, func() time.Duration { return 0 })}
 		e.Narrow()
 		ctx, cancel := context.WithCancel(t.Context())

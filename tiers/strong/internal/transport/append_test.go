@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -80,7 +81,7 @@ func TestAppendEntriesReadsAheadWithoutModifyingRequests(t *testing.T) {
 		{entries: 8 + 2*chunkEntries, size: 10, wantRequests: 3},
 		{entries: 16, size: chunkBytes / 2, wantRequests: 8},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			leader, follower := openPair(t, tc.entries, tc.size)
 			var last, requests atomic.Uint64
 			go serveLog(follower, &last, &requests)
@@ -117,7 +118,7 @@ func TestAppendEntriesReadsAheadWithoutModifyingRequests(t *testing.T) {
 }
 
 func TestDeposedLeaderSendsNoEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		leader, follower := openPair(t, 8, 1)
 		var last, requests atomic.Uint64
 		go serveLog(follower, &last, &requests)
@@ -153,7 +154,7 @@ func TestDeposedLeaderSendsNoEntries(t *testing.T) {
 }
 
 func TestHeartbeatIsAcknowledgedAndQueuedWhileRaftIsBusy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		leader, follower := openPair(t, 0, 0)
 		follower.SetHeartbeatHandler(func(raft.RPC) { t.Error("Raft's heartbeat handler was called") })
 		for range 100 {
@@ -173,7 +174,7 @@ func TestHeartbeatIsAcknowledgedAndQueuedWhileRaftIsBusy(t *testing.T) {
 // The check of whether an incoming snapshot is outdated must wait until Raft is idle, because the
 // previous RPC may still change the log.
 func TestSnapshotIsFilteredAfterRaftFinishesPreviousRPC(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		_, follower := openPair(t, 0, 0)
 		var filtered atomic.Bool
 		follower.c.Settled = func(raft.RPC) bool { filtered.Store(true); return true }
@@ -189,7 +190,7 @@ func TestSnapshotIsFilteredAfterRaftFinishesPreviousRPC(t *testing.T) {
 }
 
 func TestLogIsRetainedForFollowerUntilItStopsResponding(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		var f followers
 		check := func(when string, term uint64, want ...uint64) {
 			t.Helper()
@@ -215,7 +216,7 @@ func TestLogIsRetainedForFollowerUntilItStopsResponding(t *testing.T) {
 // The pipeline sends new entries before Raft requests it. A deposed leader must stop doing so,
 // because its commit index may already come from the next leader.
 func TestEntriesAreNotSentAheadWithCommitIndexOfLaterTerm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		leader, _ := openPair(t, 0, 0)
 		inner := new(scriptedPipeline)
 		p := newPipeline(inner, func() uint64 { return 20 }, leader.checkPipelined)

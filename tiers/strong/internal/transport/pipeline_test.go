@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // blockingPipeline is a pipeline that accepts a request only after the previous response was
@@ -63,7 +65,7 @@ func (p *blockingPipeline) respond() {
 // A sender must not block if Raft stops consuming responses. A later consumer receives them in
 // order.
 func TestPipelineDoesNotBlockWithoutConsumer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		inner := &blockingPipeline{
 			sent: make(chan *future), responses: make(chan raft.AppendFuture),
 			end: make(chan struct{}),
@@ -112,7 +114,7 @@ func (p *scriptedPipeline) Close() error                       { return nil }
 // Entries are sent once, while the leader is still writing them, and Raft's own request receives
 // that response. After a rejection, later successes are ignored.
 func TestPipelineSendsEntriesAheadOfRaft(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		inner := &scriptedPipeline{responses: make(chan raft.AppendFuture)}
 		p := newPipeline(inner, func() uint64 { return 4 }, nil)
 		var work sync.WaitGroup
@@ -218,7 +220,7 @@ func TestPipelineSendsEntriesAheadOfRaft(t *testing.T) {
 
 // The writing goroutine sends small entries itself, unless a request is in flight.
 func TestSendNowRequiresSmallEntryAndIdlePipeline(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		inner := &scriptedPipeline{responses: make(chan raft.AppendFuture)}
 		p := newPipeline(inner, func() uint64 { return 4 }, nil)
 		var work sync.WaitGroup

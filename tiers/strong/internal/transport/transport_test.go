@@ -2,13 +2,13 @@ package transport
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -41,7 +41,7 @@ func open(t *testing.T, n *simnet.Net, ip string) (trans *Transport, stop func()
 // that the request matched. The transport therefore caps the commit index at the request's last
 // entry.
 func TestCommitIndexIsCappedAtLastEntryOfRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		trans, stop := open(t, simnet.New(1), "10.0.0.1")
 		defer stop()
 		for _, x := range []struct{ prev, entries, commit, want uint64 }{
@@ -64,7 +64,7 @@ func TestCommitIndexIsCappedAtLastEntryOfRequest(t *testing.T) {
 
 // Election RPCs reach a restarted member, although all pooled connections to it are stale.
 func TestElectionRPCsRetryOnStaleConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		candidate, stop := open(t, n, "10.0.0.1")
 		defer stop()
@@ -133,7 +133,7 @@ func TestElectionRPCsRetryOnStaleConnections(t *testing.T) {
 
 // A placeholder for a deleted entry is never sent, either directly or through a pipeline.
 func TestPlaceholderEntriesAreNotSent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		leader, stop := open(t, n, "10.0.0.1")
 		defer stop()

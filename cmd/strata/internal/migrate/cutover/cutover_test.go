@@ -16,10 +16,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -297,7 +297,7 @@ func TestCutoverAndRollbackRecoverFromCrashAtEveryStep(t *testing.T) {
 		for _, crash := range []string{"command", "agent", "both", "both permanently"} {
 			for _, victim := range []string{"a", "b"} { // a lags; b is usually the source
 				for at, reached := 1, true; reached && !t.Failed(); at++ {
-					synctest.Test(t, func(t *testing.T) {
+					faketime.Test(t, func(t *testing.T) {
 						reached = crashAndRecover(t, to, crash, victim, at)
 						if t.Failed() {
 							t.Logf("switch to %s, crash of %s at event %d of %s", to, crash, at, victim)
@@ -348,7 +348,7 @@ func crashAndRecover(t *testing.T, to System, crash, victim string, at int) (rea
 
 func TestCutoverSucceedsAfterConcurrentSwitchesAndAbort(t *testing.T) {
 	for range 30 {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			w := newFakeEnsemble(t)
 			c := Coordinator{Peers: peers, Transport: w}
 			var commands sync.WaitGroup
@@ -364,7 +364,7 @@ func TestCutoverSucceedsAfterConcurrentSwitchesAndAbort(t *testing.T) {
 }
 
 func TestReportedDowntimeIncludesInterruptedCutover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		w := newFakeEnsemble(t)
 		c := Coordinator{Peers: peers, Transport: w}
 		for ballot := range uint64(2) {

@@ -8,13 +8,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // withEnsemble runs test in fake time, on an ensemble on which the system other than to serves.
 func withEnsemble(t *testing.T, to System, test func(*testing.T, *fakeEnsemble, *Coordinator)) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		w := newFakeEnsemble(t)
 		c := &Coordinator{Peers: peers, Transport: w}
 		if to == ZooKeeper {
