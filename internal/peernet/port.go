@@ -135,6 +135,9 @@ func (p *Port) Addr() net.Addr { return p.tcp.Addr() }
 // Packets returns the Port's UDP socket, which Close closes.
 func (p *Port) Packets() net.PacketConn { return p.udp }
 
+// Network returns the network on which the port listens.
+func (p *Port) Network() Network { return p.network }
+
 // Listener returns the listener for the streams of one protocol, including those that arrived
 // before the call. Closing the Port closes the listener too.
 func (p *Port) Listener(proto Protocol) net.Listener {

@@ -27,3 +27,12 @@ func Sessions(network any, table tiers.SafeSessions) tiers.SafeSessions {
 	}
 	return table
 }
+
+// LogSegmentSize returns the size in bytes that a simulated network selects for the segments of the
+// Raft log, or 0 for the default.
+func LogSegmentSize(network any) int {
+	if n, ok := network.(interface{ SimulatedLogSegmentSize() int }); ok {
+		return n.SimulatedLogSegmentSize()
+	}
+	return 0
+}

@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"runtime/debug"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/testkit/ramdisk"
@@ -8,5 +9,6 @@ import (
 
 func TestMain(m *testing.M) {
 	ramdisk.Use()
+	debug.SetGCPercent(400) // simulations allocate much, and retain little
 	m.Run()
 }

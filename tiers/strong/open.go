@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/requestid"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
@@ -32,7 +33,9 @@ func Open(cfg Config) (*Tier, error) {
 	}
 	open := cfg.Stores
 	if open == nil {
-		open = func() (*Stores, error) { return openStores(&cfg) }
+		open = func() (*Stores, error) {
+			return openStores(&cfg, simhook.LogSegmentSize(cfg.Port.Network()))
+		}
 	}
 	stores, err := open()
 	if err != nil {

@@ -19,10 +19,11 @@ import (
 var ErrCorrupt = storage.ErrCorrupt
 
 // openStores opens the stores in c.Dir. If it rejects them as corrupt, it leaves the files
-// unchanged.
-func openStores(c *Config) (*Stores, error) {
+// unchanged. A segmentSize of 0 selects the default.
+func openStores(c *Config, segmentSize int) (*Stores, error) {
 	s, err := storage.Open(storage.Options{
 		Dir: c.Dir, Logger: newHCLog(c.Logger), Established: c.Established, Check: tree.Check,
+		SegmentSize: segmentSize,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("strong: %w", withRemedy(err))

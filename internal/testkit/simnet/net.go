@@ -286,6 +286,10 @@ type host struct {
 	ip string
 }
 
+// SimulatedLogSegmentSize selects small segments for the Raft log; see simhook.LogSegmentSize.
+// Allocating and scanning full-size ones would take a quarter of a short simulation's CPU time.
+func (host) SimulatedLogSegmentSize() int { return 512 << 10 }
+
 // claim checks that addr belongs to this host, and assigns a port if it has port 0. Callers hold
 // n.mu.
 func (h host) claim(addr string) (string, error) {

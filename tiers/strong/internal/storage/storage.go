@@ -10,6 +10,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,6 +47,8 @@ type Options struct {
 	Established bool
 	// Check verifies a snapshot by reading it to the end. If it is nil, snapshots are not verified.
 	Check func(io.Reader) error
+	// SegmentSize is the size in bytes of new log segments. The default is 16 MiB.
+	SegmentSize int
 }
 
 // Stores holds Raft's log, stable and snapshot stores on disk.
@@ -78,6 +81,7 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 	}
 	log := newWALFile(filepath.Join(o.Dir, logDir), o.Logger.Named("wal"))
+	log.size = cmp.Or(o.SegmentSize, log.size)
 	// Closing the log leaves its metadata database open and locked, so close that separately after
 	// the log.
 	s.closers = append(s.closers, log.meta)
