@@ -135,6 +135,9 @@ func TestAutoRoleNodeOpensDataDirectoryOfEarlierReleases(t *testing.T) {
 				t.Errorf("Get(%s) = %q, %v, want %q", path, value, err, want)
 			}
 		}
+		if w.level3 {
+			w.checkExtendedTxn(ctx, node)
+		}
 		if !w.shards {
 			return
 		}

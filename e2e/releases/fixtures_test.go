@@ -29,6 +29,8 @@ type fixture struct {
 	staged bool
 	// shards means that the Role: Auto directory has a shard layout.
 	shards bool
+	// level3 means that the fixture has the content of level3_test.go.
+	level3 bool
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
 	// surfaces lists the releases whose runtime surface is probed on this cluster.
@@ -58,6 +60,20 @@ var fixtures = []*fixture{
 			"config release resume late-paused", "config release pause late-paused",
 			"services drains shop-late", "services policy primary-late", "acl get /config/app",
 			"locks", "shards", "routes set /app=eventual --move --dry-run",
+		},
+	},
+	{
+		version: "0.4.0", cluster: "three", shards: true, level3: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.4.0"},
+		probes: []string{
+			"config release resume late-paused", "config release pause late-paused",
+			"services drains shop-late", "services policy primary-late", "acl get /config/app",
+			"locks", "shards", "routes set /app=eventual --move --dry-run",
+			"verify", "ls -r /config/late", "acl get -r /config/late",
+			"acl grant ip:192.0.2.1:r /config/granted",
 		},
 	},
 }
@@ -91,7 +107,7 @@ var binary string
 
 func TestMain(m *testing.M) {
 	// The tests mostly wait, so by default more of them run at a time than there are CPUs.
-	flag.Set("test.parallel", "6")
+	flag.Set("test.parallel", "3")
 	flag.Parse()
 	if err := loadFixtures(); err != nil {
 		fmt.Fprintln(os.Stderr, err)

@@ -40,7 +40,7 @@ var (
 		"PUT /v1/services/probe/i1", "GET /v1/services", "GET /v1/services?counts=true",
 		"PUT /v1/services/probe/i1/drain?why=test", "GET /v1/services/probe", "GET /v1/services/probe/i1",
 		"DELETE /v1/services/probe/i1/drain", "GET /v1/http_sd?service=probe",
-		"DELETE /v1/services/probe/i1", "GET /v1/openapi.yaml",
+		"DELETE /v1/services/probe/i1", "GET /v1/openapi.yaml", "GET /v1/security",
 	}
 	memberRoutes = []string{
 		"GET /v1/disk", "GET /v1/backup", "GET /v1/backup?stale=true", "GET /v1/routes", "GET /v1/members",
@@ -48,6 +48,7 @@ var (
 		"GET /v1/outcome?session=SESSION&xid=2", "POST /v1/outcome?session=SESSION&xid=2",
 		"POST /v1/upgrade", "PUT /v1/config/releases/early-sale/rollback",
 		"PUT /v1/limits?tag=probe&rate=100&for=1h", "DELETE /v1/limits?tag=probe",
+		"GET /v1/verify", "POST /v1/backup/stored",
 	}
 	// adminServerCommands are the routes below /commands.
 	adminServerCommands = []string{
@@ -83,26 +84,12 @@ const instanceJSON = `{"address": "192.0.2.1:80", "ttl": "30s", "zone": "b", "ve
 func TestServersKeepReleasedSurface(t *testing.T) {
 	hasSurface := func(f *fixture) bool { return len(f.surfaces) > 0 }
 	forEachFixture(t, hasSurface, func(t *testing.T, w *workspace) {
-		// Some fields appear only while the cluster is healthy, and an election on a busy machine
-		// can hide them. A line is missing only if no cluster shows it.
 		got := surface{}
-		var missing []string
-		for attempt := 1; ; attempt++ {
-			(&prober{workspace: w, got: got}).probeCluster()
-			missing = nil
-			for _, version := range w.surfaces {
-				for _, line := range got.missing(t, version, false) {
-					missing = append(missing, version+": "+line)
-				}
+		(&prober{workspace: w, got: got}).probeCluster()
+		for _, version := range w.surfaces {
+			for _, line := range got.missing(t, version, false) {
+				t.Errorf("missing from the surface of %s: %s", version, line)
 			}
-			if len(missing) == 0 || attempt == 3 {
-				break
-			}
-			t.Logf("cluster %d did not show %d lines", attempt, len(missing))
-			w = newWorkspace(t, w.fixture)
-		}
-		for _, line := range missing {
-			t.Errorf("missing from the surface of %s", line)
 		}
 	})
 }
@@ -116,7 +103,8 @@ type prober struct {
 }
 
 func (p *prober) probeCluster() {
-	members := p.startCluster("--dns-listen", "127.0.0.1:0", "--four-letter-words", "*")
+	members := p.startCluster("--dns-listen", "127.0.0.1:0", "--four-letter-words", "*",
+		"--memory-limit", "2GiB") // some fields and metrics exist only under a limit
 	agent := p.awaitReady(p.startServer("agent",
 		"agent", "--dns-listen", "127.0.0.1:0", "--sync", "/config/app="+p.path("app")))
 	leader, follower := p.findLeader(members)

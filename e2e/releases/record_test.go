@@ -58,7 +58,7 @@ func TestRecordFixture(t *testing.T) {
 	check(t, os.WriteFile(filepath.Join(folder, "three.json"), append(text, '\n'), 0o644))
 	if out, err := exec.Command("tar", "--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
-		"three", "agent", "auto", "backup.strata", "ca", "joe.login").CombinedOutput(); err != nil {
+		"three", "agent", "auto", "backup.strata", version2Backup, "ca", "joe.login").CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
 }
@@ -79,7 +79,7 @@ func (r *recorder) recordCluster() {
 	r.run("ca --dir ca --agent web --member=one=127.0.0.1 --member=two=127.0.0.1 --member=three=127.0.0.1")
 	r.run("ca --dir ca --renew --years 90")
 	r.write("joe.login", "joe:secret\n")
-	r.members = r.startCluster("--max-session-timeout", "1h")
+	r.members = r.startCluster("--max-session-timeout", "1h", "--container-check-interval", "1h")
 	polltest.UntilNoError(r.t, "the routes can be changed", pollInterval, waitTimeout, func() error {
 		return r.try("routes set /config=readonly,history=100,history-age=36500d --yes").err
 	})
@@ -91,6 +91,7 @@ func (r *recorder) recordCluster() {
 	snapshots := r.forceSnapshots()
 	r.writeLateZnodes()
 	r.useFeatures("late")
+	r.recordVersion2Backup()
 
 	r.want.Znodes = readMember(r.t, r.members[0])
 	for _, member := range r.members {
@@ -113,6 +114,12 @@ func (r *recorder) recordCluster() {
 	agent := r.awaitReady(r.startServer("agent",
 		"agent", "--dir", "agent", "--mirror", "/config/late,/services/shop-late"))
 	r.want.AgentZnodes = r.readAgent(agent)
+	// The pipelined reads of readAgent may not make the agent cache /config/app on demand.
+	zktest.Connect(r.t, agent.zk).Must(zktest.Get("/config/app"))
+	r.until("the agent has stored its four cached subtrees", func() bool {
+		files, _ := filepath.Glob(r.path("agent/mirror/copy-*"))
+		return len(files) >= 4
+	})
 	r.stop(agent)
 	r.stop(r.members...)
 	if got := r.snapshots(); !maps.Equal(got, snapshots) {
@@ -130,6 +137,7 @@ func (r *recorder) recordAutoRole() {
 	instance, err := shard.Join(ctx, node, shardGroup, shardConfig(8))
 	check(r.t, err)
 	check(r.t, instance.Close())
+	r.recordExtendedTxn(ctx, node)
 	check(r.t, node.Close())
 }
 

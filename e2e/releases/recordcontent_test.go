@@ -116,6 +116,7 @@ func (r *recorder) useFeatures(part string) {
 	r.run("acl set /owned-%s auth::cdrwa ip:192.0.2.0/24:r --login joe.login", part)
 	r.ask("acl get /owned-%s --login joe.login -o json", part)
 
+	r.useDerivedACLs(part)
 	r.useReleases(part)
 
 	// A change of tier disconnects the clients.

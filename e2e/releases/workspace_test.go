@@ -114,19 +114,13 @@ type result struct {
 func (w *workspace) try(line string) (r result) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 	defer cancel()
-	// On a busy machine, a command can time out before it has sent any request.
-	for range 3 {
-		var stdout, stderr strings.Builder
-		cmd := w.command(ctx, strings.Fields(line)...)
-		cmd.Stdout, cmd.Stderr = &stdout, &stderr
-		if r.err = cmd.Run(); r.err != nil {
-			r.err = fmt.Errorf("strata %s: %w: %s", line, r.err, &stderr)
-		}
-		r.stdout, r.stderr = stdout.String(), stderr.String()
-		if !strings.Contains(r.stderr, "no member could be reached yet") {
-			break
-		}
+	var stdout, stderr strings.Builder
+	cmd := w.command(ctx, strings.Fields(line)...)
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if r.err = cmd.Run(); r.err != nil {
+		r.err = fmt.Errorf("strata %s: %w: %s", line, r.err, &stderr)
 	}
+	r.stdout, r.stderr = stdout.String(), stderr.String()
 	return r
 }
 
