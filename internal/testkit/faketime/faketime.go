@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// DefaultLimit is the fake time that [Test] allows.
-const DefaultLimit = time.Hour
+// DefaultLimit is the fake time that [Test] allows. It leaves time for an outage of an hour.
+const DefaultLimit = 2 * time.Hour
 
 // Test calls [TestWithin] with [DefaultLimit].
 func Test(t *testing.T, test func(*testing.T)) {
@@ -29,6 +29,7 @@ func Test(t *testing.T, test func(*testing.T)) {
 // panics with the test's stack, as it does when go test times out.
 func TestWithin(t *testing.T, limit time.Duration, test func(*testing.T)) {
 	t.Helper()
+	defer serializeTimers()()
 	synctest.Test(t, func(t *testing.T) {
 		header, _, _ := strings.Cut(string(debug.Stack()), "[") // such as "goroutine 7 "
 		deadline := time.AfterFunc(limit, func() {

@@ -3,7 +3,9 @@ package faketime
 import (
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -49,5 +51,24 @@ func TestEndlessWaitFailsWithItsStack(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// A goroutine that receives from an expired timer runs that timer on its own thread.
+func TestConcurrentTimersDoNotCrashRaceDetector(t *testing.T) {
+	before := runtime.GOMAXPROCS(0)
+	Test(t, func(*testing.T) {
+		var receivers sync.WaitGroup
+		for range 8 {
+			receivers.Go(func() {
+				for range 10_000 {
+					<-time.After(0)
+				}
+			})
+		}
+		receivers.Wait()
+	})
+	if after := runtime.GOMAXPROCS(0); after != before {
+		t.Errorf("GOMAXPROCS after the test = %d, want %d", after, before)
 	}
 }

@@ -1,0 +1,5 @@
+//go:build !race
+
+package faketime
+
+func serializeTimers() (restore func()) { return func() {} }
