@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
@@ -33,6 +34,7 @@ var (
 // observe. With odd seeds, members only restart and no session or lock may be lost. See
 // docs/internals/fault-testing.md.
 func TestFleetFaults(t *testing.T) {
+	longtest.Search(t)
 	first, began := *fleetSeed, time.Now()
 	if first == 0 {
 		first = uint64(began.Unix())

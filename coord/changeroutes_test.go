@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -64,6 +65,7 @@ func TestAbandonedRouteChangeReopensPaths(t *testing.T) {
 // Clients on all members compete for a lock while its route alternates between tiers and leadership
 // moves. No client may acquire it in the eventual tier while another holds it in the strong tier.
 func TestLockStaysExclusiveDuringRouteChanges(t *testing.T) {
+	longtest.Search(t)
 	t.Parallel()
 	for seed := uint64(4); seed < 6; seed++ {
 		withNetwork(t, seed, func(t *testing.T, w *testNetwork) {

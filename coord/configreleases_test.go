@@ -12,6 +12,7 @@ import (
 	releases "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -32,6 +33,7 @@ func (w *commitRecorder) Notify(ev tiers.Event) {
 // While leaders crash and responses are lost, each configuration release is applied atomically and
 // at most once. Undoing the last release restores the values of the previous one.
 func TestConfigReleasesAreAtomicAcrossLeaderCrashes(t *testing.T) {
+	longtest.Search(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 9, 3, nil)

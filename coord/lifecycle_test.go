@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -91,14 +92,11 @@ func TestReadyErrReportsMissingVoters(t *testing.T) {
 
 // Join may contain the member's own address, even under another host name.
 func TestJoinMayIncludeOwnAddress(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, port, err := net.SplitHostPort(l.Addr().String())
-	if err = errors.Join(err, l.Close()); err != nil {
-		t.Fatal(err)
-	}
+	t.Parallel()
+	addr, err := ports.Free()
+	failOnError(t, err)
+	_, port, err := net.SplitHostPort(addr)
+	failOnError(t, err)
 	ready(t, openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:" + port,
 		Join: []string{"localhost:" + port, "127.0.0.1:" + port}}))
 }

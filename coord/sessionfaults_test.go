@@ -17,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -263,6 +264,7 @@ func noQuorumSchedule(r *rand.Rand) nemesis.Schedule {
 // TestSessionAndEphemeralsShareLifetime checks under faults that a session and its ephemeral znodes
 // have the same lifetime. With odd seeds, members only restart and no session may expire.
 func TestSessionAndEphemeralsShareLifetime(t *testing.T) {
+	longtest.Search(t)
 	first := *lifeSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix())

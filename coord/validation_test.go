@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -147,6 +148,7 @@ func (w *ruleChecker) Notify(ev tiers.Event) {
 
 // No invalid value is committed while rules and values change concurrently and leaders crash.
 func TestRulesAreEnforcedAcrossLeaderCrashes(t *testing.T) {
+	longtest.Search(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 7, 3, nil)

@@ -1,11 +1,11 @@
+//go:build integration || long
+
 package e2e
 
 import (
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -15,47 +15,6 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
-
-// tlsFlags creates certificates, and returns the TLS flags for members and for an agent.
-func tlsFlags(t *testing.T) (members, agent []string) {
-	t.Helper()
-	dir := t.TempDir()
-	if out, err := exec.Command(binary, "ca", "--dir", dir, "--member", "all", "--agent", "web").
-		CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	file := func(name string) string { return filepath.Join(dir, name) }
-	return []string{"--key-file", file("all/strata.key"), "--member-tls-cert", file("all/cert.pem")},
-		[]string{"--member-tls-cert", file("web/cert.pem")}
-}
-
-// startAgent starts an agent that connects to the members.
-func startAgent(t *testing.T, members cluster, args ...string) *member {
-	t.Helper()
-	return startAgentAt(t, members.binds(), args...)
-}
-
-// startAgentAt starts an agent that connects to a comma-separated list of addresses.
-func startAgentAt(t *testing.T, members string, args ...string) *member {
-	t.Helper()
-	a := &member{
-		name: "agent", command: "agent",
-		args: append([]string{"--members", members,
-			"--zk-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}, args...),
-	}
-	a.start(t)
-	a.waitReady(t)
-	return a
-}
-
-// binds returns the members' addresses in the format of --members.
-func (c cluster) binds() string {
-	var all []string
-	for _, m := range c {
-		all = append(all, m.bind)
-	}
-	return strings.Join(all, ",")
-}
 
 // serving returns the member to which agent is connected.
 func (c cluster) serving(t *testing.T, agent *member) *member {

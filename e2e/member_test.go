@@ -269,3 +269,11 @@ func writeFile(t *testing.T, path, content string) {
 		t.Fatal(err)
 	}
 }
+
+func startOne(t *testing.T, args ...string) *member {
+	t.Helper()
+	m := newMember(t, "one", append([]string{"--bind", "127.0.0.1:0"}, args...)...)
+	m.start(t)
+	m.waitReady(t)
+	return m
+}

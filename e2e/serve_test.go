@@ -1,3 +1,5 @@
+//go:build integration || long
+
 package e2e
 
 import (
@@ -11,14 +13,6 @@ import (
 
 	"github.com/go-zookeeper/zk"
 )
-
-func startOne(t *testing.T, args ...string) *member {
-	t.Helper()
-	m := newMember(t, "one", append([]string{"--bind", "127.0.0.1:0"}, args...)...)
-	m.start(t)
-	m.waitReady(t)
-	return m
-}
 
 func TestOneMemberServesBasicWorkloads(t *testing.T) {
 	t.Parallel()

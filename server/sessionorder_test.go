@@ -13,16 +13,18 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
-var orderSearch = sessionorder.NewSearch(flag.CommandLine, 0, 1)
+var orderSearch = sessionorder.NewSearch(flag.CommandLine, 1, 1)
 
 // TestSessionOrder checks the session ordering rules on fake time. It is in this package because it
 // replaces the server's ZooKeeper listener with one on the simulated network.
 func TestSessionOrder(t *testing.T) {
+	longtest.Search(t)
 	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
 		faketime.Test(t, func(t *testing.T) { sessionorder.Run(t, s, newSimulation(t, s)) })
 	})

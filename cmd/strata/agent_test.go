@@ -1,7 +1,8 @@
+//go:build integration || long
+
 package main
 
 import (
-	"io"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -66,26 +67,6 @@ func TestAgentServesClientsAndDrainsInstancesOnStop(t *testing.T) {
 		t.Errorf("services after stopping the agent: exit %d, %s%s, want two draining instances",
 			code, out, errs)
 	}
-}
-
-// requestServices sends a request below /v1/services to an admin listener, and returns the body.
-func requestServices(t *testing.T, method, admin, path string) string {
-	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), method,
-		"http://"+admin+"/v1/services"+path, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	resp, err := http.DefaultClient.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode/100 != 2 {
-		t.Fatalf("%s %s = %s, %s, %v, want 2xx", method, path, resp.Status, text, err)
-	}
-	return string(text)
 }
 
 func TestErrorSuggestsPeerPortIfAdminPortIsGivenAsMember(t *testing.T) {

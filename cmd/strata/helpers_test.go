@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -190,4 +192,52 @@ func write(t *testing.T, path, text string) {
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// httpStatus sends a request with an optional bearer token, and returns the status and the body.
+func httpStatus(t *testing.T, c *http.Client, method, url, token, body string) (int, string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if token != "" {
+		r.Header.Set("Authorization", "Bearer "+token)
+	}
+	r.Header.Set("Strata-Confirm", "delete")
+	response, err := c.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response.StatusCode, string(text)
+}
+
+func tokenFileOf(dir, addr string) string {
+	_, port, _ := net.SplitHostPort(addr)
+	return filepath.Join(dir, "admin-"+port+".token")
+}
+
+// requestServices sends a request below /v1/services to an admin listener, and returns the body.
+func requestServices(t *testing.T, method, admin, path string) string {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), method,
+		"http://"+admin+"/v1/services"+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp, err := http.DefaultClient.Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode/100 != 2 {
+		t.Fatalf("%s %s = %s, %s, %v, want 2xx", method, path, resp.Status, text, err)
+	}
+	return string(text)
 }

@@ -1,10 +1,10 @@
+//go:build integration || long
+
 package main
 
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -20,34 +20,6 @@ import (
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/tiers"
 )
-
-// httpStatus sends a request with an optional bearer token, and returns the status and the body.
-func httpStatus(t *testing.T, c *http.Client, method, url, token, body string) (int, string) {
-	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if token != "" {
-		r.Header.Set("Authorization", "Bearer "+token)
-	}
-	r.Header.Set("Strata-Confirm", "delete")
-	response, err := c.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, err := io.ReadAll(response.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return response.StatusCode, string(text)
-}
-
-func tokenFileOf(dir, addr string) string {
-	_, port, _ := net.SplitHostPort(addr)
-	return filepath.Join(dir, "admin-"+port+".token")
-}
 
 // With --trust-loopback=false, the rest of the admin API requires a credential even from local
 // clients.

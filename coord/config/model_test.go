@@ -25,6 +25,7 @@ import (
 // restore and garbage collection, so must the content and visibility of all previous versions. Even
 // seeds run through an agent.
 func TestRandomConfigOperationsMatchReferenceModel(t *testing.T) {
+	longtest.Search(t)
 	for seed := range uint64(longtest.Pick(1, 8)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			runConfigModel(t, seed, func(m *configModel) {

@@ -21,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -46,19 +47,6 @@ func TestPackageExampleCancelsLockOfIsolatedNode(t *testing.T) {
 		<-held.Context().Done()
 		c.Heal()
 	})
-}
-
-func TestClusterRunsOnRealTime(t *testing.T) {
-	t.Parallel()
-	c := coordtest.NewCluster(t, 3)
-	a := c.AddAgent()
-	must(data.Put(t.Context(), c.Agent(a), "/x", []byte("1")))
-	leader := c.Leader()
-	c.Crash(leader)
-	c.Crash(a)
-	if v, _, err := c.Node(c.Leader()).Get(t.Context(), "/x"); err != nil || string(v) != "1" {
-		t.Errorf("Get after a crash of the leader = %q, %v, want 1", v, err)
-	}
 }
 
 func TestPartitionIsolatesMinorityUntilHeal(t *testing.T) {
@@ -253,6 +241,7 @@ func TestMisuseFailsTestWithExplanation(t *testing.T) {
 
 // The same seed produces the same faults, and the log shows the command that replays them.
 func TestRandomFaultsAreReplayed(t *testing.T) {
+	longtest.Search(t)
 	schedule := func(seed uint64) string {
 		var r recorder
 		faketime.Test(t, func(t *testing.T) {

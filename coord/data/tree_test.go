@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -36,7 +37,7 @@ func onEachTier(t *testing.T, f func(t *testing.T, tr *tree)) {
 	for _, c := range []tiers.Contract{memtier.Full, small} {
 		t.Run(c.Tier, func(t *testing.T) {
 			t.Parallel()
-			faketime.Test(t, func(t *testing.T) {
+			faketime.TestWithin(t, 24*time.Hour, func(t *testing.T) {
 				m := memtier.New(memtier.Options{Contract: c, Mounts: []string{"/mount"}})
 				defer m.Close()
 				f(t, &tree{memory: m, exposed: m, t: t})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -53,6 +54,7 @@ func (l *lossyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error)
 // lose their sessions. A watcher on such a tier must see all of them, and none after they are
 // unregistered.
 func TestRegistrationsConvergeOnLossyTier(t *testing.T) {
+	longtest.Search(t)
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -237,6 +238,7 @@ func TestAddReportsUnknownOutcomeIfSessionExpires(t *testing.T) {
 // Responses are lost, sessions expire and callers time out. The counter must equal the sum of all
 // acknowledged deltas and a subset of the deltas with an unknown outcome.
 func TestCounterStaysAccurateUnderRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {

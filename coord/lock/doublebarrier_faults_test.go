@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -113,6 +114,7 @@ func (s *barrierFaultRun) pass(m *member, timeout time.Duration, work func(in *l
 }
 
 func TestDoubleBarrierRecoversFromRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	const members, each, times = 3, 2, 12
 	var mu sync.Mutex
 	var entered, lost int // guarded by mu

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -250,6 +251,7 @@ func readonlyMember() (m *member, end func()) {
 // There are never two leaders. An observer on a lossy tier never returns to an earlier leader, and
 // eventually sees the final state.
 func TestElectionHasAtMostOneLeaderUnderRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc {
 		t := s.cluster.t
 		watching := s.cluster.member(func(inner tiers.Tier) tiers.Tier {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
@@ -258,14 +259,17 @@ func leaseAcquirer(s *faultRun, path string) acquireFunc {
 }
 
 func TestMutexStaysExclusiveUnderRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc { return mutexAcquirer(s, path) }, path)
 }
 
 func TestLeaseStaysExclusiveUnderRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc { return leaseAcquirer(s, path) }, path)
 }
 
 func TestRWMutexKeepsWritersExclusiveUnderRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	for name, opts := range map[string][]lock.Option{"kazoo": nil,
 		"curator": {lock.CuratorNames()}} {
 		t.Run(name, func(t *testing.T) {
@@ -275,6 +279,7 @@ func TestRWMutexKeepsWritersExclusiveUnderRandomFaults(t *testing.T) {
 }
 
 func TestSemaphoreRespectsCapacityUnderRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	empty := map[string][]string{"kazoo": {path, path + "-__lock__"}, "curator": {path + "/locks",
 		path + "/leases"}}
 	for name, opts := range map[string][]lock.Option{"kazoo": nil,

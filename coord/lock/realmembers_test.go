@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
@@ -33,6 +34,7 @@ func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, net
 // All recipes run on real members while the network is partitioned, frozen, asymmetric or slow. No
 // grants conflict, tokens increase, and no znodes are left.
 func TestRecipesStaySafeUnderRandomNetworkFaults(t *testing.T) {
+	longtest.Search(t)
 	withRealMembers(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
 		const seed = 1
 		s := newFaultRun(nil)

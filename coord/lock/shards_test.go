@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
@@ -260,6 +261,7 @@ func TestShardsRejectInvalidArgumentsAndReadonlyTier(t *testing.T) {
 // shard has two owners, and tokens increase. After the faults, the assignment is complete, balanced
 // and stable.
 func TestShardsHaveAtMostOneOwnerUnderRandomFaults(t *testing.T) {
+	longtest.Search(t)
 	const count = 7
 	for seed := range uint64(9) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

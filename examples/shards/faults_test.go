@@ -1,3 +1,5 @@
+//go:build integration || long
+
 package main
 
 import (
@@ -17,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 var (
@@ -33,8 +36,9 @@ const (
 // TestStoreLosesNoAcknowledgedWrite runs random fault schedules. The instances run on the members
 // for odd seeds, and on agents for even ones. A seed takes about a second; for a full campaign, run
 //
-//	go test ./examples/shards -store.seeds 200
+//	go test -tags long ./examples/shards -store.seeds 200
 func TestStoreLosesNoAcknowledgedWrite(t *testing.T) {
+	longtest.Search(t)
 	t.Parallel()
 	for i := range *seeds {
 		seed := *firstSeed + i

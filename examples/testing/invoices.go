@@ -3,6 +3,7 @@
 //
 //	go test ./examples/testing             # the corrected store passes
 //	go test ./examples/testing -unfenced   # the store without a fencing check fails
+//	go test -tags long ./examples/testing  # also inject random faults
 package invoices
 
 import (

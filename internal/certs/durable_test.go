@@ -82,7 +82,7 @@ func TestAddExtendsCALifetimeAndPreservesTrust(t *testing.T) {
 			}
 		}
 	}
-	faketime.Test(t, func(t *testing.T) {
+	faketime.TestWithin(t, 30*Year, func(t *testing.T) {
 		f := newTestFolder(t, Year)
 		if _, _, err := f.Add(Holder{Name: "old"}, 5*Year); err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ func files(f *Folder, name string) Files {
 // The certificates stay valid and mutually trusted throughout.
 func TestFolderAddsAndRenewsTrustedCertificates(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "tls")
-	faketime.Test(t, func(t *testing.T) {
+	faketime.TestWithin(t, 30*Year, func(t *testing.T) {
 		one := Holder{Name: "one", Member: true, Hosts: []string{"10.0.0.1", "one.example.org"}}
 		if _, err := OpenFolder(dir); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("OpenFolder of a missing directory = %v, want ErrNotExist", err)

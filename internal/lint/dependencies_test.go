@@ -1,3 +1,5 @@
+//go:build integration || long
+
 package lint
 
 import (
@@ -12,7 +14,7 @@ import (
 var update = flag.Bool("update", false, "regenerate the dependency lists of coord and agent")
 
 const dependenciesHeader = `# The third-party packages that importing this package links on Linux, with their modules.
-# Regenerate in the repository's root: go test ./internal/lint -run TestDependencyLists -update
+# Regenerate in the repository's root: go test -tags integration ./internal/lint -run TestDependencyLists -update
 `
 
 // TestDependencyLists makes a change in the cost of importing Strata visible in review. The lists

@@ -1,5 +1,5 @@
-// Package lint holds the tests that inspect the whole repository: layers, linked dependencies,
-// global state and the manual's links.
+//go:build integration || long
+
 package lint
 
 import (

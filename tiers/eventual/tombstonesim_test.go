@@ -17,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -41,6 +42,7 @@ type tombstoneSim struct {
 // Garbage collection of tombstones must neither resurrect nor lose a znode. Each condition for
 // dropping a tombstone has a scenario (episode) that fails without it.
 func TestDroppedTombstonesChangeNoZnode(t *testing.T) {
+	longtest.Search(t)
 	episodes := map[string]func(*tombstoneSim){
 		"churn":            (*tombstoneSim).churn,
 		"disabled":         (*tombstoneSim).churnWhileDisabled,

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
@@ -36,6 +37,7 @@ var (
 // TestConsensus delays and interrupts individual storage calls and messages at random, and checks
 // Raft's safety properties after every step. See docs/internals/fault-testing.md.
 func TestConsensus(t *testing.T) {
+	longtest.Search(t)
 	first := *consensusSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix()) * 1000

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // releases records which members of a faultCluster emulate release 0.1.0.
@@ -86,6 +87,7 @@ func (c *faultCluster) Raise() string {
 
 // The fault checks must detect a feature level that is raised while a member runs an old release.
 func TestPrematureLevelRaiseIsDetected(t *testing.T) {
+	longtest.Search(t)
 	x := trial{
 		seed: 1, size: 3, rounds: 1, tune: slowTimers,
 		pace: pace{150 * time.Millisecond, 2 * time.Second},

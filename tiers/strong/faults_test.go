@@ -19,6 +19,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
@@ -51,6 +52,7 @@ type outcome struct {
 // TestFaults runs one cluster per seed under mixed faults, on all processors, and checks the
 // history that the clients observed. See docs/internals/fault-testing.md.
 func TestFaults(t *testing.T) {
+	longtest.Search(t)
 	first := *faultSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix())

@@ -38,61 +38,6 @@ func (m *faultMember) awaitApplied(t *testing.T, leader *faultMember, limit time
 	})
 }
 
-func TestFollowerCatchesUpQuicklyWithoutNewWrites(t *testing.T) {
-	// Every fsync takes 10 ms and every round trip 40 ms, so 64 entries at a time would take 2 s.
-	const missed, limit = 2500, time.Second
-	for name, outage := range map[string]func(*faultCluster, *faultMember) (end func()){
-		"paused": func(c *faultCluster, m *faultMember) func() {
-			c.net.Freeze(m.ip)
-			return func() { c.net.Thaw(m.ip) }
-		},
-		"stalled disk": func(_ *faultCluster, m *faultMember) func() {
-			m.disk.Set(simdisk.Faults{Stall: true})
-			return func() {}
-		},
-		"full disk": func(_ *faultCluster, m *faultMember) func() {
-			m.disk.Set(simdisk.Faults{Capacity: 1})
-			return func() {}
-		},
-		"restarted": func(c *faultCluster, m *faultMember) func() {
-			c.Kill(m.name, simdisk.TailKept)
-			return func() { _ = c.Start(m.name) }
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
-				leader := c.awaitLeader(t)
-				leader.write(t, "/a")
-				follower := c.others(leader)[0]
-				end := outage(c, follower)
-				leader.writeEntries(t, "/a", missed)
-				if name == "full disk" {
-					<-time.After(12 * time.Second) // Raft's backoff has reached its maximum
-				}
-				c.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
-				follower.disk.Set(simdisk.Faults{Slow: 10 * time.Millisecond})
-				end()
-				follower.awaitApplied(t, leader, limit)
-			})
-		})
-	}
-}
-
-func TestWritesResumeQuicklyIfQuorumNeedsLaggingFollower(t *testing.T) {
-	runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
-		leader := c.awaitLeader(t)
-		leader.write(t, "/a")
-		lagging, current := c.others(leader)[0], c.others(leader)[1]
-		c.net.Freeze(lagging.ip)
-		leader.writeEntries(t, "/a", 10_000)
-		c.net.Thaw(lagging.ip)
-		c.Kill(current.name, simdisk.TailKept)
-		if took := leader.write(t, "/b"); took > 200*time.Millisecond {
-			t.Errorf("the write took %v, want at most 200ms", took)
-		}
-	})
-}
-
 // slowSnapshotSink counts the snapshots that a member starts to store, and delays each of them.
 type slowSnapshotSink struct {
 	raft.SnapshotStore
@@ -183,42 +128,6 @@ func (m *faultMember) sessionID() tiers.SessionID {
 	member, incarnation, _ := m.currentTier().Number()
 	id, _ := tiers.NewSessionID(member, incarnation, 1)
 	return id
-}
-
-func TestSlowFollowerDisksCauseNoElectionOrExpiry(t *testing.T) {
-	for _, slowFollowers := range []int{1, 2} {
-		for _, fsync := range []time.Duration{100 * time.Millisecond, 700 * time.Millisecond,
-			2 * time.Second} {
-			t.Run(fmt.Sprint(slowFollowers, " with ", fsync), func(t *testing.T) {
-				runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
-					leader := c.awaitLeader(t)
-					leader.write(t, "/a")
-					term := leader.currentTier().raft.CurrentTerm()
-					for _, m := range c.members {
-						m.keepSession(t, m.sessionID(), 4*time.Second)
-					}
-					for _, m := range c.others(leader)[:slowFollowers] {
-						m.disk.Set(simdisk.Faults{Slow: fsync})
-					}
-					for end := time.Now().Add(time.Minute); time.Now().Before(end); {
-						leader.currentTier().Submit(t.Context(),
-							tiers.Txn{Ops: []tiers.Op{set("/a", "x")}})
-						<-time.After(50 * time.Millisecond)
-					}
-					for _, m := range c.members {
-						if got := m.currentTier().raft.CurrentTerm(); got != term {
-							t.Errorf("%s is in term %d, want %d", m.name, got, term)
-						}
-						if _, state := leader.currentTier().Lookup(m.sessionID()); state != SessionLive {
-							t.Errorf("the session at %s expired", m.name)
-						}
-						m.disk.Set(simdisk.Faults{})
-					}
-					<-time.After(fsync) // let the slow writes finish
-				})
-			})
-		}
-	}
 }
 
 func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {

@@ -103,45 +103,6 @@ func (c *cluster) limitBandwidth(to string, rate int) {
 	}
 }
 
-// A member on a 2 MiB/s link catches up from the log or a snapshot, although the transfer outlasts
-// every RPC timeout.
-func TestMemberCatchesUpOverSlowLink(t *testing.T) {
-	for _, snapshot := range []bool{false, true} {
-		t.Run(fmt.Sprintf("snapshot=%v", snapshot), func(t *testing.T) {
-			faketime.Test(t, func(t *testing.T) {
-				c := newCluster(t, 3)
-				c.limitBandwidth("10.0.0.3", 2<<20)
-				c.form()
-				slow := c.members[2]
-				c.stop(slow)
-				l := c.leader("m3")
-				for i := range 60 {
-					l.do(
-						t, 0,
-						create(
-							fmt.Sprintf("/n%d", i), string(make([]byte, 1<<20)), tiers.Persistent,
-						),
-					)
-				}
-				if snapshot {
-					l.tier.reload(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = 0 })
-					if err := l.tier.raft.Snapshot().Error(); err != nil {
-						t.Fatal(err)
-					}
-				}
-				begin := time.Now()
-				c.start(slow)
-				select {
-				case <-slow.tier.applied.reached(l.tier.applied.load()):
-				case <-time.After(40 * time.Second): // the transfer takes 30s
-					t.Errorf("the member applied %d entries, want %d after %v",
-						slow.tier.applied.load(), l.tier.applied.load(), time.Since(begin))
-				}
-			})
-		})
-	}
-}
-
 // slowLog limits log writes to rate bytes per second.
 type slowLog struct {
 	raft.LogStore

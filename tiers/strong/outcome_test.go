@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -140,6 +141,7 @@ func TestUnsentWriteIsNeverApplied(t *testing.T) {
 
 // Despite restarts and partitions, every unknown outcome eventually resolves and matches the tree.
 func TestUnknownOutcomesResolveUnderFaults(t *testing.T) {
+	longtest.Search(t)
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

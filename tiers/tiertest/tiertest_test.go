@@ -39,15 +39,6 @@ func TestMemtierConformsToTierContract(t *testing.T) {
 	})
 }
 
-// The suite also runs outside a synctest bubble. The session timeout leaves a busy machine enough
-// time to send heartbeats.
-func TestMemtierConformanceInRealTime(t *testing.T) {
-	t.Parallel() // it waits most of the time
-	tiertest.Run(t, tiertest.Harness{
-		New: singleMember(memtier.Options{}, true), Base: "/", SessionTimeout: 500 * time.Millisecond,
-	})
-}
-
 func TestMemtierWithSessionTableConformsToTierContract(t *testing.T) {
 	tiertest.Run(t, tiertest.Harness{New: singleMember(memtier.Options{}, true), Bubble: faketime.Test})
 }

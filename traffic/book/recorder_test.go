@@ -19,7 +19,7 @@ func recordRead(r *Recorder, path string) {
 }
 
 func TestReportCoversRequestedWindowUpToOneHour(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
+	faketime.TestWithin(t, 24*time.Hour, func(t *testing.T) {
 		r := NewRecorder()
 		for minute := range 90 {
 			for range 10 {

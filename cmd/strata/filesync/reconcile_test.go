@@ -68,7 +68,7 @@ func (l *fixture) newSyncer(c filesync.Config) func() error {
 // update of the file, and idle hours must cause none.
 func TestSyncedFileConvergesAfterEachDisturbance(t *testing.T) {
 	t.Parallel()
-	faketime.Test(t, func(t *testing.T) {
+	faketime.TestWithin(t, 20*24*time.Hour, func(t *testing.T) {
 		l := &fixture{memtier.New(memtier.Options{}), t, t.TempDir()}
 		defer l.Close()
 		const text = `{{ exists "/config/optional" }} {{ (value "/config/a" | fromJson).n }}`

@@ -49,7 +49,7 @@ type fixture struct {
 
 func withFixture(t *testing.T, config string, f func(*testing.T, *fixture)) {
 	t.Helper()
-	faketime.Test(t, func(t *testing.T) {
+	faketime.TestWithin(t, 24*time.Hour, func(t *testing.T) {
 		x := &fixture{t: t, tree: newTree(t), instance: &server{addr: "a:1"}}
 		x.start()
 		x.put(t, x.instance, "")

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // forSeeds runs a property on groups of random sizes.
@@ -21,7 +23,7 @@ func forSeeds(t *testing.T, seeds uint64, property func(*simulation)) {
 // The simulation also checks that no copy is dropped without a ready primary elsewhere, and that no
 // empty instance is preferred to a loaded one.
 func TestPlannerConvergesAfterRandomChanges(t *testing.T) {
-	forSeeds(t, 60, func(s *simulation) {
+	forSeeds(t, longtest.Pick[uint64](15, 60), func(s *simulation) {
 		s.grace = time.Duration(s.rng.IntN(2)) * 20 * time.Second
 		for i := range 40 {
 			switch k := s.rng.IntN(10); {
@@ -74,7 +76,7 @@ func TestRollingReplacementLoadsFewExtraReplicas(t *testing.T) {
 	} {
 		for _, pause := range []time.Duration{0, 20 * time.Second, time.Minute} {
 			var ratios []string
-			for order := range uint64(3) {
+			for order := range longtest.Pick[uint64](1, 3) {
 				s := newSimulation(t, Spec{Shards: c.shards, Secondaries: c.secondaries}, order)
 				s.startGroup(c.instances, c.zones)
 				ratio, limit := s.replaceAll(order, pause), 1.25

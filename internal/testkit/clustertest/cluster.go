@@ -32,11 +32,12 @@ func (c *Cluster) Stop() {
 	c.Close()
 }
 
-// Run calls test with a new cluster in a synctest bubble. It fails the test if a watch or a
-// goroutine is leaked. Watches are counted when test returns, before t.Cleanup functions run.
+// Run calls test with a new cluster in a synctest bubble, which may last two days of fake time. It
+// fails the test if a watch or a goroutine is leaked. Watches are counted when test returns, before
+// t.Cleanup functions run.
 func Run(t *testing.T, o memtier.Options, test func(*testing.T, *Cluster)) {
 	t.Helper()
-	faketime.Test(t, func(t *testing.T) {
+	faketime.TestWithin(t, 48*time.Hour, func(t *testing.T) {
 		c := New(o)
 		defer c.Stop()
 		test(t, c)

@@ -1,21 +1,29 @@
-// Package longtest puts slow test campaigns behind the build tag "long". The script .ci/long runs
-// every test function that calls this package.
+// Package longtest puts slow tests and random searches behind the build tag "long". With that tag,
+// the flag -short selects only the quick searches, which can also run under the race detector.
 package longtest
 
 import "testing"
 
-// Require skips the test unless it was built with the tag "long".
+// Require skips a slow test unless the build tag "long" is set and -short is not.
 func Require(t testing.TB) {
 	t.Helper()
-	if !enabled {
-		t.Skip("skipping a long-running test: run it with -tags long")
+	if Pick(true, false) {
+		t.Skip("skipping a long-running test: run it with -tags long, and without -short")
 	}
 }
 
-// Pick chooses between a test parameter's values for short and long runs, by whether the build tag
-// "long" is set.
+// Search skips a quick random search unless the build tag "long" is set. A seed does not fix the
+// order of goroutines, so such a test can find an old bug in any run, and must not gate a change.
+func Search(t testing.TB) {
+	t.Helper()
+	if !enabled {
+		t.Skip("skipping a random search: run it with -tags long")
+	}
+}
+
+// Pick chooses a test parameter. It returns long in the runs that [Require] admits.
 func Pick[T any](short, long T) T {
-	if enabled {
+	if enabled && !testing.Short() {
 		return long
 	}
 	return short

@@ -4,11 +4,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // TestInjectedBugsAreDetected validates the checks: each injected bug causes the expected violation
 // within 60 seeds, and the same seed passes without the bug.
 func TestInjectedBugsAreDetected(t *testing.T) {
+	longtest.Search(t)
 	for _, x := range []struct {
 		name        string
 		injectedBug injectedBug

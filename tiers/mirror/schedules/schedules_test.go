@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 var (
@@ -40,6 +41,7 @@ func runSchedule(t *testing.T, seed uint64, f injectedBug, dir string, verbose b
 // committed states in order, never understates its staleness, notifies watchers once per change,
 // and converges.
 func TestMirrorStaysConsistentUnderFaults(t *testing.T) {
+	longtest.Search(t)
 	first, dir := *firstSeed, t.TempDir()
 	if first == 0 {
 		first = uint64(time.Now().UnixNano()) >> 20

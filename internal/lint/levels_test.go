@@ -1,0 +1,128 @@
+//go:build integration || long
+
+package lint
+
+import (
+	"go/build"
+	"go/token"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// stageCommands returns the scripts of the CI stages, without comments and line continuations.
+func stageCommands(t *testing.T) string {
+	text := readText(t, ".ci/stages") + readText(t, ".ci/packaging")
+	return regexp.MustCompile(`(?m)(^| )#.*|\\\n`).ReplaceAllString(text, "")
+}
+
+// levelViolation returns the reason why no stage runs all tests of a file, or "" if one does.
+//
+// The stages find the tests with the tags "integration" and "long" by themselves, in the main
+// module. They name each package that has the tag "foreign".
+func levelViolation(name, text, commands string) string {
+	builds := func(tags ...string) bool {
+		ctx := build.Context{GOOS: "linux", GOARCH: "amd64", Compiler: "gc", BuildTags: tags}
+		ctx.OpenFile = func(string) (io.ReadCloser, error) {
+			return io.NopCloser(strings.NewReader(text)), nil
+		}
+		match, _ := ctx.MatchFile(filepath.Split(name))
+		return match
+	}
+	dir := filepath.ToSlash(filepath.Dir(name))
+	usesLongtest := strings.Contains(text, module+"/internal/testkit/longtest")
+	runsPackage := regexp.MustCompile(`\bforeign .*\./` + regexp.QuoteMeta(dir) + `[\s;]`)
+	switch {
+	case in(dir, "bench") && (usesLongtest || !builds()):
+		return "the benchmarks are tested without build tags"
+	case builds("long"):
+		return ""
+	case !builds("foreign"):
+		return `use the build constraint "integration || long", "long" or "foreign", or none`
+	case usesLongtest:
+		return `no stage sets both "foreign" and "long": remove the call of longtest`
+	case !runsPackage.MatchString(commands):
+		return "add a stage for its package to .ci/stages"
+	}
+	return ""
+}
+
+func TestEveryGoTestBelongsToALevel(t *testing.T) {
+	files, err := sources(os.DirFS("."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	commands := stageCommands(t)
+	for _, f := range files {
+		if !f.test {
+			continue
+		}
+		if reason := levelViolation(f.name, readText(t, f.name), commands); reason != "" {
+			t.Errorf("%s belongs to no test level: %s", f.name, reason)
+		}
+	}
+}
+
+func TestFilesWithoutALevelAreDetected(t *testing.T) {
+	const importLongtest = `import "` + module + `/internal/testkit/longtest"`
+	for _, c := range []struct {
+		dir, constraint, imports string
+		hasLevel                 bool
+	}{
+		{"coord", "unix", importLongtest, true},
+		{"coord", "integration || long", "", true},
+		{"e2e/faults/known", "foreign && linux", "", true},
+		{"coord", "integraton", "", false},
+		{"coord", "integration", "", false},
+		{"bench/load", "long", "", false},
+		{"e2e/faults", "foreign", "", false},
+		{"e2e/faults/known", "foreign && long", "", false},
+		{"e2e/faults/known", "foreign", importLongtest, false},
+	} {
+		text := "//go:build " + c.constraint + "\n\npackage p\n" + c.imports
+		reason := levelViolation(c.dir+"/a_test.go", text, "foreign ./e2e/faults/known\n")
+		if (reason == "") != c.hasLevel {
+			t.Errorf("%+v: violation = %q", c, reason)
+		}
+	}
+}
+
+func TestEveryPythonSuiteBelongsToALevel(t *testing.T) {
+	var listed []string
+	for _, call := range regexp.MustCompile(`\bsuites ([\w ]+)`).FindAllStringSubmatch(stageCommands(t), -1) {
+		listed = append(listed, strings.Fields(call[1])...)
+	}
+	files, _ := filepath.Glob("e2e/*.py")
+	if len(files) == 0 {
+		t.Fatal("found no Python files in e2e")
+	}
+	for _, name := range files {
+		text := readText(t, name)
+		isSuite := strings.Contains(text, "__main__") || strings.Contains(text, "harness.run(")
+		if isSuite && !slices.Contains(listed, strings.TrimSuffix(filepath.Base(name), ".py")) {
+			t.Errorf("%s belongs to no test level: add it to a stage in .ci/stages", name)
+		}
+	}
+}
+
+func TestFakeTimeAlwaysHasADeadline(t *testing.T) {
+	files, err := sources(os.DirFS("."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range files {
+		// The two examples show what applications write, and those cannot import faketime.
+		if in(f.name, "internal/testkit/faketime", "examples/testing", "coord/coordtest/example_test.go") {
+			continue
+		}
+		f.calls(func(at token.Position, call string) {
+			if call == "synctest.Test" {
+				t.Errorf("%s: synctest.Test has no deadline: use faketime.Test", at)
+			}
+		})
+	}
+}
