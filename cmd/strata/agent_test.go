@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/e2e/ports"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 func TestAgentServesClientsAndDrainsInstancesOnStop(t *testing.T) {
@@ -33,11 +34,12 @@ func TestAgentServesClientsAndDrainsInstancesOnStop(t *testing.T) {
 		m.addrs["members"]); out != "1" {
 		t.Errorf(`get = exit %d, %q, %s, want "1"`, code, out, errs)
 	}
-	out, code := runCombined("status", "--admin", addrs["admin"])
-	for code != 0 && t.Context().Err() == nil { // a new cluster disconnects its agents once
-		<-time.After(20 * time.Millisecond)
+	var out string
+	var code int
+	polltest.Until(t, "the agent is healthy", 20*time.Millisecond, time.Minute, func() bool {
 		out, code = runCombined("status", "--admin", addrs["admin"])
-	}
+		return code == 0
+	})
 	if code != 0 || !strings.Contains(out, "agent     of member one\n") ||
 		!strings.Contains(out, "clients are served") {
 		t.Errorf("status: exit %d, want 0 and a ready agent of member one:\n%s", code, out)

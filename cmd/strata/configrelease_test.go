@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -21,11 +22,10 @@ func TestReleaseCommandsDraftApplyAndRollBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for err := tiers.ErrNoHistory; errors.Is(err, tiers.ErrNoHistory); <-tick.C {
-		_, err = a.Tier().Read(t.Context(), tiers.Query{Path: "/config", Want: tiers.WantHistory})
-	}
+	polltest.Until(t, "the route keeps history", 10*time.Millisecond, time.Minute, func() bool {
+		_, err := a.Tier().Read(t.Context(), tiers.Query{Path: "/config", Want: tiers.WantHistory})
+		return !errors.Is(err, tiers.ErrNoHistory)
+	})
 	dir := t.TempDir()
 	write := func(name, text string) string {
 		t.Helper()

@@ -12,7 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // commandsWithoutData run a process or print only a confirmation, and so have no -o flag.
@@ -70,12 +70,10 @@ func TestCommandsPrintOneJSONDocument(t *testing.T) {
 	write(t, "r.yaml", "name: r\nvalues: {/config/a: 1}\n")
 	expectCommand(t, "config release apply r.yaml", 0, "")
 	expectCommand(t, "backup b", 0, "")
-	for out := ""; !strings.Contains(out, "since "); { // the first leader stores the routes
-		if err := retry.Sleep(t.Context(), 10*time.Millisecond); err != nil {
-			t.Fatal(err)
-		}
-		_, out, _ = runStrata("routes")
-	}
+	polltest.Until(t, "the leader has stored the routes", 10*time.Millisecond, time.Minute, func() bool {
+		_, out, _ := runStrata("routes")
+		return strings.Contains(out, "since ")
+	})
 	for line, key := range map[string]string{
 		"version": "version", "key": "key", "backup verify b": "zxid", "upgrade": "level",
 		"backup c": "zxid", "restore b --data-dir fresh": "zxid",

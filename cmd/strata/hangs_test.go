@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/server"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -45,10 +46,12 @@ func TestStatusNamesGoroutineThatStallsMember(t *testing.T) {
 	}
 	awaitHealthy := func() {
 		t.Helper()
-		text, code := status()
-		for ; code != 0 && t.Context().Err() == nil; text, code = status() {
-			<-time.After(20 * time.Millisecond)
-		}
+		var text string
+		polltest.Until(t, "the member is healthy", 20*time.Millisecond, time.Minute, func() bool {
+			var code int
+			text, code = status()
+			return code == 0
+		})
 		if strings.Contains(text, "hangs") {
 			t.Errorf("status of a healthy member = %s, want no hangs", text)
 		}
@@ -93,10 +96,10 @@ func TestStatusNamesGoroutineThatStallsMember(t *testing.T) {
 		registered.Store(true)
 		hangs = <-late
 	}
-	for text = ""; !strings.Contains(text, "the state machine is stuck at log entry"); {
-		<-time.After(100 * time.Millisecond)
+	polltest.Until(t, "the stall is reported", 100*time.Millisecond, time.Minute, func() bool {
 		text, _ = status()
-	}
+		return strings.Contains(text, "the state machine is stuck at log entry")
+	})
 	if !strings.Contains(text, ": see goroutine ") ||
 		!strings.Contains(text, "client requests may be delayed") {
 		t.Errorf("status with a stuck state machine = %s, want the goroutine and a warning", text)

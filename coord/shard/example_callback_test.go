@@ -29,13 +29,16 @@ func openExampleNode() (node *coord.Node, closeNode func()) {
 
 // awaitStatus polls the group until the condition holds.
 func awaitStatus(node *coord.Node, condition func(*shard.Status) bool) *shard.Status {
-	for ; ; <-time.After(10 * time.Millisecond) {
+	for start := time.Now(); ; <-time.After(10 * time.Millisecond) {
 		status, err := shard.Inspect(context.Background(), node, "/locks/users")
 		if err != nil {
 			log.Fatal(err)
 		}
 		if condition(status) {
 			return status
+		}
+		if time.Since(start) > time.Minute {
+			log.Fatalf("timed out with the status %+v", status)
 		}
 	}
 }

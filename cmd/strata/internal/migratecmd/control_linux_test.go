@@ -23,7 +23,6 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/e2e/ports"
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -80,13 +79,13 @@ func serveSrvr(t *testing.T, h *host) (stop func()) {
 func hangingCommand(t *testing.T) (line string, isRunning func() bool) {
 	file := filepath.Join(t.TempDir(), "pid")
 	return "echo $$ >" + file + "; exec sleep 60", func() bool {
-		for {
+		var pid int
+		polltest.UntilNoError(t, "the command has started", pollInterval, time.Minute, func() (err error) {
 			b, _ := os.ReadFile(file)
-			if pid, err := strconv.Atoi(strings.TrimSpace(string(b))); err == nil {
-				return syscall.Kill(pid, 0) == nil
-			}
-			check(t, retry.Sleep(t.Context(), pollInterval))
-		}
+			pid, err = strconv.Atoi(strings.TrimSpace(string(b)))
+			return err
+		})
+		return syscall.Kill(pid, 0) == nil
 	}
 }
 
