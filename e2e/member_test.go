@@ -277,3 +277,12 @@ func startOne(t *testing.T, args ...string) *member {
 	m.waitReady(t)
 	return m
 }
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}

@@ -16,7 +16,7 @@ import (
 // A 0.1.0 cluster with a shared key gets this build and certificates in one rolling restart, and
 // requires TLS after a second. Clients keep their sessions and locks.
 func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
-	old := buildRelease(t, release010)
+	old := buildRelease(t, "0.1.0")
 	dir := filepath.Join(t.TempDir(), "tls")
 	key, err := run(binary, "key")
 	if err != nil {

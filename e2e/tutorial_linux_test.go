@@ -129,12 +129,3 @@ func tutorialScript(t *testing.T, page string) string {
 	}
 	return script.String()
 }
-
-func readText(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}

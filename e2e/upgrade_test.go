@@ -22,18 +22,10 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-// The commits of earlier releases.
-const (
-	release010 = "6992969"
-	release020 = "318f4e0"
-	release030 = "fa557438"
-	release040 = "2da7f73b"
-)
-
-// buildRelease builds an earlier release from the repository's history.
-func buildRelease(t *testing.T, commit string) string {
+// buildRelease builds a release in .ci/releases from the repository's history.
+func buildRelease(t *testing.T, version string) string {
 	t.Helper()
-	return build(t, `git -C .. archive "$0" | tar -x -C "$1"`, commit)
+	return build(t, `../.ci/extract "$0" "$1"`, version)
 }
 
 // buildNext builds a simulated next release, which adds a feature level and a field to every
@@ -238,7 +230,7 @@ func run(program string, args ...string) (string, error) {
 // Members of 0.1.0 are upgraded to this build and downgraded again, one at a time, under load and
 // with a lock and sessions held. After the feature level is raised, 0.1.0 must be rejected.
 func TestRollingUpgrade(t *testing.T) {
-	old := buildRelease(t, release010)
+	old := buildRelease(t, "0.1.0")
 	testRollingUpgrade(t, old, binary, "version 0.1.0", func(t *testing.T, c cluster) {
 		expectOldBinaryRejected(t, c[2], old, "was it written by a newer one?")
 		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].bind)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,12 +17,15 @@ import (
 // under load. The upgrade and the downgrade use the same order, so old agents run with new members
 // and new agents with old members.
 func TestRollingUpgradeWithAgents(t *testing.T) {
-	releases := map[string]string{"0.2.0": release020, "0.3.0": release030, "0.4.0": release040}
-	for version, commit := range releases {
+	for line := range strings.Lines(readText(t, "../.ci/releases")) {
+		version, _, _ := strings.Cut(line, " ")
+		if version == "0.1.0" {
+			continue // it has no agents
+		}
 		t.Run(version, func(t *testing.T) {
-			old := buildRelease(t, commit) // before Parallel, so that no build slows down a cluster
+			old := buildRelease(t, version) // before Parallel, so that no build slows down a cluster
 			t.Parallel()
-			rollWithAgents(t, old, commit == release020)
+			rollWithAgents(t, old, version == "0.2.0")
 		})
 	}
 }
