@@ -13,7 +13,7 @@ lint: # format, vet and golangci-lint
 check: # lint and test, before a commit
 	.ci/check
 
-ci: # all stages of CI, or those in STAGES
+ci: # the gate, or the stages in STAGES, which may be "all"
 	.ci/run $(STAGES)
 
 explore: # fault tests on new seeds, and fuzzing

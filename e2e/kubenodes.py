@@ -1,7 +1,7 @@
 """A real Kubernetes on this machine, in namespaces that end with the program that starts it.
 
 Each node is a network namespace with a kubelet, a containerd and a kube-proxy. The control plane
-and the DNS server are in that of the program. docs/deployment.md says where the programs are from.
+and the DNS server are in that of the program. `.ci/run kubernetes` provides the programs.
 """
 import glob
 import json
@@ -71,7 +71,7 @@ def inside():
     if os.getpid() != 1:
         missing = [p for p in PROGRAMS if not shutil.which(p)]
         if missing:
-            sys.exit("not in $PATH: %s; docs/deployment.md says what to install" %
+            sys.exit("not in $PATH: %s; run .ci/run kubernetes" %
                      ", ".join(missing))
         os.environ["CGO_ENABLED"] = "0"  # the image has no C library
         harness.binary()

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """packaging/kubernetes in a real Kubernetes: what docs/deployment.md says.   kubernetes.py
 
-It is run by hand, as root, with the programs that docs/deployment.md names. Each case goes on where
+Run it as root with `.ci/run kubernetes`, which provides its programs. Each case goes on where
 the one before has ended.
 """
 import functools

@@ -23,7 +23,6 @@ func TestDeploymentGuide(t *testing.T) {
 		"or selected platforms": ".ci/packaging builds the release for one platform",
 		"up --wait":             "requires a Docker engine; podman runs the services instead",
 		".ci/packaging":         "runs these tests",
-		"micromamba create":     "starts kubelets, which takes several minutes",
 	})
 }
 
