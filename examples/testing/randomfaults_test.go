@@ -13,6 +13,7 @@ import (
 )
 
 func TestWorkersIssueNoDuplicatesUnderRandomFaults(t *testing.T) {
+	t.Log("add -tags long to the replay command below")
 	synctest.Test(t, func(t *testing.T) {
 		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 		store := slowStore{newStore(), 5 * time.Second}

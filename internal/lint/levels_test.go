@@ -6,7 +6,9 @@ import (
 	"go/build"
 	"go/token"
 	"io"
+	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -26,7 +28,8 @@ func stageCommands(t *testing.T) string {
 // module. They name each package that has the tag "foreign".
 func levelViolation(name, text, commands string) string {
 	builds := func(tags ...string) bool {
-		ctx := build.Context{GOOS: "linux", GOARCH: "amd64", Compiler: "gc", BuildTags: tags}
+		ctx := build.Default
+		ctx.GOOS, ctx.GOARCH, ctx.BuildTags = "linux", "amd64", tags
 		ctx.OpenFile = func(string) (io.ReadCloser, error) {
 			return io.NopCloser(strings.NewReader(text)), nil
 		}
@@ -36,13 +39,16 @@ func levelViolation(name, text, commands string) string {
 	dir := filepath.ToSlash(filepath.Dir(name))
 	usesLongtest := strings.Contains(text, module+"/internal/testkit/longtest")
 	runsPackage := regexp.MustCompile(`\bforeign .*\./` + regexp.QuoteMeta(dir) + `[\s;]`)
+	hasAlternative := regexp.MustCompile(`(?m)^//go:build .*(\|\| long|long \|\|)`)
 	switch {
 	case in(dir, "bench") && (usesLongtest || !builds()):
 		return "the benchmarks are tested without build tags"
+	case hasAlternative.MatchString(text) && !builds("integration"):
+		return `the constraint of an integration test is "integration || long"`
 	case builds("long"):
 		return ""
 	case !builds("foreign"):
-		return `use the build constraint "integration || long", "long" or "foreign", or none`
+		return `it must build on Linux, with no tag, "integration || long", "long" or "foreign"`
 	case usesLongtest:
 		return `no stage sets both "foreign" and "long": remove the call of longtest`
 	case !runsPackage.MatchString(commands):
@@ -61,6 +67,11 @@ func TestEveryGoTestBelongsToALevel(t *testing.T) {
 		if !f.test {
 			continue
 		}
+		for dir := f.dir; dir != "." && !in(dir, "bench"); dir = path.Dir(dir) {
+			if _, err := os.Stat(dir + "/go.mod"); err == nil {
+				t.Errorf("%s belongs to no test level: no stage tests the module %s", f.name, dir)
+			}
+		}
 		if reason := levelViolation(f.name, readText(t, f.name), commands); reason != "" {
 			t.Errorf("%s belongs to no test level: %s", f.name, reason)
 		}
@@ -76,7 +87,8 @@ func TestFilesWithoutALevelAreDetected(t *testing.T) {
 		{"coord", "unix", importLongtest, true},
 		{"coord", "integration || long", "", true},
 		{"e2e/faults/known", "foreign && linux", "", true},
-		{"coord", "integraton", "", false},
+		{"coord", "misspelled || long", "", false},
+		{"coord", "misspelled", "", false},
 		{"coord", "integration", "", false},
 		{"bench/load", "long", "", false},
 		{"e2e/faults", "foreign", "", false},
@@ -93,19 +105,22 @@ func TestFilesWithoutALevelAreDetected(t *testing.T) {
 
 func TestEveryPythonSuiteBelongsToALevel(t *testing.T) {
 	var listed []string
-	for _, call := range regexp.MustCompile(`\bsuites ([\w ]+)`).FindAllStringSubmatch(stageCommands(t), -1) {
+	for _, call := range regexp.MustCompile(`\bsuites ([\w/ ]+)`).FindAllStringSubmatch(stageCommands(t), -1) {
 		listed = append(listed, strings.Fields(call[1])...)
 	}
-	files, _ := filepath.Glob("e2e/*.py")
-	if len(files) == 0 {
-		t.Fatal("found no Python files in e2e")
+	helpers := []string{
+		"e2e/harness.py", "e2e/kubenodes.py", "e2e/prometheus.py", "e2e/turns.py", "e2e/zkcli.py",
+		"e2e/faults/blackbox/drivers", "e2e/migration/load.py", "e2e/programs", "e2e/testdata",
 	}
-	for _, name := range files {
-		text := readText(t, name)
-		isSuite := strings.Contains(text, "__main__") || strings.Contains(text, "harness.run(")
-		if isSuite && !slices.Contains(listed, strings.TrimSuffix(filepath.Base(name), ".py")) {
-			t.Errorf("%s belongs to no test level: add it to a stage in .ci/stages", name)
+	err := fs.WalkDir(os.DirFS("."), "e2e", func(name string, _ fs.DirEntry, err error) error {
+		suite, isPython := strings.CutSuffix(strings.TrimPrefix(name, "e2e/"), ".py")
+		if isPython && !in(name, helpers...) && !slices.Contains(listed, suite) {
+			t.Errorf("%s belongs to no test level: add it to .ci/stages, or to this test's helpers", name)
 		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

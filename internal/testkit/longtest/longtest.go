@@ -2,7 +2,11 @@
 // the flag -short selects only the quick searches, which can also run under the race detector.
 package longtest
 
-import "testing"
+import (
+	"flag"
+	"path"
+	"testing"
+)
 
 // Require skips a slow test unless the build tag "long" is set and -short is not.
 func Require(t testing.TB) {
@@ -12,11 +16,19 @@ func Require(t testing.TB) {
 	}
 }
 
-// Search skips a quick random search unless the build tag "long" is set. A seed does not fix the
-// order of goroutines, so such a test can find an old bug in any run, and must not gate a change.
+// Search skips a quick random search unless the build tag "long" is set, or a flag such as
+// -faults.seed asks for a search. A seed does not fix the order of goroutines, so such a test can
+// find an old bug in any run, and must not gate a change.
 func Search(t testing.TB) {
 	t.Helper()
-	if !enabled {
+	requested := enabled
+	flag.Visit(func(f *flag.Flag) {
+		switch path.Ext(f.Name) {
+		case ".seed", ".seeds", ".time":
+			requested = true
+		}
+	})
+	if !requested {
 		t.Skip("skipping a random search: run it with -tags long")
 	}
 }
