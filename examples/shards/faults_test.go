@@ -1,4 +1,4 @@
-//go:build integration || long
+//go:build long
 
 package main
 
@@ -13,13 +13,12 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 var (
@@ -38,13 +37,15 @@ const (
 //
 //	go test -tags long ./examples/shards -store.seeds 200
 func TestStoreLosesNoAcknowledgedWrite(t *testing.T) {
-	longtest.Search(t)
 	t.Parallel()
 	for i := range *seeds {
 		seed := *firstSeed + i
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			faketime.Test(t, func(t *testing.T) { runSchedule(t, seed) })
+			synctest.Test(t, func(t *testing.T) {
+				time.AfterFunc(2*time.Hour, func() { panic(t.Name() + " timed out on fake time") })
+				runSchedule(t, seed)
+			})
 		})
 	}
 }

@@ -130,8 +130,8 @@ func TestFakeTimeAlwaysHasADeadline(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, f := range files {
-		// The two examples show what applications write, and those cannot import faketime.
-		if in(f.name, "internal/testkit/faketime", "examples/testing", "coord/coordtest/example_test.go") {
+		// Examples show what applications write, and those cannot import faketime.
+		if in(f.name, "internal/testkit/faketime", "examples", "coord/coordtest/example_test.go") {
 			continue
 		}
 		f.calls(func(at token.Position, call string) {
