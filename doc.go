@@ -19,6 +19,27 @@
 //
 // Test the application against faults with [github.com/strata-coord/strata/coord/coordtest].
 //
+// Match errors with errors.Is against the variables of this package, such as [ErrNoNode].
+//
+// # Contexts
+//
+// Every call that takes a context follows these rules, on members and on agents:
+//
+//   - A call whose context is already done fails and changes nothing. A write under the context of
+//     a lost lock is therefore not sent. A write that is canceled in flight returns
+//     [ErrUnknownOutcome], and may still be applied; to exclude that, use data.Txn.Guard.
+//   - Cleanup takes effect even with a done context: Release, Resign, Leave, Close, Shutdown and a
+//     registration's Drain. The context limits only how long the call waits for the result.
+//   - A call that fails or is closed leaves no lock request or registration behind. During an
+//     outage, the session deletes them in the background.
+//   - The error of a canceled call matches both ctx.Err() and context.Cause(ctx), such as the
+//     application's own error or a lock.LostError. However, if the cause is another call's result,
+//     as with errgroup, the error does not match that result. ErrNoNode, for example, always refers
+//     to the call that returned it. [ErrSessionExpired] and [ErrClosed] do match, because they are
+//     the reasons for which Strata itself cancels contexts.
+//
+// Iterators and lock.Shards.Join run until their context is done, and then end without an error.
+//
 // # Optional integrations
 //
 // [github.com/strata-coord/strata/server] adds the ZooKeeper, HTTP and DNS listeners to a node or
@@ -29,8 +50,7 @@
 //
 // All other packages are low-level: tiers, session, traffic, zkcompat, admin and their subpackages,
 // and coord/data/large, coord/ensemble and coord/limits. They are for custom tiers, servers and
-// tools. Most applications use only the errors of [github.com/strata-coord/strata/tiers], such as
-// [tiers.ErrNoNode]. ARCHITECTURE.md describes how the packages fit together.
+// tools. ARCHITECTURE.md describes how the packages fit together.
 package strata
 
 import (
@@ -53,6 +73,7 @@ type Client interface {
 	// Session returns the session that the recipes share. It is opened on first use, and replaced
 	// after it has ended.
 	Session(ctx context.Context) (*session.Session, error)
-	// NewSession opens an additional session, which lasts until it or the client is closed.
+	// NewSession opens an additional session, which lasts until it or the client is closed. The
+	// recipes accept it in place of the client.
 	NewSession(ctx context.Context, timeout time.Duration) (*session.Session, error)
 }

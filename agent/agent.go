@@ -40,6 +40,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +50,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/session"
@@ -111,11 +114,7 @@ type Config struct {
 	Network peernet.Network
 }
 
-const (
-	defaultSessionTimeout = 10 * time.Second
-	// closeTimeout is how long Close waits for the cluster to close the agent's sessions.
-	closeTimeout = 2 * time.Second
-)
+const defaultSessionTimeout = 10 * time.Second
 
 // ErrNotServing matches an error of [Open] if a member responded but declined to serve the agent
 // for now, for example because its cluster is still forming. The error text has the reason.
@@ -164,6 +163,9 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 				tiers.ErrBadArguments, path)
 		}
 	}
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, fmt.Errorf("agent: %w", err)
+	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -193,6 +195,7 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 		Members: cfg.Members, Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), Timeout: cfg.Patience,
 		Mirror: cfg.Mirror, MirrorBytes: cfg.MirrorBytes, OwnIdentity: own != nil,
 		Relay: cfg.Listen != "", Dir: cfg.Dir, Identity: d.identity, Logger: cfg.Logger,
+		Certificates: own,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
@@ -201,7 +204,8 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	a.running, a.stop = context.WithCancel(context.Background())
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
-	a.front = a.meter.Over(simhook.Tier(cfg.Network, a.conn.Tier))
+	entry := &apptier.Entry{Node: a, Conn: conn}
+	a.front = a.meter.Over(entry.Over(simhook.Tier(cfg.Network, conn.Tier)))
 	a.own = session.NewKeeper("agent", a.front, simhook.Sessions(cfg.Network, a.Sessions()),
 		cfg.Logger)
 	if cfg.Listen != "" {
@@ -233,7 +237,7 @@ func (a *Agent) Session(ctx context.Context) (*session.Session, error) {
 }
 
 // NewSession opens an additional session with its own timeout. The session lasts until it or the
-// agent is closed.
+// agent is closed. The recipes accept it in place of the agent.
 func (a *Agent) NewSession(
 	ctx context.Context, timeout time.Duration,
 ) (*session.Session, error) {
@@ -252,11 +256,13 @@ func (a *Agent) Member() string { return a.conn.Client.Member() }
 
 // From returns the agent's source address as members see it, and as "strata top" shows it: the
 // address of its host or of its relay. It is invalid until a member has reported it.
-func (a *Agent) From() netip.Addr { return remote.HostOf(a.conn.Client) }
+func (a *Agent) From() netip.Addr { return a.conn.From() }
 
 // Ready blocks until a member serves the agent. If ctx is done first, the error includes the reason
 // why the agent is not connected.
-func (a *Agent) Ready(ctx context.Context) error { return a.conn.Client.Ready(ctx) }
+func (a *Agent) Ready(ctx context.Context) error {
+	return cmp.Or(a.conn.Client.Ready(ctx), ctxerr.Of(ctx))
+}
 
 // ReadyErr returns nil if a member serves the agent. Otherwise it returns an error that matches
 // tiers.ErrUnavailable and gives the cause, such as a cluster ID mismatch. It does not block.
@@ -287,9 +293,7 @@ func (a *Agent) Stats() tally.Stats {
 
 // WatchesOf returns the number of watches that the watcher w has set through this agent, whether
 // they are served by the agent's cache or by the connected member.
-func (a *Agent) WatchesOf(w tiers.Watcher) int {
-	return a.conn.Tier.WatchesOf(w) + remote.WatchesOf(a.conn.Client, w)
-}
+func (a *Agent) WatchesOf(w tiers.Watcher) int { return a.conn.WatchesOf(w) }
 
 // EachDataWatch calls f for every watch of this agent that sees changes of a znode's data. f must
 // be quick and must not call the agent.
@@ -301,12 +305,11 @@ func (a *Agent) EachDataWatch(f func(w tiers.Watcher, path string)) {
 // seen.
 func (a *Agent) Zxid() tiers.Zxid { return a.conn.Client.Zxid() }
 
-// Close closes the agent's sessions, which deletes their ephemeral znodes, and disconnects. It
-// takes at most two seconds, plus the time to save the cache to Config.Dir.
+// Close closes the agent's sessions, which deletes their ephemeral znodes, and disconnects. The
+// holders of its locks first get up to five seconds to stop and release them. Close then takes at
+// most two seconds, plus the time to save the cache to Config.Dir.
 func (a *Agent) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
-	defer cancel()
-	a.own.Close(ctx, true)
+	a.own.Close(context.Background(), true)
 	return a.disconnect()
 }
 

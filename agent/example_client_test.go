@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -60,4 +61,41 @@ func Example_client() {
 	// Output:
 	// member: <nil>
 	// agent: <nil>
+}
+
+// An agent has the same methods for data as a node: Get, Put, Delete, Children and Watch.
+func ExampleAgent_Put() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "strata")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	client, err := agent.Open(ctx, agent.Config{Members: []string{node.Addr().String()}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	if _, err := client.Put(ctx, "/jobs/17", []byte("queued")); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(client.Children(ctx, "/jobs"))
+	for event, err := range client.Watch(ctx, "/jobs/17") {
+		fmt.Println(event.Kind, string(event.Value), err)
+		break
+	}
+	fmt.Println(client.Delete(ctx, "/jobs/17"))
+	_, _, err = client.Get(ctx, "/jobs/17")
+	fmt.Println(errors.Is(err, strata.ErrNoNode))
+	// Output:
+	// [17] <nil>
+	// present queued <nil>
+	// <nil>
+	// true
 }

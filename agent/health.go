@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 	"time"
 )
 
@@ -10,14 +9,8 @@ import (
 // application data. Otherwise it returns an error that wraps the result of ReadyErr. Use it for
 // readiness probes that should keep passing while the cluster is unreachable. ctx bounds the time
 // spent loading the cache from Config.Dir.
-func (a *Agent) ReadErr(ctx context.Context) error {
-	err := a.ReadyErr()
-	if err == nil || a.conn.Tier.ServesOffline(ctx) {
-		return nil
-	}
-	return fmt.Errorf("the agent has no cached data to serve: %w", err)
-}
+func (a *Agent) ReadErr(ctx context.Context) error { return a.conn.ReadErr(ctx) }
 
 // CertificateExpiry returns when the agent's certificate and the cluster's CA expire. A result is
 // zero if Config.TLS has no such certificate.
-func (a *Agent) CertificateExpiry() (cert, ca time.Time) { return a.certs.Expiry() }
+func (a *Agent) CertificateExpiry() (cert, ca time.Time) { return a.conn.CertificateExpiry() }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
@@ -24,6 +25,9 @@ type agentNode struct {
 
 	cancel context.CancelFunc // cancels the wait for the first connection to a member
 	work   sync.WaitGroup
+
+	served        atomic.Bool // a member, a relay or the disk cache has served the node
+	reachedQuorum atomic.Bool // a member with a quorum has served the node
 }
 
 var _ backend = (*agentNode)(nil)
@@ -53,13 +57,13 @@ func (a *agentNode) connect(dialer *peernet.Port, c agentconn.Config) (err error
 	c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return dialer.Dial(ctx, peernet.Agents, addr)
 	}
-	c.DialRelay, a.dialer = dialer.DialRelay, dialer
+	c.DialRelay, c.Certificates, a.dialer = dialer.DialRelay, dialer.Certificates(), dialer
 	if a.conn, err = agentconn.Open(c); err != nil {
 		return fmt.Errorf("coord: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	a.cancel = cancel
-	a.work.Go(func() { _ = a.conn.Await(ctx) }) // Ready reports why no member is reachable
+	a.work.Go(func() { a.trackStart(ctx) })
 	return nil
 }
 
@@ -84,6 +88,8 @@ func (c *Config) dialer() (d *peernet.Port, who func() string, err error) {
 func (a *agentNode) access() (tiers.Tier, tiers.SafeSessions) {
 	return a.conn.Tier, a.conn.Sessions()
 }
+
+func (a *agentNode) agentConn() *agentconn.Conn { return a.conn }
 
 func (a *agentNode) addr() net.Addr { return nil }
 
@@ -148,7 +154,7 @@ func (a *agentNode) status() Status {
 		Member: a.cfg.Name, Role: Agent, Ready: true, Zxid: int64(a.zxid()),
 		Routes: a.settings().Routes,
 	}
-	s.CertificateExpiry, s.CAExpiry = a.dialer.Certificates().Expiry()
+	s.CertificateExpiry, s.CAExpiry = a.conn.CertificateExpiry()
 	if err := a.readyErr(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 )
@@ -91,7 +92,7 @@ func (a *autoNode) ready(ctx context.Context) error {
 		return nil
 	}
 	if why := a.waitingFor(); why != nil {
-		return fmt.Errorf("coord: %s is not ready: %w: %w", a.cfg.Name, why, context.Cause(ctx))
+		return fmt.Errorf("coord: %s is not ready: %w: %w", a.cfg.Name, why, ctxerr.Of(ctx))
 	}
 	return err
 }

@@ -49,7 +49,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 		r.Backup.Time = r.Backup.Time.UTC()
 		return r.Backup, err
 	}
-	m, err := n.asMember("back up the tree")
+	m, err := n.asMember(ctx, "back up the tree")
 	if err != nil {
 		return BackupInfo{}, err
 	}
@@ -124,7 +124,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 			func(ctx context.Context, v *voterConn) error { return v.upload(ctx, r) })
 		return result.Restored, err
 	}
-	m, err := n.asMember("restore a backup")
+	m, err := n.asMember(ctx, "restore a backup")
 	if err != nil {
 		return Restored{}, err
 	}

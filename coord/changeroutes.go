@@ -80,7 +80,7 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	if err != nil {
 		return fail(err)
 	}
-	m, err := n.asMember("change the routes")
+	m, err := n.asMember(ctx, "change the routes")
 	if err != nil {
 		return RoutePlan{}, err
 	}

@@ -14,7 +14,7 @@ import (
 // It returns [ErrNotMember] on a node without a replica, and otherwise the errors of
 // [strong.Tier.Compare].
 func (n *Node) CompareMembers(ctx context.Context, maxPaths int) (*strong.Comparison, error) {
-	m, err := n.asMember("compare the members")
+	m, err := n.asMember(ctx, "compare the members")
 	if err != nil {
 		return nil, err
 	}

@@ -32,7 +32,8 @@ const (
 	Replica Role = "replica"
 	// Agent is not a member: like package agent, it uses the cluster over one connection to a
 	// member. It opens no port and requires only Config.Join, plus KeyFile or TLS if the members
-	// use a cluster key or certificates.
+	// use a cluster key or certificates. Prefer agent.Open, which has more options and links less
+	// code, unless the same binary is a member in some deployments.
 	Agent Role = "agent"
 	// Auto is for services that run many instances with the same Config. A few instances become
 	// voters automatically, and the rest run as agents. See Config.Voters.

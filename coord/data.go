@@ -16,9 +16,9 @@ func (n *Node) Get(ctx context.Context, path string) ([]byte, tiers.Stat, error)
 // Put sets the value of the znode at path, creating the znode and its parents if necessary. It is
 // shorthand for [data.Put].
 func (n *Node) Put(
-	ctx context.Context, path string, value []byte, only ...data.Condition,
+	ctx context.Context, path string, value []byte, opts ...data.Option,
 ) (tiers.Stat, error) {
-	return data.Put(ctx, n, path, value, only...)
+	return data.Put(ctx, n, path, value, opts...)
 }
 
 // Delete deletes the znode at path and, with [data.Recursive], its descendants. It is shorthand for
@@ -38,17 +38,5 @@ func (n *Node) Children(ctx context.Context, path string) ([]string, error) {
 func (n *Node) Watch(
 	ctx context.Context, path string, opts ...data.Option,
 ) iter.Seq2[data.Event, error] {
-	return func(yield func(data.Event, error) bool) {
-		open, cancel := context.WithCancel(ctx)
-		defer cancel()
-		defer context.AfterFunc(n.running, cancel)()
-		for event, err := range data.Watch(open, n, path, opts...) {
-			if !yield(event, err) || err != nil {
-				return
-			}
-		}
-		if ctx.Err() == nil {
-			yield(data.Event{}, &tiers.OpError{Op: "watch", Path: path, Err: tiers.ErrClosed})
-		}
-	}
+	return data.Watch(ctx, n, path, opts...)
 }

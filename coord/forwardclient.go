@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
@@ -129,7 +130,7 @@ func (a *autoNode) dialVoter(ctx context.Context) (*voterConn, error) {
 	}
 	if fallback == nil || ctx.Err() != nil {
 		fallback.close()
-		return nil, cmp.Or(context.Cause(ctx), errors.Join(failures...))
+		return nil, cmp.Or(ctxerr.Of(ctx), errors.Join(failures...))
 	}
 	return fallback, nil
 }
@@ -192,7 +193,7 @@ func (v *voterConn) monitor(ctx context.Context) error {
 			return err
 		}
 	}
-	return context.Cause(ctx)
+	return ctxerr.Of(ctx)
 }
 
 // download copies the backup that the voter produces to w.

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -137,6 +138,7 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 func (m *member) access() (tiers.Tier, tiers.SafeSessions) { return m.tier, m.sessions }
 func (m *member) addr() net.Addr                           { return m.port.Addr() }
 func (m *member) zxid() tiers.Zxid                         { return replicated{Tier: m.strong}.Zxid() }
+func (*member) agentConn() *agentconn.Conn                 { return nil }
 func (m *member) member() *member                          { return m }
 
 func (m *member) replicated() replicated {

@@ -90,7 +90,7 @@ func (n *Node) ChangeMember(
 			}, nil)
 			return err
 		}
-		m, err := n.asMember("change a member")
+		m, err := n.asMember(ctx, "change a member")
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,9 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -28,6 +31,7 @@ type Node struct {
 	log     *slog.Logger
 	backend backend // immutable after Open
 
+	entry    *apptier.Entry
 	meter    *tally.Meter
 	tier     tiers.Tier // serves all routes; wrapped by meter if requests are counted
 	sessions tiers.SafeSessions
@@ -42,6 +46,9 @@ type Node struct {
 
 // backend is the role-specific implementation of a Node: a member, an agentNode or an autoNode.
 type backend interface {
+	apptier.Startup
+	// agentConn returns the connection through which the application reaches a member, or nil.
+	agentConn() *agentconn.Conn
 	// access returns the tier and the session table that the application uses. They do not change
 	// during the node's lifetime.
 	access() (tiers.Tier, tiers.SafeSessions)
@@ -66,12 +73,15 @@ type backend interface {
 }
 
 // ErrNotMember indicates that an operation that requires a member was called on an agent.
-var ErrNotMember = errors.New("this node is not a member of the cluster: send the request to a member")
+var ErrNotMember = ctxerr.NewResult("this node is not a member of the cluster: send the request to a member")
 
 // Open starts a node with the role given in cfg.Role. The caller must close the node.
 //
-// For a member, Open returns as soon as the member can serve requests that need no quorum. Use
-// [Node.Ready] to wait until it has joined the cluster. Open fails if cfg is invalid or the address
+// Open does not wait for the cluster. The application's first calls do, within their context, and
+// then report what the node is waiting for, as [Node.Ready] does.
+//
+// For a member, Open returns as soon as the member can serve requests that need no quorum, such as
+// those of service discovery. It fails if cfg is invalid or the address
 // is in use, or with [ErrForeignDir], [ErrZooKeeperData], [ErrCorruptDir], [ErrLostState],
 // [ErrDirInUse], [ErrOtherName], [ErrLeft], [ErrNameTaken], [ErrOldProgram], [ErrNoTier],
 // [ErrKeyFile], [ErrNoKey] or [ErrCertificateFile].
@@ -79,6 +89,9 @@ var ErrNotMember = errors.New("this node is not a member of the cluster: send th
 // For an agent, Open returns immediately and connects in the background. It fails if cfg is
 // invalid, or with [ErrKeyFile] or [ErrCertificateFile].
 func Open(ctx context.Context, cfg Config) (*Node, error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, fmt.Errorf("coord: open a node: %w", err)
+	}
 	n := &Node{stopping: shutdownState{done: make(chan struct{})}}
 	n.running, n.stop = context.WithCancel(context.Background())
 	var err error
@@ -97,7 +110,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: spanKindOf(cfg.Role)})
 	n.tier, n.sessions = n.backend.access()
-	n.tier, n.sessionTimeout = simhook.Tier(cfg.Network, n.tier), cfg.SessionTimeout
+	n.entry = &apptier.Entry{Node: n, Conn: n.backend.agentConn(), Startup: n.backend}
+	n.tier, n.sessionTimeout = n.entry.Over(simhook.Tier(cfg.Network, n.tier)), cfg.SessionTimeout
 	if cfg.countsRequests() {
 		n.tier = n.meter.Over(n.tier)
 	}
@@ -109,9 +123,12 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 // member returns the member that runs in this node, or nil if there is none.
 func (n *Node) member() *member { return n.backend.member() }
 
-// asMember returns the node's member. If there is none, it returns ErrNotMember, prefixed with the
-// given operation name.
-func (n *Node) asMember(what string) (*member, error) {
+// asMember returns the member that executes the named cluster operation. It fails if ctx is done,
+// and with ErrNotMember if the node has no member.
+func (n *Node) asMember(ctx context.Context, what string) (*member, error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, fmt.Errorf("coord: %s: %w", what, err)
+	}
 	if m := n.member(); m != nil {
 		return m, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -43,6 +44,9 @@ func (n *Node) LookOutcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome
 // connections, unless sent excludes them.
 func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
 	sent time.Time, settle bool) (tiers.Outcome, error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return wrapOutcomeError(tiers.Outcome{}, err)
+	}
 	o, err := n.backend.outcomeOf(ctx, session, request, sent, settle)
 	return wrapOutcomeError(o, err)
 }
@@ -53,7 +57,7 @@ func (n *Node) outcome(ctx context.Context, id tiers.WriteID, settle bool) (tier
 		r.Outcome.Err = r.OutcomeErr.decode()
 		return r.Outcome, err
 	}
-	m, err := n.asMember("look up the outcome of a write")
+	m, err := n.asMember(ctx, "look up the outcome of a write")
 	if err != nil {
 		return tiers.Outcome{}, err
 	}

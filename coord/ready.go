@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -17,7 +19,13 @@ import (
 //
 // Ready does not check the quorum: a member that has been ready stays ready after losing it. Use
 // [Node.QuorumErr] to find out whether the member has a quorum.
-func (n *Node) Ready(ctx context.Context) error { return n.backend.ready(ctx) }
+func (n *Node) Ready(ctx context.Context) error {
+	if err := ctxerr.Of(ctx); err != nil {
+		return fmt.Errorf("coord: wait until %s is ready: %w", n.name,
+			ctxerr.Add(ctx, cmp.Or(n.ReadyErr(), err)))
+	}
+	return n.backend.ready(ctx)
+}
 
 // ReadyErr returns the reason why the node is not ready, or nil if it is. A member stays ready
 // after losing its quorum, because it still serves eventual and readonly routes. See also
@@ -75,7 +83,7 @@ func (m *member) ready(ctx context.Context) error {
 	for err == nil && m.syncErr() != nil {
 		select {
 		case <-ctx.Done():
-			err = context.Cause(ctx)
+			err = ctxerr.Of(ctx)
 		case <-time.After(syncPollInterval):
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -36,6 +37,9 @@ func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (tiers.View, erro
 			return fail(err)
 		}
 		return result.Config, nil
+	}
+	if err := ctxerr.Of(ctx); err != nil {
+		return fail(err)
 	}
 	m := n.member()
 	if m == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
@@ -36,7 +37,10 @@ var (
 // If the backup is corrupt, nothing is written. RestoreDir fails if cfg is invalid, or with
 // [ErrBackup], [ErrNotEmpty], [ErrDirInUse] or the error of r.
 // If the process runs as root, the new files get the owner of the directory.
-func RestoreDir(_ context.Context, r io.Reader, cfg Config) (done Restored, err error) {
+func RestoreDir(ctx context.Context, r io.Reader, cfg Config) (done Restored, err error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return Restored{}, fmt.Errorf("coord: restore a backup into %s: %w", cfg.Dir, err)
+	}
 	cfg.Role = Voter
 	if err := cfg.complete(); err != nil {
 		return Restored{}, err

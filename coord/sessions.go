@@ -24,7 +24,15 @@ var ErrNotRenewed = session.ErrNotRenewed
 // Session returns the node's shared session, which locks and service registrations use by default.
 // The session is opened on first use, and replaced by a new one if it has been lost. Session
 // returns [tiers.ErrBadArguments] if the cluster does not allow Config.SessionTimeout.
-func (n *Node) Session(ctx context.Context) (*Session, error) {
+func (n *Node) Session(ctx context.Context) (s *Session, err error) {
+	err = n.entry.Retry(ctx, func() error {
+		s, err = n.sharedSession(ctx)
+		return err
+	})
+	return s, err
+}
+
+func (n *Node) sharedSession(ctx context.Context) (*Session, error) {
 	want := n.sessionTimeout
 	if want == 0 {
 		c := n.backend.settings()
@@ -65,9 +73,13 @@ func (m *member) checkSessionTimeout(explicit routing.Settings) error {
 }
 
 // NewSession opens an additional session with the given timeout. The session ends when it or the
-// node is closed.
-func (n *Node) NewSession(ctx context.Context, timeout time.Duration) (*Session, error) {
-	return n.own.Open(ctx, timeout)
+// node is closed. The recipes accept it in place of the node.
+func (n *Node) NewSession(ctx context.Context, timeout time.Duration) (s *Session, err error) {
+	err = n.entry.Retry(ctx, func() error {
+		s, err = n.own.Open(ctx, timeout)
+		return err
+	})
+	return s, err
 }
 
 // NewSession is like [session.Open], but accepts a [tiers.Sessions], such as the result of

@@ -9,13 +9,15 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/lease"
 )
 
 const (
 	// closeTimeout is the longest that Close and Abort wait, even if a component hangs.
 	closeTimeout = 15 * time.Second
-	// handoverTimeout limits each of two shutdown steps: closing the application's sessions, and
-	// transferring leadership.
+	// handoverTimeout limits the transfer of leadership.
 	handoverTimeout = 2 * time.Second
 	// sessionReportTimeout limits one shutdown step: for each session that failed over to this
 	// member, notifying the member that originally opened the session.
@@ -39,7 +41,8 @@ func (n *Node) Close() error {
 
 // Shutdown stops the node gracefully and closes the application's sessions. A member transfers
 // leadership and notifies its peers. The sessions of connected clients stay alive, so that they can
-// fail over to other members.
+// fail over to other members. The holders of the application's locks first get up to five seconds
+// to stop and release them.
 //
 // If ctx is done first, Shutdown returns [ErrStillStopping] with the name of the step that is
 // blocked, for example by a disk, a peer, or application code that runs in a session. The shutdown
@@ -73,12 +76,16 @@ func (n *Node) Abort() error {
 
 // shutdown closes the application's sessions, and then stops the components that Open started.
 func (n *Node) shutdown(ctx context.Context, orderly bool) error {
+	if ctx.Err() != nil { // the caller is not waiting, but the shutdown must still be graceful
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+		defer cancel()
+	}
 	s := &n.stopping.steps
 	if n.own != nil {
-		s.run("the application's sessions to close", func() error {
-			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
-			defer cancel()
-			n.own.Close(ctx, orderly)
+		const timeout = lease.MaxHandoverTimeout + stepTimeout
+		s.runFor("the application's sessions to close", timeout, func() error {
+			n.own.Close(context.WithoutCancel(ctx), orderly)
 			return nil
 		})
 	}
@@ -113,7 +120,7 @@ func (s *shutdownState) run(ctx context.Context, member string, shut func() erro
 		return s.err
 	case <-ctx.Done():
 		return fmt.Errorf("coord: stop member %s: %w: %s: %w", member, ErrStillStopping,
-			s.steps.String(), context.Cause(ctx))
+			s.steps.String(), ctxerr.Of(ctx))
 	}
 }
 

@@ -102,6 +102,7 @@ func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) 
 		s.admin.metrics.unregisterAll()
 		return fmt.Errorf("start the admin API: %w", err)
 	}
+	h = forClients(h)
 	s.admin.handler.Store(&h)
 	if s.member != nil {
 		s.work.Go(s.member.pollVoters)
@@ -284,4 +285,12 @@ func (s *Server) certificates(role string, cert, ca time.Time) []admin.Certifica
 			admin.Certificate{Use: "admin_ca", Expires: ca})
 	}
 	return slices.DeleteFunc(list, func(c admin.Certificate) bool { return c.Expires.IsZero() })
+}
+
+// forClients makes requests fail instead of waiting while the node is starting, so that their
+// clients can try another member.
+func forClients(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h.ServeHTTP(w, r.WithContext(tiers.ForClient(r.Context())))
+	})
 }

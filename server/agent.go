@@ -4,82 +4,29 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/netip"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic/tally"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
-// agentNode is an *agent.Agent, or a coord.Node that connects like one.
-type agentNode interface {
+// agentNode is an *agent.Agent, or a coord.Node with the role Agent or Auto, and its connection.
+type agentNode struct {
+	agentOwner
+	conn *agentconn.Conn
+}
+
+// agentOwner is the part of an agentNode that belongs to the application's handle.
+type agentOwner interface {
 	discoveryhttp.Node
-	config.Node
-	Sessions() tiers.SafeSessions
-	Login(who tiers.Identity, password string) (logout func())
-	Ready(context.Context) error
-	ReadyErr() error
-	ReadErr(context.Context) error
 	Done() <-chan struct{}
-	QuorumLost() bool
-	Member() string
-	From() netip.Addr
-	Agents() int
-	Zxid() tiers.Zxid
-	Staleness() (age time.Duration, known bool)
-	CertificateExpiry() (cert, ca time.Time)
-	WatchesOf(tiers.Watcher) int
-	EachDataWatch(func(w tiers.Watcher, path string))
-}
-
-// nodeAgent adapts a coord.Node with the role Agent or Auto to agentNode.
-type nodeAgent struct{ *coord.Node }
-
-// unnamedMember is the placeholder shown for the member to which a coord.Node is connected, because
-// a Node does not expose that member's name.
-const unnamedMember = "(unnamed)"
-
-func (n nodeAgent) Member() string {
-	if n.ReadyErr() != nil {
-		return ""
-	}
-	return unnamedMember
-}
-
-// Sessions returns the node's session table, which for every coord.Node is a tiers.SafeSessions.
-func (n nodeAgent) Sessions() tiers.SafeSessions { return n.Node.Sessions().(tiers.SafeSessions) }
-
-func (n nodeAgent) ReadErr(context.Context) error { return n.ReadyErr() }
-
-func (nodeAgent) From() netip.Addr { return netip.Addr{} }
-
-func (nodeAgent) Agents() int { return 0 }
-
-// WatchesOf counts a watcher's watches in the agent's cache. It overrides Node.WatchesOf, which
-// counts those on a member.
-func (n nodeAgent) WatchesOf(w tiers.Watcher) int {
-	if cache, ok := tally.Below(n.Tier()).(tiers.WatchCounter); ok {
-		return cache.WatchesOf(w)
-	}
-	return 0
-}
-
-func (n nodeAgent) Staleness() (age time.Duration, known bool) {
-	s := n.Stats()
-	return s.Staleness, s.StalenessKnown
-}
-
-func (n nodeAgent) CertificateExpiry() (cert, ca time.Time) {
-	s := n.Status()
-	return s.CertificateExpiry, s.CAExpiry
 }
 
 // agentBackend implements the admin API and the ZooKeeper callbacks for an agentNode.
@@ -93,9 +40,9 @@ type agentBackend struct {
 	offline    *offlineSessions          // nil until the agent is open; guarded by srv.lifecycle
 }
 
-func (v *agentBackend) open(a agentNode) {
+func (v *agentBackend) open(a *agentNode) {
 	v.offline = newOfflineSessions(a)
-	v.node.Store(&a)
+	v.node.Store(a)
 }
 
 func (v *agentBackend) close() {
@@ -105,21 +52,18 @@ func (v *agentBackend) close() {
 }
 
 // current returns the agent, or nil if it is not open yet.
-func (v *agentBackend) current() agentNode {
-	if a := v.node.Load(); a != nil {
-		return *a
-	}
-	return nil
-}
+func (v *agentBackend) current() *agentNode { return v.node.Load() }
 
 // zkConfig returns the agent's part of the ZooKeeper server configuration.
-func (v *agentBackend) zkConfig(a agentNode, dir string) zkcompat.Config {
-	cert, ca := a.CertificateExpiry()
+func (v *agentBackend) zkConfig(a *agentNode, dir string) zkcompat.Config {
+	cert, ca := a.conn.CertificateExpiry()
 	return zkcompat.Config{
-		Tier: agentChain(a, v.offline), Sessions: v.offline, Login: a.Login,
+		Tier: agentChain(a, v.offline), Sessions: v.offline, Login: a.conn.Client.Login,
 		SessionsWait: true, AllowX509ACLs: !cert.IsZero() || !ca.IsZero(),
-		OwnershipFile: ownershipFile(dir), WatchesOf: a.WatchesOf, EachDataWatch: a.EachDataWatch,
-		Applied: a.Zxid, ReadOnly: a.QuorumLost, Alone: func() bool { return a.Member() == "" },
+		OwnershipFile: ownershipFile(dir), WatchesOf: a.conn.WatchesOf,
+		EachDataWatch: a.conn.Tier.EachDataWatch,
+		Applied:       a.conn.Client.Zxid, ReadOnly: a.conn.Client.Alone,
+		Alone: func() bool { return a.conn.Client.Member() == "" },
 	}
 }
 
@@ -132,7 +76,7 @@ func (v *agentBackend) readyErr() error {
 	case v.srv.liveErr() != nil:
 		return errNodeClosed
 	case a != nil:
-		return a.ReadyErr()
+		return a.conn.Client.ReadyErr()
 	case openErr != nil:
 		return *openErr
 	}
@@ -149,10 +93,13 @@ func (v *agentBackend) status() admin.Status {
 	if a == nil {
 		return s
 	}
-	s.Member, s.Zxid, s.Agents = a.Member(), a.Zxid().String(), a.Agents()
-	cert, ca := a.CertificateExpiry()
-	s.ReadOnly, s.Certificates = a.QuorumLost(), v.srv.certificates("agent", cert, ca)
-	if age, known := a.Staleness(); known {
+	s.Member, s.Zxid = a.conn.Client.Member(), a.conn.Client.Zxid().String()
+	if relay, ok := a.agentOwner.(*agent.Agent); ok {
+		s.Agents = relay.Agents()
+	}
+	cert, ca := a.conn.CertificateExpiry()
+	s.ReadOnly, s.Certificates = a.conn.Client.Alone(), v.srv.certificates("agent", cert, ca)
+	if age, known := a.conn.Tier.Staleness(); known {
 		s.StalenessMS = new(age.Milliseconds())
 	}
 	return s
@@ -161,7 +108,7 @@ func (v *agentBackend) status() admin.Status {
 // serverInfo adds the agent's state to i. To ZooKeeper tools, an agent is an observer.
 func (v *agentBackend) serverInfo(i zkcompat.ServerInfo) zkcompat.ServerInfo {
 	if v.readyErr() == nil {
-		i.Mode, i.Zxid, i.Znodes = "observer", v.current().Zxid(), v.countZnodes()
+		i.Mode, i.Zxid, i.Znodes = "observer", v.current().conn.Client.Zxid(), v.countZnodes()
 	}
 	return i
 }
@@ -177,7 +124,7 @@ func (v *agentBackend) readErr() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), cacheLoadTimeout)
 	defer cancel()
-	return a.ReadErr(ctx)
+	return a.conn.ReadErr(ctx)
 }
 
 // znodeCountTimeout bounds how long an agent waits for its member's znode count when it answers a
@@ -189,7 +136,7 @@ const znodeCountTimeout = 250 * time.Millisecond
 func (v *agentBackend) countZnodes() int {
 	ctx, cancel := context.WithTimeout(context.Background(), znodeCountTimeout)
 	defer cancel()
-	root, err := tally.Below(v.current().Tier()).Read(ctx, tiers.Query{
+	root, err := v.current().conn.Tier.Read(ctx, tiers.Query{
 		Path: "/", Want: tiers.WantDescendants, Prefix: true,
 		Caller: []tiers.Identity{{Scheme: "super"}},
 	})

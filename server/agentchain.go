@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 )
@@ -16,8 +17,8 @@ import (
 //	remote.Client      the connection to a member
 //
 // The chain omits the application's meter, because the listener counts its clients' requests.
-func agentChain(a agentNode, offline *offlineSessions) tiers.Tier {
-	return offlineGuardTier{tally.Below(a.Tier()), offline}
+func agentChain(a *agentNode, offline *offlineSessions) tiers.Tier {
+	return offlineGuardTier{apptier.Below(tally.Below(a.Tier())), offline}
 }
 
 // offlineGuardTier restricts the ZooKeeper clients of an agent. It rejects writes from clients that

@@ -24,7 +24,7 @@ import (
 type offlineSessions struct {
 	tiers.SafeSessions // the cluster's session table
 
-	agent  agentNode
+	agent  *agentNode
 	ctx    context.Context
 	stop   context.CancelFunc
 	work   sync.WaitGroup
@@ -58,9 +58,9 @@ const maxOfflineTimeout = 40 * time.Second
 // resume its session.
 var errSwitchingClusters = errors.New("cannot resume a session while the agent switches clusters: reconnect")
 
-func newOfflineSessions(a agentNode) *offlineSessions {
+func newOfflineSessions(a *agentNode) *offlineSessions {
 	v := &offlineSessions{
-		SafeSessions: a.Sessions(), agent: a, last: firstOfflineGrip,
+		SafeSessions: a.conn.Sessions(), agent: a, last: firstOfflineGrip,
 		here: make(map[uint64]offlineSession),
 		ids:  make(map[tiers.SessionID]int),
 	}
@@ -77,7 +77,7 @@ func (v *offlineSessions) close() {
 
 // unreachable reports whether err was caused by having no connection to a member.
 func (v *offlineSessions) unreachable(err error) bool {
-	return errors.Is(err, tiers.ErrUnavailable) && v.agent.Member() == ""
+	return errors.Is(err, tiers.ErrUnavailable) && v.agent.conn.Client.Member() == ""
 }
 
 // password returns the password of a local session. It changes when the agent switches to another
@@ -182,9 +182,9 @@ func (v *offlineSessions) enter(x offlineSession, password []byte, timeout time.
 // disconnectWhenOnline disconnects each offline client once the cluster can attach its session. It
 // returns when no such client is left.
 func (v *offlineSessions) disconnectWhenOnline() {
-	for v.agent.Ready(v.ctx) == nil {
+	for v.agent.conn.Client.Ready(v.ctx) == nil {
 		var due []offlineSession
-		quorumLost := v.agent.QuorumLost()
+		quorumLost := v.agent.conn.Client.Alone()
 		v.mu.Lock()
 		for grip, x := range v.here {
 			if !x.needsQuorum || !quorumLost {

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
@@ -124,7 +125,7 @@ func (s *Server) adopt(node Node) error {
 	if n, ok := node.(*coord.Node); ok && n != nil {
 		status := n.Status()
 		self := admin.Status{Member: n.Name(), Role: string(status.Role), Address: status.Address}
-		if err := s.startAdmin(&self, connectsAsAgent(n), nil); err != nil {
+		if err := s.startAdmin(&self, agentconn.Of(n) != nil, nil); err != nil {
 			return err
 		}
 		return s.attachNode(n)
@@ -138,17 +139,10 @@ func (s *Server) adopt(node Node) error {
 	return fmt.Errorf("start server: %w: the node must be a non-nil *coord.Node or *agent.Agent, got %T", tiers.ErrBadArguments, node)
 }
 
-// connectsAsAgent reports whether n has the role Agent or Auto. Only these roles read through a
-// cache, and an Auto instance does so even while it votes.
-func connectsAsAgent(n *coord.Node) bool {
-	_, cached := tally.Below(n.Tier()).(tiers.CacheBypasser)
-	return cached
-}
-
 func (s *Server) attachNode(node *coord.Node) error {
 	s.member.node.Store(node)
 	if s.agent != nil {
-		return s.attachAgent(nodeAgent{node}, s.cfg.Dir)
+		return s.attachAgent(node, s.cfg.Dir)
 	}
 	s.watchNode(node.Done())
 	own := ownNode{node, &s.member.ownWatches}
@@ -164,14 +158,15 @@ func (s *Server) attachNode(node *coord.Node) error {
 	return err
 }
 
-func (s *Server) attachAgent(a agentNode, dir string) error {
+func (s *Server) attachAgent(owner agentOwner, dir string) error {
+	a := &agentNode{owner, agentconn.Of(owner)}
 	s.agent.open(a)
 	s.watchNode(a.Done())
 	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))
-	s.api.limits.Gate.Behind(a.From)
+	s.api.limits.Gate.Behind(a.conn.From)
 	zk := s.agent.zkConfig(a, dir)
 	zk.Server = s.serverInfo
-	return s.attach(attachment{tree: a, own: a, dir: dir, zk: zk})
+	return s.attach(attachment{tree: owner, own: owner, dir: dir, zk: zk})
 }
 
 // attachment holds the parts of a member or an agent that the server's listeners need.

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 )
@@ -36,7 +37,9 @@ type ownNode struct {
 }
 
 // Tier implements discovery.Reader. Its requests do not count as traffic.
-func (n ownNode) Tier() tiers.Tier { return ownTier{tally.Below(n.Node.Tier()), n.own} }
+func (n ownNode) Tier() tiers.Tier {
+	return ownTier{apptier.Below(tally.Below(n.Node.Tier())), n.own}
+}
 
 type ownTier struct {
 	tiers.Tier

@@ -59,7 +59,7 @@ func (s *Server) sharesAgentIdentity() bool {
 	if s.agent == nil || s.actsAsMember() || s.agent.current() == nil {
 		return false
 	}
-	if cert, ca := s.agent.current().CertificateExpiry(); cert.IsZero() && ca.IsZero() {
+	if cert, ca := s.agent.current().conn.CertificateExpiry(); cert.IsZero() && ca.IsZero() {
 		return false
 	}
 	zk := &s.cfg.ZK
@@ -108,7 +108,8 @@ func aclWarning(ctx context.Context, node *coord.Node) string {
 	for _, r := range node.Settings().Routes {
 		paths = append(paths, r.Prefix)
 	}
-	open, err := worldWritable(ctx, tiers.As(tally.Below(node.Tier()), identity.Super()), paths)
+	open, err := worldWritable(tiers.ForClient(ctx),
+		tiers.As(tally.Below(node.Tier()), identity.Super()), paths)
 	switch {
 	case len(open) == 0 && err != nil:
 		return fmt.Sprintf("the ACLs could not be checked: %v", err)

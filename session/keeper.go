@@ -10,8 +10,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
+
+// closeTimeout is how long Keeper.Close waits for the cluster to close a session.
+const closeTimeout = 2 * time.Second
 
 // Keeper manages the sessions that one process opens in a session table, and closes them together.
 // Its methods are safe for concurrent use.
@@ -25,7 +29,7 @@ type Keeper struct {
 	shared  *Session      // the session returned by Shared; guarded by opening
 
 	mu      sync.Mutex
-	held    map[*Session]struct{} // the sessions that have not ended; guarded by mu
+	held    map[*Session]struct{} // the sessions that are open or closing; guarded by mu
 	closing bool                  // Close has been called; guarded by mu
 }
 
@@ -44,14 +48,13 @@ func NewKeeper(
 // use, and reopened if it has ended. Shared fails like [Keeper.Open], or with the context's cause
 // if ctx is done while another caller is opening the session.
 func (k *Keeper) Shared(ctx context.Context, timeout time.Duration) (*Session, error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, &tiers.OpError{Op: "open a session", Err: err}
+	}
 	select {
 	case k.opening <- struct{}{}:
-	default:
-		select {
-		case k.opening <- struct{}{}:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("open a session: %w", context.Cause(ctx))
-		}
+	case <-ctx.Done():
+		return nil, &tiers.OpError{Op: "open a session", Err: ctxerr.Of(ctx)}
 	}
 	defer func() { <-k.opening }()
 	if k.shared != nil && k.shared.Context().Err() == nil {
@@ -72,6 +75,11 @@ func (k *Keeper) Open(ctx context.Context, timeout time.Duration) (*Session, err
 	if err != nil {
 		return nil, err
 	}
+	s.onFinish = func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		delete(k.held, s)
+	}
 	k.mu.Lock()
 	closing := k.closing
 	if !closing {
@@ -84,9 +92,9 @@ func (k *Keeper) Open(ctx context.Context, timeout time.Duration) (*Session, err
 	}
 	s.Go(func(ctx context.Context) {
 		<-ctx.Done()
-		k.mu.Lock()
-		delete(k.held, s)
-		k.mu.Unlock()
+		if !s.shuttingDown() { // otherwise, Keeper.Close may have to wait for it
+			s.onFinish()
+		}
 	})
 	return s, nil
 }
@@ -96,14 +104,18 @@ func (k *Keeper) Count() (sessions, locks int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for s := range k.held {
-		locks += int(s.locks.Load())
+		if s.ctx.Err() == nil {
+			sessions++
+			locks += int(s.locks.Load())
+		}
 	}
-	return len(k.held), locks
+	return sessions, locks
 }
 
 // Close ends all sessions, and cancels their contexts before it returns. If orderly is set, it also
 // closes them in the cluster, so that their locks are released immediately rather than after the
-// session timeout.
+// session timeout. It waits for their holders as [Session.Close] does, and then for at most two
+// seconds.
 func (k *Keeper) Close(ctx context.Context, orderly bool) {
 	k.mu.Lock()
 	k.closing = true
@@ -112,11 +124,13 @@ func (k *Keeper) Close(ctx context.Context, orderly bool) {
 	var work sync.WaitGroup
 	for _, s := range held {
 		work.Go(func() {
-			end := s.Close
-			if !orderly {
-				end = func(ctx context.Context) error { return s.Abandon(ctx, tiers.ErrClosed) }
+			s.beginShutdown(ctx, errSessionClosed, orderly)
+			if orderly {
+				s.awaitHolders(ctx)
 			}
-			if err := end(ctx); err != nil {
+			ctx, cancel := context.WithTimeout(ctx, closeTimeout)
+			defer cancel()
+			if err := s.awaitShutdown(ctx); err != nil {
 				k.log.Warn("failed to close a session", "session", s.ID(), "err", err)
 			}
 		})

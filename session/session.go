@@ -25,6 +25,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/cleanup"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/tiers"
@@ -51,6 +53,11 @@ type Session struct {
 	mu     sync.Mutex     // ensures that Go adds to work before Close waits for it
 	closed bool           // guarded by mu
 	work   sync.WaitGroup // tracks keepAlive and the goroutines started by Go
+
+	idle     chan struct{} // closed when locks drops to 0; nil before the first lock; guarded by mu
+	onFinish func()        // called at the end of the shutdown, if not nil; set by Keeper.Open
+	finished chan struct{} // closed when the shutdown has finished
+	closeErr error         // the result of the shutdown; set before finished is closed
 }
 
 // Open opens a session in the given session table, for use with t, and sends heartbeats until the
@@ -66,8 +73,12 @@ func openOn(
 	ctx context.Context, t tiers.Tier, sessions tiers.SafeSessions, timeout time.Duration,
 	clock *sleepclock.Clock,
 ) (*Session, error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, fmt.Errorf("open a session: %w", err)
+	}
 	s, slept := &Session{tier: t, sessions: sessions, clock: clock}, clock.Slept()
-	s.ctx, s.end = context.WithCancelCause(context.Background())
+	s.ctx, s.end = context.WithCancelCause(cleanup.NewContext())
+	s.finished = make(chan struct{})
 	granted, err := sessions.Open(ctx, timeout, s.terminate)
 	if err != nil {
 		s.terminate(err)
@@ -123,11 +134,35 @@ func (s *Session) Tier() tiers.Tier { return s.tier }
 // holds could be granted to another client. [context.Cause] returns the reason.
 func (s *Session) Context() context.Context { return s.ctx }
 
+// Session returns s itself, so that the recipes accept a session in place of a node. Unlike a node's
+// shared session, s is never replaced: once it has ended, the error matches tiers.ErrClosed as well
+// as the reason, and the recipes stop retrying.
+func (s *Session) Session(ctx context.Context) (*Session, error) {
+	if cause := context.Cause(s.ctx); cause != nil {
+		return nil, fmt.Errorf("session %v is %w: %w: open a new one", s.ID(), tiers.ErrClosed, cause)
+	}
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, fmt.Errorf("session %v: %w", s.ID(), err)
+	}
+	return s, nil
+}
+
 // Holds counts one more lock as held by the session until ctx is done. Lock implementations call it
-// so that [Keeper.Count] can report the number of held locks.
+// so that [Keeper.Count] can report the number of held locks, and [Session.Close] can wait for
+// their holders.
 func (s *Session) Holds(ctx context.Context) {
-	s.locks.Add(1)
-	context.AfterFunc(ctx, func() { s.locks.Add(-1) })
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.locks.Add(1) == 1 {
+		s.idle = make(chan struct{})
+	}
+	context.AfterFunc(ctx, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.locks.Add(-1) == 0 {
+			close(s.idle)
+		}
+	})
 }
 
 // Go calls f with the session's context in a new goroutine, which Close waits for. After Close, it
@@ -138,62 +173,4 @@ func (s *Session) Go(f func(context.Context)) {
 	if !s.closed {
 		s.work.Go(func() { f(s.ctx) })
 	}
-}
-
-// Close cancels the session's context, waits for the goroutines started by [Session.Go], and then
-// closes the session in the cluster, which deletes its ephemeral znodes. If ctx is done first,
-// Close returns an error and the session expires after its timeout. Subsequent calls do nothing.
-func (s *Session) Close(ctx context.Context) error {
-	return s.shutdown(ctx, &tiers.OpError{Op: "session", Err: tiers.ErrClosed}, func() error {
-		_, err := s.sessions.Close(ctx, s.lease).Wait(ctx)
-		return err
-	})
-}
-
-// Abandon ends the session locally without closing it in the cluster, where the session and its
-// ephemeral znodes remain until the timeout. The session's context is canceled with cause.
-// Abandon waits for goroutines like Close. Subsequent calls to Abandon or Close do nothing.
-func (s *Session) Abandon(ctx context.Context, cause error) error {
-	return s.shutdown(ctx, cause, func() error { return nil })
-}
-
-// shutdown cancels the session's context, waits for its goroutines, and then runs the final step
-// that the caller supplies. It stops waiting when ctx is done.
-func (s *Session) shutdown(ctx context.Context, cause error, last func() error) error {
-	s.mu.Lock()
-	first := !s.closed
-	s.closed = true
-	s.mu.Unlock()
-	if !first {
-		return nil
-	}
-	done := make(chan error, 1)
-	// Run the shutdown in a goroutine, so that the caller can stop waiting when ctx is done. The
-	// goroutine outlives the call if an application goroutine or observer does not return.
-	go func() {
-		s.terminate(cause)
-		s.work.Wait()
-		if ctx.Err() == nil {
-			done <- last()
-		}
-	}()
-	var err error
-	select {
-	case err = <-done:
-	case <-ctx.Done():
-		select {
-		case err = <-done:
-		default:
-			err = context.Cause(ctx)
-		}
-	}
-	switch {
-	case err == nil:
-		return nil
-	case ctx.Err() != nil:
-		return fmt.Errorf("close session %v: it will expire after its timeout of %v: %w",
-			s.lease.ID,
-			s.lease.Timeout, err)
-	}
-	return fmt.Errorf("close session %v: %w", s.lease.ID, err)
 }

@@ -12,7 +12,7 @@
 // Applications get a Tier from the Tier method of a coord.Node or an agent.Agent. They read with
 // [Tier.Read] and a [Query], write with [Do] and a [Txn], and receive changes through a [Watcher].
 // Most applications use the higher-level packages coord/lock, coord/discovery, coord/config and
-// coord/data instead, which are built on this interface. This package imports only the standard
+// coord/data instead, which are built on this interface. This package links no third-party
 // library.
 //
 // # Errors

@@ -4,53 +4,55 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // Errors returned by reads and transactions. They are usually wrapped in an [OpError], which adds
 // the operation and the path, so test for them with [errors.Is].
 var (
-	ErrNoNode        = errors.New("znode does not exist")
-	ErrNodeExists    = errors.New("znode already exists")
-	ErrNotEmpty      = errors.New("znode has children")
-	ErrBadVersion    = errors.New("version does not match")
-	ErrNoAuth        = errors.New("permission denied")
-	ErrInvalidACL    = errors.New("invalid ACL")
-	ErrEphemeral     = errors.New("ephemeral znodes cannot have children")
-	ErrBadArguments  = errors.New("bad arguments")
-	ErrQuotaExceeded = errors.New("quota exceeded")
-	ErrTooLarge      = errors.New("transaction is too large")
+	ErrNoNode        = ctxerr.NewResult("znode does not exist")
+	ErrNodeExists    = ctxerr.NewResult("znode already exists")
+	ErrNotEmpty      = ctxerr.NewResult("znode has children")
+	ErrBadVersion    = ctxerr.NewResult("version does not match")
+	ErrNoAuth        = ctxerr.NewResult("permission denied")
+	ErrInvalidACL    = ctxerr.NewResult("invalid ACL")
+	ErrEphemeral     = ctxerr.NewResult("ephemeral znodes cannot have children")
+	ErrBadArguments  = ctxerr.NewResult("bad arguments")
+	ErrQuotaExceeded = ctxerr.NewResult("quota exceeded")
+	ErrTooLarge      = ctxerr.NewResult("transaction is too large")
 	// ErrBadValue means that a validation rule for the path rejected the data. See [ValueError].
-	ErrBadValue  = errors.New("bad value")
-	ErrNoWatcher = errors.New("no such watch")
+	ErrBadValue  = ctxerr.NewResult("bad value")
+	ErrNoWatcher = ctxerr.NewResult("no such watch")
 
 	ErrSessionExpired = errors.New("session expired or was closed")
 	ErrSessionMoved   = errors.New("session has moved to another member")
-	ErrBadPassword    = errors.New("session password is wrong")
+	ErrBadPassword    = ctxerr.NewResult("session password is wrong")
 
-	ErrRolledBack = errors.New("rolled back: a later operation in the transaction failed")
-	ErrNotTried   = errors.New("not attempted: an earlier operation in the transaction failed")
+	ErrRolledBack = ctxerr.NewResult("rolled back: a later operation in the transaction failed")
+	ErrNotTried   = ctxerr.NewResult("not attempted: an earlier operation in the transaction failed")
 
 	// ErrUnavailable means that the tier cannot serve the request at the moment, for example
 	// because there is no quorum. The request had no effect and can be retried.
-	ErrUnavailable = errors.New("temporarily unavailable")
+	ErrUnavailable = ctxerr.NewResult("temporarily unavailable")
 	// ErrNoSpace means that a write was rejected because the disks of a majority of the voters are
 	// nearly full, or because the data has reached the memory budget. Reads, and writes that free
 	// space, still work. The error also matches ErrUnavailable: the write had no effect.
-	ErrNoSpace = errors.New("no space left on disk")
+	ErrNoSpace = ctxerr.NewResult("no space left on disk")
 	// ErrUnknownOutcome means that no result arrived in time, so the transaction may or may not be
 	// applied. See [UnknownOutcomeError].
-	ErrUnknownOutcome = errors.New("outcome unknown")
+	ErrUnknownOutcome = ctxerr.NewResult("outcome unknown")
 	// ErrStale means that the member's local state is older than the route's staleness limit, or
 	// that its age is unknown. See [StaleError].
-	ErrStale = errors.New("local replica is too stale")
+	ErrStale = ctxerr.NewResult("local replica is too stale")
 	// ErrContract means that the tier that serves the path does not support the operation. See
 	// [ContractError].
-	ErrContract = errors.New("not supported by this tier")
+	ErrContract = ctxerr.NewResult("not supported by this tier")
 	ErrClosed   = errors.New("closed")
 	// ErrNoHistory means that the path's route is not configured to retain previous versions.
-	ErrNoHistory = errors.New("version history is not enabled for this path")
+	ErrNoHistory = ctxerr.NewResult("version history is not enabled for this path")
 	// ErrNoRevision means that the requested version never existed or is no longer retained.
-	ErrNoRevision = errors.New("version is not in the retained history")
+	ErrNoRevision = ctxerr.NewResult("version is not in the retained history")
 )
 
 // OpError wraps an error with the operation that failed and the path of its znode.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // LimitedError reports that a request was throttled, either by a client rate limit or because the
@@ -40,11 +42,16 @@ const MostHeld = MaxThrottleDelay
 //
 // If err is a *[LimitedError], AskAgain sleeps for the suggested time and returns nil, and the
 // caller should resend the request. If ctx is done during the sleep, it returns a *LimitedError
-// joined with the context's cause. Any other err is returned unchanged.
+// joined with the context's cause. If the node is still starting, AskAgain waits for it, limited
+// only by ctx. Any other err is returned unchanged.
 //
 // *left is the request's remaining wait budget. Initialize it to [MaxThrottleDelay]. AskAgain
 // subtracts each delay, and returns err without sleeping once the budget is exhausted.
 func AskAgain(ctx context.Context, err error, left *time.Duration) error {
+	var starting interface{ AwaitStart(context.Context) error }
+	if errors.As(err, &starting) {
+		return starting.AwaitStart(ctx)
+	}
 	var l *LimitedError
 	if !errors.As(err, &l) || *left <= 0 {
 		return err
@@ -60,7 +67,7 @@ func AskAgain(ctx context.Context, err error, left *time.Duration) error {
 		return nil
 	}
 	why := fmt.Errorf("%w: %w", &LimitedError{l.Limit, max(0, l.After-time.Since(begun))},
-		context.Cause(ctx))
+		ctxerr.Of(ctx))
 	if op := (*OpError)(nil); errors.As(err, &op) {
 		return &OpError{Op: op.Op, Path: op.Path, Err: why}
 	}
@@ -72,6 +79,7 @@ type forClientKey struct{}
 // ForClient marks ctx as belonging to a server that opens or attaches a session on behalf of one of
 // its clients, and that enforces that client's rate limits itself. Sessions.Open and
 // Sessions.Attach then neither charge the session to the server's own rate limits nor delay it.
+// Requests with such a context also do not wait for a node that is still starting.
 func ForClient(ctx context.Context) context.Context {
 	return context.WithValue(ctx, forClientKey{}, true)
 }

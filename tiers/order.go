@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // order preserves each session's request order across the independent znode trees of a [Router]. A
@@ -172,7 +174,7 @@ func (o *order) followWhenComplete(
 	p.track(route{session: by.session})
 	// Once the read is forwarded, only its tier may cancel it. Otherwise it could both report a
 	// cancellation and set a watch.
-	stop := context.AfterFunc(ctx, func() { p.Complete(Receipt{}, p.Unknown(context.Cause(ctx))) })
+	stop := context.AfterFunc(ctx, func() { p.Complete(Receipt{}, p.Unknown(ctxerr.Of(ctx))) })
 	run := func() {
 		if stop() {
 			p.chainTo(by, by.tier.Follow(ctx, q, nil), merge)

@@ -1,11 +1,12 @@
 package tiers
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // WriteID uniquely and permanently identifies a transaction of the replicated tree across the
@@ -24,7 +25,7 @@ func (w WriteID) String() string {
 }
 
 // ErrWriteID is returned by [ParseWriteID] for malformed input.
-var ErrWriteID = errors.New(
+var ErrWriteID = ctxerr.NewResult(
 	"invalid write ID: want MEMBER-INCARNATION-NUMBER, such as 1-3-4711",
 )
 
@@ -103,4 +104,4 @@ type Outcome struct {
 // ErrSealed means that a transaction arrived late and was rejected, because an outcome lookup had
 // already reported it as never applied. Such a lookup seals the transaction, that is, bars it from
 // being applied, so that its answer stays true.
-var ErrSealed = errors.New("write arrived after an outcome lookup reported it as never applied")
+var ErrSealed = ctxerr.NewResult("write arrived after an outcome lookup reported it as never applied")

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // Pending is a future for the result of [Tier.Submit] or [Tier.Follow]. It completes exactly once.
@@ -101,7 +103,7 @@ func (p *Pending) EndWith(ctx context.Context) {
 		return
 	}
 	end := func() {
-		if cause := context.Cause(ctx); !p.withdraw(cause) {
+		if cause := ctxerr.Of(ctx); !p.withdraw(cause) {
 			p.Complete(Receipt{}, p.Unknown(cause))
 		}
 	}
@@ -144,13 +146,13 @@ func (p *Pending) Done() <-chan struct{} {
 }
 
 // Wait blocks until p completes and returns its result. If ctx is done first, Wait returns an error
-// that matches [ErrUnknownOutcome] and the context's cause.
+// that matches [ErrUnknownOutcome] and the context's error.
 func (p *Pending) Wait(ctx context.Context) (Receipt, error) {
 	select {
 	case <-p.Done():
 		return p.receipt.load(), p.err
 	case <-ctx.Done():
-		return Receipt{}, p.Unknown(context.Cause(ctx))
+		return Receipt{}, p.Unknown(ctxerr.Of(ctx))
 	}
 }
 

@@ -1,6 +1,8 @@
 package tiers
 
-import "errors"
+import (
+	"github.com/strata-coord/strata/internal/ctxerr"
+)
 
 // Reconfig is a request to change the cluster's membership, expressed like ZooKeeper's reconfig
 // operation.
@@ -25,9 +27,9 @@ const AnyConfig int64 = -1
 // Errors specific to a [Reconfig] request. A request can also fail with ErrSessionExpired,
 // ErrBadVersion, ErrBadArguments, ErrNoAuth, ErrUnavailable or ErrUnknownOutcome.
 var (
-	ErrStandalone         = errors.New("reconfiguration is not supported on a standalone member")
-	ErrReconfigInProgress = errors.New("another reconfiguration is in progress")
-	ErrNewConfigNoQuorum  = errors.New(
+	ErrStandalone         = ctxerr.NewResult("reconfiguration is not supported on a standalone member")
+	ErrReconfigInProgress = ctxerr.NewResult("another reconfiguration is in progress")
+	ErrNewConfigNoQuorum  = ctxerr.NewResult(
 		"too few voters of the new configuration are reachable and up to date",
 	)
 )

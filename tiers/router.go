@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // Route maps Prefix, and all paths below it, to a tier.
@@ -100,7 +102,7 @@ func (r *Router) Settle(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		case <-tick.C:
 		}
 	}

@@ -2,6 +2,9 @@ package tiers
 
 import (
 	"context"
+	"fmt"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // Tier is a tree of znodes with the consistency guarantees described by its [Contract]. Its methods
@@ -9,6 +12,9 @@ import (
 //
 // Methods return this package's errors, usually wrapped in an [OpError] that adds the operation and
 // the path. Test for them with [errors.Is].
+//
+// The root package states the contract for contexts. The Tier of a node or an agent enforces it, so
+// a custom tier need not check whether a context is already done.
 type Tier interface {
 	// Read executes q with the guarantees of the contract for q.Path. It may block while it waits
 	// for a quorum or for q.AtLeast to be applied. It can fail with ErrNoNode, ErrNoAuth,
@@ -67,10 +73,15 @@ func Sync(ctx context.Context, t Tier, path string) error {
 
 // Do submits txn and waits for its result. It retries a throttled transaction for up to
 // [MaxThrottleDelay]. If ctx is done while the transaction is still throttled, Do returns a
-// *[LimitedError] and the transaction is never applied.
+// *[LimitedError] and the transaction is never applied. If ctx is already done, Do submits nothing
+// and returns [ErrUnavailable].
 func Do(ctx context.Context, t Tier, txn Txn) (Receipt, error) {
-	if ctx.Err() != nil { // let the tier see that the caller has already given up
-		return t.Submit(ctx, txn).Wait(ctx)
+	if err := ctxerr.Of(ctx); err != nil {
+		e := &OpError{Op: "txn", Err: fmt.Errorf("%w: the write was not sent: %w", ErrUnavailable, err)}
+		if len(txn.Ops) > 0 {
+			e.Op, e.Path = txn.Ops[0].Kind.String(), txn.Ops[0].Path
+		}
+		return Receipt{Results: FailedResults(len(txn.Ops), 0, e)}, e
 	}
 	// Submit gets a context without cancellation because Wait already observes ctx. Registering for
 	// cancellation twice would cost more than the rest of this function.
@@ -78,7 +89,7 @@ func Do(ctx context.Context, t Tier, txn Txn) (Receipt, error) {
 		txn.Waits, txn.Waited = left > 0, left <= 0
 		p := t.Submit(context.WithoutCancel(ctx), txn)
 		r, err := p.Wait(ctx)
-		if err != nil && ctx.Err() != nil && p.withdraw(context.Cause(ctx)) {
+		if err != nil && ctx.Err() != nil && p.withdraw(ctxerr.Of(ctx)) {
 			r, err, _ = p.Result()
 		}
 		if err == nil {

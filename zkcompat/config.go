@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -218,6 +219,7 @@ func (c *Config) setDefaults() error {
 	if c.Traffic != nil {
 		c.Tier = counted.Below(c.Tier)
 	}
+	c.Tier = apptier.Below(c.Tier)
 	if err := c.TLS.check(); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -18,8 +19,17 @@ import (
 // stale.
 const readTimeout = 10 * time.Second
 
+// localReadTimeout limits the first read of a Bind whose deadline has already passed.
+const localReadTimeout = 50 * time.Millisecond
+
 // initialRead performs the first read for Bind, retrying transient errors until ctx is done.
 func (v *Value[T]) initialRead(ctx context.Context) error {
+	if v.hasDefault && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		// Bind will succeed, and must not use the default if the value is in local memory.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), localReadTimeout)
+		defer cancel()
+	}
 	var backoff retry.Backoff
 	for {
 		err := v.read(ctx)
@@ -45,7 +55,7 @@ func (v *Value[T]) initialRead(ctx context.Context) error {
 		if v.hasDefault && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return nil // use the default; run keeps retrying
 		}
-		return err
+		return ctxerr.Add(ctx, err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -108,7 +109,7 @@ func (k *known) errorState(
 	// A transient read failure does not by itself make the value stale, unless the znode is known
 	// to have changed since the last successful read.
 	passing := errors.Is(k.failed, tiers.ErrUnavailable) ||
-		errors.Is(k.failed, tiers.ErrUnknownOutcome)
+		errors.Is(k.failed, tiers.ErrUnknownOutcome) || errors.Is(k.failed, context.DeadlineExceeded)
 	switch {
 	case k.failed != nil && (k.due || !passing), k.age(now) >= staleAfter:
 		return errorState{kind: "stale"},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -49,7 +50,7 @@ func (v *Value[T]) document(ctx context.Context, data []byte) ([]byte, error) {
 	case <-d.done:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: still downloading the new configuration value (%d bytes): %w",
-			tiers.ErrUnavailable, size, context.Cause(ctx))
+			tiers.ErrUnavailable, size, ctxerr.Of(ctx))
 	}
 	v.cancelDownload()
 	if errors.Is(d.err, large.ErrGone) { // the value was replaced during the download

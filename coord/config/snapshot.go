@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -40,6 +41,9 @@ func (v *Value[T]) In(s *Snapshot) T {
 // if the application has rejected part of a staged release. Earlier snapshots remain usable.
 // A staged value is returned only after it has passed its [WithHealth] check.
 func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, fmt.Errorf("snapshot: %w", err)
+	}
 	var s *Snapshot
 	err := retry.Do(ctx, steps.Retryable, func() (err error) {
 		s, err = g.trySnapshot(ctx)
@@ -82,7 +86,7 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 	case g.snapshotting <- struct{}{}:
 		defer func() { <-g.snapshotting }()
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil, ctxerr.Of(ctx)
 	}
 	if s := g.cachedSnapshot(); s != nil {
 		return s, nil

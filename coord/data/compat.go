@@ -18,7 +18,7 @@ func replaceByVersion(
 	if v.Stat.Czxid != old.Czxid || v.Stat.Mzxid != old.Mzxid {
 		return tiers.Stat{}, tiers.ErrBadVersion
 	}
-	stat, err := putAnySize(ctx, t, path, value, conditionOf(path, IfVersion(old.Version)))
+	stat, err := putAnySize(ctx, t, path, value, optionsOf(path, IfVersion(old.Version)))
 	if err == nil && stat.Czxid != old.Czxid {
 		return stat, ErrRecreated
 	}

@@ -2,18 +2,17 @@ package data
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Condition is a precondition for [Put] or for an operation of a [Txn]. The cluster checks it
+// Condition is a precondition for [Put], [Delete] or an operation of a [Txn]. The cluster checks it
 // atomically with the write. If the path's tier cannot check the condition, the write fails with
 // tiers.ErrContract; in particular, the eventual tier cannot compare versions or zxids.
 //
 // All given zxid conditions apply. Of [IfVersion] and [IfMissing], only the last one applies.
-type Condition func(*condition)
+type Condition = Option
 
 type condition struct {
 	path    string
@@ -30,27 +29,9 @@ func (c *condition) checks() []tiers.Op {
 	return *c.zxids
 }
 
-// conditionOf combines the conditions on the znode at path.
-func conditionOf(path string, only ...Condition) condition {
-	c := condition{path: path, version: tiers.AnyVersion}
-	for _, f := range only {
-		f(&c)
-	}
-	return c
-}
-
 // isNone reports whether c always holds.
 func (c *condition) isNone() bool {
 	return !c.missing && c.version == tiers.AnyVersion && c.zxids == nil
-}
-
-// validate returns an error if c can never hold.
-func (c *condition) validate() error {
-	if c.missing && c.zxids != nil {
-		return fmt.Errorf("%w: IfMissing cannot be combined with a zxid condition",
-			tiers.ErrBadArguments)
-	}
-	return nil
 }
 
 // IfVersion requires that the znode has the given version, usually the Stat.Version from an earlier
@@ -58,7 +39,7 @@ func (c *condition) validate() error {
 // the znode has been deleted. A recreated znode starts again at version 0, so prefer [IfMzxid] for
 // a znode that may be deleted.
 func IfVersion(version int32) Condition {
-	return func(c *condition) { c.version, c.missing = version, false }
+	return func(c *options) { c.version, c.missing = version, false }
 }
 
 // IfMzxid requires that the znode's value was last set at the given zxid, usually the Stat.Mzxid
@@ -72,7 +53,7 @@ func IfMzxid(zxid tiers.Zxid) Condition { return ifZxid(tiers.OpCheckMzxid, zxid
 func IfCzxid(zxid tiers.Zxid) Condition { return ifZxid(tiers.OpCheckCzxid, zxid) }
 
 func ifZxid(kind tiers.OpKind, zxid tiers.Zxid) Condition {
-	return func(c *condition) {
+	return func(c *options) {
 		c.zxids = new(append(c.checks(), tiers.Op{Kind: kind, Path: c.path, AsOf: zxid}))
 	}
 }
@@ -80,7 +61,7 @@ func ifZxid(kind tiers.OpKind, zxid tiers.Zxid) Condition {
 // IfMissing requires that the znode does not exist. The write fails with tiers.ErrNodeExists if it
 // does.
 func IfMissing() Condition {
-	return func(c *condition) { c.version, c.missing = tiers.AnyVersion, true }
+	return func(c *options) { c.version, c.missing = tiers.AnyVersion, true }
 }
 
 // atCurrentLevel calls write. If that is unsupported, the member may only be behind the cluster's

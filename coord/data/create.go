@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -12,7 +11,7 @@ import (
 )
 
 // CreateOption configures [Create] and [Txn.Create].
-type CreateOption func(*creation)
+type CreateOption = Option
 
 // creation describes the kind of znode to create. The zero value is a persistent znode.
 type creation struct {
@@ -25,32 +24,17 @@ type creation struct {
 // Sequential appends a ten-digit number to the path, which may then end with a slash. The numbers
 // increase in the order in which the parent's children are created. On an eventual route they are
 // unique, but increase only among the znodes created through one member.
-func Sequential() CreateOption { return func(c *creation) { c.sequential = true } }
+func Sequential() CreateOption { return func(c *options) { c.sequential = true } }
 
 // TTL makes the cluster delete the znode once it has no children and has not been modified for the
-// given time. Each [Put] renews it. The deletion is never early, but can be late. The time must be
-// positive and at most tiers.MaxTTL, and is rounded up to whole milliseconds.
+// given time. The deletion is never early, but can be late. The time must be positive and at most
+// tiers.MaxTTL, and is rounded up to whole milliseconds.
+//
+// To keep such a znode alive, call [Put] with this option: it renews the znode, or recreates it if
+// it has expired. A znode's TTL is fixed when it is created, so Put neither changes the TTL of an
+// existing znode nor adds one. The value must fit in one transaction.
 func TTL(ttl time.Duration) CreateOption {
-	return func(c *creation) { c.expires, c.ttl = true, ttl }
-}
-
-func creationOf(opts []CreateOption) (c creation) {
-	for _, f := range opts {
-		f(&c)
-	}
-	return c
-}
-
-// validate returns an error if path or the options are invalid.
-func (c *creation) validate(what, path string) error {
-	if c.expires && (c.ttl <= 0 || c.ttl > tiers.MaxTTL) {
-		return opError(what, path, fmt.Errorf("%w: the TTL is %v, want more than 0 and at most %v",
-			tiers.ErrBadArguments, c.ttl, tiers.MaxTTL))
-	}
-	if c.sequential && tiers.ValidPath(path+"0") {
-		return nil
-	}
-	return checkPath(what, path)
+	return func(c *options) { c.expires, c.ttl = true, ttl }
 }
 
 // op returns the operation that creates the znode.
@@ -81,14 +65,14 @@ func Create(
 	ctx context.Context, t Tree, path string, value []byte, opts ...CreateOption,
 ) (created string, stat tiers.Stat, err error) {
 	const what = "create"
-	c := creationOf(opts)
-	if err := c.validate(what, path); err != nil {
+	c := optionsOf(path, opts...)
+	if err := c.validate(what, createOptions); err != nil {
 		return "", tiers.Stat{}, err
 	}
 	r, err := create(ctx, t.Tier(), c.op(path, bytes.Clone(value)))
-	if errors.Is(err, tiers.ErrTooLarge) && c == (creation{}) {
+	if errors.Is(err, tiers.ErrTooLarge) && c.creation == (creation{}) {
 		r.Path = path
-		r.Stat, err = putLarge(ctx, t.Tier(), path, value, conditionOf(path, IfMissing()), err)
+		r.Stat, err = putLarge(ctx, t.Tier(), path, value, optionsOf(path, IfMissing()), err)
 	}
 	if err != nil {
 		return "", tiers.Stat{}, opError(what, path, err)

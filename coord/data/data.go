@@ -58,20 +58,17 @@ func read(ctx context.Context, t Tree, what string, q tiers.Query) (tiers.View, 
 
 // Put sets the value of the znode at path and returns its new metadata. A missing znode and its
 // missing parents are created as persistent znodes, with ACLs derived from that of the nearest
-// existing ancestor; see [tiers.InheritOwned].
+// existing ancestor; see [tiers.InheritOwned]. Put accepts a [TTL] and any [Condition].
 //
 // A value that exceeds the transaction size limit (4 MiB, or coord.Config.MaxTxn) is written in
 // chunks by package large. This requires a strong or readonly route and can be slow; use
 // [WithProgress] to monitor it.
 func Put(
-	ctx context.Context, t Tree, path string, value []byte, only ...Condition,
+	ctx context.Context, t Tree, path string, value []byte, opts ...Option,
 ) (tiers.Stat, error) {
-	if err := checkPath("put", path); err != nil {
+	c := optionsOf(path, opts...)
+	if err := c.validate("put", putOptions); err != nil {
 		return tiers.Stat{}, err
-	}
-	c := conditionOf(path, only...)
-	if err := c.validate(); err != nil {
-		return tiers.Stat{}, opError("put", path, err)
 	}
 	stat, err := atCurrentLevel(ctx, t.Tier(), path, func() (tiers.Stat, error) {
 		return putAnySize(ctx, t.Tier(), path, value, c)
@@ -84,17 +81,17 @@ func Put(
 
 // putAnySize writes value in one transaction, or in chunks if it is too large for that.
 func putAnySize(
-	ctx context.Context, t tiers.Tier, path string, value []byte, c condition,
+	ctx context.Context, t tiers.Tier, path string, value []byte, c options,
 ) (tiers.Stat, error) {
 	stat, err := put(ctx, t, path, bytes.Clone(value), c)
-	if errors.Is(err, tiers.ErrTooLarge) {
+	if errors.Is(err, tiers.ErrTooLarge) && !c.expires {
 		return putLarge(ctx, t, path, value, c, err)
 	}
 	return stat, err
 }
 
 func put(
-	ctx context.Context, t tiers.Tier, path string, value []byte, c condition,
+	ctx context.Context, t tiers.Tier, path string, value []byte, c options,
 ) (tiers.Stat, error) {
 	set := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: value, Version: c.version}
 	for {
@@ -104,7 +101,7 @@ func put(
 				return r.Stat, err
 			}
 		}
-		r, err := create(ctx, t, steps.Create(path, value, tiers.Persistent))
+		r, err := create(ctx, t, c.op(path, value))
 		if !errors.Is(err, tiers.ErrNodeExists) || c.missing {
 			return r.Stat, err
 		}

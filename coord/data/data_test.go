@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/tiers"
@@ -101,10 +102,12 @@ func TestErrorsNameCauseAndPath(t *testing.T) {
 		}
 		release := tr.Hold()
 		defer release()
-		canceled, cancel := context.WithCancel(ctx)
-		cancel()
-		_, err := data.Put(canceled, tr, "/a", nil)
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err := data.Put(brief, tr, "/a", nil)
 		wantOpError(t, err, tiers.ErrUnknownOutcome, "/a")
+		_, err = data.Put(brief, tr, "/a", nil)
+		wantOpError(t, err, tiers.ErrUnavailable, "/a")
 	})
 }
 

@@ -5,37 +5,28 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
-
-// Option configures [Delete] and [Watch].
-type Option func(*options)
-
-type options struct{ recursive bool }
-
-// Recursive applies the operation to all descendants of the path.
-func Recursive() Option { return func(o *options) { o.recursive = true } }
-
-func optionsOf(opts []Option) (o options) {
-	for _, f := range opts {
-		f(&o)
-	}
-	return o
-}
 
 // Delete deletes the znode at path. With [Recursive], it first deletes all descendants. A recursive
 // delete is not atomic: readers can see a partially deleted subtree, and an error can leave one
 // behind.
+//
+// Delete accepts the conditions [IfVersion], [IfMzxid] and [IfCzxid]. With Recursive, it checks them
+// before it deletes any descendant, and again when it deletes the znode at path.
 func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	const what = "delete"
-	if err := checkPath(what, path); err != nil {
+	tier, o := t.Tier(), optionsOf(path, opts...)
+	if err := o.validate(what, acceptsComparison|acceptsRecursive); err != nil {
 		return err
 	}
-	tier, o := t.Tier(), optionsOf(opts)
-	_, err := do(ctx, tier, deletion(path))
+	_, err := atCurrentLevel(ctx, tier, path, func() (tiers.Result, error) {
+		return deleteIf(ctx, tier, o.condition)
+	})
 	switch {
 	case errors.Is(err, tiers.ErrNotEmpty) && o.recursive:
-		err = deleteAll(ctx, tier, path)
+		err = deleteAll(ctx, tier, o.condition)
 	case errors.Is(err, tiers.ErrBadArguments):
 		err = fmt.Errorf("%w: route roots and reserved znodes cannot be deleted: delete the children instead", tiers.ErrBadArguments)
 	}
@@ -43,6 +34,11 @@ func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 		return opError(what, path, err)
 	}
 	return nil
+}
+
+// deleteIf deletes the znode that c refers to, provided that c holds.
+func deleteIf(ctx context.Context, t tiers.Tier, c condition) (tiers.Result, error) {
+	return do(ctx, t, tiers.Op{Kind: tiers.OpDelete, Path: c.path, Version: c.version}, c.checks()...)
 }
 
 func deletion(path string) tiers.Op {
@@ -59,12 +55,13 @@ const (
 
 // deleteAll deletes a znode and its descendants, depth first. It holds one child list per tree
 // level in memory.
-func deleteAll(ctx context.Context, t tiers.Tier, path string) error {
+func deleteAll(ctx context.Context, t tiers.Tier, c condition) error {
+	path := c.path
 	for range maxDeletePasses {
 		if err := deleteBelow(ctx, t, path); err != nil {
 			return err
 		}
-		_, err := do(ctx, t, deletion(path))
+		_, err := deleteIf(ctx, t, c)
 		if errors.Is(err, tiers.ErrNoNode) { // a container znode is deleted with its last child
 			return nil
 		}
@@ -92,7 +89,7 @@ func deleteBelow(ctx context.Context, t tiers.Tier, path string) error {
 			return err
 		}
 		for _, name := range parents {
-			if err := deleteAll(ctx, t, join(path, name)); err != nil {
+			if err := deleteAll(ctx, t, optionsOf(join(path, name)).condition); err != nil {
 				return err
 			}
 		}
@@ -105,6 +102,9 @@ func deleteBelow(ctx context.Context, t tiers.Tier, path string) error {
 func deleteLeaves(
 	ctx context.Context, t tiers.Tier, path string, names []string,
 ) (parents []string, err error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return nil, err
+	}
 	sent := make([]*tiers.Pending, len(names))
 	for i, name := range names {
 		txn := tiers.Txn{Ops: []tiers.Op{deletion(join(path, name))}}

@@ -5,7 +5,7 @@
 //	value, stat, err := data.Get(ctx, node, "/config/limits")
 //	for event, err := range data.Watch(ctx, node, "/config", data.Recursive()) { ... }
 //
-// The same operations are available as methods of coord.Node. [Update] performs a
+// The same operations are available as methods of nodes and agents. [Update] performs a
 // read-modify-write of one znode, a [Txn] reads and changes several znodes atomically, [GetSubtree]
 // reads a subtree at one revision, and [Create] creates sequential and TTL znodes.
 //
@@ -15,15 +15,15 @@
 //
 // # Errors
 //
-// Functions return a *tiers.OpError that contains the path and wraps an error from package tiers.
-// Use errors.Is to test for these errors:
+// Functions return a *tiers.OpError that contains the path. Use errors.Is to test for these errors
+// of the root package, which also states the rules for contexts:
 //
-//	tiers.ErrNoNode          the znode does not exist
-//	tiers.ErrNodeExists      Create, or IfMissing: the znode already exists
-//	tiers.ErrBadVersion      IfMzxid or IfVersion: another client modified the znode
-//	tiers.ErrNotEmpty        Delete without Recursive: the znode has children
-//	tiers.ErrNoAuth          the znode's ACL denies the operation
-//	tiers.ErrContract        the path's tier or the feature level does not support the operation
-//	tiers.ErrUnavailable     there has been no quorum for several seconds; nothing was written
-//	tiers.ErrUnknownOutcome  ctx was done during a write, which is applied once or not at all
+//	strata.ErrNoNode          the znode does not exist
+//	strata.ErrNodeExists      Create, or IfMissing: the znode already exists
+//	strata.ErrBadVersion      IfMzxid or IfVersion: another client modified the znode
+//	strata.ErrNotEmpty        Delete without Recursive: the znode has children
+//	strata.ErrNoAuth          the znode's ACL denies the operation
+//	strata.ErrContract        the path's tier or the feature level does not support the operation
+//	strata.ErrUnavailable     there has been no quorum for several seconds; nothing was written
+//	strata.ErrUnknownOutcome  ctx was done during a write, which is applied once or not at all
 package data

@@ -81,7 +81,7 @@ func statOf(path string, v *tiers.View) tiers.Stat {
 
 // putLarge writes a value in chunks after put has rejected it as too large for one transaction.
 func putLarge(
-	ctx context.Context, t tiers.Tier, path string, value []byte, c condition, refused error,
+	ctx context.Context, t tiers.Tier, path string, value []byte, c options, refused error,
 ) (tiers.Stat, error) {
 	stat, err := large.Put(ctx, t, large.Write{
 		Path: path, Value: value, Version: c.version, Missing: c.missing, Checks: c.checks(),

@@ -3,9 +3,9 @@ package data
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -31,18 +31,31 @@ const (
 	stepGuard     stepKind = "guard"
 )
 
+func (k stepKind) accepts() accepts {
+	switch k {
+	case stepPut:
+		return putOptions
+	case stepCreate:
+		return createOptions
+	case stepCheck:
+		return acceptsComparison | acceptsMissing
+	default:
+		return acceptsComparison
+	}
+}
+
 // step is one operation of a Txn.
 type step struct {
-	kind      stepKind
-	path      string
-	value     []byte
-	condition condition
-	creation  creation
-	lock      Lock // set only for stepGuard
+	kind  stepKind
+	path  string
+	value []byte
+	options
+	lock Lock // set only for stepGuard
 }
 
 func (t *Txn) add(s step, only []Condition) *Txn {
-	s.condition = conditionOf(s.path, only...)
+	s.options = optionsOf(s.path, only...)
+	s.ephemeral = s.kind == stepEphemeral
 	t.steps = append(t.steps, s)
 	return t
 }
@@ -63,9 +76,7 @@ func (t *Txn) Get(path string) *Txn { return t.add(step{kind: stepGet, path: pat
 // Create creates a znode, like the function [Create]. [Txn.Do] returns the path of a [Sequential]
 // one. Missing parents are created as in [Txn.Put].
 func (t *Txn) Create(path string, value []byte, opts ...CreateOption) *Txn {
-	return t.add(step{
-		kind: stepCreate, path: path, value: bytes.Clone(value), creation: creationOf(opts),
-	}, nil)
+	return t.add(step{kind: stepCreate, path: path, value: bytes.Clone(value)}, opts)
 }
 
 // CreateEphemeral creates a znode that is deleted when the node's own session ends. Missing parents
@@ -74,10 +85,7 @@ func (t *Txn) Create(path string, value []byte, opts ...CreateOption) *Txn {
 // The Tree passed to Commit must have a Session method, as *coord.Node and *agent.Agent do. The
 // znode is not recreated after the session has expired; packages lock and discovery handle that.
 func (t *Txn) CreateEphemeral(path string, value []byte) *Txn {
-	return t.add(step{
-		kind: stepEphemeral, path: path, value: bytes.Clone(value),
-		creation: creation{ephemeral: true},
-	}, nil)
+	return t.add(step{kind: stepEphemeral, path: path, value: bytes.Clone(value)}, nil)
 }
 
 // Delete deletes the znode at path, which must exist and have no children. It is unconditional
@@ -104,7 +112,7 @@ type Lock interface {
 }
 
 // ErrNotHeld indicates that the lock passed to [Txn.Guard] has been released or lost.
-var ErrNotHeld = errors.New("the lock is no longer held")
+var ErrNotHeld = ctxerr.NewResult("the lock is no longer held")
 
 // Guard requires that the lock is still held, and fails with [ErrNotHeld] otherwise. The cluster
 // checks the lock when it applies the transaction, so a paused or partitioned holder cannot write
@@ -160,7 +168,7 @@ func (t *Txn) Commit(ctx context.Context, tree Tree) ([]tiers.Stat, error) {
 
 // Do is like [Txn.Commit], but returns one Znode per operation. It has the Path and the Stat after
 // Put, Create and CreateEphemeral, and also the Value after a Get that found its znode. Otherwise
-// it is zero.
+// it is zero. Use Do instead of Commit only to obtain those values or a sequential path.
 //
 // If the transaction was applied but the values that it read are lost, Do fails with
 // tiers.ErrUnknownOutcome. That can happen if an agent loses its member's response, or if a large
@@ -205,16 +213,10 @@ func (s *step) validate(tier tiers.Tier) error {
 	if s.kind == stepGuard && s.lock == nil {
 		return opError(what, "", fmt.Errorf("%w: the lock that guards the transaction is nil", tiers.ErrBadArguments))
 	}
-	if err := s.creation.validate(what, s.path); err != nil {
+	if err := s.options.validate(what, s.kind.accepts()); err != nil {
 		return err
 	}
-	if err := s.condition.validate(); err != nil {
-		return opError(what, s.path, err)
-	}
 	switch c := tier.Contract(s.path); {
-	case s.condition.missing && s.kind == stepDelete:
-		return opError(what, s.path,
-			fmt.Errorf("%w: IfMissing applies only to Put and Check", tiers.ErrBadArguments))
 	case !c.Multi || !c.Conditional:
 		return opError(what, s.path, &tiers.ContractError{
 			Tier: c.Tier, Path: s.path, What: "a transaction",

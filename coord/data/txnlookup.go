@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -31,11 +32,11 @@ func lookUp(ctx context.Context, tier tiers.Tier, list []step) (existence, error
 		select {
 		case <-request.Done():
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil, ctxerr.Of(ctx)
 		}
 	}
 	if ctx.Err() != nil { // a canceled read may report an unknown outcome, but nothing was written
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Of(ctx)
 	}
 	return func(path string) (bool, error) {
 		i, ok := index[path]

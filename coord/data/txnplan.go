@@ -48,12 +48,12 @@ func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([
 }
 
 // upserts reports whether s creates or updates its znode, depending on whether the znode exists.
-func (s *step) upserts() bool { return s.kind == stepPut && s.condition.isNone() }
+func (s *step) upserts() bool { return s.kind == stepPut && s.isNone() }
 
 // creates reports whether s always creates its znode.
 func (s *step) creates() bool {
 	return s.kind == stepCreate || s.kind == stepEphemeral ||
-		s.kind == stepPut && s.condition.missing
+		s.kind == stepPut && s.missing
 }
 
 // mispredicted reports whether op, which was planned for s, failed only because the plan was wrong
@@ -113,9 +113,9 @@ func (p *plan) addStep(s *step) error {
 		missing = !exists
 	}
 	if missing {
-		return p.addCreate(s.creation.op(s.path, s.value))
+		return p.addCreate(s.op(s.path, s.value))
 	}
-	op := tiers.Op{Path: s.path, Data: s.value, Version: s.condition.version}
+	op := tiers.Op{Path: s.path, Data: s.value, Version: s.version}
 	switch {
 	case s.kind == stepPut:
 		op.Kind = tiers.OpSetData
@@ -123,12 +123,12 @@ func (p *plan) addStep(s *step) error {
 		op.Kind = tiers.OpGet
 	case s.kind == stepDelete:
 		op.Kind, p.known[s.path] = tiers.OpDelete, false
-	case s.condition.missing:
+	case s.missing:
 		op.Kind, p.known[s.path] = tiers.OpCheckMissing, false
 	default:
 		op.Kind = tiers.OpCheck
 	}
-	p.ops = append(append(p.ops, s.condition.checks()...), op)
+	p.ops = append(append(p.ops, s.checks()...), op)
 	return nil
 }
 

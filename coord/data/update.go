@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -17,7 +18,7 @@ import (
 // and created again since the value was read. The write was applied and replaced that client's
 // value. It occurs only where zxids cannot be compared: below feature level 3, and in custom tiers
 // without tiers.Contract.ExtendedOps.
-var ErrRecreated = errors.New("another client recreated the znode during the update, and the write replaced its value")
+var ErrRecreated = ctxerr.NewResult("another client recreated the znode during the update, and the write replaced its value")
 
 // Update replaces the value of the znode at path with the result of modify, without overwriting
 // concurrent updates, and returns the znode's new metadata.
@@ -65,7 +66,7 @@ func Update(
 		if exists {
 			stat, err = replace(ctx, t.Tier(), path, value, &old)
 		} else {
-			stat, err = putAnySize(ctx, t.Tier(), path, value, conditionOf(path, IfMissing()))
+			stat, err = putAnySize(ctx, t.Tier(), path, value, optionsOf(path, IfMissing()))
 		}
 		if err == nil {
 			return stat, nil
@@ -89,8 +90,7 @@ func conflictBackoff() retry.Backoff {
 // isConflict reports whether a conditional write was certainly not applied because another client
 // changed the znode.
 func isConflict(err error) bool {
-	// Rule out an unknown outcome first. It wraps the context's cancellation cause, which can be
-	// any error, including one that looks like a conflict.
+	// A custom tier can give any error as the cause of an unknown outcome.
 	return !errors.Is(err, tiers.ErrUnknownOutcome) && (errors.Is(err, tiers.ErrBadVersion) ||
 		errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNodeExists))
 }
@@ -116,7 +116,7 @@ func replace(
 	ctx context.Context, t tiers.Tier, path string, value []byte, old *tiers.Stat,
 ) (tiers.Stat, error) {
 	// The version lets an agent reconstruct the result if the member's response is lost.
-	c := conditionOf(path, IfMzxid(old.Mzxid), IfVersion(old.Version))
+	c := optionsOf(path, IfMzxid(old.Mzxid), IfVersion(old.Version))
 	stat, err := putAnySize(ctx, t, path, value, c)
 	if steps.Unsupported(err) {
 		return replaceByVersion(ctx, t, path, value, old)

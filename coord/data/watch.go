@@ -11,8 +11,10 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
 )
 
 // Kind is the type of an [Event].
@@ -66,11 +68,12 @@ type Event struct {
 // yielded and ends the iteration. It keeps the reported paths in memory, but not their values.
 func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		if err := checkPath("watch", path); err != nil {
+		o := optionsOf(path, opts...)
+		if err := o.validate("watch", acceptsRecursive); err != nil {
 			yield(Event{}, err)
 			return
 		}
-		deep := optionsOf(opts).recursive
+		deep := o.recursive
 		w := &watch{
 			tier: t.Tier(), top: path, deep: deep, yield: yield, known: make(map[string]version),
 			changes: newChanges(path, deep), hidden: make(map[string]bool),
@@ -79,7 +82,7 @@ func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[E
 		// Set the watch before the first read, so that no change is missed in between.
 		err := w.tier.AddWatch(path, tiers.ScopeRecursive, w.changes)
 		if err == nil {
-			err = w.follow(ctx)
+			err = w.followUntilClosed(ctx)
 		}
 		if err != nil && !errors.Is(err, errStopped) && ctx.Err() == nil {
 			yield(Event{}, opError("watch", path, err))
@@ -122,6 +125,31 @@ type version struct {
 	data         int32
 	generation   uint32
 	round        uint32 // the last full scan that found the znode; 0 if it was deleted
+}
+
+// followUntilClosed is like follow, but fails with tiers.ErrClosed when the node or agent stops,
+// which causes no watch event.
+func (w *watch) followUntilClosed(ctx context.Context) error {
+	entry := apptier.EntryOf(tally.Below(w.tier))
+	if entry == nil {
+		return w.follow(ctx)
+	}
+	var monitor sync.WaitGroup
+	defer monitor.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	monitor.Go(func() {
+		select {
+		case <-entry.Node.Done():
+			cancel()
+		case <-ctx.Done():
+		}
+	})
+	err := w.follow(ctx)
+	if errors.Is(err, context.Canceled) {
+		return tiers.ErrClosed // Watch discards this if its caller has canceled
+	}
+	return err
 }
 
 // follow yields the current state and then each change, until ctx is done, the reader stops or a

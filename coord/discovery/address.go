@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -144,7 +145,7 @@ func resolveWildcard(addr string, facing netip.Addr, local []netip.Addr) (string
 // clusterFacingAddr returns the source address of an agent or the bind address of a member. The
 // result is invalid if node provides neither.
 func clusterFacingAddr(node Node) netip.Addr {
-	switch n := node.(type) {
+	switch n := steps.NodeOf(node).(type) {
 	case interface{ From() netip.Addr }:
 		return n.From()
 	case interface{ Addr() net.Addr }:

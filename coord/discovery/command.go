@@ -8,6 +8,8 @@ import (
 	"os"
 	"os/exec"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // outputGrace is how long output is still read after a command has exited. It only matters if a
@@ -33,7 +35,7 @@ func Command(every time.Duration, name string, args ...string) Check {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
-			return fmt.Errorf("check %s: killed: %w", name, context.Cause(ctx))
+			return fmt.Errorf("check %s: killed: %w", name, ctxerr.Of(ctx))
 		case errors.As(err, &exit) && exit.ExitCode() == 1:
 			err = ErrWarning
 		}

@@ -2,19 +2,19 @@ package discovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // ErrTooMany indicates that a [Directory] has reached its limit of watched services, and none of
 // them is idle.
-var ErrTooMany = errors.New("this process has reached its limit of watched services")
+var ErrTooMany = ctxerr.NewResult("this process has reached its limit of watched services")
 
 const (
 	// unusedFor is how long a service is watched after its last use. It exceeds retainFor, so that
@@ -110,7 +110,7 @@ func (d *Directory) Use(
 		}
 	case <-ctx.Done():
 		err = fmt.Errorf("watch service %s: %w: no response from the cluster: %w", path,
-			tiers.ErrUnavailable, context.Cause(ctx))
+			tiers.ErrUnavailable, ctxerr.Of(ctx))
 	}
 	if err != nil {
 		release()

@@ -40,7 +40,7 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 	}
 	markCtx, cancel := context.WithTimeout(ctx, drainWriteTimeout)
 	defer cancel()
-	markErr := r.Update(markCtx, func(i *Instance) {
+	markErr := r.update(markCtx, func(i *Instance) {
 		if i.State != Draining {
 			i.State, i.Since, i.By, i.Why = Draining, time.Now(), "", "shutting down"
 		}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -103,7 +104,7 @@ func (w *Watcher) probe(ctx context.Context) error {
 // staleness returns a staleError if data of the given age is too old to count as current, and
 // otherwise nil.
 func (w *Watcher) staleness(age time.Duration) error {
-	if tiers.Alone(w.node) {
+	if tiers.Alone(steps.NodeOf(w.node)) {
 		return staleError{errNoQuorum}
 	}
 	// Limit how long a fail-closed service is used without contact with a quorum. The service's

@@ -1,14 +1,15 @@
 package discovery
 
 import (
-	"errors"
 	"fmt"
 	"math/bits"
 	"sync/atomic"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // ErrNoInstance is returned by Pick if the service has no ready instance.
-var ErrNoInstance = errors.New("no instance is ready")
+var ErrNoInstance = ctxerr.NewResult("no instance is ready")
 
 // Balance is a load-balancing policy for [Set.Pick].
 type Balance uint8

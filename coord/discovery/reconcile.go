@@ -8,13 +8,15 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/cleanup"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
 const (
-	// closeTimeout limits how long Close tries to deregister the instance.
+	// closeTimeout limits how long Close waits for the deregistration.
 	closeTimeout = 5 * time.Second
 	// handOverTime is how long a registration waits before it recreates a deleted znode, in case
 	// another session is taking it over with a delete followed by a create. It is shorter than
@@ -63,6 +65,9 @@ func (r *Registration) enter(ctx context.Context, want *wanted) error {
 	s, err := r.node.Session(ctx)
 	if err != nil {
 		return err
+	}
+	if err := cleanup.Await(ctx, s, r.path); err != nil {
+		return fmt.Errorf("%s: the previous registration is still being removed: %w", r.path, err)
 	}
 	if r.watch == nil { // later requests are ordered after the watch, so they need not wait for it
 		r.watch = r.tier.Follow(context.WithoutCancel(ctx), tiers.Query{
@@ -125,7 +130,7 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 		_, ours := r.past[owner]
 		switch {
 		case err == nil && owner == s.ID():
-			r.session, r.there = s, true
+			r.session, r.writer, r.there = s, s, true
 			if r.isWritten(want) {
 				return r.adoptExternalMark(ctx, want, &view.Stat)
 			}
@@ -145,7 +150,7 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 			// so that the two sessions do not compete for it.
 			r.there, err = false, nil
 			if retry.Sleep(ctx, handOverTime) != nil {
-				return context.Cause(ctx)
+				return ctxerr.Of(ctx)
 			}
 		case errors.Is(err, tiers.ErrNoNode):
 			var done bool
@@ -155,12 +160,33 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 			}
 		}
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
-			err = steps.Settle(ctx, r.tier, s.ID(), r.path)
+			err = r.settle(ctx)
 		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+// do applies ops in session s, and records what a later removal has to undo.
+func (r *Registration) do(
+	ctx context.Context, s *session.Session, ops ...tiers.Op,
+) (tiers.Receipt, error) {
+	receipt, err := tiers.Do(ctx, r.tier, tiers.Txn{Session: s.ID(), Ops: ops})
+	if unknown := errors.Is(err, tiers.ErrUnknownOutcome); err == nil || unknown {
+		r.writer, r.unsettled = s, unknown
+	}
+	return receipt, err
+}
+
+// settle waits until no earlier write of the registration can still be applied.
+func (r *Registration) settle(ctx context.Context) error {
+	if !r.unsettled {
+		return nil
+	}
+	err := steps.Settle(ctx, r.tier, r.writer.ID(), r.path)
+	r.unsettled = err != nil
+	return err
 }
 
 // isWritten reports whether the given update of the instance has been written to its znode.
@@ -183,7 +209,7 @@ func (r *Registration) submit(
 	ctx context.Context, s *session.Session, want *wanted, op tiers.Op,
 ) (bool, error) {
 	r.watcher.expect(want.data)
-	done, err := tiers.Do(ctx, r.tier, tiers.Txn{Session: s.ID(), Ops: []tiers.Op{op}})
+	done, err := r.do(ctx, s, op)
 	r.watcher.written()
 	if err != nil {
 		return false, err
@@ -227,13 +253,12 @@ func (r *Registration) create(
 // takeOver replaces the existing znode with one owned by s. If the tier supports transactions, it
 // does so atomically, so that watchers never see the instance missing.
 func (r *Registration) takeOver(ctx context.Context, s *session.Session, want *wanted) error {
-	txn := tiers.Txn{Session: s.ID(), Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: r.path,
-		Version: tiers.AnyVersion}}}
+	ops := []tiers.Op{{Kind: tiers.OpDelete, Path: r.path, Version: tiers.AnyVersion}}
 	whole := r.tier.Contract(r.path).Multi
 	if whole {
-		txn.Ops = append(txn.Ops, r.createOp(want))
+		ops = append(ops, r.createOp(want))
 	}
-	_, err := tiers.Do(ctx, r.tier, txn)
+	_, err := r.do(ctx, s, ops...)
 	switch {
 	case err == nil && whole:
 		r.markWritten(want)
@@ -250,63 +275,67 @@ func (r *Registration) createOp(want *wanted) tiers.Op {
 // remove deletes the instance's znode unless another session owns it. If final data is given, it is
 // written first, so that watchers can tell that the removal is intentional.
 func (r *Registration) remove(ctx context.Context, last []byte) error {
-	if r.session == nil {
+	if r.writer == nil || r.writer.Context().Err() != nil {
+		return nil // any znode is deleted with its session
+	}
+	var view tiers.View
+	err := r.settle(ctx)
+	if err == nil {
+		view, err = r.tier.Read(ctx, tiers.Query{Path: r.path, Want: tiers.WantStat})
+	}
+	if err == nil {
+		owner := view.Stat.EphemeralOwner
+		if _, ours := r.past[owner]; !ours && owner != r.writer.ID() {
+			return nil
+		}
+		err = r.delete(ctx, last)
+	}
+	if err == nil || errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrSessionExpired) {
+		r.there = false
 		return nil
 	}
-	for {
-		view, err := r.tier.Read(ctx, tiers.Query{Path: r.path, Want: tiers.WantStat})
-		_, ours := r.past[view.Stat.EphemeralOwner]
-		switch {
-		case errors.Is(err, tiers.ErrNoNode):
-			r.there = false
-			return nil
-		case err == nil && !ours && view.Stat.EphemeralOwner != r.session.ID():
-			return nil
-		case err == nil:
-			err = r.delete(ctx, last)
-		}
-		switch {
-		case errors.Is(err, tiers.ErrSessionExpired):
-			return nil // the znode is deleted with its session
-		case errors.Is(err, tiers.ErrUnknownOutcome):
-			err = steps.Settle(ctx, r.tier, r.session.ID(), r.path)
-		case errors.Is(err, tiers.ErrNoNode):
-			r.there = false
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
+	return err
 }
 
 // delete writes the given final data to the instance's znode, unless it is nil, and then deletes
 // the znode.
 func (r *Registration) delete(ctx context.Context, last []byte) error {
-	txn := tiers.Txn{Session: r.session.ID(), Ops: []tiers.Op{
+	ops := []tiers.Op{
 		{Kind: tiers.OpSetData, Path: r.path, Data: last, Version: tiers.AnyVersion},
 		{Kind: tiers.OpDelete, Path: r.path, Version: tiers.AnyVersion},
-	}}
+	}
 	switch {
 	case last == nil:
-		txn.Ops = txn.Ops[1:]
+		ops = ops[1:]
 	case !r.tier.Contract(r.path).Multi:
 		// Errors are ignored: without its final Draining state, the instance merely appears to have
 		// crashed.
-		_, _ = tiers.Do(ctx, r.tier, tiers.Txn{Session: txn.Session, Ops: txn.Ops[:1]})
+		_, _ = r.do(ctx, r.writer, ops[0])
 		_ = retry.Sleep(ctx, finalStateDelay)
-		txn.Ops = txn.Ops[1:]
+		ops = ops[1:]
 	}
-	_, err := tiers.Do(ctx, r.tier, txn)
+	_, err := r.do(ctx, r.writer, ops...)
 	return err
 }
 
-// leave deregisters the instance for Close, and lets watchers know that the removal is intentional.
-func (r *Registration) leave() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+// leave starts the final deregistration, which lets watchers know that the removal is intentional.
+// It waits for the result until ctx is done, but at most for closeTimeout.
+func (r *Registration) leave(ctx context.Context) error {
+	s, last := r.writer, r.finalData()
+	if s == nil {
+		return nil
+	}
+	task := cleanup.Start(s, r.path, func(ctx context.Context) error { return r.remove(ctx, last) })
+	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	word := r.finalData()
-	return retry.Do(ctx, steps.Retryable, func() error { return r.remove(ctx, word) })
+	err := task.Wait(ctx)
+	switch {
+	case s.Context().Err() != nil:
+		return nil // the znode is deleted with its session
+	case errors.Is(err, tiers.ErrUnknownOutcome):
+		return fmt.Errorf("%s is removed as soon as the cluster is reachable: %w", r.path, err)
+	}
+	return err
 }
 
 // finalData returns the Draining state to write just before the znode is deleted. It returns nil if

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -16,7 +18,7 @@ import (
 
 // ErrReplaced indicates that another session has registered the same instance ID. The most recent
 // registration wins, and the replaced one stops permanently.
-var ErrReplaced = errors.New("the instance was registered again by another session")
+var ErrReplaced = ctxerr.NewResult("the instance was registered again by another session")
 
 // Node provides the tree and the session that a registration needs. *coord.Node and *agent.Agent
 // implement it. The example for [Register] shows a custom implementation.
@@ -40,13 +42,17 @@ type Registration struct {
 	watcher znodeWatcher  // watches the znode
 
 	// session owns the instance's znode. It is nil before the first registration and after the
-	// session has expired. The fields in this group belong to Register at first, and then to the
-	// run goroutine.
+	// session has expired. The fields in this group belong to Register at first, then to the
+	// run goroutine, and finally to the cleanup task.
 	session *session.Session
 	watch   *tiers.Pending               // the request that set the watch, or nil
 	past    map[tiers.SessionID]struct{} // lost sessions that used to own the znode
 	there   bool                         // the znode existed when last seen
 	seen    tiers.Stat                   // metadata of the last data read or written
+	// writer is the last session that may have created the znode, or nil. unsettled is set while one
+	// of its writes may still be applied.
+	writer    *session.Session
+	unsettled bool
 
 	verdict verdict    // health according to the check; owned by the caller of applyCheckResult
 	passed  bool       // the check has passed at least once; owned like verdict
@@ -83,11 +89,11 @@ type Registration struct {
 //
 // When Register returns without an error, the instance is registered, unless it is failing its
 // health check. ctx applies only to the initial registration, which is retried after transient
-// errors.
+// errors. If Register fails, it leaves no instance behind once the cluster is reachable.
 func Register(
 	ctx context.Context, node Node, dir string, instance Instance,
 ) (*Registration, error) {
-	if err := steps.CheckPath(dir); err != nil {
+	if err := cmp.Or(steps.CheckPath(dir), ctxerr.Of(ctx)); err != nil {
 		return nil, fmt.Errorf("register: %w", err)
 	}
 	if err := instance.resolveAddr(node); err != nil {
@@ -117,7 +123,8 @@ func Register(
 	if err := r.first(ctx); err != nil {
 		p.end()
 		r.unwatch()
-		return nil, fmt.Errorf("register: %w", err)
+		_ = r.leave(ctx) // the znode may exist although the response was lost
+		return nil, fmt.Errorf("register: %w", ctxerr.Add(ctx, err))
 	}
 	if instance.markedByOperator() {
 		r.wake.Set() // for followRecordedDrain
@@ -136,10 +143,7 @@ func Register(
 
 // first performs the initial registration, retrying until ctx is done.
 func (r *Registration) first(ctx context.Context) error {
-	retryable := func(err error) bool {
-		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired)
-	}
-	return retry.Do(ctx, retryable, func() error { return r.reconcile(ctx) })
+	return retry.Do(ctx, steps.Recoverable, func() error { return r.reconcile(ctx) })
 }
 
 // run reconciles the znode after every change or session loss, until ctx is done.
@@ -158,7 +162,7 @@ func (r *Registration) run(ctx context.Context) {
 			r.session, r.there = nil, false
 		case <-ctx.Done():
 			if !r.stay {
-				r.last = r.leave()
+				r.last = r.leave(context.WithoutCancel(ctx))
 			}
 			return
 		}
@@ -185,10 +189,18 @@ func (r *Registration) run(ctx context.Context) {
 // no effect. It must not call methods of r.
 //
 // Update returns once the change has been written, or immediately if the instance is currently
-// deregistered by its health check. If ctx is done first, the change is still written when the
+// deregistered by its health check. If ctx ends during the call, the change is written when the
 // cluster becomes reachable. Update fails with tiers.ErrBadArguments, changing nothing, if the
 // result is invalid. It can also fail with [ErrReplaced] or tiers.ErrClosed.
 func (r *Registration) Update(ctx context.Context, change func(*Instance)) error {
+	if err := ctxerr.Of(ctx); err != nil {
+		return fmt.Errorf("update instance %s: %w", r.path, err)
+	}
+	return r.update(ctx, change)
+}
+
+// update is like Update, but schedules the change even if ctx is already done.
+func (r *Registration) update(ctx context.Context, change func(*Instance)) error {
 	n, err := r.alter(change)
 	if err == nil {
 		err = r.awaitWritten(ctx, n)
@@ -258,7 +270,7 @@ func (r *Registration) awaitWritten(ctx context.Context, change uint64) error {
 		case <-step:
 		case <-ctx.Done():
 			err := fmt.Errorf("the update is still pending and will be retried: %w",
-				context.Cause(ctx))
+				ctxerr.Of(ctx))
 			return errors.Join(err, failed)
 		}
 	}
@@ -285,8 +297,8 @@ func (r *Registration) Err() error {
 }
 
 // Close stops the health check and deregisters the instance. It returns an error if the
-// deregistration does not succeed within five seconds; the znode then remains until the node's
-// session ends. Further calls return nil.
+// deregistration does not succeed within five seconds; it then continues in the background until
+// the cluster is reachable. Further calls return nil.
 func (r *Registration) Close() error { return r.end(false) }
 
 // Abandon stops the health check but leaves the instance registered, until the node's session ends

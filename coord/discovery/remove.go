@@ -91,6 +91,9 @@ func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool
 	if err != nil {
 		return err
 	}
+	// A cancellation between the next two writes would leave the marker behind.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
 	_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{steps.Create(path, data, tiers.Persistent)}})
 	if errors.Is(err, tiers.ErrNodeExists) {
 		return errRegistered
@@ -98,8 +101,6 @@ func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool
 		return err
 	}
 	_ = retry.Sleep(ctx, finalStateDelay)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
-	defer cancel()
 	return deleteZnode(ctx, t, path)
 }
 

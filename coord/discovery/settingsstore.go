@@ -176,7 +176,7 @@ func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool,
 // tryWithQuorum calls f with a deadline that leaves time for a fallback. It fails immediately if
 // node is known to have no quorum.
 func tryWithQuorum(ctx context.Context, node Reader, f func(context.Context) error) error {
-	if tiers.Alone(node) {
+	if tiers.Alone(steps.NodeOf(node)) {
 		return fmt.Errorf("%w: the cluster has no reachable quorum", tiers.ErrUnavailable)
 	}
 	timeout := quorumTimeout

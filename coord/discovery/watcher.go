@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -97,7 +98,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 	}
 	if err != nil {
 		w.tier.Unwatch(w.events, "", tiers.ScopeAny)
-		return nil, fmt.Errorf("watch: %w", err)
+		return nil, fmt.Errorf("watch: %w", ctxerr.Add(ctx, err))
 	}
 	running, stop := context.WithCancel(context.Background())
 	w.stop = stop

@@ -24,6 +24,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -52,7 +53,7 @@ var (
 )
 
 // ErrTooMany is returned by [Set] if the cluster already has [gate.MostLimits] limits.
-var ErrTooMany = errors.New("too many rate limits: remove an existing one first")
+var ErrTooMany = ctxerr.NewResult("too many rate limits: remove an existing one first")
 
 // Set stores a rate limit, replacing any limit that selects the same requests. It retries until ctx
 // is done, even while the cluster has no leader. After Set succeeds, healthy members apply the

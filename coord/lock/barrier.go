@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -121,7 +122,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 				// the retry opens a new session, which fails if the node is closed
 				return tiers.ErrSessionExpired
 			case <-ctx.Done():
-				return context.Cause(ctx)
+				return ctxerr.Of(ctx)
 			}
 		}
 	})
@@ -134,18 +135,12 @@ func (b *Barrier) Wait(ctx context.Context) error {
 // retryWithSession runs an idempotent step until it succeeds, fails permanently, or ctx is done. If
 // the session expires, it continues with a new one.
 func (q *queue) retryWithSession(ctx context.Context, step func(*session.Session) error) error {
-	retryable := func(err error) bool {
-		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired)
-	}
-	err := retry.Do(ctx, retryable, func() error {
+	err := retry.Do(ctx, steps.Recoverable, func() error {
 		s, err := q.session(ctx)
 		if err != nil {
 			return err
 		}
 		return step(s)
 	})
-	if err != nil {
-		return withContextCause(ctx, err)
-	}
-	return nil
+	return ctxerr.Add(ctx, err)
 }

@@ -3,12 +3,13 @@ package lock
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/cleanup"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -56,17 +57,25 @@ type claim struct {
 	// released.
 	changed chan struct{}
 
-	releasing sync.Mutex // serializes calls to release
-	released  bool       // guarded by releasing
-	uncertain bool       // removeLater has taken over the deletion; guarded by releasing
+	// working is canceled, by stopped, once the holder's work has stopped or is no longer awaited.
+	// A voluntary handover waits for that; see yieldLocked.
+	working context.Context
+	stopped context.CancelFunc
+
+	writing serial // orders the holder's own writes, such as the renewals of a lease
+
+	removalMu sync.Mutex
+	removal   *cleanup.Task // the deletion of the znodes, or nil; guarded by removalMu
 }
 
 // newClaim prepares a request for a lock without writing anything. The given operations must create
 // znodes whose names begin with the given prefix.
 func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op) *claim {
-	c := &claim{session: s, tier: s.Tier(), dir: dir, prefix: prefix, ops: ops, policy: p}
+	c := &claim{session: s, tier: s.Tier(), dir: dir, prefix: prefix, ops: ops, policy: p,
+		writing: make(serial, 1)}
 	// c.observe cancels this context when the session ends.
 	c.ctx, c.end = context.WithCancelCause(context.Background())
+	c.working, c.stopped = context.WithCancel(context.Background())
 	c.unobserve = s.Observe(c.observe)
 	return c
 }
@@ -106,6 +115,9 @@ func (c *claim) path() string {
 func (c *claim) enter(ctx context.Context) error {
 	var backoff retry.Backoff
 	for left := tiers.MaxThrottleDelay; ; {
+		if ctx.Err() != nil {
+			return c.canceledError(ctx)
+		}
 		// The create uses the session's context rather than ctx, so that remove can still learn its
 		// outcome after ctx is canceled.
 		c.create = c.tier.Submit(c.session.Context(), tiers.Txn{Session: c.session.ID(), Ops: c.ops,
@@ -119,8 +131,8 @@ func (c *claim) enter(ctx context.Context) error {
 				return err
 			}
 		}
-		if ctx.Err() != nil && err != nil {
-			return c.canceledError(ctx)
+		if ctx.Err() != nil && errors.Is(err, tiers.ErrUnavailable) {
+			return ctxerr.Add(ctx, err) // err explains the outage
 		}
 		if err == nil {
 			c.recordCreated(receipt)
@@ -225,5 +237,5 @@ func (c *claim) waitToRetry(ctx context.Context, backoff *retry.Backoff) error {
 }
 
 func (c *claim) canceledError(ctx context.Context) error {
-	return fmt.Errorf("%s: %w", c.dir, context.Cause(ctx))
+	return &tiers.OpError{Op: "wait for", Path: c.dir, Err: ctxerr.Of(ctx)}
 }

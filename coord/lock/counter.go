@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -20,9 +21,9 @@ import (
 var (
 	// ErrNoCounter indicates that the znode's data is not an integer in the counter's format,
 	// usually because the path is used for something else.
-	ErrNoCounter = errors.New("znode data is not a valid counter")
+	ErrNoCounter = ctxerr.NewResult("znode data is not a valid counter")
 	// ErrOverflow indicates that the sum would overflow the counter. The counter is unchanged.
-	ErrOverflow = errors.New("the counter would overflow")
+	ErrOverflow = ctxerr.NewResult("the counter would overflow")
 )
 
 // Counter is a shared integer that clients increment atomically. Its initial value is 0.
@@ -128,7 +129,7 @@ func (c *Counter) write(
 		err = c.resolveOutcome(ctx, s, marker, err)
 	}
 	if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
-		s.Go(func(ctx context.Context) { deleteMarker(ctx, s, marker) })
+		steps.Discard(s, marker)
 	}
 	return err
 }
@@ -166,16 +167,6 @@ func unknownOutcomeError(unknown, cause error) error {
 		result.Write = known.Write
 	}
 	return result
-}
-
-// deleteMarker deletes the ephemeral znode that shows whether a write to the counter was applied.
-// If that fails, the znode is deleted when the session ends.
-func deleteMarker(ctx context.Context, s *session.Session, marker string) {
-	_ = retry.Do(ctx, steps.Retryable, func() error { // best effort
-		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
-			{Kind: tiers.OpDelete, Path: marker, Version: tiers.AnyVersion}}})
-		return err
-	})
 }
 
 // create creates the counter's znode with empty data, as kazoo does.

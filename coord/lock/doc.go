@@ -7,7 +7,7 @@
 //     whenever the caller leads.
 //   - [Barrier] and [DoubleBarrier] synchronize groups of processes.
 //   - [Counter] is a shared atomic integer.
-//   - [Shards] divides numbered shards among a changing set of processes.
+//   - [Shards] divides numbered shards among processes. New code should use package shard.
 //
 // Every recipe takes a [Node], such as a *coord.Node or an agent, and a znode path. The path must
 // be routed to the strong tier, because the recipes need linearizable writes and sequential
@@ -51,6 +51,10 @@
 // it to another contender. [YieldOnDisconnect] and [YieldAfter] give it up sooner after losing
 // contact with the cluster. [Healthy] gives it up when an application health check fails, so that a
 // healthy process can take over.
+//
+// In these cases, and when the node or the session is closed, the holder's context is canceled
+// first. The next contender acquires the lock when the holder calls Release, or after half of the
+// session timeout (at most five seconds) if it does not.
 //
 // # Znode layout and ZooKeeper clients
 //

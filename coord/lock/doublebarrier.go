@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/cleanup"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -84,6 +85,7 @@ func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside,
 	}
 	lost := c.ctx.Err() != nil
 	c.leave(ctx)
+	c.dropUnusedReady()
 	if lost {
 		// The participant's znode is gone. Report that as an expired session, so that the caller
 		// enters the barrier again.
@@ -243,6 +245,18 @@ func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) 
 			return nil
 		}
 		return err
+	})
+}
+
+// dropUnusedReady closes the double barrier if the participant, whose call has failed, was its last.
+// It runs in the background, after the deletion of the participant's znode.
+func (c *claim) dropUnusedReady() {
+	cleanup.Start(c.session, c.dir+"/"+c.prefix, func(ctx context.Context) error {
+		view, err := c.tier.Read(ctx, tiers.Query{Path: c.dir, Want: tiers.WantChildren})
+		if err != nil || !slices.Equal(view.Children, []string{readyName}) {
+			return err
+		}
+		return dropReady(ctx, c.tier, c.dir, view.Zxid)
 	})
 }
 

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -16,7 +16,7 @@ import (
 )
 
 // ErrNoLeader is returned by [Election.Leader] when the election has no leader.
-var ErrNoLeader = errors.New("election has no leader")
+var ErrNoLeader = ctxerr.NewResult("election has no leader")
 
 // Election elects one leader among its candidates and lets any client observe the result.
 // Candidates become leader in the order in which they started to campaign.
@@ -52,7 +52,6 @@ func (e *Election) Campaign(ctx context.Context, data []byte) (*Leadership, erro
 // done. Its methods are safe for concurrent use.
 type Leadership struct {
 	*Held
-	writing sync.Mutex // serializes SetData, so that updates are applied in call order
 }
 
 // Resign gives up the leadership. It is equivalent to [Held.Release].
@@ -62,8 +61,10 @@ func (l *Leadership) Resign(ctx context.Context) error { return l.Release(ctx) }
 // done or the leadership ends. In the latter case the error wraps a [*LostError] or [ErrReleased].
 // If ctx is done first, the data may or may not have been set.
 func (l *Leadership) SetData(ctx context.Context, data []byte) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
+	return l.claim.writing.do(ctx, func() error { return l.setData(ctx, data) })
+}
+
+func (l *Leadership) setData(ctx context.Context, data []byte) error {
 	c := l.claim
 	op := tiers.Op{Kind: tiers.OpSetData, Path: c.path(), Data: append([]byte{}, data...),
 		Version: tiers.AnyVersion}
@@ -81,7 +82,7 @@ func (l *Leadership) SetData(ctx context.Context, data []byte) error {
 		case c.ctx.Err() != nil:
 			return fmt.Errorf("set the leader's data: %w", context.Cause(c.ctx))
 		case ctx.Err() != nil:
-			return fmt.Errorf("set the leader's data at %s: %w", c.path(), context.Cause(ctx))
+			return &tiers.OpError{Op: "set the leader's data at", Path: c.path(), Err: ctxerr.Of(ctx)}
 		case !steps.Retryable(err):
 			return fmt.Errorf("set the leader's data at %s: %w", c.path(), err)
 		}

@@ -11,11 +11,6 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// memNode provides a session on an in-memory tree. Applications use a *coord.Node or an agent.
-type memNode struct{ session *session.Session }
-
-func (n memNode) Session(context.Context) (*session.Session, error) { return n.session, nil }
-
 // This example shows that a lock excludes other contenders, and that each grant has a higher
 // fencing token than the previous one.
 func Example() {
@@ -31,7 +26,7 @@ func Example() {
 	}
 	defer s.Close(ctx)
 
-	nightly := lock.New(memNode{s}, "/locks/nightly")
+	nightly := lock.New(s, "/locks/nightly")
 	first, err := nightly.Acquire(ctx)
 	if err != nil {
 		fmt.Println(err)
@@ -70,7 +65,7 @@ func ExampleElection_Run() {
 	}
 	defer s.Close(ctx)
 
-	election := lock.NewElection(memNode{s}, "/locks/scheduler")
+	election := lock.NewElection(s, "/locks/scheduler")
 	err = election.Run(ctx, []byte("worker-1"), func(ctx context.Context, l *lock.Leadership) error {
 		fmt.Println("leading")
 		return writeTo(ctx, "jobs", l.Token()) // ctx is canceled if the leadership is lost

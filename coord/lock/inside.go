@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -20,8 +20,7 @@ type Inside struct {
 	held  *Held
 	round tiers.Zxid // identifies the round: all older participants belong to it; immutable
 
-	leaving sync.Mutex // serializes calls to Leave
-	left    bool       // deletion of the participant's znode has started; guarded by leaving
+	left bool // deletion of the participant's znode has started; guarded by claim.writing
 }
 
 // Context returns a context that is canceled when the participant is lost or leaves the barrier.
@@ -39,8 +38,10 @@ func (in *Inside) State() State { return in.held.State() }
 // the cluster is reachable, and calling Leave again resumes waiting for the others. If the caller
 // instead enters again, it may be admitted together with participants that are still leaving.
 func (in *Inside) Leave(ctx context.Context) error {
-	in.leaving.Lock()
-	defer in.leaving.Unlock()
+	return in.held.claim.writing.do(ctx, func() error { return in.leaveOrRelease(ctx) })
+}
+
+func (in *Inside) leaveOrRelease(ctx context.Context) error {
 	err := in.leave(ctx)
 	if err == nil {
 		return nil
@@ -49,7 +50,8 @@ func (in *Inside) Leave(ctx context.Context) error {
 		in.left = true
 		_ = in.held.claim.release(ctx) // on failure, the znode is deleted in the background
 	}
-	return fmt.Errorf("leave %s: %w", in.held.claim.dir, withContextCause(ctx, err))
+	in.held.claim.dropUnusedReady()
+	return fmt.Errorf("leave %s: %w", in.held.claim.dir, ctxerr.Add(ctx, err))
 }
 
 func (in *Inside) leave(ctx context.Context) error {
@@ -137,7 +139,7 @@ func (in *Inside) step(
 	case <-ended:
 	case <-s.Context().Done():
 	case <-ctx.Done():
-		return true, context.Cause(ctx)
+		return true, ctxerr.Of(ctx)
 	}
 	return false, nil
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -14,6 +15,10 @@ import (
 // resignTimeout is how long Run waits to resign when it is canceled or its function panics. After
 // that, the resignation continues in the background.
 const resignTimeout = time.Second
+
+// stableTerm is the length of a leadership after which Run resets its backoff. A function that
+// keeps failing immediately must not cause a stream of elections.
+const stableTerm = time.Second
 
 // Run campaigns with the given data, calls lead while the caller is the leader, and campaigns again
 // whenever the leadership is lost, with a new session if necessary. With the [Healthy] option, it
@@ -25,6 +30,8 @@ const resignTimeout = time.Second
 //
 //   - If ctx is done, Run returns an error that wraps the cause of ctx and any error of lead.
 //   - If the leadership was lost, Run discards the result of lead and campaigns again.
+//   - If lead returns a transient error of Strata, Run campaigns again. These are ErrUnavailable,
+//     ErrUnknownOutcome, ErrStale, ErrSessionExpired, and a request that exceeded its deadline.
 //   - Otherwise the work has finished or failed, and Run returns the result of lead. It does the
 //     same if lead itself has resigned.
 //
@@ -44,19 +51,22 @@ func (e *Election) Run(
 		}
 		l, err := e.Campaign(ctx, data)
 		if err == nil {
-			backoff.Reset()
-			var lost bool
-			if lost, err = l.serve(ctx, lead); !lost && ctx.Err() == nil {
+			elected := time.Now()
+			var again bool
+			if again, err = l.serve(ctx, lead); !again && ctx.Err() == nil {
 				return err
 			}
-		} else if !steps.Retryable(err) && !errors.Is(err, tiers.ErrSessionExpired) {
-			return fmt.Errorf("run election %s: %w", e.queue.path, withContextCause(ctx, err))
+			if time.Since(elected) >= stableTerm {
+				backoff.Reset()
+			}
+		} else if !steps.Recoverable(err) {
+			return fmt.Errorf("run election %s: %w", e.queue.path, ctxerr.Add(ctx, err))
 		}
 		if ctx.Err() != nil || backoff.Wait(ctx) != nil {
 			if err == nil {
-				err = context.Cause(ctx)
+				err = ctxerr.Of(ctx)
 			}
-			return fmt.Errorf("run election %s: %w", e.queue.path, withContextCause(ctx, err))
+			return fmt.Errorf("run election %s: %w", e.queue.path, ctxerr.Add(ctx, err))
 		}
 	}
 }
@@ -75,14 +85,13 @@ func (e *Election) awaitHealthy(ctx context.Context) error {
 			break
 		}
 	}
-	return context.Cause(ctx)
+	return ctxerr.Of(ctx)
 }
 
-// serve calls lead and then resigns. It returns the result of lead, and whether the leadership was
-// lost before lead could finish.
+// serve calls lead and then resigns. It returns the result of lead, and whether to campaign again.
 func (l *Leadership) serve(
 	ctx context.Context, lead func(context.Context, *Leadership) error,
-) (lost bool, err error) {
+) (again bool, err error) {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resignTimeout)
 		defer cancel()
@@ -92,8 +101,11 @@ func (l *Leadership) serve(
 	defer stop()
 	err = lead(term, l)
 	stop()
-	if lost = l.State().Phase == Lost; lost || err == nil || ctx.Err() != nil {
-		return lost, err
+	switch phase := l.State().Phase; {
+	case phase == Lost, phase != Released && isTransient(err):
+		return true, err
+	case err == nil, ctx.Err() != nil:
+		return false, err
 	}
 	// lead may have failed because of a loss that has not been reported yet, such as during a
 	// partition. The resignation settles that: it succeeds only if the leadership is still valid.
@@ -101,4 +113,10 @@ func (l *Leadership) serve(
 	return errors.Is(resignErr, ErrLost) ||
 		resignErr != nil && (l.claim.session.Context().Err() != nil ||
 			errors.Is(resignErr, tiers.ErrSessionExpired)), err
+}
+
+// isTransient reports whether err comes from a Strata call that an outage can cause to fail.
+func isTransient(err error) bool {
+	request, ok := errors.AsType[*tiers.OpError](err)
+	return steps.Recoverable(err) || ok && errors.Is(request, context.DeadlineExceeded)
 }

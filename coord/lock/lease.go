@@ -5,16 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // ErrFree is returned by [Lease.Holder] when the lease has no holder.
-var ErrFree = errors.New("lease is not held")
+var ErrFree = ctxerr.NewResult("lease is not held")
 
 // Lease is a lock that is held for a limited term and carries data that other clients can read.
 // Like a [Mutex], it is tied to the holder's session. In addition, the holder must call Renew or
@@ -160,27 +160,22 @@ type Leased struct {
 	*Held
 	term time.Duration
 
-	writing sync.Mutex // serializes renewals
-	data    []byte     // guarded by writing
+	data []byte // guarded by claim.writing
 }
 
 // Renew extends the lease by a full term, measured from the time of the call. It retries transient
 // errors until ctx is done or the lease ends. The error then wraps the cause of ctx, a [*LostError]
 // or [ErrReleased].
 func (l *Leased) Renew(ctx context.Context) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	return l.write(ctx, l.data)
+	return l.claim.writing.do(ctx, func() error { return l.write(ctx, l.data) })
 }
 
 // Update renews the lease like Renew, and also replaces its data.
 func (l *Leased) Update(ctx context.Context, data []byte) error {
-	l.writing.Lock()
-	defer l.writing.Unlock()
-	return l.write(ctx, append([]byte{}, data...))
+	return l.claim.writing.do(ctx, func() error { return l.write(ctx, append([]byte{}, data...)) })
 }
 
-// write renews the lease by writing data to its znode. The caller must hold l.writing.
+// write renews the lease by writing data to its znode. The caller must hold l.claim.writing.
 func (l *Leased) write(ctx context.Context, data []byte) error {
 	c := l.claim
 	ends := time.Now().Add(l.term)
@@ -200,7 +195,7 @@ func (l *Leased) write(ctx context.Context, data []byte) error {
 		case c.ctx.Err() != nil:
 			return fmt.Errorf("renew: %w", context.Cause(c.ctx))
 		case ctx.Err() != nil:
-			return fmt.Errorf("renew %s: %w", c.path(), context.Cause(ctx))
+			return &tiers.OpError{Op: "renew", Path: c.path(), Err: ctxerr.Of(ctx)}
 		case err != nil && !steps.Retryable(err):
 			return fmt.Errorf("renew %s: %w", c.path(), err)
 		}

@@ -65,6 +65,12 @@ func (r Reason) String() string {
 	return "unknown reason"
 }
 
+// voluntary reports whether the holder's process gave up a lock that it could have kept, so that
+// the next holder can wait for its work to stop.
+func (r Reason) voluntary() bool {
+	return r == Closed || r == Disconnected || r == GraceOver || r == Unhealthy
+}
+
 // ErrLost indicates that a lock was lost. Every [LostError] wraps it.
 var ErrLost = errors.New("the lock was lost")
 

@@ -5,19 +5,21 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/session"
 )
 
 var (
 	// ErrHeld is returned by TryAcquire, TryLock and TryRLock when another contender holds the lock
 	// or is waiting for it.
-	ErrHeld = errors.New("the lock is held by another contender")
+	ErrHeld = ctxerr.NewResult("the lock is held by another contender")
 	// ErrReleased is the cause of [Held.Context] after the lock has been released.
 	ErrReleased = errors.New("the lock was released")
 )
 
 // Node provides the session that owns the znodes of locks and the other types in this package.
 // It is a subset of [github.com/strata-coord/strata.Client], which nodes and agents implement.
+// A *session.Session implements it too.
 type Node interface {
 	Session(ctx context.Context) (*session.Session, error)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -64,7 +65,7 @@ func (q *queue) acquire(
 		if steps.Retryable(err) && backoff.Wait(ctx) == nil {
 			continue
 		} else if err != nil {
-			return nil, withContextCause(ctx, err)
+			return nil, ctxerr.Add(ctx, err)
 		}
 		if err := q.checkContract(s.Tier().Contract(q.path)); err != nil {
 			return nil, err
@@ -82,11 +83,11 @@ func (q *queue) acquire(
 		lost := c.ctx.Err() != nil || errors.Is(err, tiers.ErrSessionExpired)
 		c.leave(ctx)
 		if !lost || ctx.Err() != nil {
-			return nil, withContextCause(ctx, err)
+			return nil, ctxerr.Add(ctx, err)
 		}
 		// The session or the znode was lost before the lock was granted, so queue up again.
 		if backoff.Wait(ctx) != nil {
-			return nil, withContextCause(ctx, err)
+			return nil, ctxerr.Add(ctx, err)
 		}
 	}
 }
@@ -115,12 +116,4 @@ func (q *queue) checkContract(c tiers.Contract) error {
 	}
 	return &tiers.ContractError{Tier: c.Tier, Path: q.path, What: q.recipe,
 		Hint: "route the path to the strong tier"}
-}
-
-// withContextCause adds the cause of ctx to err if ctx is done.
-func withContextCause(ctx context.Context, err error) error {
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
-		return fmt.Errorf("%w: %w", cause, err)
-	}
-	return err
 }

@@ -5,98 +5,58 @@ import (
 	"errors"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/cleanup"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // release implements Held.Release.
 func (c *claim) release(ctx context.Context) error {
-	c.releasing.Lock()
-	defer c.releasing.Unlock()
-	if c.released {
-		return nil
-	}
 	// Cancel the holder's context first, so that its work stops before the lock becomes free.
 	cause := c.endForRelease()
 	c.tier.Unwatch(c, "", tiers.ScopeAny)
 	if cause != nil {
 		return cause
 	}
-	existed, err := c.remove(ctx)
-	switch {
-	case err == nil && !existed && !c.uncertain:
-		err = ErrLost
-	case err == nil:
-		c.released = true
-	case ctx.Err() != nil && !c.uncertain:
-		c.uncertain = true
-		c.removeLater()
-		fallthrough
-	case ctx.Err() != nil:
-		err = &tiers.UnknownOutcomeError{Cause: context.Cause(ctx)}
-	}
-	return err
+	return c.remove().Wait(ctx)
 }
 
-// leave deletes the znodes of a lock request that was not granted. If ctx is done or the deletion
-// fails, it deletes them in the background.
+// leave deletes the znodes of a lock request that was not granted. If ctx is done first, that
+// continues in the background.
 func (c *claim) leave(ctx context.Context) {
 	_ = c.endForRelease()
 	c.tier.Unwatch(c, "", tiers.ScopeAny)
-	if c.create == nil || c.session.Context().Err() != nil {
-		return
+	if c.create != nil {
+		_ = c.remove().Wait(ctx)
 	}
-	if ctx.Err() == nil {
-		if _, err := c.remove(ctx); err == nil {
-			return
-		}
-	}
-	c.removeLater()
 }
 
-// removeLater deletes the znodes of the lock request in a background goroutine, which the session
-// waits for when it closes.
-func (c *claim) removeLater() {
-	c.session.Go(func(ctx context.Context) { _, _ = c.remove(ctx) })
-}
-
-// remove deletes the znodes of the lock request and reports whether they existed. It retries until
-// ctx is done or the session ends, which deletes the znodes anyway.
-func (c *claim) remove(ctx context.Context) (existed bool, err error) {
-	ctx, stop := joinContexts(ctx, c.session.Context())
-	defer stop()
-	if err := c.awaitCreate(ctx); err != nil {
-		return false, err
+// remove starts deleting the znodes of the lock request, unless that is in progress or has
+// succeeded. The task fails with ErrLost if none of them existed.
+func (c *claim) remove() *cleanup.Task {
+	c.removalMu.Lock()
+	defer c.removalMu.Unlock()
+	if c.removal != nil && !c.removal.Failed() {
+		return c.removal
 	}
-	for _, name := range c.names {
-		there, err := c.removeOne(ctx, c.dir+"/"+name)
-		if err != nil {
-			return false, err
+	next, existed := 0, false // the progress across retries
+	c.removal = cleanup.Start(c.session, c.dir+"/"+c.prefix, func(ctx context.Context) error {
+		if err := c.awaitCreate(ctx); err != nil {
+			return err
 		}
-		existed = existed || there
-	}
-	return existed, nil
-}
-
-func (c *claim) removeOne(ctx context.Context, path string) (existed bool, err error) {
-	var backoff retry.Backoff
-	for {
-		_, err := tiers.Do(ctx, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{
-			{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}}})
-		switch {
-		case err == nil:
-			return true, nil
-		case errors.Is(err, tiers.ErrNoNode):
-			return existed, nil
-		case errors.Is(err, tiers.ErrUnknownOutcome):
-			existed = true // this attempt may have deleted it
-		case !steps.Retryable(err):
-			return false, err
+		for ; next < len(c.names); next++ {
+			_, err := tiers.Do(ctx, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{
+				{Kind: tiers.OpDelete, Path: c.dir + "/" + c.names[next], Version: tiers.AnyVersion}}})
+			existed = existed || err == nil || errors.Is(err, tiers.ErrUnknownOutcome)
+			if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+				return err
+			}
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return false, err
+		if !existed {
+			return ErrLost
 		}
-	}
+		return nil
+	})
+	return c.removal
 }
 
 // awaitCreate blocks until it is known whether the lock request's znodes were created, and under

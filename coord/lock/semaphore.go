@@ -7,7 +7,7 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -39,7 +39,8 @@ func (e *CapacityError) Error() string {
 // the path's data is the capacity, and contenders queue at a [Mutex] whose path has the suffix
 // "-__lock__". With [CuratorNames], the layout is that of Curator's InterProcessSemaphoreV2:
 // permits are under path/leases, the queue is under path/locks, and the capacity is not stored, so
-// all clients must agree on it. In both layouts, a weight of n takes n permits.
+// all clients must agree on it. In both layouts, a weight of n takes n permits. Other children,
+// such as locks below the path, do not count as permits.
 type Semaphore struct {
 	node     Node
 	path     string
@@ -81,12 +82,10 @@ func (s *Semaphore) Acquire(ctx context.Context, weight int) (*Held, error) {
 }
 
 // TryAcquire is like Acquire, but fails with [ErrHeld] if too few permits are free or other
-// contenders are waiting.
+// contenders are waiting for permits. Concurrent calls take turns. If an earlier contender has
+// crashed during its turn, TryAcquire fails with ErrHeld after about two seconds.
 func (s *Semaphore) TryAcquire(ctx context.Context, weight int) (*Held, error) {
-	try := func(ctx context.Context) (*Held, error) {
-		return s.turn.tryTake(ctx,
-			anyOf(isExclusive))
-	}
+	try := func(ctx context.Context) (*Held, error) { return s.tryTurn(ctx, weight) }
 	held, err := s.acquire(ctx, weight, try, false)
 	if err != nil {
 		return nil, fmt.Errorf("semaphore %s: %w", s.path, err)
@@ -107,12 +106,13 @@ func (s *Semaphore) acquire(
 	var backoff retry.Backoff
 	for {
 		held, err := s.acquirePermitsLocked(ctx, weight, turn, wait)
-		lost := errors.Is(err, ErrLost) || errors.Is(err, tiers.ErrSessionExpired)
+		lost := errors.Is(err, ErrLost) ||
+			errors.Is(err, tiers.ErrSessionExpired) && !errors.Is(err, tiers.ErrClosed)
 		// If the queue's mutex or the session was lost before the permits were granted, start over.
 		if err == nil {
 			return held, nil
 		} else if !lost || ctx.Err() != nil || backoff.Wait(ctx) != nil {
-			return nil, withContextCause(ctx, err)
+			return nil, ctxerr.Add(ctx, err)
 		}
 	}
 }
@@ -145,7 +145,7 @@ func (s *Semaphore) acquirePermitsLocked(
 			return nil, err
 		}
 	}
-	if err := s.awaitPermits(work, session.Tier(), granted, weight, wait); err != nil {
+	if err := s.awaitPermits(work, mine.claim, weight, wait); err != nil {
 		return nil, err
 	}
 	permits := s.permits(session, mine, weight)
@@ -197,7 +197,7 @@ func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier, granted tie
 			}
 		}
 		if ctx.Err() != nil {
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		} else if !steps.Retryable(err) {
 			return err
 		} else if err := backoff.Wait(ctx); err != nil {
@@ -210,29 +210,4 @@ func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier, granted tie
 // missing.
 func (s *Semaphore) createCapacityZnode(ctx context.Context, t tiers.Tier) error {
 	return steps.EnsureShared(ctx, t, s.path, []byte(strconv.Itoa(s.capacity)))
-}
-
-// awaitPermits blocks until the requested number of permits is free. Only the contender at the head
-// of the queue watches the permits, so a release wakes one contender.
-func (s *Semaphore) awaitPermits(
-	ctx context.Context, t tiers.Tier, granted tiers.Zxid, weight int, wait bool,
-) error {
-	wake := notify.NewSignal()
-	defer t.Unwatch(wake, "", tiers.ScopeAny)
-	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
-	return loop.Run(ctx, func() (bool, error) {
-		view, err := t.Read(ctx, tiers.Query{
-			Path: s.pool, Want: tiers.WantChildren, AtLeast: granted, Prefix: true,
-			Watch: &tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeChildren},
-		})
-		switch {
-		case errors.Is(err, tiers.ErrNoNode):
-			return true, nil // no permits exist; claim.enter creates their parent
-		case err == nil && len(view.Children)+weight <= s.capacity:
-			return true, nil
-		case err == nil && !wait:
-			return true, fmt.Errorf("%s: %w", s.path, ErrHeld)
-		}
-		return false, err
-	})
 }

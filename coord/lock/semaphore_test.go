@@ -118,7 +118,10 @@ func TestSemaphoreLayoutsMatchKazooAndCurator(t *testing.T) {
 				}
 				// Another client takes the last permit, using its own name format.
 				x.foreign.Kind, x.foreign.ACL = tiers.OpCreate, tiers.OpenACL
-				foreign := c.do(0, x.foreign).Results[0].Path
+				if !x.foreign.Mode.IsSequential() {
+					x.foreign.Mode = tiers.Ephemeral
+				}
+				foreign := c.do(m.LastSession().ID(), x.foreign).Results[0].Path
 				w := startAcquire(t.Context(), withWeight(s, 1))
 				c.wantChildren(x.queuePath, 1)
 				if w.returned() {

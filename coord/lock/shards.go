@@ -4,9 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,7 +20,7 @@ const (
 )
 
 // ErrNoOwner is returned by [Shards.Owner] for a shard that currently has no owner.
-var ErrNoOwner = errors.New("shard has no owner")
+var ErrNoOwner = ctxerr.NewResult("shard has no owner")
 
 // ErrShardMismatch is returned by [Shards.Join] if running members use another shard count, or if
 // package shard uses the path.
@@ -36,7 +39,8 @@ var ErrShardMismatch = sharding.ErrMismatch
 //	kept       assignments reserved by KeepShards
 //	count      the number of shards, with one ephemeral child per member
 //
-// Package shard adds secondaries, prepared moves and request routing.
+// Use package shard for new groups. It adds secondaries, prepared moves and request routing. Use
+// Shards for a group that already has this layout, because the two cannot share a path.
 type Shards struct {
 	queue queue
 	count int
@@ -61,6 +65,7 @@ func NewShards(node Node, path string, count int, opts ...Option) *Shards {
 //
 // With [Healthy], the check runs once for the whole member. After the given number of consecutive
 // failures, the member gives up all its shards. It gets none until the check has passed as often.
+// A callback that then does not return loses its shard after one session timeout, as in a crash.
 //
 // If the session is lost, Join rejoins with a new one. After ctx is done, Join returns nil once all
 // callbacks have returned and all shards have been released or lost. It returns an error only for
@@ -117,7 +122,23 @@ func (s *Shards) ownShard(
 	defer func() { _ = held.Release(context.WithoutCancel(ctx)) }()
 	both, stop := joinContexts(held.Context(), ctx)
 	defer stop()
-	if both.Err() == nil && ctx.Err() == nil {
+	// Give up the shard of an unhealthy member even if its callback hangs.
+	var watchdog sync.WaitGroup
+	defer watchdog.Wait()
+	running, returned := context.WithCancel(held.Context())
+	defer returned()
+	watchdog.Go(func() {
+		select {
+		case <-running.Done():
+		case <-ctx.Done():
+			lost, ok := errors.AsType[*LostError](context.Cause(ctx))
+			if ok && lost.Reason == Unhealthy && lost.Path == s.queue.path &&
+				retry.Sleep(running, held.claim.session.Timeout()) == nil {
+				_ = held.Release(running) // continues in the background
+			}
+		}
+	})
+	if both.Err() == nil {
 		own(both, shard, held.Token())
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/session"
 )
 
@@ -21,7 +22,7 @@ func (c *claim) hold() (*Held, error) {
 	}
 	c.held, c.since, c.changed = true, time.Now(), make(chan struct{})
 	c.timeline.add(c.since, "acquired with token %d", c.created)
-	c.session.Holds(c.ctx)
+	c.session.Holds(c.working)
 	if c.policy.check != nil {
 		c.session.Go(c.runHealthChecks)
 	}
@@ -221,20 +222,35 @@ func (c *claim) loseLocked(reason Reason, cause error) {
 	c.lost.Timeline = c.timeline
 	c.end(c.lost)
 	c.enterPhase(Lost)
+	if !reason.voluntary() {
+		c.stopped()
+	}
 }
 
-// yieldLocked gives up the lock voluntarily and deletes its znodes in the background. The caller
-// must hold c.mu.
+// yieldLocked gives up a lock whose znodes still exist. It cancels the holder's context, waits for
+// the holder to stop, and then deletes them. Session.Close waits in the same way. The caller must
+// hold c.mu.
 func (c *claim) yieldLocked(reason Reason, cause error) {
-	if c.ctx.Err() == nil {
-		c.loseLocked(reason, cause)
-		c.removeLater()
+	if c.ctx.Err() != nil {
+		return
 	}
+	c.loseLocked(reason, cause)
+	c.session.Go(func(ctx context.Context) {
+		select {
+		case <-ctx.Done():
+			return
+		case <-c.working.Done():
+		case <-time.After(lease.HandoverTimeout(c.session.Timeout())):
+		}
+		c.stopped()
+		c.remove()
+	})
 }
 
 // endForRelease cancels the holder's context with ErrReleased. If the lock had already been lost,
 // it returns the cause.
 func (c *claim) endForRelease() error {
+	defer c.stopped()
 	c.unobserve()
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -35,7 +36,7 @@ var (
 	ErrMismatch = sharding.ErrMismatch
 	// ErrNotPrimary indicates that a request was not executed, because it did not reach the shard's
 	// primary. It is safe to retry.
-	ErrNotPrimary = errors.New("request did not reach the shard's primary")
+	ErrNotPrimary = ctxerr.NewResult("request did not reach the shard's primary")
 )
 
 // Spec sets a group's number of shards and of secondaries per shard. The first instance to join

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/lock/fence"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/roundtrip"
 )
 
@@ -107,7 +108,7 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return err
 	})
 	if err = cmp.Or(final, err); uncertain != nil && errors.Is(err, ErrNotPrimary) {
-		err = withCause(limit, uncertain)
+		err = ctxerr.Add(limit, uncertain)
 	}
 	return response, err
 }

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // Instance is a server's membership in a group. Its methods are safe for concurrent use.
@@ -28,6 +30,10 @@ type Instance struct {
 	serving map[int]*tenure // the primaries that admit requests; guarded by mu
 }
 
+// failedJoinTimeout is how long a failed Join waits until the instance has left its group. During an
+// outage, that continues in the background, at most until the session ends.
+const failedJoinTimeout = 250 * time.Millisecond
+
 // Join adds an instance to the group at path, and creates the group if necessary. node is a
 // *coord.Node or an *agent.Agent. Join returns once the instance is registered; shards arrive
 // afterwards. It fails with [ErrMismatch] if the group has another Spec.
@@ -36,7 +42,7 @@ type Instance struct {
 // with its loaded shards if its session is lost. It recreates a group that has been deleted.
 func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instance, error) {
 	layout, err := cfg.layout(path)
-	if err = cmp.Or(steps.CheckPath(path), err); err != nil {
+	if err = cmp.Or(steps.CheckPath(path), err, ctxerr.Of(ctx)); err != nil {
 		return nil, fmt.Errorf("join %s: %w", path, err)
 	}
 	i := &Instance{node: node, path: path, cfg: cfg, endpoint: layout.Self.Endpoint,
@@ -66,7 +72,8 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 		i.err = i.member.Run(running)
 	}()
 	if err := i.member.AwaitRegistered(ctx); err != nil {
-		_ = i.Close() // its error is either nil or err
+		i.leave(ErrMoved)
+		awaitAll(context.WithoutCancel(ctx), failedJoinTimeout, i.done)
 		return nil, fmt.Errorf("join %s: %w", path, err)
 	}
 	return i, nil

@@ -62,7 +62,8 @@ func (i *Instance) own(assigned context.Context, task *sharding.Task) error {
 		awaitAll(ctx, i.cfg.HandoverTimeout, t.idle)
 	}
 	cancel(context.Cause(assigned))
-	awaitAll(held.Context(), i.cfg.HandoverTimeout, t.idle, returned)
+	// This wait also delays the handover when the node is closed, which has canceled ctx.
+	awaitAll(context.WithoutCancel(ctx), i.cfg.HandoverTimeout, t.idle, returned)
 	// Release needs no timeout: it blocks at most until the session ends, which also frees the
 	// lock.
 	_ = held.Release(context.WithoutCancel(ctx))

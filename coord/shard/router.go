@@ -1,6 +1,7 @@
 package shard
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -70,7 +72,7 @@ type routes struct {
 //
 // ctx limits only the call. The caller must call [Router.Close].
 func Follow(ctx context.Context, node tiers.Provider, path string) (*Router, error) {
-	if err := steps.CheckPath(path); err != nil {
+	if err := cmp.Or(steps.CheckPath(path), ctxerr.Of(ctx)); err != nil {
 		return nil, fmt.Errorf("follow shards: %w", err)
 	}
 	r := &Router{path: path, done: make(chan struct{})}
@@ -91,7 +93,7 @@ func Follow(ctx context.Context, node tiers.Provider, path string) (*Router, err
 		return nil, fmt.Errorf("follow shards at %s: %w", path, err)
 	case <-ctx.Done():
 		r.Close()
-		return nil, fmt.Errorf("follow shards at %s: no instance has created the group, or no member with its table is reachable: %w", path, context.Cause(ctx))
+		return nil, fmt.Errorf("follow shards at %s: no instance has created the group, or no member with its table is reachable: %w", path, ctxerr.Of(ctx))
 	}
 }
 
@@ -172,6 +174,9 @@ func (r *Router) Age() time.Duration { return time.Since(*r.fresh.Load()) }
 // effect. Do stops retrying when ctx is done, or after 30 seconds if ctx has no deadline. It does
 // not interrupt call; use [Router.Guard] for that.
 func (r *Router) Do(ctx context.Context, key string, call func(Route) error) error {
+	if err := ctxerr.Of(ctx); err != nil {
+		return fmt.Errorf("route a request in %s: %w", r.path, err)
+	}
 	ctx, cancel := sharding.LimitRequest(ctx)
 	defer cancel()
 	backoff := retry.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond}
@@ -186,20 +191,12 @@ func (r *Router) Do(ctx context.Context, key string, call func(Route) error) err
 		r.awaitChange(pause, &route)
 		stop()
 		if ctx.Err() != nil {
-			return fmt.Errorf("route to shard %d of %s: %w", route.Shard, r.path, withCause(ctx, err))
+			return fmt.Errorf("route to shard %d of %s: %w", route.Shard, r.path, ctxerr.Add(ctx, err))
 		}
 	}
 }
 
 var errNoPrimary = fmt.Errorf("%w: the shard has none", ErrNotPrimary)
-
-// withCause adds the cause of ctx to err, unless err already includes it.
-func withCause(ctx context.Context, err error) error {
-	if cause := context.Cause(ctx); cause != nil && !errors.Is(err, cause) {
-		return fmt.Errorf("%w: %w", err, cause)
-	}
-	return err
-}
 
 // Guard keeps a request from waiting for a primary that has been replaced. It calls cancel when ctx
 // is done, or one second after the shard's fencing token stops matching route.Token. The delay lets

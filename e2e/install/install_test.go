@@ -4,7 +4,9 @@ package install
 
 import (
 	"archive/zip"
+	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,46 +28,17 @@ const (
 	checkout = "../.."
 )
 
-// program supplies the imports and variables that the README's snippet assumes.
-const program = `package main
-
-import (
-	"context"
-	"fmt"
-	"log"
-	"os"
-
-	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/lock"
-)
-
-func main() {
-	if err := run(context.Background(), os.Args[1], os.Args[2]); err != nil {
-		log.Fatal(err)
-	}
-}
-
-func work(_ context.Context, token any, _ int) { fmt.Println("locked with token", token) }
-
-func run(ctx context.Context, name, bind string) error {
-%s
-	return nil
-}
-`
-
-// TestREADME runs the README's go get command in an empty module, builds the snippet that follows
-// it, and starts three instances, which must form a cluster and grant the lock.
+// TestREADME runs the README's go get command in an empty module, and runs the program that follows
+// it: first alone, and then as a cluster in which every instance must acquire the lock.
 func TestREADME(t *testing.T) {
-	readme := regexp.MustCompile("(?s)`go (get [^`]+)`.*?```go\n(.*?)```").
+	readme := regexp.MustCompile("(?s)`go (get [^`]+)`" + strings.Repeat(".*?```go\n(.*?)```", 3)).
 		FindStringSubmatch(string(readFile(t, "README.md")))
 	if readme == nil {
-		t.Fatal("README.md has no go get command followed by a Go snippet")
+		t.Fatal("README.md has no go get command followed by three Go snippets")
 	}
 	var addresses []string
-	snippet := regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(readme[2],
-		func(string) string {
+	useFreePorts := func(code string) string {
+		return regexp.MustCompile(`127\.0\.0\.1:\d+`).ReplaceAllStringFunc(code, func(string) string {
 			address, err := ports.Free()
 			if err != nil {
 				t.Fatal(err)
@@ -73,40 +46,42 @@ func TestREADME(t *testing.T) {
 			addresses = append(addresses, address)
 			return address
 		})
-	if len(addresses) != 3 {
-		t.Fatalf("the snippet lists %d members, want 3", len(addresses))
+	}
+	program, cluster := useFreePorts(readme[2]), useFreePorts(readme[3])
+	if len(addresses) != 4 {
+		t.Fatalf("the snippets have %d addresses, want 4", len(addresses))
 	}
 
 	publishCheckout(t)
 	app := t.TempDir()
 	run(t, app, "go", "mod", "init", "example.com/app")
 	run(t, app, "go", strings.Fields(readme[1])...)
-	writeFile(t, filepath.Join(app, "main.go"), fmt.Appendf(nil, program, snippet))
-	run(t, app, "go", "build", "-o", "app", ".")
+	writeFile(t, filepath.Join(app, "main.go"), []byte(program))
+	run(t, app, "go", "run", ".")
 
-	// An instance exits after it releases the lock, so the last one may be left without a quorum.
-	// Only the first exit is checked.
+	const opening, closing = "\tnode, err := coord.Open", "defer node.Close()\n"
+	program = strings.NewReplacer(opening, cluster+opening, closing, closing+readme[4]).Replace(program)
+	writeFile(t, filepath.Join(app, "main.go"), []byte(program))
+	run(t, app, "go", "build", "-o", "app", ".")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	exits := make(chan error, len(addresses))
-	for i, address := range addresses {
+	var outputs []*bufio.Scanner
+	for i, address := range addresses[1:] {
 		cmd := exec.CommandContext(ctx, filepath.Join(app, "app"), fmt.Sprint("m", i), address)
-		cmd.Dir = app
-		go func() {
-			out, err := cmd.CombinedOutput()
-			if err != nil || !bytes.Contains(out, []byte("locked with token")) {
-				exits <- fmt.Errorf("instance %d did not acquire the lock (%v):\n%s", i, err, out)
-				return
+		cmd.Dir, cmd.Stderr = app, t.Output()
+		stdout, err := cmd.StdoutPipe()
+		if err = cmp.Or(err, cmd.Start()); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = cmd.Wait() }) // canceling ctx has killed it
+		outputs = append(outputs, bufio.NewScanner(stdout))
+	}
+	for i, output := range outputs {
+		for !strings.Contains(output.Text(), "locked with token") {
+			if !output.Scan() {
+				t.Fatalf("instance %d did not acquire the lock", i)
 			}
-			exits <- nil
-		}()
-	}
-	if err := <-exits; err != nil {
-		t.Error(err)
-	}
-	cancel()
-	for range addresses[1:] {
-		<-exits
+		}
 	}
 }
 

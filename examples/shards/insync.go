@@ -8,7 +8,6 @@ import (
 
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // inSync is the znode that lists the replicas that have all acknowledged writes of a shard, like
@@ -23,7 +22,7 @@ func inSyncPath(n int) string { return fmt.Sprint("/store/in-sync/", n) }
 
 func readInSync(ctx context.Context, node strata.Client, n int) ([]replicaRef, error) {
 	value, _, err := data.Get(ctx, node, inSyncPath(n))
-	if errors.Is(err, tiers.ErrNoNode) {
+	if errors.Is(err, strata.ErrNoNode) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

@@ -9,9 +9,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror"
@@ -33,6 +36,8 @@ type Config struct {
 	// Dial connects to a member. DialRelay, which may be nil, connects to a relay (an agent that
 	// serves other agents) to receive changes from its cache.
 	Dial, DialRelay func(ctx context.Context, addr string) (net.Conn, error)
+	// Certificates are those that Dial presents. They are nil without TLS.
+	Certificates *certs.Source
 	// Release is the version that is reported to members.
 	Release string
 	// Timeout is how long requests wait while no member is reachable. If zero, it is 10 seconds.
@@ -69,6 +74,7 @@ type Conn struct {
 	Tier   *mirror.Tier // the cache in front of Client
 	Disk   *disk.Disk   // nil without Config.Dir; its methods accept a nil receiver
 
+	certs       *certs.Source
 	dir         string
 	hasDiskData bool // a previous run has left routes in Disk
 	log         *slog.Logger
@@ -77,7 +83,7 @@ type Conn struct {
 // Open loads the disk cache and starts connecting. It does not wait for a member. The caller adds
 // its package name to errors.
 func Open(cfg Config) (*Conn, error) {
-	c := &Conn{dir: cfg.Dir, log: cfg.Logger}
+	c := &Conn{certs: cfg.Certificates, dir: cfg.Dir, log: cfg.Logger}
 	var err error
 	if cfg.Dir != "" {
 		c.Disk, err = disk.Open(disk.Config{
@@ -129,6 +135,38 @@ func (c *Conn) Await(ctx context.Context) error {
 
 // Sessions returns the cluster's session table.
 func (c *Conn) Sessions() tiers.SafeSessions { return c.Tier.Sessions(c.Client.Sessions()) }
+
+// Of returns the connection of an agent.Agent, or of a coord.Node with the role Agent or Auto. It
+// returns nil for any other node.
+func Of(node tiers.Provider) (c *Conn) {
+	if e := apptier.EntryOf(tally.Below(node.Tier())); e != nil {
+		c, _ = e.Conn.(*Conn)
+	}
+	return c
+}
+
+// HasDiskData reports whether a previous run has left a disk cache.
+func (c *Conn) HasDiskData() bool { return c.hasDiskData }
+
+// ReadErr returns nil if a member, a relay or the cache can serve any reads.
+func (c *Conn) ReadErr(ctx context.Context) error {
+	err := c.Client.ReadyErr()
+	if err == nil || c.Tier.ServesOffline(ctx) {
+		return nil
+	}
+	return fmt.Errorf("the agent has no cached data to serve: %w", err)
+}
+
+// WatchesOf returns the number of watches that w has, in the cache and at the member.
+func (c *Conn) WatchesOf(w tiers.Watcher) int {
+	return c.Tier.WatchesOf(w) + remote.WatchesOf(c.Client, w)
+}
+
+// From returns the agent's source address as members see it.
+func (c *Conn) From() netip.Addr { return remote.HostOf(c.Client) }
+
+// CertificateExpiry returns when the agent's certificate and the cluster's CA expire, or zero.
+func (c *Conn) CertificateExpiry() (cert, ca time.Time) { return c.certs.Expiry() }
 
 // AddStats fills in the fields of s that describe the connection and the cache.
 func (c *Conn) AddStats(s *tally.Stats) {

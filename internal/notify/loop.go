@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -36,7 +37,7 @@ func (l Loop) Run(ctx context.Context, reload func() (done bool, err error)) err
 		case done:
 			return err
 		case ctx.Err() != nil:
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		case err == nil:
 			l.Backoff.Reset()
 		case l.Retryable == nil || l.Retryable(err):
@@ -54,7 +55,7 @@ func (l Loop) wait(ctx context.Context, retryAfter time.Duration) error {
 	switch {
 	case l.Wait != nil:
 		l.Wait(ctx, retryAfter)
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	case retryAfter > 0:
 		return retry.Sleep(ctx, retryAfter)
 	}

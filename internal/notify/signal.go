@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -42,7 +43,7 @@ func (s Signal) wait(ctx context.Context, timeout <-chan time.Time) error {
 	case <-s:
 	case <-timeout:
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // helloTimeout limits the time for a new stream to announce its protocol and authenticate.
@@ -89,7 +90,7 @@ func withHandshakeTimeout(ctx context.Context, c net.Conn, begin func() error) e
 	err := begin()
 	switch ended := !running(); {
 	case ended:
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	case err != nil:
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // DialTimeout limits a connection attempt between members. TCP retransmits a lost SYN after 1, 3
@@ -147,7 +149,7 @@ func (c *Client) Call(ctx context.Context, method byte, body []byte) ([]byte, er
 	case a := <-ch:
 		return a.body, a.err
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Of(ctx)
 	}
 }
 

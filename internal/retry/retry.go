@@ -5,16 +5,18 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Sleep waits for d. If ctx is done first, it returns the context's cause. If d is not positive,
 // Sleep only checks ctx.
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -22,7 +24,7 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	case <-timer.C:
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 }
 
@@ -77,11 +79,14 @@ func Do(ctx context.Context, retryable func(error) bool, op func() error) error 
 		if err == nil || !retryable(err) {
 			return err
 		}
-		if cause := backoff.Wait(ctx); cause != nil {
-			if errors.Is(err, cause) {
-				return err
-			}
-			return fmt.Errorf("%w: %w", err, cause)
+		if backoff.Wait(ctx) != nil {
+			return ctxerr.Add(ctx, err)
 		}
 	}
+}
+
+// Transient reports whether a request that a tier has failed with err may succeed later.
+func Transient(err error) bool {
+	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) ||
+		errors.Is(err, tiers.ErrUnknownOutcome)
 }

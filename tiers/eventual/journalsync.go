@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -18,7 +19,7 @@ func (j *journal) sync(ctx context.Context) error {
 	case <-j.done:
 		return errClosed
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 	select {
 	case ok := <-healthy:
@@ -28,6 +29,6 @@ func (j *journal) sync(ctx context.Context) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
@@ -69,7 +70,7 @@ func (p *chunkCache) read(ctx context.Context, path string) (tiers.View, error) 
 	case <-x.done:
 		return x.view, x.err
 	case <-ctx.Done():
-		return tiers.View{}, &tiers.OpError{Op: "read", Path: path, Err: context.Cause(ctx)}
+		return tiers.View{}, &tiers.OpError{Op: "read", Path: path, Err: ctxerr.Of(ctx)}
 	}
 }
 

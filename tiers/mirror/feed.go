@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
@@ -87,7 +88,7 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	case <-r.c.ctx.Done():
 	case <-r.over:
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Of(ctx)
 	}
 	f, err := r.begin()
 	if err != nil {

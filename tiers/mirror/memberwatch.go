@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -133,10 +134,15 @@ func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, err
 	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
 		return t.up.Read(ctx, q)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
+	caller := ctx
+	ctx, cancel := context.WithCancelCause(caller)
 	defer cancel(nil)
 	t.cancelWhenOffline(&q, ctx.Done(), func() { cancel(errOffline) })
-	return t.up.Read(ctx, q)
+	v, err := t.up.Read(ctx, q)
+	if errors.Is(err, errOffline) && caller.Err() == nil {
+		err = &tiers.OpError{Op: "read", Path: q.Path, Err: errOffline}
+	}
+	return v, err
 }
 
 // followUpstream sends an asynchronous read to the member. If the connection is lost and the cache

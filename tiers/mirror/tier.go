@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
@@ -220,7 +221,7 @@ func (t *Tier) readThrough(
 	select {
 	case err = <-shown:
 	case <-ctx.Done():
-		err = &tiers.OpError{Op: "read", Path: q.Path, Err: context.Cause(ctx)}
+		err = &tiers.OpError{Op: "read", Path: q.Path, Err: ctxerr.Of(ctx)}
 	}
 	return v, t.finishRead(&q, &c, &v, err, heard, keep)
 }

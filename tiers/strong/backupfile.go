@@ -12,6 +12,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -36,7 +37,7 @@ const (
 
 // ErrBackup indicates that a backup is truncated, corrupt or in a format that this release cannot
 // read.
-var ErrBackup = errors.New("not a valid Strata backup")
+var ErrBackup = ctxerr.NewResult("not a valid Strata backup")
 
 // BackupInfo describes a backup.
 type BackupInfo struct {

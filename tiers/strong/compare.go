@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/divergence"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -66,7 +67,7 @@ func (t *Tier) Compare(ctx context.Context, maxPaths int) (*Comparison, error) {
 		c.report.Paths, c.report.TotalPaths = nil, 0
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("strong: compare the members: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("strong: compare the members: %w", ctxerr.Of(ctx))
 	}
 	return c.finish(), nil
 }

@@ -3,6 +3,8 @@ package strong
 import (
 	"context"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // Drain waits until every transaction that was submitted to this member before the call has been
@@ -25,7 +27,7 @@ func poll(ctx context.Context, met func() bool) error {
 	for !met() {
 		select {
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		case <-tick.C:
 		}
 	}

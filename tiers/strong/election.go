@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
@@ -316,7 +317,7 @@ func (el *elections) runPreVote(
 			pending = 0
 			last = errors.New("timed out waiting for the other voters")
 		case <-ctx.Done():
-			return false, context.Cause(ctx)
+			return false, ctxerr.Of(ctx)
 		}
 		if pending == 0 {
 			break
@@ -371,7 +372,7 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 		case <-seen:
 		case <-timeout.C:
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil, ctxerr.Of(ctx)
 		}
 		leaderDown, _ = el.detector.leaderFailed(el.epoch(), time.Now())
 	}

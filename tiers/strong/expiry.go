@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -214,7 +215,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 		case <-timeout.C:
 			left = 0
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		}
 	}
 	if h.n < h.need {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
@@ -85,7 +86,7 @@ func (t *Tier) transferLeadership(ctx context.Context, term uint64, target strin
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			err = context.Cause(ctx)
+			err = ctxerr.Of(ctx)
 		}
 	}
 }
@@ -106,7 +107,7 @@ func (t *Tier) flushAppends(ctx context.Context) error {
 	case err := <-committed:
 		return err
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
@@ -282,7 +283,7 @@ func (h *heartbeats) renew(
 				errors.Join(errNoLeader, last),
 			)
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil, ctxerr.Of(ctx)
 		}
 	}
 	return nil, fmt.Errorf("the leader and a quorum did not acknowledge the session heartbeats: %w",

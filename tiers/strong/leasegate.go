@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -51,7 +52,7 @@ func (g *leaseGate) acquire(ctx context.Context) (release func(), err error) {
 	case g.turn <- struct{}{}:
 		return func() { <-g.turn }, nil
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Of(ctx)
 	}
 }
 
@@ -131,7 +132,7 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		}
 	}
 	return errNoLeader

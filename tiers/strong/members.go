@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
@@ -100,7 +101,7 @@ func (m *members) awaitCaughtUp(ctx context.Context, name string) error {
 		}
 		select {
 		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), err)
+			return errors.Join(ctxerr.Of(ctx), err)
 		case <-time.After(m.cfg.Heartbeat / 2):
 		}
 	}

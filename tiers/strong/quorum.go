@@ -7,6 +7,8 @@ import (
 	"hash/fnv"
 	"slices"
 	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // callPeer sends an RPC to the named member. It fails after ten heartbeats, or when the given
@@ -26,7 +28,7 @@ func (e *engine) callPeer(
 	case <-moved:
 		return nil, errLeaderChanged
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Of(ctx)
 	}
 }
 
@@ -79,7 +81,7 @@ func (e *engine) callQuorum(
 		case <-moved:
 			return errLeaderChanged
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		}
 	}
 	return fmt.Errorf(

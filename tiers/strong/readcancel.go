@@ -3,6 +3,7 @@ package strong
 import (
 	"context"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
@@ -11,7 +12,7 @@ import (
 // call start before it executes the read, and skip the read if start returns an error. A read
 // therefore never both reports a cancellation and sets a watch, which its caller would not remove.
 func cancelUntilStart(ctx context.Context, p *tiers.Pending) (start func() error) {
-	canceled := func() error { return &tiers.UnknownOutcomeError{Cause: context.Cause(ctx)} }
+	canceled := func() error { return &tiers.UnknownOutcomeError{Cause: ctxerr.Of(ctx)} }
 	stop := context.AfterFunc(ctx, func() { p.Complete(tiers.Receipt{}, canceled()) })
 	p.Then(func(tiers.Receipt, error) { stop() })
 	return func() error {

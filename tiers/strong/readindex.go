@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // readIndex implements Raft's ReadIndex protocol. A ReadIndex round yields a commit index that
@@ -128,6 +130,6 @@ func (x *readIndex) serve(ctx context.Context, _ []byte) ([]byte, error) {
 	case o := <-ch:
 		return binary.BigEndian.AppendUint64(nil, o.index), o.err
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return nil, ctxerr.Of(ctx)
 	}
 }

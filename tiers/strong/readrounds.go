@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
@@ -340,7 +341,7 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 		select {
 		case <-c.done:
 		case <-ctx.Done():
-			return &tiers.UnknownOutcomeError{Cause: context.Cause(ctx)}
+			return &tiers.UnknownOutcomeError{Cause: ctxerr.Of(ctx)}
 		}
 		switch {
 		case c.err == nil,

@@ -13,16 +13,17 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 var (
 	// ErrRestoring indicates that another restore is already in progress on this member.
-	ErrRestoring = errors.New("another restore is in progress on this member")
+	ErrRestoring = ctxerr.NewResult("another restore is in progress on this member")
 	// ErrNotRestored indicates that a restore failed before its final step, so the tree is
 	// unchanged.
-	ErrNotRestored = errors.New("nothing was changed")
+	ErrNotRestored = ctxerr.NewResult("nothing was changed")
 )
 
 // Restored describes a completed restore.
@@ -152,7 +153,7 @@ func (rs *restores) step(
 				return stepResult{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
 			}
 		case <-ctx.Done():
-			cause = errors.Join(context.Cause(ctx), cause)
+			cause = errors.Join(ctxerr.Of(ctx), cause)
 			if s.Last {
 				return stepResult{}, &tiers.UnknownOutcomeError{Cause: cause}
 			}

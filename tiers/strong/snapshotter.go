@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -170,7 +171,7 @@ func (s *snapshotter) snapshotWhenFree(ctx context.Context) (*tree.Snapshot, err
 		}
 		select {
 		case <-ctx.Done():
-			return nil, errors.Join(context.Cause(ctx), err)
+			return nil, errors.Join(ctxerr.Of(ctx), err)
 		case <-time.After(snapshotWait):
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // spool keeps a slow backup client from delaying Raft snapshots. It passes writes through to w
@@ -52,7 +54,7 @@ func (s *spool) flush(ctx context.Context) error {
 	}
 	_, err := io.Copy(writerFunc(func(b []byte) (int, error) {
 		if ctx.Err() != nil {
-			return 0, context.Cause(ctx)
+			return 0, ctxerr.Of(ctx)
 		}
 		return s.w.Write(b)
 	}), s.f)

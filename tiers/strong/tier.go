@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -152,7 +153,7 @@ func (t *Tier) Wait(ctx context.Context) error {
 	select {
 	case <-t.self.done:
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 	for {
 		moved := t.lead.changed()
@@ -166,7 +167,7 @@ func (t *Tier) Wait(ctx context.Context) error {
 			case <-t.ended:
 				return errClosed
 			case <-ctx.Done():
-				return context.Cause(ctx)
+				return ctxerr.Of(ctx)
 			}
 			if err == nil {
 				return nil
@@ -178,7 +179,7 @@ func (t *Tier) Wait(ctx context.Context) error {
 		case <-moved:
 		case <-time.After(t.cfg.Heartbeat):
 		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), err)
+			return errors.Join(ctxerr.Of(ctx), err)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -256,7 +257,9 @@ func (m *Meter) readZnode(
 func (m *Meter) wrote(
 	x *sample, from *traffic.Caller, txn *tiers.Txn, answer *tiers.Receipt, err error,
 ) {
-	if limited := (*tiers.LimitedError)(nil); txn.Waits && errors.As(err, &limited) {
+	_, limited := errors.AsType[*tiers.LimitedError](err)
+	_, starting := errors.AsType[*apptier.StartingError](err)
+	if txn.Waits && (limited || starting) {
 		return // the caller will retry, and that attempt is counted
 	}
 	first := cmp.Or(txn.SingleOp(), &txn.Ops[0])

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -85,7 +86,7 @@ func read(ctx context.Context, t tiers.Tier, name string) (r Record, err error) 
 }
 
 // ErrNoRelease indicates that there is no record of a release with the given name.
-var ErrNoRelease = errors.New("no such release")
+var ErrNoRelease = ctxerr.NewResult("no such release")
 
 // Get returns the record of the named release, or [ErrNoRelease] if there is none.
 func Get(ctx context.Context, t Tree, name string) (Record, error) {

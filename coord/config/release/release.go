@@ -1,12 +1,12 @@
 package release
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -83,9 +83,9 @@ func checkName(name string) error {
 
 var (
 	// ErrNameTaken indicates that a release with the same name already exists.
-	ErrNameTaken = errors.New("a release with this name already exists: choose another name")
+	ErrNameTaken = ctxerr.NewResult("a release with this name already exists: choose another name")
 	// ErrNothing indicates that every path already has the value that the release would set.
-	ErrNothing = errors.New("the release changes nothing: all values already match")
+	ErrNothing = ctxerr.NewResult("the release changes nothing: all values already match")
 )
 
 // Difference describes a path whose current version is not the one that a release expects.

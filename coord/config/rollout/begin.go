@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -23,12 +24,12 @@ import (
 var (
 	// ErrBusy indicates that an unfinished rollout changes one of the same paths, or that too many
 	// rollouts are active.
-	ErrBusy = errors.New("blocked by an unfinished staged release")
+	ErrBusy = ctxerr.NewResult("blocked by an unfinished staged release")
 	// ErrProtected indicates that an ACL prevents the caller from staging a change.
-	ErrProtected = errors.New("the value is protected by an ACL")
+	ErrProtected = ctxerr.NewResult("the value is protected by an ACL")
 	// ErrLevel indicates that the cluster does not support rollouts yet, because its feature level
 	// has not been raised after an upgrade.
-	ErrLevel = errors.New("staged releases require feature level 1: see strata upgrade")
+	ErrLevel = ctxerr.NewResult("staged releases require feature level 1: see strata upgrade")
 )
 
 const (
@@ -425,7 +426,7 @@ func (r *Record) markRolledBack(in *stage.Release, reason string) {
 }
 
 // ErrState indicates that the operation is not allowed in the release's current state.
-var ErrState = errors.New("the operation is not allowed in the release's current state")
+var ErrState = ctxerr.NewResult("the operation is not allowed in the release's current state")
 
 func (r *Record) stateError(action string) error {
 	return fmt.Errorf("%w: the release cannot be %s in state %q (%s)", ErrState, action, r.State, r.Why)

@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -107,7 +108,7 @@ func (r *Record) setState(s State, reason string) {
 }
 
 // ErrNoRollout indicates that there is no staged release with the given name.
-var ErrNoRollout = errors.New("no such staged release")
+var ErrNoRollout = ctxerr.NewResult("no such staged release")
 
 // Get returns the record of the named staged release, or [ErrNoRollout] if there is none.
 func Get(ctx context.Context, t Tree, name string) (Record, error) {

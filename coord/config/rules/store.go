@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,7 +37,7 @@ type BadValue struct {
 }
 
 // ErrValues indicates that a rule was not set because existing values violate it.
-var ErrValues = errors.New("existing values violate the rule: correct them first")
+var ErrValues = ctxerr.NewResult("existing values violate the rule: correct them first")
 
 // Option configures [Set].
 type Option func(*options)
@@ -109,7 +110,7 @@ func enforce(ctx context.Context, t tiers.Tier, path string, stat *tiers.Stat) e
 	select {
 	case <-wait.C:
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 	child := path + "/known"
 	_, err := steps.Swap(ctx, t, tiers.Txn{Ops: []tiers.Op{
@@ -173,7 +174,7 @@ func checkExisting(
 			bad = append(bad, BadValue{event.Path, err})
 		}
 	}
-	return nil, 0, context.Cause(ctx)
+	return nil, 0, ctxerr.Of(ctx)
 }
 
 // Get returns the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.
@@ -216,7 +217,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 		}
 		all = append(all, s)
 	}
-	return nil, context.Cause(ctx)
+	return nil, ctxerr.Of(ctx)
 }
 
 // Remove deletes the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -18,7 +19,7 @@ const readBatchSize = 8
 
 // ErrGone indicates that chunks of a value no longer exist, usually because the value was replaced
 // during the read. Read the znode again. If its raw data has not changed, the value is lost.
-var ErrGone = errors.New("the large value's chunks were deleted, probably because it was replaced during the read")
+var ErrGone = ctxerr.NewResult("the large value's chunks were deleted, probably because it was replaced during the read")
 
 // ManifestSize is the size, in bytes, of the manifest that a znode stores in place of a large
 // value.

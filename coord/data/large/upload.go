@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -66,6 +67,9 @@ func (p *put) send(ctx context.Context, some []pendingChunk) error {
 // sendOnce makes one attempt to write the chunks that are not yet stored. It returns errCollected
 // if the upload's earlier chunks have been garbage-collected.
 func (p *put) sendOnce(ctx context.Context, some []pendingChunk) error {
+	if err := ctxerr.Of(ctx); err != nil {
+		return err
+	}
 	answers := make([]*tiers.Pending, len(some))
 	for i := range some {
 		if s := &some[i]; !s.stored {

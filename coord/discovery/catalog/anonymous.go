@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,7 +17,7 @@ func (s anonymousReader) Tier() tiers.Tier { return public{s.Reader.Tier()} }
 
 // Alone reports whether the underlying member has lost quorum. discovery.Watcher uses it to detect
 // partitions.
-func (s anonymousReader) Alone() bool { return tiers.Alone(s.Reader) }
+func (s anonymousReader) Alone() bool { return tiers.Alone(steps.NodeOf(s.Reader)) }
 
 // public is a tier that hides znodes that are not world-readable. Its watch events may still
 // concern such znodes, but a discovery.Watcher uses an event's data only if the znode is

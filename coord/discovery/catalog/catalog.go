@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -34,7 +35,7 @@ const (
 )
 
 // ErrNoService indicates that a service does not exist or is not world-readable.
-var ErrNoService = errors.New("no such service")
+var ErrNoService = ctxerr.NewResult("no such service")
 
 // Catalog provides access to the world-readable services below one path. It is safe for concurrent
 // use.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -109,7 +110,7 @@ func (c *Catalog) List(ctx context.Context) (*Listing, error) {
 			case <-taken:
 				continue
 			case <-ctx.Done():
-				err = context.Cause(ctx)
+				err = ctxerr.Of(ctx)
 			case <-c.ctx.Done():
 				err = tiers.ErrClosed
 			}

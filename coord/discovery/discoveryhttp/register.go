@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -123,7 +124,7 @@ func (g *registrar) acquire(ctx context.Context, at instanceKey) (*registration,
 		case <-ctx.Done():
 			return nil, fmt.Errorf(
 				"an earlier request for instance %s is still in progress: %w: %w", at.id,
-				tiers.ErrUnavailable, context.Cause(ctx))
+				tiers.ErrUnavailable, ctxerr.Of(ctx))
 		}
 		if !x.gone {
 			return x, nil

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -161,7 +162,7 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 			return fmt.Errorf("no leader was reachable for %v", leaderless)
 		}
 		if retry.Sleep(ctx, handoverPoll) != nil {
-			return fmt.Errorf("%s: %w", state, context.Cause(ctx))
+			return fmt.Errorf("%s: %w", state, ctxerr.Of(ctx))
 		}
 	}
 	// Notify the leader, so that it neither selects this instance nor reports it as missing.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -59,7 +60,7 @@ func (t *ChangeLock) begin(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("%w: timed out waiting for another membership change: %w",
-			tiers.ErrUnavailable, context.Cause(ctx))
+			tiers.ErrUnavailable, ctxerr.Of(ctx))
 	}
 }
 

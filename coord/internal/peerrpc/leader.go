@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -74,7 +75,7 @@ func (l *LeaderClient) Do(ctx context.Context, c *LeaderCall) (*Reply, error) {
 		case <-moved:
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
-			return nil, &tiers.UnknownOutcomeError{Cause: context.Cause(ctx)}
+			return nil, &tiers.UnknownOutcomeError{Cause: ctxerr.Of(ctx)}
 		}
 	}
 }

@@ -3,11 +3,12 @@ package peerrpc
 import (
 	"errors"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // ErrCantFollow indicates that some members do not support the requested feature level.
-var ErrCantFollow = errors.New("some members do not support the next feature level yet")
+var ErrCantFollow = ctxerr.NewResult("some members do not support the next feature level yet")
 
 // Reply is the response to a LeaderCall. The field order is part of the wire format.
 type Reply struct {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -207,7 +208,7 @@ func (r *Rerouter) clearEventual(
 		}
 	}
 	return fmt.Errorf("%w: delete hidden znodes from the eventual tier: %w", tiers.ErrUnavailable,
-		context.Cause(ctx))
+		ctxerr.Of(ctx))
 }
 
 // finishMove deletes the redundant copy of moved znodes: the one in the strong tier after a

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -150,7 +151,7 @@ func (r *Rerouter) awaitClosed(ctx context.Context, revision uint64) error {
 	for r.agreement.Current().Revision < revision || r.agreement.persisted.Load() < revision {
 		select {
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		case <-tick.C:
 		}
 	}

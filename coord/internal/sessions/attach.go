@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -136,7 +137,7 @@ func (m *Manager) attach(
 			select {
 			case <-busy:
 			case <-ctx.Done():
-				return tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, context.Cause(ctx))
+				return tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, ctxerr.Of(ctx))
 			}
 		}
 	}

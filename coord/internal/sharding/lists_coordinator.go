@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -43,7 +44,7 @@ func (l *Lists) coordinate(ctx context.Context, t term) error {
 		backoff.Reset()
 		c.awaitChange(ctx, next)
 	}
-	return context.Cause(ctx)
+	return ctxerr.Of(ctx)
 }
 
 // awaitChange waits for a membership change, or until next if it is not zero. The caller checks

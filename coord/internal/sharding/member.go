@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -113,8 +114,7 @@ func (m *Member) Run(ctx context.Context) error {
 	}
 	// ErrNoNode means that the registration or the group was deleted. Joining recreates both.
 	retryable := func(err error) bool {
-		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired) ||
-			errors.Is(err, tiers.ErrNoNode)
+		return steps.Recoverable(err) || errors.Is(err, tiers.ErrNoNode)
 	}
 	err := retry.Do(ctx, retryable, func() error {
 		if err := m.await(ctx, func() bool { return m.checked }); err != nil {
@@ -216,7 +216,7 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	// primaries wait for this member's locks.
 	znode.remove()
 	w.wait()
-	return cmp.Or(context.Cause(ctx), context.Cause(ended))
+	return cmp.Or(ctxerr.Of(ctx), context.Cause(ended))
 }
 
 // report returns the member's current status, and the time at which it changes by itself, or zero.
@@ -292,6 +292,9 @@ func (m *Member) SetWeight(ctx context.Context, weight int) error {
 	if weight < 0 || weight > MaxWeight {
 		return fmt.Errorf("%w: weight %d: want 0 to %d", tiers.ErrBadArguments, weight, MaxWeight)
 	}
+	if err := ctxerr.Of(ctx); err != nil {
+		return err
+	}
 	m.update(func() { m.weight = weight })
 	m.wake.Set()
 	return m.AwaitRegistered(ctx)
@@ -324,7 +327,7 @@ func (m *Member) await(ctx context.Context, condition func() bool) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		}
 	}
 }

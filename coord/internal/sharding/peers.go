@@ -48,8 +48,7 @@ var errClaimDeleted = errors.New("a znode was deleted during the read")
 func (m *Member) ReadPeers(ctx context.Context, shard int) (Peers, error) {
 	var table *Table
 	err := retry.Do(ctx, func(err error) bool {
-		return steps.Retryable(err) || errors.Is(err, tiers.ErrSessionExpired) ||
-			errors.Is(err, errClaimDeleted)
+		return steps.Recoverable(err) || errors.Is(err, errClaimDeleted)
 	}, func() error {
 		s, err := m.cfg.Session(ctx)
 		if err == nil {

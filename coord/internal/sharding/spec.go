@@ -2,9 +2,10 @@ package sharding
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // Limits on a group and its members.
@@ -18,7 +19,7 @@ const (
 const HashName = "fnv1a64-xor32"
 
 // ErrMismatch indicates that a member's specification differs from the stored one.
-var ErrMismatch = errors.New("shard configuration does not match the cluster's")
+var ErrMismatch = ctxerr.NewResult("shard configuration does not match the cluster's")
 
 // Spec is the stored specification of a group, on which all members and routers must agree.
 type Spec struct {

@@ -75,8 +75,8 @@ func watchData(ctx context.Context, t tiers.Tier, path string, apply func([]byte
 
 // remove deletes the znode. It blocks at most until the session ends, which also deletes it.
 func (e *ephemeral) remove() {
-	if ctx := e.session.Context(); e.mayExist && ctx.Err() == nil {
-		_ = retry.Do(ctx, steps.Retryable, func() error { return e.submit(ctx, deleteOp(e.path)) })
+	if e.mayExist {
+		_ = steps.Discard(e.session, e.path).Wait(context.Background())
 	}
 	e.exists, e.mayExist = false, false
 }

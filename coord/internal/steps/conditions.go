@@ -52,7 +52,7 @@ func DoIf(
 
 // Unsupported reports whether a write had no effect because its tier does not support it.
 func Unsupported(err error) bool {
-	// An unknown outcome wraps the context's cancellation cause, which can be any error.
+	// A custom tier can give any error as the cause of an unknown outcome.
 	return errors.Is(err, tiers.ErrContract) && !errors.Is(err, tiers.ErrUnknownOutcome)
 }
 

@@ -9,15 +9,34 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/cleanup"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/tally"
 )
 
 // Retryable reports whether err is transient. A transaction that failed with such an error may
 // still be applied: call [Settle] before repeating one that is not idempotent.
-func Retryable(err error) bool {
-	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) ||
-		errors.Is(err, tiers.ErrUnknownOutcome)
+func Retryable(err error) bool { return retry.Transient(err) }
+
+// Recoverable reports whether err is transient, or can be resolved by continuing with the node's
+// next session. ErrClosed means that there will be none.
+func Recoverable(err error) bool {
+	return Retryable(err) ||
+		errors.Is(err, tiers.ErrSessionExpired) && !errors.Is(err, tiers.ErrClosed)
+}
+
+// NodeOf returns the node or agent behind p, which may be a session. If that is unknown, it
+// returns p.
+func NodeOf(p tiers.Provider) tiers.Provider {
+	if s, ok := p.(*session.Session); ok {
+		if e := apptier.EntryOf(tally.Below(s.Tier())); e != nil {
+			return e.Node
+		}
+	}
+	return p
 }
 
 // CheckPath returns an error unless path is an absolute znode path other than "/".
@@ -86,4 +105,13 @@ func Settle(ctx context.Context, t tiers.Tier, session tiers.SessionID, path str
 			return err
 		}
 	}
+}
+
+// Discard starts the deletion of an ephemeral znode that only this session can have created.
+func Discard(s *session.Session, path string) *cleanup.Task {
+	return cleanup.Start(s, path, func(ctx context.Context) error {
+		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
+			{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}}})
+		return err
+	})
 }

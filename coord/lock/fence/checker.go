@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 var (
@@ -64,6 +66,9 @@ func (c *Checker) Check(ctx context.Context, resource string, token int64) error
 	if token <= 0 {
 		return fmt.Errorf("%s: %w", resource, ErrNoToken)
 	}
+	if err := ctxerr.Of(ctx); err != nil {
+		return fmt.Errorf("check fencing token %d of %s: %w", token, resource, err)
+	}
 	highest, err := c.store.Raise(ctx, resource, token)
 	if err != nil {
 		return fmt.Errorf("check fencing token %d of %s: %w", token, resource, err)
@@ -98,11 +103,11 @@ func (c *Checker) Do(
 		case <-earlier.done:
 		case <-ctx.Done():
 			return fmt.Errorf("%s: waiting for the call with token %d: %w", resource, earlier.token,
-				context.Cause(ctx))
+				ctxerr.Of(ctx))
 		}
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("%s: %w", resource, context.Cause(ctx))
+		return fmt.Errorf("%s: %w", resource, ctxerr.Of(ctx))
 	}
 	return f(ctx)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 )
@@ -82,7 +83,7 @@ type search struct {
 // walk searches the subtree at path, depth first.
 func (s *search) walk(ctx context.Context, path string) error {
 	if ctx.Err() != nil {
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 	// A local read suffices, and avoids a round trip to the leader.
 	v, err := s.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren, Prefix: true})

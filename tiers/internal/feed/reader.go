@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
@@ -78,7 +79,7 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 		default:
 		}
 		if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
+			return nil, ctxerr.Of(ctx)
 		}
 		if r.missed {
 			return nil, errMissed
@@ -121,7 +122,7 @@ func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duratio
 	case <-r.done:
 		return errClosed
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 }
 

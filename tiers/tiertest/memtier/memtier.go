@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -287,7 +288,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		select {
 		case <-advanced:
 		case <-ctx.Done():
-			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: context.Cause(ctx)}
+			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: ctxerr.Of(ctx)}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -174,7 +175,7 @@ func (cn *connector) dial(
 	l.Addr = addr
 	w, err := handshake(l, protocol.Hello{Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly})
 	if err == nil && !stop() {
-		err = context.Cause(ctx)
+		err = ctxerr.Of(ctx)
 	}
 	if err == nil {
 		// A response that redirects the client to other addresses has an error and no cluster ID to

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -159,7 +160,7 @@ func (d *dispatcher) roundTrip(
 	case <-l.Done():
 		return n, l.Err()
 	case <-ctx.Done():
-		return n, context.Cause(ctx)
+		return n, ctxerr.Of(ctx)
 	}
 }
 
@@ -296,7 +297,7 @@ func (d *dispatcher) await(ctx context.Context, is func() bool) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", d.connError(), context.Cause(ctx))
+			return fmt.Errorf("%w: %w", d.connError(), ctxerr.Of(ctx))
 		}
 	}
 }

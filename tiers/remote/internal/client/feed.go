@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/internal/wire"
@@ -155,7 +156,7 @@ func (f *feed) receive(ctx context.Context) (*tiers.Batch, error) {
 		select {
 		case <-f.more:
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil, ctxerr.Of(ctx)
 		}
 	}
 }

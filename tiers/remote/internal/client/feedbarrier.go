@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -56,7 +57,7 @@ func (x *feedBarrier) wait(ctx context.Context, f *feed) error {
 		defer context.AfterFunc(c.ctx, cancel)()
 		if f.source.relayLink != nil && !x.syncMember(ctx, f) {
 			f.mu.Lock()
-			err := errors.Join(f.err, context.Cause(ctx))
+			err := errors.Join(f.err, ctxerr.Of(ctx))
 			f.mu.Unlock()
 			if err != nil {
 				return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 )
 
@@ -87,6 +88,6 @@ func (b *inbox) flush(ctx context.Context) error {
 	case <-over:
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	}
 }

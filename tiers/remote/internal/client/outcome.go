@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -47,6 +48,6 @@ func (c *Client) OutcomeOf(
 			Version: r.Version,
 		}, nil
 	case <-ctx.Done():
-		return tiers.Outcome{}, context.Cause(ctx)
+		return tiers.Outcome{}, ctxerr.Of(ctx)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
@@ -63,7 +64,7 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 		select {
 		case <-time.After(retryDelay):
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return ctxerr.Of(ctx)
 		}
 	}
 	return nil
@@ -198,7 +199,7 @@ func (t *sessionTable) reattachRound(
 		case <-l.Done():
 			return nil, l.Err()
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil, ctxerr.Of(ctx)
 		}
 	}
 	return left, nil

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/requestid"
@@ -194,7 +195,7 @@ func (t *sessionTable) attach(
 	case r := <-ch:
 		return r.lease, r.err
 	case <-ctx.Done():
-		why = context.Cause(ctx)
+		why = ctxerr.Of(ctx)
 	case <-lost:
 		why = l.Err()
 	}

@@ -26,8 +26,7 @@ func (c *Client) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	most := int(c.txnLimit.Load())
 	switch {
 	case ctx.Err() != nil:
-		return refuse(fmt.Errorf("%w: the write was not sent: %w", tiers.ErrUnavailable,
-			context.Cause(ctx)))
+		return tiers.Completed(tiers.Do(ctx, c, txn)) // Do rejects the transaction
 	case size > maxTxn:
 		return refuse(&tiers.TooLargeError{Size: size, Limit: maxTxn})
 	case data > most && replicated:

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -57,14 +58,14 @@ func (p *throttleBudget) wait(ctx context.Context, err error) error {
 
 func (c *Client) readOnce(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if ctx.Err() != nil {
-		return tiers.View{}, readError(&q, context.Cause(ctx))
+		return tiers.View{}, readError(&q, ctxerr.Of(ctx))
 	}
 	p := new(pendingRead)
 	n := c.sendQuery(protocol.KindRead, &q, 0, tiers.TraceOf(ctx), p)
 	select {
 	case <-p.Done():
 	case <-ctx.Done():
-		p.fail(readError(&q, context.Cause(ctx)))
+		p.fail(readError(&q, ctxerr.Of(ctx)))
 		c.rpc.cancel(n)
 		<-p.Done() // waits only if the response is already being processed
 	}
@@ -214,7 +215,7 @@ func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending
 	if ctx.Done() == nil {
 		return &p.Pending
 	}
-	abandon := func() { p.fail(p.Unknown(context.Cause(ctx))) }
+	abandon := func() { p.fail(p.Unknown(ctxerr.Of(ctx))) }
 	if ctx.Err() != nil {
 		abandon()
 		c.rpc.cancel(n)

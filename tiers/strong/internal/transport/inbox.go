@@ -6,6 +6,8 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 var errEntryFromLaterTerm = errors.New("the request has a log entry from a later term than its own")
@@ -136,7 +138,7 @@ func (t *Transport) Tell(ctx context.Context, command any) error {
 	select {
 	case t.injected <- raft.RPC{RespChan: answered, Command: command}:
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	case <-t.closed:
 		return ErrClosed
 	}
@@ -144,7 +146,7 @@ func (t *Transport) Tell(ctx context.Context, command any) error {
 	case <-answered:
 		return nil
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return ctxerr.Of(ctx)
 	case <-t.closed:
 		return ErrClosed
 	}

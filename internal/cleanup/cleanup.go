@@ -1,0 +1,129 @@
+// Package cleanup deletes the ephemeral znodes that a recipe no longer needs, independently of the
+// caller's context.
+//
+// A session outlives most outages, so a znode that a canceled or failed call leaves in it would
+// block a lock, or advertise a stopped instance, indefinitely. Each deletion is therefore a [Task]
+// of the session. It is retried until it has a definite result or the session ends, which deletes
+// the znodes anyway. The caller's context limits only how long the caller waits for it.
+//
+// A pending task must not delete a later znode with the same path. Recipes that reuse paths call
+// [Await] before they create one.
+package cleanup
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Session is a *session.Session. Its context must derive from [NewContext].
+type Session interface {
+	Context() context.Context
+	Go(func(context.Context))
+}
+
+// pending holds a session's latest unfinished task for each path.
+type pending struct {
+	mu     sync.Mutex
+	byPath map[string]*Task
+}
+
+type pendingKey struct{}
+
+// NewContext returns the root context for a session, which carries its tasks.
+func NewContext() context.Context {
+	return context.WithValue(context.Background(), pendingKey{},
+		&pending{byPath: make(map[string]*Task)})
+}
+
+func pendingOf(s Session) *pending { return s.Context().Value(pendingKey{}).(*pending) }
+
+// Task is one deletion. Its methods are safe for concurrent use.
+type Task struct {
+	session context.Context
+	done    chan struct{}
+	err     error // set before done is closed
+
+	delayedBy atomic.Pointer[error] // the latest transient error, or nil
+}
+
+// Start calls remove in the background, and again after each transient error. Tasks for the same
+// path run in order.
+func Start(s Session, path string, remove func(context.Context) error) *Task {
+	p, t := pendingOf(s), &Task{session: s.Context(), done: make(chan struct{})}
+	p.mu.Lock()
+	previous := p.byPath[path]
+	p.byPath[path] = t
+	p.mu.Unlock()
+	s.Go(func(ctx context.Context) {
+		defer close(t.done)
+		if previous != nil {
+			_ = previous.Wait(ctx) // its result belongs to its own caller
+		}
+		t.err = retry.Do(ctx, retry.Transient, func() error {
+			err := remove(ctx)
+			if retry.Transient(err) {
+				t.delayedBy.Store(&err)
+			}
+			return err
+		})
+		if t.err != nil && ctx.Err() != nil {
+			t.err = context.Cause(ctx)
+		}
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.byPath[path] == t {
+			delete(p.byPath, path)
+		}
+	})
+	return t
+}
+
+// Wait returns the task's result, or the reason why the session has ended. If ctx is done first, it
+// returns tiers.ErrUnknownOutcome, and the task continues.
+func (t *Task) Wait(ctx context.Context) error {
+	select {
+	case <-t.done:
+	case <-t.session.Done():
+	case <-ctx.Done():
+	}
+	switch {
+	case t.finished():
+		return t.err
+	case t.session.Err() != nil:
+		return context.Cause(t.session)
+	}
+	cause := ctxerr.Of(ctx)
+	if err := t.delayedBy.Load(); err != nil {
+		cause = ctxerr.Add(ctx, *err)
+	}
+	return &tiers.UnknownOutcomeError{Cause: cause}
+}
+
+// Failed reports whether the task has ended with an error.
+func (t *Task) Failed() bool { return t.finished() && t.err != nil }
+
+func (t *Task) finished() bool {
+	select {
+	case <-t.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// Await waits for the tasks that the session has started for path. It fails only if ctx is done.
+func Await(ctx context.Context, s Session, path string) error {
+	p := pendingOf(s)
+	p.mu.Lock()
+	t := p.byPath[path]
+	p.mu.Unlock()
+	if t != nil {
+		_ = t.Wait(ctx) // its result belongs to its own caller
+	}
+	return ctxerr.Of(ctx)
+}
