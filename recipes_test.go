@@ -310,3 +310,22 @@ func testFirstCalls(t *testing.T, top *topology) {
 	time.Sleep(25 * time.Second)
 	top.Restart(1)
 }
+
+func TestLapsedSessionDoesNotBlockLockAfterOutage(t *testing.T) {
+	onEachTopology(t, func(t *testing.T, top *topology) {
+		s := must(top.app.NewSession(t.Context(), 20*time.Second))
+		must(lock.New(s, "/locks/a").Acquire(t.Context()))
+		top.Partition([]int{0}, []int{1}, []int{2})
+		<-s.Context().Done()
+		for i := range 3 { // a restart renews all timeouts
+			if i != top.index {
+				top.Crash(i)
+				top.Restart(i)
+			}
+		}
+		top.Heal()
+		if err := released(lock.New(top.app, "/locks/a").Acquire(within(t, 14*time.Second))); err != nil {
+			t.Errorf("Acquire after the outage = %v, want success", err)
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
@@ -39,7 +40,9 @@ func TestAutoInstanceServesDiskCacheWithoutPeers(t *testing.T) {
 				t.Errorf("Read at isolated instance %d = %q, staleness %v, %v, want 1, at least 1h stale",
 					i, v.Data, v.Staleness, err)
 			}
-			_, err = s.node(i).Put(t.Context(), "/config/a", []byte("2"))
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			_, err = s.node(i).Put(ctx, "/config/a", []byte("2"))
+			cancel()
 			if !errors.Is(err, tiers.ErrUnavailable) {
 				t.Errorf("Put at isolated instance %d = %v, want ErrUnavailable", i, err)
 			}

@@ -79,7 +79,7 @@ func TestReadyErrReportsMissingVoters(t *testing.T) {
 	if st := alone.Status(); st.Ready || st.Reason == "" {
 		t.Errorf("Status() = %+v, want not ready, with a reason", st)
 	}
-	if _, err := alone.Session(t.Context()); !errors.Is(err, tiers.ErrUnavailable) {
+	if _, err := alone.Session(ctx); !errors.Is(err, tiers.ErrUnavailable) {
 		t.Errorf("Session = %v, want ErrUnavailable", err)
 	}
 	// A member without BootstrapExpect waits for an existing cluster.

@@ -85,7 +85,7 @@ func (n *Node) shutdown(ctx context.Context, orderly bool) error {
 	if n.own != nil {
 		const timeout = lease.MaxHandoverTimeout + stepTimeout
 		s.runFor("the application's sessions to close", timeout, func() error {
-			n.own.Close(context.WithoutCancel(ctx), orderly)
+			n.own.Close(ctx, orderly)
 			return nil
 		})
 	}

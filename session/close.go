@@ -12,7 +12,8 @@ import (
 
 // Close cancels the session's context, and then closes the session in the cluster, which deletes its
 // ephemeral znodes. In between, it waits for the goroutines started by [Session.Go], and gives the
-// holders of its locks half of the session timeout, at most five seconds, to release them.
+// holders of its locks half of the session timeout, at most five seconds, to release them. If
+// ctx has a deadline, they get at most half of the remaining time.
 //
 // If ctx is done first, Close returns an error and continues in the background. If the cluster is
 // unreachable, the session expires after its timeout. Subsequent calls do nothing.
@@ -35,8 +36,8 @@ func (s *Session) Abandon(ctx context.Context, cause error) error {
 	return s.awaitShutdown(ctx)
 }
 
-// beginShutdown starts the shutdown, and reports whether this call was the first. It uses only the
-// values of ctx. The shutdown has its own goroutine, so that callers can stop waiting for an
+// beginShutdown starts the shutdown, and reports whether this call was the first. Canceling
+// ctx does not stop it. It has its own goroutine, so that callers can stop waiting for an
 // application goroutine or observer that does not return.
 func (s *Session) beginShutdown(ctx context.Context, cause error, orderly bool) bool {
 	s.mu.Lock()
@@ -45,6 +46,10 @@ func (s *Session) beginShutdown(ctx context.Context, cause error, orderly bool) 
 		return false
 	}
 	s.closed = true
+	s.handover = lease.HandoverTimeout(s.lease.Timeout)
+	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil {
+		s.handover = min(s.handover, time.Until(deadline)/2)
+	}
 	ctx = context.WithoutCancel(ctx)
 	go func() {
 		defer close(s.finished)
@@ -77,7 +82,7 @@ func (s *Session) awaitHolders(ctx context.Context) {
 	case <-idle:
 	case <-s.finished:
 	case <-ctx.Done():
-	case <-time.After(lease.HandoverTimeout(s.lease.Timeout)):
+	case <-time.After(s.handover):
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -31,6 +32,10 @@ type Keeper struct {
 	mu      sync.Mutex
 	held    map[*Session]struct{} // the sessions that are open or closing; guarded by mu
 	closing bool                  // Close has been called; guarded by mu
+
+	running context.Context // canceled by Close
+	stop    context.CancelFunc
+	lapsed  sync.WaitGroup // tracks closeLapsed; incremented under mu
 }
 
 // NewKeeper returns a Keeper that opens its sessions through table, for use with the tier t. host
@@ -38,9 +43,10 @@ type Keeper struct {
 func NewKeeper(
 	host string, t tiers.Tier, table tiers.SafeSessions, log *slog.Logger,
 ) *Keeper {
+	running, stop := context.WithCancel(context.Background())
 	return &Keeper{
 		host: host, tier: t, table: table, log: log, held: make(map[*Session]struct{}),
-		opening: make(chan struct{}, 1),
+		opening: make(chan struct{}, 1), running: running, stop: stop,
 	}
 }
 
@@ -92,11 +98,35 @@ func (k *Keeper) Open(ctx context.Context, timeout time.Duration) (*Session, err
 	}
 	s.Go(func(ctx context.Context) {
 		<-ctx.Done()
+		k.mu.Lock()
+		if errors.Is(context.Cause(ctx), ErrNotRenewed) && !k.closing {
+			k.lapsed.Go(func() { k.closeLapsed(k.running, s) })
+		}
+		k.mu.Unlock()
 		if !s.shuttingDown() { // otherwise, Keeper.Close may have to wait for it
 			s.onFinish()
 		}
 	})
 	return s, nil
+}
+
+// takeoverTime is how long registrations need after an outage to move to a new session.
+const takeoverTime = 1500 * time.Millisecond
+
+// closeLapsed closes a session whose lease ran out, once the cluster is reachable. The session can
+// have survived the outage, and its locks would then block all contenders for another timeout.
+//
+// The delay also outlasts the lease's safety margin, so the holders have no less time to stop than
+// before an expiry. After a failure, the session still expires.
+func (k *Keeper) closeLapsed(ctx context.Context, s *Session) {
+	err := retry.Do(ctx, retry.Transient, func() error { return tiers.Sync(ctx, k.tier, "/") })
+	if err != nil || retry.Sleep(ctx, max(takeoverTime, s.margin())) != nil {
+		return
+	}
+	l, err := k.table.Attach(ctx, s.ID(), s.lease.Password[:], s.Timeout(), func(error) {})
+	if err == nil {
+		_, _ = k.table.Close(ctx, l).Wait(ctx)
+	}
 }
 
 // Count returns the number of open sessions and the total number of locks that they hold.
@@ -121,6 +151,8 @@ func (k *Keeper) Close(ctx context.Context, orderly bool) {
 	k.closing = true
 	held := slices.Collect(maps.Keys(k.held))
 	k.mu.Unlock()
+	k.stop()
+	defer k.lapsed.Wait()
 	var work sync.WaitGroup
 	for _, s := range held {
 		work.Go(func() {

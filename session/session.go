@@ -57,6 +57,7 @@ type Session struct {
 	idle     chan struct{} // closed when locks drops to 0; nil before the first lock; guarded by mu
 	onFinish func()        // called at the end of the shutdown, if not nil; set by Keeper.Open
 	finished chan struct{} // closed when the shutdown has finished
+	handover time.Duration // how long the shutdown waits for lock holders; set with closed
 	closeErr error         // the result of the shutdown; set before finished is closed
 }
 

@@ -77,7 +77,7 @@ func TestCanceledWaitReturnsUnknownOutcome(t *testing.T) {
 	_, err := p.Wait(ctx)
 	ue := (*tiers.UnknownOutcomeError)(nil)
 	if !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, cause) || !errors.As(err, &ue) ||
-		ue.Cause != cause {
+		!errors.Is(ue.Cause, cause) {
 		t.Errorf("Wait() = %v, want an UnknownOutcomeError with the context's cause", err)
 	}
 	if _, _, done := p.Result(); done {

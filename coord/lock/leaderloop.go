@@ -31,7 +31,8 @@ const stableTerm = time.Second
 //   - If ctx is done, Run returns an error that wraps the cause of ctx and any error of lead.
 //   - If the leadership was lost, Run discards the result of lead and campaigns again.
 //   - If lead returns a transient error of Strata, Run campaigns again. These are ErrUnavailable,
-//     ErrUnknownOutcome, ErrStale, ErrSessionExpired, and a request that exceeded its deadline.
+//     ErrUnknownOutcome, ErrStale, ErrSessionExpired, a request that exceeded its deadline, and the
+//     loss of another lock in an outage.
 //   - Otherwise the work has finished or failed, and Run returns the result of lead. It does the
 //     same if lead itself has resigned.
 //
@@ -117,6 +118,10 @@ func (l *Leadership) serve(
 
 // isTransient reports whether err comes from a Strata call that an outage can cause to fail.
 func isTransient(err error) bool {
+	if lost, ok := errors.AsType[*LostError](err); ok &&
+		(lost.Reason == Disconnected || lost.Reason == GraceOver) {
+		return true
+	}
 	request, ok := errors.AsType[*tiers.OpError](err)
 	return steps.Recoverable(err) || ok && errors.Is(request, context.DeadlineExceeded)
 }

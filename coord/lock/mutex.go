@@ -45,7 +45,7 @@ func New(node Node, path string, opts ...Option) *Mutex {
 func (m *Mutex) Acquire(ctx context.Context) (*Held, error) { return m.queue.take(ctx) }
 
 // TryAcquire is like Acquire, but fails with [ErrHeld] if another contender holds the lock or is
-// waiting for it.
+// waiting for it. During a long outage, it fails with tiers.ErrUnavailable.
 func (m *Mutex) TryAcquire(ctx context.Context) (*Held, error) {
 	return m.queue.tryTake(ctx, anyOf(isExclusive))
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -92,8 +91,6 @@ func (s *Semaphore) newPool(t tiers.Tier) *permitPool {
 	return &permitPool{s, t, make(map[string]bool)}
 }
 
-func (p *permitPool) heldError() error { return fmt.Errorf("%s: %w", p.path, ErrHeld) }
-
 // monitorHead returns ErrHeld when a contender ahead of own waits for permits, or nil when ctx is
 // done. It counts checks instead of time, so that an outage or a slow link does not end the wait.
 func (p *permitPool) monitorHead(ctx context.Context, own string, weight int) error {
@@ -105,7 +102,7 @@ func (p *permitPool) monitorHead(ctx context.Context, own string, weight int) er
 		}
 		checks++
 		if errors.Is(err, ErrHeld) || checks == maxTurnChecks {
-			return p.heldError()
+			return ErrHeld
 		}
 	}
 	return nil
@@ -124,7 +121,7 @@ func (p *permitPool) checkHead(ctx context.Context, weight int) (head string, er
 	view, err := p.tier.Read(ctx, tiers.Query{Path: p.turn.path + "/" + head, Want: tiers.WantStat,
 		AtLeast: queue.Zxid, Prefix: true})
 	if err == nil && view.Stat.Version != 0 {
-		return head, p.heldError()
+		return head, ErrHeld
 	}
 	return head, p.checkFree(ctx, weight, queue.Zxid, nil)
 }
@@ -144,7 +141,7 @@ func (p *permitPool) checkFree(
 	}
 	used, err := p.count(ctx, view.Children, max(since, view.Zxid))
 	if err == nil && used+weight > p.capacity {
-		return p.heldError()
+		return ErrHeld
 	}
 	return err
 }

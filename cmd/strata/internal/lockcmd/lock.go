@@ -150,6 +150,8 @@ func (o *options) run(ctx context.Context, path string, argv []string, stderr io
 	} else if err != nil {
 		return err
 	}
+	// Report that the work has stopped, without waiting. Closing the session confirms the release.
+	defer func() { _ = held.Release(held.Context()) }()
 	command := exec.Command(argv[0], argv[1:]...)
 	command.Env = append(os.Environ(), "STRATA_LOCK_PATH="+path,
 		"STRATA_LOCK_TOKEN="+strconv.FormatInt(held.Token(), 10))
