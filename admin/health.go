@@ -109,6 +109,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 		lines = append(lines,
 			"this member is lagging and is read-only until it catches up: check its disk and its link to the leader")
 	}
+	lines = append(lines, s.Slow...)
 	if s.Quorum != nil {
 		lines = append(lines, s.Quorum.warnings()...)
 	}

@@ -66,6 +66,9 @@ func newCollector(d *monitor) *collector {
 	gauge(&c.memberOnly, "read_only",
 		"1 if this member has had no quorum for longer than an election takes, is lagging or is quarantined, otherwise 0.",
 		func(s *sample) float64 { return boolToFloat(s.ReadOnly) })
+	gauge(&c.memberOnly, "leader_round_trip_seconds",
+		"Longest round trip from this member to the leader in the last 30 seconds.",
+		func(s *sample) float64 { return float64(s.LeaderRoundTripMS) / 1000 })
 	gauge(&c.memberOnly, "lagging",
 		"1 if this member is in read-only mode because it has fallen behind the quorum, otherwise 0.",
 		func(s *sample) float64 { return boolToFloat(s.Lagging) })

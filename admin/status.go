@@ -27,6 +27,11 @@ type Status struct {
 	// Lagging is true from when the member falls more than five seconds behind a quorum that it can
 	// reach until it has caught up. It is false on agents.
 	Lagging bool `json:"lagging"`
+	// Slow names this member's slow disk or link. On the leader, it also names those of the
+	// followers, and the followers that lag. Clients receive these lines in Warnings.
+	Slow []string `json:"-"`
+	// LeaderRoundTripMS is the longest round trip to the leader in the last 30 seconds.
+	LeaderRoundTripMS int64 `json:"leader_round_trip_ms,omitempty"`
 	// Disk describes the current problem with the member's disk, if any.
 	Disk string `json:"disk,omitempty"`
 	// Notices describe problems that keep this member from reaching others and that need an

@@ -22,6 +22,11 @@ type Status struct {
 	Lagging bool `json:"lagging"`
 	// Disk describes a problem with the member's disk. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`
+	// Slow names this member's slow disk or link. On the leader, it also names those of the
+	// followers, and the followers that lag.
+	Slow []string `json:"slow,omitempty"`
+	// LeaderRoundTrip is the longest round trip to the leader in the last 30 seconds.
+	LeaderRoundTrip time.Duration `json:"leader_round_trip_ns"`
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
 	// on an agent.
 	Checksum *strong.ChecksumStatus `json:"checksum,omitempty"`
@@ -161,6 +166,7 @@ func (m *member) status() Status {
 		Discovery: TreeStatus{Znodes: gossip.Znodes - 1, Ephemerals: gossip.Ephemerals,
 			DataBytes: gossip.DataBytes, Tombstones: gossip.Tombstones},
 	}
+	s.Slow, s.LeaderRoundTrip = r.Slow, r.RoundTrip
 	s.Migration = string(m.agreement.Migration().Phase)
 	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()
 	for _, k := range m.eventual.Kept() {

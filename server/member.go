@@ -91,7 +91,7 @@ func (v *memberBackend) status() admin.Status {
 	s.Address, s.RaftState, s.Leader, s.LeaderAddress = n.Address, n.RaftState, n.Leader,
 		n.LeaderAddress
 	s.ReadOnly, s.Disk, s.Notices = n.ReadOnly, n.Disk, n.Notices
-	s.Lagging = n.Lagging
+	s.Lagging, s.Slow, s.LeaderRoundTripMS = n.Lagging, n.Slow, n.LeaderRoundTrip.Milliseconds()
 	s.Term, s.CommitIndex, s.AppliedIndex, s.Zxid = n.Term, n.CommitIndex, n.AppliedIndex,
 		tiers.Zxid(n.Zxid).String()
 	s.Quorum, s.Migration, s.Checksum = v.quorum(), n.Migration, n.Checksum

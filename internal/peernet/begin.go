@@ -58,7 +58,7 @@ func (p *Port) dial(ctx context.Context, proto Protocol, addr string) (net.Conn,
 
 // open makes a single connection attempt, with or without TLS.
 func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside bool) (net.Conn, error) {
-	c, err := p.network.Dial(ctx, addr)
+	c, err := p.connect(ctx, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -8,15 +8,9 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 )
-
-// DialTimeout limits a connection attempt between members. TCP retransmits a lost SYN after 1, 3
-// and 7 seconds, so a long attempt would be slow to notice that a partition has healed. A short
-// timeout followed by a new attempt recovers faster.
-const DialTimeout = 1500 * time.Millisecond
 
 // ErrClientClosed is returned for calls on a closed Client.
 var ErrClientClosed = errors.New("peer client is closed")
@@ -155,7 +149,7 @@ func (c *Client) Call(ctx context.Context, method byte, body []byte) ([]byte, er
 
 // connect dials the peer and sends the queued calls. If the dial fails, it fails those calls.
 func (c *Client) connect() {
-	ctx, cancel := context.WithTimeout(c.ctx, DialTimeout)
+	ctx, cancel := WithDialTimeout(c.ctx, MaxRoundTrip)
 	conn, err := c.dial(ctx)
 	cancel()
 	c.mu.Lock()

@@ -9,7 +9,7 @@ import (
 
 // legacyTTL is how long dials to an address skip the identity handshake after finding an older
 // member there that lacks it. On a slow link, a failed handshake and the fallback together would
-// exceed DialTimeout every time.
+// exceed the dial timeout every time.
 const legacyTTL = time.Minute
 
 // dialLegacy opens a stream to an older member that lacks the identity handshake, and then asks for

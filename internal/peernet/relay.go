@@ -33,7 +33,7 @@ const (
 	idSize  = 8
 	// upstreamTimeout limits the relay's attempt to connect upstream. It is short enough that the
 	// agent receives ErrNoWayUp before its own dial times out.
-	upstreamTimeout = time.Second
+	upstreamTimeout = MaxRoundTrip
 	// halfCloseTimeout is how long one direction of a forwarded stream may continue after the other
 	// has closed.
 	halfCloseTimeout = 5 * time.Second

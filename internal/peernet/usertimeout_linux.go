@@ -12,7 +12,7 @@ import (
 // tcpUserTimeout is the TCP_USER_TIMEOUT of peer connections: how long sent data may stay
 // unacknowledged before the connection fails. Without it, TCP's exponential backoff could keep a
 // connection silent for another minute after a one-minute partition heals.
-const tcpUserTimeout = 2 * time.Second
+const tcpUserTimeout = 2 * MaxRoundTrip
 
 // controlUserTimeout is a Control function for net.Dialer and net.ListenConfig that sets
 // TCP_USER_TIMEOUT. Accepted connections inherit the option.

@@ -111,7 +111,7 @@ func (c *checksums) handle(ctx context.Context, body []byte) ([]byte, error) {
 	r := checksumReply{
 		VoterSet: voterSetHash(votersOf(c.configuration())), Quarantined: c.diverged() != nil,
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*c.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, c.extended(2*c.cfg.Heartbeat))
 	defer cancel()
 	// Poll, because the watermark would retain a waiter for an index that it never reaches.
 	if q.Version == tree.ChecksumVersion && q.Cluster == clusterOf(c.tree) &&

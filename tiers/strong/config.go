@@ -39,8 +39,8 @@ type Config struct {
 	Resolve func(name string) (addr string, ok bool)
 	Logger  *slog.Logger
 
-	// Heartbeat controls failure detection. Followers probe the leader four times per Heartbeat, or
-	// once while the cluster is idle. They replace an unresponsive leader after 1.5 times
+	// Heartbeat controls failure detection. Followers probe the leader four times per Heartbeat.
+	// They replace an unresponsive leader after 1.5 times
 	// Heartbeat, or later if round trips are slow. A leader whose process has exited is replaced
 	// immediately. A smaller value gives faster failover but must still exceed scheduling pauses.
 	// The default is 200ms.
@@ -59,7 +59,8 @@ type Config struct {
 	// staleness estimate current. The default is 200ms.
 	FreshInterval time.Duration
 	// ReadOnlyAfter is how long this member must fail to confirm a quorum before it enters
-	// read-only mode. The default is 10 times Heartbeat, which is longer than an election.
+	// read-only mode. The default is 10 times Heartbeat, which is longer than an election. Slow round
+	// trips extend it.
 	ReadOnlyAfter time.Duration
 	// ReapInterval is how often the leader scans for empty containers and expired TTL znodes. The
 	// default is 60s.
@@ -79,8 +80,9 @@ type Config struct {
 	// values than MaxTxnLimit are reduced to MaxTxnLimit.
 	MaxTxn int
 
-	// DiskDeadline is how long a log write may take before the leader considers its disk stalled
-	// and steps down. The default is 2.5 times Heartbeat.
+	// DiskDeadline is how long a log write may take before the leader steps down, provided that the
+	// other voters' disks are much faster. After five times as long, any member considers its disk
+	// stalled. The default is 5 times Heartbeat.
 	DiskDeadline time.Duration
 
 	// DiskReserve is the number of bytes to keep free on the disk. Client writes are rejected
@@ -182,7 +184,7 @@ func (c *Config) setDefaults() error {
 	setDuration(&c.FreshInterval, 200*time.Millisecond)
 	setDuration(&c.ReadOnlyAfter, 10*c.Heartbeat)
 	setDuration(&c.ReapInterval, time.Minute)
-	setDuration(&c.DiskDeadline, c.Heartbeat*5/2)
+	setDuration(&c.DiskDeadline, 5*c.Heartbeat)
 	if c.MaxTxn == 0 {
 		c.MaxTxn = 4 << 20
 	}
@@ -200,15 +202,20 @@ func setDuration(d *time.Duration, otherwise time.Duration) {
 	}
 }
 
+// stallTimeout is the time without progress after which slowness counts as a failure.
+func (c *Config) stallTimeout() time.Duration { return max(c.MaxHeartbeat, 10*c.Heartbeat) * 5 / 2 }
+
 func (c *Config) raft() *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(c.Name)
 	// Raft's own timers are only a fallback for the failure detector (see elections). A leader that
 	// cannot reach a quorum steps down when its lease times out.
-	rc.HeartbeatTimeout = c.Heartbeat * 5 / 2
+	rc.LeaderLeaseTimeout = c.stallTimeout()
+	rc.HeartbeatTimeout = 2 * c.stallTimeout()
 	rc.ElectionTimeout = rc.HeartbeatTimeout
-	rc.LeaderLeaseTimeout = rc.HeartbeatTimeout
-	rc.CommitTimeout = 250 * time.Millisecond // fallback if a commit notification is lost
+	// These empty requests replace a lost commit notification. They also keep followers of release
+	// 0.4.0, whose timeout is 2.5 times Heartbeat, from starting an election.
+	rc.CommitTimeout = min(c.Heartbeat, 250*time.Millisecond)
 	rc.MaxAppendEntries = transport.EntriesAtOnce(c.MaxTxn)
 	if limit := c.Memory.Limit(); limit > 0 { // the leader reads this many for each lagging member
 		rc.MaxAppendEntries = min(rc.MaxAppendEntries, max(4, int(limit/16/order.MaxBatchBytes)))

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 // detector decides whether the leader that this member follows has failed. It takes no action;
@@ -16,9 +18,6 @@ import (
 // MaxHeartbeat. Time during which this process was paused does not count, because it could not
 // receive replies. If no leader is known, the detector reports a failure after a third of the
 // timeout.
-//
-// While the cluster is idle and the leader responds promptly, the detector rests: it ticks only
-// once per Heartbeat, and Raft's heartbeats cover the time between two probes (see rest).
 type detector struct {
 	interval   time.Duration // time between two ticks
 	minTimeout time.Duration // lower limit of the adaptive timeout
@@ -26,23 +25,19 @@ type detector struct {
 	mu         sync.Mutex
 	watched    epoch // the monitored leader; mu guards this and all following fields
 	// lastAck is when the leader was last known to be alive: the send time of the last probe that
-	// it confirmed, or Raft's last contact while probes were paused. It starts as the time at which
-	// monitoring of this leader began.
+	// it confirmed. It starts as the time at which monitoring of this leader began.
 	lastAck   time.Time
+	lastReply time.Time // when that confirmation arrived
 	resumedAt time.Time // when this process last resumed after a pause
-	// leaderlessSince is when this member lost its last leader, however many terms have passed
-	// since. It is zero while a leader is known.
-	leaderlessSince time.Time
-	reason          string           // why the last probe proves a failure, or ""
-	inFlight        int              // number of probes awaiting a reply
-	lastTick        time.Time        // time of the last tick
-	rtts            [2]time.Duration // longest round trip in the current and previous window
-	windowStart     time.Time        // start of the window of rtts[0]
-	prompt          bool             // the leader confirmed the last probe within one interval
-	restUntil       time.Time        // when probing resumes; zero if it is not paused
+	reason    string    // why the last probe proves a failure, or ""
+	probed    string    // the latest known leader
+	inFlight  int       // number of its probes that await a reply
+	lastTick  time.Time // time of the last tick
+	rtts      window.Max
+	lastRTT   time.Duration
 }
 
-const rttWindow = 15 * time.Second
+const reasonSteppedDown = "leader has stepped down"
 
 // maxProbesInFlight limits the number of leader probes that await a reply.
 const maxProbesInFlight = 64
@@ -51,35 +46,25 @@ func newDetector(heartbeat, high time.Duration, now time.Time) *detector {
 	return &detector{
 		interval: heartbeat / 4, minTimeout: heartbeat * 3 / 2, maxTimeout: high,
 		lastAck: now, lastTick: now,
-		windowStart: now,
 	}
 }
 
 // tick advances the failure detector's clock and sets the leader to monitor. It must be called at
-// least once per d.interval, except while rest has paused probing. If it returns true, the caller
+// least once per d.interval. If it returns true, the caller
 // must probe the leader and pass the result to recordProbe.
 func (d *detector) tick(e epoch, now time.Time) (probe bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	due := d.lastTick.Add(d.interval)
-	if d.restUntil.After(due) {
-		due = d.restUntil
-	}
-	if paused := now.Sub(due); paused > d.interval {
+	if paused := now.Sub(d.lastTick) - d.interval; paused > d.interval {
 		d.lastAck, d.resumedAt = d.lastAck.Add(paused), now
 	}
 	d.lastTick = now
 	if e != d.watched {
-		switch {
-		case e.leader != "":
-			d.leaderlessSince = time.Time{}
-		case d.watched.leader != "" || d.leaderlessSince.IsZero():
-			d.leaderlessSince = now
+		// Probes that the previous leader will never answer must not count against the next one.
+		if e.leader != "" && e.leader != d.probed {
+			d.probed, d.inFlight = e.leader, 0
 		}
-		d.watched, d.lastAck, d.reason, d.prompt = e, now, "", false
-	}
-	if now.Sub(d.windowStart) > rttWindow {
-		d.rtts, d.windowStart = [2]time.Duration{0, d.rtts[0]}, now
+		d.watched, d.lastAck, d.reason = e, now, ""
 	}
 	if e.leader == "" || d.inFlight >= maxProbesInFlight {
 		return false
@@ -94,52 +79,49 @@ func (d *detector) tick(e epoch, now time.Time) (probe bool) {
 func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dead bool, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.inFlight--
+	if e.leader == d.probed {
+		d.inFlight = max(d.inFlight-1, 0)
+	}
 	if e != d.watched || e != current { // the leader can change between ticks
 		return // ignore the round trip too: the old leader may have been stalled
 	}
-	d.prompt = err == nil && leads && now.Sub(sent) <= d.interval
-	// Record the round trip only if this process was not suspended during it. While ticks are
-	// infrequent, a suspension cannot be detected, so a long round trip only restores frequent
-	// probing.
+	// Record the round trip only if this process was not suspended during it.
 	if err == nil && sent.After(d.resumedAt) && now.Sub(d.lastTick) <= 2*d.interval {
-		d.rtts[0] = max(d.rtts[0], now.Sub(sent))
+		d.lastRTT = now.Sub(sent)
+		d.rtts.Observe(d.lastRTT, now)
 	}
 	switch {
 	case dead:
 		d.reason = "leader refuses connections"
 	case err == nil && !leads:
-		d.reason = "leader has stepped down"
+		d.reason = reasonSteppedDown
 	case err == nil:
-		d.reason = ""
+		d.reason, d.lastReply = "", now
 		if sent.After(d.lastAck) {
 			d.lastAck = sent
 		}
 	}
 }
 
-// rest reports whether the failure detector may skip probing for the given duration, which saves
-// CPU in an idle cluster. The duration must not exceed 4 probe intervals, and 0 resumes normal
-// probing. rest must be called after a tick and its probe, with the time at which Raft last heard
-// from the leader.
-//
-// Probing is paused only if the leader was heard within the last interval. The pause therefore ends
-// at least one interval before the timeout, and cannot delay the detection of a failure.
-func (d *detector) rest(contact, now time.Time, pause time.Duration) bool {
+// repliedSince reports whether a leader has confirmed a probe after the given time.
+func (d *detector) repliedSince(t time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	healthy := d.prompt && d.inFlight <= 1 // only the probe of this tick may be unanswered
-	// Count Raft's heartbeats as signs of life only while probing is paused. Unlike probes, they do
-	// not show that the leader can hear this member.
-	if healthy && !d.restUntil.IsZero() && contact.After(d.lastAck) {
-		d.lastAck = contact
-	}
-	d.restUntil = time.Time{}
-	if pause == 0 || !healthy || now.Sub(d.lastAck) > d.interval {
-		return false
-	}
-	d.restUntil = now.Add(pause)
-	return true
+	return d.lastReply.After(t)
+}
+
+// lastLeader returns the latest known leader, even if this member has forgotten it since.
+func (d *detector) lastLeader() string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.probed
+}
+
+// roundTrip returns the duration of the latest probe.
+func (d *detector) roundTrip() time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.lastRTT
 }
 
 // leaderFailed reports whether the leader is considered failed, with a reason for the log. A
@@ -167,17 +149,7 @@ func (d *detector) timeout() time.Duration {
 	return min(max(d.minTimeout, 4*d.maxRTT()), d.maxTimeout)
 }
 
-func (d *detector) maxRTT() time.Duration { return max(d.rtts[0], d.rtts[1]) }
-
-// leaderless returns how long this member has had no leader, or 0 if it has one.
-func (d *detector) leaderless(now time.Time) time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.watched.leader != "" || d.leaderlessSince.IsZero() {
-		return 0
-	}
-	return now.Sub(d.leaderlessSince)
-}
+func (d *detector) maxRTT() time.Duration { return d.rtts.Get(d.lastTick) }
 
 // timings returns the current leader timeout and the longest round trip of the last 30 seconds.
 func (d *detector) timings() (bound, rtt time.Duration) {

@@ -5,7 +5,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
@@ -28,19 +31,25 @@ import (
 // therefore cannot depose it, and split votes are rare.
 //
 // The election itself is Raft's. The chosen candidate receives TimeoutNow, the RPC of a leadership
-// transfer, which is safe at any time because it only starts a campaign. Raft's timers, set to 2.5
-// times Heartbeat, remain as a fallback.
+// transfer, which is safe at any time because it only starts a campaign. Raft's own timers are so long
+// that they serve only as a fallback.
+//
+// An election takes about a dozen fsyncs and five round trips, so no fixed timeout suits it. It is
+// repeated only when no voter has stored a term or a vote for five round trips; see voting.
 type elections struct {
 	*engine
-	detector  *detector
 	space     *spaceMonitor
 	memory    *memoryMonitor
 	transport *transport.Transport // set before Raft starts
+	opened    time.Time            // when Raft started
+
+	preVoteTime atomic.Int64              // how long a quorum took to answer the latest pre-vote
+	campaigned  atomic.Pointer[time.Time] // when this member last started a campaign
+	starting    sync.Mutex                // held while a campaign is started; never awaited
 }
 
 func newElections(e *engine, s *spaceMonitor, m *memoryMonitor) *elections {
-	d := newDetector(e.cfg.Heartbeat, e.cfg.MaxHeartbeat, time.Now())
-	return &elections{engine: e, detector: d, space: s, memory: m}
+	return &elections{engine: e, space: s, memory: m}
 }
 
 // preVote is a voter's response to a pre-vote request.
@@ -52,6 +61,9 @@ type preVote struct {
 	Unfit     bool // the voter's disk is unhealthy, so it must not lead
 	LastTerm  uint64
 	LastIndex uint64
+	// Voting is set while the voter takes part in an election. It travels as a second value, which
+	// release 0.4.0 omits.
+	Voting bool `msgpack:"-"`
 }
 
 // betterCandidate reports whether a's log is more up to date than b's, as Raft defines it. Ties are
@@ -66,127 +78,117 @@ func betterCandidate(a preVote, aName string, b preVote, bName string) bool {
 	return aName < bName
 }
 
-// run monitors the leader and starts pre-votes until ctx is canceled.
+// run probes the leader until ctx is canceled. Reactions to a failure can block, so they run on a
+// second goroutine.
 func (el *elections) run(ctx context.Context) {
-	tick := time.NewTicker(el.detector.interval)
+	tick := align.NewTicker(el.detector.interval)
 	defer tick.Stop()
-	var busy atomic.Bool // set while a pre-vote is in progress
-	var next time.Time   // earliest time for the next pre-vote
-	var failed int
-	outcome := make(chan bool, 1)
+	failed := notify.NewSignal()
+	el.work.Go(func() { el.replaceLeaders(ctx, failed) })
 	broken := notify.NewSignal() // set when the long poll to the leader returns
 	var held epoch               // the leader to which a long poll is pending
-	var rested <-chan time.Time  // fires when probing should resume; nil if it is not paused
-	var moved <-chan struct{}    // resumes probing early
-	var lastIndex uint64
+	var prepared time.Time
+	var forgetting atomic.Bool
 	for {
-		due := tick.C
-		if rested != nil {
-			due = rested
-			tick.Stop()
-		} else {
-			moved = nil
-		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-moved:
-		case <-due:
+		case <-tick.C:
 			held = el.startLongPoll(held, broken)
 		case <-broken:
 			held = epoch{} // poll again at the next tick, to avoid a busy loop
 		}
-		if rested != nil {
-			tick.Reset(el.detector.interval)
-		}
-		select {
-		case elected := <-outcome:
-			failed++
-			wait := el.cfg.Heartbeat / 4 << min(failed, 4)
-			if elected {
-				failed, wait = 0, el.electionTime()
-			}
-			next = time.Now().Add(wait)
-		default:
-		}
-		moved = el.lead.changed()
 		el.checkLeader()
-		index := el.raft.LastIndex()
-		rested, lastIndex = el.rest(held, index == lastIndex), index
-		el.adjustRaftTimeouts()
-		now := time.Now()
-		if el.raft.State() != raft.Follower || now.Before(next) || busy.Load() ||
-			el.unfit() != nil {
+		e, now := el.epoch(), time.Now()
+		timeout, _ := el.detector.timings()
+		if suspect, _ := el.detector.leaderFailed(e, now.Add(timeout/2)); !suspect || el.isLeader() {
 			continue
 		}
+		failed.Set()
+		if e.leader == "" {
+			continue
+		}
+		if now.Sub(prepared) > el.cfg.stallTimeout() {
+			prepared = now
+			el.connectToVoters(e.leader)
+		}
+		// Raft would keep a silent leader until its own timer fires. Until then, writes would be
+		// forwarded and have an unknown outcome, and older releases would get no vote.
+		silent := now.Sub(el.raft.LastContact()) > el.cfg.MaxHeartbeat &&
+			!el.detector.repliedSince(now.Add(-el.cfg.MaxHeartbeat))
+		if silent && !forgetting.Swap(true) {
+			el.work.Go(func() {
+				defer forgetting.Store(false)
+				_ = el.becomeFollower(ctx, e.term) // fails only during the shutdown
+			})
+		}
+	}
+}
+
+// connectToVoters opens the connections that an election would need, in the background.
+func (el *elections) connectToVoters(leader string) {
+	others, self := el.voters()
+	for _, s := range el.configuration().Servers {
+		if name := string(s.ID); self && name != leader && slices.Contains(others, name) {
+			el.peers.Get(name).Go(methodTerm, nil, func([]byte, error) {})
+			el.work.Go(func() { el.transport.Connect(s.ID, s.Address) })
+		}
+	}
+}
+
+// replaceLeaders runs a pre-vote whenever it is woken and the leader has failed, until ctx is
+// canceled.
+func (el *elections) replaceLeaders(ctx context.Context, wake notify.Signal) {
+	backoff := retry.Backoff{Min: el.cfg.Heartbeat / 4, Max: 2 * el.cfg.Heartbeat}
+	for wake.Wait(ctx) == nil {
 		e := el.epoch()
-		leaderDown, reason := el.detector.leaderFailed(e, now)
+		leaderDown, reason := el.leaderFailed(e)
 		others, self := el.voters()
 		if self && len(others) == 0 {
 			leaderDown, reason = true, "this member is the only voter"
 		}
-		if !leaderDown {
-			failed = 0
+		if !leaderDown || !self || el.isLeader() || el.unfit() != nil || el.guard.replaying() {
+			backoff.Reset()
 			continue
 		}
-		if !self || el.guard.replaying() {
-			continue
+		moved := el.lead.changed()
+		if err := el.runPreVote(ctx, e, others, reason); err != nil {
+			el.log.Debug("did not start an election", "leader", e.leader, "why", reason, "err", err)
 		}
-		busy.Store(true)
-		el.work.Go(func() {
-			defer busy.Store(false)
-			elected, err := el.runPreVote(ctx, e, others, reason)
-			if err != nil {
-				el.log.Debug("did not start an election because the other voters did not support one",
-					"leader", el.epoch().leader, "why", reason, "err", err)
-			}
-			select {
-			case outcome <- elected:
-			case <-ctx.Done(): // run has returned and no longer receives the outcome
-			}
-		})
+		select {
+		case <-time.After(backoff.Next()):
+		case <-moved:
+			backoff.Reset()
+		case <-ctx.Done():
+		}
 	}
 }
 
-// rest pauses the probing of the leader until the next multiple of Heartbeat, when other loops wake
-// up too. It returns a channel that fires then, or nil if probing must continue.
-//
-// A follower pauses only if its log is idle and it has a long poll pending at the leader, which
-// reports a crash. Under load, frequent probes are needed to adapt the timeout and to report disk
-// space.
-func (el *elections) rest(held epoch, idle bool) <-chan time.Time {
-	var pause time.Duration
-	if el.raft.State() == raft.Leader || idle && held == el.epoch() {
-		pause = align.Until(el.cfg.Heartbeat)
+// leaderFailed returns the detector's verdict, and records a failure as the start of an outage.
+func (el *elections) leaderFailed(e epoch) (failed bool, reason string) {
+	failed, reason = el.detector.leaderFailed(e, time.Now())
+	if failed && e.leader != "" && reason != reasonSteppedDown {
+		el.outages.suspect(e.term)
 	}
-	if !el.detector.rest(el.raft.LastContact(), time.Now(), pause) {
-		return nil
-	}
-	return time.After(pause)
+	return failed, reason
 }
 
-// electionTime estimates the duration of an election. A member that has triggered an election waits
-// this long before it tries again.
+// electionTime estimates the time that an election spends on the network.
 func (el *elections) electionTime() time.Duration {
-	_, rtt := el.detector.timings()
-	return min(max(el.cfg.Heartbeat/2, 5*rtt), el.cfg.MaxHeartbeat)
+	rtt := max(el.detector.roundTrip(), time.Duration(el.preVoteTime.Load()))
+	return min(max(el.cfg.Heartbeat, 5*rtt), el.cfg.stallTimeout())
 }
 
-// adjustRaftTimeouts keeps Raft's fallback timeouts longer than the detector's timeout. The
-// timeouts also grow with the time spent without a leader, up to MaxHeartbeat. Otherwise, on slow
-// disks or CPUs, every election could time out and restart before it completes.
-func (el *elections) adjustRaftTimeouts() {
-	bound, _ := el.detector.timings()
-	want := max(
-		el.cfg.Heartbeat*5/2, bound*5/3,
-		min(el.detector.leaderless(time.Now())/2, el.cfg.MaxHeartbeat),
-	)
-	rc := el.raft.ReloadableConfig()
-	if want > rc.HeartbeatTimeout || want < rc.HeartbeatTimeout*3/4 {
-		el.reload(func(rc *raft.ReloadableConfig) {
-			rc.HeartbeatTimeout, rc.ElectionTimeout = want, want
-		})
+// voting reports whether this member takes part in an election that is making progress.
+func (el *elections) voting() bool {
+	active := el.disk.Activity().Voted
+	if !active.After(el.opened) { // Raft stores its term when it starts
+		active = time.Time{}
 	}
+	if at := el.campaigned.Load(); at != nil && at.After(active) {
+		active = *at
+	}
+	return el.epoch().leader == "" && time.Since(active) < el.electionTime() && el.unfit() == nil
 }
 
 // checkLeader advances the failure detector and probes the leader if a probe is due.
@@ -259,91 +261,88 @@ func (el *elections) handleLongPoll(ctx context.Context, _ []byte) ([]byte, erro
 	}
 }
 
-// runPreVote asks all other voters except the leader whether the leader of e has failed. If a
-// quorum agrees and no new leader has appeared, it tells the best candidate to campaign. It reports
-// whether a member is campaigning.
-func (el *elections) runPreVote(
-	ctx context.Context, e epoch, others []string, reason string,
-) (elected bool, err error) {
+// runPreVote asks the other voters whether the leader of e has failed. If a quorum agrees, and
+// neither a leader nor an election has shown progress meanwhile, it tells the best candidate to
+// campaign. A leader that is no slower than the voters therefore stays.
+func (el *elections) runPreVote(ctx context.Context, e epoch, others []string, reason string) error {
+	begun, need := time.Now(), (len(others)+1)/2+1
+	answers := el.collectPreVotes(ctx, e, others, need)
 	mine := el.localPreVote(true)
-	type answer struct {
-		from string
-		preVote
-		err error
-	}
-	answers := make(chan answer, len(others))
-	pending, have, need := 0, 1, (len(others)+1)/2+1
-	for _, v := range others {
-		if v == e.leader {
-			continue
-		}
-		pending++
-		el.peers.Get(v).Go(methodPreVote, nil, func(b []byte, err error) {
-			a := answer{from: v, err: err}
-			if err == nil {
-				a.err = wire.Unmarshal(b, &a.preVote)
+	best, candidate, have := mine, el.cfg.Name, 1
+	for name, a := range answers {
+		switch {
+		case a.Voting, a.Term > mine.Term && !a.Unfit:
+			return fmt.Errorf("voter %s is already in an election, or in a later Raft term", name)
+		case a.Gone, a.Campaigns:
+			have++
+			if !a.Unfit && betterCandidate(a, name, best, candidate) {
+				best, candidate = a, name
 			}
-			answers <- a
-		})
-	}
-	best, candidate := mine, el.cfg.Name
-	late := time.NewTimer(el.electionTime())
-	defer late.Stop()
-	var last error
-	for range pending {
-		select {
-		case a := <-answers:
-			switch {
-			case a.err != nil:
-				last = fmt.Errorf("%s: %w", a.from, a.err)
-			case a.Term > mine.Term:
-				return false, fmt.Errorf("voter %s is already in Raft term %d", a.from, a.Term)
-			case a.Campaigns && e.leader == "":
-				return true, fmt.Errorf("voter %s is already a candidate in an election", a.from)
-			case !a.Gone && !a.Campaigns:
-				last = fmt.Errorf("voter %s can still reach the leader", a.from)
-			default:
-				// Count a voter that is already a candidate as agreeing that the leader has failed.
-				// Its own campaign may be stuck, because Raft rejects its pre-votes on members
-				// whose election timer has not fired yet, such as this one.
-				if have++; have == need { // wait briefly for a better candidate
-					late.Reset(el.electionTime() / 8)
-				}
-				if !a.Unfit && betterCandidate(a.preVote, a.from, best, candidate) {
-					best, candidate = a.preVote, a.from
-				}
-			}
-		case <-late.C:
-			pending = 0
-			last = errors.New("timed out waiting for the other voters")
-		case <-ctx.Done():
-			return false, ctxerr.Of(ctx)
-		}
-		if pending == 0 {
-			break
 		}
 	}
-	if have < need {
-		return false, fmt.Errorf(
-			"%d of %d voters consider the leader failed, but a quorum is %d: %w",
-			have, len(others)+1, need, last,
-		)
-	}
-	if current := el.epoch(); current.hasNewLeaderSince(e) {
-		return false, fmt.Errorf("%s became the leader during the pre-vote", current.leader)
+	switch current := el.epoch(); {
+	case have < need:
+		return fmt.Errorf("%d of %d voters consider the leader failed, but a quorum is %d",
+			have, len(others)+1, need)
+	case current.hasNewLeaderSince(e), el.detector.repliedSince(begun):
+		return fmt.Errorf("leader %s responded during the pre-vote", current.leader)
+	case mine.Voting, current.term != e.term:
+		return errors.New("this member is already in an election")
 	}
 	el.log.Info(
 		"starting a leader election", "leader", e.leader, "term", e.term, "why", reason,
 		"agree", have, "voters", len(others)+1, "candidate", candidate,
 	)
 	if candidate == el.cfg.Name {
-		return true, el.campaign(ctx, mine.Term)
+		return el.campaign(ctx, mine.Term)
 	}
-	callCtx, cancel := context.WithTimeout(ctx, el.electionTime())
+	ctx, cancel := context.WithTimeout(ctx, el.electionTime())
 	defer cancel()
 	body := binary.BigEndian.AppendUint64(nil, best.Term)
-	_, err = el.peers.Get(candidate).Call(callCtx, methodCampaign, body)
-	return err == nil, err
+	_, err := el.peers.Get(candidate).Call(ctx, methodCampaign, body)
+	return err
+}
+
+// collectPreVotes returns the other voters' responses to a pre-vote. Once a quorum has responded, it
+// waits only briefly for the rest, and not at all for the suspected leader.
+func (el *elections) collectPreVotes(
+	ctx context.Context, e epoch, others []string, need int,
+) map[string]preVote {
+	begun, moved, replies := time.Now(), el.lead.changed(), make(chan reply, len(others))
+	for _, v := range others {
+		el.peers.Get(v).Go(methodPreVote, nil, func(b []byte, err error) { replies <- reply{v, b, err} })
+	}
+	timeout := time.NewTimer(el.cfg.stallTimeout())
+	defer timeout.Stop()
+	answers, pending, agree := make(map[string]preVote), slices.Clone(others), 1
+	for len(pending) > 0 && (len(answers)+1 < need || !slices.Equal(pending, []string{e.leader})) {
+		select {
+		case r := <-replies:
+			pending = slices.DeleteFunc(pending, func(name string) bool { return name == r.from })
+			var a preVote
+			if r.err != nil || wire.Unmarshal(r.body, &a, &a.Voting) != nil {
+				continue
+			}
+			answers[r.from] = a
+			if len(answers)+1 == need {
+				el.preVoteTime.Store(int64(time.Since(begun)))
+				timeout.Reset(el.electionTime())
+			}
+			if a.Gone || a.Campaigns {
+				agree++
+				if agree == need {
+					timeout.Reset(min(el.electionTime()/8, el.cfg.Heartbeat))
+				}
+			}
+		case <-timeout.C:
+			return answers
+		case <-moved:
+			return nil
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return answers
 }
 
 // localPreVote returns this member's own response to a pre-vote.
@@ -351,8 +350,8 @@ func (el *elections) localPreVote(leaderDown bool) preVote {
 	state := el.raft.State()
 	c := preVote{
 		Term: el.raft.CurrentTerm(), Gone: leaderDown && state != raft.Leader,
-		Campaigns: state == raft.Candidate, Unfit: el.unfit() != nil,
-		LastIndex: el.raft.LastIndex(),
+		Campaigns: state == raft.Candidate && el.epoch().leader == "", Unfit: el.unfit() != nil,
+		LastIndex: el.raft.LastIndex(), Voting: el.voting(),
 	}
 	c.LastTerm, _ = strconv.ParseUint(el.raft.Stats()["last_log_term"], 10, 64)
 	return c
@@ -361,12 +360,12 @@ func (el *elections) localPreVote(leaderDown bool) preVote {
 // handlePreVote responds to another member's pre-vote. If the leader still appears healthy, it
 // probes the leader first, because the caller may have noticed the failure slightly earlier.
 func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error) {
-	leaderDown, _ := el.detector.leaderFailed(el.epoch(), time.Now())
+	leaderDown, _ := el.leaderFailed(el.epoch())
 	if e := el.epoch(); !leaderDown && e.leader != "" && e.leader != el.cfg.Name &&
 		el.detector.tick(e, time.Now()) {
 		seen := make(chan struct{})
 		el.probeLeader(e, time.Now(), func() { close(seen) })
-		timeout := time.NewTimer(el.electionTime() / 4)
+		timeout := time.NewTimer(el.cfg.Heartbeat/8 + min(el.detector.roundTrip(), el.cfg.Heartbeat))
 		defer timeout.Stop()
 		select {
 		case <-seen:
@@ -374,9 +373,10 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 		case <-ctx.Done():
 			return nil, ctxerr.Of(ctx)
 		}
-		leaderDown, _ = el.detector.leaderFailed(el.epoch(), time.Now())
+		leaderDown, _ = el.leaderFailed(el.epoch())
 	}
-	b, err := wire.Marshal(el.localPreVote(leaderDown))
+	vote := el.localPreVote(leaderDown)
+	b, err := wire.Marshal(vote, vote.Voting)
 	if err != nil {
 		return nil, fmt.Errorf("strong: encode a pre-vote: %w", err)
 	}
@@ -397,17 +397,46 @@ func (el *elections) handleCampaign(ctx context.Context, body []byte) ([]byte, e
 	return nil, el.campaign(ctx, binary.BigEndian.Uint64(body))
 }
 
-// campaign makes Raft start an election, provided that this member is not the leader and is still
-// in the given term. If it is already a candidate, it campaigns again and skips Raft's own
-// pre-vote.
+// campaign makes Raft start an election, provided that this member is still in the given term, and
+// neither leads nor takes part in one.
 func (el *elections) campaign(ctx context.Context, term uint64) error {
-	if s := el.raft.State(); s != raft.Follower && s != raft.Candidate ||
-		el.raft.CurrentTerm() != term {
+	if !el.starting.TryLock() {
 		return nil
 	}
-	err := el.transport.Tell(ctx, &raft.TimeoutNowRequest{
+	defer el.starting.Unlock()
+	if el.isLeader() || el.raft.CurrentTerm() != term || el.voting() {
+		return nil
+	}
+	// A candidate ignores TimeoutNow. If an earlier TimeoutNow has made it one, it becomes a follower
+	// only in a later term.
+	for _, t := range []uint64{term, term + 1} {
+		if el.raft.State() == raft.Candidate {
+			if err := el.becomeFollower(ctx, t); err != nil {
+				return err
+			}
+		}
+	}
+	if el.raft.State() != raft.Follower {
+		return nil
+	}
+	el.campaigned.Store(new(time.Now()))
+	return el.inject(ctx, &raft.TimeoutNowRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
 	})
+}
+
+// becomeFollower makes Raft a follower without a leader in the given term, unless it is in a later
+// one. Raft has no method for that, so it receives a heartbeat without a sender. That changes neither
+// the log, the commit index nor the vote, and is therefore safe at any time.
+func (el *elections) becomeFollower(ctx context.Context, term uint64) error {
+	return el.inject(ctx, &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term,
+	})
+}
+
+// inject passes a request to this member's own Raft, and waits until it has been handled.
+func (el *elections) inject(ctx context.Context, request any) error {
+	err := el.transport.Tell(ctx, request)
 	if errors.Is(err, transport.ErrClosed) {
 		return errClosed
 	}

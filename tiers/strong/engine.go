@@ -37,19 +37,23 @@ type engine struct {
 	started chan struct{} // closed once raft is set; the FSM waits for it
 	ended   chan struct{} // closed after Raft has shut down
 
-	disk  *disk.Disk
-	lead  *leadership
-	peers *transport.Peers
-	lag   *lagMonitor
-	guard *campaignGuard // set before Raft starts
+	disk      *disk.Disk
+	lead      *leadership
+	peers     *transport.Peers
+	lag       *lagMonitor
+	detector  *detector
+	followers followerReports
+	outages   outages
+	guard     *campaignGuard // set before Raft starts
 	// diverged returns an error if this member is quarantined; see quarantine.
 	diverged func() error
 
 	paused     atomic.Pointer[chan struct{}] // set during a leadership transfer; see pauseAppends
 	lastAppend atomic.Pointer[time.Time]     // when appendEntry last proposed an entry
 
-	removed   atomic.Bool // the member was removed from the cluster; see SetRemoved
-	reloading sync.Mutex  // serializes updates of Raft's reloadable configuration
+	resigned  atomic.Pointer[time.Time] // when this member last stepped down because it could not commit
+	removed   atomic.Bool               // the member was removed from the cluster; see SetRemoved
+	reloading sync.Mutex                // serializes updates of Raft's reloadable configuration
 
 	work sync.WaitGroup // tracks the tier's goroutines, which Close waits for
 }
@@ -57,7 +61,8 @@ type engine struct {
 func newEngine(cfg Config) *engine {
 	e := &engine{
 		cfg: cfg, log: cfg.Logger, lead: newLeadership(),
-		started: make(chan struct{}), ended: make(chan struct{}),
+		detector: newDetector(cfg.Heartbeat, cfg.MaxHeartbeat, time.Now()),
+		started:  make(chan struct{}), ended: make(chan struct{}),
 		diverged: func() error { return nil },
 	}
 	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
@@ -77,16 +82,6 @@ func (e *engine) isRunning() bool {
 
 // isLeader reports whether this member is the Raft leader. It may be called before Raft starts.
 func (e *engine) isLeader() bool { return e.isRunning() && e.raft.State() == raft.Leader }
-
-// isReplaceableLeader reports whether this member is the leader and another voter exists that could
-// take over. It may be called before Raft starts.
-func (e *engine) isReplaceableLeader() bool {
-	if !e.isLeader() {
-		return false
-	}
-	others, _ := e.voters()
-	return len(others) > 0
-}
 
 // currentTerm returns Raft's current term, or 0 before Raft starts.
 func (e *engine) currentTerm() uint64 {

@@ -29,8 +29,8 @@ const (
 //
 // The leader never expires a session based only on its own records. It first asks the voters when
 // they last saw each candidate, and proceeds only with replies from a quorum that is still in its
-// term. A new leader therefore needs no grace period for heartbeats that it missed, and a
-// partitioned or slow leader cannot expire sessions.
+// term. A new leader therefore learns of the heartbeats that it missed, and a partitioned or slow
+// leader cannot expire sessions. Time in which the cluster was unavailable does not count; see outages.
 type expiry struct {
 	*engine
 	tree  *tree.Tree
@@ -92,9 +92,10 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 		return false
 	}
 	x.times.excludePause(x.cfg.TouchInterval)
+	x.quorumConfirmed()
 	var xs []tree.Expiry
 	for _, info := range due { // only these sessions were confirmed with a quorum
-		if !x.times.markExpiring(info.ID, info.Timeout, x.clock()) {
+		if !x.timedOut(&info, x.clock()) || !x.times.markExpiring(info.ID, info.Timeout, x.clock()) {
 			continue
 		}
 		xs = append(xs, tree.Expiry{Session: info.ID, Since: info.Since})
@@ -125,7 +126,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 	now, ephemerals := x.clock(), 0
 	x.tree.EachSession(func(s tree.SessionInfo) bool {
-		if now.Sub(x.times.lastSeen(s.ID)) > s.Timeout {
+		if x.timedOut(&s, now) {
 			due = append(due, s)
 			ephemerals += s.Ephemerals
 		}
@@ -133,6 +134,11 @@ func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 		return !more
 	})
 	return due, more
+}
+
+func (x *expiry) timedOut(s *tree.SessionInfo, now time.Time) bool {
+	seen := x.times.lastSeen(s.ID)
+	return now.Sub(seen) > s.Timeout && now.Sub(x.outages.timeoutStart(seen)) > s.Timeout
 }
 
 // lastSeenReply holds a voter's current term and the age of its latest heartbeat for each queried
@@ -204,7 +210,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 			replies <- reply{v, b, err}
 		})
 	}
-	timeout := time.NewTimer(10 * x.cfg.Heartbeat)
+	timeout := time.NewTimer(x.peerTimeout())
 	defer timeout.Stop()
 	for left := len(voters); left > 0 && !h.allExpired(x.clock()); left-- {
 		select {

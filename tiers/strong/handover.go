@@ -33,7 +33,7 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 	var best string
 	var bestIndex uint64
 	for _, v := range voters {
-		callCtx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
+		callCtx, cancel := context.WithTimeout(ctx, t.extended(5*t.cfg.Heartbeat))
 		s, err := t.members.statusOf(callCtx, v)
 		cancel()
 		if err == nil && s.Disk == "" && (best == "" || s.LastIndex > bestIndex) {
@@ -56,7 +56,7 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 // and then rejects all writes (hashicorp/raft 696).
 func (t *Tier) transferLeadership(ctx context.Context, term uint64, target string, has uint64) error {
 	// Let the target catch up first, so that a lagging target does not delay writes.
-	has, err := t.awaitLogIndex(ctx, 5*t.cfg.Heartbeat, target, has, t.raft.LastIndex())
+	has, err := t.awaitLogIndex(ctx, t.extended(5*t.cfg.Heartbeat), target, has, t.raft.LastIndex())
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (t *Tier) transferLeadership(ctx context.Context, term uint64, target strin
 		return raft.ErrLeadershipTransferInProgress
 	}
 	defer resume()
-	timeout := t.raft.ReloadableConfig().ElectionTimeout
+	timeout := t.extended(t.cfg.Heartbeat*5/2) + 2*min(t.disk.Activity().Slowest, t.cfg.DiskDeadline)
 	ctx, cancel := context.WithTimeout(ctx, 2*timeout)
 	defer cancel()
 	if err = t.flushAppends(ctx); err == nil {

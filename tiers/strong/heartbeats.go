@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -33,13 +34,16 @@ import (
 //     the leader has applied its term-start entry.
 //
 // Batches carry ages instead of timestamps, so clocks need not be synchronized. Network delay makes
-// a heartbeat appear more recent than it is, which can only postpone expiry.
+// a heartbeat appear more recent than it is, which can only postpone expiry. A batch does not wait
+// for the previous one, because that would cost every lease another round trip.
 type heartbeats struct {
 	*engine
-	self  *registration
-	tree  *tree.Tree
-	times *sessionTimes
-	flush notify.Signal // requests an immediate batch
+	self     *registration
+	tree     *tree.Tree
+	times    *sessionTimes
+	relays   relays
+	inFlight atomic.Int32  // the number of batches that await a quorum
+	flush    notify.Signal // requests an immediate batch
 	// idle receives the IDs of sessions that sent a heartbeat after a pause, which may have to be
 	// renewed ahead of the regular batch; see urgent.
 	idle chan tiers.SessionID
@@ -48,6 +52,8 @@ type heartbeats struct {
 }
 
 const (
+	// maxBatchesInFlight limits the batches of heartbeats that await a quorum.
+	maxBatchesInFlight = 8
 	// maxIdleQueue limits the heartbeats from idle sessions that are queued to be sent early.
 	// Further ones wait for the next regular batch.
 	maxIdleQueue = 4096
@@ -101,6 +107,7 @@ func (h *heartbeats) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		case <-h.flush:
+		case <-h.lead.changed():
 		case <-resume:
 			idle = h.idle
 			continue
@@ -118,10 +125,9 @@ func (h *heartbeats) run(ctx context.Context) {
 	}
 }
 
-// send sends the heartbeats that arrived since the previous batch, and records which sessions were
-// renewed.
+// send starts replicating the heartbeats that arrived since the previous batch.
 func (h *heartbeats) send(ctx context.Context) {
-	if h.lag.abandonsSessions() {
+	if h.lag.abandonsSessions() || h.inFlight.Load() >= maxBatchesInFlight {
 		return
 	}
 	origin := h.self.origin()
@@ -132,6 +138,15 @@ func (h *heartbeats) send(ctx context.Context) {
 	if len(batch) == 0 {
 		return
 	}
+	h.inFlight.Add(1)
+	h.work.Go(func() {
+		defer h.inFlight.Add(-1)
+		h.replicate(ctx, batch)
+	})
+}
+
+// replicate sends a batch to the voters, and records which sessions were renewed.
+func (h *heartbeats) replicate(ctx context.Context, batch map[tiers.SessionID]time.Time) {
 	now := time.Now()
 	lines := make([]heartbeat, 0, len(batch))
 	for id, at := range batch {
@@ -243,20 +258,18 @@ func (h *heartbeats) renew(
 			return refused, nil
 		}
 	}
-	type reply struct {
-		body []byte
-		err  error
-	}
-	replies := make(chan reply, len(voters))
+	replies := make(chan reply, 2*len(voters))
 	for _, v := range voters {
 		h.peers.Get(v).Go(methodHeartbeats, body, func(b []byte, err error) {
-			replies <- reply{b, err}
+			replies <- reply{v, b, err}
 		})
 	}
-	timeout := time.NewTimer(10 * h.cfg.Heartbeat)
+	expected := len(voters) + h.relayToLeader(voters, body, replies)
+	var counted []string // the leader can respond on several paths
+	timeout := time.NewTimer(h.peerTimeout())
 	defer timeout.Stop()
 	var last error
-	for range voters {
+	for range expected {
 		select {
 		case x := <-replies:
 			var a heartbeatReply
@@ -267,13 +280,17 @@ func (h *heartbeats) renew(
 				last = x.err
 				continue
 			}
+			if slices.Contains(counted, x.from) {
+				continue
+			}
+			counted = append(counted, x.from)
 			if refused, ok := r.add(a); ok {
 				return refused, nil
 			}
 			if len(r.answers) == r.need {
-				// A quorum has responded, but not the leader. Shorten the timeout, because this
-				// batch delays the next one.
-				timeout.Reset(h.cfg.Heartbeat)
+				// A quorum has responded, but not the leader. Shorten the timeout, so that the
+				// heartbeats are sent again.
+				timeout.Reset(h.extended(h.cfg.Heartbeat))
 			}
 		case <-moved:
 			return nil, errLeaderChanged

@@ -21,8 +21,8 @@ func idleCluster(t *testing.T) *cluster {
 func TestIdleClusterStaysWithinMessageBudget(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		// Per second, a follower answers 13 heartbeats, 3 empty appends and up to 5 term checks. It
-		// sends up to 5 ReadIndex requests and about 7 probes.
+		// Per second, a follower answers 1 heartbeat, 3 empty appends and up to 5 term checks. It
+		// sends up to 5 ReadIndex requests and 20 probes.
 		const seconds, budget = 20, 36
 		c := idleCluster(t)
 		leader := c.leader("")
@@ -45,7 +45,7 @@ func TestIdleClusterStaysWithinMessageBudget(t *testing.T) {
 	})
 }
 
-// Failover from an idle state is as fast as under load, at any phase of the detector's probe pause.
+// Failover from an idle state is as fast as under load, at any phase of the detector's probes.
 func TestIdleFailoverIsFast(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
@@ -78,7 +78,7 @@ func TestIdleFailoverIsFast(t *testing.T) {
 	}
 }
 
-// An idle leader survives a pause that is shorter than the timeout less one Raft heartbeat.
+// An idle leader survives a pause that is shorter than the timeout less one probe interval.
 func TestIdleLeaderSurvivesShortPauses(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
@@ -96,59 +96,4 @@ func TestIdleLeaderSurvivesShortPauses(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestDetectorPausesProbesOnlyForHealthyLeader(t *testing.T) {
-	t.Parallel()
-	const ms, pause = time.Millisecond, 200 * time.Millisecond
-	e := epoch{"m1", 3}
-	var d *detector
-	var now time.Time
-	// begin starts a rest (a pause in probing) while one probe is in flight.
-	begin := func() {
-		now = time.Now()
-		d = newDetector(200*ms, 2*time.Second, now)
-		d.tick(e, now)
-		if d.rest(now, now, pause) {
-			t.Fatal("rest = true before the leader confirmed a probe, want false")
-		}
-		d.recordProbe(e, e, now, now.Add(ms), true, false, nil)
-		now = now.Add(d.interval)
-		d.tick(e, now)
-		if !d.rest(now, now, pause) {
-			t.Fatal("rest = false with a healthy leader, want true")
-		}
-	}
-	// wake ends the rest after the given time, just after Raft received a heartbeat.
-	wake := func(after time.Duration) (rests bool) {
-		now = now.Add(after)
-		d.tick(e, now)
-		return d.rest(now, now, pause)
-	}
-
-	begin()
-	d.recordProbe(e, e, now, now.Add(ms), true, false, nil)
-	if !wake(pause) {
-		t.Error("rest = false after a Raft heartbeat, want true")
-	}
-
-	begin()
-	d.recordProbe(e, e, now, now.Add(120*ms), true, false, nil)
-	if wake(pause) {
-		t.Error("rest = true after a slow response, want false")
-	}
-
-	begin()
-	if wake(pause) || wake(60*ms) {
-		t.Error("rest = true with an unanswered probe, want false")
-	}
-	if failed, _ := d.leaderFailed(e, now); !failed {
-		t.Error("leaderFailed = false for a leader that sends heartbeats but ignores probes, want true")
-	}
-
-	begin()
-	wake(time.Minute)
-	if failed, reason := d.leaderFailed(e, now); failed {
-		t.Errorf("leaderFailed = true (%s) after a local pause during a rest, want false", reason)
-	}
 }

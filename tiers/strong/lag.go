@@ -65,12 +65,15 @@ func (l *lagMonitor) advanced() bool {
 	return l.lagging.Load()
 }
 
+// maxLagFactor is the multiple of the limit from which a member stops renewing sessions.
+const maxLagFactor = 3
+
 // abandonsSessions reports whether the member lags so far that it must stop renewing its sessions.
 // Clients that cannot fail over receive no events, and would otherwise block a lock queue
 // indefinitely. The threshold is higher than that of read-only mode, so that a disk that is only
 // slow expires no session.
 func (l *lagMonitor) abandonsSessions() bool {
-	return l.lagging.Load() && l.staleness() > 3*l.limit
+	return l.lagging.Load() && l.staleness() > maxLagFactor*l.limit
 }
 
 // err describes the lag, or returns nil if the member does not lag.

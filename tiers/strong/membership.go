@@ -120,7 +120,7 @@ func (t *Tier) Demote(name string) error {
 // Reachable returns the set of named members that respond within five heartbeats. This member
 // always counts as reachable.
 func (t *Tier) Reachable(ctx context.Context, names []string) map[string]bool {
-	ctx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, t.extended(5*t.cfg.Heartbeat))
 	defer cancel()
 	answered := make(chan string, len(names))
 	var probes sync.WaitGroup
@@ -158,7 +158,7 @@ func (t *Tier) Leads() bool { return t.leaderTerm() != 0 }
 // Progress returns the applied log index of each named member. Members that do not respond within
 // five heartbeats are omitted.
 func (t *Tier) Progress(ctx context.Context, names []string) map[string]uint64 {
-	ctx, cancel := context.WithTimeout(ctx, 5*t.cfg.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, t.extended(5*t.cfg.Heartbeat))
 	defer cancel()
 	var mu sync.Mutex
 	var probes sync.WaitGroup

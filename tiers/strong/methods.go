@@ -29,6 +29,7 @@ const (
 	methodTrace                          // tracedTxn → empty
 	methodChecksum                       // checksumRequest → checksumReply
 	methodListing                        // listingRequest → listingReply
+	methodRelay                          // relayedBatch → the leader's heartbeatReply
 )
 
 // PeerStatus is the Raft and health status that a member reports to other members.

@@ -161,7 +161,7 @@ func (n *notifier) entryStored() {
 // inject delivers a commit notification to Raft as an empty AppendEntries request. It does not
 // block.
 func (n *notifier) inject(b *notification) {
-	if b.term != n.raft.CurrentTerm() || n.raft.State() != raft.Follower ||
+	if b.term != n.raft.CurrentTerm() || n.raft.State() == raft.Leader ||
 		b.commitIndex <= n.raft.CommitIndex() {
 		return
 	}

@@ -91,7 +91,7 @@ func Open(cfg Config) (*Tier, error) {
 	t.stop = cancel
 	for _, run := range []func(context.Context){
 		t.lead.drain, t.terms.watch, t.terms.run, t.elections.run, t.notifier.run,
-		t.notifier.wakeReplication,
+		t.notifier.wakeReplication, t.elections.monitorCommits,
 		t.self.run, t.self.seekAdmission,
 		t.backlog.Run, t.sender.run, t.proposer.run, t.timeouts.run,
 		t.rounds.run, t.rounds.stayFresh, t.mode.run,
@@ -126,6 +126,7 @@ func makeLeading(t *Tier) {
 
 func makeSessions(t *Tier) {
 	t.heartbeats = newHeartbeats(t.engine, t.self, t.tree)
+	t.heartbeats.relays.handover = t.HandoverTo
 	t.expiry = newExpiry(t.engine, t.tree, t.heartbeats.times)
 	t.observers = observe(t.tree, t.heartbeats.times)
 	t.reaper = &reaper{t.engine, t.tree}
@@ -246,6 +247,7 @@ func startRaft(t *Tier) (err error) {
 		return fmt.Errorf("strong: start raft from %s: %w", t.cfg.Dir, t.fsm.explainStartError(err))
 	}
 	t.heartbeats.times.start(t.configuration())
+	t.elections.opened = time.Now()
 	close(t.started)
 	return nil
 }

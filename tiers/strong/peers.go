@@ -16,6 +16,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		},
 		methodTerm:           {Ordered: true, Handle: replyHandler(t.handleTerm)},
 		methodHeartbeats:     {Ordered: true, Handle: replyHandler(t.heartbeats.handle)},
+		methodRelay:          {Handle: blockingHandler(t.heartbeats.handleRelay)},
 		methodLastSeen:       {Handle: replyHandler(t.expiry.handleLastSeen)},
 		methodRegister:       {Handle: ackHandler(t.self.handle)},
 		methodCommitted:      {Ordered: true, Handle: ackHandler(t.notifier.handle)},

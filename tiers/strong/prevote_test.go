@@ -34,11 +34,10 @@ func TestPreVoteIsAbandonedIfLeaderAppears(t *testing.T) {
 		c.form()
 		follower, term := c.others(c.leader(""))[0].tier.elections, c.maxTerm()
 		// Without other voters, the pre-vote has a quorum immediately.
-		elected, err := follower.runPreVote(t.Context(), epoch{term: term}, nil, "no leader")
+		err := follower.runPreVote(t.Context(), epoch{term: term}, nil, "no leader")
 		synctest.Wait()
-		if got := c.maxTerm(); elected || got != term {
-			t.Errorf("runPreVote = %v, %v in term %d; want false in term %d",
-				elected, err, got, term)
+		if got := c.maxTerm(); err == nil || got != term {
+			t.Errorf("runPreVote = %v in term %d; want an error in term %d", err, got, term)
 		}
 	})
 }

@@ -10,15 +10,16 @@ import (
 	"github.com/strata-coord/strata/internal/wire"
 )
 
-// A leader probe carries the follower's diskSpace, the value true, and its memory cap in bytes. The
-// response starts with the term in which the receiver leads, or 0, in 8 bytes. It continues with
+// A leader probe carries the follower's diskSpace, the value true, its memory cap in bytes and a
+// followerReport. The response starts with the term in which the receiver leads, or 0, in 8 bytes. It continues with
 // resourcesMarker, the reason why writes are rejected for lack of disk space, and the member and
 // size of the lowest memory cap. compatprobe.go describes the format of release 0.3.0.
 const resourcesMarker = 0
 
 // encodeProbe returns the body of a leader probe.
 func (el *elections) encodeProbe() []byte {
-	b, err := wire.Marshal(new(el.space.report()), true, el.memory.budget.Own().Bytes)
+	b, err := wire.Marshal(new(el.space.report()), true, el.memory.budget.Own().Bytes,
+		new(el.ownReport()))
 	if err != nil { // encoding these values cannot fail
 		return nil
 	}
@@ -31,12 +32,14 @@ func (el *elections) handleProbe(body []byte) ([]byte, error) {
 		space    diskSpace
 		knowsCap bool
 		capBytes int64
+		report   followerReport
 	)
 	if len(body) > 0 {
-		if err := wire.Unmarshal(body, &space, &knowsCap, &capBytes); err != nil {
+		if err := wire.Unmarshal(body, &space, &knowsCap, &capBytes, &report); err != nil {
 			return nil, fmt.Errorf("malformed disk space report: %w", err)
 		}
 		el.space.handleReport(space)
+		el.followers.record(space.Member, report)
 		el.memory.handleReport(membudget.Cap{Member: space.Member, Bytes: capBytes})
 	}
 	var term uint64

@@ -47,6 +47,9 @@ func (e *engine) unfit() error {
 	if err := e.diverged(); err != nil {
 		return err
 	}
+	if at := e.resigned.Load(); at != nil && time.Since(*at) < e.cfg.stallTimeout() {
+		return errCannotCommit
+	}
 	return e.disk.Unfit()
 }
 

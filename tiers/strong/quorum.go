@@ -11,14 +11,14 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
-// callPeer sends an RPC to the named member. It fails after ten heartbeats, or when the given
+// callPeer sends an RPC to the named member. It fails after peerTimeout, or when the given
 // channel is closed to signal a leader change.
 func (e *engine) callPeer(
 	ctx context.Context, moved <-chan struct{}, name string, method byte, body []byte,
 ) ([]byte, error) {
 	replies := make(chan reply, 1)
 	e.peers.Get(name).Go(method, body, func(b []byte, err error) { replies <- reply{name, b, err} })
-	timeout := time.NewTimer(10 * e.cfg.Heartbeat)
+	timeout := time.NewTimer(e.peerTimeout())
 	defer timeout.Stop()
 	select {
 	case r := <-replies:
@@ -56,7 +56,7 @@ func (e *engine) callQuorum(
 	for _, v := range voters {
 		e.peers.Get(v).Go(method, body, func(b []byte, err error) { replies <- reply{v, b, err} })
 	}
-	timeout := time.NewTimer(10 * e.cfg.Heartbeat)
+	timeout := time.NewTimer(e.peerTimeout())
 	defer timeout.Stop()
 	var last error
 	for range voters {

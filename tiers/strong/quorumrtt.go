@@ -3,6 +3,8 @@ package strong
 import (
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 // quorumRTT estimates the round-trip time to a quorum as the shortest ReadIndex round in the last
@@ -16,7 +18,7 @@ type quorumRTT struct {
 func (n *quorumRTT) observe(begun, now time.Time) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if now.Sub(n.since) > rttWindow {
+	if now.Sub(n.since) > window.Length {
 		n.took, n.since = [2]time.Duration{0, n.took[0]}, now
 	}
 	if took := now.Sub(begun); n.took[0] == 0 || took < n.took[0] {

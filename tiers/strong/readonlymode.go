@@ -51,6 +51,7 @@ func newMode(e *engine, t *tree.Tree, p *placedReads, ended func()) *readOnlyMod
 // confirmed records that a ReadIndex round has confirmed a quorum and the given commit index.
 func (m *readOnlyMode) confirmed(index uint64) {
 	m.lag.confirmed.Store(index)
+	m.quorumConfirmed()
 	m.mu.Lock()
 	m.roundConfirmed = true
 	m.mu.Unlock()
@@ -138,10 +139,10 @@ func (m *readOnlyMode) run(ctx context.Context) {
 		confirmed := m.takeConfirmed()
 		lagging := m.lag.check(confirmed, m.disk.Unfit() != nil)
 		_, known := m.placed.fresh.age()
-		silent := s.tick(now, confirmed || !known)
-		if known && (lagging || silent >= m.cfg.ReadOnlyAfter) && m.begin(now.Add(-silent)) {
+		silent, limit := s.tick(now, confirmed || !known), m.extended(m.cfg.ReadOnlyAfter)
+		if known && (lagging || silent >= limit) && m.begin(now.Add(-silent)) {
 			msg := "entering read-only mode: cannot reach a quorum"
-			if silent < m.cfg.ReadOnlyAfter {
+			if silent < limit {
 				msg = "entering read-only mode: this member is lagging behind the quorum"
 			}
 			m.log.Warn(msg, "for", m.lag.staleness().Round(time.Millisecond),

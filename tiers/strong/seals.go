@@ -75,7 +75,7 @@ func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 		if !known {
 			return fmt.Errorf("%w: the write ID refers to member number %d, which does not exist", tiers.ErrBadArguments, id.Member)
 		}
-		callCtx, cancel := context.WithTimeout(ctx, 5*sl.cfg.Heartbeat)
+		callCtx, cancel := context.WithTimeout(ctx, sl.extended(5*sl.cfg.Heartbeat))
 		defer cancel()
 		b, err := sl.peers.Get(name).Call(callCtx, methodLastWrite, nil)
 		if err != nil || len(b) < 12 {

@@ -16,8 +16,13 @@ const (
 	// acknowledged. It must exceed the number of acknowledgements that the leader may defer.
 	forwardsInFlight = 2 * peernet.MaxDeferred
 	// resendTimeout is how long a forwarded transaction may remain unapplied before all pending
-	// transactions are resent. Duplicates are harmless, because the tree skips them.
+	// transactions are resent. The tree skips duplicates, but they load the network, so the timeout
+	// grows with the round trip, with the disk's latency and with each resend.
 	resendTimeout = time.Second
+	// largeBatch is the size in bytes from which forwarding a batch can take many round trips.
+	largeBatch = 64 << 10
+	// maxResendDoublings limits the growth of the timeout over consecutive resends.
+	maxResendDoublings = 3
 )
 
 // sender forwards the transactions in the outbox to the leader.
@@ -39,22 +44,33 @@ func (s *sender) run(ctx context.Context) {
 	// Reset the limit on batches in flight for each leader and term, so that a stalled leader
 	// cannot block forwarding to its successor.
 	var slots chan struct{}
+	uploads := new(atomic.Int32) // the large batches among them
 	var to epoch
 	var repeated time.Time // time of the last resend after a timeout
+	var doublings int
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.outbox.Wake():
 		case now := <-tick.C:
-			if now.Sub(repeated) > resendTimeout && s.outbox.Unheard(now, resendTimeout) {
+			timeout := s.extended(resendTimeout) + 2*min(s.disk.Activity().Slowest, s.cfg.DiskDeadline)
+			switch {
+			case !s.outbox.Unheard(now, timeout):
+				if now.Sub(repeated) > 2*timeout<<doublings {
+					doublings = 0
+				}
+			case uploads.Load() > 0: // the connection fails by itself if it makes no progress
 				repeated = now
+			case now.Sub(repeated) > timeout<<doublings:
+				repeated, doublings = now, min(doublings+1, maxResendDoublings)
 				s.outbox.Rewind()
 			}
 		}
 		from := s.self.origin()
 		if e := s.epoch(); e != to {
-			if to, slots = e, make(chan struct{}, forwardsInFlight); e.leader != "" {
+			to, slots, uploads = e, make(chan struct{}, forwardsInFlight), new(atomic.Int32)
+			if e.leader != "" {
 				s.restarts.Add(1)
 			}
 			s.outbox.Rewind()
@@ -86,10 +102,13 @@ func (s *sender) run(ctx context.Context) {
 			case <-ctx.Done():
 				return
 			}
-			sent, taken := to, slots
+			sent, taken, uploading := to, slots, uploads
+			large := int32(boolInt(size >= largeBatch))
+			uploading.Add(large)
 			body := tree.AppendBatch(make([]byte, 0, size+order.EncodingRoom), b)
 			s.peers.Bulk(to.leader).Go(methodForward, body, func(_ []byte, err error) {
 				<-taken
+				uploading.Add(-large)
 				// Ignore the error after a change of leader or term, which triggers a resend
 				// anyway.
 				if err != nil && s.epoch() == sent {

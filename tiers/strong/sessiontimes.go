@@ -227,7 +227,7 @@ func (s *sessionTimes) putBack(batch map[tiers.SessionID]time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, at := range batch {
-		if _, again := s.queued[id]; !again {
+		if at.After(s.queued[id]) && at.After(s.renewed[id]) {
 			s.queued[id] = at
 		}
 	}

@@ -31,6 +31,9 @@ type Status struct {
 	// RoundTrip is the longest round trip to the leader in the last 30 seconds.
 	Patience  time.Duration `json:"leader_patience_ns"`
 	RoundTrip time.Duration `json:"leader_round_trip_ns"`
+	// Slow names this member's slow disk or link. On the leader, it also names those of the
+	// followers, and the followers that lag.
+	Slow []string `json:"slow,omitempty"`
 	// Waiting counts the writes that this member has delayed or rejected because of overload.
 	Waiting Waiting `json:"waiting"`
 	// Checksum reports whether this member's replica matches those of the other members.
@@ -62,7 +65,8 @@ func (t *Tier) Status() Status {
 	if !t.isLeader() { // Raft keeps the value from the time when this member was a follower
 		s.LastContact = t.raft.LastContact()
 	}
-	s.Patience, s.RoundTrip = t.elections.detector.timings()
+	s.Patience, s.RoundTrip = t.detector.timings()
+	s.Slow = t.elections.slowness()
 	ts := t.tree.Stats()
 	s.Tree = treeStatus(ts)
 	s.Watches.Watchers, s.Watches.Paths, s.Watches.Watches = t.tree.Hub().Stats()

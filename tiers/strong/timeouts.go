@@ -28,7 +28,7 @@ func (to *timeouts) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			to.failOverdue(now.Add(-to.cfg.Patience))
+			to.failOverdue(now.Add(-to.extended(to.cfg.Patience)))
 		}
 	}
 }

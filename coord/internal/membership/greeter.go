@@ -149,7 +149,7 @@ func (g *Greeter) CallMember(
 // invite dials a member by name. If that member has no Raft state, the handshake makes it join this
 // cluster.
 func (g *Greeter) invite(ctx context.Context, name, addr string) error {
-	ctx, cancel := context.WithTimeout(ctx, peernet.DialTimeout)
+	ctx, cancel := peernet.WithDialTimeout(ctx, peernet.MaxRoundTrip)
 	defer cancel()
 	c, err := g.port.DialMember(ctx, peernet.Hello, name, addr)
 	if err != nil {

@@ -5,7 +5,6 @@ package peerrpc
 import (
 	"context"
 	"net"
-	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
 )
@@ -34,8 +33,8 @@ const (
 	MethodForwardWrite byte = 22 // the operation's next input, or empty at the end; empty
 )
 
-// Timeout limits Call and CallMember, including the dial.
-const Timeout = 2 * time.Second
+// Timeout limits Call and CallMember, including the dial. A slow link extends it.
+const Timeout = peernet.MaxRoundTrip
 
 // Call makes one call, on a new connection, to any peer at addr.
 func Call(
@@ -58,9 +57,9 @@ func CallMember(
 func dialAndCall(
 	ctx context.Context, method byte, body []byte, dial func(context.Context) (net.Conn, error),
 ) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, Timeout)
+	ctx, cancel := peernet.WithDialTimeout(ctx, Timeout)
 	defer cancel()
-	c := peernet.NewClient(dial)
+	c := peernet.NewClient(func(context.Context) (net.Conn, error) { return dial(ctx) })
 	defer c.Close()
 	return c.Call(ctx, method, body)
 }

@@ -83,3 +83,10 @@ func (m *Machine) PowerOn() {
 	m.mu.Unlock()
 	m.Net.Up(m.IP)
 }
+
+// Disk returns the simulated disk of the machine's member, or nil if it has not opened one.
+func (m *Machine) Disk() *simdisk.Disk {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.disk
+}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -240,7 +241,7 @@ var errSilent = errors.New("the member is not responding")
 
 // pingInterval is how long a client with outstanding requests waits for any frame before it pings
 // the member, and how long it then waits for the reply. monitor uses a shorter interval if a
-// session's timeout is below six seconds.
+// session's timeout is below six seconds, and a longer one on a slow link.
 const pingInterval = time.Second
 
 // monitor closes l if the member stops responding. Without outstanding requests it pings less
@@ -250,8 +251,12 @@ func (c *Client) monitor(l *protocol.Link) {
 	asked := false
 	for {
 		least := c.sessions.minTimeout()
+		interval := min(pingInterval, max(least/6, 50*time.Millisecond))
+		if asked {
+			interval = max(interval, min(2*time.Duration(l.RoundTrip.Load()), peernet.MaxRoundTrip))
+		}
 		select {
-		case <-time.After(min(pingInterval, max(least/6, 50*time.Millisecond))):
+		case <-time.After(interval):
 		case <-l.Done():
 			return
 		}
@@ -268,8 +273,9 @@ func (c *Client) monitor(l *protocol.Link) {
 			return
 		case waits || time.Since(since) > least/4:
 			asked = true
+			sent := time.Now()
 			c.rpc.start(&call{kind: protocol.KindPing, link: l, urgent: true,
-				done: func([]byte, error) {}})
+				done: func([]byte, error) { l.RoundTrip.Store(int64(time.Since(sent))) }})
 		}
 	}
 }

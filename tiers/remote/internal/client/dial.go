@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -20,7 +21,7 @@ import (
 const (
 	// dialStagger is the delay before the next address is dialed in parallel.
 	dialStagger = 150 * time.Millisecond
-	// dialTimeout limits one attempt, including the handshake.
+	// dialTimeout limits one attempt, including the handshake. A slow link extends it.
 	dialTimeout = 3 * time.Second
 )
 
@@ -164,7 +165,7 @@ var errUnused = errors.New("closed a spare connection because the agent connecte
 func (cn *connector) dial(
 	ctx context.Context, addr string, open func(context.Context, string) (net.Conn, error),
 ) dialResult {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := peernet.WithDialTimeout(ctx, dialTimeout)
 	defer cancel()
 	conn, err := open(ctx, addr)
 	if err != nil {
@@ -173,7 +174,9 @@ func (cn *connector) dial(
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	l := protocol.NewLink(conn, protocol.ClientBuffer)
 	l.Addr = addr
+	begun := time.Now()
 	w, err := handshake(l, protocol.Hello{Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly})
+	l.RoundTrip.Store(int64(time.Since(begun)))
 	if err == nil && !stop() {
 		err = ctxerr.Of(ctx)
 	}

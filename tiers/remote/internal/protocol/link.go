@@ -52,6 +52,8 @@ type Link struct {
 	Borrow     bool
 	MaxBody    int // longest body that Read returns; owned by the reading goroutine
 	framesRead atomic.Uint64
+	// RoundTrip is the duration of the handshake or of the latest ping. Only clients set it.
+	RoundTrip atomic.Int64
 
 	writing       sync.WaitGroup // counts running calls of write
 	writeDeadline time.Time      // owned by write

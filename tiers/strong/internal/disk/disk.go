@@ -6,6 +6,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 // Disk monitors all writes to a member's Raft log, stable store and snapshots. It is safe for
@@ -13,16 +15,17 @@ import (
 //
 // hashicorp/raft writes from its main loop without a timeout, but sends heartbeats from other
 // goroutines. A leader with a stalled disk would therefore stay leader indefinitely. Disk fails a
-// leader's log write that exceeds the deadline, which makes Raft step down, and the other members
-// elect a new leader at their next probe. Log cleans up after the abandoned write before the next
+// leader's log write that exceeds the deadline while the other voters are much faster. Raft then
+// steps down, and they elect a new leader. Log cleans up after the abandoned write before the next
 // one starts.
 //
 // All other writes may block until Close. A stalled follower does not delay the cluster, and no
-// member could replace a sole voter.
+// member could replace a sole voter. A write that is merely slow does not make the disk unhealthy:
+// it must have been abandoned, or have taken stallFactor deadlines.
 type Disk struct {
 	deadline            time.Duration
 	log                 *slog.Logger
-	isReplaceableLeader func() bool // another voter could take over; must not block
+	isReplaceableLeader func(stalled time.Duration) bool // see New
 	// closing is closed by Close. From then on, no write is awaited for longer than the deadline.
 	closing chan struct{}
 	once    sync.Once
@@ -38,8 +41,10 @@ type Disk struct {
 	spoiled chan struct{} // closed when damage is set
 	// failed is the error of the most recently finished write that affects the disk's health (see
 	// affectsHealth), or nil if it succeeded.
-	failed *Error
-	at     time.Time // when failed was set
+	failed  *Error
+	at      time.Time  // when failed was set
+	slowest window.Max // of the finished writes that affect the disk's health
+	voted   time.Time  // when the last write of the term or the vote finished
 }
 
 // Flight is a disk write in progress.
@@ -78,8 +83,8 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.Err }
 
 // New returns a Disk with the given write deadline. leads reports whether this member is the Raft
-// leader and another voter could take over. It must not block.
-func New(deadline time.Duration, log *slog.Logger, leads func() bool) *Disk {
+// leader and the other voters would do better than a write that has taken so long. It must not block.
+func New(deadline time.Duration, log *slog.Logger, leads func(stalled time.Duration) bool) *Disk {
 	return &Disk{
 		deadline: deadline, log: log, isReplaceableLeader: leads, closing: make(chan struct{}),
 		spoiled: make(chan struct{}), flights: make(map[*Flight]struct{}),
@@ -131,7 +136,7 @@ func (d *Disk) DoSized(operation string, size int, bounded bool, write func(f *F
 		select {
 		case <-d.closing:
 		default:
-			if !bounded || !d.hangs(f) || !d.isReplaceableLeader() {
+			if !bounded || !d.hangs(f) || !d.isReplaceableLeader(time.Since(f.begun)) {
 				timer.Reset(d.deadline / 4)
 				continue
 			}
@@ -192,6 +197,11 @@ func (d *Disk) finish(f *Flight, err error) {
 	if !f.affectsHealth() {
 		return
 	}
+	now := time.Now()
+	d.slowest.Observe(now.Sub(f.begun)-extraTime(int(f.size)), now)
+	if f.operation == OfVote {
+		d.voted = now
+	}
 	d.failed = nil
 	if err != nil && !errors.Is(err, errSkipped) {
 		d.failed, d.at = &Error{What: f.operation, Err: err}, time.Now()
@@ -202,6 +212,7 @@ func (d *Disk) finish(f *Flight, err error) {
 const (
 	OfLog      = "the log"
 	OfStable   = "the stable store"
+	OfVote     = "the term or vote in the stable store"
 	OfSnapshot = "a snapshot"
 	OfRoom     = "nothing" // a query of free space rather than a write
 	OfAll      = "the stores during shutdown"
@@ -259,8 +270,8 @@ func (d *Disk) Trouble() error {
 	now := time.Now()
 	var oldest *Flight
 	for f := range d.flights {
-		if f.affectsHealth() && now.Sub(f.begun) > d.limit(f) &&
-			(oldest == nil || f.begun.Before(oldest.begun)) {
+		stalled := f.state == abandoned || now.Sub(f.begun) > d.limit(f)+(stallFactor-1)*d.deadline
+		if f.affectsHealth() && stalled && (oldest == nil || f.begun.Before(oldest.begun)) {
 			oldest = f
 		}
 	}
@@ -273,14 +284,39 @@ func (d *Disk) Trouble() error {
 	return nil
 }
 
+// Activity describes the recent writes to the log and the stable store.
+type Activity struct {
+	Slowest time.Duration // the longest recent write, including those in progress
+	Writing bool          // a write to the log is in progress
+	Voted   time.Time     // when the term or the vote was last being written
+}
+
+// Activity returns the disk's current activity.
+func (d *Disk) Activity() Activity {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	a := Activity{Slowest: d.slowest.Get(now), Voted: d.voted}
+	for f := range d.flights {
+		if f.affectsHealth() {
+			a.Slowest = max(a.Slowest, now.Sub(f.begun))
+		}
+		a.Writing = a.Writing || f.operation == OfLog
+		if f.operation == OfVote {
+			a.Voted = now
+		}
+	}
+	return a
+}
+
 // Unfit returns an error if this member's disk is too unhealthy for it to become the leader. Unlike
-// Trouble, it disregards a failed write after four times the write deadline, because a follower may
+// Trouble, it disregards a failed write after twice the write deadline, because a follower may
 // have no further write with which to clear the error.
 func (d *Disk) Unfit() error {
 	err := d.Trouble()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if err != nil && errors.Is(err, d.failed) && time.Since(d.at) > 4*d.deadline {
+	if err != nil && errors.Is(err, d.failed) && time.Since(d.at) > 2*d.deadline {
 		return nil
 	}
 	return err
@@ -300,6 +336,8 @@ func (d *Disk) Spoiled() <-chan struct{} { return d.spoiled }
 func (d *Disk) Deadline() time.Duration { return d.deadline }
 
 const (
+	// stallFactor is the number of deadlines after which any write counts as stalled.
+	stallFactor = 5
 	// smallBytes is the write size up to which the deadline is not extended.
 	smallBytes = 1 << 20
 	// minDiskRate is the lowest supported disk throughput in bytes per second.

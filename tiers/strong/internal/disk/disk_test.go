@@ -36,7 +36,7 @@ func (l *brokenLog) StoreLogs(xs []*raft.Log) error {
 }
 
 func TestLogReopensAfterFailedWrite(t *testing.T) {
-	d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
+	d := New(time.Second, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false })
 	defer d.Close()
 	mem := raft.NewInmemStore()
 	broken := &brokenLog{LogStore: mem}
@@ -132,7 +132,7 @@ func (s *failingStable) SetUint64(key []byte, v uint64) error {
 // Raft panics if it cannot store its term, so that write must never return an error.
 func TestFailedTermWriteIsRetried(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
+		d := New(time.Second, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false })
 		inner := &failingStable{raft.NewInmemStore(), 20}
 		s := Stable{inner, d}
 		begun := time.Now()
@@ -166,7 +166,7 @@ func TestFailedTermWriteIsRetried(t *testing.T) {
 // entries remain, and must not block the entries that follow the snapshot.
 func TestLogContinuesAfterInstalledSnapshot(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		d := New(time.Second, slog.New(slog.DiscardHandler), func() bool { return false })
+		d := New(time.Second, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false })
 		store, _, snapshots := simdisk.New(1, time.Millisecond).Open()
 		l, err := NewLog(LogConfig{
 			Disk: d, Store: store, Snapshots: snapshots, Leads: func() bool { return false },
@@ -211,7 +211,7 @@ func TestLogContinuesAfterInstalledSnapshot(t *testing.T) {
 // Raft compacts from index 0 if the log was empty when it read the first index.
 func TestCompactingEmptyLogSucceeds(t *testing.T) {
 	l, err := NewLog(LogConfig{
-		Disk:  New(time.Minute, slog.New(slog.DiscardHandler), func() bool { return false }),
+		Disk:  New(time.Minute, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false }),
 		Store: raft.NewInmemStore(), Snapshots: raft.NewInmemSnapshotStore(),
 		Leads: func() bool { return false },
 	})

@@ -28,7 +28,7 @@ func (s Stable) Set(key, value []byte) error {
 	if string(key) == storage.VoteCandidateKey {
 		return s.setVote(value)
 	}
-	return s.write(func() error { return s.StableStore.Set(key, value) })
+	return s.write(string(key), func() error { return s.StableStore.Set(key, value) })
 }
 
 // SetUint64 implements raft.StableStore.
@@ -105,7 +105,7 @@ func (s Stable) setVote(candidate []byte) error {
 		return s.Disk.violated("Raft tried to vote for %q in term %d after a vote for %q in term %d",
 			candidate, term, previous, voteTerm)
 	}
-	if err := s.write(func() error {
+	if err := s.write(storage.VoteCandidateKey, func() error {
 		return s.StableStore.Set([]byte(storage.VoteCandidateKey), candidate)
 	}); err != nil {
 		return err
@@ -123,9 +123,13 @@ func (s Stable) getUint64(key string) (uint64, error) {
 }
 
 func (s Stable) setUint64(key string, value uint64) error {
-	return s.write(func() error { return s.StableStore.SetUint64([]byte(key), value) })
+	return s.write(key, func() error { return s.StableStore.SetUint64([]byte(key), value) })
 }
 
-func (s Stable) write(f func() error) error {
-	return s.Disk.Do(OfStable, false, func(*Flight) error { return f() })
+func (s Stable) write(key string, f func() error) error {
+	target := OfStable
+	if key == storage.TermKey || key == storage.VoteTermKey || key == storage.VoteCandidateKey {
+		target = OfVote
+	}
+	return s.Disk.Do(target, false, func(*Flight) error { return f() })
 }

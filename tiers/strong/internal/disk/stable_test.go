@@ -18,7 +18,7 @@ import (
 )
 
 func newDisk(leads bool) *Disk {
-	return New(time.Second, slog.New(slog.DiscardHandler), func() bool { return leads })
+	return New(time.Second, slog.New(slog.DiscardHandler), func(time.Duration) bool { return leads })
 }
 
 // hookedStable calls before ahead of each write, and fails the write if it returns an error.

@@ -11,15 +11,18 @@ import (
 const EncodingRoom = 128
 
 const (
-	// smallBytes is the request size up to which timeouts are not extended.
+	// smallBytes is the request size up to which timeouts allow for lossyNetworkRate.
 	smallBytes = 1 << 20
+	// lossyNetworkRate is what TCP achieves, in bytes per second, at 80 ms with 1% packet loss.
+	lossyNetworkRate = 128 << 10
 	// minNetworkRate is the lowest supported network throughput in bytes per second.
 	minNetworkRate = 1 << 20
 )
 
 // Longer returns the additional time allowed for replicating a request of size bytes.
 func Longer(size int) time.Duration {
-	return time.Duration(max(0, size-smallBytes)) * time.Second / minNetworkRate
+	return time.Duration(min(size, smallBytes)/lossyNetworkRate)*time.Second +
+		time.Duration(max(0, size-smallBytes))*time.Second/minNetworkRate
 }
 
 // Size estimates the encoded size of txn in bytes.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -16,23 +17,67 @@ import (
 // ones.
 type streams struct {
 	net.Listener
-	port      *peernet.Port
-	advertise string
-	conns     peernet.Conns
+	port        *peernet.Port
+	advertise   string
+	dialing     context.Context // canceled by stopDialing, so that no dial delays a shutdown
+	stopDialing context.CancelFunc
+	conns       peernet.Conns
+	received    atomic.Pointer[time.Time] // when bulk data last arrived, or nil
 }
 
-func (s *streams) Accept() (net.Conn, error) { return s.conns.Add(s.Listener.Accept()) }
+func (s *streams) Accept() (net.Conn, error) {
+	c, err := s.conns.Add(s.Listener.Accept())
+	if err != nil {
+		return nil, err
+	}
+	return inbound{c, s}, nil
+}
+
+// minBulkRead is the size in bytes from which a read is part of a transfer. Heartbeats are smaller,
+// and a full packet is larger.
+const minBulkRead = 1000
+
+// inbound is an accepted connection that records the progress of transfers.
+type inbound struct {
+	net.Conn
+	streams *streams
+}
+
+func (c inbound) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n >= minBulkRead {
+		c.streams.received.Store(new(time.Now()))
+	}
+	return n, err
+}
+
+// Receiving reports whether part of a large entry or of a snapshot has arrived within the period.
+func (t *Transport) Receiving(period time.Duration) bool {
+	at := t.streams.received.Load()
+	return at != nil && time.Since(*at) < period
+}
+
+// Connect puts a connection to a member into the pool, so that a vote request need not wait for the
+// handshakes. It sends a request that Raft ignores because its term is 0.
+func (t *Transport) Connect(id raft.ServerID, addr raft.ServerAddress) {
+	req := &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
+	}
+	_ = retryOnStaleConn(func() error { // after a failure, the vote request dials again
+		return t.NetworkTransport.AppendEntries(id, t.target(id, addr), req,
+			new(raft.AppendEntriesResponse))
+	})
+}
 
 func (s *streams) Close() error {
+	s.stopDialing()
 	err := s.Listener.Close()
 	s.conns.CloseAll()
 	return err
 }
 
 func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	// Use a short timeout. A dial that started during a partition is slow to notice that the
-	// network has recovered, so a new attempt succeeds sooner.
-	ctx, cancel := context.WithTimeout(context.Background(), min(timeout, peernet.DialTimeout))
+	ctx, cancel := peernet.WithDialTimeout(s.dialing, min(timeout, peernet.MaxRoundTrip))
 	defer cancel()
 	name, addr := splitAddress(address)
 	if name == "" {

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -96,6 +97,7 @@ var _ raft.Transport = (*Transport)(nil)
 // New returns a Transport that listens on c.Port. The caller must call Close.
 func New(c Config) *Transport {
 	s := &streams{Listener: c.Port.Listener(peernet.Raft), port: c.Port, advertise: c.Advertise}
+	s.dialing, s.stopDialing = context.WithCancel(context.Background())
 	rc := &raft.NetworkTransportConfig{
 		Stream: s, MaxPool: maxPooledConns, Timeout: messageTimeout, Logger: c.Logger,
 	}
@@ -176,7 +178,10 @@ func retryOnStaleConn(call func() error) error {
 }
 
 // Disconnect closes all connections, so that Raft's shutdown does not wait for RPCs in progress.
-func (t *Transport) Disconnect() { t.streams.conns.CloseAll() }
+func (t *Transport) Disconnect() {
+	t.streams.stopDialing()
+	t.streams.conns.CloseAll()
+}
 
 // Close shuts the transport down and waits for its goroutines to exit.
 func (t *Transport) Close() error {

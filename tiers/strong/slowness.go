@@ -1,0 +1,177 @@
+package strong
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/sys/align"
+)
+
+// fasterFactor is how many times faster the other voters' disks must be to replace a leader.
+const fasterFactor = 3
+
+// slowThreshold is the duration from which the status reports a write or a round trip as slow.
+const slowThreshold = 500 * time.Millisecond
+
+var errCannotCommit = errors.New("this member could not commit entries while it was the leader")
+
+// followerReport is what a follower's probe says about its speed. It lets the leader distinguish
+// its own failure from slowness that would affect any leader. Release 0.4.0 sends none, and so counts
+// as fast and busy.
+type followerReport struct {
+	_msgpack     struct{} `msgpack:",as_array"`
+	SlowestWrite time.Duration
+	RoundTrip    time.Duration
+	Idle         bool // the follower is neither receiving nor storing entries
+	Lagging      bool
+}
+
+// followerReports holds the latest report of each follower. It is safe for concurrent use.
+type followerReports struct {
+	mu     sync.Mutex
+	byName map[string]receivedReport // guarded by mu
+
+	// quorumRTT is the round trip to a quorum according to the reports, or 0 on a follower.
+	quorumRTT atomic.Int64
+}
+
+type receivedReport struct {
+	followerReport
+	at time.Time
+}
+
+func (f *followerReports) record(name string, r followerReport) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.byName == nil {
+		f.byName = make(map[string]receivedReport)
+	}
+	f.byName[name] = receivedReport{r, time.Now()}
+}
+
+// recent returns the reports that are at most maxAge old, and discards the others.
+func (f *followerReports) recent(maxAge time.Duration) map[string]receivedReport {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.byName, func(_ string, r receivedReport) bool { return time.Since(r.at) > maxAge })
+	return maps.Clone(f.byName)
+}
+
+// voterReports returns the reports of the other voters that are in contact, and the size of a quorum.
+func (e *engine) voterReports() (reports []followerReport, quorum int) {
+	recent := e.followers.recent(e.cfg.MaxHeartbeat)
+	others, self := e.voters()
+	for _, name := range others {
+		if r, ok := recent[name]; ok {
+			reports = append(reports, r.followerReport)
+		}
+	}
+	return reports, (len(others)+boolInt(self))/2 + 1
+}
+
+// isReplaceableLeader reports whether this member leads, and a quorum of other voters has disks that
+// are much faster than its stalled write. It may be called before Raft starts.
+func (e *engine) isReplaceableLeader(stalled time.Duration) bool {
+	if !e.isLeader() {
+		return false
+	}
+	reports, quorum := e.voterReports()
+	if stalled >= e.cfg.stallTimeout() && quorum > 1 {
+		return true // Raft is blocked, and cannot even notice that it has been deposed
+	}
+	for _, r := range reports {
+		quorum -= boolInt(fasterFactor*r.SlowestWrite <= stalled)
+	}
+	return quorum <= 0
+}
+
+// extended adds to a timeout what a ReadIndex round takes on the current network: up to three round
+// trips. An unreachable peer yields no new measurement, so a partition does not extend it.
+func (e *engine) extended(timeout time.Duration) time.Duration {
+	rtt := max(e.detector.roundTrip(), time.Duration(e.followers.quorumRTT.Load()))
+	return timeout + 3*min(rtt, e.cfg.MaxHeartbeat)
+}
+
+// peerTimeout is how long a small request to other members may take.
+func (e *engine) peerTimeout() time.Duration { return e.extended(10 * e.cfg.Heartbeat) }
+
+// monitorCommits makes a leader step down that is in contact with the voters, but cannot get its
+// entries to them, as when large packets are lost. It runs until ctx is canceled.
+//
+// A slow transfer or disk shows as a busy follower, and is no reason for an election. The leader has
+// the longest log, so it must stay out of the next election; see unfit.
+func (el *elections) monitorCommits(ctx context.Context) {
+	tick := align.NewTicker(el.cfg.Heartbeat)
+	defer tick.Stop()
+	var committed uint64
+	var stalled time.Duration // counts ticks, so that a pause of this process does not count
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		term, previous := el.raft.CurrentTerm(), committed
+		if !el.isLeader() {
+			el.followers.quorumRTT.Store(0)
+			stalled = 0
+			continue
+		}
+		reports, quorum := el.voterReports()
+		slices.SortFunc(reports, func(a, b followerReport) int { return cmp.Compare(a.RoundTrip, b.RoundTrip) })
+		if quorum > 1 && len(reports) >= quorum-1 {
+			el.followers.quorumRTT.Store(int64(reports[quorum-2].RoundTrip))
+		}
+		idle := slices.DeleteFunc(reports, func(r followerReport) bool { return !r.Idle })
+		committed = el.raft.CommitIndex()
+		if committed != previous || committed >= el.raft.LastIndex() || len(idle) < quorum ||
+			el.disk.Activity().Writing {
+			stalled = 0
+			continue
+		}
+		stalled += el.cfg.Heartbeat
+		if stalled >= el.extended(el.cfg.stallTimeout()) {
+			el.log.Error("stepping down: the voters respond, but do not receive this leader's log entries; check the network's MTU",
+				"for", stalled)
+			el.resigned.Store(new(time.Now()))
+			_ = el.becomeFollower(ctx, term) // fails only during the shutdown
+		}
+	}
+}
+
+// ownReport describes this member's speed.
+func (el *elections) ownReport() followerReport {
+	disk := el.disk.Activity()
+	return followerReport{
+		SlowestWrite: disk.Slowest, RoundTrip: el.detector.roundTrip(), Lagging: el.lag.lagging.Load(),
+		Idle: !disk.Writing && !el.transport.Receiving(el.cfg.Heartbeat),
+	}
+}
+
+// slowness names this member's slow disk or link and, on the leader, those of the followers.
+func (el *elections) slowness() (notices []string) {
+	reports := map[string]receivedReport{el.cfg.Name: {followerReport: el.ownReport()}}
+	maps.Copy(reports, el.followers.recent(el.cfg.MaxHeartbeat))
+	for _, name := range slices.Sorted(maps.Keys(reports)) {
+		r := reports[name]
+		if r.SlowestWrite >= slowThreshold {
+			notices = append(notices, fmt.Sprintf("the disk of member %s is slow: a recent write took %v",
+				name, r.SlowestWrite.Round(time.Millisecond)))
+		}
+		if r.RoundTrip >= slowThreshold {
+			notices = append(notices, fmt.Sprintf("the link from member %s to the leader is slow: a round trip takes %v",
+				name, r.RoundTrip.Round(time.Millisecond)))
+		}
+		if r.Lagging && name != el.cfg.Name {
+			notices = append(notices, fmt.Sprintf("member %s is lagging behind the leader: check its disk and network", name))
+		}
+	}
+	return notices
+}
