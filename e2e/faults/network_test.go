@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/strata-coord/strata/e2e/faults/internal/netns"
+	"github.com/strata-coord/strata/internal/testkit/netns"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/strata-coord/strata/e2e/faults/internal/netns"
+	"github.com/strata-coord/strata/internal/testkit/netns"
 )
 
 type topology string

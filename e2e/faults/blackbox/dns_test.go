@@ -9,7 +9,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/strata-coord/strata/e2e/faults/internal/netns"
+	"github.com/strata-coord/strata/internal/testkit/netns"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/strata-coord/strata/e2e/faults/internal/netns"
+	"github.com/strata-coord/strata/internal/testkit/netns"
 )
 
 // nemesis injects one fault. Its primitives log each step to the schedule.

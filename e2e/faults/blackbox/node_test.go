@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/e2e/faults/internal/netns"
+	"github.com/strata-coord/strata/internal/testkit/netns"
 )
 
 const shutdownTimeout = time.Minute

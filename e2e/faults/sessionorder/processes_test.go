@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/e2e/faults/internal/netns"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/netns"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
 

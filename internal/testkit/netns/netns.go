@@ -1,4 +1,4 @@
-//go:build foreign
+//go:build linux
 
 // Package netns builds isolated test networks. Each host is a Linux network namespace attached to
 // a private bridge, with no route to the machine or beyond. It requires root and iproute2; Block
