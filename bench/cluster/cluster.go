@@ -27,13 +27,19 @@ type Kind struct {
 	command func(c *Cluster, i int, dir string) (*exec.Cmd, error)
 	// state reports whether member i serves clients, and whether it is the leader.
 	state func(ctx context.Context, c *Cluster, i int) (serves, leads bool)
+	// term returns the election term of member i.
+	term func(ctx context.Context, c *Cluster, i int) (int, error)
+	// hosts has the host of each member. If it is nil, all members use loopback.
+	hosts []Host
+	// tick replaces the default tick of Strata and ZooKeeper, unless it is 0.
+	tick time.Duration
 	// certs enables TLS if it is not empty.
 	certs Certificates
 	// roundTrip is the latency that proxies add between members.
 	roundTrip time.Duration
 }
 
-// Cluster is a set of server processes of one Kind on loopback. It is not safe for concurrent use.
+// Cluster is a set of server processes of one Kind. It is not safe for concurrent use.
 type Cluster struct {
 	kind    Kind
 	dir     string // holds one directory per member; Stop removes it
@@ -56,7 +62,7 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, err
 	}
-	for p := port; p < port+n*portsPerMember; p++ {
+	for p := port; k.hosts == nil && p < port+n*portsPerMember; p++ {
 		l, err := net.Listen("tcp", c.host(p))
 		if err != nil {
 			return nil, fmt.Errorf("port %d is in use; choose another range with -port: %w", p, err)
@@ -80,7 +86,12 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 func (c *Cluster) host(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
 
 // addr returns the address of member i for a use such as portClients.
-func (c *Cluster) addr(i, use int) string { return c.host(c.portOf(i, use)) }
+func (c *Cluster) addr(i, use int) string {
+	if c.kind.hosts != nil {
+		return net.JoinHostPort(c.kind.hosts[i].Addr(), strconv.Itoa(c.portOf(i, use)))
+	}
+	return c.host(c.portOf(i, use))
+}
 
 // peerAddr returns the address at which other members reach a port of member i.
 func (c *Cluster) peerAddr(i, use int) string {
@@ -125,7 +136,11 @@ func (c *Cluster) run(i int) error {
 	}
 	// A separate process group keeps Ctrl-C from reaching the servers, which Stop kills.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	p, err := process.Start(cmd, process.Options{Name: c.kind.Name, LogFile: filepath.Join(dir, "log")})
+	start := process.Start
+	if c.kind.hosts != nil {
+		start = c.kind.hosts[i].Start
+	}
+	p, err := start(cmd, process.Options{Name: c.kind.Name, LogFile: filepath.Join(dir, "log")})
 	if err == nil {
 		c.members[i] = p
 	}
@@ -242,6 +257,9 @@ func (c *Cluster) Kill(i int) { c.members[i].Kill() }
 
 // Pause sends SIGSTOP to member i, which keeps its connections open but stops responding.
 func (c *Cluster) Pause(i int) error { return c.members[i].Signal(syscall.SIGSTOP) }
+
+// Resume reverts Pause.
+func (c *Cluster) Resume(i int) error { return c.members[i].Signal(syscall.SIGCONT) }
 
 // Restart starts member i again with its existing data. Use Wait to wait until it is ready.
 func (c *Cluster) Restart(i int) error { return c.run(i) }

@@ -1,14 +1,12 @@
 package cluster
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -25,6 +23,13 @@ const (
 	portElection // used only by ZooKeeper
 	portTLSClients
 )
+
+// WithTick returns a Kind whose tick, the unit of session timeouts, is d. If d is 0, the default
+// applies. etcd ignores it.
+func (k Kind) WithTick(d time.Duration) Kind {
+	k.tick = d
+	return k
+}
 
 // Strata runs members of the given binary with default settings and no admin listener.
 func Strata(binary string) Kind { return StrataWithAgents(binary, 0) }
@@ -53,6 +58,12 @@ func StrataWithAgents(binary string, members int) Kind {
 				args = append(args, "--join", strings.Join(join, ","), "--bootstrap-expect",
 					strconv.Itoa(n))
 			}
+			if c.kind.hosts != nil {
+				args = append(args, "--insecure-members", "--admin-listen", strataAdminAddr)
+			}
+			if c.kind.tick > 0 {
+				args = append(args, "--tick", c.kind.tick.String())
+			}
 			if c.kind.roundTrip > 0 {
 				args = append(args, "--advertise", c.peerAddr(i, portPeers))
 			}
@@ -62,6 +73,7 @@ func StrataWithAgents(binary string, members int) Kind {
 			return exec.Command(binary, args...), nil
 		},
 		state: srvr,
+		term:  strataTerm,
 	}
 }
 
@@ -83,8 +95,9 @@ func ZooKeeperWithObservers(jar string, heap, voters int) Kind {
 			if err != nil {
 				return nil, err
 			}
-			cfg := fmt.Sprintf("tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir=%s\nclientPort=%s\nclientPortAddress=%s\nmaxClientCnxns=0\nadmin.enableServer=false\n"+
-				"4lw.commands.whitelist=srvr\n", data, port, host)
+			tickTime := cmp.Or(c.kind.tick, 2*time.Second)
+			cfg := fmt.Sprintf("tickTime=%d\ninitLimit=%d\nsyncLimit=5\ndataDir=%s\nclientPort=%s\nclientPortAddress=%s\nmaxClientCnxns=0\nadmin.enableServer=false\n"+
+				"4lw.commands.whitelist=srvr\n", tickTime.Milliseconds(), 20*time.Second/tickTime, data, port, host)
 			if len(c.members) > 1 {
 				for k := range c.members {
 					role := "participant"
@@ -120,13 +133,15 @@ func ZooKeeperWithObservers(jar string, heap, voters int) Kind {
 				"-cp", classpath, "org.apache.zookeeper.server.quorum.QuorumPeerMain", filepath.Join(dir, "zoo.cfg")), nil
 		},
 		state: srvr,
+		term:  zookeeperEpoch,
 	}
 }
 
 // srvr queries the state of member i with the four-letter command "srvr".
 func srvr(ctx context.Context, c *Cluster, i int) (serves, leads bool) {
-	dialer := net.Dialer{Timeout: 300 * time.Millisecond}
-	nc, err := dialer.DialContext(ctx, "tcp", c.addr(i, portClients))
+	ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	nc, err := c.dial(ctx, i, c.addr(i, portClients))
 	if err != nil {
 		return false, false
 	}
@@ -173,24 +188,13 @@ func Etcd(binary string) Kind {
 			return exec.Command(binary, args...), nil
 		},
 		state: func(ctx context.Context, c *Cluster, i int) (serves, leads bool) {
-			ctx, cancel := context.WithTimeout(ctx, time.Second)
-			defer cancel()
-			q, err := http.NewRequestWithContext(ctx, http.MethodPost,
-				"http://"+c.addr(i, portClients)+"/v3/maintenance/status", bytes.NewReader([]byte("{}")))
-			if err != nil {
-				return false, false
-			}
-			r, err := http.DefaultClient.Do(q)
-			if err != nil {
-				return false, false
-			}
-			defer r.Body.Close()
-			b, err := io.ReadAll(r.Body)
+			b, err := etcdStatus(ctx, c, i)
 			if err != nil {
 				return false, false
 			}
 			return parseStatusReply(b)
 		},
+		term: etcdTerm,
 	}
 }
 
