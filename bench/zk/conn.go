@@ -1,6 +1,7 @@
 package zk
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -36,10 +37,11 @@ type Conn struct {
 
 // DialOptions holds the options of Dial.
 type DialOptions struct {
-	Source net.IP           // the local address; if nil, the system chooses one
-	Buffer int              // the initial read buffer size; the default is 4 KiB
-	Resume zkclient.Session // the session to resume; if zero, a new session is opened
-	TLS    *tls.Config      // if nil, the connection is plaintext
+	Source  net.IP           // the local address; if nil, the system chooses one
+	Buffer  int              // the initial read buffer size; the default is 4 KiB
+	Resume  zkclient.Session // the session to resume; if zero, a new session is opened
+	TLS     *tls.Config      // if nil, the connection is plaintext
+	Timeout time.Duration    // the session timeout to request; the default is 40 seconds
 }
 
 // Dial connects to a server and opens or resumes a session. It returns zkclient.ErrExpired if the
@@ -53,6 +55,11 @@ func Dial(ctx context.Context, addr string, opts DialOptions) (*Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return NewConn(ctx, nc, opts)
+}
+
+// NewConn is like Dial, but uses an established connection, which it closes on failure.
+func NewConn(ctx context.Context, nc net.Conn, opts DialOptions) (*Conn, error) {
 	if opts.TLS != nil {
 		nc = tls.Client(nc, opts.TLS)
 	}
@@ -61,7 +68,7 @@ func Dial(ctx context.Context, addr string, opts DialOptions) (*Conn, error) {
 	if opts.Buffer == 0 {
 		c.in = make([]byte, 4<<10)
 	}
-	err = c.handshake()
+	err := c.handshake(cmp.Or(opts.Timeout, sessionTimeout))
 	if !stop() {
 		err = context.Cause(ctx)
 	}
@@ -72,9 +79,9 @@ func Dial(ctx context.Context, addr string, opts DialOptions) (*Conn, error) {
 	return c, nil
 }
 
-func (c *Conn) handshake() error {
+func (c *Conn) handshake(timeout time.Duration) error {
 	r, err := zkclient.Handshake(c.nc, jute.ConnectRequest{
-		LastZxidSeen: c.id.Seen, Timeout: int32(sessionTimeout.Milliseconds()), SessionID: c.id.ID,
+		LastZxidSeen: c.id.Seen, Timeout: int32(timeout.Milliseconds()), SessionID: c.id.ID,
 		Password: c.id.Password, HasReadOnly: true,
 	})
 	if err != nil {
@@ -243,6 +250,24 @@ func (c *Conn) Sync(path string) error {
 	r, err := c.await(c.xid, nil)
 	if err == nil && r.Code != jute.CodeOK {
 		err = fmt.Errorf("sync: code %d", r.Code)
+	}
+	return err
+}
+
+// Ping sends a ping and waits for its reply. The session must have no watches, and no requests in
+// flight.
+func (c *Conn) Ping() error {
+	h := jute.RequestHeader{Xid: jute.XidPing, Op: jute.OpPing}
+	if _, err := c.nc.Write(zkclient.Frames(h.Append(nil))); err != nil {
+		return err
+	}
+	b, err := c.frame()
+	if err != nil {
+		return err
+	}
+	r, err := parseReply(b)
+	if err == nil && r.Code != jute.CodeOK {
+		err = fmt.Errorf("ping: code %d", r.Code)
 	}
 	return err
 }
