@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/bench/agents"
+	"github.com/strata-coord/strata/bench/availability"
 	"github.com/strata-coord/strata/bench/config"
 	"github.com/strata-coord/strata/bench/discovery"
 	"github.com/strata-coord/strata/bench/fair"
@@ -38,6 +39,7 @@ const usage = `Usage:
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
                                      overload, relays, shards or watchers
+  bench/run availability [flags]     apply faults to each system (about 5 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
 and runs with -only but without -update, print to standard output instead.
@@ -52,13 +54,17 @@ Flags:
   -limit TIME      skip workloads that would not finish within TIME (default 11m40s for the
                    first command, otherwise no limit)
   -port PORT       first of the 20 loopback ports that servers use (default 27000)
-`
+
+` + availability.Usage
 
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
 	"agents": agents.Run, "config": config.Run, "discovery": discovery.Run, "fair": fair.Run,
 	"gossip": gossip.Run, "overload": overload.Run, "relays": relays.Run, "shards": shards.Run,
 	"watchers": watchers.Run,
+	"availability": func(ctx context.Context, args []string, w io.Writer) error {
+		return availability.Run(ctx, args, describeMachine(), w)
+	},
 }
 
 func main() {

@@ -1,0 +1,83 @@
+package availability
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// measurement is the outcome of one trial. The page defines the values.
+type measurement struct {
+	Writes            count `json:"successful_writes"`
+	Reads             count `json:"successful_reads"`
+	PauseMillis       int64 `json:"pause_ms"`
+	RejoinMillis      int64 `json:"rejoin_ms,omitempty"`
+	Elections         int   `json:"elections"`
+	LostSessions      count `json:"lost_sessions"`
+	LostLocks         count `json:"lost_locks"`
+	LostRegistrations count `json:"lost_registrations"`
+	Recovered         bool  `json:"recovered"`
+	StallMillis       int64 `json:"stall_ms"` // see watchScheduler
+}
+
+// result is one line of a system's results file.
+type result struct {
+	Fault string `json:"fault"`
+	measurement
+	Failed   bool   `json:"failed,omitempty"` // the trial produced no measurement
+	Version  string `json:"version"`
+	Date     string `json:"date"`
+	Machine  string `json:"machine"`
+	Parallel int    `json:"parallel"`
+}
+
+func resultsFile(dir, system string) string {
+	return filepath.Join(dir, "availability", system+".jsonl")
+}
+
+// loadResults returns a system's stored results by the name of their fault.
+func loadResults(dir, system string) (map[string]result, error) {
+	file := resultsFile(dir, system)
+	data, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	results := make(map[string]result)
+	for line := range bytes.Lines(data) {
+		var r result
+		if err := json.Unmarshal(line, &r); err != nil {
+			return nil, fmt.Errorf("read %s: %w", file, err)
+		}
+		results[r.Fault] = r
+	}
+	return results, nil
+}
+
+// storeResult replaces one result of a system, and keeps those of the other faults.
+func storeResult(dir, system string, r result) error {
+	results, err := loadResults(dir, system)
+	if err != nil {
+		return err
+	}
+	results[r.Fault] = r
+	var data bytes.Buffer
+	for _, f := range faults {
+		if r, ok := results[f.name]; ok {
+			if err := json.NewEncoder(&data).Encode(r); err != nil {
+				return err
+			}
+		}
+	}
+	file := resultsFile(dir, system)
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	if err := os.WriteFile(file+".new", data.Bytes(), 0o644); err != nil {
+		return err
+	}
+	return os.Rename(file+".new", file)
+}
