@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -45,13 +46,14 @@ var _ eventual.Register = (*sessionRegistry)(nil)
 
 // Number returns this member's server ID and its incarnation, which increases with every restart.
 // It falls back to the ID saved on disk, so that sessions can be opened before the leader has
-// registered the restart.
+// registered the restart. A member that has reused an incarnation must open no more sessions, so ok
+// is then false.
 func (r replicated) Number() (member, incarnation uint32, ok bool) {
 	member, incarnation, ok = r.Tier.Number()
 	if !ok && r.affiliation != nil {
 		member, ok = r.affiliation.Number()
 	}
-	return member, incarnation, ok
+	return member, incarnation, ok && !errors.Is(r.DivergenceErr(), strong.ErrCorrupt)
 }
 
 func (r replicated) Key() []byte {

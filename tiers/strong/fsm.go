@@ -31,6 +31,7 @@ type fsm struct {
 	snapshotter   *snapshotter
 	metrics       *metrics
 	checksums     *checksums
+	reverts       *revertGuard
 	sequenceOf    func(n, last uint64, same bool) sequence
 
 	// These buffers are reused across log entries to avoid allocations.
@@ -126,6 +127,8 @@ func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
 		cause := fmt.Errorf("%w: log entry %d: %w", ErrCorrupt, l.Index, d.err)
 		f.disk.Spoil(cause, disk.StartEmpty)
 		return
+	case !f.reverts.admitsEntry(d.e):
+		return
 	}
 	f.announceCommit(l) // first, so that followers apply the entry in parallel
 	f.apply(l, d.e)
@@ -198,7 +201,9 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 	if s := e.TermStart; s != nil && s.Member == f.cfg.Name {
 		f.lead.started(l.Term)
 		f.metrics.leads()
-		f.outbox.Signal()
+		if f.leaderTerm() == l.Term { // a leader has caught up; see revertGuard
+			f.outbox.Resume()
+		}
 	}
 	f.cleaner.wakeIfPending()
 }

@@ -165,7 +165,11 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		}
 	}
 	if own := f.self.origin(); own.Member != 0 {
-		if inc, last := f.tree.Last(own.Member); inc == own.Incarnation {
+		inc, last := f.tree.Last(own.Member)
+		if !f.reverts.admits(tree.Origin{Member: own.Member, Incarnation: inc}, last) {
+			return nil // the snapshot itself is intact
+		}
+		if inc == own.Incarnation {
 			unknown, reads := f.outbox.SkipTo(last)
 			for _, p := range unknown {
 				p.Complete(

@@ -56,6 +56,9 @@ func Open(cfg Config) (*Tier, error) {
 	t.space = newSpace(t.engine, t.metrics, func() uint64 { return stateBytes(t.tree.Stats()) })
 	t.space.handover = t.Handover
 	t.outbox, t.queue = order.NewOutbox(), order.NewQueue()
+	if !fresh {
+		t.outbox.Hold() // see revertGuard
+	}
 	t.fresh = new(freshness)
 	t.tree.Hub().AwaitCatchUp(func() bool { return t.fresh.at.Load() != nil })
 	if t.memory, err = newMemoryMonitor(t); err != nil {
@@ -63,6 +66,7 @@ func Open(cfg Config) (*Tier, error) {
 	}
 	makeChecksums(t)
 	t.fresh.onFirst = func() {
+		t.outbox.Resume()
 		t.memory.budget.Loaded(membudget.Replicated)
 		t.checksums.wake.Set()
 	}
@@ -240,6 +244,9 @@ func startRaft(t *Tier) (err error) {
 		notifier: t.notifier, precheck: t.precheck, checksums: t.checksums,
 		restores: t.restores, cleaner: t.cleaner, snapshotter: t.snapshotter, metrics: t.metrics,
 		sequenceOf: t.sequenceOf, progress: applyProgress{begun: time.Now()},
+		reverts: &revertGuard{
+			engine: t.engine, self: t.self, outbox: t.outbox, stable: t.stores.Stable,
+		},
 	}
 	guarded := guardedSnapshots{snapshots, t.engine, t.checksums}
 	t.raft, err = raft.NewRaft(rc, t.fsm, t.raftLog, t.guard, guarded, t.transport)

@@ -29,7 +29,7 @@ var (
 // The quarantine is saved in the stable store, and ends only when the data directory is replaced.
 //
 // A member that halts for a violated Raft invariant cannot trust its replica either, and is
-// quarantined until it restarts.
+// quarantined until it restarts. So is a member that revertGuard halts.
 type quarantine struct {
 	t     *Tier
 	index atomic.Uint64 // log index at which the difference was found
@@ -39,7 +39,8 @@ type quarantine struct {
 
 // DivergenceErr returns nil unless this member is quarantined because its replica differs from that
 // of a majority of the voters, which persists across restarts, or because Raft attempted to violate
-// a safety invariant. The error wraps ErrUnavailable.
+// a safety invariant. The error wraps ErrUnavailable. A member whose data directory is an older
+// copy is quarantined too, with an error that also wraps ErrCorrupt.
 func (t *Tier) DivergenceErr() error { return t.diverged() }
 
 // unfit returns an error if this member must not become the leader.
@@ -89,7 +90,7 @@ func (q *quarantine) await(ctx context.Context, halted <-chan struct{}) bool {
 		t.work.Go(func() { q.save(ctx) }) // separately, because the disk may stall
 	case <-halted:
 		err := t.disk.Damage()
-		if !errors.Is(err, disk.ErrInvariant) {
+		if !errors.Is(err, disk.ErrInvariant) && !errors.Is(err, errReverted) {
 			return q.await(ctx, nil) // the replica is intact, and serves stale reads
 		}
 		q.index.Store(t.applied.load())

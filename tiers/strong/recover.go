@@ -77,8 +77,8 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 		return x.Remains, 0, nil
 	}
 	incarnation := left.Incarnation
-	if incarnation == 0 {
-		incarnation = x.lastIncarnation(a.Identity) + incarnationGap
+	if last := x.lastIncarnation(a.Identity); incarnation == 0 || incarnation < last {
+		incarnation = last + incarnationGap
 	}
 	incarnation += randomBelow(incarnationGap) // a copy of the directory may be recovered too
 	if err := resetCluster(x.tree, a); err != nil {

@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -87,9 +88,9 @@ func (s *Stores) close() error {
 	return errors.Join(errs...)
 }
 
-// begin checks that the log has not been truncated, and assigns the incarnation for this start.
+// begin checks that the stores have lost no data, and assigns the incarnation for this start.
 func (s *Stores) begin(dir string) error {
-	if err := s.checkLogLength(dir); err != nil {
+	if err := cmp.Or(s.checkReverted(dir), s.checkLogLength(dir)); err != nil {
 		return err
 	}
 	if s.Incarnation != 0 {

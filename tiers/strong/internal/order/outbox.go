@@ -21,7 +21,9 @@ const (
 // Outbox holds a member's pending transactions, numbered in submission order, and the reads that
 // are ordered between them. It is safe for concurrent use.
 type Outbox struct {
-	growth atomic.Int64 // see Growth
+	growth atomic.Int64  // see Growth
+	held   atomic.Bool   // see Hold
+	sent   atomic.Uint64 // highest number that Next has returned; written with mu held
 
 	mu   sync.Mutex
 	txns []Txn  // pending transactions, numbered consecutively; guarded by mu
@@ -83,6 +85,18 @@ func (o *Outbox) Wake() <-chan struct{} { return o.wake }
 func (o *Outbox) Signal() {
 	o.wake.Set()
 }
+
+// Hold keeps Next from returning transactions until Resume is called.
+func (o *Outbox) Hold() { o.held.Store(true) }
+
+// Resume undoes Hold.
+func (o *Outbox) Resume() {
+	o.held.Store(false)
+	o.Signal()
+}
+
+// WasSent reports whether Next has ever returned transaction number n.
+func (o *Outbox) WasSent(n uint64) bool { return n <= o.sent.Load() }
 
 // Add queues txn to be sent to the leader, and returns a handle for its result. The handle has no
 // write ID, with which to look up the outcome later, if the cluster has not assigned this member
@@ -214,7 +228,7 @@ func (o *Outbox) Rewind() {
 func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if len(o.txns) == 0 {
+	if len(o.txns) == 0 || o.held.Load() {
 		return nil, 0
 	}
 	i := int(o.cursor - o.txns[0].number)
@@ -245,6 +259,7 @@ func (o *Outbox) Next(from tree.Origin, now time.Time) (b *tree.Batch, size int)
 		}
 		o.cursor = t.number + 1
 	}
+	o.sent.Store(max(o.sent.Load(), o.cursor-1))
 	return b, size
 }
 

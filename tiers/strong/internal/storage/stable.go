@@ -22,6 +22,7 @@ var (
 	ReachKey       = []byte("strata/reach")       // an index that the log has reached, 8 bytes
 	JoinIndexKey   = []byte("strata/joinindex")   // log index at which the member joined, 8 bytes
 	DivergedKey    = []byte("strata/diverged")    // log index of a quarantine, 8 bytes
+	RevertedKey    = []byte("strata/reverted")    // set if the directory is an older copy, 1 byte
 	ConflictKey    = []byte("strata/conflict")    // names of the members in a checksum conflict, in msgpack
 	MemoryLimitKey = []byte("strata/memorylimit") // the last memory limit that was enforced, 8 bytes
 )
