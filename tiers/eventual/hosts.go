@@ -79,8 +79,9 @@ type membership struct {
 	byName   map[string]Member
 	self     crdt.Origin
 	started  time.Time
-	majority bool // most members that have not left are alive, or half including the first by name
-	rank     int  // this member's position, by name, among the live members
+	absent   string // the name of a member that is not alive, if any
+	majority bool   // most members that have not left are alive, or half including the first by name
+	rank     int    // this member's position, by name, among the live members
 }
 
 // membership returns the current membership snapshot, rebuilding it if gossip has reported a
@@ -95,6 +96,9 @@ func (t *Tier) membership() *membership {
 	all, alive, firstAlive := 0, 0, false
 	for _, m := range t.gossip.members() { // sorted by name
 		h.byName[m.Name] = m
+		if m.State != Alive {
+			h.absent = m.Name
+		}
 		if m.State != Left {
 			if all++; all == 1 {
 				firstAlive = m.State == Alive

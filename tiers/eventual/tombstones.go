@@ -18,7 +18,7 @@ const (
 	dropAfter = 2 * saveVectorEvery
 	// dropInterval is the interval between scans for tombstones to drop.
 	dropInterval = 15 * time.Second
-	// holdAll is the result of Tier.hold that retains every tombstone.
+	// holdAll is the result of Tier.hold that applies to znodes of any age.
 	holdAll = math.MaxUint64
 )
 
@@ -58,11 +58,12 @@ func (s *replicator) receipts(h *membership) (all []*receipt, ok bool) {
 // hold returns the hybrid clock value up to which a member that is out of reach may know of znodes,
 // and may have updated them without replicating that. No member drops the tombstones of znodes that
 // were created until then, because such an update would bring the znode back.
+//
+// Znodes of sessions that a quorum has ended are exempt. That decision is permanent, and hides their
+// records as a tombstone would; see hideIfEnded.
 func (t *Tier) hold(h *membership) uint64 {
-	for _, m := range h.byName {
-		if m.State != Alive {
-			return holdAll
-		}
+	if h.absent != "" {
+		return holdAll
 	}
 	evicted := t.evicted.Load()
 	if evicted+millisToClock(t.cfg.TombstoneAge.Milliseconds()) < t.clocks.at() {
@@ -82,7 +83,7 @@ func (t *Tier) recordEviction(m Member) {
 	t.evicted.Store(max(t.evicted.Load(), millisToClock(millis)))
 }
 
-// dropTombstones drops the tombstones that every member has and that serve no other purpose.
+// dropTombstones drops the tombstones that every live member has and that serve no other purpose.
 func (t *Tier) dropTombstones() {
 	if !t.cfg.DropTombstones() {
 		return
@@ -93,7 +94,7 @@ func (t *Tier) dropTombstones() {
 	for _, x := range receipts {
 		hold = max(hold, x.hold)
 	}
-	if !ok || hold == holdAll {
+	if !ok {
 		return
 	}
 	age := millisToClock(dropAfter.Milliseconds())
@@ -104,7 +105,8 @@ func (t *Tier) dropTombstones() {
 	defer v.mu.Unlock()
 	supportsLoss := v.supportsLoss()
 	v.records.Drop(v.shown, func(r *crdt.Record, at uint64) bool {
-		if at >= arrived || !r.Whole || hold > 0 && r.Created <= hold {
+		held := hold > 0 && r.Created <= hold && !t.sessionEnded(r.Owner())
+		if at >= arrived || !r.Whole || held {
 			return false
 		}
 		for _, x := range receipts {
