@@ -231,7 +231,10 @@ func applyCommands(t *tree.Tree, e *tree.Entry) {
 		t.Expire(e.At, e.Expire)
 	}
 	if len(e.Reap) > 0 {
-		t.Reap(e.At, e.Reap)
+		t.Reap(e.At, e.ReapAsOf, e.Reap)
+	}
+	if e.Rewind != 0 {
+		t.Rewind(e.Rewind)
 	}
 	if len(e.Standings) > 0 {
 		t.SetStandings(e.Standings)

@@ -113,7 +113,7 @@ func (e *engine) statusOf(ctx context.Context, name string) (*PeerStatus, error)
 		return nil, err
 	}
 	s := new(PeerStatus)
-	if err := wire.Unmarshal(b, s, &s.CertificateExpired, &s.Diverged); err != nil {
+	if err := wire.Unmarshal(b, s, &s.CertificateExpired, &s.Diverged, &s.clock); err != nil {
 		return nil, fmt.Errorf("member %s sent a malformed status response: %w", name, err)
 	}
 	return s, nil

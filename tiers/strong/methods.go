@@ -46,6 +46,9 @@ type PeerStatus struct {
 	// Diverged is set if the member is quarantined; see Tier.DivergenceErr. It travels as a third
 	// value. Disk is then set too, so that no release transfers leadership to the member.
 	Diverged bool `msgpack:"-"`
+	// clock is the member's wall-clock time in Unix milliseconds, or 0 up to release 0.4.0. It
+	// travels as a fourth value.
+	clock int64
 }
 
 // ackHandler adapts a function that returns no response body to a peernet.Handler.

@@ -66,6 +66,7 @@ func Open(cfg Config) (*Tier, error) {
 	}
 	makeChecksums(t)
 	t.fresh.onFirst = func() {
+		t.reaper.time.startZxid.Store(t.zxid.load())
 		t.outbox.Resume()
 		t.memory.budget.Loaded(membudget.Replicated)
 		t.checksums.wake.Set()
@@ -133,7 +134,7 @@ func makeSessions(t *Tier) {
 	t.heartbeats.relays.handover = t.HandoverTo
 	t.expiry = newExpiry(t.engine, t.tree, t.heartbeats.times)
 	t.observers = observe(t.tree, t.heartbeats.times)
-	t.reaper = &reaper{t.engine, t.tree}
+	t.reaper = &reaper{t.engine, t.tree, newTreeTime(t.engine, t.tree)}
 	t.cleaner = &sessionCleaner{
 		engine: t.engine, tree: t.tree, self: t.self, reaper: t.reaper, submit: t.submit,
 		wake: make(chan struct{}, 1),

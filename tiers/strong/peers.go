@@ -45,7 +45,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 
 func (t *Tier) handleStatus([]byte) ([]byte, error) {
 	s := t.peerStatus()
-	return wire.Marshal(s, s.CertificateExpired, s.Diverged)
+	return wire.Marshal(s, s.CertificateExpired, s.Diverged, t.cfg.Clock().UnixMilli())
 }
 
 func (t *Tier) peerStatus() *PeerStatus {

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
@@ -24,18 +26,25 @@ const (
 type reaper struct {
 	*engine
 	tree *tree.Tree
+	time *treeTime
 }
 
-// run scans for znodes to delete every Config.ReapInterval until ctx is canceled.
+// run scans for znodes to delete every Config.ReapInterval, and maintains r.time, until
+// ctx is canceled.
 func (r *reaper) run(ctx context.Context) {
 	tick := time.NewTicker(r.cfg.ReapInterval)
 	defer tick.Stop()
+	marks := align.NewTicker(markInterval)
+	defer marks.Stop()
 	var minute time.Time // start of the current rate limit window
 	left := 0            // deletions still allowed in that window
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-marks.C:
+			r.time.mark()
+			r.time.correct(ctx)
 		case now := <-tick.C:
 			if now.Sub(minute) >= time.Minute {
 				minute, left = now, reapedPerMinute
@@ -53,17 +62,38 @@ func (r *reaper) run(ctx context.Context) {
 // reapBatch proposes the deletion of a limited number of empty containers and expired TTL znodes,
 // and returns how many deletions were committed.
 func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
-	var due []tree.Reaping
-	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
-		var some []tree.Reaping
-		some, from = r.tree.Due(r.cfg.Clock().UnixMilli(), from)
-		due = append(due, r.withoutMountParents(some)...)
+	asOf, now, read := r.time.mark(), r.cfg.Clock(), time.Now()
+	trustWallClock, usedWallClock := true, false
+	expired := func(z tree.Lifetime) bool {
+		ok, byWallClock := r.time.expired(z, now.UnixMilli())
+		usedWallClock = usedWallClock || byWallClock
+		return ok && (trustWallClock || !byWallClock)
 	}
-	proposed, err := r.propose(ctx, due[:min(len(due), limit)])
+	due := r.scan(ctx, expired, limit)
+	if usedWallClock && !r.time.confirm(ctx, now, read) {
+		trustWallClock = false
+		due = r.scan(ctx, expired, limit)
+	}
+	if r.tree.Level() < tree.Level4 {
+		asOf = 0
+	}
+	proposed, err := r.propose(ctx, asOf, due)
 	if err != nil {
 		r.log.Debug("failed to commit the deletion of containers and TTL znodes", "err", err)
 	}
 	return proposed
+}
+
+// scan returns a limited number of empty containers and expired TTL znodes.
+func (r *reaper) scan(
+	ctx context.Context, expired func(tree.Lifetime) bool, limit int,
+) (due []tree.Reaping) {
+	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
+		var some []tree.Reaping
+		some, from = r.tree.Due(expired, from)
+		due = append(due, r.withoutMountParents(some)...)
+	}
+	return due[:min(len(due), limit)]
 }
 
 // reapImplicit deletes the empty implicit parents, and then their implicit ancestors that become
@@ -78,7 +108,7 @@ func (r *reaper) reapImplicit(ctx context.Context) {
 	}
 	for len(due) > 0 {
 		due = r.withoutMountParents(due)
-		n, err := r.propose(ctx, due)
+		n, err := r.propose(ctx, 0, due)
 		if err != nil {
 			r.log.Debug("failed to commit the deletion of implicit parents", "err", err)
 			return
@@ -98,15 +128,17 @@ func (r *reaper) withoutMountParents(due []tree.Reaping) []tree.Reaping {
 }
 
 // propose commits the deletion of the given znodes, in as many log entries as necessary, and
-// returns how many deletions were committed.
-func (r *reaper) propose(ctx context.Context, due []tree.Reaping) (proposed int, err error) {
+// returns how many deletions were committed. asOf is the entries' ReapAsOf.
+func (r *reaper) propose(
+	ctx context.Context, asOf tiers.Zxid, due []tree.Reaping,
+) (proposed int, err error) {
 	for len(due) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
 		n, size := 0, 0
 		for n < min(len(due), reapLimit) && (n == 0 || size+len(due[n].Path) < reapBytes) {
 			size += len(due[n].Path) + 16
 			n++
 		}
-		if err := r.commit(&tree.Entry{Reap: due[:n]}); err != nil {
+		if err := r.commit(&tree.Entry{Reap: due[:n], ReapAsOf: asOf}); err != nil {
 			return proposed, err
 		}
 		r.log.Debug("deleted unused or expired znodes", "candidates", n)

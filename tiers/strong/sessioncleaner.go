@@ -53,7 +53,7 @@ func (en *sessionCleaner) run(ctx context.Context) {
 			for _, path := range smallGroupsFirst(en.tree.Owned(id)) {
 				due = append(due, tree.Reaping{Path: path})
 			}
-			n, err := en.reaper.propose(ctx, due)
+			n, err := en.reaper.propose(ctx, 0, due)
 			en.log.Debug(
 				"deleted leftover ephemeral znodes of an ended session",
 				"session", id, "left", len(due)-n,

@@ -188,6 +188,20 @@ func (c creation) compare(other creation) int {
 	return cmp.Or(cmp.Compare(c.time, other.time), cmp.Compare(c.zxid, other.zxid))
 }
 
+// CreationTime returns the ctime of a znode that is created in dir at the time now. The records of
+// releases and rollouts are ordered by ctime, so a new one never predates another, even if the
+// tree's time was set back. From feature level 4, this is part of the replicated state machine.
+func CreationTime(state State, dir string, now int64) int64 {
+	if dir != releasesPath && dir != rolloutsPath {
+		return now
+	}
+	for name := range state.Children(dir) {
+		z, _ := state.Lookup(dir + "/" + name)
+		now = max(now, z.Stat.Ctime)
+	}
+	return now
+}
+
 // isExpired reports whether the znode at path is old enough to be pruned, which means that it is
 // not among the newest children of its parent. retained is how many children are kept.
 func (r *request) isExpired(path string, retained int) bool {

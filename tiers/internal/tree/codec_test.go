@@ -28,7 +28,7 @@ func fullEntry() *Entry {
 		Seal: []Sealing{{Write: tiers.WriteID{Member: 1 << 31, Incarnation: math.MaxUint32,
 			Number: 1 << 63}}, {Session: -1, Request: 1 << 63}},
 		Stage: &Stage{ID: [16]byte{7}, Step: 3, Data: []byte("chunks"), Last: true},
-		Level: NewestLevel, Settings: []byte("settings"), History: histories,
+		Level: NewestLevel, Settings: []byte("settings"), History: histories, ReapAsOf: 7, Rewind: 9,
 		Batches: []Batch{{Origin: testOrigin},
 			{Origin: Origin{1 << 31, math.MaxUint32}, First: 1 << 63, Txns: []tiers.Txn{{}, {
 				Session: -1, Request: 1 << 63, Caller: []tiers.Identity{alice, {}}, Note: "why",
@@ -198,7 +198,7 @@ func entryValue(e *Entry) any {
 		e.At, batches, []any{e.TermStart.Member}, []any{e.Register.Name, e.Register.Identity[:]}, e.Key,
 		expire, reap, uint64(1), standings, e.Config, seals,
 		[]any{e.Stage.ID[:], e.Stage.Step, e.Stage.Data, uint64(1)}, uint64(e.Level), e.Settings,
-		[]any{e.History.Room, rules},
+		[]any{e.History.Room, rules}, int64(e.ReapAsOf), e.Rewind,
 	}
 }
 

@@ -77,9 +77,9 @@ func TestCloseDefersDeletionOfManyEphemerals(t *testing.T) {
 		for _, path := range paths[:min(len(paths), maxEphemeralsPerEnd)] {
 			rs = append(rs, Reaping{Path: path})
 		}
-		d.Reap(9, append(rs, rs...))
+		d.Reap(9, 0, append(rs, rs...))
 		if x != nil {
-			x.Reap(9, rs)
+			x.Reap(9, 0, rs)
 		}
 	}
 	next(nil)

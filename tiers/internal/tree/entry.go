@@ -39,6 +39,9 @@ type Entry struct {
 	// Settings replaces the cluster settings; see Tree.Settings.
 	Settings []byte
 	History  *History // replaces the history rules; see Tree.SetHistory
+	// ReapAsOf is the zxid at which the leader found the TTL znodes in Reap expired; see Tree.Reap.
+	ReapAsOf tiers.Zxid
+	Rewind   int64 // sets the tree's time back to this value; see Tree.Rewind
 }
 
 // Batch holds consecutively numbered transactions that one incarnation of a member has submitted.
@@ -86,7 +89,9 @@ const (
 	stageField
 	levelField // this and the following fields require feature level 1
 	settingsField
-	historyField // the highest count
+	historyField
+	reapAsOfField // this and the following field require feature level 4
+	rewindField   // the highest count
 )
 
 // These are the minimum encoded sizes of array elements. The decoder rejects an array length that
@@ -144,6 +149,10 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	b = append(b, entryVersion, 0, 0, 0, 0)
 	fields := minFields
 	switch {
+	case e.Rewind != 0:
+		fields = rewindField
+	case e.ReapAsOf != 0:
+		fields = reapAsOfField
 	case e.History != nil:
 		fields = historyField
 	case len(e.Settings) > 0:
@@ -224,6 +233,12 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	}
 	if fields >= historyField {
 		b = appendHistory(b, e.History)
+	}
+	if fields >= reapAsOfField {
+		b = appendInt(b, int64(e.ReapAsOf))
+	}
+	if fields >= rewindField {
+		b = appendInt(b, e.Rewind)
 	}
 	return addChecksum(b, start)
 }
@@ -308,9 +323,9 @@ func (r *reader) entry(e *Entry) {
 	fields := r.array(1)
 	switch {
 	case r.err != nil:
-	case fields > historyField:
+	case fields > rewindField:
 		r.err = fmt.Errorf("%w: the log entry has %d fields, but this release supports %d",
-			ErrVersion, fields, historyField)
+			ErrVersion, fields, rewindField)
 		return
 	case fields < minFields:
 		r.fail("an encoded record has too few fields")
@@ -396,8 +411,14 @@ func (r *reader) entry(e *Entry) {
 			e.Settings = b
 		}
 	}
-	if fields >= historyField {
+	if fields >= historyField && !r.absent() {
 		e.History = r.history()
+	}
+	if fields >= reapAsOfField {
+		e.ReapAsOf = tiers.Zxid(r.int())
+	}
+	if fields >= rewindField {
+		e.Rewind = r.int()
 	}
 	if r.err == nil {
 		r.err = e.Level.known()

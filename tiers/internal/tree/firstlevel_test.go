@@ -49,9 +49,9 @@ func TestFirstLevelMatchesRelease010(t *testing.T) {
 				}
 			}
 			tr.Expire(at, silent)
-			due, _ := tr.Due(at+50, 0)
+			due, _ := tr.Due(tr.expiredAt(at+50), 0)
 			slices.SortFunc(due, func(a, b Reaping) int { return strings.Compare(a.Path, b.Path) })
-			tr.Reap(at+50, due)
+			tr.Reap(at+50, 0, due)
 			switch round {
 			case 4:
 				raw = snapshotOf(t, tr)

@@ -87,6 +87,9 @@ func ruleIn(rules []HistoryRule, path string) *HistoryRule {
 }
 
 func appendHistory(b []byte, h *History) []byte {
+	if h == nil {
+		return appendNil(b)
+	}
 	b = appendArray(appendInt(appendArray(b, 2), h.Room), len(h.Rules))
 	for _, r := range h.Rules {
 		b = appendInt(appendString(appendArray(b, 3), r.Prefix), int64(r.Versions))

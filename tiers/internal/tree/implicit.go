@@ -37,7 +37,7 @@ func (c *content) dropImplicit() {
 // EmptyImplicit returns some of the implicit parents that have no children. It is a paginated scan
 // like [Tree.Due].
 func (t *Tree) EmptyImplicit(from int) (due []Reaping, next int) {
-	return t.scanDue(&t.implicit, 0, from)
+	return t.scanDue(&t.implicit, byMtime(0), from)
 }
 
 // EmptyImplicitAbove returns the implicit parents that the given deletions have left without
@@ -51,7 +51,7 @@ func (t *Tree) EmptyImplicitAbove(deleted []Reaping) (due []Reaping) {
 		}
 		seen[path] = true
 		t.mu.RLock()
-		if z := t.znode(path); z != nil && z.implicit && z.due(0) {
+		if z := t.znode(path); z != nil && z.implicit && z.due(byMtime(0)) {
 			due = append(due, Reaping{path, z.czxid})
 		}
 		t.mu.RUnlock()

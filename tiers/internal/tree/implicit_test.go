@@ -53,7 +53,7 @@ func TestReapKeepsImplicitParentThatClientHasModified(t *testing.T) {
 			if listed := slices.Contains(emptyImplicitPaths(d.Tree), "/p"); listed == c.kept {
 				t.Errorf("/p is listed for deletion = %v, want %v", listed, !c.kept)
 			}
-			d.Reap(d.at, proposed)
+			d.Reap(d.at, 0, proposed)
 			if got := d.has("/p"); got != c.kept {
 				t.Errorf("/p exists = %v, want %v", got, c.kept)
 			}

@@ -25,8 +25,10 @@ const (
 	// It also derives ACLs (tiers.Op.Inherit) and authorizes changes to quotas.
 	// Implicit parents (tiers.Implicit) exist from this level.
 	Level3 Level = 3
+	// Level4 lets the leader rewind the tree's time, and expire TTL znodes regardless of that time.
+	Level4 Level = 4
 	// NewestLevel is the highest feature level that this release supports.
-	NewestLevel Level = 3
+	NewestLevel Level = 4
 )
 
 // Level returns the cluster's feature level. It takes no lock.

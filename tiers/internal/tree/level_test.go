@@ -68,11 +68,12 @@ func TestNewerFormatsReturnErrVersion(t *testing.T) {
 		t.Errorf("DecodeEntry of a raise to an unknown level = %v, want ErrVersion that names the level",
 			err)
 	}
-	full := AppendEntry(nil, &Entry{History: &History{}})
-	if full[headerSize] != 0x90|historyField {
-		t.Fatalf("entry starts with %x, want %x", full[headerSize], 0x90|historyField)
+	full := AppendEntry(nil, &Entry{Rewind: 1})
+	fields, ok := bytes.CutPrefix(full[headerSize:], appendArray(nil, rewindField))
+	if !ok {
+		t.Fatalf("entry = %x, want %d fields", full, rewindField)
 	}
-	more := append(appendArray(bytes.Clone(full[:headerSize]), historyField+1), full[headerSize+1:]...)
+	more := append(appendArray(bytes.Clone(full[:headerSize]), rewindField+1), fields...)
 	if _, err = DecodeEntry(addChecksum(appendNil(more), 0)); !errors.Is(err, ErrVersion) {
 		t.Errorf("DecodeEntry with an extra field = %v, want ErrVersion", err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
 // This file implements the operations on znodes. Each one performs its checks in ZooKeeper's order
@@ -88,6 +89,9 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 		data: op.Data, acl: a.acls.intern(c.list),
 		czxid: a.z, mzxid: a.z, pzxid: a.z, ctime: a.at, mtime: a.at,
 		implicit: a.createsImplicit(op),
+	}
+	if a.level >= Level4 {
+		z.ctime = control.CreationTime(controlState{a.content}, parentPath, a.at)
 	}
 	switch {
 	case op.Mode.IsEphemeral():

@@ -69,8 +69,8 @@ func TestQuotaStatsTrackUsage(t *testing.T) {
 	c := createWithPath("/qa/ttl", tiers.PersistentTTL)
 	c.TTL = time.Millisecond
 	d.must(0, c)
-	due, _ := d.Due(1<<40, 0)
-	d.Reap(1<<40, due)
+	due, _ := d.Due(d.expiredAt(1<<40), 0)
+	d.Reap(1<<40, 0, due)
 	want("count=3,bytes=14")
 	d.must(0, put("/qab", "not below"), put("/qa/yyy/z", ""))
 	want("count=4,bytes=14")

@@ -2,6 +2,7 @@ package tree
 
 import (
 	"slices"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -40,17 +41,32 @@ func (m *reapIndex) remove(path string) {
 
 func (k kind) reapable() bool { return k == container || k == expiring }
 
-// due reports whether the znode should be deleted automatically at the given time. It must have no
-// children, and be an implicit parent, a container that once had children, or a TTL znode whose
-// data is older than its TTL. The caller must hold Tree.mu at least for reading.
-func (z *state) due(at int64) bool {
+// Lifetime describes the last change to the data of a TTL znode, and the TTL that counts from it.
+type Lifetime struct {
+	Mzxid tiers.Zxid
+	Mtime int64
+	TTL   time.Duration
+}
+
+// ExpiredAt reports whether Mtime is more than the TTL before the given Unix milliseconds.
+func (l Lifetime) ExpiredAt(at int64) bool { return at-l.Mtime > l.TTL.Milliseconds() }
+
+// byMtime returns the rule that expires TTL znodes by their mtime at the given time.
+func byMtime(at int64) func(Lifetime) bool {
+	return func(l Lifetime) bool { return l.ExpiredAt(at) }
+}
+
+// due reports whether the znode should be deleted automatically. It must have no children, and be
+// an implicit parent, a container that once had children, or an expired TTL znode. The caller must
+// hold Tree.mu at least for reading.
+func (z *state) due(expired func(Lifetime) bool) bool {
 	switch {
 	case z.kids.len() > 0:
 		return false
 	case z.kind == container:
 		return z.creates != 0
 	case z.kind == expiring:
-		return at-z.mtime > z.ttl.Milliseconds()
+		return expired(Lifetime{z.mzxid, z.mtime, z.ttl})
 	}
 	return z.implicit
 }
@@ -59,22 +75,23 @@ func (z *state) due(at int64) bool {
 // fraction of a millisecond.
 const reapScan = 4096
 
-// Due returns some of the empty containers and expired TTL znodes that should be deleted at the
-// given time, in Unix milliseconds. It is a paginated scan: start with cursor 0, and pass each
+// Due returns some of the empty containers and expired TTL znodes that should be deleted. The
+// callback must not lock the tree. It is a paginated scan: start with cursor 0, and pass each
 // returned cursor until that is 0. Concurrent changes may hide a znode until the next scan.
-func (t *Tree) Due(at int64, from int) (due []Reaping, next int) {
-	return t.scanDue(&t.reapable, at, from)
+func (t *Tree) Due(expired func(Lifetime) bool, from int) (due []Reaping, next int) {
+	return t.scanDue(&t.reapable, expired, from)
 }
 
-func (t *Tree) scanDue(index *reapIndex, at int64, from int) (due []Reaping, next int) {
+func (t *Tree) scanDue(
+	index *reapIndex, expired func(Lifetime) bool, from int,
+) (due []Reaping, next int) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	at = max(at, t.at)
 	all := index.paths
 	from = min(from, len(all))
 	next = min(from+reapScan, len(all))
 	for _, path := range all[from:next] {
-		if z := t.znode(path); z.due(at) {
+		if z := t.znode(path); z.due(expired) {
 			due = append(due, Reaping{path, z.czxid})
 		}
 	}
@@ -85,12 +102,16 @@ func (t *Tree) scanDue(index *reapIndex, at int64, from int) (due []Reaping, nex
 }
 
 // Reap deletes the given containers, TTL znodes and implicit parents, each in its own commit, and
-// any leftover ephemeral znodes in one further commit. It checks each znode again at the entry's
-// timestamp, and skips those that are no longer due.
-func (t *Tree) Reap(at int64, rs []Reaping) {
+// any leftover ephemeral znodes in one further commit. It checks each znode again, and skips those
+// that are no longer due. A TTL znode is still due if its data has not changed after the zxid asOf.
+// Below feature level 4, or if asOf is 0, its mtime is compared with the tree's time instead.
+func (t *Tree) Reap(at int64, asOf tiers.Zxid, rs []Reaping) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	at = t.clock(at)
+	expired := byMtime(t.clock(at))
+	if t.level >= Level4 && asOf != 0 {
+		expired = func(l Lifetime) bool { return l.Mzxid <= asOf }
+	}
 	var left []string
 	for _, r := range rs {
 		if t.leftover(r.Path) {
@@ -98,7 +119,7 @@ func (t *Tree) Reap(at int64, rs []Reaping) {
 			continue
 		}
 		z := t.znode(r.Path)
-		if z == nil || z.czxid != r.Czxid || !z.due(at) {
+		if z == nil || z.czxid != r.Czxid || !z.due(expired) {
 			continue
 		}
 		t.changes.deleteZnode(r.Path, z, t.zxid+1)

@@ -20,7 +20,7 @@ func (d *driver) has(path string) bool {
 func (d *driver) dueAt(at int64) (paths []string) {
 	for from, more := 0, true; more; more = from != 0 {
 		var due []Reaping
-		due, from = d.Due(at, from)
+		due, from = d.Due(d.expiredAt(at), from)
 		for _, r := range due {
 			paths = append(paths, r.Path)
 		}
@@ -47,18 +47,18 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 	if got := d.dueAt(0); !slices.Equal(got, []string{"/used"}) {
 		t.Errorf("due after emptying a container = %v, want [/used]", got)
 	}
-	proposed, _ := d.Due(made+101, 0)
+	proposed, _ := d.Due(d.expiredAt(made+101), 0)
 
 	// Change the znodes in different ways between the proposal and its application.
 	d.must(0, createWithPath("/used/x", 0), createWithPath("/ttl/x", 0))
 	z := d.Zxid()
-	d.Reap(made+101, proposed)
+	d.Reap(made+101, 0, proposed)
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/ttl/x", Version: -1},
 		tiers.Op{Kind: tiers.OpDelete, Path: "/used/x", Version: -1})
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/ttl", Version: -1}) // restarts the TTL
-	d.Reap(d.at, proposed)
+	d.Reap(d.at, 0, proposed)
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/ttl", Version: -1}, ttl)
-	d.Reap(d.at+1000, []Reaping{proposed[slices.IndexFunc(proposed,
+	d.Reap(d.at+1000, 0, []Reaping{proposed[slices.IndexFunc(proposed,
 		func(r Reaping) bool { return r.Path == "/ttl" })], {"/plain", 1}, {"/", 0}, {"/none", 0}, {"", 0}})
 	if !d.has("/ttl") || d.has("/used") || !d.has("/c") || !d.has("/kept") || !d.has("/plain") {
 		t.Errorf("/ttl exists = %v, /used exists = %v; want only /used deleted",
@@ -70,10 +70,10 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 
 	// Reap uses the log's time, which never decreases.
 	d.at = made + 10_000
-	due, _ := d.Due(0, 0)
+	due, _ := d.Due(d.expiredAt(0), 0)
 	watcher := &eventLog{}
 	d.Hub().Add("/", tiers.ScopeRecursive, watcher)
-	d.Reap(0, due)
+	d.Reap(0, 0, due)
 	if want := fmt.Sprint("NodeDeleted /ttl ", d.Zxid()); d.has("/ttl") ||
 		!slices.Equal(watcher.events, []string{want}) {
 		t.Errorf("events = %v, want %s", watcher.events, want)
@@ -90,10 +90,10 @@ func TestReapableIndexTracksZnodes(t *testing.T) {
 		d.must(0, createWithPath(c, tiers.Container), createWithPath(c+"/x", 0),
 			tiers.Op{Kind: tiers.OpDelete, Path: c + "/x", Version: -1})
 	}
-	if due, next := d.Due(0, 0); len(due) != reapScan || next != reapScan {
+	if due, next := d.Due(d.expiredAt(0), 0); len(due) != reapScan || next != reapScan {
 		t.Errorf("Due(0, 0) = %d znodes, next %d; want %d for both", len(due), next, reapScan)
 	}
-	if due, next := d.Due(0, 1<<30); len(due) != 0 || next != 0 {
+	if due, next := d.Due(d.expiredAt(0), 1<<30); len(due) != 0 || next != 0 {
 		t.Errorf("Due beyond the end = %d znodes, next %d; want 0, 0", len(due), next)
 	}
 	if got := len(d.dueAt(0)); got != n {
@@ -146,7 +146,7 @@ func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
 			candidates[Reaping{path, z.stat.Czxid}] = true
 		}
 	}
-	due, next := tr.Due(at, 0)
+	due, next := tr.Due(tr.expiredAt(at), 0)
 	if next != 0 || len(due) != len(candidates) {
 		t.Fatalf("%s: Due = %v, want %v", when, due, candidates)
 	}
@@ -157,7 +157,7 @@ func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
 	}
 	watcher := &eventLog{}
 	watcher.arm(tr, m, nil)
-	tr.Reap(at, append(all, all...))
+	tr.Reap(at, 0, append(all, all...))
 	tr.Hub().Remove("", tiers.ScopeAny, watcher)
 	for _, r := range append(all, all...) {
 		if z, ok := m.znodes[r.Path]; ok && z.stat.Czxid == r.Czxid && z.due(m.at) {
@@ -172,4 +172,47 @@ func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
 	}
 	m.events = nil
 	return n
+}
+
+// expiredAt returns the rule that Reap applies at the given time if it has no zxid.
+func (t *Tree) expiredAt(at int64) func(Lifetime) bool { return byMtime(max(at, t.At())) }
+
+func TestReapAsOfSkipsRenewedZnode(t *testing.T) {
+	d := newDriver(t)
+	d.Raise(Level4)
+	for _, path := range []string{"/idle", "/renewed"} {
+		op := createWithPath(path, tiers.PersistentTTL)
+		op.TTL = time.Hour
+		d.must(0, op)
+	}
+	asOf := d.Zxid()
+	due, _ := d.Due(func(Lifetime) bool { return true }, 0)
+	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/renewed", Version: -1})
+	d.Reap(d.at, asOf, due)
+	if d.has("/idle") || !d.has("/renewed") {
+		t.Errorf("/idle exists = %t, /renewed exists = %t; want only /renewed",
+			d.has("/idle"), d.has("/renewed"))
+	}
+}
+
+func TestRewindKeepsOrderOfReleases(t *testing.T) {
+	const dir = tiers.OwnPath + "/releases"
+	d := newDriver(t)
+	d.at = 1 << 30
+	d.must(0, createWithPath(tiers.OwnPath, 0), createWithPath(dir, 0), createWithPath(dir+"/1", 0))
+	ahead := d.At()
+	d.Raise(Level4)
+	d.Rewind(1000)
+	r, err := d.Apply(1000, Origin{Member: 9, Incarnation: 1}, 1, &tiers.Txn{
+		Caller: []tiers.Identity{{Scheme: "super"}},
+		Ops:    []tiers.Op{createWithPath(dir+"/2", 0), createWithPath("/plain", 0)},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []int64{ahead, 1000} {
+		if x := r.Results[i]; x.Stat.Ctime != want {
+			t.Errorf("ctime of %s = %d, want %d", x.Path, x.Stat.Ctime, want)
+		}
+	}
 }

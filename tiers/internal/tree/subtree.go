@@ -45,5 +45,5 @@ func describeZnode(t *Tree, path string, at int64) (_ *Znode, names []string) {
 		names = z.kids.list()
 	}
 	return &Znode{Path: path, Data: z.data, ACL: z.acl.Entries, Stat: z.stat(),
-		Container: z.kind == container, TTL: z.ttl, Due: z.due(at)}, names
+		Container: z.kind == container, TTL: z.ttl, Due: z.due(byMtime(at))}, names
 }

@@ -212,8 +212,18 @@ func (c *content) stats() Stats {
 	}
 }
 
+// Rewind sets the tree's time back to the given Unix milliseconds, after a leader's clock was ahead.
+// It does nothing below feature level 4.
+func (t *Tree) Rewind(to int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.level >= Level4 && to > 0 {
+		t.at = min(t.at, to)
+	}
+}
+
 // clock advances the tree's time to the given timestamp from the leader, and returns the tree's
-// time. That time never decreases, even if a new leader's clock is behind.
+// time. Only Rewind decreases that time, even if a new leader's clock is behind.
 func (c *content) clock(at int64) int64 {
 	if at > c.at {
 		if c.pasts.all.size > 0 {
