@@ -124,6 +124,9 @@ func newCollector(d *monitor) *collector {
 	gauge(&c.memberOnly, "eventual_tombstones",
 		"Number of deletion records that this member retains for eventual routes.",
 		func(s *sample) float64 { return float64(s.EventualTombstones) })
+	gauge(&c.memberOnly, "gossip_udp_blocked_members",
+		"Number of members that respond over TCP, but whose UDP packets do not reach this member.",
+		func(s *sample) float64 { return float64(len(s.UDPBlocked)) })
 	gauge(&c.memberOnly, "eventual_kept", "Number of ephemeral znodes on eventual routes that are retained because their member is unreachable and no quorum can confirm that their sessions have expired.", func(s *sample) (n float64) {
 		for _, k := range s.EventualKept {
 			n += float64(k.Znodes)

@@ -37,6 +37,8 @@ type Status struct {
 	// Notices describe problems that keep this member from reaching others and that need an
 	// operator, such as a join address that belongs to a different cluster.
 	Notices []string `json:"notices,omitempty"`
+	// UDPBlocked names the members that respond over TCP, but whose UDP packets do not arrive.
+	UDPBlocked []string `json:"udp_blocked,omitempty"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
 	// which are guessable, are accepted unless it is empty.

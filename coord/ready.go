@@ -142,10 +142,19 @@ func (m *member) syncErr() error {
 	if m.strong.Level() > 0 && m.agreement.Provisional() { // level 0 commits no settings
 		return errors.New("waiting for the leader to commit the cluster's routes")
 	}
-	if !m.eventual.Complete() {
+	if !m.hasEventualData() {
 		return errors.New("fetching the znodes of eventual routes from the other members")
 	}
 	return nil
+}
+
+// hasEventualData reports whether the eventual tier has finished its initial sync. Gossip may have
+// found no member only because its first attempts were lost, so that does not suffice while Raft
+// reaches another voter.
+func (m *member) hasEventualData() bool {
+	otherVoter := func(s strong.Server) bool { return s.Voter && s.Name != m.cfg.Name }
+	return m.eventual.Synced() || m.eventual.Complete() &&
+		(m.quorumLost() || !slices.ContainsFunc(m.strong.Servers(), otherVoter))
 }
 
 func (m *member) discoveryErr() error {

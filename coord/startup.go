@@ -13,7 +13,7 @@ import (
 
 // This file implements apptier.Startup, which decides what the first calls after Open wait for.
 
-func (m *member) Started() bool { return m.caughtUp() && m.eventual.Complete() }
+func (m *member) Started() bool { return m.caughtUp() && m.hasEventualData() }
 
 // caughtUp reports whether the member has had the replicated tree and the routes since it started.
 func (m *member) caughtUp() bool {
@@ -24,7 +24,7 @@ func (m *member) caughtUp() bool {
 
 func (m *member) StartErr(c tiers.Contract, _ bool) error {
 	waits := c.ReplicatedZxids && !m.caughtUp() ||
-		c.Tier == TierEventual && !m.eventual.Complete() && !m.quorumLost()
+		c.Tier == TierEventual && !m.hasEventualData() && !m.quorumLost()
 	// Waiting does not resolve these errors, and the tiers report them.
 	if !waits || cmp.Or(m.removal.Err(), m.strong.DivergenceErr(), m.agreement.Err()) != nil {
 		return nil

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"fmt"
 	"strings"
 	"time"
 
@@ -33,6 +34,8 @@ type Status struct {
 	// Notices lists problems that need an operator and prevent this member from connecting to
 	// peers, such as a Join address that belongs to another cluster.
 	Notices []string `json:"notices,omitempty"`
+	// UDPBlocked names the members that respond over TCP, but whose UDP packets do not arrive.
+	UDPBlocked []string `json:"udp_blocked,omitempty"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
 	// which are guessable, are accepted unless it is empty.
@@ -146,10 +149,15 @@ func (m *member) status() Status {
 	age, known := m.strong.Freshness()
 	hosted, opened := m.sessions.Stats()
 	gossip := m.eventual.Stats()
+	notices, blocked := m.greeter.Notices.List(true), m.eventual.UDPBlocked()
+	if len(blocked) > 0 {
+		notices = append(notices, fmt.Sprintf("no UDP packets arrive from %s, although TCP works: allow UDP between the members' peer ports, or gossip may declare live members dead",
+			strings.Join(blocked, ", ")))
+	}
 	s := Status{
 		Member: m.cfg.Name, Role: m.cfg.Role, Address: m.cfg.Advertise, Ready: true,
 		ReadOnly: m.readOnly(), Lagging: r.Lagging, Disk: r.Disk, Checksum: &r.Checksum,
-		Notices:   m.greeter.Notices.List(true),
+		Notices: notices, UDPBlocked: blocked,
 		RaftState: strings.ToLower(r.State), Leader: r.Leader, LeaderAddress: leaderAddr,
 		Term:        r.Term,
 		CommitIndex: r.CommitIndex, AppliedIndex: r.Applied, Zxid: int64(r.Zxid), Staleness: age,

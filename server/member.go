@@ -107,7 +107,7 @@ func (v *memberBackend) status() admin.Status {
 	s.Agents, s.Sessions, s.Watches = n.Agents, n.Sessions.Hosted,
 		v.ownWatches.countClients(node)
 	s.Znodes, s.Ephemerals, s.DataBytes = n.Tree.Znodes, n.Tree.Ephemerals, n.Tree.DataBytes
-	s.EventualTombstones = n.Discovery.Tombstones
+	s.EventualTombstones, s.UDPBlocked = n.Discovery.Tombstones, n.UDPBlocked
 	s.VersionBytes, s.Writes = n.Tree.VersionBytes, admin.Writes(n.Writes)
 	if m := node.Memory(); m != (coord.MemoryStatus{}) {
 		s.MemoryBudget = new(admin.MemoryBudget(m))

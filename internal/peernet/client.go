@@ -27,6 +27,8 @@ type Client struct {
 	stop context.CancelFunc
 	work sync.WaitGroup
 
+	received byteCount // see Received
+
 	mu      sync.Mutex
 	next    uint64    // ID of the most recent call; guarded by mu
 	stream  *stream   // guarded by mu; nil while there is no connection
@@ -204,7 +206,7 @@ func (s *stream) reason() error {
 }
 
 func (c *Client) receive(s *stream) {
-	in := bufio.NewReaderSize(s.c, 64<<10)
+	in := bufio.NewReaderSize(countingReader{s.c, &c.received}, 64<<10)
 	for {
 		f, err := readFrame(in)
 		if err != nil {

@@ -10,36 +10,54 @@ const (
 	// that it is the only one.
 	discoveryTimeout = 5 * time.Second
 	// completeAfter is how long a starting member waits to sync with all reachable members. After
-	// that, a sync with any one member is enough.
-	completeAfter = 10 * time.Second
+	// that, a sync with any one member is enough, unless records are still arriving.
+	completeAfter = stallTimeout
 )
 
 // completeness tracks whether this member has finished its initial sync with the other members.
 type completeness struct {
 	triedAll atomic.Bool // every known address has been tried once
-	done     atomic.Bool
+	// progressed is the last time at which a first sync with a member received part of its records.
+	progressed    atomic.Pointer[time.Time]
+	synced, alone atomic.Bool // the two ways to become complete; never reset
 }
 
-// Complete reports whether this member has finished its initial sync: at some point since it
-// started, it has held all records that the other members had. If some reachable members have not
-// been synced after 10 seconds, a sync with any one member is enough. Once true, the result stays
-// true. A member that finds no other members is complete after it has tried all known addresses, or
-// after 5 seconds.
-func (t *Tier) Complete() bool {
-	if t.complete.done.Load() {
+// transferring reports whether records have arrived so recently that their transfer, or its retry
+// after a stall, may still finish.
+func (c *completeness) transferring() bool {
+	last := c.progressed.Load()
+	return last != nil && time.Since(*last) < 2*stallTimeout
+}
+
+// Synced reports whether this member has finished its initial sync: at some point since it started,
+// it has held all records that the other members had. If some reachable members have not been
+// synced after 10 seconds and send no records, a sync with any one member is enough. Once true, the
+// result stays true.
+func (t *Tier) Synced() bool {
+	c := &t.complete
+	if c.synced.Load() {
 		return true
 	}
-	age := t.clock.Now().Sub(t.awake)
-	others := t.gossip.reachable()
-	had, missing := t.replicator.progress(others)
-	done := missing == 0 || had > 0 && age > completeAfter
-	if len(others) == 0 {
-		done = t.complete.triedAll.Load() || age > discoveryTimeout
+	had, missing := t.replicator.progress(t.gossip.reachable())
+	overdue := t.clock.Now().Sub(t.awake) > completeAfter && !c.transferring()
+	if had > 0 && (missing == 0 || overdue) {
+		c.synced.Store(true)
 	}
-	if done {
-		t.complete.done.Store(true)
+	return c.synced.Load()
+}
+
+// Complete is like Synced, but also holds for a member that finds no other members, after it has
+// tried all known addresses or after 5 seconds. Once true, the result stays true.
+func (t *Tier) Complete() bool {
+	c := &t.complete
+	if c.alone.Load() || t.Synced() {
+		return true
 	}
-	return done
+	searched := c.triedAll.Load() || t.clock.Now().Sub(t.awake) > discoveryTimeout
+	if searched && len(t.gossip.reachable()) == 0 && !c.transferring() {
+		c.alone.Store(true)
+	}
+	return c.alone.Load()
 }
 
 // progress returns the number of members that this member has synced with, including any that have

@@ -180,7 +180,7 @@ func (c *Config) setDefaults() error {
 		v         *time.Duration
 		otherwise time.Duration
 	}{
-		{&c.ProbeInterval, 500 * time.Millisecond},
+		{&c.ProbeInterval, defaultProbeInterval},
 		{&c.ProbeTimeout, 200 * time.Millisecond},
 		{&c.SyncInterval, time.Second},
 		{&c.JoinInterval, 2 * time.Second},

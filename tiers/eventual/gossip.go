@@ -124,12 +124,12 @@ func (g *gossip) start() (err error) {
 	c.Delegate, c.Events, c.Conflict, c.Alive = g, g, g, g
 	c.EnableCompression = false
 	c.ProbeInterval, c.ProbeTimeout = t.cfg.ProbeInterval, t.cfg.ProbeTimeout
-	// In a small cluster, these values declare a member dead after 3 to 6 silent probe intervals.
-	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 2
+	// Confirmations do not shorten a suspicion, because all members suspect one on a slow link.
+	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionProbes, 1
 	c.GossipInterval = min(t.cfg.ProbeInterval/5, 100*time.Millisecond)
 	c.PushPullInterval = 10 * time.Second
 	c.DeadNodeReclaimTime = time.Second
-	c.TCPTimeout = 2 * time.Second
+	c.TCPTimeout = stallTimeout
 	c.Logger = slog.NewLogLogger(t.log.Handler(), slog.LevelDebug)
 	if g.list, err = memberlist.Create(c); err != nil {
 		return errors.Join(fmt.Errorf("eventual: start gossip: %w", err), g.transport.Shutdown())

@@ -155,6 +155,7 @@ func (s *replicator) broadcast() {
 		d := &out[i]
 		if body, err := d.encoded(); err == nil {
 			d.done = d.to.client.Load().Post(methodDelta, body)
+			d.to.posted.Add(int64(len(body)))
 		}
 	}
 	s.mu.Lock()

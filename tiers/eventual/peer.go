@@ -14,9 +14,6 @@ import (
 )
 
 const (
-	// callTimeout is the timeout for one request to a peer. A connection that exceeds it is closed,
-	// because TCP can take minutes to recover after a partition heals.
-	callTimeout = 3 * time.Second
 	// retryAfter is the mean delay after a failed request, and between syncs with a peer that is
 	// still catching up.
 	retryAfter = 500 * time.Millisecond
@@ -27,6 +24,8 @@ const (
 	// records from a peer. Fetching more requires the replicator.fetching semaphore.
 	firstResponseBytes = 32 << 10
 )
+
+var errStalled = errors.New("the transfer of records to or from a member has stalled")
 
 // peer replicates to one live member over a persistent connection. Its goroutine runs an
 // anti-entropy sync on request and whenever records may have been lost. It also sends outbox
@@ -48,6 +47,10 @@ type peer struct {
 	// laggingSince is the time, on Tier.clock, since which the peer has been missing more records
 	// than fit in one message. It is zero otherwise. Only the peer's goroutine uses it.
 	laggingSince time.Time
+	// synced is set after the first sync. Only the peer's goroutine uses it.
+	synced bool
+	// posted counts the bytes that replicator.broadcast has sent since the last call began.
+	posted atomic.Int64
 
 	receipt *receipt // from the last completed sync, or nil; guarded by s.mu
 
@@ -169,10 +172,42 @@ func (p *peer) call(method byte, x *message) ([]byte, error) {
 	return p.callWith(method, body)
 }
 
+// callWith makes a call that may take any time, provided that it makes progress. After a stall, the
+// caller must replace the connection, because TCP can take minutes to recover from a partition.
 func (p *peer) callWith(method byte, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(p.ctx, callTimeout)
-	defer cancel()
-	return p.client.Load().Call(ctx, method, body)
+	type response struct {
+		body []byte
+		err  error
+	}
+	client, done := p.client.Load(), make(chan response, 1)
+	received := client.Received()
+	unconfirmed := min(p.posted.Swap(0), maxBatchBytes) + int64(len(body))
+	deadline := time.Now().Add(stallTimeout + time.Duration(unconfirmed/minSendRate)*time.Second)
+	client.Go(method, body, func(b []byte, err error) { done <- response{b, err} })
+	tick := time.NewTicker(stallTimeout / 10)
+	defer tick.Stop()
+	for {
+		select {
+		case r := <-done:
+			return r.body, r.err
+		case <-p.ctx.Done():
+			return nil, p.ctx.Err()
+		case now := <-tick.C:
+			if n := client.Received(); n > received {
+				received, deadline = n, now.Add(stallTimeout)
+				p.recordProgress()
+			} else if now.After(deadline) {
+				return nil, errStalled
+			}
+		}
+	}
+}
+
+// recordProgress notes that a part of the peer's records has arrived.
+func (p *peer) recordProgress() {
+	if !p.synced {
+		p.s.t.complete.progressed.Store(new(time.Now()))
+	}
 }
 
 func (p *peer) send(x *message) error {
@@ -210,7 +245,9 @@ func (p *peer) syncRecords() error {
 	if theirs.more || p.s.missedTombstones(theirs) {
 		return errPeerChanged
 	}
+	p.synced = true
 	p.s.recordSync(p, began, theirs)
+	p.s.t.gossip.transport.udp.recordSync(p.name, p.addr, p.s.t.udpWindow())
 	return p.push(theirs)
 }
 
@@ -258,6 +295,9 @@ func (p *peer) fetch(request *message) (*message, error) {
 	p.legacy.Store(x.legacy)
 	if x.more && len(x.records) == 0 {
 		return nil, errors.New("a member's anti-entropy response is marked as partial but contains no records")
+	}
+	if x.more {
+		p.recordProgress()
 	}
 	return x, nil
 }

@@ -12,40 +12,53 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/notify"
 )
 
 // rejoinLoop periodically tries to join the seeds and the known members that are not alive.
 // memberlist gives up on members that stay unreachable, so without this loop the two sides of a
 // long partition would never merge.
+//
+// Rounds overlap, so that an attempt that waits for its timeout delays no other.
 func (t *Tier) rejoinLoop(ctx context.Context) {
-	for first := true; ; first = false {
-		if !first {
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(t.cfg.JoinInterval/2 + rand.N(t.cfg.JoinInterval)):
+	var rounds sync.WaitGroup
+	defer rounds.Wait()
+	finished, next := notify.NewSignal(), time.NewTimer(0)
+	defer next.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-next.C:
+			rounds.Go(func() {
+				t.gossip.joinAll(ctx)
+				finished.Set()
+			})
+			next.Reset(t.cfg.JoinInterval/2 + rand.N(t.cfg.JoinInterval))
+		case <-finished:
+			t.complete.triedAll.Store(true)
+			if err := t.gossip.save(); err != nil {
+				t.log.Warn("failed to save the list of known members; it may be lost on restart",
+					"err", err)
 			}
 		}
-		var joins sync.WaitGroup // concurrent, so that timeouts do not delay a reachable member
-		for _, addr := range t.gossip.joinCandidates() {
-			joins.Go(func() {
-				if err := t.gossip.join(ctx, addr); err != nil {
-					t.log.Debug("failed to join the gossip group through a known member", "address", addr, "err", err)
-					return
-				}
-				t.gossip.recordJoin(addr)
-			})
-		}
-		joins.Wait()
-		if ctx.Err() != nil {
-			return
-		}
-		t.complete.triedAll.Store(true)
-		if err := t.gossip.save(); err != nil {
-			t.log.Warn("failed to save the list of known members; it may be lost on restart", "err",
-				err)
-		}
 	}
+}
+
+// joinAll tries the current joinCandidates concurrently, and waits for the results.
+func (g *gossip) joinAll(ctx context.Context) {
+	var joins sync.WaitGroup
+	for _, addr := range g.joinCandidates() {
+		joins.Go(func() {
+			if err := g.join(ctx, addr); err != nil {
+				g.t.log.Debug("failed to join the gossip group through a known member", "address", addr, "err", err)
+				return
+			}
+			g.recordJoin(addr)
+		})
+	}
+	joins.Wait()
 }
 
 // join checks the member at addr with Config.Vet, and then exchanges membership lists with it.
@@ -54,7 +67,7 @@ func (g *gossip) join(ctx context.Context, addr string) error {
 		return err
 	}
 	if vet := g.t.cfg.Vet; vet != nil {
-		ctx, cancel := context.WithTimeout(ctx, callTimeout)
+		ctx, cancel := context.WithTimeout(ctx, vetTimeout)
 		defer cancel()
 		err := vet(ctx, addr)
 		if g.transport.setBlocked(addr, errors.Is(err, ErrStranger)); err != nil {

@@ -29,8 +29,8 @@ func TestUnresponsiveSeedsDoNotDelayJoin(t *testing.T) {
 		start := time.Now()
 		c.start(joiner)
 		c.until("m2 joins", func() bool { return len(joiner.tier.gossip.reachable()) == 1 })
-		if took := time.Since(start); took >= callTimeout {
-			t.Errorf("the join took %v, want less than one call timeout", took)
+		if took := time.Since(start); took >= maxRoundTrip {
+			t.Errorf("the join took %v, want less than %v", took, maxRoundTrip)
 		}
 	})
 }

@@ -125,7 +125,7 @@ func start(cfg Config) (_ *Tier, err error) {
 // toward a majority. The caller must still call Close. Ephemeral znodes hosted here remain for
 // their session timeout, so that their clients can move to another member.
 func (t *Tier) Leave(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
 	// Spend at most a third of the timeout on notifying peers directly, so that an unresponsive
 	// peer leaves time to announce the departure through gossip.

@@ -27,6 +27,7 @@ type transport struct {
 	cancel    context.CancelFunc
 	once      sync.Once
 	work      sync.WaitGroup
+	udp       udpWatch
 
 	mu sync.RWMutex
 	// blocked holds the addresses of foreign or excluded members. Packets to and from them are
@@ -97,9 +98,11 @@ func (t *transport) readPackets() {
 			}
 			continue
 		}
-		if t.isBlocked(from.String()) {
+		addr := from.String()
+		if t.isBlocked(addr) {
 			continue
 		}
+		t.udp.recordPacket(addr)
 		p := &memberlist.Packet{Buf: append([]byte(nil), buf[:n]...), From: from, Timestamp: time.Now()}
 		select {
 		case t.packetCh <- p:
