@@ -133,7 +133,8 @@ func (f *fixture) znodes() map[string]strata.Stat {
 	return all
 }
 
-// awaitNoEphemerals fails the test unless all of the fixture's ephemeral znodes are deleted in time.
+// awaitNoEphemerals fails the test unless all of the fixture's ephemeral znodes are deleted in
+// time.
 func (f *fixture) awaitNoEphemerals(t *testing.T, timeout time.Duration) {
 	t.Helper()
 	time.Sleep(2 * time.Second) // a canceled create may still be in flight

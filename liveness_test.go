@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,6 +24,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
+	"github.com/strata-coord/strata/session"
 )
 
 // layout describes a cluster for the liveness tests.
@@ -128,14 +130,15 @@ type degradation struct {
 	// If failover is set, the leader's own application is exempt, and requests in flight may fail.
 	failover bool
 	timeout  time.Duration // of sessions; if zero, the default
+	status   string        // what the leader's status must name
 }
 
 var degradations = []degradation{
-	{name: "one fsync in five takes 700ms", pause: 4 * time.Second,
+	{name: "one fsync in five takes 700ms", pause: 4 * time.Second, status: "disk of member",
 		inject: func(d *degradable) { d.slowDisks(700*time.Millisecond, 5) }},
-	{name: "every fsync takes 1.2s", pause: 7 * time.Second,
+	{name: "every fsync takes 1.2s", pause: 13 * time.Second,
 		inject: func(d *degradable) { d.slowDisks(1200*time.Millisecond, 1) }},
-	{name: "round trip of 700ms", pause: 7 * time.Second,
+	{name: "round trip of 700ms", pause: 7 * time.Second, status: "link from member",
 		inject: func(d *degradable) { d.setRoundTrip(700 * time.Millisecond) }},
 	{name: "round trip of 1.5s", pause: 14 * time.Second, timeout: 20 * time.Second,
 		inject: func(d *degradable) { d.setRoundTrip(1500 * time.Millisecond) }},
@@ -143,14 +146,14 @@ var degradations = []degradation{
 		d.setRoundTrip(80 * time.Millisecond)
 		d.net.SetLoss(0.05)
 	}},
-	{name: "follower partitioned from the leader", pause: 6 * time.Second, elections: 1,
+	{name: "follower partitioned from the leader", pause: 10 * time.Second, elections: 1,
 		inject: func(d *degradable) {
 			d.Cut(d.leader, d.follower())
 			d.Cut(d.follower(), d.leader)
 		}},
 	{name: "leader's disk hangs", pause: 9 * time.Second, elections: 1, failover: true,
 		inject: func(d *degradable) { d.machines[d.leader].Disk().Set(simdisk.Faults{Stall: true}) }},
-	{name: "leader loses large packets", pause: 15 * time.Second, elections: 1, failover: true,
+	{name: "leader loses large packets", pause: 20 * time.Second, elections: 1, failover: true,
 		inject: (*degradable).dropLargePackets},
 	{name: "leader crashes on slow disks", pause: 9 * time.Second, elections: 1, failover: true,
 		inject: func(d *degradable) {
@@ -236,10 +239,45 @@ func checkLiveness(t *testing.T, d *degradable, fault degradation) {
 	if names, err := observer.Children(ctx, "/services/api"); len(names) != applications {
 		t.Errorf("registrations = %v, %v, want %d", names, err, applications)
 	}
+	if fault.status != "" {
+		if slow := d.Node(d.leader).Status().Slow; !strings.Contains(fmt.Sprint(slow), fault.status) {
+			t.Errorf("Status().Slow = %q, want %q", slow, fault.status)
+		}
+	}
 	d.machines[d.leader].Disk().Set(simdisk.Faults{})
 	d.slowDisks(0, 1)
 	d.setRoundTrip(time.Millisecond)
 	d.Heal()
+}
+
+func TestSessionsSurviveOutageOfWholeNetwork(t *testing.T) {
+	for _, l := range longtest.Pick(layouts[:1], layouts) {
+		t.Run(l.name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				d, ctx := newDegradable(t, l), t.Context()
+				var sessions []*session.Session
+				for i, c := range d.clients {
+					sessions = append(sessions, must(c.Session(ctx)))
+					instance := discovery.Instance{Addr: d.Host(i) + ":80"}
+					defer must(discovery.Register(ctx, c, "/services/api", instance)).Abandon()
+				}
+				for i := range d.clients {
+					d.Isolate(i)
+				}
+				time.Sleep(25 * time.Second)
+				d.Heal()
+				time.Sleep(20 * time.Second)
+				if names, err := d.Node(0).Children(ctx, "/services/api"); len(names) != len(sessions) {
+					t.Errorf("registrations = %v, %v, want %d", names, err, len(sessions))
+				}
+				for i, s := range sessions {
+					if err := s.Standing().Ended; err != nil {
+						t.Errorf("session of node %d ended: %v", i, err)
+					}
+				}
+			})
+		})
+	}
 }
 
 // These are the timeouts that docs/internals/timeouts.md publishes.

@@ -10,9 +10,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Close cancels the session's context, and then closes the session in the cluster, which deletes its
-// ephemeral znodes. In between, it waits for the goroutines started by [Session.Go], and gives the
-// holders of its locks half of the session timeout, at most five seconds, to release them. If
+// Close cancels the session's context, and then closes the session in the cluster, which deletes
+// its ephemeral znodes. In between, it waits for the goroutines started by [Session.Go], and gives
+// the holders of its locks half of the session timeout, at most five seconds, to release them. If
 // ctx has a deadline, they get at most half of the remaining time.
 //
 // If ctx is done first, Close returns an error and continues in the background. If the cluster is

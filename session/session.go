@@ -135,9 +135,9 @@ func (s *Session) Tier() tiers.Tier { return s.tier }
 // holds could be granted to another client. [context.Cause] returns the reason.
 func (s *Session) Context() context.Context { return s.ctx }
 
-// Session returns s itself, so that the recipes accept a session in place of a node. Unlike a node's
-// shared session, s is never replaced: once it has ended, the error matches tiers.ErrClosed as well
-// as the reason, and the recipes stop retrying.
+// Session returns s itself, so that the recipes accept a session in place of a node. Unlike a
+// node's shared session, s is never replaced: once it has ended, the error matches tiers.ErrClosed
+// as well as the reason, and the recipes stop retrying.
 func (s *Session) Session(ctx context.Context) (*Session, error) {
 	if cause := context.Cause(s.ctx); cause != nil {
 		return nil, fmt.Errorf("session %v is %w: %w: open a new one", s.ID(), tiers.ErrClosed, cause)

@@ -17,7 +17,8 @@ const (
 	defaultWarmUp = 2 * requestPeriod
 	// recovery is the time for which the measurement continues after the fault.
 	recovery = 15 * time.Second
-	// settleLimit is the further time in which all members and holders must be serving or connected.
+	// settleLimit is the further time in which all members and holders must be serving or
+	// connected.
 	settleLimit = 30 * time.Second
 )
 

@@ -201,7 +201,9 @@ func (w *workload) rejoinTime(origin time.Time) (longest time.Duration) {
 }
 
 // runLoad runs the writers and readers from the start of the warm-up until origin+window.
-func (w *workload) runLoad(ctx context.Context, origin time.Time, window time.Duration) (writes, reads []request) {
+func (w *workload) runLoad(
+	ctx context.Context, origin time.Time, window time.Duration,
+) (writes, reads []request) {
 	var group sync.WaitGroup
 	start := func(n int, op func(c *client, i int) error) [][]request {
 		logs := make([][]request, n)
@@ -229,7 +231,9 @@ func (w *workload) runLoad(ctx context.Context, origin time.Time, window time.Du
 
 // runSchedule retries each request until its deadline. It also records the requests that it could
 // not send in time, so the total depends neither on latency nor on how quickly a server fails.
-func runSchedule(ctx context.Context, c *client, origin time.Time, first, end time.Duration, op func() error) []request {
+func runSchedule(
+	ctx context.Context, c *client, origin time.Time, first, end time.Duration, op func() error,
+) []request {
 	var requests []request
 	for due := first; due < end; due += requestPeriod {
 		c.idle(ctx, origin.Add(due))

@@ -13,8 +13,8 @@ import (
 // delete is not atomic: readers can see a partially deleted subtree, and an error can leave one
 // behind.
 //
-// Delete accepts the conditions [IfVersion], [IfMzxid] and [IfCzxid]. With Recursive, it checks them
-// before it deletes any descendant, and again when it deletes the znode at path.
+// Delete accepts the conditions [IfVersion], [IfMzxid] and [IfCzxid]. With Recursive, it checks
+// them before it deletes any descendant, and again when it deletes the znode at path.
 func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	const what = "delete"
 	tier, o := t.Tier(), optionsOf(path, opts...)

@@ -49,8 +49,8 @@ type Registration struct {
 	past    map[tiers.SessionID]struct{} // lost sessions that used to own the znode
 	there   bool                         // the znode existed when last seen
 	seen    tiers.Stat                   // metadata of the last data read or written
-	// writer is the last session that may have created the znode, or nil. unsettled is set while one
-	// of its writes may still be applied.
+	// writer is the last session that may have created the znode, or nil. unsettled is set while
+	// one of its writes may still be applied.
 	writer    *session.Session
 	unsettled bool
 

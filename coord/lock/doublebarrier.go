@@ -248,8 +248,8 @@ func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) 
 	})
 }
 
-// dropUnusedReady closes the double barrier if the participant, whose call has failed, was its last.
-// It runs in the background, after the deletion of the participant's znode.
+// dropUnusedReady closes the double barrier if the participant, whose call has failed, was its
+// last. It runs in the background, after the deletion of the participant's znode.
 func (c *claim) dropUnusedReady() {
 	cleanup.Start(c.session, c.dir+"/"+c.prefix, func(ctx context.Context) error {
 		view, err := c.tier.Read(ctx, tiers.Query{Path: c.dir, Want: tiers.WantChildren})

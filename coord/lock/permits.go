@@ -146,8 +146,8 @@ func (p *permitPool) checkFree(
 	return err
 }
 
-// count returns the number of permits among the children. In kazoo's layout, the name alone does not
-// prove that a child is a permit, because applications also name znodes after UUIDs and hashes.
+// count returns the number of permits among the children. In kazoo's layout, the name alone does
+// not prove that a child is a permit, because applications also name znodes after UUIDs and hashes.
 func (p *permitPool) count(
 	ctx context.Context, children []string, since tiers.Zxid,
 ) (used int, err error) {

@@ -7,8 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// serial runs the calls of one holder one at a time. Unlike a mutex, it lets a call give up while an
-// earlier one is waiting for the cluster. Its capacity must be 1.
+// serial runs the calls of one holder one at a time. Unlike a mutex, it lets a call give up while
+// an earlier one is waiting for the cluster. Its capacity must be 1.
 type serial chan struct{}
 
 // do calls f when no other call is running. It fails if ctx is done while it waits for one.

@@ -30,8 +30,8 @@ type Instance struct {
 	serving map[int]*tenure // the primaries that admit requests; guarded by mu
 }
 
-// failedJoinTimeout is how long a failed Join waits until the instance has left its group. During an
-// outage, that continues in the background, at most until the session ends.
+// failedJoinTimeout is how long a failed Join waits until the instance has left its group. During
+// an outage, that continues in the background, at most until the session ends.
 const failedJoinTimeout = 250 * time.Millisecond
 
 // Join adds an instance to the group at path, and creates the group if necessary. node is a

@@ -4,12 +4,12 @@
 //   - A request whose context is already done fails without reaching a tier.
 //   - A request that arrives while the node is still starting waits, within its context.
 //
-// Submit must not block, so it rejects a transaction with Txn.Waits, and tiers.AskAgain waits before
-// the retry. A write that is canceled during the start was therefore never queued. Follow, other
-// transactions, and reads that accept any local state do not wait.
+// Submit must not block, so it rejects a transaction with Txn.Waits, and tiers.AskAgain waits
+// before the retry. A write that is canceled during the start was therefore never queued. Follow,
+// other transactions, and reads that accept any local state do not wait.
 //
-// A server's clients must fail over instead of waiting. Servers therefore use [Below], or mark their
-// requests with tiers.ForClient.
+// A server's clients must fail over instead of waiting. Servers therefore use [Below], or mark
+// their requests with tiers.ForClient.
 package apptier
 
 import (

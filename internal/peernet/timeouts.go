@@ -22,8 +22,8 @@ type dialTimer struct {
 type dialTimerKey struct{}
 
 // WithDialTimeout limits one dial through a Port, including its handshakes. When the TCP connection
-// is established, the timeout restarts and grows with the time that this took. A slow link therefore
-// gets more time than a paused process, whose kernel accepts connections immediately.
+// is established, the timeout restarts and grows with the time that this took. A slow link
+// therefore gets more time than a paused process, whose kernel accepts connections immediately.
 func WithDialTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	t := dialTimer{time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) }), timeout}

@@ -75,13 +75,15 @@ func (t *Tier) watchHosts(ctx context.Context) {
 
 // membership is an immutable snapshot of the gossip membership.
 type membership struct {
-	changes  uint64 // the value of gossip.changes when the snapshot was taken
-	byName   map[string]Member
-	self     crdt.Origin
-	started  time.Time
-	absent   string // the name of a member that is not alive, if any
-	majority bool   // most members that have not left are alive, or half including the first by name
-	rank     int    // this member's position, by name, among the live members
+	changes uint64 // the value of gossip.changes when the snapshot was taken
+	byName  map[string]Member
+	self    crdt.Origin
+	started time.Time
+	absent  string // the name of a member that is not alive, if any
+	// majority is set if most members that have not left are alive, or half including the first by
+	// name.
+	majority bool
+	rank     int // this member's position, by name, among the live members
 }
 
 // membership returns the current membership snapshot, rebuilding it if gossip has reported a

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
@@ -29,8 +30,8 @@ func TestUnresponsiveSeedsDoNotDelayJoin(t *testing.T) {
 		start := time.Now()
 		c.start(joiner)
 		c.until("m2 joins", func() bool { return len(joiner.tier.gossip.reachable()) == 1 })
-		if took := time.Since(start); took >= maxRoundTrip {
-			t.Errorf("the join took %v, want less than %v", took, maxRoundTrip)
+		if took := time.Since(start); took >= peernet.MaxRoundTrip {
+			t.Errorf("the join took %v, want less than %v", took, peernet.MaxRoundTrip)
 		}
 	})
 }

@@ -59,8 +59,8 @@ func (s *replicator) receipts(h *membership) (all []*receipt, ok bool) {
 // and may have updated them without replicating that. No member drops the tombstones of znodes that
 // were created until then, because such an update would bring the znode back.
 //
-// Znodes of sessions that a quorum has ended are exempt. That decision is permanent, and hides their
-// records as a tombstone would; see hideIfEnded.
+// Znodes of sessions that a quorum has ended are exempt. That decision is permanent, and hides
+// their records as a tombstone would; see hideIfEnded.
 func (t *Tier) hold(h *membership) uint64 {
 	if h.absent != "" {
 		return holdAll

@@ -59,8 +59,8 @@ type Config struct {
 	// staleness estimate current. The default is 200ms.
 	FreshInterval time.Duration
 	// ReadOnlyAfter is how long this member must fail to confirm a quorum before it enters
-	// read-only mode. The default is 10 times Heartbeat, which is longer than an election. Slow round
-	// trips extend it.
+	// read-only mode. The default is 10 times Heartbeat, which is longer than an election. Slow
+	// round trips extend it.
 	ReadOnlyAfter time.Duration
 	// ReapInterval is how often the leader scans for empty containers and expired TTL znodes. The
 	// default is 60s.

@@ -31,8 +31,8 @@ import (
 // therefore cannot depose it, and split votes are rare.
 //
 // The election itself is Raft's. The chosen candidate receives TimeoutNow, the RPC of a leadership
-// transfer, which is safe at any time because it only starts a campaign. Raft's own timers are so long
-// that they serve only as a fallback.
+// transfer, which is safe at any time because it only starts a campaign. Raft's own timers are so
+// long that they serve only as a fallback.
 //
 // An election takes about a dozen fsyncs and five round trips, so no fixed timeout suits it. It is
 // repeated only when no voter has stored a term or a vote for five round trips; see voting.
@@ -303,8 +303,8 @@ func (el *elections) runPreVote(ctx context.Context, e epoch, others []string, r
 	return err
 }
 
-// collectPreVotes returns the other voters' responses to a pre-vote. Once a quorum has responded, it
-// waits only briefly for the rest, and not at all for the suspected leader.
+// collectPreVotes returns the other voters' responses to a pre-vote. Once a quorum has responded,
+// it waits only briefly for the rest, and not at all for the suspected leader.
 func (el *elections) collectPreVotes(
 	ctx context.Context, e epoch, others []string, need int,
 ) map[string]preVote {
@@ -407,8 +407,8 @@ func (el *elections) campaign(ctx context.Context, term uint64) error {
 	if el.isLeader() || el.raft.CurrentTerm() != term || el.voting() {
 		return nil
 	}
-	// A candidate ignores TimeoutNow. If an earlier TimeoutNow has made it one, it becomes a follower
-	// only in a later term.
+	// A candidate ignores TimeoutNow. If an earlier TimeoutNow has made it one, it becomes a
+	// follower only in a later term.
 	for _, t := range []uint64{term, term + 1} {
 		if el.raft.State() == raft.Candidate {
 			if err := el.becomeFollower(ctx, t); err != nil {
@@ -426,8 +426,8 @@ func (el *elections) campaign(ctx context.Context, term uint64) error {
 }
 
 // becomeFollower makes Raft a follower without a leader in the given term, unless it is in a later
-// one. Raft has no method for that, so it receives a heartbeat without a sender. That changes neither
-// the log, the commit index nor the vote, and is therefore safe at any time.
+// one. Raft has no method for that, so it receives a heartbeat without a sender. That changes
+// neither the log, the commit index nor the vote, and is therefore safe at any time.
 func (el *elections) becomeFollower(ctx context.Context, term uint64) error {
 	return el.inject(ctx, &raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term,

@@ -283,8 +283,8 @@ func TestDetectorReportsLeaderFailure(t *testing.T) {
 		t.Error("leaderFailed = true after a local pause, want false")
 	}
 	d.recordProbe(e, e, now.Add(-30*time.Second), now, true, false, nil)
-	if _, rtt := d.timings(); rtt != ms {
-		t.Errorf("RTT after a local pause = %v, want 1ms", rtt)
+	if _, rtt := d.timings(); rtt > ms {
+		t.Errorf("RTT after a local pause = %v, want at most 1ms", rtt)
 	}
 	advance(100*ms, confirm)
 	// A response from a previous leader does not affect the timing of the current one.

@@ -51,7 +51,7 @@ type engine struct {
 	paused     atomic.Pointer[chan struct{}] // set during a leadership transfer; see pauseAppends
 	lastAppend atomic.Pointer[time.Time]     // when appendEntry last proposed an entry
 
-	resigned  atomic.Pointer[time.Time] // when this member last stepped down because it could not commit
+	resigned  atomic.Pointer[time.Time] // when monitorCommits last made this member step down
 	removed   atomic.Bool               // the member was removed from the cluster; see SetRemoved
 	reloading sync.Mutex                // serializes updates of Raft's reloadable configuration
 

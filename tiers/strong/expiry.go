@@ -30,7 +30,8 @@ const (
 // The leader never expires a session based only on its own records. It first asks the voters when
 // they last saw each candidate, and proceeds only with replies from a quorum that is still in its
 // term. A new leader therefore learns of the heartbeats that it missed, and a partitioned or slow
-// leader cannot expire sessions. Time in which the cluster was unavailable does not count; see outages.
+// leader cannot expire sessions. Time in which the cluster was unavailable does not count; see
+// outages.
 type expiry struct {
 	*engine
 	tree  *tree.Tree

@@ -14,10 +14,10 @@ import (
 // other voters. An embedded application cannot fail over to another member.
 //
 // The member sends its heartbeats to the leader through the other voters. It receives the leader's
-// own response, so the rules for a renewal are unchanged. However, its clients can neither release a
-// lock nor learn that they have acquired one. If the partition lasts, the leader therefore hands over
-// to a voter that relays. If that does not help, the member stops relaying, as a lagging one stops
-// renewing.
+// own response, so the rules for a renewal are unchanged. However, its clients can neither release
+// a lock nor learn that they have acquired one. If the partition lasts, the leader therefore hands
+// over to a voter that relays. If that does not help, the member stops relaying, as a lagging one
+// stops renewing.
 type relays struct {
 	handover func(ctx context.Context, voters []string) error
 

@@ -108,6 +108,9 @@ func (h *heartbeats) run(ctx context.Context) {
 		case <-tick.C:
 		case <-h.flush:
 		case <-h.lead.changed():
+			if h.epoch().leader == "" {
+				continue
+			}
 		case <-resume:
 			idle = h.idle
 			continue

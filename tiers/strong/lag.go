@@ -6,10 +6,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/strata-coord/strata/tiers"
 )
 
 // lagMonitor decides whether this member is lagging: it reaches a quorum, but does not apply what
-// the quorum commits, for example because its disk is stalled or it is receiving a snapshot.
+// the quorum commits, for example because its disk is stalled or it is receiving a snapshot. A
+// member also lags if the quorum commits other entries but not its writes, as when it loses large
+// packets.
 //
 // Its clients would stay connected without seeing any change, so a lagging member behaves as if it
 // had no quorum. It enters read-only mode, which makes clients and agents fail over, and fails
@@ -26,6 +30,30 @@ type lagMonitor struct {
 
 	mu  sync.Mutex
 	due uint64 // value of confirmed at the previous check; guarded by mu
+
+	overdue overdueWrite // owned by the caller of recordOverdue
+	blocked atomic.Bool  // this member's writes do not reach the leader
+}
+
+// overdueWrite is the oldest forwarded write that has timed out.
+type overdueWrite struct {
+	result    *tiers.Pending
+	applied   uint64    // the applied index when it timed out
+	overtaken time.Time // when a later entry was applied, or zero
+}
+
+// recordOverdue must be called periodically with the forwarded writes that have timed out, oldest
+// first. They count as blocked once the cluster has been working for the grace period without them.
+func (l *lagMonitor) recordOverdue(writes []*tiers.Pending, grace time.Duration) {
+	switch w := &l.overdue; {
+	case len(writes) == 0:
+		*w = overdueWrite{}
+	case writes[0] != w.result, l.staleness() > l.limit/2:
+		*w = overdueWrite{result: writes[0], applied: l.applied.load()}
+	case w.overtaken.IsZero() && l.applied.load() > w.applied:
+		w.overtaken = time.Now()
+	}
+	l.blocked.Store(!l.overdue.overtaken.IsZero() && time.Since(l.overdue.overtaken) > grace)
 }
 
 // staleness returns an upper bound on the age of the local tree.
@@ -44,7 +72,8 @@ func (l *lagMonitor) staleness() time.Duration {
 func (l *lagMonitor) check(hasQuorum, diskUnhealthy bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if (diskUnhealthy || hasQuorum && l.applied.load() < l.due) && l.staleness() > l.limit {
+	behind := diskUnhealthy || hasQuorum && l.applied.load() < l.due
+	if behind && l.staleness() > l.limit || l.blocked.Load() {
 		l.lagging.Store(true)
 	}
 	l.due = l.confirmed.Load()
@@ -59,7 +88,7 @@ func (l *lagMonitor) advanced() bool {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.staleness() < l.limit/2 {
+	if l.staleness() < l.limit/2 && !l.blocked.Load() {
 		l.lagging.Store(false)
 	}
 	return l.lagging.Load()
@@ -80,6 +109,9 @@ func (l *lagMonitor) abandonsSessions() bool {
 func (l *lagMonitor) err() error {
 	if !l.lagging.Load() {
 		return nil
+	}
+	if l.blocked.Load() {
+		return errors.New("this member is lagging: its writes do not reach the leader; check its link and the network's MTU")
 	}
 	return fmt.Errorf("this member is lagging: it has applied log entry %d of at least %d, and was last up to date %v ago",
 		l.applied.load(), l.confirmed.Load(), l.staleness().Round(time.Second))

@@ -13,13 +13,13 @@ const maxOutages = 256
 // against sessions if it leads. An outage is a long gap between two confirmations by a quorum, or a
 // change of term after the leader has failed. A planned handover is neither.
 //
-// The first outage after a session's last heartbeat restarts its timeout. Later ones only suspend it,
-// so that repeated elections cannot keep a dead client's session alive. For example, a session with a
-// timeout of 10 s that is silent from second 0, with outages from 4 to 30 and from 35 to 40, expires
-// at second 45.
+// The first outage after a session's last heartbeat restarts its timeout. Later ones only suspend
+// it, so that repeated elections cannot keep a dead client's session alive. For example, a session
+// with a timeout of 10 s that is silent from second 0, with outages from 4 to 30 and from 35 to 40,
+// expires at second 45.
 //
-// Outages only ever delay an expiry, so no safety guarantee depends on them. The zero value is ready
-// to use, and safe for concurrent use.
+// Outages only ever delay an expiry, so no safety guarantee depends on them. The zero value is
+// ready to use, and safe for concurrent use.
 type outages struct {
 	mu        sync.Mutex // guards all fields
 	confirmed time.Time  // the latest confirmation by a quorum
@@ -39,8 +39,8 @@ func (o *outages) suspect(term uint64) {
 	o.suspected = term
 }
 
-// confirm records that a quorum follows the leader of term. A healthy cluster confirms that at least
-// once per maxGap.
+// confirm records that a quorum follows the leader of term. A healthy cluster confirms that at
+// least once per maxGap.
 func (o *outages) confirm(term uint64, now time.Time, maxGap time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -67,8 +67,8 @@ func (o *outages) timeoutStart(seen time.Time) time.Time {
 	return start
 }
 
-// quorumConfirmed must be called whenever a quorum has confirmed the leader. An idle member does that
-// at least at every second FreshInterval.
+// quorumConfirmed must be called whenever a quorum has confirmed the leader. An idle member does
+// that at least at every second FreshInterval.
 func (e *engine) quorumConfirmed() {
 	maxGap := e.extended(2*e.cfg.FreshInterval + e.cfg.Heartbeat)
 	e.outages.confirm(e.raft.CurrentTerm(), time.Now(), maxGap)

@@ -11,9 +11,10 @@ import (
 )
 
 // A leader probe carries the follower's diskSpace, the value true, its memory cap in bytes and a
-// followerReport. The response starts with the term in which the receiver leads, or 0, in 8 bytes. It continues with
-// resourcesMarker, the reason why writes are rejected for lack of disk space, and the member and
-// size of the lowest memory cap. compatprobe.go describes the format of release 0.3.0.
+// followerReport. The response starts with the term in which the receiver leads, or 0, in 8 bytes.
+// It continues with resourcesMarker, the reason why writes are rejected for lack of disk space, and
+// the member and size of the lowest memory cap. compatprobe.go describes the format of release
+// 0.3.0.
 const resourcesMarker = 0
 
 // encodeProbe returns the body of a leader probe.

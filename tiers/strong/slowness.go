@@ -23,8 +23,8 @@ const slowThreshold = 500 * time.Millisecond
 var errCannotCommit = errors.New("this member could not commit entries while it was the leader")
 
 // followerReport is what a follower's probe says about its speed. It lets the leader distinguish
-// its own failure from slowness that would affect any leader. Release 0.4.0 sends none, and so counts
-// as fast and busy.
+// its own failure from slowness that would affect any leader. Release 0.4.0 sends none, and so
+// counts as fast and busy.
 type followerReport struct {
 	_msgpack     struct{} `msgpack:",as_array"`
 	SlowestWrite time.Duration
@@ -64,7 +64,8 @@ func (f *followerReports) recent(maxAge time.Duration) map[string]receivedReport
 	return maps.Clone(f.byName)
 }
 
-// voterReports returns the reports of the other voters that are in contact, and the size of a quorum.
+// voterReports returns the reports of the other voters that are in contact, and the size of a
+// quorum.
 func (e *engine) voterReports() (reports []followerReport, quorum int) {
 	recent := e.followers.recent(e.cfg.MaxHeartbeat)
 	others, self := e.voters()
@@ -76,8 +77,8 @@ func (e *engine) voterReports() (reports []followerReport, quorum int) {
 	return reports, (len(others)+boolInt(self))/2 + 1
 }
 
-// isReplaceableLeader reports whether this member leads, and a quorum of other voters has disks that
-// are much faster than its stalled write. It may be called before Raft starts.
+// isReplaceableLeader reports whether this member leads, and a quorum of other voters has disks
+// that are much faster than its stalled write. It may be called before Raft starts.
 func (e *engine) isReplaceableLeader(stalled time.Duration) bool {
 	if !e.isLeader() {
 		return false
@@ -105,8 +106,8 @@ func (e *engine) peerTimeout() time.Duration { return e.extended(10 * e.cfg.Hear
 // monitorCommits makes a leader step down that is in contact with the voters, but cannot get its
 // entries to them, as when large packets are lost. It runs until ctx is canceled.
 //
-// A slow transfer or disk shows as a busy follower, and is no reason for an election. The leader has
-// the longest log, so it must stay out of the next election; see unfit.
+// A slow transfer or disk shows as a busy follower, and is no reason for an election. The leader
+// has the longest log, so it must stay out of the next election; see unfit.
 func (el *elections) monitorCommits(ctx context.Context) {
 	tick := align.NewTicker(el.cfg.Heartbeat)
 	defer tick.Stop()

@@ -28,15 +28,26 @@ func (to *timeouts) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			to.failOverdue(now.Add(-to.extended(to.cfg.Patience)))
+			to.failOverdue(now.Add(-to.patience()))
 		}
 	}
+}
+
+// patience extends Config.Patience for slow links and disks. A write waits for up to four fsyncs:
+// the previous batch and its own, on the leader and on a follower.
+func (to *timeouts) patience() time.Duration {
+	patience := to.extended(to.cfg.Patience)
+	if to.disk.Trouble() == nil {
+		patience += 4 * min(to.disk.Activity().Slowest, to.cfg.MaxHeartbeat)
+	}
+	return patience
 }
 
 // failOverdue fails the requests that were queued before the given time. Transactions that were
 // already forwarded to the leader fail with an unknown outcome.
 func (to *timeouts) failOverdue(before time.Time) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
+	to.lag.recordOverdue(unknown, to.peerTimeout())
 	cause := to.unavailable()
 	at := tiers.Receipt{Zxid: to.tree.Zxid()}
 	for _, x := range refused {

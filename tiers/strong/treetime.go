@@ -85,7 +85,8 @@ func (tt *treeTime) correct(ctx context.Context) {
 }
 
 // confirm reports whether a majority of the voters agrees with a value of this member's wall clock,
-// which was read at the given monotonic time. Releases up to 0.4.0 report no time, and always agree.
+// which was read at the given monotonic time. Releases up to 0.4.0 report no time, and always
+// agree.
 func (tt *treeTime) confirm(ctx context.Context, wall, read time.Time) bool {
 	ctx, cancel := context.WithTimeout(ctx, tt.cfg.Patience)
 	defer cancel()

@@ -212,8 +212,8 @@ func (c *content) stats() Stats {
 	}
 }
 
-// Rewind sets the tree's time back to the given Unix milliseconds, after a leader's clock was ahead.
-// It does nothing below feature level 4.
+// Rewind sets the tree's time back to the given Unix milliseconds, after a leader's clock was
+// ahead. It does nothing below feature level 4.
 func (t *Tree) Rewind(to int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -239,40 +239,44 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 // errSilent closes a connection on which nothing arrives. The peer's host may be down.
 var errSilent = errors.New("the member is not responding")
 
-// pingInterval is how long a client with outstanding requests waits for any frame before it pings
-// the member, and how long it then waits for the reply. monitor uses a shorter interval if a
-// session's timeout is below six seconds, and a longer one on a slow link.
-const pingInterval = time.Second
+// A client with outstanding requests pings the member after pingInterval without a frame, and then
+// waits for pingIntervals more. That equals peernet.MaxRoundTrip, so a sudden rise in latency
+// causes no failover. monitor uses a shorter interval if a session's timeout is below eight
+// seconds.
+const (
+	pingIntervals = 4
+	pingInterval  = peernet.MaxRoundTrip / pingIntervals
+)
 
 // monitor closes l if the member stops responding. Without outstanding requests it pings less
 // often, because the responses to session heartbeats already show that the member is alive.
 func (c *Client) monitor(l *protocol.Link) {
 	heard, since := uint64(0), time.Now() // frame count, and when it last changed
-	asked := false
+	unanswered := 0                       // the intervals that have begun since the ping
 	for {
 		least := c.sessions.minTimeout()
-		interval := min(pingInterval, max(least/6, 50*time.Millisecond))
-		if asked {
-			interval = max(interval, min(2*time.Duration(l.RoundTrip.Load()), peernet.MaxRoundTrip))
-		}
+		rtt := time.Duration(l.RoundTrip.Load())
+		interval := min(pingInterval, max(least/16, 2*rtt/pingIntervals, 20*time.Millisecond))
 		select {
 		case <-time.After(interval):
 		case <-l.Done():
 			return
 		}
 		if now := l.FramesRead(); now != heard {
-			heard, since, asked = now, time.Now(), false
+			heard, since, unanswered = now, time.Now(), 0
 			continue
 		}
 		c.rpc.mu.Lock()
 		waits := len(c.rpc.calls) > 0
 		c.rpc.mu.Unlock()
 		switch {
-		case asked:
+		case unanswered == pingIntervals:
 			l.Fail(errSilent)
 			return
+		case unanswered > 0:
+			unanswered++
 		case waits || time.Since(since) > least/4:
-			asked = true
+			unanswered = 1
 			sent := time.Now()
 			c.rpc.start(&call{kind: protocol.KindPing, link: l, urgent: true,
 				done: func([]byte, error) { l.RoundTrip.Store(int64(time.Since(sent))) }})

@@ -216,7 +216,7 @@ func handshake(l *protocol.Link, h protocol.Hello) (*protocol.Welcome, error) {
 }
 
 // candidates returns the addresses to dial in random order, except that configured relays come
-// first.
+// first, and the members that the client has just left come last.
 func (cn *connector) candidates() (addrs []string) {
 	c := cn.c
 	cn.partitioned = nil
@@ -241,5 +241,8 @@ func (cn *connector) candidates() (addrs []string) {
 		add(c.cfg.Find())
 	}
 	shuffle(addrs[first:])
+	slices.SortStableFunc(addrs[first:], func(a, b string) int {
+		return slices.Index(cn.previous, a) - slices.Index(cn.previous, b)
+	})
 	return addrs
 }

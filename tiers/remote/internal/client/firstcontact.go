@@ -41,6 +41,7 @@ func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 		l.Fail(err)
 		return nil, nil, err
 	}
+	cn.previous = append(cn.previous[max(len(cn.previous)-1, 0):], l.Addr)
 	c.logins.attach(l, w)
 	return l, w, nil
 }

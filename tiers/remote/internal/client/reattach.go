@@ -12,7 +12,12 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
+var errRefused = errors.New("the member cannot take over the sessions")
+
 const (
+	// refusalTimeout is how long a member with a quorum may refuse all remaining sessions before
+	// the client tries another member, which may be able to reach their previous host.
+	refusalTimeout = 2 * time.Second
 	// noQuorumTimeout is how long a member without a quorum may take to reattach the client's
 	// sessions after a failover. The remaining sessions are then retried in the background.
 	noQuorumTimeout = time.Second
@@ -49,6 +54,9 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 		left, err := t.reattachRound(ctx, rc, all)
 		if err != nil {
 			return err
+		}
+		if !alone && len(left) == len(all) && time.Since(begun) > rc.extended(refusalTimeout) {
+			return errRefused
 		}
 		if all = left; len(all) == 0 {
 			break

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -76,7 +77,13 @@ type recovery struct {
 }
 
 // progress restarts the stall timer.
-func (rc *recovery) progress() { rc.stall.Reset(stallTimeout) }
+func (rc *recovery) progress() { rc.stall.Reset(rc.extended(stallTimeout)) }
+
+// extended adds to a timeout the round trips that one step of a recovery can take, including those
+// between the members.
+func (rc *recovery) extended(timeout time.Duration) time.Duration {
+	return timeout + 10*min(time.Duration(rc.link.RoundTrip.Load()), peernet.MaxRoundTrip)
+}
 
 // errStalled aborts a recovery, so that the client tries another member.
 var errStalled = fmt.Errorf("recovery after a member failover made no progress for %v", stallTimeout)
@@ -87,7 +94,7 @@ func (rc *recovery) run(w *protocol.Welcome) error {
 	c, l := rc.c, rc.link
 	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
-	rc.stall = time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
+	rc.stall = time.AfterFunc(rc.extended(stallTimeout), func() { cancel(errStalled) })
 	defer rc.stall.Stop()
 	if err := c.inbox.flush(ctx); err != nil {
 		return fmt.Errorf("process responses from the previous member: %w", err)

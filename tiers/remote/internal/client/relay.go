@@ -37,6 +37,7 @@ type connector struct {
 	// The following fields are used only by Client.run.
 	partitioned []string       // relays that reached no member in the last round
 	fallback    *relayFallback // nil until first used
+	previous    []string       // the last two addresses that were connected, oldest first
 }
 
 // hasRelay reports whether the handshake response w arrived through a relay to which the client can

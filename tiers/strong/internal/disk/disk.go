@@ -83,7 +83,8 @@ func (e *Error) Error() string {
 func (e *Error) Unwrap() error { return e.Err }
 
 // New returns a Disk with the given write deadline. leads reports whether this member is the Raft
-// leader and the other voters would do better than a write that has taken so long. It must not block.
+// leader and the other voters would do better than a write that has taken so long. It must not
+// block.
 func New(deadline time.Duration, log *slog.Logger, leads func(stalled time.Duration) bool) *Disk {
 	return &Disk{
 		deadline: deadline, log: log, isReplaceableLeader: leads, closing: make(chan struct{}),

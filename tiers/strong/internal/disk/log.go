@@ -287,11 +287,28 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		return err
 	}
 	l.cache.reset()
-	err := l.write(0, false, func(s raft.LogStore) error { return s.DeleteRange(from, to) })
+	err := l.write(0, false, func(s raft.LogStore) error { return l.deleteRange(s, from, to) })
 	if first, firstErr := l.FirstIndex(); firstErr == nil {
 		l.sizes.dropBefore(first)
 	}
 	return err
+}
+
+// deleteRange deletes entries from the store. A truncation also deletes the entries of a failed
+// write that follow it, because the store cannot delete from the middle. The caller must hold
+// l.writing.
+func (l *Log) deleteRange(s raft.LogStore, from, to uint64) error {
+	if stray := l.strayFrom.Load(); stray != 0 && to >= stray-1 {
+		first, firstErr := s.FirstIndex()
+		last, lastErr := s.LastIndex()
+		if err := errors.Join(firstErr, lastErr); err != nil {
+			return err
+		}
+		if from > first { // not a compaction, which runs concurrently with appends
+			to = max(to, last)
+		}
+	}
+	return s.DeleteRange(from, to)
 }
 
 // checkReplaceable halts the member and returns an error if the given range of entries includes a

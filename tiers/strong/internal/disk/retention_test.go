@@ -101,3 +101,24 @@ func TestUninstalledSnapshotDoesNotReplaceEntries(t *testing.T) {
 		t.Errorf("GetLog and StoreLog after the installation = %v, want success", err)
 	}
 }
+
+// lateStore stores entries, but reports a failure, like a write that completes after its deadline.
+type lateStore struct{ raft.LogStore }
+
+func (s lateStore) StoreLogs(xs []*raft.Log) error {
+	return errors.Join(s.LogStore.StoreLogs(xs), errors.New("timeout"))
+}
+
+func TestTruncationDeletesEntriesOfFailedWrite(t *testing.T) {
+	l := newFilledLog(t, false, 40)
+	l.inner = lateStore{l.inner}
+	if err := l.StoreLog(&raft.Log{Index: 101, Term: 1}); err == nil {
+		t.Fatal("StoreLog succeeded, want an error")
+	}
+	if err := l.DeleteRange(99, 100); err != nil {
+		t.Fatal(err)
+	}
+	if last, err := l.c.Store.LastIndex(); err != nil || last != 98 {
+		t.Errorf("LastIndex after the truncation = %d, %v, want 98", last, err)
+	}
+}
