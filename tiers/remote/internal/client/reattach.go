@@ -39,7 +39,8 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 			replaced = append(replaced, h)
 			continue
 		}
-		if h.tried {
+		// Without a quorum, the previous member's registration of the session can still be pending.
+		if h.tried || alone {
 			h.recordLostAttempt()
 		}
 		h.tried, h.unresolved = true, false
