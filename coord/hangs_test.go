@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -54,12 +55,16 @@ func TestHangDetectionReportsStuckStateMachineAndDisk(t *testing.T) {
 		p := n.Tier().Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{create("/b",
 			tiers.Persistent)}})
 		<-time.After(2 * time.Second)
-		expectHang("a write to the log is stalled", time.Second)
+		if slow := n.Status().Slow; len(slow) != 1 {
+			t.Errorf("Status().Slow = %q, want the disk", slow)
+		}
+		<-time.After(3100 * time.Millisecond)
+		expectHang("a write to the log is stalled", 5*time.Second)
 		if d := n.Disk(); d.Trouble == "" || d.Fsync.Count == 0 {
 			t.Errorf("Disk() = %+v, want Trouble and fsync statistics", d)
 		}
 		disk.Set(simdisk.Faults{})
-		if _, err := p.Wait(t.Context()); err != nil {
+		if _, err := p.Wait(t.Context()); err != nil && !errors.Is(err, tiers.ErrUnknownOutcome) {
 			t.Error(err)
 		}
 		expectHealthy()

@@ -124,8 +124,9 @@ func (g *gossip) start() (err error) {
 	c.Delegate, c.Events, c.Conflict, c.Alive = g, g, g, g
 	c.EnableCompression = false
 	c.ProbeInterval, c.ProbeTimeout = t.cfg.ProbeInterval, t.cfg.ProbeTimeout
-	// Confirmations do not shorten a suspicion, because all members suspect one on a slow link.
-	c.SuspicionMult, c.SuspicionMaxTimeoutMult = suspicionProbes, 1
+	// In a small cluster, these values declare a member dead after 3 to 6 silent probe intervals.
+	// Clients that leave a paused member wait for that, so slow links do not extend it.
+	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 2
 	c.GossipInterval = min(t.cfg.ProbeInterval/5, 100*time.Millisecond)
 	c.PushPullInterval = 10 * time.Second
 	c.DeadNodeReclaimTime = time.Second

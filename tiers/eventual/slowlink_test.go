@@ -65,11 +65,11 @@ func TestMembersOnSlowLinksAreCompleteOnlyWithAllRecords(t *testing.T) {
 	})
 }
 
-func TestMembersStayAliveWithRoundTripsOfTwoSeconds(t *testing.T) {
+func TestMembersStayAliveWithRoundTripsOfOneSecond(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		<-time.After(time.Second)
-		c.net.SetDelay(950*time.Millisecond, time.Second)
+		c.net.SetDelay(475*time.Millisecond, 500*time.Millisecond)
 		for range 1200 {
 			<-time.After(100 * time.Millisecond)
 			for _, m := range c.members {

@@ -19,7 +19,4 @@ const (
 	leaveTimeout = peernet.MaxRoundTrip * 3 / 2
 
 	defaultProbeInterval = 500 * time.Millisecond
-	// suspicionProbes is the number of probe intervals in which a suspected member must prove that
-	// it is alive, which takes a round trip and two rounds of gossip.
-	suspicionProbes = int(peernet.MaxRoundTrip * 3 / 2 / defaultProbeInterval)
 )
