@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -91,6 +92,26 @@ func TestMemberWithQuorumIsNotReadyBeforeGossipConnects(t *testing.T) {
 		time.Sleep(time.Until(healed) - time.Second)
 		if s := one.Status(); s.Ready || s.Leader == "" {
 			t.Errorf("ready = %t with leader %q, want false with a leader", s.Ready, s.Leader)
+		}
+		ready(t, one, two)
+	})
+}
+
+func TestMembersThatRestartTogetherDoNotWaitForEachOther(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		a, b := pairConfigs(t, w)
+		one, two := openNode(t, a), openNode(t, b)
+		ready(t, one, two)
+		failOnError(t, errors.Join(one.Close(), two.Close()))
+		w.net.SetDelay(time.Millisecond, time.Millisecond)
+		begun := time.Now()
+		var work sync.WaitGroup
+		work.Go(func() { one = openNode(t, a) })
+		work.Go(func() { two = openNode(t, b) })
+		work.Wait()
+		if took := time.Since(begun); took > time.Second {
+			t.Errorf("Open took %v, want at most 1s", took)
 		}
 		ready(t, one, two)
 	})

@@ -64,6 +64,9 @@ func (g *Greeter) Attach(port *peernet.Port, join []string) { g.port, g.joinAddr
 // start. It writes nothing to disk.
 func (g *Greeter) Preflight(ctx context.Context) (map[string]Greeting, error) {
 	me := g.introduction()
+	if !me.Fresh { // an empty member must not miss the contact of an existing cluster
+		defer g.refuseCalls()()
+	}
 	greetings := g.greetAll(ctx, g.joinAddrs, me)
 	if err := checkName(me, greetings); err != nil {
 		return nil, err
@@ -72,6 +75,22 @@ func (g *Greeter) Preflight(ctx context.Context) (map[string]Greeting, error) {
 		return nil, err
 	}
 	return greetings, nil
+}
+
+// refuseCalls closes incoming connections until stop is called. Members that restart together would
+// otherwise wait for each other's greeting until the timeout.
+func (g *Greeter) refuseCalls() (stop func()) {
+	l := g.port.Listener(peernet.Hello)
+	var work sync.WaitGroup
+	work.Go(func() {
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			c.Close()
+		}
+	})
+	return func() {
+		l.Close()
+		work.Wait()
+	}
 }
 
 // checkLevel returns datadir.ErrOldProgram if the greetings show that the member's cluster is at a
