@@ -250,6 +250,21 @@ func checkLiveness(t *testing.T, d *degradable, fault degradation) {
 	d.Heal()
 }
 
+func TestSlowLeaderStaysIfQuorumNeedsItsDisk(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		d := newDegradable(t, layouts[0])
+		leader, disk := d.Node(d.leader), d.machines[d.leader].Disk()
+		before := leader.Status().Term
+		d.Crash(d.follower())
+		disk.Set(simdisk.Faults{Stall: true})
+		time.AfterFunc(1500*time.Millisecond, func() { disk.Set(simdisk.Faults{}) })
+		must(leader.Put(t.Context(), "/a", nil))
+		if got := leader.Status().Term; got != before {
+			t.Errorf("term = %d, want %d", got, before)
+		}
+	})
+}
+
 func TestSessionsSurviveOutageOfWholeNetwork(t *testing.T) {
 	for _, l := range longtest.Pick(layouts[:1], layouts) {
 		t.Run(l.name, func(t *testing.T) {

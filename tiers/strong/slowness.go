@@ -66,12 +66,12 @@ func (f *followerReports) recent(maxAge time.Duration) map[string]receivedReport
 
 // voterReports returns the reports of the other voters that are in contact, and the size of a
 // quorum.
-func (e *engine) voterReports() (reports []followerReport, quorum int) {
+func (e *engine) voterReports() (reports []receivedReport, quorum int) {
 	recent := e.followers.recent(e.cfg.MaxHeartbeat)
 	others, self := e.voters()
 	for _, name := range others {
 		if r, ok := recent[name]; ok {
-			reports = append(reports, r.followerReport)
+			reports = append(reports, r)
 		}
 	}
 	return reports, (len(others)+boolInt(self))/2 + 1
@@ -88,7 +88,8 @@ func (e *engine) isReplaceableLeader(stalled time.Duration) bool {
 		return true // Raft is blocked, and cannot even notice that it has been deposed
 	}
 	for _, r := range reports {
-		quorum -= boolInt(fasterFactor*r.SlowestWrite <= stalled)
+		// The report must show that the voter is still running, and has not stalled since.
+		quorum -= boolInt(fasterFactor*max(r.SlowestWrite, time.Since(r.at)) <= stalled)
 	}
 	return quorum <= 0
 }
@@ -126,11 +127,13 @@ func (el *elections) monitorCommits(ctx context.Context) {
 			continue
 		}
 		reports, quorum := el.voterReports()
-		slices.SortFunc(reports, func(a, b followerReport) int { return cmp.Compare(a.RoundTrip, b.RoundTrip) })
+		slices.SortFunc(reports, func(a, b receivedReport) int {
+			return cmp.Compare(a.RoundTrip, b.RoundTrip)
+		})
 		if quorum > 1 && len(reports) >= quorum-1 {
 			el.followers.quorumRTT.Store(int64(reports[quorum-2].RoundTrip))
 		}
-		idle := slices.DeleteFunc(reports, func(r followerReport) bool { return !r.Idle })
+		idle := slices.DeleteFunc(reports, func(r receivedReport) bool { return !r.Idle })
 		committed = el.raft.CommitIndex()
 		if committed != previous || committed >= el.raft.LastIndex() || len(idle) < quorum ||
 			el.disk.Activity().Writing {
