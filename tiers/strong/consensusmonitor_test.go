@@ -283,6 +283,7 @@ func (o *consensusMonitor) onSend(from, to string, messages []*raftMessage) (del
 			case m.kind == sendVote && m.response != nil && m.response.Granted:
 				c.recordVote(from, to, q.Term, entryID{q.LastLogIndex, q.LastLogTerm})
 			case m.response != nil:
+			case q.Term == 0 && len(m.entries()) == 0: // Transport.Connect, which Raft rejects
 			case m.kind == sendAppend || m.kind == sendHeartbeat || m.kind == sendSnapshot:
 				c.recordEntries(from, m.entries())
 				c.recordLeader(from, q.Term)

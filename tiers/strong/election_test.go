@@ -102,6 +102,7 @@ func TestFailoverTakesOneFastElection(t *testing.T) {
 				if n := c.maxTerm() - before; n != 1 {
 					t.Errorf("failover took %d terms, want 1", n)
 				}
+				time.Sleep(m.tier.cfg.stallTimeout()) // a partitioned leader then steps down
 				if now := c.leader(""); now == leader && test.name != "handed over" {
 					t.Error("the failed member is still the leader, want another one")
 				}

@@ -40,11 +40,14 @@ type expiry struct {
 	// confirm asks a quorum of voters when they last saw a heartbeat of each session, and records
 	// the results before any session is expired. It is queryVoters except in tests.
 	confirm func(context.Context, []tree.SessionInfo) error
+	// timeoutStart is outages.timeoutStart, unless a test has replaced it.
+	timeoutStart func(seen time.Time) time.Time
 }
 
 func newExpiry(e *engine, t *tree.Tree, times *sessionTimes) *expiry {
 	x := &expiry{engine: e, tree: t, times: times, clock: time.Now}
 	x.confirm = x.queryVoters
+	x.timeoutStart = e.outages.timeoutStart
 	return x
 }
 
@@ -139,7 +142,7 @@ func (x *expiry) candidates() (due []tree.SessionInfo, more bool) {
 
 func (x *expiry) timedOut(s *tree.SessionInfo, now time.Time) bool {
 	seen := x.times.lastSeen(s.ID)
-	return now.Sub(seen) > s.Timeout && now.Sub(x.outages.timeoutStart(seen)) > s.Timeout
+	return now.Sub(seen) > s.Timeout && now.Sub(x.timeoutStart(seen)) > s.Timeout
 }
 
 // lastSeenReply holds a voter's current term and the age of its latest heartbeat for each queried

@@ -66,6 +66,10 @@ func (f flaw) inject(c *Config) {
 
 // change replaces parts of the tier with faulty versions.
 func (f flaw) change(t *Tier) {
+	if f == flawExpireWithoutQuorum || f == flawLeaderOnlyHeartbeats || f == flawOldVoters {
+		// The grace period after an election would hide the bug.
+		t.expiry.timeoutStart = func(seen time.Time) time.Time { return seen }
+	}
 	switch f {
 	case flawNoRound:
 		t.readIndex.confirmTerm = func(context.Context, <-chan struct{}, uint64) error { return nil }
