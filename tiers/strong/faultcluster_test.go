@@ -164,7 +164,8 @@ func (m *faultMember) stop() {
 	m.stopped = stopped
 	m.c.starts.Go(func() {
 		defer close(stopped)
-		if err := errors.Join(tier.Close(), tier.cfg.Port.Close()); err != nil {
+		defer tier.cfg.Port.Close() // processNetwork may have closed its listener
+		if err := tier.Close(); err != nil {
 			m.c.t.Logf("stopping %s: %v", m.name, err)
 		}
 	})
@@ -308,7 +309,9 @@ func (c *faultCluster) Start(name string) error {
 	return nil
 }
 
-// processNetwork is the network of one process. Its dials fail once alive is canceled.
+// processNetwork is the network of one process. Once alive is canceled, it neither dials nor
+// accepts connections. A process that is killed inside Open keeps running, but its writes are
+// discarded.
 type processNetwork struct {
 	peernet.Network
 	alive context.Context
@@ -322,6 +325,14 @@ func (n processNetwork) Dial(ctx context.Context, addr string) (net.Conn, error)
 	defer cancel()
 	defer context.AfterFunc(n.alive, cancel)()
 	return n.Network.Dial(ctx, addr)
+}
+
+func (n processNetwork) Listen(addr string) (net.Listener, error) {
+	l, err := n.Network.Listen(addr)
+	if err == nil {
+		context.AfterFunc(n.alive, func() { l.Close() })
+	}
+	return l, err
 }
 
 func (m *faultMember) open() (*Tier, error) {
