@@ -18,7 +18,7 @@ const (
 	dropAfter = 2 * saveVectorEvery
 	// dropInterval is the interval between scans for tombstones to drop.
 	dropInterval = 15 * time.Second
-	// holdAll is the result of Tier.hold that applies to znodes of any age.
+	// holdAll is the result of Tier.hold that retains every tombstone.
 	holdAll = math.MaxUint64
 )
 
@@ -58,9 +58,6 @@ func (s *replicator) receipts(h *membership) (all []*receipt, ok bool) {
 // hold returns the hybrid clock value up to which a member that is out of reach may know of znodes,
 // and may have updated them without replicating that. No member drops the tombstones of znodes that
 // were created until then, because such an update would bring the znode back.
-//
-// Znodes of sessions that a quorum has ended are exempt. That decision is permanent, and hides
-// their records as a tombstone would; see hideIfEnded.
 func (t *Tier) hold(h *membership) uint64 {
 	if h.absent != "" {
 		return holdAll
@@ -83,7 +80,7 @@ func (t *Tier) recordEviction(m Member) {
 	t.evicted.Store(max(t.evicted.Load(), millisToClock(millis)))
 }
 
-// dropTombstones drops the tombstones that every live member has and that serve no other purpose.
+// dropTombstones drops the tombstones that every member has and that serve no other purpose.
 func (t *Tier) dropTombstones() {
 	if !t.cfg.DropTombstones() {
 		return
@@ -94,7 +91,7 @@ func (t *Tier) dropTombstones() {
 	for _, x := range receipts {
 		hold = max(hold, x.hold)
 	}
-	if !ok {
+	if !ok || hold == holdAll {
 		return
 	}
 	age := millisToClock(dropAfter.Milliseconds())
@@ -105,8 +102,7 @@ func (t *Tier) dropTombstones() {
 	defer v.mu.Unlock()
 	supportsLoss := v.supportsLoss()
 	v.records.Drop(v.shown, func(r *crdt.Record, at uint64) bool {
-		held := hold > 0 && r.Created <= hold && !t.sessionEnded(r.Owner())
-		if at >= arrived || !r.Whole || held {
+		if at >= arrived || !r.Whole || hold > 0 && r.Created <= hold {
 			return false
 		}
 		for _, x := range receipts {

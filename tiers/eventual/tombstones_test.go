@@ -12,44 +12,6 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The absent member has updated all znodes without replicating that. Neither those whose tombstones
-// are dropped nor the others may return with it.
-func TestAbsentMemberDoesNotHoldTombstonesOfEndedSessions(t *testing.T) {
-	disks := withDataDirs(t)
-	faketime.Test(t, func(t *testing.T) {
-		s := newTombstoneSim(t, 0, disks)
-		s.begin("absent")
-		session := s.open(s.a)
-		departed := s.populate(s.a, session)
-		deleted := append(s.populate(s.a, 0), s.populate(s.a, s.open(s.a))...)
-		s.isolateX()
-		for _, path := range departed[1:] {
-			s.x.do(t, 0, set(path, "unreplicated"))
-		}
-		s.updateAndDelete(deleted)
-		s.stop(s.x)
-		s.register.set(func() { s.register.lives[session] = LifeEnded })
-		s.a.do(t, session, tiers.Op{Kind: tiers.OpCloseSession})
-		for _, path := range departed {
-			s.exists[path] = false
-		}
-		<-time.After(dropTime)
-		s.wantTombstones(false, departed, s.a, s.b, s.y)
-		s.wantTombstones(true, deleted, s.a, s.b, s.y)
-
-		s.net.Heal()
-		s.start(s.x)
-		for range 500 {
-			s.check(s.a, s.b, s.y)
-			<-time.After(10 * time.Millisecond)
-		}
-		s.converge()
-		s.check(s.members...)
-		<-time.After(dropTime)
-		s.wantTombstones(false, append(departed, deleted...), s.a, s.b, s.y) // x lists losses
-	})
-}
-
 func TestHeldTombstonesLeaveMemoryForOtherTiers(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, func(cfg *Config) { cfg.Memory = membudget.New(cfg.Name, 8<<20) })
