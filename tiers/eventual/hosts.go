@@ -68,6 +68,7 @@ func (t *Tier) watchHosts(ctx context.Context) {
 			t.replicator.mu.Lock()
 			t.replicator.updateStaleness()
 			t.replicator.mu.Unlock()
+			t.Resyncing()
 			t.checkAbsentHosts(now)
 		}
 	}

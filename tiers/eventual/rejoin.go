@@ -30,6 +30,8 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-t.rejoinNow:
+			next.Reset(0)
 		case <-next.C:
 			rounds.Go(func() {
 				t.gossip.joinAll(ctx)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
@@ -36,8 +37,10 @@ type Tier struct {
 	// the port that Close must close; nil if the caller owns it
 	port *peernet.Port
 
-	clocks   *clocks
-	complete completeness
+	clocks    *clocks
+	complete  completeness
+	resync    resync
+	rejoinNow notify.Signal // starts a round of rejoinLoop
 	// evicted is the hybrid clock of the last contact with a member that was forgotten while dead.
 	evicted atomic.Uint64
 
@@ -81,7 +84,7 @@ func start(cfg Config) (_ *Tier, err error) {
 		cfg.Advertise = cfg.Port.Addr().String()
 	}
 	t := &Tier{cfg: cfg, log: cfg.Logger, started: time.Now(), clock: sleepclock.System()}
-	t.awake = t.clock.Now()
+	t.awake, t.rejoinNow = t.clock.Now(), notify.NewSignal()
 	t.clocks = newClocks(t.started, cfg.Clock)
 	t.origin = crdt.Origin{Name: cfg.Name, Incarnation: uint64(t.clocks.first.UnixMilli())}
 	records := crdt.New()
