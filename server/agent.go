@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -63,8 +64,16 @@ func (v *agentBackend) zkConfig(a *agentNode, dir string) zkcompat.Config {
 		OwnershipFile: ownershipFile(dir), WatchesOf: a.conn.WatchesOf,
 		EachDataWatch: a.conn.Tier.EachDataWatch,
 		Applied:       a.conn.Client.Zxid, ReadOnly: a.conn.Client.Alone,
-		Alone: func() bool { return a.conn.Client.Member() == "" },
+		Alone:      func() bool { return a.conn.Client.Member() == "" },
+		LocalPaths: a.localPaths,
 	}
+}
+
+// localPaths implements zkcompat.Config.LocalPaths.
+func (a *agentNode) localPaths() []string {
+	return slices.DeleteFunc(a.conn.Client.Prefixes(), func(prefix string) bool {
+		return a.conn.Client.Contract(prefix).Linearizable
+	})
 }
 
 // readyErr returns nil while the agent is connected to a member, and otherwise the reason.

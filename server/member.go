@@ -1,7 +1,10 @@
 package server
 
 import (
+	"context"
+	"net"
 	"sync/atomic"
+	"time"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
@@ -36,10 +39,29 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 		MaxTimeout:    cluster.MaxSessionTimeout,
 		AllowX509ACLs: !node.Status().CertificateExpiry.IsZero(),
 	}
+	c.LocalPaths = func() (prefixes []string) {
+		for _, r := range node.Settings().Routes {
+			if r.Tier != coord.TierStrong {
+				prefixes = append(prefixes, r.Prefix)
+			}
+		}
+		return prefixes
+	}
+	if _, tcp := v.srv.zkListener.(*net.TCPListener); tcp {
+		c.DialMember = dialClientPort
+	}
 	if v.srv.cfg.ZK.Reconfig {
 		c.Reconfig = node.Reconfig
 	}
 	return c
+}
+
+// dialClientPort implements zkcompat.Config.DialMember.
+func dialClientPort(ctx context.Context, addr string) (net.Conn, error) {
+	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{
+		Enable: true, Idle: time.Second, Interval: time.Second, Count: 3,
+	}}
+	return d.DialContext(ctx, "tcp", addr)
 }
 
 // readyErr returns nil if the member is ready to serve clients, and otherwise the reason.

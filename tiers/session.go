@@ -18,6 +18,10 @@ type Lease struct {
 	Grip uint64
 	// Pipeline orders this holder's writes; see [Txn.Pipeline]. A session table may leave it nil.
 	Pipeline *Pipeline
+	// HungUp may be set for [Sessions.Detach]. It means that the client itself closed a working
+	// connection, as happens when its process exits. Without a quorum, only such a session's
+	// ephemeral znodes on eventual routes are hidden after its timeout.
+	HungUp bool
 }
 
 // Sessions is the session table of a member or agent, as used by protocol servers and by recipes

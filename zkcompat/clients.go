@@ -7,7 +7,6 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
@@ -162,22 +161,4 @@ func (a *clients) replace(old, c *conn) bool {
 	a.conns[c] = struct{}{}
 	c.out.caller = old.out.caller
 	return true
-}
-
-// dueForFailover returns the connections to close so that their clients look for a member with a
-// quorum. It omits those established after the given time, those that accept read-only mode, and
-// those whose sessions were already disconnected once.
-func (a *clients) dueForFailover(before time.Time, sent map[tiers.SessionID]struct{}) (due []*conn) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for c := range a.conns {
-		l := c.lease.Load()
-		if l == nil || c.readOnly || c.since.After(before) {
-			continue
-		}
-		if _, was := sent[l.ID]; !was {
-			due = append(due, c)
-		}
-	}
-	return due
 }

@@ -68,6 +68,14 @@ type Config struct {
 	// owns ephemeral znodes in the replicated tree: those may be locks, and the member cannot
 	// confirm that their session is still alive.
 	SendOnAfter time.Duration
+	// DialMember connects to the client address of another member, as listed in
+	// ServerInfo.Membership. In read-only mode, the server uses it to keep its clients while no
+	// other member can have a quorum. The connection should use TCP keepalives. It may be nil.
+	DialMember func(ctx context.Context, addr string) (net.Conn, error)
+	// LocalPaths returns the subtrees that can be read without a quorum, such as the prefixes of
+	// eventual and readonly routes. The server then also answers exists requests for their
+	// ancestors without one. If nil, it does so only for the root.
+	LocalPaths func() []string
 
 	// Reconfig changes the cluster's membership, and returns the new contents and Stat of
 	// /zookeeper/config. It may take up to a minute, and must return when its context is canceled.
@@ -268,6 +276,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.WatchesOf == nil {
 		c.WatchesOf = func(tiers.Watcher) int { return 0 }
+	}
+	if c.LocalPaths == nil {
+		c.LocalPaths = func() []string { return nil }
 	}
 	if c.SendOnAfter <= 0 {
 		c.SendOnAfter = 3 * time.Second

@@ -141,7 +141,9 @@ func (c *conn) retire() {
 	c.srv.cfg.Tier.Unwatch(c, "", tiers.ScopeAny)
 	if l := c.lease.Load(); l != nil && !c.ended {
 		c.srv.leases.ledger.record(c)
-		c.srv.cfg.Sessions.Detach(l.Lease)
+		detached := l.Lease
+		detached.HungUp = l.hungUp(c)
+		c.srv.cfg.Sessions.Detach(detached)
 		c.reportDisconnect()
 	} else if l != nil {
 		c.srv.leases.ledger.forget(l.ID)

@@ -44,7 +44,7 @@ func (s *Server) closeInterrupted() {
 		ctx, cancel := context.WithTimeout(s.ctx, serviceProbeTimeout)
 		err := tiers.Sync(ctx, s.cfg.Tier, "/")
 		cancel()
-		if err != nil {
+		if err != nil || s.resyncing() {
 			s.interruptions.Set()
 		} else {
 			for _, c := range s.clients.list() {
@@ -63,8 +63,9 @@ func (s *Server) closeInterrupted() {
 func (s *Server) followMode() {
 	tick := align.NewTicker(max(s.cfg.SendOnAfter/12, time.Millisecond))
 	defer tick.Stop()
-	var began time.Time // when read-only mode was detected; zero outside it
-	var sent map[tiers.SessionID]struct{}
+	var wasReadOnly bool
+	var outage *failover // nil outside read-only mode, and on an agent, which fails over itself
+	defer func() { outage.close() }()
 	for {
 		select {
 		case <-s.ctx.Done():
@@ -72,17 +73,19 @@ func (s *Server) followMode() {
 		case <-tick.C:
 		}
 		now, readOnly := time.Now(), s.cfg.ReadOnly()
-		changed := readOnly == began.IsZero()
-		if s.checkModes.Swap(false) || changed {
+		if s.checkModes.Swap(false) || readOnly != wasReadOnly {
 			s.closeOutdatedModes()
 		}
+		wasReadOnly = readOnly
+		s.implicit.update(now)
 		switch {
-		case !readOnly:
-			began, sent = time.Time{}, nil
-		case changed:
-			began, sent = now, make(map[tiers.SessionID]struct{})
-		case now.Sub(began) >= s.cfg.SendOnAfter && !s.cfg.SessionsWait: // an agent fails over itself
-			s.forceFailover(now.Add(-s.cfg.SendOnAfter), sent)
+		case !readOnly || s.cfg.SessionsWait:
+			outage.close()
+			outage = nil
+		case outage == nil:
+			outage = newFailover(s, now)
+		default:
+			outage.step(now)
 		}
 	}
 }
@@ -98,24 +101,6 @@ func (s *Server) closeOutdatedModes() {
 		case mode == modeReadOnly:
 			s.checkModes.Store(true) // a lease renewal can end the mode for only this client
 		}
-	}
-}
-
-// forceFailover disconnects the clients that connected before the given time and do not accept
-// read-only mode, so that they try other members. sent holds the sessions that were disconnected in
-// this outage. A client that returns has found no better member, and is served on the routes that
-// need no quorum if its lease permits; see leases.resume.
-func (s *Server) forceFailover(before time.Time, sent map[tiers.SessionID]struct{}) {
-	due := s.clients.dueForFailover(before, sent)
-	for _, c := range due {
-		sent[c.session()] = struct{}{}
-		c.leave()
-	}
-	if len(due) > 0 {
-		s.cfg.Logger.Info(
-			"no quorum: disconnecting ZooKeeper clients once, so that they try other members",
-			"clients", len(due),
-		)
 	}
 }
 

@@ -108,7 +108,14 @@ func (c *conn) handleConnect(
 // connectMayBlock reports whether establishing the session for q may block.
 func (s *Server) connectMayBlock(q *jute.ConnectRequest) bool {
 	return s.cfg.SessionsWait || q.SessionID != 0 || s.cfg.Gate.Any() ||
-		q.LastZxidSeen > int64(s.cfg.Applied())
+		q.LastZxidSeen > int64(s.cfg.Applied()) || s.resyncing()
+}
+
+// resyncing reports whether a member's session table delays new clients, because the member is
+// catching up after an outage.
+func (s *Server) resyncing() bool {
+	table, ok := s.cfg.Sessions.(interface{ Resyncing() bool })
+	return ok && table.Resyncing()
 }
 
 // establishSession opens a new session or resumes an existing one. Session limits apply only to new
@@ -119,6 +126,13 @@ func (c *conn) establishSession(q *jute.ConnectRequest, wait bool) (*tiers.Lease
 	}
 	if err := c.unservable(); err != nil {
 		return nil, err
+	}
+	// After a pause, the backlog holds the handshakes of clients that have given up. They would
+	// take the sessions from the members that serve them now.
+	if q.SessionID != 0 {
+		if _, open := c.srv.hostActivity(c); !open {
+			return nil, errGone
+		}
 	}
 	ctx := migration.WithZooKeeperClient(c.srv.ctx)
 	// Set a timeout only if the handshake may have to wait: to resume a session, or for this server

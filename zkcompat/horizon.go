@@ -79,7 +79,10 @@ func (o *output) chooseZxid(s *slot) {
 		}
 		limit = min(limit, h.checked)
 	}
-	if s.zxid == zxidOrdinary {
+	// A result of another tree does not advance the client's zxid. A member without a quorum must
+	// have reached that zxid to resume the session; see leases.resume.
+	otherTree := max(s.receipt.Seq, s.receipt.View.Seq) != 0 && o.zxidShown(s) == 0
+	if s.zxid == zxidOrdinary && !otherTree {
 		s.headerZxid = min(s.position(), limit)
 	}
 }

@@ -49,7 +49,7 @@ func TestUnrestoredWatchFailsRepliesThatShowLaterChanges(t *testing.T) {
 	o.wantReply(o.write(10), 0, errUnordered)
 	eventual := o.request("/e", false)
 	o.fill(eventual, func() { eventual.receipt.View = view{Zxid: 10, Seq: 1} })
-	o.wantReply(eventual, 5, nil)
+	o.wantReply(eventual, 0, nil)
 }
 
 // A watch could not be restored after zxid 5. Later events are not sent, because they could

@@ -1,8 +1,11 @@
 package zkcompat
 
 import (
+	"errors"
+	"io"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/internal/requestid"
@@ -30,11 +33,17 @@ type attachment struct {
 	// nil if the session was opened on this connection and has not tried to create an ephemeral
 	// znode in the replicated tree.
 	guard atomic.Pointer[leaseGuard]
+	// heard is the connection's age at its last request, and steady its age at the end of the last
+	// unusually long gap between requests. The reader owns both.
+	heard, steady time.Duration
 }
 
 // touch renews the session when a request is read. If several requests arrive together, normally
 // only the first renews it; the arrived argument is true for that one.
 func (l *attachment) touch(c *conn, arrived bool) {
+	if arrived {
+		l.recordArrival(c.receivedAt.Sub(c.since))
+	}
 	if l.waited.Load() {
 		if !l.clientAlive(c) {
 			return
@@ -44,6 +53,33 @@ func (l *attachment) touch(c *conn, arrived bool) {
 		return
 	}
 	c.srv.cfg.Sessions.Touch(l.ID)
+}
+
+// recordArrival records input at the given age of the connection. Clients ping after a third of the
+// session timeout.
+func (l *attachment) recordArrival(age time.Duration) {
+	if age-l.heard > l.Timeout/2 {
+		l.steady = age
+	}
+	l.heard = age
+}
+
+// backlogTime is how long after a pause or partition the server may still read older input.
+const backlogTime = time.Second
+
+// hungUp reports whether the client has closed a connection that gave it no reason to: the server
+// has not delayed, withheld or failed anything, and has not invited it to find a better member. See
+// [tiers.Lease.HungUp].
+func (l *attachment) hungUp(c *conn) bool {
+	l.recordArrival(time.Since(c.since))
+	mode, interrupted := c.out.service()
+	return closedByClient(c.closeReason()) && l.heard-l.steady > backlogTime &&
+		mode != modeReadOnly && !interrupted && l.guard.Load().deadline().IsZero()
+}
+
+// closedByClient reports whether the cause of a disconnection is the client's close of its socket.
+func closedByClient(cause error) bool {
+	return errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET)
 }
 
 // clientAlive reports whether the connection is open and the client's host has shown TCP activity

@@ -23,10 +23,15 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	if replay := c.out.replay; replay != nil && q.Op == jute.OpGetData {
 		respond = replay.afterRead(query.Path, respond)
 	}
+	s.implicit = c.srv.implicit.includes(q.Op, query.Path, c.receivedAt)
 	if !c.open(s) {
 		return errGone
 	}
-	c.follow(s, query, respond)
+	if s.implicit {
+		c.readImplicit(s, query, respond)
+	} else {
+		c.follow(s, query, respond)
+	}
 	return nil
 }
 

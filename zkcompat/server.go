@@ -39,6 +39,7 @@ type Server struct {
 	clients    clients
 	console    console
 	leases     leases
+	implicit   implicitReads
 
 	credentials certs.Monitor // see TLS.Reverify
 
@@ -68,6 +69,7 @@ func Listen(cfg Config) (*Server, error) {
 	s.shares.init()
 	s.console.init(s)
 	s.leases.init(s)
+	s.implicit.init(s)
 	s.SetMajorityOnly(cfg.MajorityOnly)
 	ctx := context.Background()
 	if cfg.Gate != nil {

@@ -25,7 +25,8 @@ type slot struct {
 
 	// noReply suppresses the reply frame. It is set on all but the last part of a split setWatches
 	// request.
-	noReply bool
+	noReply  bool
+	implicit bool // the request needs no quorum; see implicitReads
 
 	// The result of the request.
 	filled  bool // guarded by output.mu

@@ -1,11 +1,8 @@
 package zkcompat
 
 import (
-	"errors"
-	"io"
 	"net/netip"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -85,7 +82,7 @@ const connectSize = 49
 // reportDisconnect notifies Config.Traffic if the client disconnected without closing its session.
 func (c *conn) reportDisconnect() {
 	cause := c.out.closeReason()
-	if c.srv.cfg.Traffic == nil || !errors.Is(cause, io.EOF) && !errors.Is(cause, syscall.ECONNRESET) {
+	if c.srv.cfg.Traffic == nil || !closedByClient(cause) {
 		return
 	}
 	l := &traffic.Left{At: time.Now(), Client: c.address()}

@@ -222,7 +222,11 @@ func rearmWatches(c *conn, s *slot, q *jute.SetWatches) error {
 		return nil
 	}
 	for i := range all {
-		c.follow(s, all[i].query, func(r tiers.Receipt, err error) {
+		follow := (*conn).follow
+		if all[i].query.Path == configPath {
+			follow = (*conn).followImplicit
+		}
+		follow(c, s, all[i].query, func(r tiers.Receipt, err error) {
 			missed, known := missedEvent(c, &all[i], &r.View, err)
 			s.late[i] = lateEvent{missed, all[i].query.Path}
 			if !known || c.isUnchecked(all[i].query.Path, &r.View) {

@@ -19,7 +19,11 @@ func (c *conn) handleWrite(s *slot, d *jute.Decoder) error {
 	if c.refuses(q.Path) {
 		return c.dropWrite(s)
 	}
-	return c.submit(s, c.txnOp(&q))
+	op := c.txnOp(&q)
+	if c.createsPermanentAncestor(&op) {
+		return c.rejectExisting(s, op.Path)
+	}
+	return c.submit(s, op)
 }
 
 // multi handles a multi request by submitting all its operations as one transaction.

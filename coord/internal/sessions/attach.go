@@ -105,8 +105,10 @@ func (m *Manager) attachWith(
 	ctx context.Context, fetch fetcher, seen tiers.Zxid,
 	id tiers.SessionID, password []byte, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
+	m.awaitResync(ctx, timeout)
 	c, err := m.authenticate(id, password, timeout, cut)
-	if c.seen = seen; c.asOf != 0 {
+	c.seen = seen
+	if c.asOf != 0 {
 		c.asOf = max(c.asOf, seen)
 	}
 	c.setConnection(writeorder.ConnectionOf(ctx))

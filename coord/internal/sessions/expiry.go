@@ -135,13 +135,17 @@ func (m *Manager) expire(now time.Time) {
 		if s.closing || now.Sub(s.touched) < s.timeout {
 			continue
 		}
-		// A session in the replicated tree may be ended only by a log entry, and without a quorum
-		// no session can be ended safely. In read-only mode, suspend the session instead: its
-		// ephemeral znodes disappear on this side of the partition, and return if its client does.
-		if readOnly {
+		// Without a quorum, no session can be ended safely, and silence is no evidence of a crash:
+		// the client may have been refused, or be waiting for another member. Its znodes stay until
+		// it has had a whole timeout to return after the outage, unless it hung up itself.
+		switch {
+		case readOnly && (s.hungUp || s.opened&^replicated == 0):
 			m.log.Info("suspending a timed-out session: there is no quorum to expire it",
 				"session", id)
 			m.suspend(s)
+			continue
+		case s.opened&^replicated != 0 && now.Sub(m.isolatedUntil) < s.timeout:
+			disconnectHolder(m, s, tiers.ErrSessionMoved)
 			continue
 		}
 		if state, _ := m.cfg.Replicated.SessionState(id); s.opened.has(replicated) &&

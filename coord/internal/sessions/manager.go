@@ -59,6 +59,7 @@ import (
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -125,6 +126,9 @@ type Config struct {
 	// Migration returns the state of a migration from ZooKeeper; see migration.go. It must not
 	// block, and may be nil.
 	Migration func() migration.State
+	// Resyncing reports whether a non-replicated tree is catching up after an outage. Clients then
+	// wait briefly to open or resume a session. It may be nil.
+	Resyncing func() bool
 	// Tick is the interval between expiry checks. Min and Max are the initial bounds on session
 	// timeouts; see SetTimeouts.
 	Tick, Min, Max time.Duration
@@ -179,6 +183,7 @@ type session struct {
 	touched    time.Time
 	generation uint64      // identifies the current attachment
 	cut        func(error) // disconnects the holder; nil if no client is attached
+	hungUp     bool        // the last holder detached with tiers.Lease.HungUp
 	writer
 	// zooKeeperGeneration is the generation of the last connection that was given a
 	// ZooKeeper-compatible session password during a migration, or 0.
@@ -336,11 +341,28 @@ func (m *Manager) clamp(d time.Duration) time.Duration {
 
 var errStopped = &tiers.OpError{Op: "session", Err: tiers.ErrClosed}
 
+// resyncPoll is the interval at which a waiting client checks Config.Resyncing.
+const resyncPoll = 20 * time.Millisecond
+
+// Resyncing reports whether Open and Attach would wait; see Config.Resyncing.
+func (m *Manager) Resyncing() bool { return m.cfg.Resyncing != nil && m.cfg.Resyncing() }
+
+// awaitResync waits while Resyncing reports true, but not so long that a client with the given
+// session timeout would try another member.
+func (m *Manager) awaitResync(ctx context.Context, timeout time.Duration) {
+	for left := m.clamp(timeout) / 8; left > 0 && m.Resyncing(); left -= resyncPoll {
+		if retry.Sleep(ctx, resyncPoll) != nil {
+			return
+		}
+	}
+}
+
 // Open creates a session that exists only in this member's table, without a Raft write. The cut
 // callback is called to disconnect the client if the session expires or moves to another member.
 func (m *Manager) Open(
 	ctx context.Context, timeout time.Duration, cut func(error),
 ) (tiers.Lease, error) {
+	m.awaitResync(ctx, timeout)
 	m.mu.Lock()
 	stopped := m.closed
 	id, err := m.newID()
@@ -380,7 +402,7 @@ func (m *Manager) setHolder(id tiers.SessionID, timeout time.Duration, cut func(
 	}
 	m.generation++
 	s.timeout, s.touched, s.generation, s.cut = timeout, time.Now(), m.generation, cut
-	s.requestedByPeer = false
+	s.requestedByPeer, s.hungUp = false, false
 	s.pipeline.Fail(tiers.ErrSessionMoved)
 	s.writer = writer{pipeline: new(tiers.Pipeline), resumed: s.resumed}
 	delete(m.moved, id)
@@ -417,7 +439,7 @@ func (m *Manager) Detach(l tiers.Lease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if s := m.sessions[l.ID]; s != nil && s.generation == l.Grip {
-		s.cut = nil
+		s.cut, s.hungUp = nil, l.HungUp
 	}
 }
 

@@ -43,8 +43,8 @@ func TestEventualOwnerIsRegisteredAsynchronously(t *testing.T) {
 	})
 }
 
-// Without a quorum, registration is postponed. A silent session loses its eventual ephemerals but
-// does not expire, so its client can resume it.
+// Without a quorum, registration is postponed. A silent session keeps its eventual ephemerals,
+// unless its client has hung up. Neither expires, so both can be resumed.
 func TestRegistrationWaitsForQuorum(t *testing.T) {
 	runCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := c.members[0]
@@ -55,14 +55,16 @@ func TestRegistrationWaitsForQuorum(t *testing.T) {
 		kept, h := m.open(5 * time.Second)
 		m.mustCreate(silent.ID, "/services/1")
 		m.mustCreate(kept.ID, "/services/2")
+		registered.HungUp = true
+		m.Detach(registered)
 		for range 10 {
 			advance(time.Second)
 			m.Touch(kept.ID)
 		}
 		silentHolder.expectDisconnect(t, tiers.ErrSessionMoved)
 		for _, l := range []tiers.Lease{registered, silent} {
-			if m.eventual.has(l.ID) {
-				t.Error("a silent session is still open in the eventual tier, want it released")
+			if got := m.eventual.has(l.ID); got == l.HungUp {
+				t.Errorf("session is open in the eventual tier = %t, want %t", got, !l.HungUp)
 			}
 			m.mustAttach(l)
 			if !m.eventual.has(l.ID) {

@@ -213,11 +213,11 @@ func (d *dispatcher) cancel(n uint64) {
 }
 
 // post sends a message that has no response. It does nothing while disconnected.
-func (d *dispatcher) post(k protocol.Kind, n uint64) {
+func (d *dispatcher) post(k protocol.Kind, n uint64, body ...any) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.link != nil && n != 0 {
-		d.link.Send(protocol.Message{Kind: k, Number: n})
+		d.link.Send(protocol.Message{Kind: k, Number: n, Body: func() []any { return body }})
 	}
 }
 

@@ -310,7 +310,7 @@ func (t *sessionTable) handleLoss(attachment uint64, why error) {
 // Detach releases the session, which stays alive until its timeout.
 func (t *sessionTable) Detach(l tiers.Lease) {
 	if h := t.release(l); h != nil {
-		t.c.rpc.post(protocol.KindDetach, h.attachment)
+		t.c.rpc.post(protocol.KindDetach, h.attachment, l.HungUp)
 	}
 }
 

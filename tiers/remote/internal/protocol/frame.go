@@ -22,7 +22,7 @@ const (
 	KindOpen      Kind = 8
 	KindAttach    Kind = 9
 	KindTouch     Kind = 10
-	KindDetach    Kind = 11 // detaches a session; has no response
+	KindDetach    Kind = 11 // detaches a session; has tiers.Lease.HungUp, and no response
 	KindClose     Kind = 12
 	KindOutcome   Kind = 13
 	KindPing      Kind = 14 // liveness probe; answered immediately

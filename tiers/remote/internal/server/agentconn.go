@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -119,6 +120,7 @@ func (ac *agentConn) handle(f protocol.Frame) error {
 		return ac.touch(f, time.Now())
 	case protocol.KindDetach:
 		if l, ok := ac.removeAttachment(f.Number); ok {
+			_ = wire.Unmarshal(f.Body, &l.HungUp) // agents up to release 0.4.0 send no body
 			ac.detach(l)
 		}
 	case protocol.KindClose:
