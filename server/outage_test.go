@@ -222,18 +222,20 @@ func TestDiscoveryClientResumesAtSurvivorThatMissedCommits(t *testing.T) {
 	})
 }
 
-// Raft reconnects sooner than gossip does.
+// Raft can reconnect sooner than gossip does.
 func TestClientFindsItsWritesAtAnotherMemberAfterOutage(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		s.Crash(2)
-		s.Isolate(1)
-		<-time.After(40 * time.Second)
-		s.register(t, 0, "a")
-		s.Heal()
-		polltest.Until(t, "the quorum returns", time.Millisecond, time.Minute,
-			func() bool { return !s.Node(1).ReadOnly() })
-		conn := s.connect(t, 1, zkclient.Session{})
-		wantCode(t, conn, createOp(outageService+"/a", true), jute.CodeNodeExists)
+		for _, name := range strings.Split("abcdefgh", "") {
+			s.Isolate(1)
+			<-time.After(20 * time.Second)
+			s.register(t, 0, name)
+			s.Heal()
+			polltest.Until(t, "the quorum returns", time.Millisecond, time.Minute,
+				func() bool { return !s.Node(1).ReadOnly() })
+			conn := s.connect(t, 1, zkclient.Session{})
+			wantCode(t, conn, createOp(outageService+"/"+name, true), jute.CodeNodeExists)
+		}
 	})
 }
