@@ -39,7 +39,7 @@ const usage = `Usage:
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
                                      overload, relays, shards or watchers
-  bench/run availability [flags]     apply faults to each system (about 5 minutes per system)
+  bench/run availability [flags]     apply faults to each system (about 10 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
 and runs with -only but without -update, print to standard output instead.
@@ -115,6 +115,8 @@ func runCommand(ctx context.Context, args []string) error {
 		return serveAsDriver(ctx, args[0], args[1:])
 	case member.Command:
 		return member.Serve(ctx, args, os.Stdin, os.Stdout)
+	case availability.DriverCommand:
+		return availability.ServeDriver(ctx, os.Stdin, os.Stdout)
 	case "help":
 		return flag.ErrHelp
 	}

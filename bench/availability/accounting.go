@@ -18,6 +18,14 @@ type count struct {
 
 func (c count) percent() float64 { return 100 * float64(c.N) / float64(max(c.Of, 1)) }
 
+// add adds an item to the total, and also to the number if it matches.
+func (c *count) add(matches bool) {
+	c.Of++
+	if matches {
+		c.N++
+	}
+}
+
 // request has times relative to the start of the fault, which are negative during the warm-up.
 type request struct {
 	due, finished time.Duration

@@ -42,9 +42,10 @@ type runner struct {
 	machine         string
 	parallel        int
 	progress        io.Writer
+	header          string // the table header that progress received last
 
 	starting sync.Mutex // starts one cluster at a time, to leave CPU time for running trials
-	storing  sync.Mutex // guards the results files and progress
+	storing  sync.Mutex // guards the results files, progress and header
 }
 
 // Run runs the benchmark with the given command-line arguments, and prints each result to w. The
@@ -88,7 +89,6 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) error 
 	if err := checkMachine(r.data); err != nil {
 		return err
 	}
-	fmt.Fprint(w, measurementHeader)
 	for _, s := range systems {
 		err = errors.Join(err, r.runRows(ctx, s, rows))
 	}
@@ -147,6 +147,11 @@ func (r *runner) runRow(ctx context.Context, s system, f fault) error {
 	}
 	r.storing.Lock()
 	defer r.storing.Unlock()
-	fmt.Fprint(r.progress, measurementLine(s.kind.Name, row))
+	header, format := tableFormat(f.deploy)
+	if header != r.header {
+		r.header = header
+		fmt.Fprint(r.progress, header)
+	}
+	fmt.Fprint(r.progress, format(s.kind.Name, row))
 	return errors.Join(err, storeResult(r.out, s.kind.Name, row))
 }

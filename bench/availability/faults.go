@@ -23,15 +23,17 @@ type fault struct {
 	absent        []role        // the members that are killed before the holders register
 	largeValue    int           // if not 0, the size of the values of one writer at the leader
 	registrations int           // per holder; the default is 1
+	deploy        bool          // run a rolling deploy instead of the load and the holders
 }
 
 func (f fault) length() time.Duration { return cmp.Or(f.duration, 20*time.Second) }
 
 func (f fault) warmUpLength() time.Duration { return cmp.Or(f.warmUp, defaultWarmUp) }
 
-// appliesTo reports whether the system can run the row. etcd's leases are whole seconds.
+// appliesTo reports whether the system can run the row. etcd's leases are whole seconds, and it
+// does not serve the clients of the rolling deploy.
 func (f fault) appliesTo(system string) bool {
-	return system != etcd || f.session%time.Second == 0
+	return system != etcd || (f.session%time.Second == 0 && !f.deploy)
 }
 
 const (
@@ -152,5 +154,30 @@ var faults = []fault{
 		name: "network-outage", description: "The whole network is down. Holders have 20 s sessions.",
 		duration: 25 * time.Second, session: 20 * time.Second,
 		apply: func(b *testbed) { b.between(allHosts, allHosts, down) },
+	},
+	{
+		name: "deploy-control", description: "A rolling deploy without a fault.",
+		duration: deployOutage, deploy: true,
+		apply: func(*testbed) {},
+	},
+	{
+		name: "deploy-kill-two", description: "During a deploy, the leader and a follower receive SIGKILL.",
+		duration: deployOutage, deploy: true,
+		apply: func(b *testbed) { b.kill(majority) },
+	},
+	{
+		name: "deploy-kill-all", description: "During a deploy, all members receive SIGKILL.",
+		duration: deployOutage, deploy: true,
+		apply: func(b *testbed) { b.kill(members) },
+	},
+	{
+		name: "deploy-silence-two", description: "During a deploy, the leader and a follower lose all packets.",
+		duration: deployOutage, deploy: true,
+		apply: func(b *testbed) { b.between(majority, allHosts, down) },
+	},
+	{
+		name: "deploy-silence-all", description: "During a deploy, all members lose all packets.",
+		duration: deployOutage, deploy: true,
+		apply: func(b *testbed) { b.between(members, allHosts, down) },
 	},
 }

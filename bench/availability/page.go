@@ -54,7 +54,7 @@ func deficits(ours, theirs result) []string {
 	if ours.Failed {
 		return []string{"trial failed"}
 	}
-	var reasons []string
+	reasons := deployDeficits(ours.Services, theirs.Services)
 	check := func(reason string, loses bool) {
 		if loses {
 			reasons = append(reasons, reason)
@@ -123,20 +123,37 @@ func (t table) page() string {
 	fmt.Fprintf(&b, legend, recovery.Seconds(), requestDeadline.Seconds(),
 		requestPeriod.Seconds()/writerCount, holderCount, settleLimit.Seconds(),
 		shareMarginPoints, timeMarginMillis, timeMarginPercent)
-	b.WriteString("\n## Measurements\n\n" + measurementHeader)
-	for _, f := range faults {
-		for _, system := range systemNames {
-			if r, ok := t[system][f.name]; ok {
-				b.WriteString(measurementLine(system, r))
-			}
-		}
-	}
+	b.WriteString("\n## Measurements\n\n")
+	t.writeResults(&b, false)
+	fmt.Fprintf(&b, deployLegend, requestDeadline.Seconds(), recovery.Seconds(),
+		gapTolerance.Seconds(), maxConvergence.Seconds())
+	t.writeResults(&b, true)
 	b.WriteString("\n## Runs\n\nA stall is a time in which the machine did not schedule the benchmark, which forwards all packets.\n\n" +
 		"| Version | Date | Machine | Concurrent rows | Rows | Longest stall |\n|---|---|---|--:|--:|--:|\n")
 	for _, system := range systemNames {
 		writeRuns(&b, t[system])
 	}
 	return b.String()
+}
+
+// tableFormat returns the header and the formatter for the rolling deploys or for the other rows.
+func tableFormat(deploy bool) (header string, format func(system string, r result) string) {
+	if deploy {
+		return deployHeader, deployLines
+	}
+	return measurementHeader, measurementLine
+}
+
+func (t table) writeResults(b *strings.Builder, deploy bool) {
+	header, format := tableFormat(deploy)
+	b.WriteString(header)
+	for _, f := range faults {
+		for _, system := range systemNames {
+			if r, ok := t[system][f.name]; ok && f.deploy == deploy {
+				b.WriteString(format(system, r))
+			}
+		}
+	}
 }
 
 const measurementHeader = "| Row | System | Writes | Reads | Pause | Elections | Lost sessions | Lost locks | Lost registrations | Recovered |\n" +

@@ -12,16 +12,19 @@ import (
 
 // measurement is the outcome of one trial. The page defines the values.
 type measurement struct {
-	Writes            count `json:"successful_writes"`
-	Reads             count `json:"successful_reads"`
-	PauseMillis       int64 `json:"pause_ms"`
+	Writes            count `json:"successful_writes,omitzero"`
+	Reads             count `json:"successful_reads,omitzero"`
+	PauseMillis       int64 `json:"pause_ms,omitzero"`
 	RejoinMillis      int64 `json:"rejoin_ms,omitempty"`
-	Elections         int   `json:"elections"`
-	LostSessions      count `json:"lost_sessions"`
-	LostLocks         count `json:"lost_locks"`
-	LostRegistrations count `json:"lost_registrations"`
+	Elections         int   `json:"elections,omitzero"`
+	LostSessions      count `json:"lost_sessions,omitzero"`
+	LostLocks         count `json:"lost_locks,omitzero"`
+	LostRegistrations count `json:"lost_registrations,omitzero"`
 	Recovered         bool  `json:"recovered"`
 	StallMillis       int64 `json:"stall_ms"` // see watchScheduler
+
+	// Services is set for a rolling deploy, which otherwise has only Recovered and StallMillis.
+	Services []serviceResult `json:"services,omitempty"`
 }
 
 // result is one line of a system's results file.

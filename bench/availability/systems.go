@@ -27,6 +27,7 @@ var (
 type system struct {
 	kind       cluster.Kind
 	version    string
+	binary     string // only for Strata
 	newSession func() protocol
 }
 
@@ -41,6 +42,7 @@ func findSystem(ctx context.Context, name, strataBinary string) (system, error) 
 			return s, fmt.Errorf("read the version of the Strata binary %q: %w", strataBinary, err)
 		}
 		s.kind, s.version = cluster.Strata(strataBinary), strings.TrimSpace(string(out))
+		s.binary = strataBinary
 		if commit := os.Getenv("STRATA_BENCH_COMMIT"); commit != "" {
 			s.version = "Strata at commit " + commit
 		}

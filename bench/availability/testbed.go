@@ -27,6 +27,7 @@ var (
 	leader    = []role{0}
 	follower  = []role{1}
 	followers = []role{1, 2}
+	majority  = []role{0, 1}
 	members   = []role{0, 1, 2}
 	allHosts  = []role{0, 1, 2, clientHost}
 )

@@ -40,8 +40,16 @@ func (r *runner) runTrial(ctx context.Context, s system, f fault) (m measurement
 	}
 	var events bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&events, nil))
-	m, err = measure(ctx, &workload{bed: &bed, system: s, fault: f, log: log})
 	dir := filepath.Join(r.logs, s.kind.Name, f.name)
+	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
+		return m, err
+	}
+	if f.deploy {
+		d := &deployment{bed: &bed, system: s, dir: dir, log: log}
+		m, err = d.measure(ctx, f, &r.starting)
+	} else {
+		m, err = measure(ctx, &workload{bed: &bed, system: s, fault: f, log: log})
+	}
 	return m, errors.Join(err, bed.err, bed.cluster.SaveLogs(dir),
 		os.WriteFile(filepath.Join(dir, "clients.log"), events.Bytes(), 0o644))
 }

@@ -1,0 +1,148 @@
+package availability
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/lock"
+)
+
+// DriverCommand is the subcommand of the benchmark's binary that must call ServeDriver.
+const DriverCommand = "deploy-driver"
+
+// goDriver implements the protocol of driver with Strata's Go API.
+type goDriver struct {
+	out   *log.Logger // serializes the lines
+	tasks sync.WaitGroup
+
+	mu      sync.Mutex
+	callers map[string]goCaller
+}
+
+type goCaller struct {
+	node    *agent.Agent
+	dir     string
+	watcher *discovery.Watcher
+}
+
+// ServeDriver runs the Go clients of a rolling deploy until the end of the commands.
+func ServeDriver(ctx context.Context, commands io.Reader, w io.Writer) error {
+	d := &goDriver{out: log.New(w, "", 0), callers: make(map[string]goCaller)}
+	defer d.tasks.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	lines := bufio.NewScanner(commands)
+	for lines.Scan() {
+		words := strings.Fields(lines.Text())
+		switch len(words) {
+		case 2:
+			d.tasks.Go(func() { d.reportError(words[1], d.list(ctx, words[0], words[1])) })
+		case 4:
+			d.tasks.Go(func() {
+				for ctx.Err() == nil {
+					d.reportError(words[1], d.runClient(ctx, words[0], words[1], words[2], words[3]))
+					sleep(ctx, time.Second)
+				}
+			})
+		default:
+			return fmt.Errorf("invalid driver command %q", lines.Text())
+		}
+	}
+	return lines.Err()
+}
+
+func (d *goDriver) reportError(name string, err error) {
+	if err != nil {
+		d.out.Printf("error %s %q", name, err)
+	}
+}
+
+func (d *goDriver) list(ctx context.Context, source, name string) (err error) {
+	d.mu.Lock()
+	caller, ok := d.callers[name]
+	d.mu.Unlock()
+	var ids []string
+	switch {
+	case !ok:
+		err = fmt.Errorf("unknown caller %q", name)
+	case source == sourceLookup:
+		ids, err = caller.node.Children(ctx, caller.dir)
+	default:
+		for instance := range caller.watcher.Set().Ready() {
+			ids = append(ids, instance.ID)
+		}
+	}
+	if err == nil {
+		d.out.Println(source, name, strings.Join(ids, " "))
+	}
+	return err
+}
+
+func (d *goDriver) runClient(ctx context.Context, kind, name, service, hosts string) (err error) {
+	node, err := agent.Open(ctx, agent.Config{
+		Members: strings.Split(hosts, ","), Logger: slog.With("client", name),
+	})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, node.Close()) }()
+	dir := "/services/" + service
+	if kind == kindCaller {
+		return d.runCaller(ctx, node, name, dir)
+	}
+	registration, err := discovery.Register(ctx, node, dir,
+		discovery.Instance{ID: name, Addr: name + ".invalid:80"})
+	if err != nil {
+		return err
+	}
+	d.out.Println("registered", name)
+	if kind == kindCandidate {
+		lead := func(ctx context.Context, _ *lock.Leadership) error {
+			<-ctx.Done()
+			return nil
+		}
+		election := lock.NewElection(node, "/locks/"+service)
+		d.tasks.Go(func() { d.reportError(name, election.Run(ctx, nil, lead)) })
+	}
+	d.reportLostSessions(ctx, node, name)
+	return registration.Close()
+}
+
+func (d *goDriver) runCaller(ctx context.Context, node *agent.Agent, name, dir string) error {
+	watcher, err := discovery.Follow(ctx, node, dir)
+	if err != nil {
+		return err
+	}
+	defer watcher.Close()
+	d.mu.Lock()
+	d.callers[name] = goCaller{node, dir, watcher}
+	d.mu.Unlock()
+	d.out.Println("watching", name)
+	<-ctx.Done()
+	return nil
+}
+
+// reportLostSessions returns when ctx is done.
+func (d *goDriver) reportLostSessions(ctx context.Context, node *agent.Agent, name string) {
+	for ; ctx.Err() == nil; sleep(ctx, time.Second) {
+		session, err := node.Session(ctx)
+		if err != nil {
+			continue
+		}
+		select {
+		case <-session.Context().Done():
+			d.out.Printf("lost %s %q", name, context.Cause(session.Context()))
+		case <-ctx.Done():
+		}
+	}
+}
