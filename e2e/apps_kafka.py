@@ -133,7 +133,7 @@ class Kafka:
 
     def start(self, chroot):
         self.members = three()
-        self.zk = KazooClient(hosts=harness.hosts(self.members), timeout=20.0, command_retry={"max_tries": -1, "max_delay": 1.0})
+        self.zk = KazooClient(hosts=harness.hosts(self.members))
         self.zk.start()
         self.root = chroot
         connect = ",".join(m.zk for m in self.members) + chroot

@@ -25,7 +25,7 @@ def failover():
     for kill in range(KILLS):
         old = harness.leader(cluster)
         rest = [m for m in cluster if m is not old]
-        cli = KazooClient(hosts=rest[kill % 2].zk, timeout=20.0)
+        cli = KazooClient(hosts=rest[kill % 2].zk)
         cli.start()
         cli.ensure_path("/failover")
         cli.set("/failover", b"before")
@@ -50,7 +50,7 @@ def failover():
 
 def restart():
     member = harness.single()[0]
-    cli = KazooClient(hosts=member.zk, timeout=40.0)
+    cli = KazooClient(hosts=member.zk)
     cli.start()
     begin = time.monotonic()
     cli.create("/many", b"")
@@ -81,7 +81,7 @@ def restart():
         begin = time.monotonic()
         member.start().ready()
         ready = time.monotonic() - begin
-        cli = KazooClient(hosts=member.zk, timeout=40.0)
+        cli = KazooClient(hosts=member.zk)
         cli.start()
         n = len(cli.get_children("/many/099"))
         first = time.monotonic() - begin

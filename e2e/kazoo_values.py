@@ -21,7 +21,7 @@ def strata(cluster, *args, code=0):
 
 
 def client(at):
-    c = KazooClient(hosts=at, timeout=20.0)
+    c = KazooClient(hosts=at)
     c.start()
     return c
 

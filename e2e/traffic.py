@@ -84,7 +84,7 @@ def strata(member, *command):
 def a_limit_holds_the_noisy_client_back():
     (member,) = single()
     # Requests wait for a quarter of the session's timeout at most: far longer than the limit asks for.
-    noisy, quiet = KazooClient(member.zk, timeout=30), KazooClient(member.zk, timeout=30)
+    noisy, quiet = KazooClient(member.zk), KazooClient(member.zk)
     for client in noisy, quiet:
         client.start()
     noisy.add_auth("tag", "report")
@@ -126,7 +126,7 @@ def clients_wait_for_sessions_and_watches():
     def limit():
         return ([x for x in strata(member, "limit", "list", "-o", "json")] or [{}])[0]
 
-    first, second = KazooClient(member.zk, timeout=30), KazooClient(member.zk, timeout=30)
+    first, second = KazooClient(member.zk), KazooClient(member.zk)
     first.start()
     for path in "/a", "/b":
         first.create(path)
@@ -157,7 +157,7 @@ def clients_wait_for_sessions_and_watches():
 
 def a_busy_znode_drives_nobody():
     (member,) = single()
-    noisy, other = KazooClient(member.zk, timeout=30), KazooClient(member.zk, timeout=30)
+    noisy, other = KazooClient(member.zk), KazooClient(member.zk)
     for client in noisy, other:
         client.start()
     noisy.add_auth("tag", "report")

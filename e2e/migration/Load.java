@@ -3,7 +3,7 @@ import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.state.ConnectionState;
-import org.apache.curator.retry.RetryForever;
+import org.apache.curator.retry.ExponentialBackoffRetry;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 
@@ -14,8 +14,8 @@ final class Load {
     }
 
     private static CuratorFramework connect(String hosts, String parents) throws Exception {
-        CuratorFrameworkFactory.Builder builder = CuratorFrameworkFactory.builder().connectString(hosts).sessionTimeoutMs(30_000)
-            .retryPolicy(new RetryForever(100));
+        CuratorFrameworkFactory.Builder builder = CuratorFrameworkFactory.builder().connectString(hosts)
+            .retryPolicy(new ExponentialBackoffRetry(1000, 3));
         CuratorFramework client = (parents.equals("containers") ? builder : builder.dontUseContainerParents()).build();
         client.getConnectionStateListenable().addListener((c, state) -> {
             if (state == ConnectionState.LOST) {

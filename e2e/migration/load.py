@@ -18,9 +18,7 @@ def say(*words):
 
 
 def connect():
-    client = KazooClient(hosts=sys.argv[1], timeout=30.0,
-                         connection_retry={"max_tries": -1, "max_delay": 0.2},
-                         command_retry={"max_tries": -1, "max_delay": 0.2})
+    client = KazooClient(hosts=sys.argv[1])
     client.start(timeout=60)
     client.add_listener(lambda state: state == KazooState.LOST and say("lost"))
     return client

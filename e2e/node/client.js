@@ -53,8 +53,7 @@ function tell() {
 
 // open resolves to a client that is connected. Its states are collected in k.states.
 function open(servers, options) {
-    // The client sends no pings while it gets answers: its session outlives thousands of them on a busy machine.
-    const k = zk.createClient(servers, { sessionTimeout: 20000, spinDelay: 100, ...options });
+    const k = zk.createClient(servers, options);
     // The client shuffles its servers. Here the first is meant: it decides who loses a connection.
     const place = (server) => servers.indexOf(server.host + ':' + server.port);
     k.connectionManager.servers.sort((one, other) => place(one) - place(other));

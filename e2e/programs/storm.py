@@ -13,7 +13,7 @@ from kazoo.recipe.cache import TreeCache
 
 hosts, name, journal = sys.argv[1:]
 states = []
-k = KazooClient(hosts, randomize_hosts=False, timeout=6, command_retry={"max_tries": -1, "max_delay": 0.2}, connection_retry={"max_tries": -1, "max_delay": 0.2})
+k = KazooClient(hosts, randomize_hosts=False, timeout=6)
 k.add_listener(lambda s: states.append(str(s)))
 k.start()
 

@@ -90,7 +90,7 @@ func buildCurator(t *testing.T, dir string) []string {
 		"-Xlint:all", "-Werror", "-cp", classpath, "-d", classes, "CuratorDriver.java")
 	return []string{
 		"java", "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
-		"-Djdk.net.hosts.file=/etc/hosts", "-Dzookeeper.sasl.client=false",
+		"-Djdk.net.hosts.file=/etc/hosts",
 		"-Dorg.slf4j.simpleLogger.showDateTime=true",
 		"-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS",
 		"-cp", classes + ":" + classpath, "CuratorDriver",

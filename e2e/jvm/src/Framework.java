@@ -6,7 +6,7 @@ import java.util.concurrent.TimeUnit;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.state.ConnectionState;
-import org.apache.curator.retry.RetryForever;
+import org.apache.curator.retry.ExponentialBackoffRetry;
 import org.apache.zookeeper.ZooKeeper;
 import org.apache.zookeeper.client.ConnectStringParser;
 import org.apache.zookeeper.client.StaticHostProvider;
@@ -14,8 +14,6 @@ import org.apache.zookeeper.client.StaticHostProvider;
 /** A started Curator client that goes to one member first, and remembers the states of its connection. */
 final class Framework implements AutoCloseable {
     private static final int SESSION_MS = 15_000;
-    private static final int CONNECTION_MS = 5_000;
-    private static final int RETRY_MS = 100;
 
     final CuratorFramework curator;
     private final List<ConnectionState> states = new ArrayList<>();
@@ -25,8 +23,7 @@ final class Framework implements AutoCloseable {
         curator = CuratorFrameworkFactory.builder()
             .connectString(String.join(",", members))
             .sessionTimeoutMs(SESSION_MS)
-            .connectionTimeoutMs(CONNECTION_MS)
-            .retryPolicy(new RetryForever(RETRY_MS))
+            .retryPolicy(new ExponentialBackoffRetry(1000, 3))
             .zookeeperFactory((hosts, timeoutMs, watcher, canBeReadOnly) ->
                 new ZooKeeper(hosts, timeoutMs, watcher, canBeReadOnly, beginningWith(members.get(0), hosts)))
             .build();

@@ -5,7 +5,7 @@ import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.nodes.PersistentNode;
 import org.apache.curator.framework.state.ConnectionState;
-import org.apache.curator.retry.RetryForever;
+import org.apache.curator.retry.ExponentialBackoffRetry;
 import org.apache.zookeeper.CreateMode;
 
 /**
@@ -14,9 +14,6 @@ import org.apache.zookeeper.CreateMode;
  * <p>It is told and says the same as e2e/registrar/main.go.
  */
 final class Registrar {
-    private static final int CONNECTION_MS = 5_000;
-    private static final int RETRY_MS = 100;
-
     private Registrar() {}
 
     public static void main(String[] args) throws Exception {
@@ -25,8 +22,11 @@ final class Registrar {
         List<PersistentNode> nodes = new ArrayList<>();
         for (int i = 0; i < Integer.parseInt(args[2]); i++) {
             String path = args[1] + i;
-            CuratorFramework curator = CuratorFrameworkFactory.newClient(
-                args[0], sessionMs, CONNECTION_MS, new RetryForever(RETRY_MS));
+            CuratorFramework curator = CuratorFrameworkFactory.builder()
+                .connectString(args[0])
+                .sessionTimeoutMs(sessionMs)
+                .retryPolicy(new ExponentialBackoffRetry(1000, 3))
+                .build();
             curator.getConnectionStateListenable().addListener((c, state) -> {
                 if (state == ConnectionState.LOST) {
                     System.out.println("ended " + path);

@@ -16,7 +16,7 @@ import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.cache.CuratorCache;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
-import org.apache.curator.retry.RetryForever;
+import org.apache.curator.retry.ExponentialBackoffRetry;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooKeeper;
@@ -87,10 +87,8 @@ public final class CuratorDriver {
     int timeout = Integer.parseInt(args[1]);
     CuratorFrameworkFactory.Builder builder = CuratorFrameworkFactory.builder()
         .connectString(args[0])
-        .ensembleTracker(false)
         .sessionTimeoutMs(timeout)
-        .connectionTimeoutMs(timeout)
-        .retryPolicy(new RetryForever(500));
+        .retryPolicy(new ExponentialBackoffRetry(1000, 3));
     if (!args[2].isEmpty()) {
       builder.authorization("digest", args[2].getBytes(UTF_8));
     }

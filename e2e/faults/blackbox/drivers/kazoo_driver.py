@@ -171,8 +171,6 @@ def main() -> None:
             args.hosts,
             timeout=args.timeout / 1000,
             auth_data=[("digest", args.digest)] if args.digest else None,
-            connection_retry={"max_tries": -1, "max_delay": 1},
-            command_retry={"max_tries": -1, "max_delay": 1},
             use_ssl=bool(args.certs),
             ca=f"{args.certs}/ca.pem",
             certfile=f"{args.certs}/cert.pem",
