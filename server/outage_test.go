@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -236,6 +237,29 @@ func TestClientFindsItsWritesAtAnotherMemberAfterOutage(t *testing.T) {
 				func() bool { return !s.Node(1).ReadOnly() })
 			conn := s.connect(t, 1, zkclient.Session{})
 			wantCode(t, conn, createOp(outageService+"/"+name, true), jute.CodeNodeExists)
+		}
+	})
+}
+
+// The client doubles its reconnect delay, as kazoo does.
+func TestRefusedHolderReturnsInTimeAfterOutage(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newOutageSimulation(t)
+		conn := s.register(t, agentIndex, "a")
+		wantCode(t, conn, createOp("/lock", true), jute.CodeOK)
+		s.Isolate(1)
+		s.Isolate(2)
+		<-time.After(outageTimeout)
+		time.AfterFunc(55*time.Second, s.Heal)
+		for delay := 100 * time.Millisecond; ; delay *= 2 {
+			_, err := s.dialAgent(t, conn.Session())
+			if err == nil {
+				return
+			}
+			if errors.Is(err, zkclient.ErrExpired) || delay > 5*time.Minute {
+				t.Fatalf("resume the session = %v, want success", err)
+			}
+			<-time.After(delay)
 		}
 	})
 }

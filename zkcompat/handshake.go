@@ -88,6 +88,9 @@ func (c *conn) handleConnect(
 	start := time.Now()
 	c.receivedAt = start
 	lease, err := c.establishSession(q, wait)
+	if c.srv.leases.awaitQuorum(c, q, err) {
+		lease, err = c.establishSession(q, wait)
+	}
 	if err != nil && !errors.Is(err, tiers.ErrBadPassword) &&
 		!errors.Is(err, tiers.ErrSessionExpired) {
 		return nil, err

@@ -2,14 +2,17 @@ package zkcompat
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (
@@ -43,6 +46,9 @@ type resumeAttempt struct {
 	id       tiers.SessionID
 	password [16]byte
 	seen     tiers.Zxid
+	// anyCause separates the records of awaitQuorum from those of resume, which counts only the
+	// refusals of sessions whose ownership is unknown.
+	anyCause bool
 }
 
 type refusal struct{ first, last time.Time }
@@ -102,7 +108,8 @@ func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.
 	g := l.newGuard(c, a, l.ledger.deadline(a.ID, seen))
 	deadline, confirmed := l.awaitConfirmation(ctx, g)
 	undecidable := !confirmed && !c.readOnly && lease.IsUnknown(deadline)
-	switch refusedFor := l.trackRefusal(resumeAttempt{a.ID, a.Password, seen}, undecidable); {
+	attempt := resumeAttempt{id: a.ID, password: a.Password, seen: seen}
+	switch refusedFor := l.trackRefusal(attempt, undecidable); {
 	case confirmed:
 		return nil
 	case c.readOnly:
@@ -141,9 +148,38 @@ func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Tim
 	}
 }
 
-// trackRefusal records whether an attempt to resume a session was refused because the server cannot
-// tell whether the session owns ephemeral znodes. It returns how long the client's repeated
-// attempts have been refused.
+// awaitQuorum delays the refusal of a handshake that has failed with err for lack of a quorum. It
+// returns true if the quorum has returned meanwhile, so that the handshake must be repeated.
+//
+// kazoo doubles its reconnect delay after each attempt. Immediate refusals would soon make that
+// exceed the session timeout, and the session would expire after the outage. Only the first refusal
+// is immediate, because the client has yet to try the other servers.
+func (l *leases) awaitQuorum(c *conn, q *jute.ConnectRequest, err error) bool {
+	if q.SessionID == 0 {
+		return false
+	}
+	s, attempt := l.srv, resumeAttempt{id: tiers.SessionID(q.SessionID), anyCause: true}
+	attempt.seen = tiers.Zxid(q.LastZxidSeen)
+	copy(attempt.password[:], q.Password)
+	refused := (errors.Is(err, errLeaseUnconfirmed) || errors.Is(err, tiers.ErrUnavailable)) &&
+		s.lacksQuorum()
+	if l.trackRefusal(attempt, refused) == 0 {
+		return false
+	}
+	limit := min(time.Duration(q.Timeout)*time.Millisecond, s.cfg.HandshakeTimeout) * 9 / 10
+	for time.Since(c.since) < limit && retry.Sleep(s.ctx, serviceProbeInterval) == nil {
+		if _, open := s.hostActivity(c); !open || c.closeReason() != nil {
+			return false
+		}
+		if !s.lacksQuorum() {
+			return true
+		}
+	}
+	return false
+}
+
+// trackRefusal records whether an attempt to resume a session was refused. It returns how long the
+// client's repeated attempts have been refused.
 func (l *leases) trackRefusal(attempt resumeAttempt, refused bool) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
