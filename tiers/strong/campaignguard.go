@@ -59,11 +59,6 @@ func (g *campaignGuard) replaying() bool { return g.engine.lastIndex() < g.joinI
 
 // SetUint64 implements raft.StableStore.
 func (g *campaignGuard) SetUint64(key []byte, value uint64) error {
-	// Raft stores its term again whenever a leader or candidate becomes a follower. That term is
-	// already durable, and the write would delay the next election.
-	if string(key) == storage.TermKey && value != 0 && value == g.engine.currentTerm() {
-		return nil
-	}
 	if string(key) == storage.VoteTermKey {
 		<-g.engine.started
 		if g.replaying() && g.engine.raft.State() == raft.Candidate {

@@ -82,6 +82,7 @@ func slogLevel(l hclog.Level) slog.Level {
 func (h *hcLog) Log(level hclog.Level, msg string, args ...any) {
 	at := slogLevel(level) - 4
 	if at >= slog.LevelInfo && (slices.ContainsFunc(args, isDeliberate) ||
+		strings.HasPrefix(msg, "duplicate requestVote") || // the usual case; see voteStore
 		h.dedup.isRepeat(msg, args)) {
 		at = slog.LevelDebug
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"sync/atomic"
+	"time"
 
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
@@ -24,13 +25,21 @@ type indexRecorder struct {
 func (r *indexRecorder) run(ctx context.Context) {
 	tick := align.NewTicker(r.cfg.Patience / 10)
 	defer tick.Stop()
+	var last time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			r.record()
 		}
+		// The stable store runs one write at a time, so let the vote of an election go first.
+		failed, _ := r.detector.leaderFailed(r.epoch(), time.Now())
+		electing := failed || r.epoch().leader == ""
+		if electing && time.Since(last) < 2*r.disk.Activity().Slowest {
+			continue
+		}
+		r.record()
+		last = time.Now()
 	}
 }
 

@@ -223,7 +223,8 @@ func startRaft(t *Tier) (err error) {
 	if err := t.checksums.loadConflict(stable); err != nil {
 		return err
 	}
-	if t.guard, err = newCampaignGuard(t.engine, stable); err != nil {
+	t.rpcFilter.votes = &voteStore{Stable: stable, engine: t.engine}
+	if t.guard, err = newCampaignGuard(t.engine, t.rpcFilter.votes); err != nil {
 		return err
 	}
 	snapshots, err := disk.NewSnapshots(disk.SnapshotsConfig{

@@ -18,6 +18,7 @@ type rpcFilter struct {
 	snapshots  raft.SnapshotStore
 	applied    *watermark
 	transport  *transport.Transport     // set before Raft starts
+	votes      *voteStore               // set before Raft starts
 	configured func(raft.Configuration) // called with the configuration of a snapshot
 }
 
@@ -60,6 +61,7 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 			cmp.Or(cmp.Compare(m.LastLogTerm, term), cmp.Compare(m.LastLogIndex, applied)) < 0 {
 			m.LastLogTerm, m.LastLogIndex = 0, 0
 		}
+		in.votes.expect(*m)
 	case *raft.InstallSnapshotRequest:
 		if m.Term < in.raft.CurrentTerm() {
 			return false

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -142,9 +143,18 @@ var _ raft.StableStore = (*stableStore)(nil)
 
 // Set stores a value, and returns once it is synced.
 func (s *stableStore) Set(key, value []byte) error {
-	k, v := string(key), bytes.Clone(value)
-	w := &write{apply: func(to *mount, _ int) { to.stable[k] = v }}
-	return s.m.write(Call{Op: WriteStable, Key: k, Value: v}, w, int64(len(k)+len(v)))
+	return s.SetBatch([]string{string(key)}, [][]byte{value})
+}
+
+// SetBatch atomically stores values[i] under keys[i]. Hooks see a write of the first key.
+func (s *stableStore) SetBatch(keys []string, values [][]byte) error {
+	batch, size := make(map[string][]byte), 0
+	for i, key := range keys {
+		batch[key] = bytes.Clone(values[i])
+		size += len(key) + len(values[i])
+	}
+	w := &write{apply: func(to *mount, _ int) { maps.Copy(to.stable, batch) }}
+	return s.m.write(Call{Op: WriteStable, Key: keys[0], Value: batch[keys[0]]}, w, int64(size))
 }
 
 // Get returns the value for key, or errNotFound.

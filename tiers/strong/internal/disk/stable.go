@@ -2,6 +2,7 @@ package disk
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -17,6 +18,11 @@ import (
 type Stable struct {
 	raft.StableStore
 	Disk *Disk
+}
+
+// batchStore is a stable store that can write several keys atomically.
+type batchStore interface {
+	SetBatch(keys []string, values [][]byte) error
 }
 
 // IsNotFound reports whether err is a stable store's error for a missing key. Raft's stores share
@@ -35,7 +41,7 @@ func (s Stable) Set(key, value []byte) error {
 func (s Stable) SetUint64(key []byte, value uint64) error {
 	switch string(key) {
 	case storage.TermKey:
-		s.setTerm(value)
+		s.SetTerm(value, nil)
 		return nil // Raft panics on an error
 	case storage.VoteTermKey:
 		// setVote stores the vote's term together with its candidate.
@@ -62,20 +68,25 @@ func (s Stable) RepairTerm(logTerm uint64) error {
 	return s.setUint64(storage.TermKey, max(voteTerm, logTerm))
 }
 
-// setTerm stores the current term. It retries until it succeeds, which blocks Raft's main loop.
+// SetTerm stores the current term and, unless candidate is nil, a vote in that term. It retries
+// until it succeeds, which blocks Raft's main loop.
+//
 // After Disk.Close, it halts the member instead, because Raft then continues in a term that a
 // restart would forget, and must neither vote nor acknowledge new entries in it.
-func (s Stable) setTerm(term uint64) {
+func (s Stable) SetTerm(term uint64, candidate []byte) {
 	for s.Disk.Damage() == nil {
 		stored, err := s.getUint64(storage.TermKey)
 		if err == nil && term < stored {
 			_ = s.Disk.violated("Raft tried to lower the stored term from %d to %d", stored, term)
 			return
 		}
-		if err == nil {
-			if err = s.setUint64(storage.TermKey, term); err == nil {
-				return
-			}
+		if err == nil && candidate != nil {
+			err = s.storeVote(term, candidate)
+		} else if err == nil {
+			err = s.setUint64(storage.TermKey, term)
+		}
+		if err == nil || s.Disk.Damage() != nil {
+			return
 		}
 		select {
 		case <-s.Disk.closing:
@@ -86,24 +97,42 @@ func (s Stable) setTerm(term uint64) {
 }
 
 // setVote stores a vote for candidate in the current term.
-//
-// Raft writes the vote's term first and its candidate second. A crash in between would give the new
-// term's vote to the previous candidate, whose log Raft then does not check. In the opposite order,
-// the write of the term is the commit point: until then, the new candidate is paired with a term
-// lower than the current one, and Raft rejects all requests from such a term.
 func (s Stable) setVote(candidate []byte) error {
-	term, termErr := s.getUint64(storage.TermKey)
+	term, err := s.getUint64(storage.TermKey)
+	if err != nil {
+		return err
+	}
+	return s.storeVote(term, candidate)
+}
+
+// storeVote raises the stored term to term and stores a vote in it, in one write if possible.
+//
+// Otherwise, the order matters. Raft writes the vote's term first and its candidate second. A crash
+// in between would give the new term's vote to the previous candidate, whose log Raft then does not
+// check. In the opposite order, the write of the vote's term is the commit point: until then, the
+// new candidate is paired with a term lower than the current one, and Raft rejects all requests
+// from such a term.
+func (s Stable) storeVote(term uint64, candidate []byte) error {
 	voteTerm, voteErr := s.getUint64(storage.VoteTermKey)
 	previous, err := s.Get([]byte(storage.VoteCandidateKey))
 	if IsNotFound(err) {
 		err = nil
 	}
-	switch err := errors.Join(s.Disk.Damage(), termErr, voteErr, err); {
+	switch err := errors.Join(s.Disk.Damage(), voteErr, err); {
 	case err != nil:
 		return err
 	case voteTerm > term || voteTerm == term && len(previous) > 0 && !bytes.Equal(previous, candidate):
 		return s.Disk.violated("Raft tried to vote for %q in term %d after a vote for %q in term %d",
 			candidate, term, previous, voteTerm)
+	}
+	if store, ok := s.StableStore.(batchStore); ok {
+		b := binary.BigEndian.AppendUint64(nil, term)
+		keys := []string{storage.VoteTermKey, storage.VoteCandidateKey, storage.TermKey}
+		return s.write(keys[0], func() error { return store.SetBatch(keys, [][]byte{b, candidate, b}) })
+	}
+	// Write even an unchanged term, which a failed attempt may have left visible but not durable.
+	if err := s.setUint64(storage.TermKey, term); err != nil {
+		return err
 	}
 	if err := s.write(storage.VoteCandidateKey, func() error {
 		return s.StableStore.Set([]byte(storage.VoteCandidateKey), candidate)

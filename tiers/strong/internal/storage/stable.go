@@ -91,38 +91,26 @@ func uintOf(b []byte) uint64 {
 
 // openStable opens the stable store for writing. If the file does not exist, it is created
 // atomically.
-func openStable(path string) (*raftboltdb.BoltStore, error) {
-	open := func(path string) (s *raftboltdb.BoltStore, err error) {
-		err = catchCorruption(func() error {
-			// Keep the freelist on disk, which is the default. Without it, bbolt scans for free
-			// pages on its own goroutine, where a panic on a corrupt file would crash the process.
-			s, err = raftboltdb.New(raftboltdb.Options{
-				Path: path, BoltOptions: &bbolt.Options{Timeout: time.Second},
-			})
-			return err
-		})
-		if err != nil {
-			return nil, fmt.Errorf("open %s: %w", path, err)
-		}
-		return s, nil
-	}
+func openStable(path string) (*boltStable, error) {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return open(path)
+		return openBoltStable(path)
 	}
 	half := path + unfinished
 	if err := os.RemoveAll(half); err != nil {
 		return nil, err
 	}
-	s, err := open(half)
+	s, err := raftboltdb.New(raftboltdb.Options{
+		Path: half, BoltOptions: &bbolt.Options{Timeout: time.Second},
+	})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("create %s: %w", half, err)
 	}
 	if err := errors.Join(
 		s.Close(), os.Rename(half, path), syncDir(filepath.Dir(path)),
 	); err != nil {
 		return nil, fmt.Errorf("create %s: %w", path, err)
 	}
-	return open(path)
+	return openBoltStable(path)
 }
 
 // catchCorruption runs open, which reads a bbolt file, and converts panics, memory faults and
