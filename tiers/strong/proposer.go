@@ -37,6 +37,7 @@ func (p *proposer) run(ctx context.Context) {
 	slots := make(chan struct{}, entriesInFlight)
 	held := time.NewTimer(order.HoldTime)
 	defer held.Stop()
+	var proposed time.Time // when Raft accepted the last entry
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,7 +46,12 @@ func (p *proposer) run(ctx context.Context) {
 		case <-held.C:
 		}
 		for {
-			if rest := p.queue.Hold(time.Now()); rest > 0 {
+			rest := p.queue.Hold(time.Now())
+			if rest == 0 && len(slots) > 0 && p.diskBound() && !p.queue.HasFullEntry() {
+				// Writing another entry would delay the commit of the previous one.
+				rest = 3*p.disk.Activity().Slowest - time.Since(proposed)
+			}
+			if rest > 0 {
 				held.Reset(rest)
 				break
 			}
@@ -81,6 +87,7 @@ func (p *proposer) run(ctx context.Context) {
 			p.space.wrote(len(b))
 			begun := time.Now()
 			f := p.appendEntry(b)
+			proposed = time.Now()
 			release()
 			flights.Go(func() {
 				err := p.awaitFor(f, order.Longer(len(b)))

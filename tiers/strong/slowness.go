@@ -20,6 +20,12 @@ const fasterFactor = 3
 // slowThreshold is the duration from which the status reports a write or a round trip as slow.
 const slowThreshold = 500 * time.Millisecond
 
+// A member is disk-bound if a recent write has reached both of these limits.
+const (
+	diskBoundWrite      = 50 * time.Millisecond
+	diskBoundRoundTrips = 10
+)
+
 var errCannotCommit = errors.New("this member could not commit entries while it was the leader")
 
 // followerReport is what a follower's probe says about its speed. It lets the leader distinguish
@@ -97,8 +103,7 @@ func (e *engine) isReplaceableLeader(stalled time.Duration) bool {
 // extended adds to a timeout what a ReadIndex round takes on the current network: up to three round
 // trips. An unreachable peer yields no new measurement, so a partition does not extend it.
 func (e *engine) extended(timeout time.Duration) time.Duration {
-	rtt := max(e.detector.roundTrip(), time.Duration(e.followers.quorumRTT.Load()))
-	return timeout + 3*min(rtt, e.cfg.MaxHeartbeat)
+	return timeout + 3*min(e.roundTrip(), e.cfg.MaxHeartbeat)
 }
 
 // peerTimeout is how long a small request to other members may take.
@@ -178,4 +183,17 @@ func (el *elections) slowness() (notices []string) {
 		}
 	}
 	return notices
+}
+
+// diskBound reports whether recent disk writes were so slow that they, and not the network or the
+// CPU, determine the latency of a commit. Raft's main loop commits nothing while it writes, so the
+// member then spends round trips and messages to avoid waiting for consecutive writes.
+func (e *engine) diskBound() bool {
+	slowest := e.disk.Activity().Slowest
+	return slowest >= diskBoundWrite && slowest >= diskBoundRoundTrips*e.roundTrip()
+}
+
+// roundTrip returns the latest round-trip time to the leader or, on the leader, to a quorum.
+func (e *engine) roundTrip() time.Duration {
+	return max(e.detector.roundTrip(), time.Duration(e.followers.quorumRTT.Load()))
 }

@@ -117,6 +117,13 @@ func (q *Queue) Hold(now time.Time) time.Duration {
 	return max(0, hold-now.Sub(q.since))
 }
 
+// HasFullEntry reports whether so much is queued that waiting would not improve batching.
+func (q *Queue) HasFullEntry() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.queued >= holdTxns || q.bytes >= MaxBatchBytes
+}
+
 // Drop empties the queue when this member loses leadership. The members resend their transactions
 // to the next leader.
 func (q *Queue) Drop() {

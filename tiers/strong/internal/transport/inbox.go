@@ -67,11 +67,31 @@ func (t *Transport) merge() {
 		if t.c.Settled(rpc) {
 			continue
 		}
+		t.commitBeforeWrite(rpc)
 		select {
 		case t.merged <- rpc:
 		case <-t.closed:
 			return
 		}
+	}
+}
+
+// commitBeforeWrite delivers the commit index of an AppendEntries request ahead of its entries if
+// the disk is slow. Raft would apply the committed entries only after it has stored the new ones.
+func (t *Transport) commitBeforeWrite(rpc raft.RPC) {
+	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if !ok || len(req.Entries) == 0 || t.c.DiskBound == nil {
+		return
+	}
+	commit := min(req.LeaderCommitIndex, req.PrevLogEntry)
+	if commit <= t.c.CommitIndex() || !t.c.DiskBound() {
+		return
+	}
+	empty := *req
+	empty.Entries, empty.LeaderCommitIndex = nil, commit
+	select {
+	case t.merged <- raft.RPC{Command: &empty, RespChan: make(chan raft.RPCResponse, 1)}:
+	case <-t.closed:
 	}
 }
 

@@ -68,6 +68,8 @@ type Config struct {
 	// Term, CommitIndex and LastIndex return Raft's current term, commit index and last log index,
 	// or 0 before Raft starts.
 	Term, CommitIndex, LastIndex func() uint64
+	// DiskBound reports whether this member's log writes are slow. It may be nil.
+	DiskBound func() bool
 	// Wake asks the leader to append an entry, which makes Raft resume replication.
 	Wake func()
 }
