@@ -165,7 +165,9 @@ func makeWrites(t *Tier) {
 		logged: make(map[tiers.SessionID]requestid.Epoch),
 	}
 	t.sender = &sender{engine: t.engine, self: t.self, outbox: t.outbox, queue: t.queue}
-	gate := &sealGate{engine: t.engine, tree: t.tree, turn: make(chan struct{}, 1)}
+	gate := &sealGate{
+		engine: t.engine, tree: t.tree, applied: &t.applied, turn: make(chan struct{}, 1),
+	}
 	leases := &leaseGate{
 		engine: t.engine, tree: t.tree, times: t.heartbeats.times, turn: make(chan struct{}, 1),
 	}
@@ -195,7 +197,7 @@ func startRaft(t *Tier) (err error) {
 		Retain: func() ([]uint64, uint64) {
 			return t.transport.Needed(), t.snapshotter.retentionBudget()
 		},
-		Ahead: func(xs []*raft.Log) { t.transport.SendAhead(xs) },
+		Ahead: func(xs []*raft.Log) { sendAhead(t, xs) },
 		Stored: func(last uint64) {
 			t.traces.stored(last)
 			t.stored.advance(last)
@@ -208,6 +210,7 @@ func startRaft(t *Tier) (err error) {
 	if err != nil {
 		return err
 	}
+	t.seals.gate.raftLog = t.raftLog
 	rc := t.cfg.raft()
 	rc.NotifyCh = t.lead.notify
 	connect(t, rc)

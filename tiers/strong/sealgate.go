@@ -3,7 +3,10 @@ package strong
 import (
 	"fmt"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
 // sealGate enforces seals on the leader. A seal is a log entry that guarantees that a write with an
@@ -19,6 +22,12 @@ type sealGate struct {
 	// syncedTerm is the term in which this leader has confirmed that its tree contains all earlier
 	// seals (log entries that permanently block a write), or 0. It is guarded by turn.
 	syncedTerm uint64
+	// proposed is set from the proposal of a seal, which may not be in the log yet, until the next
+	// barrier. It is guarded by turn.
+	proposed bool
+
+	applied *watermark
+	raftLog raft.LogStore // set before Raft starts
 }
 
 // commit appends a log entry that permanently blocks the write that s identifies, and waits until
@@ -32,7 +41,7 @@ func (g *sealGate) commit(s tree.Sealing) error {
 	g.turn <- struct{}{}
 	f := e.appendEntry(b)
 	if s.ByXid() {
-		g.syncedTerm = 0
+		g.syncedTerm, g.proposed = 0, true
 	}
 	<-g.turn
 	return e.await(f)
@@ -45,7 +54,8 @@ func (g *sealGate) check(x *tree.Entry) (release func(), err error) {
 		return func() {}, nil
 	}
 	g.turn <- struct{}{}
-	if term := g.engine.raft.CurrentTerm(); term != g.syncedTerm {
+	term := g.engine.raft.CurrentTerm()
+	if term != g.syncedTerm && !g.allSealsApplied(term) {
 		// Commit an empty entry as a barrier. Once it is applied, the tree knows every write that
 		// earlier entries have blocked.
 		if err := g.engine.commit(&tree.Entry{}); err != nil {
@@ -53,8 +63,35 @@ func (g *sealGate) check(x *tree.Entry) (release func(), err error) {
 			return nil, fmt.Errorf(
 				"commit a barrier entry before checking for permanently blocked writes: %w", err)
 		}
-		g.syncedTerm = term
 	}
+	g.syncedTerm, g.proposed = term, false
 	g.tree.ExtendSeals(x)
 	return func() { <-g.turn }, nil
+}
+
+// maxSealScan is the number of unapplied entries up to which reading them is cheaper than a barrier.
+const maxSealScan = 16
+
+// allSealsApplied reports whether this member leads in term, and no unapplied entry of its log can
+// add a seal. A new leader's first writes then share a commit with its term-start entry. The caller
+// must hold g.turn.
+func (g *sealGate) allSealsApplied(term uint64) bool {
+	if g.proposed || !g.engine.isLeader() {
+		return false
+	}
+	applied, last := g.applied.load(), g.engine.lastIndex()
+	if last > applied+maxSealScan {
+		return false
+	}
+	for index := applied + 1; index <= last; index++ {
+		var l raft.Log
+		if g.raftLog.GetLog(index, &l) != nil || disk.IsPlaceholder(&l) {
+			return false
+		}
+		d := decode(new(tree.EntryDecoder), &l)
+		if d.err != nil || d.e != nil && (len(d.e.Seal) > 0 || d.e.Stage != nil) {
+			return false
+		}
+	}
+	return g.engine.currentTerm() == term
 }

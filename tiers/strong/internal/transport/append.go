@@ -94,6 +94,15 @@ func (t *Transport) deliver(
 	}
 }
 
+// SendOnce sends a request outside Raft's replication, and ignores the outcome. To the follower,
+// Raft's own request for the same entries is then a duplicate that needs no write.
+func (t *Transport) SendOnce(to raft.Server, req *raft.AppendEntriesRequest) {
+	if t.check(req) == nil {
+		_ = t.NetworkTransport.AppendEntries(to.ID, t.target(to.ID, to.Address), req,
+			new(raft.AppendEntriesResponse))
+	}
+}
+
 // sleep waits for d, and returns false if the transport is closed first.
 func (t *Transport) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
