@@ -129,8 +129,9 @@ func (n *notifier) handle(body []byte) error {
 	if err != nil {
 		return err
 	}
-	if n.stored.load() >= b.commitIndex {
-		n.inject(b)
+	stored := n.stored.load()
+	n.inject(b.upTo(stored))
+	if stored >= b.commitIndex {
 		return nil
 	}
 	n.mu.Lock()
@@ -138,24 +139,36 @@ func (n *notifier) handle(body []byte) error {
 	n.early = b
 	n.mu.Unlock()
 	if !waits {
-		n.stored.onReach(b.commitIndex, n.entryStored)
+		n.stored.onReach(stored+1, n.entryStored)
 	}
 	return nil
 }
 
-// entryStored delivers a commit notification that arrived before its log entry. It runs on Raft's
-// goroutine once that entry is stored.
+// entryStored delivers the part of a held notification that the log now covers. It runs on Raft's
+// goroutine after each write, until the log has reached the notification's entry.
 func (n *notifier) entryStored() {
 	n.mu.Lock()
-	b := n.early
-	if n.stored.load() >= b.commitIndex {
+	b, stored := n.early, n.stored.load()
+	if stored >= b.commitIndex {
 		n.early = nil
-		n.mu.Unlock()
-		n.inject(b)
-		return
 	}
 	n.mu.Unlock()
-	n.stored.onReach(b.commitIndex, n.entryStored)
+	n.inject(b.upTo(stored))
+	if stored < b.commitIndex {
+		n.stored.onReach(stored+1, n.entryStored)
+	}
+}
+
+// upTo limits a notification to a log that ends at the given index, so that a follower that stays
+// behind the quorum still applies each entry when it arrives. Raft accepts the result only if that
+// entry has the leader's term. The leader has then created it, so it precedes the committed one.
+func (x *notification) upTo(index uint64) *notification {
+	if index >= x.commitIndex {
+		return x
+	}
+	limited := *x
+	limited.commitIndex, limited.commitTerm = index, x.term
+	return &limited
 }
 
 // inject delivers a commit notification to Raft as an empty AppendEntries request. It does not
