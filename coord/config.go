@@ -137,7 +137,7 @@ type Config struct {
 	Heartbeat, MaxHeartbeat time.Duration
 
 	// DiskDeadline is how long a write to the Raft log may take before the leader transfers
-	// leadership to another member, if the other voters have much faster disks. The default is five
+	// leadership to another member, if the other voters have much faster disks. The default is 2.5
 	// times Heartbeat, and the minimum is Heartbeat.
 	DiskDeadline time.Duration
 	// DiskReserve is the space in bytes to keep free on the file system of Dir. While a majority of

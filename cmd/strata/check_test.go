@@ -40,7 +40,7 @@ func TestCheckFlagPrintsSameSettingsForEveryFileEncoding(t *testing.T) {
 		t.Fatalf("--check: exit %d, stderr %q, want 0 and no errors", code, stderr)
 	}
 	for _, want := range []string{"name: one\n", "tick: 500ms\n", "max-session-timeout: 10s\n",
-		"disk-deadline: 0s # 1s, five heartbeats\n",
+		"disk-deadline: 0s # 500ms, 2.5 heartbeats\n",
 		"disk-reserve: 1073741824\n", "zk-listen: 127.0.0.1:2181\n", "  - /services=eventual\n"} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("the output lacks %q: %s", want, printed)

@@ -81,8 +81,8 @@ type Config struct {
 	MaxTxn int
 
 	// DiskDeadline is how long a log write may take before the leader steps down, provided that the
-	// other voters' disks are much faster. After five times as long, any member considers its disk
-	// stalled. The default is 5 times Heartbeat.
+	// other voters' disks are much faster. After ten times as long, any member considers its disk
+	// stalled. The default is 2.5 times Heartbeat.
 	DiskDeadline time.Duration
 
 	// DiskReserve is the number of bytes to keep free on the disk. Client writes are rejected
@@ -184,7 +184,7 @@ func (c *Config) setDefaults() error {
 	setDuration(&c.FreshInterval, 200*time.Millisecond)
 	setDuration(&c.ReadOnlyAfter, 10*c.Heartbeat)
 	setDuration(&c.ReapInterval, time.Minute)
-	setDuration(&c.DiskDeadline, 5*c.Heartbeat)
+	setDuration(&c.DiskDeadline, c.Heartbeat*5/2)
 	if c.MaxTxn == 0 {
 		c.MaxTxn = 4 << 20
 	}

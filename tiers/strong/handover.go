@@ -65,7 +65,7 @@ func (t *Tier) transferLeadership(ctx context.Context, term uint64, target strin
 		return raft.ErrLeadershipTransferInProgress
 	}
 	defer resume()
-	timeout := t.extended(t.cfg.Heartbeat*5/2) + 2*min(t.disk.Activity().Slowest, t.cfg.DiskDeadline)
+	timeout := t.extended(t.cfg.Heartbeat*5/2) + 2*min(t.disk.Activity().Slowest, 2*t.cfg.DiskDeadline)
 	ctx, cancel := context.WithTimeout(ctx, 2*timeout)
 	defer cancel()
 	if err = t.flushAppends(ctx); err == nil {

@@ -54,7 +54,7 @@ func (s *sender) run(ctx context.Context) {
 			return
 		case <-s.outbox.Wake():
 		case now := <-tick.C:
-			timeout := s.extended(resendTimeout) + 2*min(s.disk.Activity().Slowest, s.cfg.DiskDeadline)
+			timeout := s.extended(resendTimeout) + 2*min(s.disk.Activity().Slowest, 2*s.cfg.DiskDeadline)
 			switch {
 			case !s.outbox.Unheard(now, timeout):
 				if now.Sub(repeated) > 2*timeout<<doublings {

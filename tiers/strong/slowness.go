@@ -95,7 +95,7 @@ func (e *engine) isReplaceableLeader(stalled time.Duration) bool {
 	}
 	for _, r := range reports {
 		// The report must show that the voter is still running, and has not stalled since.
-		quorum -= boolInt(fasterFactor*max(r.SlowestWrite, time.Since(r.at)) <= stalled)
+		quorum -= boolInt(fasterFactor*max(r.SlowestWrite, time.Since(r.at), r.RoundTrip/2) <= stalled)
 	}
 	return quorum <= 0
 }

@@ -35,7 +35,13 @@ func (to *timeouts) run(ctx context.Context) {
 
 // patience extends Config.Patience for slow links and disks. A write waits for up to four fsyncs:
 // the previous batch and its own, on the leader and on a follower.
+//
+// A member that is read-only with an unhealthy disk fails requests sooner, so that its clients
+// have time to retry on another member.
 func (to *timeouts) patience() time.Duration {
+	if to.rounds.mode.readOnly.Load() && to.disk.Unfit() != nil {
+		return min(to.cfg.Patience, to.cfg.ReadOnlyAfter)
+	}
 	patience := to.extended(to.cfg.Patience)
 	if to.disk.Trouble() == nil {
 		patience += 4 * min(to.disk.Activity().Slowest, to.cfg.MaxHeartbeat)

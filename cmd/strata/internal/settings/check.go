@@ -135,7 +135,7 @@ func (s *Member) describeZeroValue(name string) string {
 	case name == "max-heartbeat" && s.maxHeartbeat == 0:
 		return fmt.Sprintf("%v, ten heartbeats", 10*s.heartbeat)
 	case name == "disk-deadline" && s.diskDeadline == 0:
-		return fmt.Sprintf("%v, five heartbeats", 5*s.heartbeat)
+		return fmt.Sprintf("%v, 2.5 heartbeats", s.heartbeat*5/2)
 	case name == "disk-reserve" && s.diskReserve == 0:
 		return "40 to 64 MiB, depending on the disk size"
 	case name == "session-timeout" && s.sessionTimeout == 0:

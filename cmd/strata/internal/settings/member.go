@@ -102,7 +102,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	f.DurationVar(&s.heartbeat, "heartbeat", 200*time.Millisecond,
 		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, and one whose process has exited is replaced immediately")
 	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "on a slow network, the heartbeat timeout grows to 4 times the longest round trip of the last 30s, up to this `DURATION` (default: 10 heartbeats)")
-	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the leader's log takes longer than `DURATION` while the other voters' disks are fast (default: 5 heartbeats)")
+	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the leader's log takes longer than `DURATION` while the other voters' disks are fast (default: 2.5 heartbeats)")
 	f.Var(confparse.BytesFlag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
 		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
 	f.DurationVar(&s.containerCheck, "container-check-interval", time.Minute,

@@ -338,7 +338,7 @@ func (d *Disk) Deadline() time.Duration { return d.deadline }
 
 const (
 	// stallFactor is the number of deadlines after which any write counts as stalled.
-	stallFactor = 5
+	stallFactor = 10
 	// smallBytes is the write size up to which the deadline is not extended.
 	smallBytes = 1 << 20
 	// minDiskRate is the lowest supported disk throughput in bytes per second.
