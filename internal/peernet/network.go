@@ -61,8 +61,8 @@ func System() Network { return system{} }
 type system struct{}
 
 var (
-	listenConfig = net.ListenConfig{KeepAliveConfig: keepAlive, Control: controlUserTimeout}
-	dialer       = net.Dialer{KeepAliveConfig: keepAlive, Control: controlUserTimeout}
+	listenConfig = net.ListenConfig{KeepAliveConfig: keepAlive, Control: controlTimeouts}
+	dialer       = net.Dialer{KeepAliveConfig: keepAlive, Control: controlTimeouts}
 	keepAlive    = net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}
 )
 

@@ -14,13 +14,32 @@ import (
 // connection silent for another minute after a one-minute partition heals.
 const tcpUserTimeout = 2 * MaxRoundTrip
 
-// controlUserTimeout is a Control function for net.Dialer and net.ListenConfig that sets
-// TCP_USER_TIMEOUT. Accepted connections inherit the option.
-func controlUserTimeout(network, _ string, c syscall.RawConn) error {
+// controlTimeouts is a Control function for net.Dialer and net.ListenConfig that sets
+// TCP_USER_TIMEOUT and tunes retransmissions. Accepted connections inherit the options.
+func controlTimeouts(network, _ string, c syscall.RawConn) error {
 	if !strings.HasPrefix(network, "tcp") {
 		return nil
 	}
+	if err := c.Control(tuneRetransmission); err != nil {
+		return err
+	}
 	return setUserTimeout(c, tcpUserTimeout)
+}
+
+const (
+	tcpRTOMinUS = 45 // the socket option TCP_RTO_MIN_US, available from Linux 6.15
+	// minRetransmitTimeout exceeds the 40 ms for which Linux delays an acknowledgement.
+	minRetransmitTimeout = 50 * time.Millisecond
+)
+
+// tuneRetransmission makes TCP resend small messages sooner. A connection with few packets in
+// flight detects a loss only by a timeout, which by default starts at 200 ms and doubles. Two lost
+// packets would then look like a failed leader, and five would break the connection. With these
+// options, the first six timeouts do not grow. Errors are ignored, because a connection also works
+// on a kernel without the options.
+func tuneRetransmission(fd uintptr) {
+	_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_THIN_LINEAR_TIMEOUTS, 1)
+	_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, tcpRTOMinUS, int(minRetransmitTimeout.Microseconds()))
 }
 
 func setUserTimeout(c syscall.RawConn, d time.Duration) error {

@@ -10,7 +10,7 @@ import (
 
 const tcpUserTimeout = 0 // TCP_USER_TIMEOUT is not set on this platform
 
-// controlUserTimeout does nothing on this platform, where TCP keep-alives detect partitions.
-func controlUserTimeout(string, string, syscall.RawConn) error { return nil }
+// controlTimeouts does nothing on this platform, where TCP keep-alives detect partitions.
+func controlTimeouts(string, string, syscall.RawConn) error { return nil }
 
 func adjustUserTimeout(net.Conn, time.Duration) {}
