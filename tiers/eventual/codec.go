@@ -108,6 +108,9 @@ type message struct {
 	// limit is the maximum number of record bytes to return for a sync request. Zero means
 	// maxBatchBytes.
 	limit uint32
+	// acceptsZstd means that the response to this sync request may be compressed. It travels as a
+	// third value, which releases up to 0.4.0 ignore.
+	acceptsZstd bool
 	// longAbsent means that the sender was down for so long that it may still hold records that
 	// were deleted. See replicator.longAbsent.
 	longAbsent bool
@@ -189,6 +192,9 @@ func encode(p *message) ([]byte, error) {
 	}
 	m.Known, more.Relayed = toWireVector(p.known), toWireVector(p.relayed)
 	values := []any{&m, &more}
+	if p.acceptsZstd {
+		values = append(values, true)
+	}
 	if p.legacy {
 		values = values[:1]
 	}
@@ -239,14 +245,15 @@ func checkVersion(b []byte) error {
 func decode(b []byte) (*message, error) {
 	var m wireMessage
 	var more wireTrailer
-	if err := wire.Unmarshal(b, &m, &more); err != nil {
+	var acceptsZstd bool
+	if err := wire.Unmarshal(b, &m, &more, &acceptsZstd); err != nil {
 		return nil, fmt.Errorf("malformed records: %w", err)
 	}
 	if m.Version != version {
 		return nil, fmt.Errorf("%w: %d", errVersion, m.Version)
 	}
 	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0,
-		time:  more.Time,
+		time: more.Time, acceptsZstd: acceptsZstd,
 		limit: more.Limit, longAbsent: more.Away, hold: more.Hold, ignoresDropped: more.Format == 1,
 		records: make([]*crdt.Record, len(m.Records))}
 	if p.legacy {

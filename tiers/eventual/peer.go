@@ -284,7 +284,11 @@ func (p *peer) pull() (*message, error) {
 
 // fetch sends a sync request and returns one page of records.
 func (p *peer) fetch(request *message) (*message, error) {
+	request.acceptsZstd = true
 	b, err := p.call(methodSync, request)
+	if err == nil {
+		b, err = decompressResponse(b)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -137,7 +137,11 @@ func (s *replicator) handleSync(p *message) ([]byte, error) {
 	s.mu.Lock()
 	a.longAbsent = s.longAbsent
 	s.mu.Unlock()
-	return s.encode(a)
+	b, err := s.encode(a)
+	if err != nil || !p.acceptsZstd {
+		return b, err
+	}
+	return compressResponse(b)
 }
 
 func (s *replicator) handleGoodbye(p *message) ([]byte, error) {
