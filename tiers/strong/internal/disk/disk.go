@@ -53,6 +53,7 @@ type Flight struct {
 	size      int64 // in bytes
 	begun     time.Time
 	after     int64       // value of Disk.done when the write started
+	overtaken bool        // a write that started later has succeeded; guarded by Disk.mu
 	state     flightState // guarded by Disk.mu
 }
 
@@ -156,11 +157,16 @@ func (d *Disk) limit(f *Flight) time.Duration {
 }
 
 // hangs reports whether the write f has exceeded its time limit, which grows with its size and with
-// the size of concurrent writes.
+// the size of concurrent writes. If a later write has succeeded, f is more likely a latency spike
+// than a hung disk, and gets a second deadline.
 func (d *Disk) hangs(f *Flight) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return time.Since(f.begun) >= d.limit(f)
+	limit := d.limit(f)
+	if f.overtaken {
+		limit += d.deadline
+	}
+	return time.Since(f.begun) >= limit
 }
 
 // Given reports whether the write f has been abandoned after a timeout.
@@ -197,6 +203,11 @@ func (d *Disk) finish(f *Flight, err error) {
 	d.done += f.size
 	if !f.affectsHealth() {
 		return
+	}
+	for other := range d.flights {
+		if err == nil && other.begun.Before(f.begun) {
+			other.overtaken = true
+		}
 	}
 	now := time.Now()
 	d.slowest.Observe(now.Sub(f.begun)-extraTime(int(f.size)), now)

@@ -250,3 +250,18 @@ func TestEntriesOfFailedWriteAreNotPartOfLog(t *testing.T) {
 		t.Errorf("entry 100 after the retry = term %d, %v, want term 2", x.Term, err)
 	}
 }
+
+func TestLatencySpikeGetsSecondDeadlineIfLaterWriteSucceeds(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		d, resume, begun := newDisk(true), make(chan struct{}), time.Now()
+		defer close(resume)
+		time.AfterFunc(d.Deadline()/2, func() { _ = d.Do(OfStable, false, func(*Flight) error { return nil }) })
+		err := d.Do(OfLog, true, func(*Flight) error {
+			<-resume
+			return nil
+		})
+		if took := time.Since(begun); err == nil || took != 2*d.Deadline() {
+			t.Errorf("Do() = %v after %v, want a stall after %v", err, took, 2*d.Deadline())
+		}
+	})
+}
