@@ -34,7 +34,7 @@ import (
 // transfer, which is safe at any time because it only starts a campaign. Raft's own timers are so
 // long that they serve only as a fallback.
 //
-// An election takes about a dozen fsyncs and five round trips, so no fixed timeout suits it. It is
+// An election takes at least four fsyncs and five round trips, so no fixed timeout suits it. It is
 // repeated only when no voter has stored a term or a vote for five round trips; see voting.
 type elections struct {
 	*engine
@@ -46,6 +46,7 @@ type elections struct {
 	preVoteTime atomic.Int64              // how long a quorum took to answer the latest pre-vote
 	campaigned  atomic.Pointer[time.Time] // when this member last started a campaign
 	starting    sync.Mutex                // held while a campaign is started; never awaited
+	queued      atomic.Bool               // a campaign waits for Raft's main loop
 }
 
 func newElections(e *engine, s *spaceMonitor, m *memoryMonitor) *elections {
@@ -188,7 +189,8 @@ func (el *elections) voting() bool {
 	if at := el.campaigned.Load(); at != nil && at.After(active) {
 		active = *at
 	}
-	return el.epoch().leader == "" && time.Since(active) < el.electionTime() && el.unfit() == nil
+	progressing := el.epoch().leader == "" && time.Since(active) < el.electionTime()
+	return (progressing || el.queued.Load()) && el.unfit() == nil
 }
 
 // checkLeader advances the failure detector and probes the leader if a probe is due.
@@ -419,7 +421,13 @@ func (el *elections) campaign(ctx context.Context, term uint64) error {
 	if el.raft.State() != raft.Follower {
 		return nil
 	}
-	el.campaigned.Store(new(time.Now()))
+	// Raft may still be storing entries. A second pre-vote during that write would see other logs,
+	// choose another candidate and split the vote.
+	el.queued.Store(true)
+	defer func() {
+		el.campaigned.Store(new(time.Now()))
+		el.queued.Store(false)
+	}()
 	return el.inject(ctx, &raft.TimeoutNowRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
 	})
