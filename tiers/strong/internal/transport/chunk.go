@@ -37,6 +37,23 @@ func chunk(xs []*raft.Log) int {
 	return len(xs)
 }
 
+// pipelineChunk is like chunk, but ends a small request before a large entry, so that its entries
+// do not wait for that transfer.
+func pipelineChunk(xs []*raft.Log) int {
+	n := slices.IndexFunc(xs, func(x *raft.Log) bool { return len(x.Data) >= largeMessage })
+	if n > 0 && dataSize(xs[:n]) < largeMessage {
+		return n
+	}
+	return chunk(xs)
+}
+
+func dataSize(xs []*raft.Log) (size int) {
+	for _, x := range xs {
+		size += len(x.Data)
+	}
+	return size
+}
+
 // restOf returns the request for the entries of req that follow the first n.
 func restOf(req *raft.AppendEntriesRequest, n int) raft.AppendEntriesRequest {
 	rest := *req
@@ -48,10 +65,7 @@ func restOf(req *raft.AppendEntriesRequest, n int) raft.AppendEntriesRequest {
 // readAhead returns a new slice with xs and the log entries that follow it, up to the size of one
 // chunk.
 func (t *Transport) readAhead(xs []*raft.Log) []*raft.Log {
-	size := 0
-	for _, x := range xs {
-		size += len(x.Data)
-	}
+	size := dataSize(xs)
 	xs = slices.Clone(xs)
 	for last := t.c.LastIndex(); xs[len(xs)-1].Index < last && len(xs) < chunkEntries; {
 		x := new(raft.Log)

@@ -30,10 +30,11 @@ type pipeline struct {
 	responses chan raft.AppendFuture                 // read by Raft's response decoder
 	// ahead holds one batch of entries to send before the leader has stored them. Further batches
 	// are dropped while it is full, and Raft sends them normally.
-	ahead  chan []*raft.Log
-	more   notify.Signal // set when a future may have become ready
-	closed chan struct{}
-	once   sync.Once
+	ahead    chan []*raft.Log
+	more     notify.Signal // set when a future may have become ready
+	answered notify.Signal // set when a response has arrived
+	closed   chan struct{}
+	once     sync.Once
 
 	sendLock chan struct{} // capacity 1; held while sending; acquired before mu
 	// next is the index after the last entry sent, or 0 if it is unknown. It is guarded by
@@ -58,11 +59,23 @@ type pipeline struct {
 // smallMessage is the number of bytes that can be written to an idle connection without blocking.
 const smallMessage = 2 << 10
 
+const (
+	// largeMessage is the size in bytes from which a request can take many round trips to send.
+	largeMessage = 256 << 10
+	// batchingWindow is the usual number of requests in flight. Further entries accumulate, so that
+	// a follower with a slow disk stores them together.
+	batchingWindow = 2
+	// transferWindow replaces batchingWindow while a large request is in flight. The link is then the
+	// bottleneck, and would be idle for a round trip after each such request.
+	transferWindow = 16
+)
+
 // message is an AppendEntries request that has been sent and awaits its response.
 type message struct {
-	upTo uint64 // the follower's last matching index if the request succeeds
-	resp *raft.AppendEntriesResponse
-	from *appendFuture // nil if no Raft request depends on this response directly
+	upTo  uint64 // the follower's last matching index if the request succeeds
+	resp  *raft.AppendEntriesResponse
+	from  *appendFuture // nil if no Raft request depends on this response directly
+	large bool          // the request has at least largeMessage bytes
 }
 
 // appendFuture is the raft.AppendFuture for a request that Raft has submitted to the pipeline.
@@ -160,6 +173,7 @@ func newPipeline(
 		inner: inner, commit: commit, check: check,
 		responses: make(chan raft.AppendFuture), ahead: make(chan []*raft.Log, 1),
 		more: notify.NewSignal(), closed: make(chan struct{}), sendLock: make(chan struct{}, 1),
+		answered: notify.NewSignal(),
 	}
 }
 
@@ -212,11 +226,7 @@ func (p *pipeline) sendAhead() {
 // connection is idle. This avoids waiting for another goroutine to be scheduled, which can take
 // long once the caller blocks in a disk write. It reports whether xs was sent.
 func (p *pipeline) sendNow(xs []*raft.Log) bool {
-	size := 0
-	for _, x := range xs {
-		size += len(x.Data)
-	}
-	if size > smallMessage {
+	if dataSize(xs) > smallMessage {
 		return false
 	}
 	select {
@@ -253,7 +263,7 @@ func (p *pipeline) sendNext(xs []*raft.Log) bool {
 // given future, which may be nil. The caller must hold p.sendLock.
 func (p *pipeline) write(req *raft.AppendEntriesRequest, from *appendFuture) error {
 	rest := *req
-	for n := chunk(rest.Entries); n < len(rest.Entries); n = chunk(rest.Entries) {
+	for n := pipelineChunk(rest.Entries); n < len(rest.Entries); n = pipelineChunk(rest.Entries) {
 		part := rest
 		part.Entries = rest.Entries[:n]
 		if err := p.writeOne(&part, nil); err != nil {
@@ -272,7 +282,7 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *appendFuture) 
 	if upTo >= p.next {
 		p.next, p.term = upTo+1, term
 	}
-	m := message{upTo, new(raft.AppendEntriesResponse), from}
+	m := message{upTo, new(raft.AppendEntriesResponse), from, dataSize(req.Entries) >= largeMessage}
 	p.track(m, from)
 	_, err := p.inner.AppendEntries(req, m.resp)
 	if err != nil { // no response will arrive
@@ -280,7 +290,23 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *appendFuture) 
 		p.failed = true
 		p.mu.Unlock()
 	}
+	for p.windowFull() {
+		select {
+		case <-p.answered:
+		case <-p.closed:
+			return raft.ErrPipelineShutdown
+		}
+	}
 	return err
+}
+
+// windowFull reports whether the next request must wait for a response because of batchingWindow.
+// The inner pipeline enforces transferWindow.
+func (p *pipeline) windowFull() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.failed && len(p.sent) >= batchingWindow &&
+		!slices.ContainsFunc(p.sent, func(m message) bool { return m.large })
 }
 
 // track records a request that is about to be sent, so that its response can be matched to it, and
@@ -356,6 +382,7 @@ func (p *pipeline) forwardResponses() {
 		select {
 		case <-in:
 			p.recordResponse()
+			p.answered.Set()
 		case out <- first:
 			p.mu.Lock()
 			p.futures[0] = nil

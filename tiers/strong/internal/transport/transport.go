@@ -102,6 +102,7 @@ func New(c Config) *Transport {
 	s.dialing, s.stopDialing = context.WithCancel(context.Background())
 	rc := &raft.NetworkTransportConfig{
 		Stream: s, MaxPool: maxPooledConns, Timeout: messageTimeout, Logger: c.Logger,
+		MaxRPCsInFlight: transferWindow,
 	}
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(rc), c: c, streams: s,
