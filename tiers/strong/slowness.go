@@ -170,7 +170,7 @@ func (el *elections) slowness() (notices []string) {
 	maps.Copy(reports, el.followers.recent(el.cfg.MaxHeartbeat))
 	for _, name := range slices.Sorted(maps.Keys(reports)) {
 		r := reports[name]
-		if r.SlowestWrite >= slowThreshold {
+		if r.SlowestWrite >= slowThreshold { // "strata status" recognizes this text
 			notices = append(notices, fmt.Sprintf("the disk of member %s is slow: a recent write took %v",
 				name, r.SlowestWrite.Round(time.Millisecond)))
 		}

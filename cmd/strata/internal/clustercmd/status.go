@@ -196,10 +196,7 @@ func serviceState(s *admin.Status) (text string, healthy bool) {
 
 func printStatus(w io.Writer, s *admin.Status) error {
 	ready, _ := serviceState(s)
-	disk, leader := "ok", s.Leader
-	if s.Disk != "" {
-		disk = s.Disk
-	}
+	leader := s.Leader
 	if leader == "" {
 		leader = "none"
 	}
@@ -215,7 +212,7 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		"local     %d connections, %d sessions, %d watches, %d agents\n%s"+
 		"tree      %d znodes (%d ephemeral); %s of data\nroutes    %s\n          %s\n%s",
 		s.Member, s.Role, s.Version, levelLine(s), ready, stallLines(s)+healthLines(s),
-		leader, s.Term, s.Zxid, disk,
+		leader, s.Term, s.Zxid, diskState(s),
 		s.Connections, s.Sessions, s.Watches, s.Agents, backlogLine(s.Writes),
 		s.Znodes, s.Ephemerals, cli.FormatSize(s.DataBytes),
 		strings.Join(routes, " "), since, tlsLine(s.Members))
@@ -230,6 +227,19 @@ func printStatus(w io.Writer, s *admin.Status) error {
 	}
 	_, more := fmt.Fprintln(w, filesText(s.Files))
 	return errors.Join(err, more)
+}
+
+// diskState summarizes the member's own disk. A warning has the details of a slow one.
+func diskState(s *admin.Status) string {
+	if s.Disk != "" {
+		return s.Disk
+	}
+	for _, notice := range s.Slow {
+		if strings.HasPrefix(notice, "the disk of member "+s.Member+" is slow") {
+			return "slow"
+		}
+	}
+	return "ok"
 }
 
 // backlogLine formats the number of queued writes. It is empty if there are none.

@@ -124,3 +124,16 @@ func TestLongPathDoesNotWidenOtherRows(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusShowsOwnSlowDisk(t *testing.T) {
+	slow := []string{"the disk of member a is slow: a recent write took 700ms"}
+	for member, want := range map[string]string{"a": "disk      slow\n", "b": "disk      ok\n"} {
+		var out strings.Builder
+		if err := printStatus(&out, &admin.Status{Member: member, Slow: slow}); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("status of %s = %q, want %q", member, out.String(), want)
+		}
+	}
+}
