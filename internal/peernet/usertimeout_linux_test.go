@@ -57,15 +57,37 @@ func TestUserTimeoutIsRaisedDuringLargeTransfer(t *testing.T) {
 }
 
 func userTimeout(t *testing.T, c net.Conn) time.Duration {
+	return time.Duration(tcpOption(t, c, unix.TCP_USER_TIMEOUT)) * time.Millisecond
+}
+
+func tcpOption(t *testing.T, c net.Conn, option int) (value int) {
 	raw, err := c.(syscall.Conn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var ms int
 	if e := raw.Control(func(fd uintptr) {
-		ms, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+		value, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, option)
 	}); e != nil || err != nil {
 		t.Fatal(e, err)
 	}
-	return time.Duration(ms) * time.Millisecond
+	return value
+}
+
+func TestBothEndsRetransmitWithoutBackoff(t *testing.T) {
+	l, err := System().Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	dial := func() (net.Conn, error) { return System().Dial(t.Context(), l.Addr().String()) }
+	for i, open := range []func() (net.Conn, error){dial, l.Accept} {
+		c, err := open()
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if got := tcpOption(t, c, unix.TCP_THIN_LINEAR_TIMEOUTS); got != 1 {
+			t.Errorf("TCP_THIN_LINEAR_TIMEOUTS of end %d = %d, want 1", i, got)
+		}
+	}
 }
