@@ -23,6 +23,10 @@ import (
 // member could replace a sole voter. A write that is merely slow does not make the disk unhealthy:
 // it must have been abandoned, or have taken stallFactor deadlines.
 type Disk struct {
+	// Probe, if not nil, syncs a small file on the same disk as the log; see hangs. It must be set
+	// before the first write.
+	Probe func() error
+
 	deadline            time.Duration
 	log                 *slog.Logger
 	isReplaceableLeader func(stalled time.Duration) bool // see New
@@ -122,9 +126,9 @@ func (d *Disk) DoSized(operation string, size int, bounded bool, write func(f *F
 		d.finish(f, err)
 		done <- err
 	}()
-	timer := time.NewTimer(limit)
+	timer := time.NewTimer(limit - d.deadline/2)
 	defer timer.Stop()
-	closing := d.closing
+	closing, probes := d.closing, 0
 	for {
 		select {
 		case err := <-done:
@@ -137,7 +141,14 @@ func (d *Disk) DoSized(operation string, size int, bounded bool, write func(f *F
 		}
 		select {
 		case <-d.closing:
+			if closing != nil {
+				continue // start the deadline that applies after Close
+			}
 		default:
+			if bounded && d.Probe != nil && probes < maxProbes && d.isReplaceableLeader(limit) {
+				probes++
+				go d.probe(f) // cannot be joined either
+			}
 			if !bounded || !d.hangs(f) || !d.isReplaceableLeader(time.Since(f.begun)) {
 				timer.Reset(d.deadline / 4)
 				continue
@@ -148,6 +159,14 @@ func (d *Disk) DoSized(operation string, size int, bounded bool, write func(f *F
 		}
 		return &Error{What: operation, Hangs: time.Since(f.begun)}
 	}
+}
+
+// probe tests whether the disk completes another write while f is late.
+func (d *Disk) probe(f *Flight) {
+	err := d.Probe()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	f.overtaken = f.overtaken || err == nil
 }
 
 // limit returns how long the write f may take before it counts as stalled. The limit grows with the
@@ -350,6 +369,8 @@ func (d *Disk) Deadline() time.Duration { return d.deadline }
 const (
 	// stallFactor is the number of deadlines after which any write counts as stalled.
 	stallFactor = 10
+	// maxProbes is the number of probes per late write. They start at half of its deadline.
+	maxProbes = 2
 	// smallBytes is the write size up to which the deadline is not extended.
 	smallBytes = 1 << 20
 	// minDiskRate is the lowest supported disk throughput in bytes per second.

@@ -252,16 +252,26 @@ func TestEntriesOfFailedWriteAreNotPartOfLog(t *testing.T) {
 }
 
 func TestLatencySpikeGetsSecondDeadlineIfLaterWriteSucceeds(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		d, resume, begun := newDisk(true), make(chan struct{}), time.Now()
-		defer close(resume)
-		time.AfterFunc(d.Deadline()/2, func() { _ = d.Do(OfStable, false, func(*Flight) error { return nil }) })
-		err := d.Do(OfLog, true, func(*Flight) error {
-			<-resume
-			return nil
+	for success, want := range map[string]time.Duration{
+		"none": time.Second, "write": 2 * time.Second, "probe": 2 * time.Second,
+	} {
+		faketime.Test(t, func(t *testing.T) {
+			d, resume, begun := newDisk(true), make(chan struct{}), time.Now()
+			defer close(resume)
+			run := func(name string) error {
+				if name != success {
+					<-resume
+				}
+				return nil
+			}
+			d.Probe = func() error { return run("probe") }
+			time.AfterFunc(d.Deadline()/2, func() {
+				_ = d.Do(OfStable, false, func(*Flight) error { return run("write") })
+			})
+			err := d.Do(OfLog, true, func(*Flight) error { return run("log") })
+			if took := time.Since(begun); err == nil || took != want {
+				t.Errorf("success of %s: Do() = %v after %v, want a stall after %v", success, err, took, want)
+			}
 		})
-		if took := time.Since(begun); err == nil || took != 2*d.Deadline() {
-			t.Errorf("Do() = %v after %v, want a stall after %v", err, took, 2*d.Deadline())
-		}
-	})
+	}
 }

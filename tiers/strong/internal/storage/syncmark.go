@@ -2,6 +2,7 @@ package storage
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
@@ -86,4 +87,14 @@ func (m *markWriter) Close() error {
 	f := m.file
 	m.file = nil
 	return f.Close()
+}
+
+// Probe tests whether the disk of a data directory completes writes. It syncs the file of the
+// syncMark, which each log write leaves dirty.
+func Probe(dir string) error {
+	f, err := os.OpenFile(filepath.Join(dir, logDir, markFile), os.O_WRONLY, 0)
+	if err != nil {
+		return fmt.Errorf("probe the disk: %w", err)
+	}
+	return errors.Join(f.Sync(), f.Close())
 }
