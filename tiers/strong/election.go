@@ -65,6 +65,8 @@ type preVote struct {
 	// Voting is set while the voter takes part in an election. It travels as a second value, which
 	// release 0.4.0 omits.
 	Voting bool `msgpack:"-"`
+	// Writing is set while the voter writes to its log. It travels as a third value.
+	Writing bool `msgpack:"-"`
 }
 
 // betterCandidate reports whether a's log is more up to date than b's, as Raft defines it. Ties are
@@ -275,6 +277,8 @@ func (el *elections) runPreVote(ctx context.Context, e epoch, others []string, r
 		switch {
 		case a.Voting, a.Term > mine.Term && !a.Unfit:
 			return fmt.Errorf("voter %s is already in an election, or in a later Raft term", name)
+		case e.leader == "" && a.Term < mine.Term && a.Gone && a.Writing && !a.Unfit:
+			return fmt.Errorf("voter %s must finish a log write before it can vote", name)
 		case a.Gone, a.Campaigns:
 			have++
 			if !a.Unfit && betterCandidate(a, name, best, candidate) {
@@ -322,7 +326,7 @@ func (el *elections) collectPreVotes(
 		case r := <-replies:
 			pending = slices.DeleteFunc(pending, func(name string) bool { return name == r.from })
 			var a preVote
-			if r.err != nil || wire.Unmarshal(r.body, &a, &a.Voting) != nil {
+			if r.err != nil || wire.Unmarshal(r.body, &a, &a.Voting, &a.Writing) != nil {
 				continue
 			}
 			answers[r.from] = a
@@ -353,7 +357,7 @@ func (el *elections) localPreVote(leaderDown bool) preVote {
 	c := preVote{
 		Term: el.raft.CurrentTerm(), Gone: leaderDown && state != raft.Leader,
 		Campaigns: state == raft.Candidate && el.epoch().leader == "", Unfit: el.unfit() != nil,
-		LastIndex: el.raft.LastIndex(), Voting: el.voting(),
+		LastIndex: el.raft.LastIndex(), Voting: el.voting(), Writing: el.disk.Activity().Writing,
 	}
 	c.LastTerm, _ = strconv.ParseUint(el.raft.Stats()["last_log_term"], 10, 64)
 	return c
@@ -378,7 +382,7 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 		leaderDown, _ = el.leaderFailed(el.epoch())
 	}
 	vote := el.localPreVote(leaderDown)
-	b, err := wire.Marshal(vote, vote.Voting)
+	b, err := wire.Marshal(vote, vote.Voting, vote.Writing)
 	if err != nil {
 		return nil, fmt.Errorf("strong: encode a pre-vote: %w", err)
 	}
