@@ -155,7 +155,7 @@ var degradations = []degradation{
 		inject: func(d *degradable) { d.machines[d.leader].Disk().Set(simdisk.Faults{Stall: true}) }},
 	{name: "leader loses large packets", pause: 20 * time.Second, elections: 1, failover: true,
 		inject: (*degradable).dropLargePackets},
-	{name: "leader crashes on slow disks", pause: 9 * time.Second, elections: 1, failover: true,
+	{name: "leader crashes on slow disks", pause: 6 * time.Second, elections: 1, failover: true,
 		inject: func(d *degradable) {
 			d.slowDisks(300*time.Millisecond, 1)
 			time.Sleep(3 * time.Second)

@@ -120,7 +120,8 @@ func TestPipelineSendsEntriesAheadOfRaft(t *testing.T) {
 		var work sync.WaitGroup
 		work.Go(p.forwardResponses)
 		work.Go(p.sendAhead)
-		entry := func(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 3} }
+		data := make([]byte, largeMessage) // lifts batchingWindow
+		entry := func(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 3, Data: data} }
 		raftSends := func(prev uint64, xs ...*raft.Log) {
 			t.Helper()
 			req := &raft.AppendEntriesRequest{
@@ -264,4 +265,28 @@ func TestSendNowRequiresSmallEntryAndIdlePipeline(t *testing.T) {
 		}
 		work.Wait()
 	})
+}
+
+func TestPipelineWindowGrowsOnlyDuringLargeTransfer(t *testing.T) {
+	// The first request is split before a large entry.
+	for size, want := range map[int]int{1: batchingWindow, largeMessage: 5} {
+		faketime.Test(t, func(t *testing.T) {
+			inner := new(scriptedPipeline)
+			p := newPipeline(inner, nil, nil)
+			defer p.Close()
+			go func() {
+				req := &raft.AppendEntriesRequest{
+					Entries: []*raft.Log{{Index: 1}, {Index: 2, Data: make([]byte, size)}},
+				}
+				for range 4 {
+					_, _ = p.AppendEntries(req, new(raft.AppendEntriesResponse))
+					req = &raft.AppendEntriesRequest{PrevLogEntry: 2}
+				}
+			}()
+			synctest.Wait()
+			if got := len(inner.sent); got != want {
+				t.Errorf("requests in flight after an entry of %d bytes = %d, want %d", size, got, want)
+			}
+		})
+	}
 }
