@@ -168,3 +168,13 @@ func TestNewLeaderChecksWritesAgainstUnappliedSeal(t *testing.T) {
 		}
 	})
 }
+
+func TestHaltedMemberHidesVoteFromRaft(t *testing.T) {
+	runWithSimDisks(t, 1, nil, func(t *testing.T, c *faultCluster) {
+		tier, cause := c.awaitLeader(t).currentTier(), errors.New("the vote was not synced")
+		tier.disk.Spoil(cause, "restart it")
+		if vote, err := tier.guard.Get([]byte(storage.VoteCandidateKey)); !errors.Is(err, cause) {
+			t.Errorf("Get() = %q, %v, want %v", vote, err, cause)
+		}
+	})
+}

@@ -70,6 +70,15 @@ func (s *voteStore) Set(key, value []byte) error {
 	return s.Stable.Set(key, value)
 }
 
+// Get implements raft.StableStore. It hides the vote of a halted member, because Raft would grant
+// it although SetTerm may have given up before it was durable.
+func (s *voteStore) Get(key []byte) ([]byte, error) {
+	if err := s.Disk.Damage(); err != nil && string(key) == storage.VoteCandidateKey {
+		return nil, err
+	}
+	return s.Stable.Get(key)
+}
+
 // isUpToDate reports whether the candidate's log is at least as up to date as both this member's
 // log and its snapshot (Raft paper, section 5.4.1).
 func (s *voteStore) isUpToDate(request *raft.RequestVoteRequest) bool {
