@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
+	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
@@ -220,6 +221,9 @@ func startRaft(t *Tier) (err error) {
 		}
 	}()
 	stable := disk.Stable{StableStore: t.stores.Stable, Disk: t.disk}
+	if _, onDisk := t.stores.Stable.(storage.BoltStable); onDisk {
+		stable.SeparateKeys = func() bool { return t.tree.Level() < tree.Level4 }
+	}
 	if err := stable.RepairTerm(t.stores.lastLogTerm()); err != nil {
 		return fmt.Errorf("strong: check the Raft term in %s: %w", t.cfg.Dir, err)
 	}

@@ -143,11 +143,18 @@ var _ raft.StableStore = (*stableStore)(nil)
 
 // Set stores a value, and returns once it is synced.
 func (s *stableStore) Set(key, value []byte) error {
-	return s.SetBatch([]string{string(key)}, [][]byte{value})
+	return s.setBatch([]string{string(key)}, [][]byte{value})
 }
 
-// SetBatch atomically stores values[i] under keys[i]. Hooks see a write of the first key.
-func (s *stableStore) SetBatch(keys []string, values [][]byte) error {
+// SetVote atomically stores Raft's term and a vote in it.
+func (s *stableStore) SetVote(term uint64, candidate []byte) error {
+	b := binary.BigEndian.AppendUint64(nil, term)
+	keys := []string{"LastVoteTerm", "LastVoteCand", "CurrentTerm"}
+	return s.setBatch(keys, [][]byte{b, candidate, b})
+}
+
+// setBatch atomically stores values[i] under keys[i]. Hooks see a write of the first key.
+func (s *stableStore) setBatch(keys []string, values [][]byte) error {
 	batch, size := make(map[string][]byte), 0
 	for i, key := range keys {
 		batch[key] = bytes.Clone(values[i])

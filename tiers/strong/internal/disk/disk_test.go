@@ -134,7 +134,7 @@ func TestFailedTermWriteIsRetried(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		d := New(time.Second, slog.New(slog.DiscardHandler), func(time.Duration) bool { return false })
 		inner := &failingStable{raft.NewInmemStore(), 20}
-		s := Stable{inner, d}
+		s := Stable{StableStore: inner, Disk: d}
 		begun := time.Now()
 		if err := s.SetUint64([]byte(storage.TermKey), 7); err != nil {
 			t.Fatal(err)

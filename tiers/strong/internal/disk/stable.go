@@ -2,7 +2,6 @@ package disk
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -18,11 +17,13 @@ import (
 type Stable struct {
 	raft.StableStore
 	Disk *Disk
+	// SeparateKeys reports whether a vote must be stored in Raft's own keys. It may be nil.
+	SeparateKeys func() bool
 }
 
-// batchStore is a stable store that can write several keys atomically.
-type batchStore interface {
-	SetBatch(keys []string, values [][]byte) error
+// voteSetter is a stable store that can write a term and its vote atomically.
+type voteSetter interface {
+	SetVote(term uint64, candidate []byte) error
 }
 
 // IsNotFound reports whether err is a stable store's error for a missing key. Raft's stores share
@@ -125,10 +126,8 @@ func (s Stable) storeVote(term uint64, candidate []byte) error {
 		return s.Disk.violated("Raft tried to vote for %q in term %d after a vote for %q in term %d",
 			candidate, term, previous, voteTerm)
 	}
-	if store, ok := s.StableStore.(batchStore); ok {
-		b := binary.BigEndian.AppendUint64(nil, term)
-		keys := []string{storage.VoteTermKey, storage.VoteCandidateKey, storage.TermKey}
-		return s.write(keys[0], func() error { return store.SetBatch(keys, [][]byte{b, candidate, b}) })
+	if store, ok := s.StableStore.(voteSetter); ok && (s.SeparateKeys == nil || !s.SeparateKeys()) {
+		return s.write(storage.VoteTermKey, func() error { return store.SetVote(term, candidate) })
 	}
 	// Write even an unchanged term, which a failed attempt may have left visible but not durable.
 	if err := s.setUint64(storage.TermKey, term); err != nil {

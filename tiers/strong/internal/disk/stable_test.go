@@ -147,7 +147,7 @@ func TestInterruptedVoteIsNotGrantedToPreviousCandidate(t *testing.T) {
 				if err := log.StoreLog(&raft.Log{Index: 1, Term: 3, Type: raft.LogNoop}); err != nil {
 					t.Fatal(err)
 				}
-				v = startVoter(t, log, Stable{store, newDisk(false)})
+				v = startVoter(t, log, Stable{StableStore: store, Disk: newDisk(false)})
 				if v.grants("stale", 4, 1) {
 					t.Error("a candidate with an outdated log got the vote")
 				}
@@ -180,7 +180,7 @@ func TestStableHaltsOnInvariantViolation(t *testing.T) {
 		"vote in an unsaved term": func(s Stable) error { return vote(s, 6, "b") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := Stable{raft.NewInmemStore(), newDisk(false)}
+			s := Stable{StableStore: raft.NewInmemStore(), Disk: newDisk(false)}
 			if err := errors.Join(setTerm(s, 5), vote(s, 5, "a"), vote(s, 5, "a"),
 				setTerm(s, 5)); err != nil {
 				t.Fatal(err)
@@ -209,7 +209,7 @@ func TestRepairTermRaisesStoredTermToThatOfVoteOrLog(t *testing.T) {
 		if err := errors.Join(
 			store.SetUint64([]byte(storage.TermKey), tc.term),
 			store.SetUint64([]byte(storage.VoteTermKey), tc.vote),
-			Stable{store, newDisk(false)}.RepairTerm(tc.log),
+			Stable{StableStore: store, Disk: newDisk(false)}.RepairTerm(tc.log),
 		); err != nil {
 			t.Fatal(err)
 		}

@@ -1,78 +1,65 @@
 package storage
 
 import (
-	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
-	"time"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"go.etcd.io/bbolt"
 )
 
-// stableBucket is the bucket in which raft-boltdb keeps the stable store.
-const stableBucket = "conf"
+// voteKey holds the last vote that SetVote has stored: its term in 8 bytes, and then the candidate.
+const voteKey = "strata/vote"
 
-// boltStable is a raft.StableStore in the file format of raft-boltdb. Unlike that library, it can
-// write several keys in one transaction. Each transaction takes two fsyncs.
-type boltStable struct{ db *bbolt.DB }
+// BoltStable is raft-boltdb's stable store, with a way to store a term and its vote in one
+// transaction. The library commits each of Raft's three keys separately, with two fsyncs each.
+//
+// SetVote writes voteKey instead, which overrides those keys until they hold a later term. Releases
+// up to 0.4.0 ignore voteKey, so SetVote must not be used below feature level 4.
+type BoltStable struct{ *raftboltdb.BoltStore }
 
-// openBoltStable opens a file that raft-boltdb has just created or readStable has verified.
-func openBoltStable(path string) (*boltStable, error) {
-	s := new(boltStable)
-	err := catchCorruption(func() (err error) {
-		// Keep the freelist on disk, which is the default. Without it, bbolt scans for free pages
-		// on its own goroutine, where a panic on a corrupt file would crash the process.
-		s.db, err = bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second})
-		if err != nil {
-			return err
-		}
-		// An empty transaction syncs a vote that a killed process wrote but did not sync.
-		return s.SetBatch(nil, nil)
-	})
-	if err != nil {
-		if s.db != nil {
-			_ = s.Close() // the first error is the cause
-		}
-		return nil, fmt.Errorf("open %s: %w", path, err)
+// SetVote atomically raises the current term and stores a vote in it.
+func (s BoltStable) SetVote(term uint64, candidate []byte) error {
+	return s.Set([]byte(voteKey), append(binary.BigEndian.AppendUint64(nil, term), candidate...))
+}
+
+// Get implements raft.StableStore.
+func (s BoltStable) Get(key []byte) ([]byte, error) {
+	termKey := string(key)
+	switch termKey {
+	case TermKey, VoteTermKey:
+	case VoteCandidateKey:
+		termKey = VoteTermKey
+	default:
+		return s.BoltStore.Get(key)
 	}
-	return s, nil
+	vote, voteErr := s.getOptional(voteKey)
+	term, termErr := s.getOptional(termKey)
+	switch err := errors.Join(voteErr, termErr); {
+	case err != nil:
+		return nil, err
+	case vote != nil && len(vote) <= 8, term != nil && len(term) != 8:
+		return nil, fmt.Errorf("%w: %s has %d bytes, and %s has %d",
+			ErrCorrupt, termKey, len(term), voteKey, len(vote))
+	case vote == nil || uintOf(vote[:8]) < uintOf(term):
+		return s.BoltStore.Get(key)
+	case string(key) == VoteCandidateKey:
+		return vote[8:], nil
+	}
+	return vote[:8], nil
 }
 
-// SetBatch atomically stores values[i] under keys[i].
-func (s *boltStable) SetBatch(keys []string, values [][]byte) error {
-	return s.db.Update(func(tx *bbolt.Tx) error {
-		for i, key := range keys {
-			if err := tx.Bucket([]byte(stableBucket)).Put([]byte(key), values[i]); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-func (s *boltStable) Set(key, value []byte) error {
-	return s.SetBatch([]string{string(key)}, [][]byte{value})
-}
-
-func (s *boltStable) SetUint64(key []byte, value uint64) error {
-	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
-}
-
-func (s *boltStable) Get(key []byte) (value []byte, err error) {
-	err = s.db.View(func(tx *bbolt.Tx) error {
-		value = bytes.Clone(tx.Bucket([]byte(stableBucket)).Get(key))
-		if value == nil {
-			return raftboltdb.ErrKeyNotFound
-		}
-		return nil
-	})
-	return value, err
-}
-
-func (s *boltStable) GetUint64(key []byte) (uint64, error) {
+// GetUint64 implements raft.StableStore.
+func (s BoltStable) GetUint64(key []byte) (uint64, error) {
 	b, err := s.Get(key)
 	return uintOf(b), err
 }
 
-func (s *boltStable) Close() error { return s.db.Close() }
+// getOptional returns the stored value of key, or nil if there is none.
+func (s BoltStable) getOptional(key string) ([]byte, error) {
+	b, err := s.BoltStore.Get([]byte(key))
+	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
+		return nil, nil
+	}
+	return b, err
+}

@@ -56,16 +56,11 @@ func readStable(path string) (x stableState, err error) {
 			IncarnationKey, ReachKey, JoinIndexKey,
 			[]byte(TermKey), []byte(VoteTermKey), []byte(VoteCandidateKey),
 		} {
-			b, err := s.Get(key)
+			b, err := BoltStable{s}.Get(key)
 			if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 				return errors.Join(err, s.Close())
 			}
 			values[string(key)] = b
-		}
-		for _, key := range []string{TermKey, VoteTermKey} { // raft-boltdb panics on a short value
-			if b := values[key]; b != nil && len(b) != 8 {
-				return errors.Join(fmt.Errorf("%w: %s has %d bytes", ErrCorrupt, key, len(b)), s.Close())
-			}
 		}
 		x.term = uintOf(values[TermKey])
 		x.incarnation = uint32(uintOf(values[string(IncarnationKey)]))
@@ -91,26 +86,38 @@ func uintOf(b []byte) uint64 {
 
 // openStable opens the stable store for writing. If the file does not exist, it is created
 // atomically.
-func openStable(path string) (*boltStable, error) {
+func openStable(path string) (*raftboltdb.BoltStore, error) {
+	open := func(path string) (s *raftboltdb.BoltStore, err error) {
+		err = catchCorruption(func() error {
+			// Keep the freelist on disk, which is the default. Without it, bbolt scans for free
+			// pages on its own goroutine, where a panic on a corrupt file would crash the process.
+			s, err = raftboltdb.New(raftboltdb.Options{
+				Path: path, BoltOptions: &bbolt.Options{Timeout: time.Second},
+			})
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("open %s: %w", path, err)
+		}
+		return s, nil
+	}
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return openBoltStable(path)
+		return open(path)
 	}
 	half := path + unfinished
 	if err := os.RemoveAll(half); err != nil {
 		return nil, err
 	}
-	s, err := raftboltdb.New(raftboltdb.Options{
-		Path: half, BoltOptions: &bbolt.Options{Timeout: time.Second},
-	})
+	s, err := open(half)
 	if err != nil {
-		return nil, fmt.Errorf("create %s: %w", half, err)
+		return nil, err
 	}
 	if err := errors.Join(
 		s.Close(), os.Rename(half, path), syncDir(filepath.Dir(path)),
 	); err != nil {
 		return nil, fmt.Errorf("create %s: %w", path, err)
 	}
-	return openBoltStable(path)
+	return open(path)
 }
 
 // catchCorruption runs open, which reads a bbolt file, and converts panics, memory faults and

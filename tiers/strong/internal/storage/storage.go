@@ -101,7 +101,7 @@ func Open(o Options) (_ *Stores, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Stable = stable
+	s.Stable = BoltStable{stable}
 	s.closers = append(s.closers, stable)
 	return s, errors.Join(syncDir(o.Dir), syncDir(filepath.Dir(o.Dir)))
 }
