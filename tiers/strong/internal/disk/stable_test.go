@@ -127,12 +127,12 @@ func TestInterruptedVoteIsNotGrantedToPreviousCandidate(t *testing.T) {
 					t.Fatal(err)
 				}
 				d := newDisk(false)
-				v := startVoter(t, log, Stable{hookedStable{store, func(string) error {
+				v := startVoter(t, log, Stable{StableStore: hookedStable{store, func(string) error {
 					if left--; left < 0 {
 						return syscall.EIO
 					}
 					return nil
-				}}, d})
+				}}, Disk: d})
 				if !v.grants("stale", 2, 1) {
 					t.Fatal("the first vote was refused")
 				}
