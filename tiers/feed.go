@@ -82,9 +82,23 @@ type Batch struct {
 	// every write that was acknowledged before this time. The time is on this process's monotonic
 	// clock. An idle feed sends empty batches to advance it.
 	Fresh time.Time
+	// Progress is the state of the tree that the reader's cache has after a complete batch. A feeder
+	// may leave it zero, and caches then rely on Fresh, which takes longer.
+	Progress Progress
 
 	encoding sync.Once
 	encoded  []byte // cached result of Encoded
+}
+
+// Progress identifies a state of a tree by the position that results and events carry, so that a
+// cache can determine whether it includes their changes. Zero values mean unknown.
+type Progress struct {
+	Zxid Zxid // the position in the replicated tree
+	Seq  Seq  // the position in another tree, as the tier that opened the feed numbers its results
+	// Instance identifies the member process from which an agent received the state, and MemberSeq
+	// is that member's Seq. Only agents set them, and relays pass them on unchanged.
+	Instance  uint64
+	MemberSeq Seq
 }
 
 // Encoded returns encode(b) and caches the result, because readers of the same subtree may share

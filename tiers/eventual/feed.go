@@ -69,6 +69,8 @@ type lockedView struct{ v *view }
 
 func (m lockedView) History() *feed.History { return m.v.history }
 
+func (m lockedView) Progress() tiers.Progress { return tiers.Progress{Seq: m.v.seq} }
+
 func (m lockedView) Read(to *tiers.Change) bool {
 	z := m.v.znodes[to.Path]
 	if z == nil {

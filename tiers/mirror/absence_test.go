@@ -18,20 +18,12 @@ const transitTime = 100 * time.Millisecond
 type eventualUpstream struct {
 	*fakeUpstream
 	memberReads atomic.Int32
-	onZxid      atomic.Pointer[func()] // called by the next Zxid
 }
 
 func (*eventualUpstream) Contract(string) tiers.Contract {
 	c := memtier.Full
 	c.Linearizable, c.ReplicatedZxids = false, false
 	return c
-}
-
-func (u *eventualUpstream) Zxid() tiers.Zxid {
-	if f := u.onZxid.Swap(nil); f != nil {
-		(*f)()
-	}
-	return 0
 }
 
 func (u *eventualUpstream) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
@@ -113,22 +105,17 @@ func TestDeletedZnodeDoesNotReappearInLaggingCache(t *testing.T) {
 	}
 }
 
-// The read starts while the result of the delete is being recorded, or afterwards.
 func TestSessionReadsParentAfterDeleteOfUncachedChild(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		tier, up := newCacheBeforeCreate(t)
+		tier, _ := newCacheBeforeCreate(t)
 		id := tiers.SessionID(1)
-		read := func() {
-			r, err := tier.Follow(t.Context(), tiers.Query{Path: "/a", Session: id}, nil).Wait(t.Context())
-			if got := r.View.Stat.Cversion; got != 2 {
-				t.Errorf("cversion of /a = %d, %v, want 2", got, err)
-			}
-		}
-		up.onZxid.Store(&read)
 		txn := tiers.Txn{Session: id, Ops: []tiers.Op{remove("/a/x")}}
 		if _, err := tiers.Do(t.Context(), tier, txn); err != nil {
 			t.Fatalf("delete /a/x: %v", err)
 		}
-		read()
+		r, err := tier.Follow(t.Context(), tiers.Query{Path: "/a", Session: id}, nil).Wait(t.Context())
+		if got := r.View.Stat.Cversion; got != 2 {
+			t.Errorf("cversion of /a = %d, %v, want 2", got, err)
+		}
 	})
 }

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -23,12 +24,15 @@ const (
 // barrier represents a change that this process has learned of directly from a member, for example
 // through the result of a write. The cached subtree serves no reads until it reflects that change.
 type barrier struct {
-	known     time.Time
-	satisfied func(c *Copy) bool // reports whether the cache reflects the change; needs Copy.mu
-	notify    func()             // called once, when satisfied or timed out; may be nil
-	onTimeout func()             // if set, replaces notify on a timeout, after readBarrierTimeout
-	timer     *time.Timer        // enforces the timeout; nil if notify is nil
-	last      bool               // all earlier barriers must be satisfied first
+	at position
+	// satisfied, if set, reports whether the cache reflects the change even though it has not
+	// reached the position. It needs Copy.mu.
+	satisfied func(c *Copy) bool
+	notify    func()      // called once, when satisfied or timed out; may be nil
+	onTimeout func()      // if set, replaces notify on a timeout, after readBarrierTimeout
+	timer     *time.Timer // enforces the timeout; nil if notify is nil
+	last      bool        // all earlier barriers must be satisfied first
+	unchanged bool        // the request changed nothing, so it causes no batch
 
 	// The following fields are guarded by Copy.mu.
 	previous *barrier // the preceding barrier, if that must be satisfied first
@@ -58,17 +62,21 @@ func (c *Copy) addBarrier(f *barrier) {
 			f.timer = time.AfterFunc(wait, func() { c.expireBarrier(f) })
 		}
 		c.barriers = append(c.barriers, f)
+		c.m.lagging.Set()
 	}
+	urgent := f.timer != nil && f.unchanged
 	c.mu.Unlock()
+	if urgent {
+		c.requestProgress()
+	}
 	if tell != nil {
 		tell()
 	}
 }
 
-// isBlocked reports whether a barrier or an absence prevents reads. The caller must hold c.mu.
+// isBlocked reports whether a barrier prevents reads. The caller must hold c.mu.
 func (c *Copy) isBlocked() bool {
-	return (len(c.barriers) > 0 || c.absences.contradicted) &&
-		(c.m.suspendsOrder == nil || !c.m.suspendsOrder())
+	return len(c.barriers) > 0 && (c.m.suspendsOrder == nil || !c.m.suspendsOrder())
 }
 
 // catchUp waits until the cache reflects every change that this process has already learned of from
@@ -83,7 +91,7 @@ func (c *Copy) catchUp(ctx context.Context) bool {
 	}
 	done := make(chan struct{})
 	c.addBarrier(&barrier{
-		known: time.Now(), satisfied: func(*Copy) bool { return true }, last: true,
+		at: positionAt(0, 0), satisfied: func(*Copy) bool { return true }, last: true,
 		notify: func() { close(done) },
 	})
 	select {
@@ -100,11 +108,17 @@ func (c *Copy) satisfies(f *barrier) bool {
 	if f.previous != nil && f.previous.done {
 		f.previous = nil
 	}
-	return c.isFreshAfter(f.known) || f.previous == nil && f.satisfied(c)
+	return c.hasReached(f.at) || f.previous == nil && f.satisfied != nil && f.satisfied(c)
 }
 
-// isFreshAfter reports whether the cache contains all writes up to t. The caller must hold c.mu.
-func (c *Copy) isFreshAfter(t time.Time) bool { return c.fresh.After(t.Add(c.m.clock.Slept())) }
+// delaysRead reports whether the result of a read is waiting for the cache's events.
+func (c *Copy) delaysRead() bool {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return slices.ContainsFunc(c.barriers, func(f *barrier) bool {
+		return f.notify != nil && f.onTimeout != nil
+	})
+}
 
 // expireBarrier stops a caller from waiting any longer for the cache to catch up with a change.
 // Cached reads remain blocked until it has caught up.
@@ -156,82 +170,43 @@ func (c *Copy) release() {
 	}
 }
 
-// reflectsWrite returns a function that reports whether the cache has caught up with the result of
-// txn, whether that succeeded or failed.
-func reflectsWrite(txn *tiers.Txn, r *tiers.Receipt, err error) func(*Copy) bool {
+// showsState reports whether a write that returned err was evaluated against the tree.
+func showsState(err error) bool {
+	return err == nil || errors.Is(err, tiers.ErrNodeExists) || errors.Is(err, tiers.ErrNoNode) ||
+		errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNotEmpty)
+}
+
+// writeBarrier returns the barrier for the result of a write.
+func writeBarrier(ops []tiers.Op, r *tiers.Receipt, err error) barrier {
+	f := barrier{at: positionAt(r.Zxid, r.Seq), unchanged: err != nil}
+	if err == nil && len(ops) == 1 && len(r.Results) == 1 {
+		f.satisfied = hasVersion(cmp.Or(r.Results[0].Path, ops[0].Path), r.Results[0].Stat)
+	}
+	return f
+}
+
+// hasVersion returns a function that reports whether the cache has exactly the given version of a
+// znode. A result that shows only that version is then not ahead of the cache, whatever its
+// position. Without this rule, each forwarded read of a busy tree would cause the next cache miss.
+func hasVersion(path string, s tiers.Stat) func(*Copy) bool {
 	return func(c *Copy) bool {
-		if c.replicated && r.Zxid > 0 && c.zxid >= r.Zxid {
-			return true
-		}
-		for i := range txn.Ops {
-			if i >= len(r.Results) || !tiers.AtOrBelow(txn.Ops[i].Path, c.path) {
-				continue
-			}
-			op, result := &txn.Ops[i], &r.Results[i]
-			switch {
-			case err == nil && !c.reflectsOp(op, result),
-				errors.Is(result.Err, tiers.ErrNodeExists) && c.nodes[op.Path] == nil,
-				errors.Is(result.Err, tiers.ErrNoNode) && c.nodes[op.Path] != nil,
-				errors.Is(result.Err, tiers.ErrBadVersion) && c.hasExpectedVersion(op):
-				return false
-			}
-		}
-		return true
+		n := c.nodes[path]
+		return n != nil && n.Stat == s
 	}
 }
 
-// hasExpectedVersion reports whether the cached znode has the version that op expects. The caller
-// must hold c.mu.
-func (c *Copy) hasExpectedVersion(op *tiers.Op) bool {
-	n := c.nodes[op.Path]
-	switch {
-	case n == nil:
+// matchesAbsence reports whether the cache also lacks a znode that was missing at p, and so stays
+// readable. The znode may have existed in between, so the next state is served only from p on.
+func (c *Copy) matchesAbsence(path string, p position) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.state == 0 || c.nodes[path] != nil {
 		return false
-	case op.Kind == tiers.OpSetACL:
-		return n.Stat.Aversion == op.Version
-	case op.Kind == tiers.OpCheckMzxid:
-		return n.Stat.Mzxid == op.AsOf
-	case op.Kind == tiers.OpCheckCzxid:
-		return n.Stat.Czxid == op.AsOf
 	}
-	return n.Stat.Version == op.Version
-}
-
-// reflectsOp reports whether the cache includes the effect of a successful operation. The caller
-// must hold c.mu.
-func (c *Copy) reflectsOp(op *tiers.Op, r *tiers.Result) bool {
-	switch op.Kind {
-	case tiers.OpDelete:
-		return c.nodes[op.Path] == nil
-	case tiers.OpCreate:
-		return c.has(r.Path, &r.Stat)
-	case tiers.OpSetData, tiers.OpSetACL:
-		return c.has(op.Path, &r.Stat)
+	if !c.hasReached(p) {
+		c.nextState.include(p)
 	}
 	return true
-}
-
-// has reports whether the cached znode at path is at least as new as s. The caller must hold c.mu.
-func (c *Copy) has(path string, s *tiers.Stat) bool {
-	n := c.nodes[path]
-	if n == nil {
-		return false
-	}
-	is := &n.Stat
-	return is.Czxid > s.Czxid || is.Czxid == s.Czxid && is.Mzxid >= s.Mzxid &&
-		is.Aversion >= s.Aversion && is.Pzxid >= s.Pzxid
-}
-
-// reflectsRead returns a function that reports whether the cache is at least as new as the result
-// of a read from the member.
-func reflectsRead(path string, v *tiers.View, err error) func(*Copy) bool {
-	stat := v.Stat
-	return func(c *Copy) bool {
-		if err != nil {
-			return c.nodes[path] == nil
-		}
-		return c.has(path, &stat)
-	}
 }
 
 // reflectsSessionEnd returns a function that reports whether the cache has dropped all ephemeral
@@ -240,18 +215,19 @@ func reflectsSessionEnd(id tiers.SessionID) func(*Copy) bool {
 	return func(c *Copy) bool { return c.owners[id] == 0 }
 }
 
-// addBarriers blocks reads from each of the cached subtrees until it meets the given condition. It
+// addBarriers blocks reads from each of the cached subtrees until it satisfies the given barrier. It
 // returns immediately, and runs the callback once all subtrees have caught up or timed out.
-func addBarriers(copies []*Copy, shown func(*Copy) bool, last bool, done func()) {
+func addBarriers(copies []*Copy, f barrier, done func()) {
 	var left atomic.Int64
 	left.Store(int64(len(copies)))
-	now := time.Now()
+	f.notify = func() {
+		if left.Add(-1) == 0 {
+			done()
+		}
+	}
 	for _, c := range copies {
-		c.addBarrier(&barrier{known: now, satisfied: shown, last: last, notify: func() {
-			if left.Add(-1) == 0 {
-				done()
-			}
-		}})
+		own := f
+		c.addBarrier(&own)
 	}
 	if len(copies) == 0 {
 		done()

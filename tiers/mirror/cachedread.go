@@ -32,14 +32,14 @@ func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen *mark) (tiers.View, 
 func (t *Tier) readCurrent(
 	q *tiers.Query, c *tiers.Contract, seen *mark,
 ) (v tiers.View, ok bool, err error) {
-	atMember, fresh := t.armsAtMember(q), seen.fresh.after(c.ReplicatedZxids)
+	atMember := t.armsAtMember(q)
+	need := requirement{Need{Zxid: seen.zxid, Age: c.MaxStaleness}, seen.fresh}
 	if atMember {
 		// The shared watch proves that the znode reflects the session's events, but not that it
 		// reaches the start of a new persistent watch.
-		fresh = seen.fresh.all
+		need.freshness = freshness{watch: need.watch}
 	}
-	need := Need{Zxid: seen.zxid, Age: c.MaxStaleness}
-	if v, ok, err = t.mirror.read(q, need, fresh, !atMember); !ok {
+	if v, ok, err = t.mirror.read(q, &need, !atMember); !ok {
 		return v, false, nil
 	}
 	// If an event has arrived during the read, it is unknown whether the result reflects it. A watch
@@ -67,7 +67,7 @@ func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.
 	if c.ReplicatedZxids {
 		shown = newest(&v.Stat)
 	} else if t.stream != nil {
-		v.Seq = max(seen.fresh.seq, 1)
+		v.Seq = max(seen.fresh.other.seq, 1)
 	}
 	if c.ReplicatedZxids && t.stream != nil {
 		t.stream.Served(v.Zxid)

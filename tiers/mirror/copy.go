@@ -63,9 +63,14 @@ type Copy struct {
 	// fresh is a time such that the cache contains every write acknowledged before it. It is on the
 	// clock that keeps running during system sleep. Guarded by mu.
 	fresh    time.Time
-	changed  time.Time  // when the contents last changed; guarded by mu
-	barriers []*barrier // changes that the cache has yet to reflect; guarded by mu
-	absences absences   // guarded by mu
+	changed  time.Time      // when the contents last changed; guarded by mu
+	barriers []*barrier     // changes that the cache has yet to reflect; guarded by mu
+	progress tiers.Progress // the position of the last update; guarded by mu
+	// nextState is the position that the next change of the contents must reach; see matchesAbsence.
+	// Guarded by mu.
+	nextState position
+	// nextZxid becomes zxid once a feed without positions has reached it. Guarded by mu.
+	nextZxid position
 	// owners counts the cached ephemeral znodes by session. Guarded by mu.
 	owners map[tiers.SessionID]int
 	// wanted lists the paths that were requested while a whole-route cache was loading. Guarded by
@@ -74,6 +79,9 @@ type Copy struct {
 	// staleRead is the latest read that was served while no member was reachable, until the source
 	// shows whether its data was current. It is nil otherwise. Guarded by mu.
 	staleRead *staleRead
+
+	reporter  atomic.Pointer[tiers.Feed] // the open feed, if it reports positions
+	reportDue atomic.Bool                // a progress report was requested after the last batch
 
 	readers atomic.Int64  // number of open downstream feeds
 	feeder  *feed.Feeder  // serves downstream feeds; nil until the first; guarded by mu
@@ -202,10 +210,11 @@ type pendingUpdate struct {
 	// parts holds the hash buckets of znodes that the source resent in full, because their
 	// checksums differed from the cache's. A cached znode in such a bucket is deleted unless this
 	// update contains it.
-	parts   map[uint32]bool
-	nodes   map[string]*node // new znode states by path; nil marks a deletion
-	newFeed bool             // no update from this feed has been applied yet
-	home    home             // the source's cluster and identity; set on a feed's first batch
+	parts     map[uint32]bool
+	nodes     map[string]*node // new znode states by path; nil marks a deletion
+	requested bool             // a progress report was outstanding
+	newFeed   bool             // no update from this feed has been applied yet
+	home      home             // the source's cluster and identity; set on a feed's first batch
 	// suspectSince is when this update was first delayed because it might be older than the cached
 	// data (see mustDefer), or zero if it never was.
 	suspectSince time.Time
@@ -255,6 +264,7 @@ func (c *Copy) follow(tried func()) error {
 		return err
 	}
 	defer f.Close()
+	defer c.reporter.Store(nil)
 	d := &pendingUpdate{of: q.Have, all: len(q.Have) == 0, nodes: make(map[string]*node),
 		newFeed: true}
 	for {
@@ -276,6 +286,10 @@ func (c *Copy) follow(tried func()) error {
 		if !b.Complete {
 			continue
 		}
+		if b.Progress != (tiers.Progress{}) {
+			c.reporter.Store(&f)
+		}
+		d.requested = c.reportDue.Swap(false)
 		switch took, err := c.applyUpdate(d, b); {
 		case err != nil:
 			return err
@@ -384,7 +398,14 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	if !c.replicated || c.state == 0 || anew {
 		verified = 0
 	}
-	c.commitState(steps, sum, last, b.Fresh)
+	advanced := b.Progress != c.progress
+	if advanced && (d.requested || d.newFeed) {
+		c.m.lagging.Set() // the batch may predate the position that is needed
+	}
+	c.commitState(steps, last, b)
+	if c.history != nil && (len(steps) > 0 || d.requested || d.newFeed) {
+		c.history.Commit(c.state)
+	}
 	c.whole = b.Whole
 	if c.m.hub.Any() {
 		for _, e := range c.events(own, anew) {
@@ -393,7 +414,6 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	}
 	c.reportCorrections(own, verified, complete)
 	c.resolveStaleRead(len(steps) > 0)
-	c.checkAbsences()
 	tell := c.releaseBarriers(false)
 	c.mu.Unlock()
 	c.m.firing.Unlock()
@@ -416,17 +436,17 @@ func (c *Copy) isAhead(path string, steps []step, fresh time.Time) bool {
 // mustDefer reports whether to hold back an update that may be older than the cached data, until
 // the source has caught up. Updates of the Raft-replicated tree are always held back. Those of the
 // eventual tier wait at most readBarrierTimeout, because a partitioned member may never receive the
-// newer writes.
+// newer writes, and not at all while a read from that member waits for its events.
 func (c *Copy) mustDefer(d *pendingUpdate) bool {
 	if d.suspectSince.IsZero() {
 		d.suspectSince = time.Now()
 	}
-	return c.replicated || time.Since(d.suspectSince) < readBarrierTimeout
+	return c.replicated || time.Since(d.suspectSince) < readBarrierTimeout && !c.delaysRead()
 }
 
 // commitState applies the given znode changes to the cache, and updates its checksum, zxid and
 // staleness. The caller must hold c.mu.
-func (c *Copy) commitState(steps []step, sum uint64, last tiers.Zxid, fresh time.Time) {
+func (c *Copy) commitState(steps []step, last tiers.Zxid, b *tiers.Batch) {
 	first := c.state == 0
 	if first {
 		close(c.ready)
@@ -439,22 +459,22 @@ func (c *Copy) commitState(steps []step, sum uint64, last tiers.Zxid, fresh time
 	for i := range steps {
 		c.set(&steps[i])
 	}
-	c.sum, c.kind = sum, live
+	c.sum, c.kind, c.progress = b.Sum, live, b.Progress
+	if len(steps) > 0 && !c.nextState.received.IsZero() {
+		c.barriers = append(c.barriers, &barrier{at: c.nextState})
+		c.nextState = position{}
+	}
 	if first && len(steps) > 0 { // the data loaded from disk may have been newer than this source
 		c.zxid, c.fresh = 0, time.Time{}
 		for _, n := range c.nodes {
 			last = max(last, newest(&n.Stat))
 		}
 	}
-	if c.replicated {
-		c.zxid = max(c.zxid, last, c.m.shown.by(fresh))
-		c.m.Shown(c.m.cfg.Zxid()) // requests that bypass the cache also advance it
-	}
-	if fresh = fresh.Add(c.m.clock.Slept()); fresh.After(c.fresh) {
+	if fresh := b.Fresh.Add(c.m.clock.Slept()); fresh.After(c.fresh) {
 		c.fresh = fresh
 	}
-	if c.history != nil && len(steps) > 0 {
-		c.history.Commit(c.state)
+	if c.replicated {
+		c.advanceZxid(last)
 	}
 }
 

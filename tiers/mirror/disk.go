@@ -43,6 +43,7 @@ func (c *Copy) checkOrigin() (home, error) {
 	c.endFeeds()
 	c.mu.Lock()
 	c.replicated, c.zxid, c.generation = replicated, 0, generation
+	c.progress, c.nextZxid = tiers.Progress{}, position{}
 	if moved {
 		c.kind, c.home, c.from = foreign, home{}, nil
 	}
@@ -71,7 +72,7 @@ func (m *Mirror) move(cluster string) {
 		return
 	}
 	m.cluster = cluster
-	m.shown.forget()
+	m.shown.Store(0)
 	if m.cfg.Moved != nil {
 		m.cfg.Moved()
 	}

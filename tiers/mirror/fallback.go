@@ -40,8 +40,7 @@ func (t *Tier) readFallback(
 	c.mu.RLock()
 	state := c.state
 	c.mu.RUnlock()
-	need, fresh := t.fallbackNeed(contract, seen), t.fallbackFreshness(contract, seen)
-	if v, ok, err = t.mirror.read(q, need, fresh, !t.armsAtMember(q)); !ok {
+	if v, ok, err = t.mirror.read(q, t.fallbackNeed(contract, seen), !t.armsAtMember(q)); !ok {
 		return v, false, nil
 	}
 	if resumes && v.Armed && !t.join(q, &v, err) {
@@ -63,20 +62,13 @@ func (t *Tier) readFallback(
 }
 
 // fallbackNeed returns how recent the cache must be to serve a read that no member can.
-func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) Need {
-	if t.suspendsOrder() {
-		return Need{Age: c.MaxStaleness}
+// The start of a persistent watch does not count, because staleRead covers that.
+func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) *requirement {
+	need := &requirement{Need: Need{Age: c.MaxStaleness}}
+	if !t.suspendsOrder() {
+		need.Zxid, need.other, need.undated = seen.zxid, seen.fresh.other, seen.fresh.undated
 	}
-	return Need{Zxid: seen.zxid, Age: c.MaxStaleness}
-}
-
-// fallbackFreshness returns the time up to which such a cache must contain all writes, or zero.
-// Outside the replicated tree, only time shows that the cache reflects the session's events.
-func (t *Tier) fallbackFreshness(c *tiers.Contract, seen *mark) time.Time {
-	if c.ReplicatedZxids || t.suspendsOrder() {
-		return time.Time{}
-	}
-	return seen.lastEvent
+	return need
 }
 
 // resume registers the watch of a cached read, to be set on the next member that can check it.
@@ -99,7 +91,7 @@ func (t *Tier) restoresAtMember(q *tiers.Query, c *tiers.Contract) bool {
 // to check it. The next member does that instead.
 func (t *Tier) resumeRestored(q *tiers.Query) bool {
 	w := q.Watch
-	if _, ok, _ := t.mirror.read(q, Need{}, time.Time{}, false); ok {
+	if _, ok, _ := t.mirror.read(q, new(requirement), false); ok {
 		return false
 	}
 	t.stream.Resume(watch.Resumption{

@@ -72,6 +72,13 @@ func (r *reader) Close() {
 	}
 }
 
+// RequestProgress implements [feed.RequestProgress].
+func (r *reader) RequestProgress() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	feed.RequestProgress(r.feed)
+}
+
 func (r *reader) isOver() bool {
 	select {
 	case <-r.over:
@@ -166,7 +173,7 @@ func (c *Copy) serve() *feed.Feeder {
 		order := rand.Uint64() // a random ID, so that resume tokens from another Copy are rejected
 		c.feeder = feed.New(feed.Options{
 			Tree: c, Fresh: c.freshNow, Order: func() uint64 { return order },
-			Corrects: true,
+			Corrects: true, Refresh: c.requestProgress,
 		})
 	}
 	return c.feeder
@@ -204,6 +211,8 @@ func (c *Copy) View(f func(feed.Moment)) {
 type lockedCopy struct{ c *Copy }
 
 func (m lockedCopy) History() *feed.History { return m.c.history }
+
+func (m lockedCopy) Progress() tiers.Progress { return m.c.progress }
 
 func (m lockedCopy) Read(to *tiers.Change) bool {
 	n := m.c.nodes[to.Path]

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,6 +17,7 @@ type marks struct {
 	// a session, and is a lower bound for every session.
 	all, free atomic.Int64
 	allFresh  atomic.Pointer[freshness] // applies to all sessions; written under mu
+	raised    notify.Signal             // signaled when the result of highest changes
 
 	mu     sync.Mutex
 	recent map[tiers.SessionID]*mark // guarded by mu
@@ -27,62 +29,68 @@ type marks struct {
 }
 
 type mark struct {
-	zxid  tiers.Zxid // cached reads must include this commit
-	open  int        // the number of transactions in flight
-	fresh freshness
-	// lastEvent is when the session last received an event outside the replicated tree.
-	lastEvent time.Time
-	events    uint64 // the number of events that the session has received
-	writes    uint64 // the number of transactions that it has submitted
+	zxid   tiers.Zxid // cached reads must include this commit
+	open   int        // the number of transactions in flight
+	fresh  freshness
+	events uint64 // the number of events that the session has received
+	writes uint64 // the number of transactions that it has submitted
 
 	replicatedReads, otherReads *readQueue // nil until needed
 }
 
-// freshness is a session's minimum requirement for cached reads: the cache must contain every write
-// acknowledged before these times. The time all applies to every tree, and other, which is never
-// earlier, only to trees without replicated zxids.
+// freshness holds the positions that a session's cached reads must include, apart from its zxid.
 type freshness struct {
-	all, other time.Time
-	seq        tiers.Seq // of the last event that was delivered before other
+	// watch is the start of its latest persistent watch, of which only the time is known. It applies
+	// to every tree.
+	watch position
+	// The following apply outside the replicated tree. other is the latest position that the session
+	// has seen there, and undated the latest from a member that reports no Seq.
+	other, undated position
 }
 
 // include raises f to at least g.
 func (f *freshness) include(g *freshness) {
-	if g.all.After(f.all) {
-		f.all = g.all
-	}
-	if g.other.After(f.other) {
-		f.other = g.other
-	}
-	f.seq = max(f.seq, g.seq)
+	f.watch.include(g.watch)
+	f.other.include(g.other)
+	f.undated.include(g.undated)
 }
 
-// after returns the time up to which a cache of the given kind of tree must contain all writes.
-func (f *freshness) after(replicated bool) time.Time {
-	if replicated {
-		return f.all
+// freshnessAt returns the requirement that follows from a result or event with the given Seq.
+func freshnessAt(seq tiers.Seq) freshness {
+	if seq == 0 {
+		return freshness{undated: positionAt(0, 0)}
 	}
-	return f.other
+	return freshness{other: positionAt(0, seq)}
 }
 
 // requireFresh prevents a session, or all sessions if id is zero, from reading cached data that may
-// lack a change made before this call. Caches of the Raft-replicated tree are affected only if the
-// replicated flag is set.
-func (m *marks) requireFresh(id tiers.SessionID, replicated bool) {
-	m.change(id, func(x *mark) { m.raiseFreshness(id, x, replicated, 0) })
+// lack a change made before this call.
+func (m *marks) requireFresh(id tiers.SessionID) {
+	m.change(id, func(x *mark) { m.raiseFreshness(id, x, freshness{watch: positionAt(0, 0)}) })
 }
 
-// raiseFreshness implements requireFresh. The caller must hold m.mu.
-func (m *marks) raiseFreshness(id tiers.SessionID, x *mark, replicated bool, seq tiers.Seq) {
-	now := freshness{other: time.Now(), seq: seq}
-	if replicated {
-		now.all = now.other
-	}
-	x.fresh.include(&now)
-	if m.anyFresh.include(&now); id == 0 {
+// observeSeq records a result that shows the state seq outside the replicated tree.
+func (m *marks) observeSeq(id tiers.SessionID, seq tiers.Seq) {
+	m.change(id, func(x *mark) { m.raiseFreshness(id, x, freshnessAt(seq)) })
+}
+
+// raiseFreshness adds a requirement to the mark x of a session. The caller must hold m.mu.
+func (m *marks) raiseFreshness(id tiers.SessionID, x *mark, need freshness) {
+	x.fresh.include(&need)
+	m.anyFresh.include(&need)
+	if id == 0 {
 		f := m.anyFresh
 		m.allFresh.Store(&f)
 	}
+	m.raised.Set()
+}
+
+// highest returns the latest positions that any session has seen, in the replicated tree and in
+// other trees.
+func (m *marks) highest() (tiers.Zxid, position) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return tiers.Zxid(m.all.Load()), m.anyFresh.other
 }
 
 // observeEvent records that a session is about to receive ev, which its cached reads must reflect
@@ -97,8 +105,7 @@ func (m *marks) observeEvent(id tiers.SessionID, ev *tiers.Event, replicated boo
 		if replicated {
 			x.zxid = max(x.zxid, shown)
 		} else {
-			m.raiseFreshness(id, x, false, ev.Seq)
-			x.lastEvent = x.fresh.other
+			m.raiseFreshness(id, x, freshnessAt(ev.Seq))
 		}
 	})
 }
@@ -154,7 +161,11 @@ func (m *marks) observe(id tiers.SessionID, z tiers.Zxid) (events uint64) {
 
 // raiseShared records that a session has seen zxid z in the marks that several sessions share.
 func (m *marks) raiseShared(id tiers.SessionID, z tiers.Zxid) {
-	if raise(&m.all, z); id == 0 {
+	if int64(z) > m.all.Load() {
+		raise(&m.all, z)
+		m.raised.Set()
+	}
+	if id == 0 {
 		raise(&m.free, z)
 	}
 }

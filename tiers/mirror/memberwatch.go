@@ -73,13 +73,12 @@ func identitiesOf(w tiers.Watcher) []tiers.Identity {
 func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 	if _, ok := w.(tiers.SessionWatcher); !ok {
 		if resync {
-			t.marks.requireFresh(0, true)
+			t.marks.requireFresh(0)
 		}
 		if t.mirror.Find(ev.Path) == nil {
 			return
 		}
 	}
-	t.mirror.Shown(max(ev.Zxid, ev.Until))
 	t.marks.observeEvent(sessionOf(w), &ev, t.up.Contract(ev.Path).ReplicatedZxids)
 }
 
@@ -89,7 +88,7 @@ func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
 func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 	_, ordered := w.(tiers.SessionWatcher)
 	if ordered || scope == tiers.ScopeRecursive || !t.up.Contract(path).Linearizable {
-		t.marks.requireFresh(sessionOf(w), true)
+		t.marks.requireFresh(sessionOf(w))
 	}
 }
 
@@ -123,8 +122,7 @@ func (t *Tier) servesOffline(q *tiers.Query) bool {
 	}
 	seen := t.marks.of(q.Session)
 	c := t.up.Contract(q.Path)
-	need := Need{Zxid: seen.zxid, Age: c.MaxStaleness}
-	_, ok, _ := t.mirror.read(q, need, t.fallbackFreshness(&c, &seen), false)
+	_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen), false)
 	return ok && seen.open == 0
 }
 

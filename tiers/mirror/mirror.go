@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/paths"
@@ -63,11 +64,14 @@ type Mirror struct {
 	log   *slog.Logger
 	clock *sleepclock.Clock
 	hub   *watch.Hub
-	shown timeline
+	shown atomic.Int64 // the highest zxid passed to Shown
 	saver *saver
 	ctx   context.Context
 	stop  context.CancelFunc
 	work  sync.WaitGroup
+
+	// lagging is signaled when a subtree may be behind a position that a session has seen.
+	lagging notify.Signal
 
 	// The following hooks are set by a Tier before it caches the first subtree. They are nil
 	// without a Tier.
@@ -122,6 +126,7 @@ func New(cfg Config) *Mirror {
 	m := &Mirror{
 		cfg: cfg, log: cfg.Logger, clock: sleepclock.System(), hub: watch.New(),
 		all: make(map[string]*Copy), refused: make(map[string]time.Time),
+		lagging: notify.NewSignal(),
 	}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.saver = newSaver(m)
@@ -171,67 +176,7 @@ func (m *Mirror) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 // Shown records that this process has seen zxid z, and so that z was committed before now. A cached
 // subtree that is later confirmed to be up to date can then serve readers that have seen z, even if
 // that commit did not change the subtree.
-func (m *Mirror) Shown(z tiers.Zxid) {
-	if int64(z) > m.shown.highest.Load() {
-		m.shown.note(time.Now(), z)
-	}
-}
+func (m *Mirror) Shown(z tiers.Zxid) { raise(&m.shown, z) }
 
-// timeline records when this process first saw each zxid. It converts the time at which a cache was
-// last known to be current into the zxid that the cache must include.
-type timeline struct {
-	mu      sync.Mutex
-	moments []instant    // ascending by time and by zxid; guarded by mu
-	highest atomic.Int64 // the zxid of the last moment; written under mu
-}
-
-type instant struct {
-	begun, at time.Time
-	zxid      tiers.Zxid // known to be committed by the time at
-}
-
-const (
-	// grain is the resolution of the record of when each zxid was first seen: zxids seen within
-	// this interval share one timeline entry.
-	grain = 10 * time.Millisecond
-	// maxMoments is the maximum number of timeline entries. Dropping old entries is safe: it only
-	// makes cached data appear older than it is.
-	maxMoments = 1024
-)
-
-func (t *timeline) note(now time.Time, z tiers.Zxid) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	raise(&t.highest, z)
-	n := len(t.moments)
-	switch {
-	case n > 0 && z <= t.moments[n-1].zxid:
-	case n > 0 && now.Sub(t.moments[n-1].begun) < grain:
-		t.moments[n-1].at, t.moments[n-1].zxid = now, z
-	default:
-		if n == maxMoments {
-			n = copy(t.moments, t.moments[n/2:])
-		}
-		t.moments = append(t.moments[:n], instant{now, now, z})
-	}
-}
-
-// forget clears the timeline, after the source has changed to a different cluster.
-func (t *timeline) forget() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.moments = nil
-	t.highest.Store(0)
-}
-
-// by returns the highest zxid that is known to have been committed before the given time.
-func (t *timeline) by(at time.Time) tiers.Zxid {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for i := len(t.moments) - 1; i >= 0; i-- {
-		if t.moments[i].at.Before(at) {
-			return t.moments[i].zxid
-		}
-	}
-	return 0
-}
+// seenZxid returns the highest zxid that this process has seen in a response.
+func (m *Mirror) seenZxid() tiers.Zxid { return max(tiers.Zxid(m.shown.Load()), m.cfg.Zxid()) }

@@ -324,7 +324,7 @@ func TestReadMissesUntilCacheReachesClientZxid(t *testing.T) {
 			t.Fatal(err)
 		}
 		shown, begun := make(chan struct{}), time.Now()
-		addBarriers(m.Copies(), reflectsWrite(&txn, &r, nil), false, func() { close(shown) })
+		addBarriers(m.Copies(), writeBarrier(txn.Ops, &r, nil), func() { close(shown) })
 		if <-shown; time.Since(begun) > 100*time.Millisecond {
 			t.Errorf("the write reached the cache after %v, want at most 100ms", time.Since(begun))
 		}

@@ -82,7 +82,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 	}
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
 	cached := func() bool {
-		_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen), t.fallbackFreshness(&c, &seen), false)
+		_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen), false)
 		return ok
 	}
 	if t.restoresAtMember(q, &c) || cached() || !t.noMemberReachable() && !t.noQuorumReachable() {

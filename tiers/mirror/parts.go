@@ -2,7 +2,6 @@ package mirror
 
 import (
 	"math"
-	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -16,7 +15,7 @@ func (t *Tier) ReadsParts() bool { return tiers.ReadsParts(t.up) }
 // subtrees of the replicated tree show the state of the oldest one, unless a part from a newer
 // subtree has changed since. Other trees have no positions that could prove that.
 func (m *Mirror) readParts(
-	q *tiers.Query, need Need, freshAfter time.Time,
+	q *tiers.Query, need *requirement,
 ) (v tiers.View, ok bool) {
 	if q.Fresh || q.Watch != nil || len(q.Parts) == 0 || len(q.Parts) > tiers.MaxParts {
 		return v, false
@@ -33,7 +32,7 @@ func (m *Mirror) readParts(
 	}
 	v.Zxid, v.Parts = math.MaxInt64, make([]tiers.PartResult, len(q.Parts))
 	for c, some := range indexes {
-		if !c.answerParts(q, some, need, freshAfter, &v) || !c.replicated && len(indexes) > 1 {
+		if !c.answerParts(q, some, need, &v) || !c.replicated && len(indexes) > 1 {
 			return tiers.View{}, false
 		}
 	}
@@ -50,12 +49,12 @@ func (m *Mirror) readParts(
 // answerParts executes the parts of q with the given indexes on one state of c. It stores their
 // results in v, and lowers v.Zxid to that state. It returns false if c cannot serve them all.
 func (c *Copy) answerParts(
-	q *tiers.Query, indexes []int, need Need, freshAfter time.Time, v *tiers.View,
+	q *tiers.Query, indexes []int, need *requirement, v *tiers.View,
 ) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	var state tiers.View
-	if !c.isRecent(q, need, freshAfter, &state) {
+	if !c.isRecent(q, need, &state) {
 		return false
 	}
 	v.Zxid, v.Staleness = min(v.Zxid, state.Zxid), max(v.Staleness, state.Staleness)
@@ -93,8 +92,7 @@ func (t *Tier) readPartsOffline(
 	}
 	v.Unchecked = true
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
-	need, fresh := t.fallbackNeed(&c, &seen), t.fallbackFreshness(&c, &seen)
-	if whole, ok := t.mirror.readParts(q, need, fresh); ok {
+	if whole, ok := t.mirror.readParts(q, t.fallbackNeed(&c, &seen)); ok {
 		t.position(q, &c, &seen, &whole)
 		whole.Unchecked = true
 		return whole, true, nil

@@ -13,21 +13,26 @@ type Need struct {
 	Age  time.Duration // the maximum staleness; zero means no limit
 }
 
+// requirement extends a Need with the other positions that the reader's session has seen.
+type requirement struct {
+	Need
+	freshness
+}
+
 // Read serves q from the cache and sets its watch atomically. If ok is false, the cache cannot
 // serve q, nothing has changed, and the caller must read from the source. If ok is true, err can be
 // ErrNoNode, or ErrNoAuth for an anonymous caller.
 func (m *Mirror) Read(q *tiers.Query, need Need) (v tiers.View, ok bool, err error) {
-	return m.read(q, need, time.Time{}, true)
+	return m.read(q, &requirement{Need: need}, true)
 }
 
-// read implements Read. If freshAfter is not zero, the cache serves the read only if it is known to
-// contain all writes up to that time. If the arm flag is false, the watch is not set, and
-// View.Armed only reports that it should be.
+// read implements Read. If the arm flag is false, the watch is not set, and View.Armed only reports
+// that it should be.
 func (m *Mirror) read(
-	q *tiers.Query, need Need, freshAfter time.Time, arm bool,
+	q *tiers.Query, need *requirement, arm bool,
 ) (v tiers.View, ok bool, err error) {
 	if q.Want == tiers.WantParts {
-		v, ok = m.readParts(q, need, freshAfter)
+		v, ok = m.readParts(q, need)
 		return v, ok, nil
 	}
 	if !cacheable(q) {
@@ -42,7 +47,7 @@ func (m *Mirror) read(
 	}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if !c.isRecent(q, need, freshAfter, &v) {
+	if !c.isRecent(q, need, &v) {
 		return v, false, nil
 	}
 	if ok, err = c.answer(q, path, &v); v.Armed && arm {
@@ -69,7 +74,7 @@ func (m *Mirror) copyFor(path string) *Copy {
 
 // isRecent reports whether c is recent enough to serve q, and sets the zxid and the staleness of
 // v. The caller must hold c.mu.
-func (c *Copy) isRecent(q *tiers.Query, need Need, freshAfter time.Time, v *tiers.View) bool {
+func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
 	at := c.zxidNow()
 	if !c.canServe() || c.isBlocked() || c.replicated && at < max(q.AtLeast, need.Zxid) {
 		return false
@@ -78,20 +83,13 @@ func (c *Copy) isRecent(q *tiers.Query, need Need, freshAfter time.Time, v *tier
 	if need.Age > 0 && v.Staleness > need.Age {
 		return false
 	}
-	return freshAfter.IsZero() || c.isFreshAfter(freshAfter)
+	return c.hasReached(need.watch) &&
+		(c.replicated || c.hasReached(need.other) && c.hasReached(need.undated))
 }
 
 // cacheable reports whether q reads one znode in a way that the cache can serve.
 func cacheable(q *tiers.Query) bool {
 	return q.Want <= tiers.WantNothing && q.Want != tiers.WantACL && !q.Fresh
-}
-
-// zxidNow returns the zxid that cached reads report in View.Zxid. The caller must hold c.mu.
-func (c *Copy) zxidNow() tiers.Zxid {
-	if c.replicated {
-		return c.zxid
-	}
-	return c.m.cfg.Zxid()
 }
 
 // answer executes q against the cached subtree and fills in v. ok is false if the cache cannot
@@ -142,7 +140,7 @@ func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.Vie
 		return true
 	}
 	if w.Rearm {
-		if c.replicated && w.Since > c.zxid {
+		if c.replicated && w.Since > v.Zxid {
 			return false
 		}
 		if (n == nil) != w.ExpectMissing || n != nil && !c.replicated {

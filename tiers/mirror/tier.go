@@ -108,6 +108,7 @@ func Over(up Upstream, o Options) *Tier {
 		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: t.noQuorumReachable,
 		Moved: t.marks.forget,
 	})
+	t.marks.raised = t.mirror.lagging
 	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {
 		source.OnClusterChange(t.mirror.reset)
 	}
@@ -127,6 +128,9 @@ func Over(up Upstream, o Options) *Tier {
 	t.chunks.init(up, pieceRoom, t.mirror)
 	for _, prefix := range o.Keep {
 		t.mirror.Keep(prefix)
+	}
+	if t.copies {
+		t.mirror.work.Go(t.trackProgress)
 	}
 	return t
 }
@@ -261,13 +265,12 @@ func newest(s *tiers.Stat) tiers.Zxid { return max(s.Czxid, s.Mzxid, s.Pzxid) }
 
 // recordRead records the result of a read from the member, so that later cached reads are not older.
 func (t *Tier) recordRead(q *tiers.Query, c *tiers.Contract, v *tiers.View, err error) {
-	t.mirror.Shown(t.up.Zxid())
 	missing, shown := errors.Is(err, tiers.ErrNoNode), tiers.Zxid(0)
 	switch {
 	case err != nil && !missing:
 	case !c.ReplicatedZxids:
 		if q.Want > tiers.WantLosses { // the result may show any number of znodes
-			t.marks.requireFresh(q.Session, false)
+			t.marks.observeSeq(q.Session, v.Seq)
 		}
 	case missing || q.Fresh || q.Want >= tiers.WantNothing:
 		shown = v.Zxid
@@ -309,10 +312,13 @@ func (t *Tier) observeRead(
 		done(err)
 		return
 	}
-	if missing && !c.ReplicatedZxids {
-		x.recordAbsence(readPath(q.Path))
+	f := &barrier{at: positionAt(v.Zxid, v.Seq), unchanged: true}
+	if !missing {
+		f.satisfied = hasVersion(readPath(q.Path), v.Stat)
+	} else if x.matchesAbsence(readPath(q.Path), f.at) {
+		done(err)
+		return
 	}
-	f := &barrier{known: time.Now(), satisfied: reflectsRead(readPath(q.Path), v, err)}
 	// Return the result without waiting for the cache if the cache has no watch events to deliver
 	// first: either it has no watches, or the session's watches are set on the member, which has
 	// already sent their events.
@@ -440,23 +446,19 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	in := t.up.Submit(ctx, txn)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
-		t.mirror.Shown(t.up.Zxid())
 		replicated := len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids
 		if replicated {
 			t.marks.observe(txn.Session, r.Zxid)
 		}
 		// The write counts as in flight until its result restricts the session's cached reads.
 		copies := t.copiesOf(txn.Ops)
-		if len(copies) == 0 || errors.Is(err, tiers.ErrUnknownOutcome) {
+		if len(copies) == 0 || !showsState(err) {
 			t.marks.count(txn.Session, -1)
 			p.Complete(r, err)
 			return
 		}
-		txn, result := txn, r // only a write to a cached subtree moves them to the heap
-		if !replicated {
-			t.recordUndated(&txn, &result, err)
-		}
-		t.afterEvents(copies, reflectsWrite(&txn, &result, err), false, func() {
+		result := r // only a write to a cached subtree moves it to the heap
+		t.afterEvents(copies, writeBarrier(txn.Ops, &result, err), func() {
 			t.marks.count(txn.Session, -1)
 			p.Complete(result, err)
 		})
@@ -477,11 +479,14 @@ func (t *Tier) copiesOf(ops []tiers.Op) (all []*Copy) {
 // afterEvents blocks reads from the given cached subtrees until they reflect a change. If the cache
 // has watches, f is called once the change's events have been delivered; otherwise it is called
 // immediately.
-func (t *Tier) afterEvents(all []*Copy, shown func(*Copy) bool, last bool, f func()) {
+func (t *Tier) afterEvents(all []*Copy, change barrier, f func()) {
 	if t.mirror.hub.Any() {
-		addBarriers(all, shown, last, f)
+		addBarriers(all, change, f)
 		return
 	}
-	addBarriers(all, shown, last, func() {})
+	for _, c := range all {
+		own := change
+		c.addBarrier(&own)
+	}
 	f()
 }

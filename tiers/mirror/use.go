@@ -205,8 +205,9 @@ func (s *sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
 			p.Complete(r, err)
 			return
 		}
-		s.t.afterEvents(s.t.mirror.Copies(), reflectsSessionEnd(l.ID), true,
-			func() { p.Complete(r, err) })
+		// The response has no position in other trees than the replicated one.
+		closed := barrier{at: positionAt(0, 0), satisfied: reflectsSessionEnd(l.ID), last: true}
+		s.t.afterEvents(s.t.mirror.Copies(), closed, func() { p.Complete(r, err) })
 	})
 	return p
 }

@@ -14,10 +14,11 @@ const batchBytes = 256 << 10
 // checkpoint describes the state that a reader's cache has after a Complete batch: its position in
 // the commit order, its expected checksum and how fresh it is.
 type checkpoint struct {
-	at    tiers.Position
-	sum   uint64
-	whole bool
-	fresh time.Time
+	at       tiers.Position
+	sum      uint64
+	whole    bool
+	fresh    time.Time
+	progress tiers.Progress
 }
 
 // splitBatches splits changes into one or more batches of limited size. If end is not nil, the last
@@ -36,7 +37,7 @@ func splitBatches(changes []tiers.Change, end *checkpoint) (bs []*tiers.Batch) {
 		}
 		if end != nil {
 			b.Complete, b.At, b.Sum = true, end.at, end.sum
-			b.Whole, b.Fresh = end.whole, end.fresh
+			b.Whole, b.Fresh, b.Progress = end.whole, end.fresh, end.progress
 		}
 		return bs
 	}

@@ -35,6 +35,8 @@ func (t *fakeTree) View(f func(Moment)) {
 	f(t)
 }
 
+func (t *fakeTree) Progress() tiers.Progress { return tiers.Progress{Zxid: tiers.Zxid(t.history.at)} }
+
 func (t *fakeTree) History() *History { return &t.history }
 
 func (t *fakeTree) Read(z *tiers.Change) bool {

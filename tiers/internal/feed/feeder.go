@@ -21,6 +21,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/paths"
@@ -53,6 +54,8 @@ type Tree interface {
 // Moment is a consistent view of a tree that is valid only during a call to Tree.View.
 type Moment interface {
 	History() *History
+	// Progress returns the position that a read of this view would report.
+	Progress() tiers.Progress
 	// Read fills in z, of which only Path is set, from the znode at that path. It may replace Path
 	// with the tree's own copy of the string. If the znode does not exist, Read returns false and
 	// leaves z unchanged.
@@ -73,6 +76,9 @@ type Options struct {
 	// Corrects is set if the tree may replace a znode's data without changing its Stat. Readers
 	// then receive every znode that the History lists, even if its checksum is unchanged.
 	Corrects bool
+	// Refresh is set if the tree is itself a cache. The Feeder calls it when a reader requests a
+	// progress report, and sends the report after the next History.Commit. It must not block.
+	Refresh func()
 }
 
 // Feeder streams the changes to a tree of znodes to readers that subscribe to subtrees. It is safe
@@ -81,12 +87,15 @@ type Feeder struct {
 	tree    Tree
 	fresh   func() (time.Time, bool)
 	order   func() uint64
-	resend  bool // Options.Corrects
+	resend  bool   // Options.Corrects
+	refresh func() // causes a step
 	classes classTable
-	wake    chan struct{} // signaled by the tree's History while run is active
+	wake    notify.Signal // signaled by the tree's History while run is active
 	ctx     context.Context
 	stop    context.CancelFunc
 	work    sync.WaitGroup
+
+	requests progressRequests
 
 	mu      sync.Mutex // acquired before the tree's lock
 	closed  bool
@@ -107,7 +116,10 @@ func New(o Options) *Feeder {
 	f := &Feeder{
 		tree: o.Tree, fresh: o.Fresh, order: o.Order, classes: newClasses(),
 		wake: make(chan struct{}, 1), streams: make(map[string]*stream),
-		seen: make(map[string]struct{}), resend: o.Corrects,
+		seen: make(map[string]struct{}), resend: o.Corrects, refresh: o.Refresh,
+	}
+	if f.refresh == nil {
+		f.refresh = f.wake.Set
 	}
 	f.ctx, f.stop = context.WithCancel(context.Background())
 	return f
@@ -150,8 +162,8 @@ func (f *Feeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	}
 	r := &reader{
 		f: f, s: s, viewer: s.addReader(q.Caller), from: q.From, have: q.Have,
-		done:  make(chan struct{}),
-		dirty: make(map[string]bool), maxHeld: maxHeldZnodes,
+		interrupt: notify.NewSignal(),
+		dirty:     make(map[string]bool), maxHeld: maxHeldZnodes,
 	}
 	r.stage = r.begin
 	return r, nil
@@ -240,8 +252,9 @@ func (f *Feeder) historyCovers(at uint64) (yes bool) {
 func (f *Feeder) advance(also func(Moment)) (readers int) {
 	fresh, _ := f.fresh() // before the data, so that the data is at least this fresh
 	now, known := uint64(0), false
+	var progress tiers.Progress
 	f.tree.View(func(m Moment) {
-		now, known = m.History().at, f.collectChanges(m)
+		now, known, progress = m.History().at, f.collectChanges(m), m.Progress()
 		if also != nil {
 			also(m)
 		}
@@ -251,7 +264,7 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 		f.moved = nil
 	}
 	f.at = now
-	f.end = checkpoint{at: f.position(), fresh: fresh}
+	f.end = checkpoint{at: f.position(), fresh: fresh, progress: progress}
 	if !known {
 		f.endAll(errMissed)
 	}

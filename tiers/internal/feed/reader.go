@@ -4,10 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
@@ -42,8 +43,9 @@ type reader struct {
 	from   tiers.Position
 	have   tiers.Digest
 
-	closing sync.Once
-	done    chan struct{} // closed by Close
+	closed    atomic.Bool
+	reportDue atomic.Bool   // a requested progress report has yet to be sent
+	interrupt notify.Signal // signaled after closed or reportDue is set
 
 	// The following fields are used only by the goroutine that calls Next.
 
@@ -73,10 +75,8 @@ type stalePath struct {
 // Next waits for the next batch; see [tiers.Feed].
 func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 	for {
-		select { // a single-case select is much cheaper than a combined one
-		case <-r.done:
+		if r.closed.Load() {
 			return nil, errClosed
-		default:
 		}
 		if ctx.Err() != nil {
 			return nil, ctxerr.Of(ctx)
@@ -97,16 +97,18 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 
 // Close terminates the feed and unblocks Next.
 func (r *reader) Close() {
-	r.closing.Do(func() {
-		close(r.done)
-		r.f.mu.Lock()
-		r.s.removeReader(r.viewer)
-		r.f.mu.Unlock()
-	})
+	if r.closed.Swap(true) {
+		return
+	}
+	r.interrupt.Set()
+	r.f.requests.remove(r)
+	r.f.mu.Lock()
+	defer r.f.mu.Unlock()
+	r.s.removeReader(r.viewer)
 }
 
-// wait blocks until c is ready or the time limit expires. A limit of 0 means no timeout. It returns
-// an error only if the feed is closed or ctx is canceled.
+// wait blocks until c is ready, a progress report is due or the time limit expires. A limit of 0
+// means no timeout. It returns an error only if the feed is closed or ctx is canceled.
 func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duration) error {
 	var late <-chan time.Time
 	if limit > 0 {
@@ -119,8 +121,11 @@ func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duratio
 		return nil
 	case <-late:
 		return nil
-	case <-r.done:
-		return errClosed
+	case <-r.interrupt:
+		if r.closed.Load() {
+			return errClosed
+		}
+		return nil
 	case <-ctx.Done():
 		return ctxerr.Of(ctx)
 	}
@@ -130,8 +135,10 @@ func (r *reader) wait(ctx context.Context, c <-chan struct{}, limit time.Duratio
 // the changes since the client's resume position if they are still known, and otherwise compares
 // checksums.
 func (r *reader) begin(ctx context.Context) error {
-	if err := r.wait(ctx, r.s.ready, 0); err != nil {
-		return err
+	select {
+	case <-r.s.ready:
+	default:
+		return r.wait(ctx, r.s.ready, 0)
 	}
 	if err := r.s.endErr(); err != nil {
 		return err
@@ -313,14 +320,20 @@ func (r *reader) synchronize(context.Context) error {
 	r.dropOutdated()
 	had := func(i int) bool { return !r.renewAll && r.dirty[found[i].Path] }
 	changes, _ := r.filterVisible(found, had)
-	end := f.end
-	end.sum, end.whole = s.sum-r.viewer.hidden.sum, r.viewer.hidden.znodes == 0
-	r.ready = splitBatches(append(r.held, changes...), &end)
+	r.ready = splitBatches(append(r.held, changes...), r.checkpoint())
 	r.ready[0].Renewed, r.ready[0].RenewAll = r.renew, r.renewAll
 	r.renew, r.renewAll, r.held, r.maxHeld = nil, false, nil, maxHeldZnodes
 	r.dirty = make(map[string]bool)
 	r.next, r.stage = s.latest(), r.follow
 	return nil
+}
+
+// checkpoint describes the client's cache once it has all published changes. The caller must hold
+// Feeder.mu.
+func (r *reader) checkpoint() *checkpoint {
+	end := r.f.end
+	end.sum, end.whole = r.s.sum-r.viewer.hidden.sum, r.viewer.hidden.znodes == 0
+	return &end
 }
 
 // readAhead reads the znodes that changed during a client's catch-up in chunks, so that few are
@@ -366,6 +379,9 @@ func (r *reader) follow(ctx context.Context) error {
 		return err
 	case lost:
 		r.stage = r.synchronize
+		return nil
+	case st == nil && r.reportDue.Load():
+		r.reportProgress()
 		return nil
 	case st == nil:
 		return r.wait(ctx, more, 0)

@@ -40,7 +40,13 @@ func (f *Feeder) run() {
 func (f *Feeder) step() (pause time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return min(stepPause+time.Duration(f.advance(nil))*wakePause, maxPause)
+	requests := f.requests.take() // first, so that each report is newer than its request
+	readers := f.advance(nil) + len(requests)
+	for r := range requests {
+		r.reportDue.Store(true)
+		r.interrupt.Set()
+	}
+	return min(stepPause+time.Duration(readers)*wakePause, maxPause)
 }
 
 // tick tells all readers that they are still up to date, and stops tracking subtrees that have had

@@ -37,6 +37,8 @@ type moment struct{ t *Tree }
 
 func (m moment) History() *feed.History { return &m.t.history }
 
+func (m moment) Progress() tiers.Progress { return tiers.Progress{Zxid: m.t.zxid} }
+
 func (m moment) Read(to *tiers.Change) bool {
 	var z state
 	znodes := m.t.znodes

@@ -200,6 +200,9 @@ func (v *view) View(f func(feed.Moment)) {
 
 type moment struct{ v *view }
 
+// Progress reports no position, like a member of release 0.4.0.
+func (m moment) Progress() tiers.Progress { return tiers.Progress{} }
+
 func (m moment) History() *feed.History { return &m.v.history }
 
 func (m moment) Read(z *tiers.Change) bool {

@@ -197,7 +197,7 @@ func (s *stream) split(b *tiers.Batch) []*tiers.Batch {
 func withChanges(b *tiers.Batch, changes []tiers.Change) *tiers.Batch {
 	return &tiers.Batch{
 		Renewed: b.Renewed, RenewAll: b.RenewAll, Changes: changes, Complete: b.Complete, At: b.At,
-		Sum: b.Sum, Whole: b.Whole, Fresh: b.Fresh,
+		Sum: b.Sum, Whole: b.Whole, Fresh: b.Fresh, Progress: b.Progress,
 	}
 }
 

@@ -40,3 +40,5 @@ func (f *guardedFeed) Next(ctx context.Context) (*tiers.Batch, error) {
 	}
 	return b, err
 }
+
+func (f *guardedFeed) RequestProgress() { feed.RequestProgress(f.Feed) }

@@ -210,6 +210,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	if c.txnLimit.Store(maxTxn); w.MaxTxn > 0 {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))
 	}
+	c.feeds.instance.Store(w.Instance)
 	c.noParts.Store(!w.Parts)
 	c.noExtended.Store(!w.ExtendedOps)
 	c.routes.replace(decodeRoutes(w.Paths))

@@ -101,7 +101,7 @@ func (ws *watchTable) selectDeferred(f func(*subscription, *baseline) bool) (all
 // goroutine, after everything that the previous member has sent.
 func (ws *watchTable) attach(l *protocol.Link) {
 	cluster, _ := ws.c.Whereabouts()
-	ws.seq.restart()
+	ws.seq.restart(l.Instance)
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	for _, s := range ws.byNumber {

@@ -194,6 +194,7 @@ func (cn *connector) dial(
 		l.Fail(err)
 		return dialResult{addr: addr, welcome: w, err: err}
 	}
+	l.Instance = w.Instance
 	return dialResult{addr: addr, link: l, welcome: w}
 }
 

@@ -14,23 +14,6 @@ var errEventsMissed = fmt.Errorf(
 	"%w: watch events may have been missed while the agent was disconnected from the cluster: arm the watches again and reread",
 	tiers.ErrUnavailable)
 
-// sequence converts the tiers.Seq of successive members into one increasing sequence.
-type sequence struct{ offset, highest tiers.Seq }
-
-// restart places the states of the next member after all earlier ones.
-func (q *sequence) restart() { q.offset = q.highest }
-
-// skip places the member's current state after all positions that have been converted.
-func (q *sequence) skip() { q.offset++ }
-
-// convert converts a member's Seq in place. Zero, which means unknown, is unchanged.
-func (q *sequence) convert(s *tiers.Seq) {
-	if *s != 0 {
-		*s += q.offset
-		q.highest = max(q.highest, *s)
-	}
-}
-
 // decodeResult decodes the response to a read or a transaction, and converts its positions.
 func (c *Client) decodeResult(got *protocol.Response) (tiers.Receipt, error) {
 	r, err := got.Decode()

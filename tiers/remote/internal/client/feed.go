@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -26,6 +27,9 @@ type feedTable struct {
 	relayLink *protocol.Link // immutable; nil for the member's feeds
 	// noQuorum is set if the member from which the relay gets its data has no quorum.
 	noQuorum atomic.Bool
+	// otherMember is set once the relay has proved to use another member than this client.
+	otherMember atomic.Bool
+	instance    atomic.Uint64 // the member's Welcome.Instance; 0 for a relay
 
 	mu   sync.Mutex
 	open map[uint64]*feed // by request number; guarded by mu
@@ -44,15 +48,18 @@ type feed struct {
 	path string
 	more notify.Signal // signals a new frame or the end; capacity 1
 
-	mu      sync.Mutex
-	source  *feedTable       // the peer's table; set once the request is answered
-	number  uint64           // request number; 0 until it is answered. Guarded by mu
-	queue   []protocol.Frame // guarded by mu
-	err     error            // why the feed ended; guarded by mu
-	unacked int              // bytes consumed and not acknowledged; owned by Next
+	mu       sync.Mutex
+	source   *feedTable       // the peer's table; set once the request is answered
+	instance uint64           // source.instance at that time
+	number   uint64           // request number; 0 until it is answered. Guarded by mu
+	queue    []protocol.Frame // guarded by mu
+	err      error            // why the feed ended; guarded by mu
+	unacked  int              // bytes consumed and not acknowledged; owned by Next
 
 	barrier feedBarrier  // owned by Next
 	held    *tiers.Batch // a complete batch that is waiting at the barrier; owned by Next
+	// mismatchSince is since when the batches have come from another member, or zero. Next owns it.
+	mismatchSince time.Time
 }
 
 var _ tiers.Feeder = (*Client)(nil)
@@ -66,7 +73,7 @@ func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f.request(&protocol.FeedQuery{
 		Path: q.Path, Caller: protocol.EncodeIdentities(q.Caller), From: q.From,
 		Have: protocol.EncodeDigest(q.Have),
-	}, !hasDigests(q.Caller))
+	}, !hasDigests(q.Caller) && c.relayMayFeed(q.Path))
 	return f, nil
 }
 
@@ -74,7 +81,7 @@ func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 func (f *feed) register(s *feedTable, number uint64) {
 	f.mu.Lock()
 	over := f.err != nil
-	f.source, f.number = s, number
+	f.source, f.instance, f.number = s, s.instance.Load(), number
 	f.mu.Unlock()
 	if over {
 		f.c.rpc.sendTo(s, protocol.Message{Kind: protocol.KindFeedClose, Number: number})
@@ -123,7 +130,12 @@ func (f *feed) Next(ctx context.Context) (*tiers.Batch, error) {
 		if err != nil {
 			return nil, err
 		}
-		if f.barrier.add(f.path, b); !b.Complete {
+		if err := f.locate(b); err != nil {
+			f.Close()
+			return nil, err
+		}
+		f.barrier.add(f.path, b)
+		if !b.Complete {
 			return b, nil
 		}
 		f.held = b
@@ -134,6 +146,56 @@ func (f *feed) Next(ctx context.Context) (*tiers.Batch, error) {
 	b := f.held
 	f.held = nil
 	return b, nil
+}
+
+// RequestProgress requests a batch with the feed's current position from the peer.
+func (f *feed) RequestProgress() {
+	f.mu.Lock()
+	source, number, ended := f.source, f.number, f.err != nil
+	f.mu.Unlock()
+	if number != 0 && !ended {
+		f.c.rpc.sendTo(source, protocol.Message{Kind: protocol.KindFeedProgress, Number: number})
+	}
+}
+
+// relayCatchUp is how long a relay's cache may take to switch to this client's member.
+const relayCatchUp = 2 * time.Second
+
+var errOtherMember = fmt.Errorf("%w: the relay caches the replica of another member than the agent's", tiers.ErrUnavailable)
+
+// locate converts the position of a batch to the client's numbering.
+//
+// The replica of another member cannot be ordered with this member's events. If a watcher needs that
+// order, locate marks such a batch as incomplete, so that the cache applies it only together with a
+// later one. After relayCatchUp it fails, and the next feed comes from the member.
+func (f *feed) locate(b *tiers.Batch) error {
+	if !b.Complete {
+		return nil
+	}
+	if f.source.relayLink == nil {
+		b.Progress.Instance = f.instance
+	}
+	otherMember := f.c.watches.seq.convertProgress(&b.Progress)
+	switch {
+	case !otherMember || f.c.watches.ordered.Load() == 0 || f.c.FeedsOnly():
+		f.mismatchSince = time.Time{}
+		return nil
+	case f.mismatchSince.IsZero():
+		f.mismatchSince = time.Now()
+	case time.Since(f.mismatchSince) > relayCatchUp:
+		f.source.otherMember.Store(true)
+		return &tiers.OpError{Op: "feed", Path: f.path, Err: errOtherMember}
+	}
+	b.Complete = false
+	return nil
+}
+
+// relayMayFeed reports whether a relay's cache of path can be ordered with the member's events.
+func (c *Client) relayMayFeed(path string) bool {
+	c.rpc.mu.Lock()
+	relay := c.rpc.relay
+	c.rpc.mu.Unlock()
+	return relay == nil || !relay.otherMember.Load() || c.Contract(path).ReplicatedZxids
 }
 
 // receive waits for the next batch from the connection.

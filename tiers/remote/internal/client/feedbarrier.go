@@ -10,7 +10,6 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
-	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
 // barrierTimeout is how long a change that arrived from a relay waits for the member to deliver the
@@ -38,7 +37,7 @@ type feedBarrier struct {
 // their watch events have been delivered.
 func (x *feedBarrier) add(root string, b *tiers.Batch) {
 	x.covered = max(0, x.covered-1)
-	x.changed = x.changed || !protocol.IsQuiet(b)
+	x.changed = x.changed || b.RenewAll || len(b.Renewed)+len(b.Changes) > 0
 	x.changes = append(x.changes, b.Changes)
 	for i := range b.Changes {
 		c := &b.Changes[i]

@@ -26,7 +26,7 @@ type watchTable struct {
 	c        *Client // immutable
 	observer atomic.Pointer[func(tiers.Watcher, tiers.Event, bool)]
 	ordered  atomic.Int64 // number of watchers that need ordered events; written under mu
-	seq      sequence     // owned by the inbox goroutine
+	seq      sequence
 	// cachedZxid is the highest zxid of the replicated tree that the cache has served.
 	cachedZxid atomic.Int64
 

@@ -254,7 +254,7 @@ func (e *Event) Code(c *wire.Codec) {
 
 // Code implements wire.Record.
 func (x *Batch) Code(c *wire.Codec) {
-	defer c.End(c.Begin(7))
+	defer c.End(c.Begin(10))
 	for i := range wire.List(c, &x.Renewed) {
 		wire.Uint(c, &x.Renewed[i])
 	}
@@ -266,6 +266,9 @@ func (x *Batch) Code(c *wire.Codec) {
 	c.Bytes(&x.At)
 	wire.Uint(c, &x.Sum)
 	c.Bool(&x.Whole)
+	wire.Int(c, &x.Zxid)
+	wire.Uint(c, &x.Seq)
+	wire.Uint(c, &x.Instance)
 }
 
 // Code implements wire.Record.

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -37,6 +38,12 @@ type Batch struct {
 	At       []byte
 	Sum      uint64
 	Whole    bool
+
+	// Zxid and Seq are the member's position. A relay adds that member's Welcome.Instance. Release
+	// 0.4.0 sends none of them.
+	Zxid     int64
+	Seq      uint64
+	Instance uint64
 }
 
 // Change is the wire form of tiers.Change.
@@ -72,6 +79,8 @@ func EncodeBatch(b *tiers.Batch) []byte {
 	x := Batch{
 		Renewed: b.Renewed, RenewAll: b.RenewAll, Complete: b.Complete, At: b.At, Sum: b.Sum,
 		Whole: b.Whole, Changes: make([]Change, len(b.Changes)),
+		Zxid: int64(b.Progress.Zxid), Seq: uint64(cmp.Or(b.Progress.MemberSeq, b.Progress.Seq)),
+		Instance: b.Progress.Instance,
 	}
 	for i := range b.Changes {
 		c := &b.Changes[i]
@@ -95,6 +104,9 @@ func (x *Batch) Decode() *tiers.Batch {
 	b := &tiers.Batch{
 		Renewed: x.Renewed, RenewAll: x.RenewAll, Complete: x.Complete, At: x.At, Sum: x.Sum,
 		Whole: x.Whole, Changes: make([]tiers.Change, len(x.Changes)),
+		Progress: tiers.Progress{
+			Zxid: tiers.Zxid(x.Zxid), Instance: x.Instance, MemberSeq: tiers.Seq(x.Seq),
+		},
 	}
 	for i := range x.Changes {
 		c := &x.Changes[i]

@@ -31,6 +31,9 @@ const (
 	KindFeedAck   Kind = 17 // acknowledges a number of bytes of a feed; no response
 	KindClock     Kind = 18
 	KindLogin     Kind = 19 // has no response; sent only after Welcome.WantsPasswords
+	// KindFeedProgress requests a batch with a feed's current position. It has no response, and is
+	// sent only for feeds whose batches carry positions.
+	KindFeedProgress Kind = 20
 
 	KindResponse    Kind = 64
 	KindEvent       Kind = 65

@@ -45,8 +45,10 @@ var (
 // for Read and Flush.
 type Link struct {
 	conn net.Conn
-	Addr string  // the dialed address; empty for an accepted connection
-	in   *reader // owned by the reading goroutine
+	Addr string // the dialed address; empty for an accepted connection
+	// Instance is the peer's Welcome.Instance. Only clients set it, during the handshake.
+	Instance uint64
+	in       *reader // owned by the reading goroutine
 	// Borrow lets Read return a body that is valid only until the next Read. It is owned by the
 	// reading goroutine.
 	Borrow     bool

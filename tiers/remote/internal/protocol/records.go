@@ -113,6 +113,9 @@ type Welcome struct {
 
 	// WantsPasswords is set if the member accepts a digest identity only after its [Login].
 	WantsPasswords bool
+	// Instance is a random number that identifies the server until it restarts. Values of Seq are
+	// comparable only within one instance. Release 0.4.0 omits it.
+	Instance uint64
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.

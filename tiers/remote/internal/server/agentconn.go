@@ -90,7 +90,7 @@ func (ac *agentConn) handle(f protocol.Frame) error {
 	if ac.cfg.FeedsOnly {
 		switch f.Kind {
 		case protocol.KindFeed, protocol.KindFeedClose, protocol.KindFeedAck, protocol.KindClock,
-			protocol.KindPing:
+			protocol.KindFeedProgress, protocol.KindPing:
 		case protocol.KindRead:
 			return ac.readChunk(f)
 		default:
@@ -127,7 +127,8 @@ func (ac *agentConn) handle(f protocol.Frame) error {
 		return ac.closeSession(f)
 	case protocol.KindOutcome:
 		return ac.outcome(f)
-	case protocol.KindFeed, protocol.KindFeedClose, protocol.KindFeedAck, protocol.KindClock:
+	case protocol.KindFeed, protocol.KindFeedClose, protocol.KindFeedAck, protocol.KindClock,
+		protocol.KindFeedProgress:
 		return ac.handleFeed(f)
 	case protocol.KindLogin:
 		return ac.auth.logins.handle(f)

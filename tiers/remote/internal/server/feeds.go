@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/feed"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
@@ -29,7 +31,10 @@ type feedSender struct {
 	acked  notify.Signal // signaled when unacked decreases; capacity 1
 
 	mu      sync.Mutex
-	unacked int // bytes sent and not acknowledged; guarded by mu
+	unacked int        // bytes sent and not acknowledged; guarded by mu
+	source  tiers.Feed // nil until the feed is open; guarded by mu
+
+	reportDue atomic.Bool // the agent is waiting for a progress report
 }
 
 // now returns the current time on the clock reported to the agent.
@@ -81,6 +86,10 @@ func (ac *agentConn) handleFeed(f protocol.Frame) error {
 		if x := ac.feeds.remove(f.Number); x != nil {
 			x.cancel()
 		}
+	case protocol.KindFeedProgress:
+		if x := ac.feeds.find(f.Number); x != nil {
+			x.requestProgress()
+		}
 	case protocol.KindFeedAck:
 		var n int
 		if err := wire.Unmarshal(f.Body, &n); err != nil {
@@ -115,15 +124,18 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 	}
 	ac.work.Go(func() {
 		defer cancel()
-		feed, err := ac.openFeed(&q)
+		source, err := ac.openFeed(&q)
 		if err != nil {
 			ac.feeds.remove(f.Number)
 			answer(err)
 			return
 		}
-		defer feed.Close()
+		defer source.Close()
+		x.mu.Lock()
+		x.source = source
+		x.mu.Unlock()
 		answer(nil)
-		err = ac.streamFeed(ctx, f.Number, x, feed)
+		err = ac.streamFeed(ctx, f.Number, x, source)
 		if ac.feeds.remove(f.Number) != nil && ctx.Err() == nil { // unless the agent closed it
 			ac.link.Send(protocol.Message{Kind: protocol.KindFeedEnded, Number: f.Number, Size: 100,
 				Body: func() []any {
@@ -149,15 +161,15 @@ func (ac *agentConn) openFeed(q *protocol.FeedQuery) (tiers.Feed, error) {
 	})
 }
 
-// streamFeed sends the batches of feed until it ends, and returns the cause.
+// streamFeed sends the batches of source until it ends, and returns the cause.
 func (ac *agentConn) streamFeed(
-	ctx context.Context, number uint64, x *feedSender, feed tiers.Feed,
+	ctx context.Context, number uint64, x *feedSender, source tiers.Feed,
 ) error {
 	for begun := false; ; begun = true {
 		if err := x.wait(ctx); err != nil {
 			return err
 		}
-		b, err := feed.Next(ctx)
+		b, err := source.Next(ctx)
 		if err != nil {
 			return err
 		}
@@ -176,12 +188,20 @@ func (ac *agentConn) streamFeed(
 			},
 		}
 		// idle feeds send keepalives together, so batch them into one write
-		if begun && protocol.IsQuiet(b) {
+		if begun && protocol.IsQuiet(b) && !x.reportDue.Swap(false) {
 			ac.link.SendSoon(m)
 		} else {
 			ac.link.SendInline(m)
 		}
 	}
+}
+
+func (x *feedSender) requestProgress() {
+	x.mu.Lock()
+	source := x.source
+	x.mu.Unlock()
+	x.reportDue.Store(true)
+	feed.RequestProgress(source)
 }
 
 func (x *feedSender) sent(n int) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
@@ -25,6 +26,8 @@ const (
 
 // Server serves agents until it is closed.
 type Server struct {
+	instance uint64 // see protocol.Welcome.Instance; immutable
+
 	cfg    Config
 	l      net.Listener
 	log    *slog.Logger
@@ -44,6 +47,7 @@ func Serve(l net.Listener, h Config) *Server {
 		h.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{cfg: h, l: l, log: h.Logger, conns: make(map[*agentConn]struct{})}
+	s.instance = rand.Uint64() | 1 // zero means unknown
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	// Capture the initial state before accepting connections, so that no change is missed.
 	if h.Changed != nil || h.AloneChanged != nil {
@@ -232,7 +236,7 @@ func (s *Server) serve(c net.Conn) error {
 func (s *Server) welcome() protocol.Welcome {
 	w := protocol.Welcome{
 		Err: protocol.EncodeError(s.cfg.Ready()), Member: s.cfg.Member, Now: time.Now().UnixMilli(),
-		MaxTxn: s.cfg.MaxTxn, WriteIDs: true, ExtendedOps: true,
+		MaxTxn: s.cfg.MaxTxn, WriteIDs: true, ExtendedOps: true, Instance: s.instance,
 	}
 	at := s.topology()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut
