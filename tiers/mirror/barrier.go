@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 const (
@@ -55,11 +56,7 @@ func (c *Copy) addBarrier(f *barrier) {
 		c.barriers = append(c.barriers, f)
 	default:
 		if tell = nil; f.notify != nil {
-			wait := writeBarrierTimeout
-			if f.onTimeout != nil {
-				wait = readBarrierTimeout
-			}
-			f.timer = time.AfterFunc(wait, func() { c.expireBarrier(f) })
+			f.timer = time.AfterFunc(offlinePoll, func() { c.expireBarrier(f) })
 		}
 		c.barriers = append(c.barriers, f)
 		c.m.lagging.Set()
@@ -76,7 +73,7 @@ func (c *Copy) addBarrier(f *barrier) {
 
 // isBlocked reports whether a barrier prevents reads. The caller must hold c.mu.
 func (c *Copy) isBlocked() bool {
-	return len(c.barriers) > 0 && (c.m.suspendsOrder == nil || !c.m.suspendsOrder())
+	return len(c.barriers) > 0 && c.m.connectivity() != watch.Offline
 }
 
 // catchUp waits until the cache reflects every change that this process has already learned of from
@@ -120,13 +117,20 @@ func (c *Copy) delaysRead() bool {
 	})
 }
 
-// expireBarrier stops a caller from waiting any longer for the cache to catch up with a change.
-// Cached reads remain blocked until it has caught up.
+// expireBarrier stops a caller from waiting for the cache if the barrier has timed out or the agent
+// is offline, and otherwise checks again later. The barrier itself remains.
 func (c *Copy) expireBarrier(f *barrier) {
 	c.mu.Lock()
-	tell := f.notify
-	if tell != nil && f.onTimeout != nil {
+	tell, waited := f.notify, time.Since(f.at.received)
+	switch {
+	case tell == nil, c.m.connectivity() == watch.Offline:
+	case f.onTimeout == nil && waited >= writeBarrierTimeout:
+	case waited >= readBarrierTimeout:
 		tell = f.onTimeout
+	default:
+		f.timer.Reset(offlinePoll)
+		c.mu.Unlock()
+		return
 	}
 	f.notify = nil
 	c.mu.Unlock()

@@ -12,7 +12,7 @@ func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen *mark) (tiers.View, 
 		return tiers.View{}, false, nil
 	}
 	v, ok, err := t.readCurrent(q, c, seen)
-	if !ok && t.offline() {
+	if !ok && t.connectivity() != watch.Online {
 		v, ok, err = t.readFallback(q, c, seen)
 	}
 	switch {

@@ -1,6 +1,9 @@
 package mirror
 
-import "github.com/strata-coord/strata/tiers"
+import (
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
+)
 
 const (
 	// maxCopies is the maximum number of subtrees that are cached on demand. It is well below the
@@ -21,7 +24,7 @@ const (
 // coalesce starts caching the whole route of path if many subtrees below that route are already
 // cached. If the route turns out to be too large, the new cache is dropped while it loads.
 func (t *Tier) coalesce(path string) {
-	if t.offline() || t.mirror.Find(path) != nil || len(t.candidateRoots(path)) == 0 {
+	if t.connectivity() != watch.Online || t.mirror.Find(path) != nil || len(t.candidateRoots(path)) == 0 {
 		return
 	}
 	for _, route := range t.up.Prefixes() {

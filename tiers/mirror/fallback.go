@@ -65,7 +65,7 @@ func (t *Tier) readFallback(
 // The start of a persistent watch does not count, because staleRead covers that.
 func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) *requirement {
 	need := &requirement{Need: Need{Age: c.MaxStaleness}}
-	if !t.suspendsOrder() {
+	if t.connectivity() != watch.Offline {
 		need.Zxid, need.other, need.undated = seen.zxid, seen.fresh.other, seen.fresh.undated
 	}
 	return need

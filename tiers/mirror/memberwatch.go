@@ -92,12 +92,6 @@ func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 	}
 }
 
-// offline reports whether the member has been unreachable for long enough that reads that normally
-// go to it should use the cache.
-func (t *Tier) offline() bool {
-	return t.stream != nil && t.stream.Offline() || t.noMemberReachable()
-}
-
 // cancelWhenOffline aborts a read from the member if the connection is lost before the read
 // finishes, provided that the cache can serve q instead.
 func (t *Tier) cancelWhenOffline(q *tiers.Query, done <-chan struct{}, cancel func()) {
@@ -117,7 +111,7 @@ func (t *Tier) cancelWhenOffline(q *tiers.Query, done <-chan struct{}, cancel fu
 
 // servesOffline reports whether the connection is down and the cache can serve q.
 func (t *Tier) servesOffline(q *tiers.Query) bool {
-	if !t.offline() {
+	if t.connectivity() == watch.Online {
 		return false
 	}
 	seen := t.marks.of(q.Session)

@@ -72,12 +72,13 @@ type Mirror struct {
 
 	// lagging is signaled when a subtree may be behind a position that a session has seen.
 	lagging notify.Signal
+	// connectivity is replaced by a Tier. Without one, the source always counts as online.
+	connectivity func() watch.Connectivity
 
 	// The following hooks are set by a Tier before it caches the first subtree. They are nil
 	// without a Tier.
-	evicted       func(*Copy) // takes over the watches of an evicted subtree
-	spansRoutes   func(path string) bool
-	suspendsOrder func() bool
+	evicted     func(*Copy) // takes over the watches of an evicted subtree
+	spansRoutes func(path string) bool
 	// watchedUpstream returns the paths of the watches at the member. It is guarded by mu.
 	watchedUpstream func() []string
 	// corrected receives the events that repair data from a diverged replica. It must not block.
@@ -126,7 +127,7 @@ func New(cfg Config) *Mirror {
 	m := &Mirror{
 		cfg: cfg, log: cfg.Logger, clock: sleepclock.System(), hub: watch.New(),
 		all: make(map[string]*Copy), refused: make(map[string]time.Time),
-		lagging: notify.NewSignal(),
+		lagging: notify.NewSignal(), connectivity: func() watch.Connectivity { return watch.Online },
 	}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.saver = newSaver(m)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
@@ -34,13 +35,18 @@ func (t *Tier) Staleness() (age time.Duration, known bool) {
 	return age, known
 }
 
-// suspendsOrder reports whether the failover has failed, so that the cache serves reads even if it
-// lacks a change that a session has seen. Otherwise, the last write or event before an outage could
-// make the cache unreadable for all of it.
-func (t *Tier) suspendsOrder() bool { return t.up.Cut() }
-
-// noMemberReachable reports whether reads can be served only by this cache or by a relay's.
-func (t *Tier) noMemberReachable() bool { return t.up.Cut() || t.up.FeedsOnly() }
+// connectivity returns the state that determines which reads the cache may serve.
+func (t *Tier) connectivity() watch.Connectivity {
+	switch {
+	case t.stream != nil:
+		return t.stream.Connectivity()
+	case t.up.Cut():
+		return watch.Offline
+	case t.up.FeedsOnly():
+		return watch.FailingOver
+	}
+	return watch.Online
+}
 
 // noQuorumReachable reports whether the disk cache may be served. A member that has restarted
 // without a quorum can neither update the cache nor serve its reads.
@@ -57,8 +63,8 @@ func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
 	}
 	var limited *tiers.LimitedError
 	return !errors.As(err, &limited) && !t.up.Contract(q.Path).Linearizable &&
-		(errors.Is(err, errOffline) || errors.Is(err, tiers.ErrStale) || t.offline() ||
-			t.armsAtMember(q))
+		(errors.Is(err, errOffline) || errors.Is(err, tiers.ErrStale) ||
+			t.connectivity() != watch.Online || t.armsAtMember(q))
 }
 
 // readOffline serves a read from the in-memory cache, after loadOffline. It does not block.
@@ -85,7 +91,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 		_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen), false)
 		return ok
 	}
-	if t.restoresAtMember(q, &c) || cached() || !t.noMemberReachable() && !t.noQuorumReachable() {
+	if t.restoresAtMember(q, &c) || cached() || !t.up.FeedsOnly() && !t.noQuorumReachable() {
 		return
 	}
 	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) && cached() || t.disk == nil {
@@ -124,7 +130,7 @@ func (t *Tier) Memory(path string) *Copy {
 	}
 	t.coalesce(path)
 	c := t.mirror.Use(path)
-	if c != nil && c.path != path && !t.offline() {
+	if c != nil && c.path != path && t.connectivity() == watch.Online {
 		// A larger subtree cannot be served to other agents if ACLs hide part of it from this
 		// process. Try caching only path, where nothing may be hidden.
 		if c.coalesced && !c.isReady() || c.isReady() && !c.Whole() {

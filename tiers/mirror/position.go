@@ -6,6 +6,7 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 const (
@@ -115,7 +116,7 @@ func (t *Tier) refreshLagging() (requests int) {
 			c.requestProgress()
 			requests++
 		}
-		if needsZxid && !confirmed && !t.offline() {
+		if needsZxid && !confirmed && t.connectivity() == watch.Online {
 			// Only an event has shown the zxid, and zxidNow needs a response.
 			t.up.Follow(t.mirror.ctx, tiers.Query{Path: c.path, Want: tiers.WantNothing}, nil)
 			confirmed = true

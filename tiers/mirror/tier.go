@@ -113,7 +113,7 @@ func Over(up Upstream, o Options) *Tier {
 		source.OnClusterChange(t.mirror.reset)
 	}
 	t.mirror.evicted, t.mirror.spansRoutes = t.handleEviction, t.spansRoutes
-	t.mirror.suspendsOrder = t.suspendsOrder
+	t.mirror.connectivity = t.connectivity
 	if s, ok := up.(interface{ WatchStream() watch.Stream }); ok {
 		t.stream = s.WatchStream()
 		t.stream.Observe(t.observeEvent)

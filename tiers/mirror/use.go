@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // maxRecentMisses is the maximum number of cache misses that are remembered.
@@ -126,7 +127,7 @@ func (t *Tier) prepare(ctx context.Context, path string) bool {
 		if c = t.mirror.Split(path); c == nil || !c.Wait(ctx) {
 			return false
 		}
-	} else if c.coalesced && c.mayHide(path) && !t.offline() {
+	} else if c.coalesced && c.mayHide(path) && t.connectivity() == watch.Online {
 		// Cache path by itself, which reveals whether the znode does not exist or is only hidden
 		// from this process by an ACL.
 		if c = t.mirror.split(path, true); c == nil || !c.Wait(ctx) {

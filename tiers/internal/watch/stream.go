@@ -32,9 +32,8 @@ type Stream interface {
 	// given zxid, proves outdated. That function tells the persistent watchers that exist now to
 	// read again. It neither blocks nor calls watchers itself.
 	Invalidator(root string, since tiers.Zxid) func()
-	// Offline reports whether the agent has been disconnected from the cluster for longer than a
-	// normal failover takes.
-	Offline() bool
+	// Connectivity returns the current state of the connection to the cluster.
+	Connectivity() Connectivity
 	// Cancel abandons the pending read p. If there is no connection, p fails with
 	// tiers.ErrUnavailable.
 	Cancel(p *tiers.Pending)
@@ -44,6 +43,21 @@ type Stream interface {
 	// EachData is like [Hub.EachData].
 	EachData(f func(w tiers.Watcher, path string))
 }
+
+// Connectivity is the state of an agent's connection, which determines the reads that its cache may
+// serve. See docs/internals/agents.md.
+type Connectivity string
+
+const (
+	// Online means that a member is connected, or was a moment ago. Cache misses wait for it.
+	Online Connectivity = "online"
+	// FailingOver means that the agent is searching for a member or recovering on one. The cache
+	// serves every session whose position it has reached, and defers new watches.
+	FailingOver Connectivity = "failing over"
+	// Offline means that no member responds. The cache serves all sessions, even if it lacks a change
+	// that they have seen. Otherwise one lost batch would make it unreadable for the whole outage.
+	Offline Connectivity = "offline"
+)
 
 // Resumption describes a watch and the state that its watcher has seen.
 type Resumption struct {

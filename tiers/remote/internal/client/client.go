@@ -254,7 +254,11 @@ const (
 func (c *Client) monitor(l *protocol.Link) {
 	heard, since := uint64(0), time.Now() // frame count, and when it last changed
 	unanswered := 0                       // the intervals that have begun since the ping
+	// A progress report is outstanding like a response, so that a relay detects a silent member as
+	// early as its agents. The requests before an interval with frames count as served.
+	var reportsServed uint64
 	for {
+		reportsRequested := c.feeds.progressRequests.Load()
 		least := c.sessions.minTimeout()
 		rtt := time.Duration(l.RoundTrip.Load())
 		interval := min(pingInterval, max(least/16, 2*rtt/pingIntervals, 20*time.Millisecond))
@@ -264,11 +268,11 @@ func (c *Client) monitor(l *protocol.Link) {
 			return
 		}
 		if now := l.FramesRead(); now != heard {
-			heard, since, unanswered = now, time.Now(), 0
+			heard, since, unanswered, reportsServed = now, time.Now(), 0, reportsRequested
 			continue
 		}
 		c.rpc.mu.Lock()
-		waits := len(c.rpc.calls) > 0
+		waits := len(c.rpc.calls) > 0 || c.feeds.progressRequests.Load() > reportsServed
 		c.rpc.mu.Unlock()
 		switch {
 		case unanswered == pingIntervals:

@@ -47,6 +47,9 @@ type dispatcher struct {
 	// lostAt is when the connection to a member was last lost. Only Client.run writes it, and may
 	// read it without mu.
 	lostAt time.Time
+	// offlineAt is when a disconnected client goes offline, or zero if it has found a member.
+	offlineAt     time.Time
+	lastRoundTrip time.Duration // of the previous connection
 
 	connections int64 // number of member connections so far
 	resent      int64 // number of requests resent after a lost connection
@@ -224,6 +227,7 @@ func (d *dispatcher) post(k protocol.Kind, n uint64, body ...any) {
 // disconnect clears the connection and fails the requests and feeds that were bound to it.
 func (d *dispatcher) disconnect() {
 	d.mu.Lock()
+	d.beginSearch()
 	if d.link != nil {
 		d.lostAt = time.Now()
 		d.link, d.member = nil, ""
@@ -275,12 +279,12 @@ func (d *dispatcher) failAll(err error) {
 	}
 }
 
-// resume undoes failAll, so that new requests wait for a connection.
+// resume undoes failAll and ends the offline state, so that new requests wait for a connection.
 func (d *dispatcher) resume() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.c.ctx.Err() == nil { // a closed client must keep failing them
-		d.refused = nil
+		d.refused, d.offlineAt = nil, time.Time{}
 	}
 }
 

@@ -29,7 +29,9 @@ type feedTable struct {
 	noQuorum atomic.Bool
 	// otherMember is set once the relay has proved to use another member than this client.
 	otherMember atomic.Bool
-	instance    atomic.Uint64 // the member's Welcome.Instance; 0 for a relay
+	// progressRequests counts the requests for progress reports, for Client.monitor.
+	progressRequests atomic.Uint64
+	instance         atomic.Uint64 // the member's Welcome.Instance; 0 for a relay
 
 	mu   sync.Mutex
 	open map[uint64]*feed // by request number; guarded by mu
@@ -154,6 +156,7 @@ func (f *feed) RequestProgress() {
 	source, number, ended := f.source, f.number, f.err != nil
 	f.mu.Unlock()
 	if number != 0 && !ended {
+		source.progressRequests.Add(1)
 		f.c.rpc.sendTo(source, protocol.Message{Kind: protocol.KindFeedProgress, Number: number})
 	}
 }

@@ -2,14 +2,10 @@ package client
 
 import (
 	"slices"
-	"time"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
-
-// failoverGrace is how long reads wait for the next member before the cache may serve them.
-const failoverGrace = 250 * time.Millisecond
 
 // WatchStream returns the interface through which the cache in package mirror coordinates with the
 // client's watches. Applications do not need it.
@@ -136,11 +132,11 @@ func (ws *watchTable) invalidate(root string, readAt uint64, cluster string, zxi
 	ws.abandon(lost)
 }
 
-func (s watchStream) Offline() bool {
-	c := s.c
-	c.rpc.mu.Lock()
-	defer c.rpc.mu.Unlock()
-	return c.rpc.link == nil && (c.rpc.refused != nil || time.Since(c.rpc.lostAt) >= failoverGrace)
+func (s watchStream) Connectivity() watch.Connectivity {
+	d := &s.c.rpc
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.connectivity()
 }
 
 func (s watchStream) Cancel(p *tiers.Pending) {

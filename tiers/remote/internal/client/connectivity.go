@@ -1,0 +1,51 @@
+package client
+
+import (
+	"time"
+
+	"github.com/strata-coord/strata/tiers/internal/watch"
+)
+
+const (
+	// failoverGrace is how long reads wait for the next member before the cache may serve them.
+	failoverGrace = 250 * time.Millisecond
+	// A client goes offline if no member accepts a handshake within searchTimeout plus
+	// searchRoundTrips of the last connection. That covers minBackoff and five staggered dials.
+	searchTimeout    = 700 * time.Millisecond
+	searchRoundTrips = 6
+)
+
+// connectivity returns the state of the connection. Callers hold mu.
+func (d *dispatcher) connectivity() watch.Connectivity {
+	switch {
+	case d.link != nil:
+		return watch.Online
+	case d.refused != nil, !d.offlineAt.IsZero() && !time.Now().Before(d.offlineAt):
+		return watch.Offline
+	case d.relay != nil, time.Since(d.lostAt) >= failoverGrace:
+		return watch.FailingOver
+	}
+	return watch.Online
+}
+
+// beginSearch starts the time within which a member must respond, after a connection or a recovery
+// has failed. Callers hold mu.
+func (d *dispatcher) beginSearch() {
+	if d.link != nil {
+		d.lastRoundTrip = time.Duration(d.link.RoundTrip.Load())
+	}
+	if d.link != nil || d.offlineAt.IsZero() {
+		d.offlineAt = time.Now().Add(searchTimeout + searchRoundTrips*d.lastRoundTrip)
+	}
+}
+
+// endSearch records that a member has accepted a handshake, so that the client keeps its sessions'
+// order for however long the recovery takes. A client that is already offline stays so until resume,
+// because a member that cannot complete recoveries must not interrupt cached reads.
+func (d *dispatcher) endSearch() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.connectivity() != watch.Offline {
+		d.offlineAt = time.Time{}
+	}
+}
