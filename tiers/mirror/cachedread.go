@@ -15,16 +15,20 @@ func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen *mark) (tiers.View, 
 	if !ok && t.connectivity() != watch.Online {
 		v, ok, err = t.readFallback(q, c, seen)
 	}
-	switch {
-	case ok:
-	case q.Want == tiers.WantParts:
-		for _, p := range q.Parts {
-			t.recordMiss(p.Path, false)
-		}
-	default:
-		t.recordMiss(q.Path, q.Watch != nil)
+	if !ok {
+		t.recordMisses(q)
 	}
 	return v, ok, err
+}
+
+// recordMisses calls recordMiss for each path that q reads.
+func (t *Tier) recordMisses(q *tiers.Query) {
+	if q.Want != tiers.WantParts {
+		t.recordMiss(q.Path, q.Watch != nil)
+	}
+	for _, p := range q.Parts {
+		t.recordMiss(p.Path, false)
+	}
 }
 
 // readCurrent serves q from the cache if that reflects exactly the events that the session has

@@ -53,15 +53,14 @@ func (m *Mirror) coalesce(route, path string) {
 	}
 }
 
-// prefetch starts caching a path on which an asynchronous read sets a watch, so that the path stays
-// readable offline. It stops at maxPrefetched subtrees, so that a burst of such reads does not
-// start thousands of change feeds.
-func (t *Tier) prefetch(path string) {
+// prefetch counts a pipelined read as a cache miss, so that its paths stay readable offline. It stops
+// at maxPrefetched subtrees, so that a burst of such reads does not start thousands of change feeds.
+func (t *Tier) prefetch(q *tiers.Query) {
 	t.mirror.mu.RLock()
 	n := len(t.mirror.all)
 	t.mirror.mu.RUnlock()
 	if n < maxPrefetched {
-		t.use(path)
+		t.recordMisses(q)
 	}
 }
 

@@ -352,8 +352,8 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 		if !c.Linearizable && cacheable(&q) {
 			return t.followInHerd(ctx, q)
 		}
-	} else if q.Watch != nil && !c.Linearizable {
-		t.prefetch(q.Path)
+	} else if !c.Linearizable {
+		t.prefetch(&q)
 	}
 	return t.followMember(ctx, q, after)
 }
