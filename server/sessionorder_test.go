@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"flag"
+	"fmt"
 	"net"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
@@ -43,7 +45,7 @@ func newSimulation(t *testing.T, s sessionorder.Scenario, agents ...func(*agent.
 	c := coordtest.NewCluster(t, s.Members, coordtest.Seed(s.Seed))
 	for i := s.Members; i < s.Nodes(); i++ {
 		c.AddAgent(func(cfg *agent.Config) {
-			cfg.Members = nil
+			cfg.Members, cfg.Mirror = nil, s.Mirror
 			for _, upstream := range s.Upstream(i) {
 				cfg.Members = append(cfg.Members, c.Host(upstream)+simulatedPeerPort)
 			}
@@ -116,6 +118,23 @@ func (s simulation) Upstream(node int) int64 {
 		return 0
 	}
 	return a.Stats().Reconnects + 1
+}
+
+func (s simulation) Source(node int) sessionorder.Source {
+	running, _ := s.running.Load(node)
+	if a, ok := running.(*agent.Agent); ok {
+		return sessionorder.Source{Member: a.Member(), Connection: a.Stats().Reconnects}
+	}
+	return sessionorder.Source{Member: memberName(node)}
+}
+
+// memberName returns the name that coordtest gives to a member.
+func memberName(member int) string { return fmt.Sprint("m", member) }
+
+func (s simulation) Offline(node int) bool {
+	running, _ := s.running.Load(node)
+	a, ok := running.(*agent.Agent)
+	return ok && agentconn.Of(a).Client.WatchStream().Connectivity() == "offline"
 }
 
 func (s simulation) Block(links [][2]int) (heal func()) {

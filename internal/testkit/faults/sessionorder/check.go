@@ -80,6 +80,9 @@ func check(h *history) []violation {
 				k.checkWrites(t, session)
 			}
 			k.checkSequence(t, session)
+			if g.sources != nil {
+				k.checkAcrossReplicas(g, session)
+			}
 		}
 	}
 	for _, session := range sessions {
@@ -125,7 +128,7 @@ func (k *checker) buildTimeline(g *group) *timeline {
 			case r.group != g || !r.writes() || r.rejected():
 			case t.canApply(r):
 				t.apply(r)
-			case r.succeeded():
+			case r.succeeded() && r.answered <= t.validUntil:
 				k.report(requestOrder, g.owner, "a write succeeded that must fail in this order",
 					writesUpTo(g.owner, r)...)
 			}

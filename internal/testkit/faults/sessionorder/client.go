@@ -142,6 +142,9 @@ func (c *client) prepare(l *link, isNew bool) {
 		}
 		dir := fmt.Sprint(route, "/owned", l.id)
 		c.owned = &group{dirs: []string{dir}, owner: l.connection, eventual: c.scenario.eventual()}
+		if c.owned.eventual && !c.scenario.oneReplica() {
+			c.owned.sources = c.allSources()
+		}
 		c.history.groups = append(c.history.groups, c.owned)
 		for _, s := range setupSteps(dir) {
 			requests = append(requests, single(c.owned, s.op, s.path))
@@ -245,6 +248,7 @@ func (c *client) complete(l *link, r *request, reply zkclient.Reply) {
 
 // receive records a message. The caller holds the run's lock.
 func (c *client) receive(l *link, m message) {
+	m.source = c.sourceOf(l.node)
 	l.received = append(l.received, m)
 	if l.atAgent {
 		upstream := c.upstreamOf(l.node)

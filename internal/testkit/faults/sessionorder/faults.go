@@ -43,12 +43,12 @@ func (n *nemesis) injectAll() {
 				func() { n.partition([]int{pick(n.rng, others...)}, all) },
 				func() { n.restart(pick(n.rng, others...)) })
 		}
-		if !n.scenario.eventual() {
+		if !n.scenario.oneReplica() {
 			faults = append(faults, func() { n.restart(member) }, func() { n.restartAll(members) })
 		}
 		sleep(n.ctx, period-time.Since(n.start)%period+between(n.rng, 0, busyTime))
 		n.mu.Lock()
-		n.faulted = true
+		n.faultBegan = n.now()
 		n.mu.Unlock()
 		pick(n.rng, faults...)()
 	}
@@ -126,10 +126,17 @@ func (n *nemesis) pause(node int) {
 	resume()
 }
 
+func (n *nemesis) stop(node int, graceful bool) {
+	n.mu.Lock()
+	n.stops++
+	n.mu.Unlock()
+	n.deployment.Stop(node, graceful)
+}
+
 func (n *nemesis) restart(node int) {
 	graceful := n.rng.IntN(2) == 0
 	n.logf("stop %d (graceful: %t)", node, graceful)
-	n.deployment.Stop(node, graceful)
+	n.stop(node, graceful)
 	n.wait(0, 3)
 	n.logf("start %d", node)
 	n.deployment.Start(node)
@@ -139,7 +146,7 @@ func (n *nemesis) restart(node int) {
 func (n *nemesis) restartAll(members []int) {
 	n.logf("kill %v", members)
 	for _, m := range members {
-		n.deployment.Stop(m, false)
+		n.stop(m, false)
 	}
 	for i, m := range members {
 		n.logf("start %d", m)

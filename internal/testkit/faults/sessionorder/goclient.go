@@ -20,6 +20,10 @@ type Embedded interface {
 	// Upstream returns a number that identifies an agent's current connection to a member, or 0 if
 	// it has none or the member has no quorum. It may be called concurrently.
 	Upstream(agent int) int64
+	// Source returns the replica that a member or an agent serves. It may be called concurrently.
+	Source(node int) Source
+	// Offline reports whether an agent has found no member. It may be called concurrently.
+	Offline(agent int) bool
 }
 
 const (
@@ -156,7 +160,8 @@ func (c *goClient) await(ctx context.Context, sent []*goRequest) bool {
 			q.conn.protocolErr = fmt.Errorf("an authorized request was denied: %w", err)
 		}
 		q.answered = c.now()
-		q.conn.received = append(q.conn.received, message{at: q.answered, request: q.request})
+		q.conn.received = append(q.conn.received,
+			message{at: q.answered, request: q.request, source: c.sourceOf(c.node)})
 		c.mu.Unlock()
 	}
 	if slices.ContainsFunc(sent, c.endsConnection) {

@@ -16,6 +16,8 @@ type history struct {
 	connections []*connection // in the order of their handshakes
 	groups      []*group
 	journal     []int // the IDs of the shared group's applied writes, in order
+	// offline holds for each agent the times at which it was found to be offline, in order.
+	offline map[int][]time.Duration
 }
 
 // group is a set of directories whose writes have a known total order.
@@ -29,6 +31,9 @@ type group struct {
 	owner    *connection // nil for the shared group
 	setup    []step      // the write with ID 0, which precedes all others
 	eventual bool
+	// sources holds the source of each node when an eventual group was created. It is nil if all
+	// clients observe the same order.
+	sources []Source
 }
 
 func (g *group) contains(path string) bool {
@@ -74,6 +79,7 @@ type message struct {
 	at      time.Duration
 	request *request // nil for an event
 	event   event
+	source  Source // of the connection's node when the message arrived
 }
 
 func (m message) String() string {

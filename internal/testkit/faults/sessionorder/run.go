@@ -43,11 +43,12 @@ type run struct {
 	start      time.Time
 	workers    sync.WaitGroup
 
-	mu      sync.Mutex // guards the fields below, and all records in the history
-	history history
-	clock   time.Duration
-	lastID  int
-	faulted bool // the first fault has begun
+	mu         sync.Mutex // guards the fields below, and all records in the history
+	history    history
+	clock      time.Duration
+	lastID     int
+	faultBegan time.Duration // when the latest fault began, or 0
+	stops      int           // the number of times that a node was stopped
 	// partitioned holds the members that blocked links separate from a quorum, and since when.
 	partitioned map[int]time.Duration
 	healed      time.Duration     // when that partition ended, or 0
@@ -102,6 +103,7 @@ func (r *run) drive(ctx context.Context) {
 			r.workers.Go(func() { c.loop(ctx) })
 		}
 	}
+	r.workers.Go(func() { r.recordOutages(ctx) })
 	(&nemesis{r, ctx, rng}).injectAll()
 	// Let the clients observe the recovery, and the servers close the connections that they must.
 	deadline := time.Now().Add(2 * streakDuration)
@@ -121,7 +123,7 @@ func (r *run) upstreamOf(agent int) int64 {
 	if nodes, ok := r.deployment.(Embedded); ok {
 		return nodes.Upstream(agent)
 	}
-	if r.faulted {
+	if r.faultBegan != 0 {
 		return 0
 	}
 	return 1

@@ -15,6 +15,8 @@ import (
 type Scenario struct {
 	Seed                    uint64
 	Members, Relays, Agents int
+	// Mirror lists subtrees that agents may cache permanently, so that caches outlive failovers.
+	Mirror []string
 
 	routes []string
 	faults int // the number of faults
@@ -45,8 +47,11 @@ func newScenario(seed uint64) Scenario {
 	if seed%5 == 0 {
 		s.faults = 0
 	}
-	if s.eventual() && s.Agents > 0 {
+	if s.eventual() && s.Agents > 0 && seed%16 == 0 {
 		s.Members = 1
+	}
+	if s.Agents > 0 && seed%11 < 4 {
+		s.Mirror = []string{readonlyRoute, eventualRoute}
 	}
 	return s
 }
@@ -59,9 +64,12 @@ func (s Scenario) ForZooKeeper(servers int) Scenario {
 	}
 }
 
-// eventual reports whether the scenario uses an eventual route. The rules apply to what one member
-// serves there, so all clients use the same member, and members never crash.
+// eventual reports whether the scenario uses an eventual route.
 func (s Scenario) eventual() bool { return slices.Contains(s.routes, eventualRoute) }
+
+// oneReplica reports whether one member serves the eventual route to all clients, and never crashes.
+// Otherwise agents fail over between replicas; see [Source].
+func (s Scenario) oneReplica() bool { return s.eventual() && (s.Agents == 0 || s.Members == 1) }
 
 // Nodes returns the number of nodes.
 func (s Scenario) Nodes() int { return s.Members + s.Relays + s.Agents }

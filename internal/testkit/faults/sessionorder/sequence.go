@@ -36,12 +36,13 @@ type sequence struct {
 	// restored holds the one-shot watches from earlier connections, until a response shows a state.
 	restored map[watch]span
 
-	conn     *connection
-	messages []message
-	index    int      // of the current message
-	cursors  []cursor // sorted
-	streamed int      // the earliest position that explains the events of persistent watches
-	watches  watchSet
+	conn      *connection
+	messages  []message
+	truncated bool     // the timeline does not apply to the connection's later messages
+	index     int      // of the current message
+	cursors   []cursor // sorted
+	streamed  int      // the earliest position that explains the events of persistent watches
+	watches   watchSet
 	// pending holds new persistent watches. Their responses show no state, so they may take effect
 	// at any position up to the next response that does.
 	pending watchSet
@@ -69,6 +70,9 @@ func (k *checker) checkSequence(t *timeline, session []*connection) {
 func (s *sequence) begin(c *connection) {
 	s.suspend(watch.oneShot)
 	previous := s.restored
+	if s.truncated {
+		previous, s.truncated = map[watch]span{}, false
+	}
 	if s.t.eventual {
 		s.floor = 0 // the handshake carries no position of an eventual route
 	}
@@ -94,6 +98,10 @@ func (s *sequence) begin(c *connection) {
 		}
 	}
 	for _, m := range c.received {
+		if !s.t.appliesTo(c, m) {
+			s.truncated = true
+			break
+		}
 		r := m.request
 		if (c.left == 0 || m.at < c.left) && (r == nil && s.t.contains(m.event.path) ||
 			r != nil && (r.group == s.t.group || r.op == jute.OpSetWatches2)) {
@@ -195,7 +203,7 @@ func normalize(cursors []cursor) []cursor {
 
 func (s *sequence) checkResponse(m message, limit int) {
 	r := m.request
-	if !r.evaluated() {
+	if !r.evaluated() || s.isStaleOfflineRead(r, limit) {
 		if len(r.watches) > 0 {
 			s.forgetWatches()
 		}

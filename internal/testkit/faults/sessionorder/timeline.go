@@ -16,11 +16,12 @@ import (
 // timeline is the sequence of a group's states. Position p is the state after p writes.
 type timeline struct {
 	*group
-	writes    []appliedWrite   // indexed by position; the first is a placeholder
-	positions map[*request]int // the inverse of writes
-	values    map[string][]version
-	listings  map[string][]version
-	names     map[string]map[string]bool // the children of each directory at the last position
+	validUntil time.Duration    // see group.orderedUntil
+	writes     []appliedWrite   // indexed by position; the first is a placeholder
+	positions  map[*request]int // the inverse of writes
+	values     map[string][]version
+	listings   map[string][]version
+	names      map[string]map[string]bool // the children of each directory at the last position
 }
 
 type appliedWrite struct {
@@ -49,7 +50,7 @@ func newTimeline(g *group) *timeline {
 	t := &timeline{
 		group: g, writes: make([]appliedWrite, 1), positions: map[*request]int{},
 		values: map[string][]version{}, listings: map[string][]version{},
-		names: map[string]map[string]bool{},
+		names: map[string]map[string]bool{}, validUntil: g.orderedUntil(),
 	}
 	for _, dir := range g.dirs {
 		t.names[dir] = map[string]bool{}

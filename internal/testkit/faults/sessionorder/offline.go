@@ -1,0 +1,53 @@
+package sessionorder
+
+import (
+	"context"
+	"slices"
+	"time"
+)
+
+const (
+	// offlinePoll is the interval at which a run checks whether its agents are offline.
+	offlinePoll = 10 * time.Millisecond
+	// minOutage is the documented time for which an agent searches for a member before it is offline.
+	minOutage = 700 * time.Millisecond
+)
+
+// recordOutages fills in history.offline until ctx is done. An agent in another process counts as
+// offline once the latest fault is minOutage old.
+func (r *run) recordOutages(ctx context.Context) {
+	nodes, embedded := r.deployment.(Embedded)
+	offline := map[int][]time.Duration{}
+	for r.scenario.Agents > 0 && sleep(ctx, offlinePoll) {
+		r.mu.Lock()
+		for agent := r.scenario.Members; agent < r.scenario.Nodes(); agent++ {
+			now := r.now()
+			if embedded && nodes.Offline(agent) ||
+				!embedded && r.faultBegan != 0 && now-r.faultBegan >= minOutage {
+				offline[agent] = append(offline[agent], now)
+			}
+		}
+		r.history.offline = offline
+		r.mu.Unlock()
+	}
+}
+
+// wasOffline reports whether a node was offline while r was in flight.
+func (h *history) wasOffline(node int, r *request) bool {
+	times := h.offline[node]
+	i, _ := slices.BinarySearch(times, r.sent-offlinePoll)
+	return i < len(times) && times[i] <= r.answered+offlinePoll
+}
+
+// isStaleOfflineRead reports whether an offline agent can have served r from a cache that lacks a
+// change that the session has seen. The state must still have existed, on a cached route.
+func (s *sequence) isStaleOfflineRead(r *request, limit int) bool {
+	if r.writes() || len(r.shown) == 0 || !s.wasOffline(s.conn.node, r) {
+		return false
+	}
+	seen := min(limit, s.cursors[len(s.cursors)-1].position)
+	return !slices.ContainsFunc(r.shown, func(o observation) bool {
+		return atOrBelow(o.path, strongRoute) ||
+			s.t.firstExplaining(&request{shown: []observation{o}}, 0, seen) < 0
+	}) && !s.t.explains(r, seen)
+}
