@@ -120,17 +120,27 @@ func (t *Tier) servesOffline(q *tiers.Query) bool {
 	return ok && seen.open == 0
 }
 
+// forMember returns q as it is sent to the member, which must first reach the session's last zxid:
+// the session may have seen newer data from another member. The cache must get the original query,
+// because it enforces Query.AtLeast even while offline.
+func (t *Tier) forMember(q tiers.Query) tiers.Query {
+	if c := t.up.Contract(q.Path); c.ReplicatedZxids && !c.Linearizable {
+		q.AtLeast = max(q.AtLeast, t.marks.of(q.Session).zxid)
+	}
+	return q
+}
+
 // readUpstream reads from the member. If the connection is lost and the cache can serve q, it fails
 // early with ErrUnavailable.
 func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
-		return t.up.Read(ctx, q)
+		return t.up.Read(ctx, t.forMember(q))
 	}
 	caller := ctx
 	ctx, cancel := context.WithCancelCause(caller)
 	defer cancel(nil)
 	t.cancelWhenOffline(&q, ctx.Done(), func() { cancel(errOffline) })
-	v, err := t.up.Read(ctx, q)
+	v, err := t.up.Read(ctx, t.forMember(q))
 	if errors.Is(err, errOffline) && caller.Err() == nil {
 		err = &tiers.OpError{Op: "read", Path: q.Path, Err: errOffline}
 	}
@@ -142,7 +152,7 @@ func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, err
 func (t *Tier) followUpstream(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	p := t.up.Follow(ctx, q, after)
+	p := t.up.Follow(ctx, t.forMember(q), after)
 	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
 		return p
 	}

@@ -203,11 +203,6 @@ func (t *Tier) readThrough(
 	if ok {
 		return v, err
 	}
-	// The member must first reach the session's last zxid, because the session may have seen newer
-	// data from another member.
-	if c.ReplicatedZxids && !c.Linearizable {
-		q.AtLeast = max(q.AtLeast, seen.zxid)
-	}
 	keep := t.keepsWatch(&q)
 	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
@@ -396,10 +391,7 @@ func (t *Tier) followMember(
 	c := t.up.Contract(q.Path)
 	var writes uint64
 	if !c.Linearizable {
-		seen := t.marks.of(q.Session)
-		if writes = seen.writes; c.ReplicatedZxids {
-			q.AtLeast = max(q.AtLeast, seen.zxid)
-		}
+		writes = t.marks.of(q.Session).writes
 	}
 	keep := t.keepsWatch(&q)
 	turn := t.marks.queueRead(q.Session, c.ReplicatedZxids, after != nil)

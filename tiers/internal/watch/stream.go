@@ -54,8 +54,9 @@ const (
 	// FailingOver means that the agent is searching for a member or recovering on one. The cache
 	// serves every session whose position it has reached, and defers new watches.
 	FailingOver Connectivity = "failing over"
-	// Offline means that no member responds. The cache serves all sessions, even if it lacks a change
-	// that they have seen. Otherwise one lost batch would make it unreadable for the whole outage.
+	// Offline means that the search has found no member with a quorum. The cache serves all
+	// sessions, even if it lacks a change that they have seen. Otherwise one lost batch would make it
+	// unreadable for the whole outage.
 	Offline Connectivity = "offline"
 )
 

@@ -206,6 +206,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	stop := context.AfterFunc(c.ctx, func() { l.Fail(tiers.ErrClosed) })
 	defer stop()
 	c.topology.setMembers(w.Members, w.Cut) // before receive can apply an update
+	c.rpc.recordQuorum(!w.Alone)
 	c.topology.setQuarantined(w.Quarantined)
 	if c.txnLimit.Store(maxTxn); w.MaxTxn > 0 {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))
@@ -330,6 +331,7 @@ func (c *Client) receive(l *protocol.Link) error {
 			if err := c.topology.applyUpdate(f.Body, c.pin); err != nil {
 				return err
 			}
+			c.rpc.recordQuorum(!c.Alone())
 		case protocol.KindRoutes:
 			if err := c.routes.applyUpdate(f.Body); err != nil {
 				return err

@@ -9,7 +9,7 @@ import (
 const (
 	// failoverGrace is how long reads wait for the next member before the cache may serve them.
 	failoverGrace = 250 * time.Millisecond
-	// A client goes offline if no member accepts a handshake within searchTimeout plus
+	// A client goes offline if it finds no member with a quorum within searchTimeout plus
 	// searchRoundTrips of the last connection. That covers minBackoff and five staggered dials.
 	searchTimeout    = 700 * time.Millisecond
 	searchRoundTrips = 6
@@ -20,7 +20,7 @@ func (d *dispatcher) connectivity() watch.Connectivity {
 	switch {
 	case d.link != nil:
 		return watch.Online
-	case d.refused != nil, !d.offlineAt.IsZero() && !time.Now().Before(d.offlineAt):
+	case d.refused != nil, !d.foundQuorum && !d.offlineAt.IsZero() && !time.Now().Before(d.offlineAt):
 		return watch.Offline
 	case d.relay != nil, time.Since(d.lostAt) >= failoverGrace:
 		return watch.FailingOver
@@ -34,18 +34,17 @@ func (d *dispatcher) beginSearch() {
 	if d.link != nil {
 		d.lastRoundTrip = time.Duration(d.link.RoundTrip.Load())
 	}
-	if d.link != nil || d.offlineAt.IsZero() {
+	if d.link != nil || d.foundQuorum || d.offlineAt.IsZero() {
 		d.offlineAt = time.Now().Add(searchTimeout + searchRoundTrips*d.lastRoundTrip)
 	}
+	d.foundQuorum = false
 }
 
-// endSearch records that a member has accepted a handshake, so that the client keeps its sessions'
-// order for however long the recovery takes. A client that is already offline stays so until resume,
-// because a member that cannot complete recoveries must not interrupt cached reads.
-func (d *dispatcher) endSearch() {
+// recordQuorum records whether the member that the client has found has a quorum. While it has, the
+// client keeps its sessions' order however long the recovery takes. An offline client stays so until
+// resume, because a member that cannot complete recoveries must not interrupt cached reads.
+func (d *dispatcher) recordQuorum(has bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.connectivity() != watch.Offline {
-		d.offlineAt = time.Time{}
-	}
+	d.foundQuorum = has && d.connectivity() != watch.Offline
 }

@@ -79,9 +79,6 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 		select {
 		case d := <-results:
 			under--
-			if d.err == nil {
-				c.rpc.endSearch()
-			}
 			// Follow a redirect, and look beyond a member without a quorum. A relay does the latter
 			// on behalf of its agents.
 			if w := d.welcome; w != nil && !errors.Is(d.err, errWrongCluster) &&

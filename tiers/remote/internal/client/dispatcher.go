@@ -47,8 +47,10 @@ type dispatcher struct {
 	// lostAt is when the connection to a member was last lost. Only Client.run writes it, and may
 	// read it without mu.
 	lostAt time.Time
-	// offlineAt is when a disconnected client goes offline, or zero if it has found a member.
+	// offlineAt is when a disconnected client goes offline, unless foundQuorum is set. It is zero
+	// before the first connection and in the last phase of a recovery.
 	offlineAt     time.Time
+	foundQuorum   bool
 	lastRoundTrip time.Duration // of the previous connection
 
 	connections int64 // number of member connections so far
