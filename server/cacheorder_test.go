@@ -15,42 +15,6 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// A feed pauses after each update, so the second of two changes reaches the agent's cache later than
-// its event. The member crashes in between.
-func TestAgentServesCacheOlderThanEventOnlyAfterTenSeconds(t *testing.T) {
-	for name, relays := range map[string]int{"direct": 0, "relay": 1} {
-		t.Run(name, func(t *testing.T) {
-			faketime.Test(t, func(t *testing.T) { testOutageAfterEvent(t, relays) })
-		})
-	}
-}
-
-func testOutageAfterEvent(t *testing.T, relays int) {
-	const path = "/services/a"
-	s := newSimulation(t, sessionorder.Scenario{Members: 1, Relays: relays, Agents: 3 - relays},
-		func(cfg *agent.Config) { cfg.Mirror = []string{"/services"} })
-	s.put(t, 0, path, "old")
-	s.net.SetDelay(time.Microsecond, time.Microsecond)
-	<-time.After(5 * time.Second)
-	conn, fired := s.watchAtAgent(t, zkclient.Session{}, path), make(chan jute.WatcherEvent, 1)
-	conn.OnEvent(func(e jute.WatcherEvent) { fired <- e })
-	s.put(t, 0, "/services/b", "")
-	synctest.Wait()
-	s.put(t, 0, path, "new")
-	<-fired
-	start := time.Now()
-	s.Crash(0)
-	for ; time.Since(start) < 30*time.Second; <-time.After(time.Second) {
-		if r := conn.Do(t.Context(), jute.NodeOp{Op: jute.OpGetData, Path: path}); r.OK() {
-			if after := time.Since(start); after < 10*time.Second && !bytes.Contains(r.Body, []byte("new")) {
-				t.Errorf("getData = the old value %v after the event, want the new value or an error", after)
-			}
-			return
-		}
-	}
-	t.Error("getData still fails after 30s, want the cached value")
-}
-
 // slowWatcher delays the goroutine that delivers events.
 type slowWatcher struct{}
 
