@@ -69,11 +69,7 @@ func (a *Agent) serve() error {
 			if client.Cut() {
 				return nil, errNoMember
 			}
-			awaitResponse(ctx, client)
-			if err := client.Ready(ctx); err != nil {
-				return nil, err
-			}
-			addr, err := client.Address()
+			addr, err := remote.ResponsiveAddress(ctx, client)
 			if err != nil {
 				return nil, err
 			}
@@ -100,18 +96,6 @@ func (a *Agent) serve() error {
 		},
 	})}
 	return nil
-}
-
-// probeTimeout limits how long a new connection waits for a response from the relay's member.
-const probeTimeout = time.Second
-
-// awaitResponse waits until the relay's member responds, or its successor does. An agent that has
-// just left a silent member must not be forwarded to it again while the relay is about to leave too.
-func awaitResponse(ctx context.Context, client *remote.Client) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	probe := tiers.Query{Path: "/", Want: tiers.WantNothing, Prefix: true}
-	<-client.Follow(ctx, probe, nil).Done()
 }
 
 // close stops the relay and disconnects its agents, which then fail over. r may be nil.

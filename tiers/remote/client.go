@@ -213,3 +213,10 @@ func WatchesOf(c *Client, w tiers.Watcher) int { return c.impl().WatchesOf(w) }
 // HostOf returns the client's source address as its last member saw it: the address of the client's
 // host or of its relay. The result is the zero Addr if it is unknown.
 func HostOf(c *Client) netip.Addr { return c.impl().ObservedAddr() }
+
+// ResponsiveAddress returns the address to which a relay forwards a new connection: that of the
+// client's member, once it has responded to a probe. If that member is silent, it waits for the next
+// one, but not for the client's recovery there. It fails with tiers.ErrUnavailable if ctx is done.
+func ResponsiveAddress(ctx context.Context, c *Client) (string, error) {
+	return c.impl().ResponsiveAddress(ctx)
+}

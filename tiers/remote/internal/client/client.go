@@ -206,7 +206,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	stop := context.AfterFunc(c.ctx, func() { l.Fail(tiers.ErrClosed) })
 	defer stop()
 	c.topology.setMembers(w.Members, w.Cut) // before receive can apply an update
-	c.rpc.recordQuorum(!w.Alone)
+	c.rpc.beginRecovery(l, w)
 	c.topology.setQuarantined(w.Quarantined)
 	if c.txnLimit.Store(maxTxn); w.MaxTxn > 0 {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))

@@ -1,9 +1,11 @@
 package client
 
 import (
+	"context"
 	"time"
 
 	"github.com/strata-coord/strata/tiers/internal/watch"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
 const (
@@ -47,4 +49,35 @@ func (d *dispatcher) recordQuorum(has bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.foundQuorum = has && d.connectivity() != watch.Offline
+}
+
+// beginRecovery records that the client has connected to a member, which does not take requests yet.
+func (d *dispatcher) beginRecovery(l *protocol.Link, w *protocol.Welcome) {
+	d.recordQuorum(!w.Alone)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.dialed = l
+	d.notifyChanged()
+}
+
+// ResponsiveAddress implements remote.ResponsiveAddress. An agent that has just left a silent member
+// would go offline if its relay forwarded it there again, or made it wait for an election.
+func (c *Client) ResponsiveAddress(ctx context.Context) (string, error) {
+	for {
+		var l *protocol.Link
+		err := c.rpc.await(ctx, func() bool {
+			l = c.rpc.dialed
+			return l != nil && l.Err() == nil && ctx.Err() == nil
+		})
+		if err != nil {
+			return "", err
+		}
+		n, err := c.rpc.roundTrip(ctx, l, protocol.KindClock, nil, new(protocol.ClockResponse))
+		if err == nil || l.Err() == nil && ctx.Err() == nil { // any response suffices
+			return l.Addr, nil
+		}
+		c.rpc.mu.Lock()
+		delete(c.rpc.calls, n)
+		c.rpc.mu.Unlock()
+	}
 }

@@ -32,6 +32,7 @@ type dispatcher struct {
 	ownSession tiers.SessionID   // used for writes without a session; 0 if not open
 
 	link       *protocol.Link // the active connection; nil while disconnected or recovering
+	dialed     *protocol.Link // the latest connection, even if it is recovering or has failed
 	member     string         // name of the member on link
 	memberTime time.Time      // the member's wall-clock time, from its Welcome
 	// qualifyXids is set if the member can find a write by its ZooKeeper xid even when the request
