@@ -6,13 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -45,10 +42,10 @@ func runOutage(t *testing.T, name string, test func(*outage)) {
 	}
 }
 
-func newOutage(t *testing.T, relays int, agents ...func(*agent.Config)) *outage {
+func newOutage(t *testing.T, relays int) *outage {
 	s := newSimulation(t, sessionorder.Scenario{
 		Members: outageMembers, Relays: relays, Agents: 1, Mirror: []string{"/config/app", "/services/api"},
-	}, agents...)
+	})
 	o := &outage{simulation: s, t: t, agent: outageMembers + relays, events: make(chan jute.WatcherEvent, 8)}
 	for member := range outageMembers * relays {
 		s.net.Cut(s.Host(o.agent), s.Host(member))
@@ -179,7 +176,12 @@ func TestCacheThatLostBatchIsServedSoonAfterMembersFail(t *testing.T) {
 					for i := range failed {
 						fault.inject(o, (first+i)%outageMembers)
 					}
-					o.get(path, true, fault.limit)
+					limit := fault.limit
+					if failed == 2 {
+						// The survivor may still report a quorum, and the read then waits for the failover.
+						limit = max(limit, 2500*time.Millisecond)
+					}
+					o.get(path, true, limit)
 				})
 			}
 		}
@@ -235,33 +237,20 @@ func TestPathReadOnlyInPipelinesIsCached(t *testing.T) {
 	})
 }
 
-// firstConnNetwork remembers the first connection that it dials.
-type firstConnNetwork struct {
-	peernet.Network
-	once  sync.Once
-	first net.Conn
-}
-
-func (n *firstConnNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	conn, err := n.Network.Dial(ctx, addr)
-	if err == nil {
-		n.once.Do(func() { n.first = conn })
-	}
-	return conn, err
-}
-
-// Only the relay's own connection breaks, so the one that it forwards stays at the previous member.
+// A short session makes the relay detect a pause of the member sooner, so that only it fails over.
 func TestAgentLeavesRelayFeedFromOtherMember(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const relay = outageMembers
-		network := new(firstConnNetwork)
-		o := newOutage(t, 1, func(cfg *agent.Config) {
-			if cfg.Listen != "" {
-				network.Network, cfg.Network = cfg.Network, network
-			}
-		})
+		o := newOutage(t, 1)
 		o.get(instancePath, true, noWait)
-		network.first.Close()
+		if _, err := o.NewSession(t.Context(), relay, 4*time.Second); err != nil {
+			t.Fatalf("open a session at the relay: %v", err)
+		}
+		<-time.After(time.Second)
+		resume := o.Pause(o.memberOf(relay))
+		o.Agent(relay).Tier().Follow(t.Context(), tiers.Query{Path: "/strong"}, nil)
+		<-time.After(1800 * time.Millisecond)
+		resume()
 		<-time.After(time.Second)
 		own, other := o.memberOf(o.agent), o.memberOf(relay)
 		if own == other {

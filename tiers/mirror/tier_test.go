@@ -202,3 +202,59 @@ func TestBadVersionIsReturnedAfterWatchEvent(t *testing.T) {
 		}
 	})
 }
+
+// A progress report can overtake the events of other subtrees, so it must not raise a result's zxid.
+func TestCachedZxidDoesNotPassLatestResponse(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newRecordedTree(t)
+		seen := s.tree.Zxid()
+		m := New(Config{Source: s.tree, Zxid: func() tiers.Zxid { return seen }})
+		defer m.Close()
+		m.Keep("/a")
+		expectWrite(t, s.tree, create("/b"), nil)
+		<-time.After(time.Second)
+		if v, _, _ := m.Read(&tiers.Query{Path: "/a"}, Need{}); v.Zxid != seen {
+			t.Errorf("zxid of the cached read = %d, want %d", v.Zxid, seen)
+		}
+	})
+}
+
+// positionlessUpstream sends batches without positions, like release 0.4.0.
+type positionlessUpstream struct{ *fakeUpstream }
+
+func (u positionlessUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	f, err := u.fakeUpstream.Feed(q)
+	return positionlessFeed{f}, err
+}
+
+type positionlessFeed struct{ tiers.Feed }
+
+func (f positionlessFeed) Next(ctx context.Context) (*tiers.Batch, error) {
+	b, err := f.Feed.Next(ctx)
+	if err == nil {
+		b.Progress = tiers.Progress{} // the batch has no other reader
+	}
+	return b, err
+}
+
+func TestFeedWithoutPositionsCatchesUpByFreshness(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		local := memtier.Full
+		local.Tier, local.Linearizable = "readonly", false
+		tree := memtier.New(memtier.Options{Contract: local})
+		defer tree.Close()
+		expectWrite(t, tree, create("/a"), nil)
+		up := positionlessUpstream{&fakeUpstream{Tier: tree, tree: tree}}
+		tier := Over(up, Options{Keep: []string{"/a"}})
+		defer tier.Close()
+		<-time.After(1100 * time.Millisecond)
+		expectWrite(t, tier, create("/b"), nil)
+		for _, want := range []int64{1, 0} {
+			_, err := tier.Read(t.Context(), tiers.Query{Path: "/a"})
+			if got := up.reads.Swap(0); err != nil || got != want {
+				t.Errorf("Read() = %v with %d upstream reads, want success with %d", err, got, want)
+			}
+			<-time.After(time.Second)
+		}
+	})
+}
