@@ -17,6 +17,19 @@ import (
 
 // Copy is an in-memory cache of one subtree, kept up to date by a change feed. Its methods are safe
 // for concurrent use.
+//
+// One goroutine collects the feed's batches until an update is complete, verifies its checksum, and
+// applies it atomically with its position and its watch events. The contents therefore always equal
+// the subtree at one position. If the feed fails, they stay readable while the goroutine opens
+// another. An update from a source that lags is deferred, on eventual routes for a limited time.
+//
+// A Copy is in one of these states:
+//
+//   - Loading: it serves nothing, but records the barriers that its contents must reach.
+//   - Live: it serves reads, watches and the feeds of other agents.
+//   - From disk: it serves them only while no quorum is reachable, until its first update.
+//   - Foreign: the agent has switched clusters, and it serves nothing until it has reloaded.
+//   - Dropped: it was idle or too large. Its waiters are released, and its feeds are closed.
 type Copy struct {
 	m          *Mirror
 	path       string

@@ -63,8 +63,24 @@ const (
 )
 
 // Tier is a caching [tiers.Tier]. It serves reads and watches on readonly and eventual routes from
-// the cache, and forwards all other requests upstream. A session reads its own writes and never
-// observes an older state than it has already seen. Its methods are safe for concurrent use.
+// the cache, and forwards all other requests upstream. Its methods are safe for concurrent use.
+//
+// The cache is updated by feeds, which can lag behind the member's responses and events. A session
+// must still read its own writes, and never observe an older state than it has seen. Responses,
+// events and feed batches therefore carry a position, which the Tier records before it delivers them:
+//
+//   - A session's mark is the latest position that it has seen. No subtree serves that session until
+//     it has reached the mark.
+//   - A subtree's barrier is the position of a result that showed one of its znodes. The subtree
+//     serves no session until it has reached the barrier.
+//
+// For example, a session reads a strong znode that was written at zxid 9, while /config is cached at
+// 7. Its reads of /config go to the member until the feed reports 9. The Tier requests that report,
+// because an unchanged subtree would otherwise receive it only with a periodic batch.
+//
+// Online, a read that the cache may not serve waits for the member. During a failover, the cache
+// also serves reads that needed the member only for a watch. Offline, it disregards marks and
+// barriers, which it cannot reach anymore. docs/internals/agents.md has the invariants.
 type Tier struct {
 	up     Upstream
 	stream watch.Stream // the upstream's watch stream; nil if it has none

@@ -21,7 +21,22 @@ import (
 //   - A subscription that may have missed a change is deferred until a member has checked it; see
 //     deferredWatches.
 //
-// Only the inbox goroutine notifies watchers and merges subscriptions.
+// A subscription is in one of these states:
+//
+//   - Unconfirmed: its request is in flight. It has one watcher, and can already fire.
+//   - Live: it is armed on the current connection, and has reported every change up to the inbox's
+//     position. Only live subscriptions are merged, or joined by cached reads.
+//   - Deferred: it was armed on a previous connection, or started from the cache. restore compares
+//     its state with the member's, and then fires it or makes it live.
+//   - Done: it has fired for the last time, or has no watchers.
+//
+// Only the inbox goroutine notifies watchers and merges subscriptions. A watcher receives each change
+// once, even through several subscriptions, and before any response that shows it. If that is
+// impossible, a SessionWatcher loses its watches, and any other watcher receives its event late.
+//
+// For example, two clients watch /a at version 3, and their subscriptions merge. The member fails,
+// and /a changes twice. The next connection defers the subscription and reads version 5, so each
+// client receives one event before the connection takes requests.
 type watchTable struct {
 	c        *Client // immutable
 	observer atomic.Pointer[func(tiers.Watcher, tiers.Event, bool)]

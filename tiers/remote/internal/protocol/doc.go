@@ -16,7 +16,8 @@
 //
 // A feed is opened by a request. Its batches carry that request's number and a timestamp on the
 // server's clock, which the agent samples periodically. A feed is at most [FeedWindow] bytes ahead
-// of its reader; a slow reader receives the latest state of each path.
+// of its reader; a slow reader receives the latest state of each path. A complete batch carries the
+// member's position, and [KindFeedProgress] requests one for an unchanged subtree.
 //
 // A relay forwards an agent's member connection without reading it. The agent opens a second
 // connection to the relay itself for feeds, and requests from the member those that the relay
