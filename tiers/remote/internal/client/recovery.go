@@ -390,7 +390,8 @@ func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
 	op := &w.txn.Ops[0]
 	switch {
 	case len(w.txn.Ops) == 1 && op.Kind == tiers.OpDelete && errors.Is(err, tiers.ErrNoNode):
-		c.sessions.complete(w, tiers.Receipt{Zxid: r.Zxid, Results: make([]tiers.Result, 1)}, nil)
+		deleted := tiers.Receipt{Zxid: r.Zxid, Seq: r.Seq, Results: make([]tiers.Result, 1)}
+		c.sessions.complete(w, deleted, nil)
 		return
 	case len(w.txn.Ops) != 1 || op.Kind != tiers.OpCreate || !errors.Is(err, tiers.ErrNodeExists):
 		c.sessions.complete(w, r, err)
