@@ -63,7 +63,8 @@ func newOutage(t *testing.T, relays int) *outage {
 	}
 	t.Cleanup(o.conn.Close)
 	o.conn.OnEvent(func(e jute.WatcherEvent) { o.events <- e })
-	// Begin just after a periodic batch, so that the next one cannot hide a missing progress report.
+	// Begin just after a periodic batch, so that the next one cannot hide a missing progress
+	// report.
 	<-time.After(time.Until(time.Now().Truncate(time.Second).Add(2050 * time.Millisecond)))
 	return o
 }
@@ -178,7 +179,8 @@ func TestCacheThatLostBatchIsServedSoonAfterMembersFail(t *testing.T) {
 					}
 					limit := fault.limit
 					if failed == 2 {
-						// The survivor may still report a quorum, and the read then waits for the failover.
+						// The survivor may still report a quorum, and the read then waits for the
+						// failover.
 						limit = max(limit, 2500*time.Millisecond)
 					}
 					o.get(path, true, limit)

@@ -82,8 +82,8 @@ type Batch struct {
 	// every write that was acknowledged before this time. The time is on this process's monotonic
 	// clock. An idle feed sends empty batches to advance it.
 	Fresh time.Time
-	// Progress is the state of the tree that the reader's cache has after a complete batch. A feeder
-	// may leave it zero, and caches then rely on Fresh, which takes longer.
+	// Progress is the state of the tree that the reader's cache has after a complete batch. A
+	// feeder may leave it zero, and caches then rely on Fresh, which takes longer.
 	Progress Progress
 
 	encoding sync.Once

@@ -219,8 +219,8 @@ func reflectsSessionEnd(id tiers.SessionID) func(*Copy) bool {
 	return func(c *Copy) bool { return c.owners[id] == 0 }
 }
 
-// addBarriers blocks reads from each of the cached subtrees until it satisfies the given barrier. It
-// returns immediately, and runs the callback once all subtrees have caught up or timed out.
+// addBarriers blocks reads from each of the cached subtrees until it satisfies the given barrier.
+// It returns immediately, and runs the callback once all subtrees have caught up or timed out.
 func addBarriers(copies []*Copy, f barrier, done func()) {
 	var left atomic.Int64
 	left.Store(int64(len(copies)))

@@ -53,8 +53,9 @@ func (m *Mirror) coalesce(route, path string) {
 	}
 }
 
-// prefetch counts a pipelined read as a cache miss, so that its paths stay readable offline. It stops
-// at maxPrefetched subtrees, so that a burst of such reads does not start thousands of change feeds.
+// prefetch counts a pipelined read as a cache miss, so that its paths stay readable offline. It
+// stops at maxPrefetched subtrees, so that a burst of such reads does not start thousands of change
+// feeds.
 func (t *Tier) prefetch(q *tiers.Query) {
 	t.mirror.mu.RLock()
 	n := len(t.mirror.all)

@@ -79,8 +79,8 @@ type Copy struct {
 	changed  time.Time      // when the contents last changed; guarded by mu
 	barriers []*barrier     // changes that the cache has yet to reflect; guarded by mu
 	progress tiers.Progress // the position of the last update; guarded by mu
-	// nextState is the position that the next change of the contents must reach; see matchesAbsence.
-	// Guarded by mu.
+	// nextState is the position that the next change of the contents must reach; see
+	// matchesAbsence. Guarded by mu.
 	nextState position
 	// nextZxid becomes zxid once a feed without positions has reached it. Guarded by mu.
 	nextZxid position

@@ -40,11 +40,11 @@ type mark struct {
 
 // freshness holds the positions that a session's cached reads must include, apart from its zxid.
 type freshness struct {
-	// watch is the start of its latest persistent watch, of which only the time is known. It applies
-	// to every tree.
+	// watch is the start of its latest persistent watch, of which only the time is known. It
+	// applies to every tree.
 	watch position
-	// The following apply outside the replicated tree. other is the latest position that the session
-	// has seen there, and undated the latest from a member that reports no Seq.
+	// The following apply outside the replicated tree. other is the latest position that the
+	// session has seen there, and undated the latest from a member that reports no Seq.
 	other, undated position
 }
 

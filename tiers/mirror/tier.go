@@ -67,16 +67,17 @@ const (
 //
 // The cache is updated by feeds, which can lag behind the member's responses and events. A session
 // must still read its own writes, and never observe an older state than it has seen. Responses,
-// events and feed batches therefore carry a position, which the Tier records before it delivers them:
+// events and feed batches therefore carry a position, which the Tier records before it delivers
+// them:
 //
-//   - A session's mark is the latest position that it has seen. No subtree serves that session until
-//     it has reached the mark.
+//   - A session's mark is the latest position that it has seen. No subtree serves that session
+//     until it has reached the mark.
 //   - A subtree's barrier is the position of a result that showed one of its znodes. The subtree
 //     serves no session until it has reached the barrier.
 //
-// For example, a session reads a strong znode that was written at zxid 9, while /config is cached at
-// 7. Its reads of /config go to the member until the feed reports 9. The Tier requests that report,
-// because an unchanged subtree would otherwise receive it only with a periodic batch.
+// For example, a session reads a strong znode that was written at zxid 9, while /config is cached
+// at 7. Its reads of /config go to the member until the feed reports 9. The Tier requests that
+// report, because an unchanged subtree would otherwise receive it only with a periodic batch.
 //
 // Online, a read that the cache may not serve waits for the member. During a failover, the cache
 // also serves reads that needed the member only for a watch. Offline, it disregards marks and

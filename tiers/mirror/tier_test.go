@@ -203,7 +203,8 @@ func TestBadVersionIsReturnedAfterWatchEvent(t *testing.T) {
 	})
 }
 
-// A progress report can overtake the events of other subtrees, so it must not raise a result's zxid.
+// A progress report can overtake the events of other subtrees, so it must not raise a result's
+// zxid.
 func TestCachedZxidDoesNotPassLatestResponse(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newRecordedTree(t)

@@ -215,8 +215,9 @@ func WatchesOf(c *Client, w tiers.Watcher) int { return c.impl().WatchesOf(w) }
 func HostOf(c *Client) netip.Addr { return c.impl().ObservedAddr() }
 
 // ResponsiveAddress returns the address to which a relay forwards a new connection: that of the
-// client's member, once it has responded to a probe. If that member is silent, it waits for the next
-// one, but not for the client's recovery there. It fails with tiers.ErrUnavailable if ctx is done.
+// client's member, once it has responded to a probe. If that member is silent, it waits for the
+// next one, but not for the client's recovery there. It fails with tiers.ErrUnavailable if ctx is
+// done.
 func ResponsiveAddress(ctx context.Context, c *Client) (string, error) {
 	return c.impl().ResponsiveAddress(ctx)
 }

@@ -6,9 +6,9 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// RequestProgress makes f deliver a batch with the tree's current position soon, even if its subtree
-// has not changed. It does not block, and may be called concurrently with Next. It does nothing if f
-// is nil or a custom feed, whose periodic batches must then suffice.
+// RequestProgress makes f deliver a batch with the tree's current position soon, even if its
+// subtree has not changed. It does not block, and may be called concurrently with Next. It does
+// nothing if f is nil or a custom feed, whose periodic batches must then suffice.
 func RequestProgress(f tiers.Feed) {
 	if r, ok := f.(interface{ RequestProgress() }); ok {
 		r.RequestProgress()

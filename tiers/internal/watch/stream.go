@@ -55,8 +55,8 @@ const (
 	// serves every session whose position it has reached, and defers new watches.
 	FailingOver Connectivity = "failing over"
 	// Offline means that the search has found no member with a quorum. The cache serves all
-	// sessions, even if it lacks a change that they have seen. Otherwise one lost batch would make it
-	// unreadable for the whole outage.
+	// sessions, even if it lacks a change that they have seen. Otherwise one lost batch would make
+	// it unreadable for the whole outage.
 	Offline Connectivity = "offline"
 )
 

@@ -9,7 +9,8 @@ import (
 const (
 	// offlinePoll is the interval at which a run checks whether its agents are offline.
 	offlinePoll = 10 * time.Millisecond
-	// minOutage is the documented time for which an agent searches for a member before it is offline.
+	// minOutage is the documented time for which an agent searches for a member before it is
+	// offline.
 	minOutage = 700 * time.Millisecond
 )
 

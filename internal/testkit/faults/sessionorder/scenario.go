@@ -67,8 +67,8 @@ func (s Scenario) ForZooKeeper(servers int) Scenario {
 // eventual reports whether the scenario uses an eventual route.
 func (s Scenario) eventual() bool { return slices.Contains(s.routes, eventualRoute) }
 
-// oneReplica reports whether one member serves the eventual route to all clients, and never crashes.
-// Otherwise agents fail over between replicas; see [Source].
+// oneReplica reports whether one member serves the eventual route to all clients, and never
+// crashes. Otherwise agents fail over between replicas; see [Source].
 func (s Scenario) oneReplica() bool { return s.eventual() && (s.Agents == 0 || s.Members == 1) }
 
 // Nodes returns the number of nodes.

@@ -43,15 +43,16 @@ func (d *dispatcher) beginSearch() {
 }
 
 // recordQuorum records whether the member that the client has found has a quorum. While it has, the
-// client keeps its sessions' order however long the recovery takes. An offline client stays so until
-// resume, because a member that cannot complete recoveries must not interrupt cached reads.
+// client keeps its sessions' order however long the recovery takes. An offline client stays so
+// until resume, because a member that cannot complete recoveries must not interrupt cached reads.
 func (d *dispatcher) recordQuorum(has bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.foundQuorum = has && d.connectivity() != watch.Offline
 }
 
-// beginRecovery records that the client has connected to a member, which does not take requests yet.
+// beginRecovery records that the client has connected to a member, which does not take requests
+// yet.
 func (d *dispatcher) beginRecovery(l *protocol.Link, w *protocol.Welcome) {
 	d.recordQuorum(!w.Alone)
 	d.mu.Lock()
@@ -60,8 +61,8 @@ func (d *dispatcher) beginRecovery(l *protocol.Link, w *protocol.Welcome) {
 	d.notifyChanged()
 }
 
-// ResponsiveAddress implements remote.ResponsiveAddress. An agent that has just left a silent member
-// would go offline if its relay forwarded it there again, or made it wait for an election.
+// ResponsiveAddress implements remote.ResponsiveAddress. An agent that has just left a silent
+// member would go offline if its relay forwarded it there again, or made it wait for an election.
 func (c *Client) ResponsiveAddress(ctx context.Context) (string, error) {
 	for {
 		var l *protocol.Link

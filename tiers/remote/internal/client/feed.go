@@ -168,9 +168,9 @@ var errOtherMember = fmt.Errorf("%w: the relay caches the replica of another mem
 
 // locate converts the position of a batch to the client's numbering.
 //
-// The replica of another member cannot be ordered with this member's events. If a watcher needs that
-// order, locate marks such a batch as incomplete, so that the cache applies it only together with a
-// later one. After relayCatchUp it fails, and the next feed comes from the member.
+// The replica of another member cannot be ordered with this member's events. If a watcher needs
+// that order, locate marks such a batch as incomplete, so that the cache applies it only together
+// with a later one. After relayCatchUp it fails, and the next feed comes from the member.
 func (f *feed) locate(b *tiers.Batch) error {
 	if !b.Complete {
 		return nil

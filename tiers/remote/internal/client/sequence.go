@@ -42,7 +42,8 @@ func (q *sequence) skip() {
 	q.raisedAt = q.latest
 }
 
-// convert converts the Seq of a response or event in place. Zero, which means unknown, is unchanged.
+// convert converts the Seq of a response or event in place. Zero, which means unknown, is
+// unchanged.
 func (q *sequence) convert(s *tiers.Seq) {
 	if *s == 0 {
 		return

@@ -30,9 +30,9 @@ import (
 //     its state with the member's, and then fires it or makes it live.
 //   - Done: it has fired for the last time, or has no watchers.
 //
-// Only the inbox goroutine notifies watchers and merges subscriptions. A watcher receives each change
-// once, even through several subscriptions, and before any response that shows it. If that is
-// impossible, a SessionWatcher loses its watches, and any other watcher receives its event late.
+// Only the inbox goroutine notifies watchers and merges subscriptions. A watcher receives each
+// change once, even through several subscriptions, and before any response that shows it. If that
+// is impossible, a SessionWatcher loses its watches, and any other watcher receives its event late.
 //
 // For example, two clients watch /a at version 3, and their subscriptions merge. The member fails,
 // and /a changes twice. The next connection defers the subscription and reads version 5, so each
