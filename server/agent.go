@@ -71,9 +71,10 @@ func (v *agentBackend) zkConfig(a *agentNode, dir string) zkcompat.Config {
 
 // localPaths implements zkcompat.Config.LocalPaths.
 func (a *agentNode) localPaths() []string {
-	return slices.DeleteFunc(a.conn.Client.Prefixes(), func(prefix string) bool {
+	prefixes := slices.DeleteFunc(a.conn.Client.Prefixes(), func(prefix string) bool {
 		return a.conn.Client.Contract(prefix).Linearizable
 	})
+	return append(prefixes, a.conn.Tier.Roots()...)
 }
 
 // readyErr returns nil while the agent is connected to a member, and otherwise the reason.

@@ -263,3 +263,21 @@ func TestRefusedHolderReturnsInTimeAfterOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestOfflineAgentReportsAncestorsOfCachedSubtree(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newOutageSimulation(t)
+		s.put(t, 0, "/config/chroot/app/limit", "1")
+		conn := s.connect(t, agentIndex, zkclient.Session{})
+		wantCode(t, conn, jute.NodeOp{Op: jute.OpGetData, Path: "/config/chroot/app/limit", Watch: true}, jute.CodeOK)
+		<-time.After(2 * time.Second)
+		for i := range 3 {
+			s.Crash(i)
+		}
+		<-time.After(20 * time.Second)
+		for _, path := range []string{"/config", "/config/chroot"} {
+			wantCode(t, conn, jute.NodeOp{Op: jute.OpExists, Path: path}, jute.CodeOK)
+		}
+		wantCode(t, conn, jute.NodeOp{Op: jute.OpExists, Path: "/config/other"}, jute.CodeConnectionLoss)
+	})
+}

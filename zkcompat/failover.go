@@ -22,8 +22,8 @@ import (
 // returns, it is served on the routes that need no quorum; see leases.resume. Each silent member
 // costs the client up to a third of its session timeout, during which it has no service. Two kinds
 // of evidence avoid that:
-//   - The member probes the client ports of the other voters. While too many of them hang or have no
-//     quorum themselves, no quorum can exist, and no client is disconnected. An unreachable port
+//   - The member probes the client ports of the other voters. While too many of them hang or have
+//     no quorum themselves, no quorum can exist, and no client is disconnected. An unreachable port
 //     proves nothing, and neither does a refused connection, which a firewall can cause.
 //   - Once a client has returned from a long search, the remaining clients search one at a time. If
 //     one does not return, all of them follow.

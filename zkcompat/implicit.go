@@ -48,7 +48,8 @@ type directories struct {
 	listed    time.Time
 }
 
-// configResult is a result of getData on configPath, and the identities that were allowed to read it.
+// configResult is a result of getData on configPath, and the identities that were allowed to read
+// it.
 type configResult struct {
 	caller []tiers.Identity
 	view   tiers.View

@@ -22,6 +22,18 @@ func homeOf(up Upstream, d *disk.Disk) (at disk.Cluster) {
 	return at
 }
 
+// Roots returns the roots of the cached subtrees that exist and can currently serve reads.
+func (t *Tier) Roots() (paths []string) {
+	for _, c := range t.mirror.Copies() {
+		c.mu.RLock()
+		if c.canServe() && c.nodes[c.path] != nil {
+			paths = append(paths, c.path)
+		}
+		c.mu.RUnlock()
+	}
+	return paths
+}
+
 // Staleness returns the age of the oldest cached subtree that can currently serve reads. known is
 // false if there is none.
 func (t *Tier) Staleness() (age time.Duration, known bool) {

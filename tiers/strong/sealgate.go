@@ -69,7 +69,8 @@ func (g *sealGate) check(x *tree.Entry) (release func(), err error) {
 	return func() { <-g.turn }, nil
 }
 
-// maxSealScan is the number of unapplied entries up to which reading them is cheaper than a barrier.
+// maxSealScan is the number of unapplied entries up to which reading them is cheaper than a
+// barrier.
 const maxSealScan = 16
 
 // allSealsApplied reports whether this member leads in term, and no unapplied entry of its log can

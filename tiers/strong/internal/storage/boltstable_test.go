@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// A restarted member writes Raft's own keys until it knows the feature level, so the formats alternate.
+// A restarted member writes Raft's own keys until it knows the feature level, so the formats
+// alternate.
 func TestLatestVoteWinsInEitherFormat(t *testing.T) {
 	path := filepath.Join(t.TempDir(), stableFile)
 	for i, step := range []struct {

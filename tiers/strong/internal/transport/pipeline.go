@@ -65,8 +65,8 @@ const (
 	// batchingWindow is the usual number of requests in flight. Further entries accumulate, so that
 	// a follower with a slow disk stores them together.
 	batchingWindow = 2
-	// transferWindow replaces batchingWindow while a large request is in flight. The link is then the
-	// bottleneck, and would be idle for a round trip after each such request.
+	// transferWindow replaces batchingWindow while a large request is in flight. The link is then
+	// the bottleneck, and would be idle for a round trip after each such request.
 	transferWindow = 16
 )
 
