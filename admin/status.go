@@ -158,6 +158,7 @@ type Route struct {
 	MaxStaleness string `json:"max_staleness,omitempty"`
 	History      int    `json:"history,omitempty"`     // previous versions retained per znode
 	HistoryAge   string `json:"history_age,omitempty"` // retention time; empty means unlimited
+	AllowLocks   bool   `json:"allow_locks,omitempty"` // an eventual route accepts lock znodes
 }
 
 // Traffic holds the counters of the ZooKeeper listener since startup.

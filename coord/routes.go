@@ -43,6 +43,10 @@ type Route struct {
 	// HistoryAge is how long a version is kept after it was replaced. If it is 0, there is no age
 	// limit.
 	HistoryAge time.Duration
+	// AllowLocks makes an eventual route accept the znodes of well-known lock, election and
+	// semaphore recipes, although such a lock can have several holders. A RouteChange can set it
+	// once no member runs release 0.4.0 or earlier.
+	AllowLocks bool `json:",omitempty"`
 }
 
 // String formats the route in the syntax of the --route flag.

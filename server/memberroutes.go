@@ -82,7 +82,8 @@ func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 // adminRoutes converts routes for the admin API.
 func adminRoutes(from []coord.Route) (routes []admin.Route) {
 	for _, r := range from {
-		t := admin.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}
+		t := admin.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History,
+			AllowLocks: r.AllowLocks}
 		if r.MaxStaleness > 0 {
 			t.MaxStaleness = r.MaxStaleness.String()
 		}

@@ -24,6 +24,7 @@ type Route struct {
 	MaxStaleness time.Duration // only for the readonly tier; 0 means no limit
 	History      int           // versions to keep; 0: unspecified; negative: none
 	HistoryAge   time.Duration // how long to keep versions; 0 means no limit
+	AllowLocks   bool          // only for the eventual tier
 }
 
 // TierGuarantees describes the guarantees of the built-in tiers.
@@ -59,7 +60,7 @@ func ParseRoute(spec string) (Route, error) {
 	return r, nil
 }
 
-// setOption parses one KEY=VALUE option.
+// setOption parses one option of the form KEY or KEY=VALUE.
 func (r *Route) setOption(option string) error {
 	key, value, _ := strings.Cut(option, "=")
 	hasHistory := r.Tier == tierStrong || r.Tier == tierReadonly
@@ -88,8 +89,10 @@ func (r *Route) setOption(option string) error {
 			return err
 		}
 		r.HistoryAge = d
+	case option == "allow-locks" && r.Tier == tierEventual:
+		r.AllowLocks = true
 	default:
-		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support history=NUMBER and history-age=DURATION, and readonly also supports max-staleness=DURATION", key, r.Tier)
+		return fmt.Errorf("unknown option %q for the %s tier: strong and readonly support history=NUMBER and history-age=DURATION, readonly also supports max-staleness=DURATION, and eventual supports allow-locks, without a value", key, r.Tier)
 	}
 	return nil
 }

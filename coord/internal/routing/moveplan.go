@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/tiers"
@@ -163,30 +164,10 @@ func obstacleOf(z *eventual.Imported, mount bool, exists func(path string) bool)
 		return "holds a large value, which the eventual tier cannot store"
 	case owner != 0 && mount:
 		return "is ephemeral, but the prefix of an eventual route cannot be deleted"
-	case owner != 0 && isLock(z.Path, exists):
+	case owner != 0 && locknames.MatchEphemeral(z.Path, exists):
 		return fmt.Sprintf("is a lock or election znode of session %v: stop that client, or keep the lock's path on a strong route", owner)
 	}
 	return ""
-}
-
-// lockMarkers precede the sequence number in the znodes of the lock, election and semaphore recipes
-// of Strata, Curator, kazoo and go-zookeeper.
-var lockMarkers = []string{
-	"lock-", "latch-", "lease-", "__READ__", "__WRIT__", "__lock__", "__rlock__",
-}
-
-// isLock reports whether the ephemeral znode at path belongs to a well-known recipe that needs
-// mutual exclusion.
-func isLock(path string, exists func(path string) bool) bool {
-	const sequenceDigits = 10
-	marker := strings.TrimRight(path, "0123456789")
-	if len(path)-len(marker) == sequenceDigits && slices.ContainsFunc(lockMarkers,
-		func(m string) bool { return strings.HasSuffix(marker, m) }) {
-		return true
-	}
-	// Recognize the leases of kazoo's semaphore, which have no telltale names, by the lock znode
-	// beside their parent.
-	return exists(tiers.ParentPath(path) + "-__lock__")
 }
 
 // addTraffic adds one member's traffic report, which is nil if it records no traffic.

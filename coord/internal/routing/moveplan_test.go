@@ -44,6 +44,7 @@ func TestMoveRejectsLocksAndOversizedZnodes(t *testing.T) {
 		{path: "/a/big", size: maxMoveBytes, want: "does not fit"},
 		{path: "/a/instance-0000000001", ephemeral: true},
 		{path: "/a/lock-1", ephemeral: true},
+		{path: "/a/block-0000000001", ephemeral: true},
 		{path: "/a/lock-0000000001"},
 		{path: "/a/lock-0000000001", ephemeral: true, want: "is a lock"},
 		{path: "/a/_c_1-latch-0000000001", ephemeral: true, want: "is a lock"},

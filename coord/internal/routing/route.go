@@ -53,6 +53,7 @@ type Route struct {
 	MaxStaleness time.Duration
 	History      int
 	HistoryAge   time.Duration
+	AllowLocks   bool `json:",omitempty"`
 }
 
 // String formats the route in the syntax of the --route flag.
@@ -69,6 +70,9 @@ func (r Route) String() string {
 		text += fmt.Sprintf(",history-age=%dd", r.HistoryAge/day)
 	case r.HistoryAge > 0:
 		text += fmt.Sprintf(",history-age=%v", r.HistoryAge)
+	}
+	if r.AllowLocks {
+		text += ",allow-locks"
 	}
 	return text
 }
@@ -113,6 +117,10 @@ func Complete(routes []Route) ([]Route, error) {
 		if r.MaxStaleness < 0 || r.MaxStaleness > 0 && r.Tier != TierReadonly {
 			return nil, fmt.Errorf("coord: route %s: invalid MaxStaleness %v: it applies only to %s routes and must be positive",
 				r.Prefix, r.MaxStaleness, TierReadonly)
+		}
+		if r.AllowLocks && r.Tier != TierEventual {
+			return nil, fmt.Errorf("coord: route %s: AllowLocks applies only to %s routes",
+				r.Prefix, TierEventual)
 		}
 		if err := r.checkHistory(); err != nil {
 			return nil, err

@@ -86,6 +86,7 @@ type routeJSON struct {
 	MaxStaleness duration `json:"max_staleness,omitempty"`
 	History      int      `json:"history,omitempty"`
 	HistoryAge   duration `json:"history_age,omitempty"`
+	AllowLocks   bool     `json:"allow_locks,omitempty"`
 }
 
 // duration is encoded as text, such as "2s".
@@ -108,6 +109,7 @@ func (s *Settings) toJSON() settingsJSON {
 	for _, r := range s.Routes {
 		t.Routes = append(t.Routes, routeJSON{
 			r.Prefix, r.Tier, duration(r.MaxStaleness), r.History, duration(r.HistoryAge),
+			r.AllowLocks,
 		})
 	}
 	return t
@@ -122,7 +124,7 @@ func (t *settingsJSON) settings() Settings {
 	for _, r := range t.Routes {
 		s.Routes = append(s.Routes, Route{
 			Prefix: r.Prefix, Tier: r.Tier, MaxStaleness: time.Duration(r.MaxStaleness),
-			History: r.History, HistoryAge: time.Duration(r.HistoryAge),
+			History: r.History, HistoryAge: time.Duration(r.HistoryAge), AllowLocks: r.AllowLocks,
 		})
 	}
 	return s

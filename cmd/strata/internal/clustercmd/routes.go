@@ -183,7 +183,8 @@ func printEffects(w io.Writer, effects []admin.RouteEffect) error {
 // coordRoutes converts routes from the admin API.
 func coordRoutes(from []admin.Route) (routes []coord.Route) {
 	for _, r := range from {
-		x := coord.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History}
+		x := coord.Route{Prefix: r.Prefix, Tier: r.Tier, History: r.History,
+			AllowLocks: r.AllowLocks}
 		x.MaxStaleness, _ = time.ParseDuration(r.MaxStaleness) // an empty string yields 0
 		x.HistoryAge, _ = time.ParseDuration(r.HistoryAge)     // an empty string yields 0
 		routes = append(routes, x)

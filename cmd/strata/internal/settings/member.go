@@ -92,7 +92,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"client `HOST:PORT` to publish for this member in /zookeeper/config, or none (default: as in --zk-server-spec; otherwise --zk-listen, with a wildcard replaced by an address of this host)")
 	f.StringVar(&s.zkServerSpec, "zk-server-spec", "",
 		"publish `SPEC` for this member in /zookeeper/config, in the form of a server.N value: HOST:PORT:PORT, optionally followed by ;HOST:PORT for clients (default: the member's line in zoo.cfg)")
-	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as `PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual or readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version history, as in /config=readonly,history=100,history-age=90d. Setting this flag replaces all default routes; / is strong unless specified")
+	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as `PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual[,allow-locks] or readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version history, as in /config=readonly,history=100,history-age=90d. Setting this flag replaces all default routes; / is strong unless specified")
 	f.DurationVar(&s.tick, "tick", 2*time.Second, "`DURATION` of a tick (tickTime); by default, session timeouts are clamped to between 2 and 20 ticks")
 	f.DurationVar(&s.minSession, "min-session-timeout", 0,
 		"minimum session timeout that a client may negotiate, as a `DURATION` (default: 2 ticks)")

@@ -1,0 +1,54 @@
+// Package locknames recognizes the znodes of well-known lock, election and semaphore recipes by
+// their names. These recipes grant the lock to the lowest sequence number, which is exclusive only
+// if all members draw from one counter.
+package locknames
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// SemaphoreSuffix is appended to the path of a kazoo semaphore to name the lock that guards it.
+const SemaphoreSuffix = "-__lock__"
+
+const sequenceDigits = 10
+
+// contender matches the whole name of an ephemeral contender, without its sequence number.
+var contender = regexp.MustCompile(`^(?:` + strings.Join([]string{
+	// Curator, go-zookeeper (and thus Vault), and the recipes in ZooKeeper's manual.
+	`(?:_c_.+-|[[:xdigit:]-]{8,}-|guid-)?(?:lock|latch|lease|read|write)-`,
+	// ZooKeeper's LeaderElectionSupport, and the election in its manual.
+	`(?:.+-)?n_`,
+	// ZooKeeper's WriteLock. The session ID is decimal in Java, and hexadecimal in C.
+	`x-(?:-?\d+|[[:xdigit:]]{16})-`,
+	// aiozk.
+	`(?:lock|read|write|candidate|lease)-[[:xdigit:]]{32}-`,
+}, "|") + `)$`)
+
+// MatchCreate reports whether creating path with the given mode contends for a lock.
+func MatchCreate(path string, mode tiers.CreateMode) bool {
+	if !mode.IsSequential() {
+		return false
+	}
+	name := path[strings.LastIndexByte(path, '/')+1:]
+	// These markers of kazoo and Curator are unambiguous, and kazoo's locks can be persistent.
+	for _, marker := range []string{"__lock__", "__rlock__", "__READ__", "__WRIT__"} {
+		if strings.HasSuffix(name, marker) {
+			return true
+		}
+	}
+	return mode.IsEphemeral() && contender.MatchString(name)
+}
+
+// MatchEphemeral reports whether the existing ephemeral znode at path holds or awaits a lock. The
+// function exists reports whether there is a znode at another path.
+func MatchEphemeral(path string, exists func(path string) bool) bool {
+	prefix := strings.TrimRight(path, "0123456789")
+	if len(path)-len(prefix) == sequenceDigits && MatchCreate(prefix, tiers.EphemeralSequential) {
+		return true
+	}
+	// The leases of kazoo's semaphore have random names, but a lock is next to their parent.
+	return exists(tiers.ParentPath(path) + SemaphoreSuffix)
+}

@@ -1,0 +1,44 @@
+package locknames
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestOnlyNamesOfLockRecipesMatch(t *testing.T) {
+	const (
+		hex     = "0f8fad5bd9cb469fa16570867728950e"
+		curator = "_c_0f8fad5b-d9cb-469f-a165-70867728950e-"
+	)
+	for want, names := range map[bool][]string{
+		true: {
+			curator + "lock-", curator + "latch-", curator + "lease-", curator + "__READ__",
+			curator + "__WRIT__", hex + "__lock__", hex + "__rlock__", "_c_" + hex + "-lock-",
+			"lock-", hex + "-write-", "n_", "guid-n_", "x-72057594037927937-", "x--72057594037-",
+			"x-01000000000a0001-", "lock-" + hex + "-", "read-" + hex + "-", "candidate-" + hex + "-",
+		},
+		false: {
+			"", "block-", "clock-", "release-", "car-lease-", "thread-", "member_", "json_", "x-ray-",
+			curator, curator + "block-", curator + "member_", "worker-" + hex + "-", "lock-/host-",
+		},
+	} {
+		for _, name := range names {
+			if got := MatchCreate("/a/"+name, tiers.EphemeralSequential); got != want {
+				t.Errorf("MatchCreate(%q) = %v, want %v", name, got, want)
+			}
+			path := "/a/" + name + "0000000001"
+			if got := MatchEphemeral(path, func(string) bool { return false }); got != want {
+				t.Errorf("MatchEphemeral(%q) = %v, want %v", path, got, want)
+			}
+		}
+	}
+}
+
+func TestPersistentZnodesMatchOnlyUnambiguousMarkers(t *testing.T) {
+	for path, want := range map[string]bool{"/a/1__lock__": true, "/a/lease-": false} {
+		if got := MatchCreate(path, tiers.PersistentSequential); got != want {
+			t.Errorf("MatchCreate(%q) = %v, want %v", path, got, want)
+		}
+	}
+}
