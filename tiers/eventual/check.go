@@ -2,60 +2,86 @@ package eventual
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
 const strongHint = "route the path to the strong tier"
 
-func refuse(txn *tiers.Txn, feature, hint string) error {
-	path := ""
-	if len(txn.Ops) > 0 {
-		path = txn.Ops[0].Path
-	}
-	return &tiers.ContractError{Tier: "eventual", Path: path, What: feature, Hint: hint}
+func refuse(op *tiers.Op, feature, hint string) error {
+	return &tiers.ContractError{Tier: "eventual", Path: op.Path, What: feature, Hint: hint}
 }
 
-// check validates txn against the tier's contract. It returns the ACL to store, or nil for the open
-// ACL.
-func (w *writer) check(txn *tiers.Txn) (acl []tiers.ACL, err error) {
-	if len(txn.Ops) == 0 {
-		return nil, nil
-	}
-	if len(txn.Ops) > 1 {
-		return nil, refuse(txn, fmt.Sprintf("a transaction with %d operations", len(txn.Ops)),
+// check performs the validation of txn that does not depend on the tree. It sets each element of
+// acls to the ACL that its operation stores, or nil for the open ACL. It returns the index and the
+// error of the first invalid operation.
+func (w *writer) check(txn *tiers.Txn, acls [][]tiers.ACL) (failed int, err error) {
+	if len(txn.Ops) > 1 && !deletesUnconditionally(txn.Ops) && !usesOneZnode(txn.Ops) {
+		return 0, refuse(&txn.Ops[0], fmt.Sprintf("a transaction with %d operations", len(txn.Ops)),
 			"submit the operations separately, or "+strongHint)
 	}
-	op := &txn.Ops[0]
+	for i := range txn.Ops {
+		if acls[i], err = w.checkOp(txn, &txn.Ops[i]); err != nil {
+			return i, err
+		}
+	}
+	return 0, nil
+}
+
+func deletesUnconditionally(ops []tiers.Op) bool {
+	return !slices.ContainsFunc(ops, func(op tiers.Op) bool {
+		return op.Kind != tiers.OpDelete || op.Version != tiers.AnyVersion
+	})
+}
+
+func usesOneZnode(ops []tiers.Op) bool {
+	return !slices.ContainsFunc(ops, func(op tiers.Op) bool {
+		return op.Path != ops[0].Path || op.Kind == tiers.OpCreate && op.Mode.IsSequential() ||
+			op.Kind == tiers.OpOpenSession || op.Kind == tiers.OpCloseSession
+	})
+}
+
+func (w *writer) checkOp(txn *tiers.Txn, op *tiers.Op) (acl []tiers.ACL, err error) {
 	switch op.Kind {
 	case tiers.OpCreate:
 		if err := checkMode(op); err != nil {
 			return nil, err
 		}
 		if op.Mode.IsSequential() && w.t.cfg.Number == nil {
-			return nil, refuse(txn, "a sequential create",
+			return nil, refuse(op, "a sequential create",
 				"give the znode a unique name, or "+strongHint)
 		}
-		return w.checkACL(txn)
-	case tiers.OpDelete, tiers.OpSetData, tiers.OpSetACL:
-		if op.Version != tiers.AnyVersion {
-			return nil, refuse(txn, "a conditional "+op.Kind.String(),
-				"use version -1, or "+strongHint)
+		if locknames.MatchCreate(op.Path, op.Mode) {
+			if err := w.checkLock(txn); err != nil {
+				return nil, err
+			}
 		}
-		if op.Kind == tiers.OpSetACL {
-			return w.checkACL(txn)
-		}
-	case tiers.OpCheck:
-		return nil, refuse(txn, "a version check", strongHint)
+		return w.checkACL(op, txn.Caller)
+	case tiers.OpSetACL:
+		return w.checkACL(op, txn.Caller)
 	case tiers.OpGet, tiers.OpCheckMissing, tiers.OpCheckMzxid, tiers.OpCheckCzxid:
-		return nil, refuse(txn, "a "+op.Kind.String()+" operation", strongHint)
-	case tiers.OpOpenSession, tiers.OpCloseSession:
+		return nil, refuse(op, "a "+op.Kind.String()+" operation", strongHint)
+	case tiers.OpDelete, tiers.OpSetData, tiers.OpCheck, tiers.OpOpenSession, tiers.OpCloseSession:
+		return nil, nil
 	default:
 		return nil, fmt.Errorf("%w: unknown operation %d", tiers.ErrBadArguments, op.Kind)
 	}
-	return nil, nil
+}
+
+// checkLock applies Config.CheckLock to a transaction that creates a lock znode.
+func (w *writer) checkLock(txn *tiers.Txn) error {
+	if check := w.t.cfg.CheckLock; check != nil {
+		return check(new(*txn)) // the copy keeps other transactions on the stack
+	}
+	w.lockWarning.Do(func() {
+		w.t.log.Warn("a lock or election appears to use the eventual tier, which cannot provide mutual exclusion: "+strongHint,
+			"path", txn.Ops[0].Path)
+	})
+	return nil
 }
 
 // checkMode validates the mode and the TTL of a create operation.
@@ -70,8 +96,8 @@ func checkMode(op *tiers.Op) error {
 	return nil
 }
 
-func (w *writer) checkACL(txn *tiers.Txn) ([]tiers.ACL, error) {
-	list, ok := access.Storable(txn.Ops[0].ACL, txn.Caller)
+func (w *writer) checkACL(op *tiers.Op, caller []tiers.Identity) ([]tiers.ACL, error) {
+	list, ok := access.Storable(op.ACL, caller)
 	switch {
 	case !ok:
 		return nil, tiers.ErrInvalidACL
@@ -81,7 +107,7 @@ func (w *writer) checkACL(txn *tiers.Txn) ([]tiers.ACL, error) {
 		return nil, nil
 	}
 	if old := w.t.replicator.legacyPeer(); old != "" {
-		return nil, refuse(txn, "a restrictive ACL while member "+old+" runs release 0.1.0",
+		return nil, refuse(op, "a restrictive ACL while member "+old+" runs release 0.1.0",
 			"upgrade that member, or "+strongHint)
 	}
 	return list, nil

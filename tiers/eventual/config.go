@@ -88,6 +88,10 @@ type Config struct {
 	// has been assigned yet. The number makes sequential znode names unique. If Number is nil,
 	// sequential creates are rejected.
 	Number func() (uint32, bool)
+	// CheckLock is called for a transaction whose only operation creates a znode of a well-known
+	// lock, election or semaphore recipe. Such a lock is not exclusive across members. An error
+	// rejects the transaction. If CheckLock is nil, locks are accepted, and one warning is logged.
+	CheckLock func(*tiers.Txn) error
 
 	// Mounts lists the paths at which a router mounts this tier. They always exist and cannot be
 	// deleted. The default is "/".

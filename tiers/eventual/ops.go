@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -11,65 +12,82 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
-// applyOp validates the single operation of txn against the tree and returns the records that
-// implement it. acl is the ACL to store. The caller must hold view.mu and commit the records.
-func (w *writer) applyOp(
-	txn *tiers.Txn, acl []tiers.ACL, res *tiers.Result,
+// apply validates txn against the tree, and commits and publishes its records. If an operation
+// fails, apply changes nothing and returns its index. The caller must hold view.mu.
+func (w *writer) apply(txn *tiers.Txn, acls [][]tiers.ACL, results []tiers.Result) (int, error) {
+	kind, now := txn.Ops[0].Kind, time.Now()
+	if kind != tiers.OpCloseSession && w.rejectsSession(txn.Session) {
+		return 0, tiers.ErrSessionExpired
+	}
+	if kind != tiers.OpCloseSession && kind != tiers.OpOpenSession {
+		if failed, err := w.rehearse(txn, acls); err != nil {
+			return failed, err
+		}
+	}
+	var wrote []*crdt.Record
+	for i := range txn.Ops {
+		op, res := &txn.Ops[i], &results[i]
+		rs, err := w.recordsFor(txn, op, acls[i], now)
+		if err != nil {
+			return i, err
+		}
+		for _, r := range rs {
+			w.commit(r)
+		}
+		clear(w.t.view.precounted)
+		if i == 0 {
+			wrote = rs
+		} else {
+			wrote = append(wrote, rs...)
+		}
+		if op.Kind == tiers.OpCreate {
+			res.Path = rs[0].Path
+		}
+		if z := w.t.view.znodes[cmp.Or(res.Path, op.Path)]; z != nil && op.Kind != tiers.OpCheck {
+			res.Stat = z.stat()
+		}
+	}
+	w.t.publish(wrote)
+	return 0, nil
+}
+
+// recordsFor returns the records that implement a rehearsed operation. Only opening a session and a
+// sequential create can fail, and neither can be part of a larger transaction.
+func (w *writer) recordsFor(
+	txn *tiers.Txn, op *tiers.Op, acl []tiers.ACL, now time.Time,
 ) ([]*crdt.Record, error) {
-	session, op, now := txn.Session, &txn.Ops[0], time.Now()
-	if op.Kind == tiers.OpCloseSession {
-		rs := w.end(session, now)
+	switch op.Kind {
+	case tiers.OpCloseSession:
+		rs := w.end(txn.Session, now)
 		if !op.Expired {
 			setCause(rs, crdt.Closed)
 		}
 		return rs, nil
-	}
-	if w.rejectsSession(session) {
-		return nil, tiers.ErrSessionExpired
-	}
-	if op.Kind == tiers.OpOpenSession {
-		if session == 0 || op.Timeout <= 0 || op.Timeout.Milliseconds() > maxTimeout {
+	case tiers.OpOpenSession:
+		if txn.Session == 0 || op.Timeout <= 0 || op.Timeout.Milliseconds() > maxTimeout {
 			return nil, tiers.ErrBadArguments
 		}
-		return w.open(session, op.Timeout, now), nil
-	}
-	if len(op.Data) > maxData {
-		return nil, &tiers.TooLargeError{Size: len(op.Data), Limit: maxData}
-	}
-	if err := cmp.Or(w.t.checkDiskSpace(op), w.t.checkMemory(op)); err != nil {
-		return nil, err
-	}
-	path := op.Path
-	if op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
-		path = numbered(path, 0, 0)
-	}
-	if !tiers.ValidPath(path) {
-		return nil, tiers.ErrBadArguments
-	}
-	switch op.Kind {
+		return w.open(txn.Session, op.Timeout, now), nil
 	case tiers.OpCreate:
-		return w.create(txn, acl, path, now, res)
-	case tiers.OpDelete:
-		return w.delete(txn, now)
+		return w.create(txn, op, acl, now)
+	case tiers.OpCheck:
+		return nil, nil
 	default:
-		return w.set(txn, acl, now)
 	}
+	switch {
+	case w.t.view.znodes[op.Path] == nil:
+		// An earlier operation has deleted the last child of this implicit parent, or has created
+		// the znode for a session whose znodes are hidden.
+		return nil, nil
+	case op.Kind == tiers.OpDelete:
+		return w.endAll(op.Path, now), nil
+	}
+	return []*crdt.Record{w.set(op, acl, now)}, nil
 }
 
 // set returns the record for a setData or setACL operation.
-func (w *writer) set(txn *tiers.Txn, acl []tiers.ACL, now time.Time) ([]*crdt.Record, error) {
-	op := &txn.Ops[0]
+func (w *writer) set(op *tiers.Op, acl []tiers.ACL, now time.Time) *crdt.Record {
 	z := w.t.view.znodes[op.Path]
-	perm := tiers.PermWrite
-	if op.Kind == tiers.OpSetACL {
-		perm = tiers.PermAdmin
-	}
-	switch {
-	case z == nil:
-		return nil, tiers.ErrNoNode
-	case !z.allows(perm, txn.Caller):
-		return nil, tiers.ErrNoAuth
-	}
 	r := w.next(op.Path, now)
 	r.Ctime = r.Mtime
 	if old := z.record; old != nil {
@@ -83,31 +101,14 @@ func (w *writer) set(txn *tiers.Txn, acl []tiers.ACL, now time.Time) ([]*crdt.Re
 	if op.Kind == tiers.OpSetData {
 		r.Data = bytes.Clone(op.Data)
 		r.Version++
-		return []*crdt.Record{r}, nil
+		return r
 	}
 	r.Data, r.ACL, r.Aversion = z.data(), acl, r.Aversion+1
 	if z.record != nil {
 		r.Mtime = z.record.Mtime
 		_, r.Changed = z.clocks()
 	}
-	return []*crdt.Record{r}, nil
-}
-
-func (w *writer) delete(txn *tiers.Txn, now time.Time) ([]*crdt.Record, error) {
-	v, path := w.t.view, txn.Ops[0].Path
-	if v.mounts[path] || path == "/" {
-		return nil, tiers.ErrBadArguments
-	}
-	z, parent := v.znodes[path], v.znodes[tiers.ParentPath(path)]
-	switch {
-	case parent != nil && !parent.allows(tiers.PermDelete, txn.Caller):
-		return nil, tiers.ErrNoAuth
-	case z == nil:
-		return nil, tiers.ErrNoNode
-	case len(z.extra().kids) > 0:
-		return nil, tiers.ErrNotEmpty
-	}
-	return w.endAll(path, now), nil
+	return r
 }
 
 // endAll returns the tombstones that delete path for every owner that has created it. The visible
@@ -133,31 +134,13 @@ func (w *writer) endAll(path string, now time.Time) (rs []*crdt.Record) {
 	return rs
 }
 
-// create returns the record for a create operation. For a sequential create, path ends in a
-// placeholder number, which create replaces.
+// create returns the record for a create operation.
 func (w *writer) create(
-	txn *tiers.Txn, acl []tiers.ACL, path string, now time.Time, res *tiers.Result,
+	txn *tiers.Txn, op *tiers.Op, acl []tiers.ACL, now time.Time,
 ) ([]*crdt.Record, error) {
-	op, owner := &txn.Ops[0], w.sessions[txn.Session]
-	if op.Mode.IsEphemeral() && owner == nil {
-		return nil, tiers.ErrSessionExpired
-	}
-	if path == "/" {
-		return nil, tiers.ErrNodeExists
-	}
-	w.t.hideEndedAt(path)
-	parentPath := tiers.ParentPath(path)
-	parent := w.t.view.znodes[parentPath]
-	switch {
-	case parent == nil:
-		return nil, tiers.ErrNoNode
-	case !parent.allows(tiers.PermCreate, txn.Caller):
-		return nil, tiers.ErrNoAuth
-	case !op.Mode.IsSequential() && w.t.view.znodes[path] != nil:
-		return nil, tiers.ErrNodeExists
-	case parent.record != nil && parent.record.Session != 0:
-		return nil, tiers.ErrEphemeral
-	}
+	path, owner := op.Path, w.sessions[txn.Session]
+	// The name of a sequential znode can be empty.
+	parentPath := path[:max(strings.LastIndexByte(path, '/'), 1)]
 	if op.Mode.IsSequential() {
 		var err error
 		if path, err = w.numberedFor(parentPath, op); err != nil {
@@ -165,7 +148,7 @@ func (w *writer) create(
 		}
 	}
 	if access.Inherits(op) {
-		acl = storedACL(parent.list().Inherited(op.Inherit, txn.Caller))
+		acl = storedACL(w.t.view.znodes[parentPath].list().Inherited(op.Inherit, txn.Caller))
 	}
 	r := w.next(path, now)
 	r.Data, r.Ctime, r.ACL = bytes.Clone(op.Data), r.Mtime, acl
@@ -177,7 +160,6 @@ func (w *writer) create(
 		r.Session, r.Timeout = int64(txn.Session), owner.timeout.Milliseconds()
 		r.Host, r.Attached = w.t.origin, owner.attached
 	}
-	res.Path = path
 	return []*crdt.Record{r}, nil
 }
 

@@ -8,9 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -133,7 +131,6 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 				strongHint),
 		}
 	}
-	w.warnOfRecipe(op.Path)
 	z := w.t.view.znodes[parent]
 	born, _ := z.clocks()
 	// Do not reset the counter of a parent that has children. Its creation clock may have changed
@@ -153,20 +150,4 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	}
 	return "", fmt.Errorf("%w: every sequential znode name that this member can issue is taken",
 		tiers.ErrNodeExists)
-}
-
-// recipes lists the name suffixes that Curator and kazoo use for lock, election and semaphore
-// znodes.
-var recipes = []string{"lock-", "latch-", "lease-", "__READ__", "__WRIT__", "__lock__", "__rlock__"}
-
-// warnOfRecipe logs a warning, once, if path looks like a lock znode, because this tier cannot
-// provide mutual exclusion. The caller must hold view.mu.
-func (w *writer) warnOfRecipe(path string) {
-	like := func(end string) bool { return strings.HasSuffix(path, end) }
-	if w.warned || !slices.ContainsFunc(recipes, like) {
-		return
-	}
-	w.warned = true
-	w.t.log.Warn("a lock or election appears to use the eventual tier, which cannot provide mutual exclusion: "+strongHint,
-		"path", path)
 }

@@ -2,6 +2,7 @@ package eventual
 
 import (
 	"hash/crc32"
+	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -20,9 +21,9 @@ type writer struct {
 	ended map[tiers.SessionID]ended
 	// moved holds the time at which each session was seen to move to another member. The new host
 	// takes over the znodes that the session left here; otherwise they are deleted after a timeout.
-	moved     map[tiers.SessionID]time.Time
-	sequences *sequences
-	warned    bool // warnOfRecipe has logged its warning
+	moved       map[tiers.SessionID]time.Time
+	sequences   *sequences
+	lockWarning sync.Once // see checkLock; does not need view.mu
 	// suspended holds, by session, the paths of ephemeral znodes that were provisionally deleted
 	// while no quorum was reachable.
 	suspended map[tiers.SessionID]map[string]struct{}
@@ -87,42 +88,24 @@ func newWriter(t *Tier) (*writer, error) {
 }
 
 func (w *writer) write(txn *tiers.Txn) (tiers.Receipt, error) {
-	acl, err := w.check(txn)
+	acls := make([][]tiers.ACL, len(txn.Ops))
+	failed, err := w.check(txn, acls)
 	v := w.t.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	r := tiers.Receipt{Results: make([]tiers.Result, len(txn.Ops))}
-	var wrote []*crdt.Record
 	if err == nil && len(txn.Ops) > 0 {
-		wrote, err = w.applyOp(txn, acl, &r.Results[0])
+		failed, err = w.apply(txn, acls, r.Results)
 	}
-	for _, x := range wrote {
-		w.commit(x)
-	}
-	w.t.publish(wrote)
 	// Read the receipt's zxid only after the write's watch events have received theirs, so that it
 	// is never lower.
 	r.Zxid, r.Seq = v.zxid(), v.seq
-	if err == nil && len(txn.Ops) > 0 && txn.Ops[0].Kind != tiers.OpDelete {
-		path := txn.Ops[0].Path
-		if r.Results[0].Path != "" {
-			path = r.Results[0].Path
-		}
-		if z := v.znodes[path]; z != nil {
-			r.Results[0].Stat = z.stat()
-		}
-	}
 	if err == nil {
 		return r, nil
 	}
-	for i := range r.Results {
-		r.Results[i] = tiers.Result{Err: err}
-	}
-	e := &tiers.OpError{Op: "txn", Err: err}
-	if len(txn.Ops) > 0 {
-		e.Op, e.Path = txn.Ops[0].Kind.String(), txn.Ops[0].Path
-	}
-	return r, e
+	r.Results = tiers.FailedResults(len(txn.Ops), failed, err)
+	op := &txn.Ops[failed]
+	return r, &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: err}
 }
 
 // commit merges a locally written record and fires its events. On entry, r.ListChange is the number
