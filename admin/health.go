@@ -118,6 +118,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 			fmt.Sprintf("member %s has no quorum: requests to strong paths fail", s.Member))
 	}
 	lines = append(lines, s.MemoryBudget.warnings()...)
+	lines = append(lines, refusalWarnings(s.Refusals, now)...)
 	for _, c := range s.Certificates {
 		if text := c.warning(now); text != "" {
 			lines = append(lines, text)

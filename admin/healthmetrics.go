@@ -8,14 +8,16 @@ import (
 	"github.com/strata-coord/strata/internal/api/divergence"
 )
 
-// healthMetrics exports the quorum, the checksums, the certificates, the disk and the memory
-// budget. A series is absent while its value is unknown, so that it does not trigger alerts.
+// healthMetrics exports the quorum, the checksums, the certificates, the disk, the memory budget
+// and refused writes. A series is absent while its value is unknown, so that it does not trigger
+// alerts.
 type healthMetrics struct {
 	voters, available, wiped, tolerance    *prometheus.Desc
 	expiry                                 *prometheus.Desc
 	free, reserve, fsync                   *prometheus.Desc
 	memoryData, memoryBudget, memoryExempt *prometheus.Desc
 	diverged, conflict, verified           *prometheus.Desc
+	refusals, recentRefusals               *prometheus.Desc
 }
 
 func newHealthMetrics() *healthMetrics {
@@ -45,6 +47,11 @@ func newHealthMetrics() *healthMetrics {
 			"1 if this member's replica differs from that of a voter and no majority agrees, otherwise 0."),
 		verified: desc("checksum_verified_index",
 			"Last log index at which this member's checksum matched a majority of the voters. Absent while there is no match."),
+		refusals: desc("route_refusals_total",
+			"Writes that this member refused because an eventual route does not support them."),
+		recentRefusals: desc("route_refusals_recent",
+			"Writes that eventual routes refused at any member. A series disappears after an idle hour, or when its route changes. Run \"strata status\" for the clients and the remedy.",
+			"directory", "operation"),
 	}
 }
 
@@ -52,6 +59,7 @@ func (m *healthMetrics) describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.voters, m.available, m.wiped, m.tolerance, m.expiry, m.free, m.reserve, m.fsync,
 		m.memoryData, m.memoryBudget, m.memoryExempt, m.diverged, m.conflict, m.verified,
+		m.refusals, m.recentRefusals,
 	} {
 		ch <- d
 	}
@@ -82,6 +90,14 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 		if b.Budget > 0 {
 			gauge(m.memoryBudget, float64(b.Budget))
 			gauge(m.memoryExempt, boolToFloat(b.Exempt))
+		}
+	}
+	if s.Role != RoleAgent {
+		ch <- prometheus.MustNewConstMetric(m.refusals, prometheus.CounterValue, float64(s.RefusalsTotal))
+	}
+	for _, r := range s.Refusals {
+		if !r.Tolerated {
+			gauge(m.recentRefusals, float64(r.Requests), r.Directory, r.Operation)
 		}
 	}
 	d := s.Storage

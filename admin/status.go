@@ -47,8 +47,8 @@ type Status struct {
 	// on agents.
 	Checksum *ChecksumStatus `json:"checksum,omitempty"`
 	// Warnings describe replicas that differ, this member's lag, unavailable voters, a nearly full
-	// memory budget and certificates that expire within 30 days. The handler derives them from the
-	// other fields.
+	// memory budget, refused writes and certificates that expire within 30 days. The handler derives
+	// them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Quorum describes the availability of the voters. It is nil on agents and on members that are
 	// not part of a cluster.
@@ -100,6 +100,10 @@ type Status struct {
 	// EventualKept counts, per unreachable member, the ephemeral znodes that are retained because
 	// no quorum can confirm that their sessions have expired. EventualEphemerals includes them.
 	EventualKept []Kept `json:"eventual_kept,omitempty"`
+	// Refusals lists the writes that eventual routes have recently refused at any member, sorted by
+	// directory. RefusalsTotal counts those of this member since it started.
+	Refusals      []Refusal `json:"refusals,omitempty"`
+	RefusalsTotal int64     `json:"refusals_total,omitempty"`
 
 	// Files lists the local files that file sync keeps up to date.
 	Files []File `json:"files,omitempty"`

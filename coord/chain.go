@@ -25,6 +25,7 @@ func (m *member) assembleChain() {
 	cfg := &m.cfg
 	validating := newValidatingTier(m.sessions.Tier(), m.strong, cfg.CheckValues)
 	validating.migration, validating.Feeder = m.agreement.Migration, m
+	validating.observe = m.observeWrite
 	m.tier = validating
 	m.tierForAgent = func(from net.Addr, who *remote.Agent) tiers.Tier {
 		client, _ := netip.ParseAddrPort(from.String()) // zero if the address is unknown

@@ -84,6 +84,9 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	if err != nil {
 		return RoutePlan{}, err
 	}
+	if err := m.checkAllowLocks(c.Set); err != nil {
+		return fail(err)
+	}
 	call := &routing.ChangeRequest{Change: b}
 	a, err := m.leader.Do(ctx, &peerrpc.LeaderCall{
 		Method: peerrpc.MethodRoutes, Request: call,

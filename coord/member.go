@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/coord/internal/refusals"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
@@ -42,6 +43,7 @@ type member struct {
 	peers    *sessions.Network
 	sessions *sessions.Manager
 	owners   *sessions.Checkpoint
+	refusals *refusals.Table
 
 	// The entry points of the request chain; see assembleChain.
 	tier         tiers.Tier
@@ -95,6 +97,7 @@ func openMember(ctx context.Context, cfg *Config) (*member, error) {
 		return m, err
 	}
 	m.cfg, m.log = *cfg, cfg.Logger
+	m.refusals = refusals.NewTable(cfg.Name)
 	if m.dir, err = datadir.Open(cfg.Dir, cfg.Name); err != nil {
 		return m, err
 	}
@@ -262,6 +265,7 @@ func (m *member) openTiers(
 		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve, Memory: m.memory,
 		ReapInterval: m.cfg.ContainerCheckInterval, MountParents: m.agreement.MountParents,
 		DropTombstones: func() bool { return m.strong.Level() >= 3 },
+		CheckLock:      m.checkLock,
 	}
 	if m.cfg.gossipParts != nil {
 		m.cfg.gossipParts(&gossip)
@@ -295,7 +299,7 @@ func (m *member) openTiers(
 	m.table.SetSessions(m.sessions)
 	m.peers.Serve(m.sessions)
 	m.assembleChain()
-	return m.agreement.Activate(m.table.Apply, m.table.RejectAll)
+	return m.agreement.Activate(m.applySettings, m.table.RejectAll)
 }
 
 func (m *member) tableConfig() routing.TableConfig {
@@ -367,6 +371,7 @@ func (m *member) start() {
 		peerrpc.MethodSettings: {Handle: m.agreement.HandleOffer},
 		peerrpc.MethodSurvey:   {Handle: m.rerouter.HandleSurvey},
 		peerrpc.MethodMove:     {Handle: m.rerouter.HandleMove},
+		peerrpc.MethodRefusals: {Handle: m.refusals.Handle},
 		peerrpc.MethodReconfig: peerrpc.LeaderMethod(m.running, m.membership.Reconfigure),
 		peerrpc.MethodMember:   peerrpc.LeaderMethod(m.running, m.membership.ChangeMember),
 		peerrpc.MethodRoutes:   peerrpc.LeaderMethod(m.running, m.rerouter.Change),
@@ -382,7 +387,7 @@ func (m *member) start() {
 	for _, run := range []func(context.Context){
 		m.bootstrapper.Run, m.membership.Run, m.committer.Run, m.upgrader.Run,
 		m.recordLiveness, m.trackCluster, m.collectChunks, m.driveRollouts,
-		m.greeter.ReverifyPeers,
+		m.greeter.ReverifyPeers, m.shareRefusals,
 		func(ctx context.Context) { m.greeter.AnnounceCluster(ctx, m.removal) },
 		m.cleanServices, func(ctx context.Context) { finishMigration(ctx, m) },
 	} {

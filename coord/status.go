@@ -77,6 +77,10 @@ type Status struct {
 	// sessions. This member retains them because it cannot determine that without a quorum. Kept is
 	// empty while there is a quorum.
 	Kept []Kept `json:"kept,omitempty"`
+	// Refusals lists the writes that eventual routes have recently refused at any member, sorted by
+	// directory. RefusalsTotal counts those of this member since it started.
+	Refusals      []Refusal `json:"refusals,omitempty"`
+	RefusalsTotal int64     `json:"refusals_total,omitempty"`
 }
 
 // Kept counts the ephemeral znodes that are retained for a member that is down or unreachable.
@@ -175,6 +179,7 @@ func (m *member) status() Status {
 			DataBytes: gossip.DataBytes, Tombstones: gossip.Tombstones},
 	}
 	s.Slow, s.LeaderRoundTrip = r.Slow, r.RoundTrip
+	s.Refusals, s.RefusalsTotal = m.reportRefusals()
 	s.Migration = string(m.agreement.Migration().Phase)
 	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()
 	for _, k := range m.eventual.Kept() {

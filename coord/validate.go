@@ -31,6 +31,8 @@ type validatingTier struct {
 	// migration returns the phase and restrictions of a migration from ZooKeeper. The function may
 	// be nil.
 	migration func() migration.State
+	// observe receives each submitted transaction and its result. It may be nil.
+	observe func(context.Context, tiers.Txn, *tiers.Pending)
 
 	mu sync.Mutex
 	// compiled caches the compiled validation rules by prefix. It is guarded by mu.
@@ -103,7 +105,11 @@ func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 			txn.Checked = known
 		}
 	}
-	return c.Tier.Submit(ctx, txn)
+	p := c.Tier.Submit(ctx, txn)
+	if c.observe != nil {
+		c.observe(ctx, txn, p)
+	}
+	return p
 }
 
 // validate returns an error if the value that op writes is invalid. On success, it returns the zxid

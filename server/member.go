@@ -137,6 +137,10 @@ func (v *memberBackend) status() admin.Status {
 	d := n.Discovery
 	s.EventualZnodes, s.EventualEphemerals, s.EventualDataBytes = d.Znodes, d.Ephemerals,
 		d.DataBytes
+	s.RefusalsTotal = n.RefusalsTotal
+	for _, r := range n.Refusals {
+		s.Refusals = append(s.Refusals, admin.Refusal(r))
+	}
 	for _, k := range n.Kept {
 		s.EventualKept = append(s.EventualKept, admin.Kept(k))
 	}

@@ -22,6 +22,8 @@ const (
 	MethodSurvey   byte = 10 // survey request; route effects
 	MethodMove     byte = 14 // step of a move to the eventual tier; its result
 
+	MethodRefusals byte = 16 // recently refused requests; empty
+
 	// Instances with Role Auto serve these methods even while they are not voters. All use JSON.
 	MethodStatus  byte = 11 // instance status; instance status
 	MethodPaxos   byte = 12 // Paxos request; Paxos response

@@ -62,6 +62,9 @@ func PrintRoutes(w io.Writer, routes []coord.Route) error {
 					coord.LeastStaleness)
 			}
 		}
+		if r.AllowLocks {
+			promise += "; allow-locks (a lock can have several holders)"
+		}
 		if r.History > 0 {
 			_, options, _ := strings.Cut(r.String(), ",history")
 			promise += "; history" + options

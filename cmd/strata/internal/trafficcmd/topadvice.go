@@ -2,7 +2,6 @@ package trafficcmd
 
 import (
 	"net/netip"
-	"regexp"
 	"slices"
 	"strings"
 	"unicode"
@@ -10,6 +9,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -91,7 +91,7 @@ func (c *topCommand) limitText(l *gate.Limit) string {
 	words := []string{"strata", "limit"}
 	for _, x := range [][2]string{{"tag", l.Tag}, {"client", l.Client}, {"path", l.Path}} {
 		if x[1] != "" {
-			words = append(words, "--"+x[0], shellWord(x[1]))
+			words = append(words, "--"+x[0], api.ShellWord(x[1]))
 		}
 	}
 	if l.Bytes > 0 {
@@ -102,7 +102,7 @@ func (c *topCommand) limitText(l *gate.Limit) string {
 	words = append(words, "--for", "1h")
 	c.admin.Flags.Visit(func(f *pflag.Flag) {
 		if strings.HasPrefix(f.Name, "admin") {
-			words = append(words, "--"+f.Name, shellWord(f.Value.String()))
+			words = append(words, "--"+f.Name, api.ShellWord(f.Value.String()))
 		}
 	})
 	return strings.Join(words, " ")
@@ -111,14 +111,4 @@ func (c *topCommand) limitText(l *gate.Limit) string {
 // printable reports whether text is safe to print on a terminal.
 func printable(text string) bool {
 	return !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) })
-}
-
-var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// shellWord quotes text as a single shell word.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -1,0 +1,42 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Refusal counts the writes of one kind that an eventual route has refused in one directory, at any
+// member. It is reported for an hour after the last write, or until the route changes.
+type Refusal struct {
+	Directory string `json:"directory"` // the prefix that needs a strong route
+	Operation string `json:"operation"` // such as "lock", "multi" or "conditional setData"
+	// Tolerated marks locks that were accepted only because the cluster had a single member, or a
+	// feature level below 4.
+	Tolerated bool      `json:"tolerated"`
+	Clients   []string  `json:"clients"` // up to three of the clients
+	Requests  int64     `json:"requests"`
+	Last      time.Time `json:"last"`
+	Remedy    string    `json:"remedy"` // the shell command that moves Directory
+}
+
+// refusalWarnings returns one entry of Status.Warnings for each directory. The refusals must be
+// sorted by directory. The command comes last, so that it is easy to copy.
+func refusalWarnings(refusals []Refusal, now time.Time) (lines []string) {
+	var parts []string
+	for i, r := range refusals {
+		requests := fmt.Sprintf("%s requests from %s (%d in total, last %v ago)", r.Operation,
+			strings.Join(r.Clients, ", "), r.Requests, now.Sub(r.Last).Round(time.Second))
+		if r.Tolerated {
+			parts = append(parts, "accepted "+requests+", which are unsafe with several members, and then refused from feature level 4")
+		} else {
+			parts = append(parts, "refused "+requests)
+		}
+		if i+1 == len(refusals) || refusals[i+1].Directory != r.Directory {
+			lines = append(lines, fmt.Sprintf("the eventual route of %s %s; run: %s", r.Directory,
+				strings.Join(parts, "; "), r.Remedy))
+			parts = nil
+		}
+	}
+	return lines
+}
