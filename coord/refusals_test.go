@@ -1,0 +1,66 @@
+package coord
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestRefusalsReachAllMembersUntilRouteChanges(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		ns := w.startVoters(3)
+		ready(t, ns...)
+		awaitSettings(t, ns[0])
+		putValue(t, ns[0], "/services/app/jobs", "")
+		id := newSession(t, ns[0]).ID()
+		contender := create("/services/app/jobs/lock-", tiers.EphemeralSequential)
+		do(t, ns[0].Tier(), id, create("/services/app/jobs/block-", tiers.EphemeralSequential))
+		for i, txn := range []tiers.Txn{
+			{Session: id, Ops: []tiers.Op{contender}},
+			{Ops: []tiers.Op{createOp("/services/app/a/1", ""), createOp("/services/app/b/1", "")}},
+			{Ops: []tiers.Op{createOp("/other", ""), createOp("/services/app/c", "")}},
+		} {
+			if _, err := tiers.Do(t.Context(), ns[i].Tier(), txn); !errors.Is(err, tiers.ErrContract) {
+				t.Fatalf("transaction %d = %v, want ErrContract", i, err)
+			}
+		}
+		awaitRefusals := func(want int64) {
+			t.Helper()
+			for _, n := range ns {
+				until(t, "the member reports the unresolved refusals", func() bool {
+					var got int64
+					for _, r := range n.Status().Refusals {
+						if want := "strata routes set /services/app=strong --move --yes"; r.Remedy != want {
+							t.Fatalf("remedy = %q, want %q", r.Remedy, want)
+						}
+						got += r.Requests
+					}
+					return got == want
+				})
+			}
+		}
+		reroute := func(r Route) {
+			failOnError(t, second(ns[0].ChangeRoutes(t.Context(), RouteChange{Set: []Route{r}, Hide: true})))
+		}
+		awaitRefusals(3)
+		reroute(Route{Prefix: "/services", Tier: TierEventual, AllowLocks: true})
+		do(t, ns[0].Tier(), id, contender)
+		awaitRefusals(2)
+		reroute(Route{Prefix: "/services/app", Tier: TierStrong})
+		awaitRefusals(0)
+	})
+}
+
+func TestSingleMemberAcceptsEventualLockWithWarning(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
+		ready(t, n)
+		do(t, n.Tier(), newSession(t, n).ID(), create("/services/lock-", tiers.EphemeralSequential))
+		if got := n.Status().Refusals; len(got) != 1 || !got[0].Tolerated {
+			t.Errorf("refusals = %+v, want one tolerated lock", got)
+		}
+	})
+}

@@ -1,0 +1,88 @@
+package eventual
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestAcceptedTransactionsAreAtomicAndOthersAreRefused(t *testing.T) {
+	const owner, other tiers.SessionID = 1, 2
+	opOf := func(kind tiers.OpKind) func(string, int32) tiers.Op {
+		return func(path string, version int32) tiers.Op {
+			return tiers.Op{Kind: kind, Path: path, Version: version,
+				ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.OpenACL[0].Who}}}
+		}
+	}
+	set, remove := opOf(tiers.OpSetData), opOf(tiers.OpDelete)
+	check, protect := opOf(tiers.OpCheck), opOf(tiers.OpSetACL)
+	type ops = []tiers.Op
+	for name, tc := range map[string]struct {
+		session tiers.SessionID
+		ops     ops
+		err     error            // of the last operation, unless it is ErrContract
+		want    map[string]int32 // versions on all members; -1 means deleted
+	}{
+		"owner's set":       {owner, ops{set("/d/own", 0)}, nil, map[string]int32{"/d/own": 1}},
+		"owner's delete":    {owner, ops{remove("/d/own", 0)}, nil, map[string]int32{"/d/own": -1}},
+		"owner's stale set": {owner, ops{set("/d/own", 1)}, tiers.ErrBadVersion, nil},
+		"other's set":       {other, ops{set("/d/own", 0)}, tiers.ErrContract, nil},
+		"persistent set":    {0, ops{set("/d", 0)}, tiers.ErrContract, nil},
+		"persistent check":  {owner, ops{check("/d", 0), set("/d", -1)}, tiers.ErrContract, nil},
+		"disguised swap":    {owner, ops{set("/d", -1), set("/d", 1)}, tiers.ErrContract, nil},
+		"two znodes":        {owner, ops{set("/d", -1), set("/d/own", -1)}, tiers.ErrContract, nil},
+		"create and set": {owner, ops{create("/n", tiers.Ephemeral), set("/n", 0), check("/n", 1)},
+			nil, map[string]int32{"/n": 1}},
+		"create and stale set": {owner, ops{create("/n", tiers.Ephemeral), set("/n", 1)},
+			tiers.ErrBadVersion, nil},
+		"replace": {other, ops{remove("/d/own", -1), create("/d/own", tiers.Ephemeral), set("/d/own", 0)},
+			nil, map[string]int32{"/d/own": 1}},
+		"revoked permission": {owner, ops{protect("/d", -1), set("/d", -1)}, tiers.ErrNoAuth, nil},
+		"deleteall": {other, ops{remove("/d/own", -1), remove("/d/p", -1), remove("/d", -1)},
+			nil, map[string]int32{"/d": -1}},
+		"implicit parent": {other, ops{remove("/i/p", -1), remove("/i", -1)},
+			nil, map[string]int32{"/i": -1}},
+		"remaining child": {other, ops{remove("/d/p", -1), remove("/d", -1)}, tiers.ErrNotEmpty, nil},
+		"repeated delete": {other, ops{remove("/d/p", -1), remove("/d/p", -1)}, tiers.ErrNoNode, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				c := newCluster(t, 2)
+				m := c.members[0]
+				m.do(t, owner, open(time.Hour))
+				m.do(t, other, open(time.Hour))
+				m.do(t, 0, create("/d", tiers.Persistent))
+				m.do(t, 0, create("/d/p", tiers.Persistent))
+				m.do(t, owner, create("/d/own", tiers.Ephemeral))
+				importer := NewImporter(m.tier)
+				if err := importer.Write([]Imported{{Path: "/i/p", ACL: tiers.OpenACL}}); err != nil {
+					t.Fatal(err)
+				}
+				c.until("the peer has the znodes", func() bool { return c.members[1].has(t, "/i/p") })
+				before := importer.Known()[m.tier.origin]
+				r, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Session: tc.session, Ops: tc.ops})
+				if !errors.Is(err, tc.err) {
+					t.Fatalf("Do = %v, want %v", err, tc.err)
+				}
+				last := r.Results[len(tc.ops)-1].Err
+				if !errors.Is(err, tiers.ErrContract) && !errors.Is(last, tc.err) {
+					t.Errorf("result of the last operation = %v, want %v", last, tc.err)
+				}
+				if wrote := importer.Known()[m.tier.origin] > before; wrote != (err == nil) {
+					t.Errorf("wrote records = %v, although Do returned %v", wrote, err)
+				}
+				for path, want := range tc.want {
+					for _, m := range c.members {
+						c.until(m.name+" shows the write to "+path, func() bool {
+							v, err := m.tier.Read(t.Context(), tiers.Query{Path: path})
+							return err == nil && v.Stat.Version == want || err != nil && want == -1
+						})
+					}
+				}
+			})
+		})
+	}
+}
