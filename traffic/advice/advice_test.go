@@ -42,6 +42,10 @@ func constant(r *traffic.Request)   { r.Value = 42 }
 // Each case generates the traffic of one anti-pattern. Its map key is the expected finding.
 func TestAdviserDetectsAntiPatterns(t *testing.T) {
 	for want, do := range map[string]func(*feeder){
+		"10.0.0.1 sends multi requests that the route of /services/app refuses": func(feed *feeder) {
+			feed.send("10.0.0.1", "multi", "/services/app",
+				func(r *traffic.Request) { r.Error = "Unimplemented" })
+		},
 		"10.0.0.1 reads /config/app 50 times in 5s, without a watch": func(feed *feeder) {
 			for range 50 {
 				feed.send("10.0.0.1", "getData", "/config/app")

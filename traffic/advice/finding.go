@@ -26,6 +26,7 @@ const (
 	// exists, and continues without checking which session owns it.
 	BlindClaims Habit = "blind-claims"
 	OneLock     Habit = "one-lock" // many clients contending for a single lock
+	Refused     Habit = "refused"  // sending a write that the path's route does not support
 )
 
 // remedies holds the recommended fix for each access pattern.
@@ -41,6 +42,7 @@ var remedies = map[Habit]string{
 	OpenSessions: "Close the client before the application exits: stop() and close() in kazoo, close() in Curator, Close in Go. An abandoned session keeps its locks and service instances until it times out.",
 	BlindClaims:  "Check the znode's ephemeralOwner. If it belongs to the client's previous session, the znode disappears when that session expires, so delete and recreate it.",
 	OneLock:      "Use one lock per resource, such as /locks/orders-17, so that clients wait only for others that need the same resource.",
+	Refused:      "The route of this path does not support the request, so retries cannot succeed. For an eventual route, \"strata status\" at a member prints the command that moves the directory to the strong tier.",
 }
 
 // Finding reports an inefficient access pattern and the clients that show it.

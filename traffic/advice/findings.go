@@ -73,7 +73,10 @@ func (a *Adviser) readFindings() (all []finding) {
 			fmt.Sprintf("reads %s %s, without a watch", at.path, s.text(a.partly))})
 	}
 	each(a.failures, func(f failure, s *series) {
-		if s.isPattern() {
+		if f.errorCode == "Unimplemented" && !reads(f.op) {
+			all = append(all, finding{Refused, f.path, &f.clientKey, s.lastSeen(), s.count,
+				fmt.Sprintf("sends %s requests that the route of %s refuses", f.op, f.path)})
+		} else if s.isPattern() {
 			all = append(all, finding{Failing, f.path, &f.clientKey, s.lastSeen(), s.count,
 				fmt.Sprintf("gets error %s from %s on %s, %s", f.errorCode, f.op, f.path,
 					s.text(a.partly))})

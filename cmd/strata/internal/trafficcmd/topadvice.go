@@ -69,6 +69,8 @@ func atLeastAsStrict(l, suggested *gate.Limit) bool {
 // if none would help.
 func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
 	switch {
+	case f.Habit == advice.Refused: // the remedy is another route
+		return l, false
 	case f.Habit == advice.OneLock: // no single client is at fault
 		return l, false
 	case who.Tag != "" && printable(who.Tag):
