@@ -18,7 +18,7 @@ import (
 // block the cluster.
 const maxLeaseWait = time.Minute
 
-// leaseGate lets a backup restore end all sessions without taking a lock from a client that still
+// leaseGate lets a backup restore end sessions without taking a lock from a client that still
 // believes it holds it (ADR 13). A client believes that during its lease: the period for which a
 // quorum has confirmed its session.
 //

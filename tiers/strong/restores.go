@@ -109,7 +109,7 @@ func (rs *restores) restore(
 	if err != nil {
 		return Restored{}, fmt.Errorf("strong: restore a backup: %w", err)
 	}
-	return Restored{Backup: info, Zxid: done.zxid, Ended: max(live, done.ended)}, nil
+	return Restored{Backup: info, Zxid: done.zxid, Ended: max(live-done.kept, done.ended)}, nil
 }
 
 // step commits one log entry of a backup restore and waits until this member has applied it. The
@@ -193,7 +193,7 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 }
 
 // commitStep commits one log entry of a backup restore on the leader. Before the last one, which
-// ends all sessions, it waits until no client can still believe that it holds a lock.
+// ends sessions, it waits until no client can still believe that it holds a lock.
 func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
 	if s.Last {
 		return rs.leases.commitRestore(ctx, s)
@@ -230,6 +230,7 @@ type stepResult struct {
 	lost  bool // a new term began, which discarded the partially loaded backup
 	zxid  tiers.Zxid
 	ended int
+	kept  int // sessions that survived the restore
 }
 
 func (rs *restores) begin() (*restoreSteps, error) {
@@ -270,12 +271,13 @@ func (rs *restores) apply(at int64, s *tree.Stage) {
 	err := rs.tree.Stage(at, s)
 	d := stepResult{step: s.Step, err: err, zxid: rs.tree.Zxid()}
 	if err == nil && s.Last {
-		d.ended = live
+		d.kept = rs.tree.Stats().Sessions
+		d.ended = live - d.kept
 		level, text := slog.LevelWarn, "backup restored; sessions that owned znodes have expired"
 		if at < rs.opened.UnixMilli() {
 			level, text = slog.LevelInfo, "replayed an earlier restore from the Raft log"
 		}
-		rs.log.Log(context.Background(), level, text, "zxid", d.zxid, "sessions", live)
+		rs.log.Log(context.Background(), level, text, "zxid", d.zxid, "sessions", d.ended)
 	}
 	rs.notifyStep(&s.ID, d)
 }

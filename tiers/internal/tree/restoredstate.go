@@ -84,6 +84,8 @@ func (z *state) skipSequence(l counterGap) {
 // cluster as a single commit. restore is the unique ID of the restore. Afterwards:
 //
 //   - All sessions of both states have ended, and their ephemeral znodes are deleted.
+//     From Level4, the sessions of old that own no ephemeral znode continue instead: they hold no
+//     lock, and may own service registrations in other tiers.
 //   - The member registry, the members' transaction numbers and outcomes, the cluster's secret and
 //     ConfigPath come from old, because they describe the running members.
 //   - The feature level and the settings come from old. State of a higher level is dropped.
@@ -109,8 +111,15 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		c.sessions.ended = newEndedSet()
 	}
 	c.sessions.ended.addAll(old.sessions.ended)
-	old.sessions.live.each(func(id tiers.SessionID, _ *session) bool {
-		c.sessions.ended.add(id)
+	old.sessions.live.each(func(id tiers.SessionID, s *session) bool {
+		if old.level < Level4 || len(s.owned) > 0 {
+			c.sessions.ended.add(id)
+			return true
+		}
+		kept := *s
+		kept.owned = make(map[string]struct{})
+		c.sessions.ended.remove(id)
+		c.sessions.put(id, &kept)
 		return true
 	})
 	c.level, c.settings = old.level, old.settings
