@@ -92,7 +92,7 @@ func (s *backupStream) writeChunk(b []byte) (int, error) {
 	return s.w.Write(b)
 }
 
-// Backup writes a backup of all znodes that Raft replicates to w. If stale is true, it uses the
+// Backup writes a backup of the cluster's znodes to w. If stale is true, it uses the
 // local replica without contacting a quorum.
 type Backup func(ctx context.Context, w io.Writer, stale bool) error
 
@@ -102,6 +102,10 @@ type Restored struct {
 	BackupZxid    string `json:"backup_zxid"`    // zxid at which the backup was taken
 	Znodes        int    `json:"znodes"`         // number of znodes in the backup
 	EndedSessions int    `json:"ended_sessions"` // number of sessions that the restore closed
+	// EventualZnodes is the number of znodes from eventual routes, which Znodes does not include.
+	EventualZnodes int `json:"eventual_znodes"`
+	// Omitted describes persistent data that the backup lacks, or that could not be restored.
+	Omitted string `json:"omitted,omitempty"`
 }
 
 // Restore replaces all znodes that Raft replicates with those of a backup. If the input is not a

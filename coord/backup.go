@@ -8,7 +8,9 @@ import (
 	"os"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -18,6 +20,9 @@ import (
 //   - Zxid is the last transaction in the backup.
 //   - Time is the start of the backup, by the member's clock.
 //   - Bytes is the size of the backup.
+//   - EventualZnodes is the number of znodes from eventual routes.
+//   - Omitted describes the persistent data that the backup lacks, and is usually empty. In a
+//     [Restored], it also describes the data that could not be restored.
 //
 // The other fields require decoding the backup, so ReadBackup sets them and Node.Backup leaves them
 // zero:
@@ -37,11 +42,12 @@ var ErrBackup = strong.ErrBackup
 // without contacting other members. An instance with Role Auto that has no vote streams the backup
 // from a voter.
 //
-// Of the eventual routes, a backup includes only the persistent znodes that an ACL protects, because
-// owners register the rest again. It contains the cluster's secret and the password digests in
-// ACLs, so protect it like the data directory.
+// The backup also has the persistent znodes of eventual routes, as this member knows them. It
+// contains the cluster's secret and the password digests in ACLs, so protect it like the data
+// directory.
 //
-// Backup returns [tiers.ErrUnavailable] if there is no quorum, or the error of ctx or w.
+// Backup returns [tiers.ErrUnavailable] if there is no quorum or a prefix changes its tier
+// meanwhile, or the error of ctx or w.
 func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo, error) {
 	if n.forwards() {
 		r, err := n.forward(ctx, forwardRequest{Op: forwardBackup, Stale: stale},
@@ -65,14 +71,22 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 			return BackupInfo{}, err
 		}
 	}
-	acls, err := m.saveEventualACLs()
+	routes := m.agreement.Current().Routes
+	saved := m.collectEventual(routes)
+	attachment, err := saved.encode()
 	if err != nil {
-		return BackupInfo{}, fmt.Errorf("coord: back up the ACLs of eventual routes: %w", err)
+		return BackupInfo{}, fmt.Errorf("coord: back up the znodes of eventual routes: %w", err)
 	}
-	info, err := strong.BackupWith(ctx, m.strong, w, m.clusterName(), acls)
+	info, err := strong.BackupWith(ctx, m.strong, w, m.clusterName(), attachment)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("coord: %w", err)
 	}
+	// The tiers are read at different times, so znodes that moved in between could be in neither.
+	if !routing.SameTrees(routes, m.agreement.Current().Routes) {
+		return BackupInfo{}, fmt.Errorf("coord: %w: the routes changed during the backup: take it again",
+			tiers.ErrUnavailable)
+	}
+	saved.describe(&info)
 	return info, nil
 }
 
@@ -90,7 +104,22 @@ func checkLogReplayed(t *strong.Tier) error {
 // ReadBackup reads and verifies an entire backup, and describes its contents. It needs enough
 // memory to hold the backed-up tree. It returns [ErrBackup] for an invalid backup, or the error of
 // r.
-func ReadBackup(r io.Reader) (BackupInfo, error) { return strong.ReadBackup(r) }
+func ReadBackup(r io.Reader) (BackupInfo, error) {
+	info, err := strong.ReadBackup(r)
+	if err == nil {
+		err = describeAttachment(&info)
+	}
+	return info, err
+}
+
+// describeAttachment verifies the attachment of a backup that was read, and completes info.
+func describeAttachment(info *BackupInfo) error {
+	saved, err := decodeEventualBackup(strong.BackupAttachment(info))
+	if err == nil {
+		saved.describe(info)
+	}
+	return err
+}
 
 // Restored describes the result of replacing the cluster's data with a backup; see [Node.Restore].
 type Restored = strong.Restored
@@ -107,14 +136,15 @@ var (
 // verified and copied to a temporary file in the data directory, so a corrupt backup changes
 // nothing. A restore has these effects:
 //
-//   - Sessions that have owned an ephemeral znode or written after a reconnect end. So that lock
-//     holders stop first, Restore waits up to one minute for their leases to expire. Writes may
-//     stall during the wait.
+//   - Sessions that own an ephemeral znode on a strong or readonly route end. So that lock holders
+//     stop first, Restore waits up to one minute for their leases to expire. Writes may stall during
+//     the wait. Below feature level 4, every session ends that has owned an ephemeral znode on any
+//     route, or has written after a reconnect.
 //   - Zxids, and therefore fencing tokens, as well as versions and sequence numbers, continue above
 //     the highest values in either tree. Watches fire for the znodes that differ.
 //   - The membership, the member numbers and the cluster's secret do not change.
-//   - On eventual routes, the znodes in the backup get their ACLs back, and are created if they are
-//     missing. Nothing else changes there.
+//   - The backup's znodes of eventual routes are then created or overwritten, which is not atomic.
+//     Ephemeral znodes and newer znodes remain on those routes.
 //
 // Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
 // [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
@@ -133,13 +163,20 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 		return Restored{}, fmt.Errorf("coord: create a temporary file for the restore: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
-	done, err := m.strong.RestoreStream(ctx, r, f)
+	var saved *eventualBackup
+	done, err := strong.RestoreWith(ctx, m.strong, r, f, func(attachment []byte) (err error) {
+		if saved, err = decodeEventualBackup(attachment); err != nil {
+			return err
+		}
+		return eventual.NewImporter(m.eventual).CheckRestore(saved.znodes)
+	})
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
 	// The tree has been replaced, so finish even if the caller has stopped waiting.
-	if err := m.restoreEventualACLs(m.running, strong.BackupAttachment(&done.Backup)); err != nil {
-		return done, fmt.Errorf("coord: the tree was restored, but not the ACLs of eventual routes: %w: restore again", err)
+	if err := m.restoreAttachment(m.running, saved); err != nil {
+		return done, fmt.Errorf("coord: the tree was restored, but not all znodes of eventual routes: %w: restore again", err)
 	}
+	saved.describe(&done.Backup)
 	return done, nil
 }

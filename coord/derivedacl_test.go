@@ -204,8 +204,8 @@ func TestRestoreKeepsEventualACLs(t *testing.T) {
 			check(n) // before the member is ready
 			ready(t, n)
 			q := tiers.Query{Path: "/services/public/unprotected"}
-			if _, err := n.Tier().Read(t.Context(), q); !errors.Is(err, tiers.ErrNoNode) {
-				t.Errorf("read %s: %v, want ErrNoNode", q.Path, err)
+			if _, err := n.Tier().Read(t.Context(), q); err != nil {
+				t.Errorf("read %s: %v, want success", q.Path, err)
 			}
 
 			// A restart must not apply the backup's ACLs again.

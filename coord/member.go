@@ -274,8 +274,8 @@ func (m *member) openTiers(
 		return err
 	}
 	m.roster.Bind(m.strong, m.eventual)
-	restoreACLs := func(acls []byte) error { return m.restoreEventualACLs(ctx, acls) }
-	if err := m.dir.ApplyPendingACLs(restoreACLs); err != nil {
+	restore := func(attachment []byte) error { return m.restorePending(ctx, attachment) }
+	if err := m.dir.ApplyPendingZnodes(restore); err != nil {
 		return err
 	}
 	if m.table, err = routing.NewTable(m.tableConfig(), &settings); err != nil {

@@ -65,6 +65,9 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 		return Restored{}, err
 	}
 	seed, err := strong.ReadSeed(r)
+	if err == nil {
+		err = describeAttachment(&seed.Info)
+	}
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
@@ -78,7 +81,7 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
-	if err := d.SavePendingACLs(strong.BackupAttachment(&seed.Info)); err != nil {
+	if err := d.SavePendingZnodes(strong.BackupAttachment(&seed.Info)); err != nil {
 		return Restored{}, err
 	}
 	// Mark the directory as a member's only after the restore is complete. Otherwise, an

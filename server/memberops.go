@@ -52,7 +52,8 @@ func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Re
 		return admin.Restored{}, err
 	}
 	return admin.Restored{Zxid: done.Zxid.String(), BackupZxid: done.Backup.Zxid.String(),
-		Znodes: done.Backup.Tree.Znodes, EndedSessions: done.Ended}, nil
+		Znodes: done.Backup.Tree.Znodes, EndedSessions: done.Ended,
+		EventualZnodes: done.Backup.EventualZnodes, Omitted: done.Backup.Omitted}, nil
 }
 
 // members implements GET /v1/members.

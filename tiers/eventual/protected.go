@@ -1,38 +1,26 @@
 package eventual
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // Protected returns the znodes that are needed to reproduce the tier's ACLs, parents first: the
 // persistent znodes whose own ACL or whose parent's ACL is not open. They must not be modified.
 func (m Importer) Protected() (znodes []Imported) {
-	v := m.t.view
-	v.mu.RLock()
-	for path, z := range v.znodes {
-		r := z.record
-		if r == nil || r.Session != 0 ||
-			r.ACL == nil && v.znodes[tiers.ParentPath(path)].extra().acl == nil {
-			continue
-		}
-		znodes = append(znodes, Imported{
-			Path: path, Data: r.Data, ACL: z.list().Entries, Stat: z.stat(),
-			Container: r.Container, TTL: time.Duration(r.TTL) * time.Millisecond,
-		})
-	}
-	v.mu.RUnlock()
-	slices.SortFunc(znodes, func(a, b Imported) int { return cmp.Compare(a.Path, b.Path) })
-	return znodes
+	return m.persistent(func(r *crdt.Record) bool {
+		return r.ACL != nil || m.t.view.znodes[tiers.ParentPath(r.Path)].extra().acl != nil
+	})
 }
 
 // Protect creates those of the persistent znodes that are missing, and gives the others their ACL
 // without changing their data. Parents must come first. Existing ephemeral znodes are left as they
 // are.
+//
+// Deprecated: use Restore, which also restores the data.
 func (m Importer) Protect(znodes []Imported) error {
 	super := []tiers.Identity{{Scheme: "super"}}
 	for i := range znodes {

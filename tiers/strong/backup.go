@@ -20,7 +20,7 @@ func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (BackupI
 }
 
 // BackupWith is like [Tier.Backup], and also stores an attachment, which is opaque to the tier.
-// Strata members use it for the ACLs of other tiers; applications do not need it.
+// Strata members use it for the znodes of other tiers; applications do not need it.
 func BackupWith(
 	ctx context.Context, t *Tier, w io.Writer, cluster string, attachment []byte,
 ) (_ BackupInfo, err error) {

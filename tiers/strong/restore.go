@@ -14,9 +14,10 @@ import (
 // RestoreBackup may be called on any member, and changes nothing without a quorum. It reads r
 // twice, and verifies the whole backup in the first pass.
 //
-// The restore closes all sessions, after waiting for the leases of sessions that own ephemeral
-// znodes to run out. It does not wait for sessions whose timeout exceeds one minute. Zxids,
-// versions and sequence numbers continue above the values in both the old and the restored tree.
+// The restore closes the sessions that own ephemeral znodes, after waiting for their leases to run
+// out. Below feature level 4, it closes all other sessions too. It does not wait for sessions whose
+// timeout exceeds one minute. Zxids, versions and sequence numbers continue above the values in
+// both the old and the restored tree.
 //
 // RestoreBackup returns ErrBackup, ErrRestoring, ErrNotRestored or an error from r if the tree is
 // unchanged, for example because the backup exceeds the memory budget. It returns a
@@ -39,6 +40,15 @@ func (t *Tier) RestoreBackup(ctx context.Context, r io.ReadSeeker) (Restored, er
 func (t *Tier) RestoreStream(
 	ctx context.Context, r io.Reader, spool io.ReadWriteSeeker,
 ) (Restored, error) {
+	return RestoreWith(ctx, t, r, spool, func([]byte) error { return nil })
+}
+
+// RestoreWith is like [Tier.RestoreStream], and passes the attachment of the verified backup to
+// check before it changes anything. An error cancels the restore. See [BackupWith].
+func RestoreWith(
+	ctx context.Context, t *Tier, r io.Reader, spool io.ReadWriteSeeker,
+	check func(attachment []byte) error,
+) (Restored, error) {
 	steps, err := t.restores.begin()
 	if err != nil {
 		return Restored{}, err
@@ -53,6 +63,9 @@ func (t *Tier) RestoreStream(
 		)
 	case err != nil:
 		return Restored{}, err
+	}
+	if err := check(BackupAttachment(&info)); err != nil {
+		return Restored{}, fmt.Errorf("strong: restore a backup: %w: %w", err, ErrNotRestored)
 	}
 	return t.restores.restore(ctx, steps, info, spool)
 }

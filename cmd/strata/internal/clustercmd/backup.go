@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,7 @@ func NewBackup() *cobra.Command {
 	b := &backupCommand{}
 	cmd := &cobra.Command{
 		Use:        "backup FILE",
-		Short:      "Back up the replicated tree",
+		Short:      "Back up the cluster's data",
 		SuggestFor: []string{"snapshot", "snap", "save", "dump"},
 		Long: `Write a point-in-time backup of the replicated tree to FILE, or to stdout if FILE is
 "-". The cluster keeps running.
@@ -38,8 +39,8 @@ With --keep, FILE is a directory, which is created if necessary. The backup is s
 strata-CLUSTER-TIME.strata, and this cluster's oldest backups are then deleted. Other files,
 including the backups of other clusters, are kept.
 
-A backup omits eventual routes (path prefixes that are replicated by gossip instead of Raft, such as
-/services), because their clients register again.
+The backup also has the persistent znodes of eventual routes, such as /services, as that member
+knows them. Ephemeral znodes are never restored. A warning names any other data that is omitted.
 
 A backup contains the cluster's secret and the password digests in ACLs, so keep it private.`,
 		Example: `  strata backup monday.strata
@@ -101,6 +102,7 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 		return b.explainFullDisk(err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", path, backupSummary(&info))
+	warnOmitted(cmd, "the backup", info.Omitted)
 	b.reportStored(ctx)
 	if b.keep > 0 {
 		future, err := backupDir(target).prune(path, info.Cluster, b.keep)
@@ -216,7 +218,8 @@ func backupJSON(info *coord.BackupInfo) map[string]any {
 		"bytes": info.Bytes, "cluster": info.Cluster, "member": info.Member,
 		"time": info.Time, "zxid": info.Zxid.String(), "znodes": info.Tree.Znodes,
 		"ephemerals": info.Tree.Ephemerals, "data_bytes": info.Tree.DataBytes,
-		"sessions": info.Tree.Sessions,
+		"sessions": info.Tree.Sessions, "eventual_znodes": info.EventualZnodes,
+		"omitted": info.Omitted,
 	}
 }
 
@@ -249,9 +252,15 @@ func streamBackup(w io.Writer, r io.Reader) (coord.BackupInfo, error) {
 }
 
 func backupSummary(i *coord.BackupInfo) string {
-	return fmt.Sprintf("%s, zxid %v, %d znodes, %d sessions", cli.FormatSize(i.Bytes), i.Zxid,
-		i.Tree.Znodes,
-		i.Tree.Sessions)
+	return fmt.Sprintf("%s, zxid %v, %d znodes, %d sessions, %d persistent znodes of eventual routes",
+		cli.FormatSize(i.Bytes), i.Zxid, i.Tree.Znodes, i.Tree.Sessions, i.EventualZnodes)
+}
+
+// warnOmitted reports the persistent data, if any, that a backup or a restore has left out.
+func warnOmitted(cmd *cobra.Command, subject, omitted string) {
+	if omitted != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "strata: warning: %s omits %s\n", subject, omitted)
+	}
 }
 
 // backupDetails formats the metadata of a backup, with one property per line.
@@ -262,9 +271,10 @@ func backupDetails(i *coord.BackupInfo) string {
 	}
 	return fmt.Sprintf("valid      yes, %s\ncluster    %s\ntaken      %s by member %s\n"+
 		"zxid       %v\nlast write %s\nznodes     %d (%d ephemeral)\ndata       %s\n"+
-		"sessions   %d\n",
+		"sessions   %d\neventual   %d persistent znodes\nomitted    %s\n",
 		cli.FormatSize(i.Bytes), i.Cluster, i.Time.Format(time.RFC3339), i.Member, i.Zxid, last,
-		i.Tree.Znodes, i.Tree.Ephemerals, cli.FormatSize(i.Tree.DataBytes), i.Tree.Sessions)
+		i.Tree.Znodes, i.Tree.Ephemerals, cli.FormatSize(i.Tree.DataBytes), i.Tree.Sessions,
+		i.EventualZnodes, cmp.Or(i.Omitted, "no persistent data"))
 }
 
 // progress is a writer that periodically reports the number of bytes written.

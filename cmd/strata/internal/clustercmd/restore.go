@@ -33,19 +33,20 @@ func NewRestore() *cobra.Command {
 	s := &restoreSettings{}
 	cmd := &cobra.Command{
 		Use:        "restore FILE",
-		Short:      "Restore the replicated tree from a backup",
+		Short:      "Restore the cluster's data from a backup",
 		SuggestFor: []string{"load"},
 		Long: `Replace the replicated tree of a running cluster with a backup or, with --data-dir,
 create a new cluster from it. If FILE is "-", read stdin.
 
-A restore into a running cluster requires --yes, and can be sent to any member. It is atomic across
-all members. Writes made since the backup are lost.
+A restore into a running cluster requires --yes, and can be sent to any member. On strong and
+readonly routes, it is atomic across all members, and writes made since the backup are lost. On
+eventual routes, it creates or overwrites the backup's persistent znodes, and deletes nothing.
 
-A restore into a running cluster expires every session that owns or has owned an ephemeral znode.
-Its client must open a new session, acquire its locks and register its services again. Other
-sessions keep their connections, and their watches fire for every znode that the restore changes. If
-the cluster was migrated from ZooKeeper and is not finalized yet, all sessions of ZooKeeper clients
-expire.
+It expires every session that owns an ephemeral znode on a strong or readonly route. Its client must
+open a new session, acquire its locks and register its services again. Other sessions keep their
+connections and registrations, and their watches fire for every znode that the restore changes.
+Below feature level 4, every session that has ever owned an ephemeral znode expires. If the cluster
+was migrated from ZooKeeper and is not finalized yet, all sessions of ZooKeeper clients expire.
 
 If locks are held, the restore first waits until their holders must consider them lost, which takes
 up to the longest session timeout of a holder. It does not wait for a holder whose timeout exceeds
@@ -96,6 +97,9 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 		}
 		fmt.Fprintf(cmd.ErrOrStderr(), "restore: %s: taken %s, %s\n", file,
 			info.Time.Format(time.RFC3339), backupSummary(&info))
+		if !s.yes {
+			warnOmitted(cmd, "the backup", info.Omitted)
+		}
 	}
 	if !s.yes {
 		u, err := c.URL()
@@ -125,8 +129,9 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	if err := json.NewDecoder(body).Decode(&done); err != nil {
 		return fmt.Errorf("the tree was restored, but the response could not be decoded: %w", err)
 	}
-	return cli.PrintAs(cmd.OutOrStdout(), s.output, done, fmt.Sprintf("restored %d znodes as of zxid %s; new writes continue from zxid %s; %d sessions expired\n",
-		done.Znodes, done.BackupZxid,
+	warnOmitted(cmd, "the restore", done.Omitted)
+	return cli.PrintAs(cmd.OutOrStdout(), s.output, done, fmt.Sprintf("restored %d znodes as of zxid %s, and %d of eventual routes; new writes continue from zxid %s; %d sessions expired\n",
+		done.Znodes, done.BackupZxid, done.EventualZnodes,
 		done.Zxid, done.EndedSessions))
 }
 
@@ -151,11 +156,13 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 	case err != nil:
 		return err
 	}
-	text := fmt.Sprintf("restored %d znodes as of zxid %v into %s; new writes continue from zxid %v\n%s",
-		done.Backup.Tree.Znodes, done.Backup.Zxid, s.dataDir, done.Zxid,
+	warnOmitted(cmd, "the restore", done.Backup.Omitted)
+	text := fmt.Sprintf("restored %d znodes as of zxid %v, and %d of eventual routes, into %s; new writes continue from zxid %v\n%s",
+		done.Backup.Tree.Znodes, done.Backup.Zxid, done.Backup.EventualZnodes, s.dataDir, done.Zxid,
 		cli.StartHint(s.name, s.dataDir, s.bind))
 	return cli.PrintAs(cmd.OutOrStdout(), s.output, admin.Restored{
 		Znodes: done.Backup.Tree.Znodes, BackupZxid: done.Backup.Zxid.String(),
-		Zxid: done.Zxid.String(),
+		Zxid: done.Zxid.String(), EventualZnodes: done.Backup.EventualZnodes,
+		Omitted: done.Backup.Omitted,
 	}, text)
 }

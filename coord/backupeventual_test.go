@@ -1,0 +1,136 @@
+package coord
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+func awaitRestoredValue(t *testing.T, n *Node, path, want string) {
+	t.Helper()
+	until(t, fmt.Sprintf("%s has the value %q", path, want), func() bool {
+		v, err := n.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
+		return err == nil && string(v.Data) == want
+	})
+}
+
+func TestRestoreReturnsEventualZnodesAndKeepsRegistrations(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		ns := w.startVoters(3)
+		ready(t, ns...)
+		n := ns[0]
+		for _, path := range []string{"/services/deleted", "/services/changed", "/services/taken"} {
+			putValue(t, n, path, "saved")
+		}
+		service, holder := newSession(t, n), newSession(t, n)
+		register := func(path string) {
+			op := createOp(path, "live")
+			op.Mode = tiers.Ephemeral
+			do(t, n.Tier(), service.ID(), op)
+		}
+		register("/services/changed/instance")
+		do(t, n.Tier(), holder.ID(), create("/held", tiers.Ephemeral))
+		raw := backup(t, n)
+		do(t, n.Tier(), 0, deleteOp("/services/deleted"))
+		do(t, n.Tier(), 0, deleteOp("/services/taken"))
+		register("/services/taken")
+		putValue(t, n, "/services/changed", "live")
+		putValue(t, n, "/services/newer", "live")
+
+		done, err := ns[1].Restore(t.Context(), bytes.NewReader(raw))
+		failOnError(t, err)
+		if !strings.HasPrefix(done.Backup.Omitted, "1 znodes") {
+			t.Errorf("omitted = %q, want the znode that is now ephemeral", done.Backup.Omitted)
+		}
+		time.Sleep(time.Minute) // longer than the session timeout
+		if holder.Context().Err() == nil {
+			t.Error("the session of a lock holder survived the restore")
+		}
+		register("/services/later")
+		for _, n := range ns {
+			for name, want := range map[string]string{
+				"deleted": "saved", "changed": "saved",
+				"changed/instance": "live", "taken": "live", "newer": "live",
+			} {
+				awaitRestoredValue(t, n, "/services/"+name, want)
+			}
+		}
+	})
+}
+
+func TestBackupRestores100000EventualZnodes(t *testing.T) {
+	t.Parallel()
+	const count = 100_000
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		source := w.addNode(Config{Name: "source", Dir: t.TempDir()})
+		ready(t, source)
+		for i := range count {
+			do(t, source.Tier(), 0, createOp(fmt.Sprint("/services/", i), fmt.Sprint(i)))
+		}
+		raw := backup(t, source)
+		failOnError(t, source.Close())
+		if info, err := ReadBackup(bytes.NewReader(raw)); info.EventualZnodes != count || info.Omitted != "" {
+			t.Fatalf("ReadBackup = %d eventual znodes, omitting %q, %v; want %d and no omissions",
+				info.EventualZnodes, info.Omitted, err, count)
+		}
+		ns := w.startVoters(3)
+		ready(t, ns...)
+		failOnError(t, second(ns[0].Restore(t.Context(), bytes.NewReader(raw))))
+		cfg := Config{Name: "new", Dir: t.TempDir(), Bind: "10.0.9.1:7400", Network: w.net.Host("10.0.9.1")}
+		failOnError(t, second(RestoreDir(t.Context(), bytes.NewReader(raw), cfg)))
+		for _, n := range append(ns, openNode(t, cfg)) {
+			ready(t, n)
+			until(t, "the member has all znodes", func() bool { return n.Status().Discovery.Znodes > count })
+			awaitRestoredValue(t, n, "/services/99999", "99999")
+		}
+	})
+}
+
+func TestRestoreFollowsOrReportsChangedRoutes(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
+		ready(t, n)
+		awaitSettings(t, n)
+		putValue(t, n, "/services/app/a/b", "saved")
+		raw := backup(t, n)
+		failOnError(t, second(n.ChangeRoutes(t.Context(), RouteChange{Hide: true, Set: []Route{
+			{Prefix: "/services/app", Tier: TierStrong}, {Prefix: "/jobs", Tier: TierEventual},
+		}})))
+		done, err := n.Restore(t.Context(), bytes.NewReader(raw))
+		failOnError(t, err)
+		awaitRestoredValue(t, n, "/services/app/a/b", "saved")
+		if !strings.HasPrefix(done.Backup.Omitted, "/jobs,") {
+			t.Errorf("omitted = %q, want /jobs", done.Backup.Omitted)
+		}
+	})
+}
+
+func TestRestoreRejectsCorruptAttachmentAndReportsMissingOne(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
+		ready(t, n)
+		restore := func(attachment string) (Restored, error) {
+			var b bytes.Buffer
+			failOnError(t, second(
+				strong.BackupWith(t.Context(), n.member().strong, &b, "c", []byte(attachment))))
+			putValue(t, n, "/newer", "kept")
+			return n.Restore(t.Context(), &b)
+		}
+		if _, err := restore("garbage"); !errors.Is(err, ErrBackup) {
+			t.Errorf("Restore with a corrupt attachment = %v, want ErrBackup", err)
+		}
+		awaitRestoredValue(t, n, "/newer", "kept")
+		if done, err := restore(""); !strings.Contains(done.Backup.Omitted, "/services") {
+			t.Errorf("Restore of an older backup omitted %q, %v; want /services", done.Backup.Omitted, err)
+		}
+	})
+}
