@@ -162,6 +162,7 @@ func renderMetrics(t *testing.T) string {
 	common := metricRows(t, statusCollector(t, admin.Status{Role: admin.RoleAgent}, nil))
 	member := allMetricRows(t, statusCollector(t, admin.Status{Quorum: admin.NewQuorum(3, nil),
 		MemoryBudget: &admin.MemoryBudget{Budget: 1},
+		Refusals:     []admin.Refusal{{Directory: "/services/app", Operation: "lock"}},
 		Checksum:     &admin.ChecksumStatus{State: "ok"}},
 		&admin.Disk{Reserve: 1, Histogram: new(admin.Histogram)}))
 	member = slices.DeleteFunc(member, func(row string) bool { return slices.Contains(common, row) })
