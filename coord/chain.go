@@ -26,6 +26,8 @@ func (m *member) assembleChain() {
 	validating := newValidatingTier(m.sessions.Tier(), m.strong, cfg.CheckValues)
 	validating.migration, validating.Feeder = m.agreement.Migration, m
 	validating.observe = m.observeWrite
+	m.inheritance = newACLInheritance(m.strong, m.dir)
+	validating.inheritance = m.inheritance
 	m.tier = validating
 	m.tierForAgent = func(from net.Addr, who *remote.Agent) tiers.Tier {
 		client, _ := netip.ParseAddrPort(from.String()) // zero if the address is unknown

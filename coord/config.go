@@ -114,6 +114,10 @@ type Config struct {
 	// InitialRoutes are the routes of a cluster that this member bootstraps, unless one of the
 	// bootstrapping members sets Routes. The default is DefaultRoutes.
 	InitialRoutes []Route
+	// InitialACLInherit turns on ACL inheritance in a cluster that this member bootstraps: every
+	// create with [tiers.OpenACL] then derives its ACL from the parent. Set it on all initial
+	// members. Existing clusters ignore it; "strata acl inherit" changes their setting.
+	InitialACLInherit bool
 
 	// Tick is the granularity of session timeouts. The default is 2s. Tick and the timeout bounds
 	// are cluster-wide settings: the stored values stay in effect until all members are configured

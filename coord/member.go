@@ -73,6 +73,7 @@ type member struct {
 	work    sync.WaitGroup
 
 	quarantines probedQuarantines
+	inheritance *aclInheritance
 }
 
 var _ backend = (*member)(nil)
@@ -358,6 +359,7 @@ func (m *member) start() {
 	routes := routing.LeaderConfig{
 		Agreement: m.agreement, Table: m.table, Raft: m.strong, Resolve: m.roster.Address,
 		Lock: m.changeLock, Traffic: strongOps(&m.cfg), Logger: m.log,
+		InitCluster: m.initCluster,
 	}
 	m.committer = routing.NewCommitter(routes)
 	m.rerouter = routing.NewRerouter(routes, m.committer)

@@ -34,7 +34,7 @@ func (m *member) number() (uint32, bool) {
 
 // recordLiveness saves the IDs of the sessions that have failed over to this member, and of those
 // that own ephemeral znodes, so that they survive a restart. It does so periodically, and a final
-// time when ctx is canceled.
+// time when ctx is canceled. It also saves the ACL inheritance setting.
 func (m *member) recordLiveness(ctx context.Context) {
 	tick := align.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()
@@ -43,6 +43,9 @@ func (m *member) recordLiveness(ctx context.Context) {
 			m.log.Warn("sessions may not survive a restart of this member", "err", err)
 		}
 		saveCheckpoint(m)
+		if err := m.inheritance.save(); err != nil {
+			m.log.Warn("failed to save the ACL inheritance setting in the data directory; will retry", "err", err)
+		}
 		if stopping {
 			return
 		}

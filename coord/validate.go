@@ -34,6 +34,8 @@ type validatingTier struct {
 	// observe receives each submitted transaction and its result. It may be nil.
 	observe func(context.Context, tiers.Txn, *tiers.Pending)
 
+	inheritance *aclInheritance
+
 	mu sync.Mutex
 	// compiled caches the compiled validation rules by prefix. It is guarded by mu.
 	compiled map[string]*compiledRule
@@ -105,6 +107,7 @@ func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 			txn.Checked = known
 		}
 	}
+	txn.Ops = c.inheritance.apply(c.Tier, txn.Ops)
 	p := c.Tier.Submit(ctx, txn)
 	if c.observe != nil {
 		c.observe(ctx, txn, p)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -15,6 +16,9 @@ import (
 func (c *validatingTier) checkControlData(op *tiers.Op) error {
 	if prefix, ok := tiers.RulePrefix(op.Path); ok {
 		return c.checkRule(prefix, op.Data)
+	}
+	if op.Path == aclinherit.Path {
+		return c.inheritance.checkLevel()
 	}
 	if op.Path == stage.PlanPath && len(op.Data) > 0 {
 		// Validate the JSON list of gradual configuration rollouts, because one malformed entry

@@ -37,6 +37,7 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 		SessionList:  v.sessionList, EachDataWatch: node.EachDataWatch, WatchesOf: node.WatchesOf,
 		Tick: cluster.Tick, MinTimeout: cluster.MinSessionTimeout,
 		MaxTimeout:    cluster.MaxSessionTimeout,
+		InheritsACLs:  node.InheritsACLs,
 		AllowX509ACLs: !node.Status().CertificateExpiry.IsZero(),
 	}
 	c.LocalPaths = func() (prefixes []string) {

@@ -166,6 +166,9 @@ func (s *Server) attachAgent(owner agentOwner, dir string) error {
 	s.api.limits.Gate.Behind(a.conn.From)
 	zk := s.agent.zkConfig(a, dir)
 	zk.Server = s.serverInfo
+	if s.zkListener != nil || s.zkTLSListener != nil {
+		zk.InheritsACLs = s.followACLInheritance(owner)
+	}
 	return s.attach(attachment{tree: owner, own: owner, dir: dir, zk: zk})
 }
 

@@ -49,6 +49,8 @@ func (s *Server) securityWarnings(ctx context.Context) (warnings []string) {
 	if s.actsAsMember() {
 		acls := aclWarning(ctx, s.member.node.Load())
 		warnIf(acls != "", acls)
+		warnIf(lacksACLInheritance(ctx, s.member.node.Load()),
+			`every client can change the znodes that ZooKeeper clients create with their default ACL: run "strata acl inherit on"`)
 	}
 	return warnings
 }

@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/strata-coord/strata/internal/manifest"
@@ -20,6 +21,9 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 	}
 	s.subject.path, s.subject.watch = query.Path, q.Watch
 	respond := s.answer
+	if q.Op == jute.OpExists && !q.Watch && c.srv.cfg.InheritsACLs != nil && c.srv.cfg.InheritsACLs() {
+		respond = s.answerExists
+	}
 	if replay := c.out.replay; replay != nil && q.Op == jute.OpGetData {
 		respond = replay.afterRead(query.Path, respond)
 	}
@@ -33,6 +37,15 @@ func (c *conn) handleRead(s *slot, d *jute.Decoder) error {
 		c.follow(s, query, respond)
 	}
 	return nil
+}
+
+// answerExists is like answer, but reports a znode that the client may not read as existing, with
+// an empty Stat; see Config.InheritsACLs.
+func (s *slot) answerExists(r tiers.Receipt, err error) {
+	if errors.Is(err, tiers.ErrNoAuth) {
+		r.View.Stat, err = tiers.Stat{}, nil
+	}
+	s.answer(r, err)
 }
 
 // refuseLarge returns the error for a completed read: err, or an error if a getData request has

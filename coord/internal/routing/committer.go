@@ -44,6 +44,9 @@ type LeaderConfig struct {
 	// a move to the eventual tier would affect. It may be nil.
 	Traffic *strongops.Recorder
 	Logger  *slog.Logger
+	// InitCluster, if not nil, must succeed before the cluster's first settings are committed, and
+	// may be called repeatedly. Its argument reports whether the member started with Raft state.
+	InitCluster func(established bool) error
 }
 
 // Committer writes the cluster-wide settings to the log while this member is the leader.
@@ -54,14 +57,15 @@ type Committer struct {
 	resolve   func(name string) (addr string, ok bool)
 	changing  chan struct{} // capacity 1; full while the settings are being changed
 	// finishMove deletes the znodes that a move between tiers has left behind. NewRerouter sets it.
-	finishMove func(context.Context) error
+	finishMove  func(context.Context) error
+	initCluster func(established bool) error // may be nil
 }
 
 // NewCommitter returns a Committer. The caller must start Run.
 func NewCommitter(c LeaderConfig) *Committer {
 	return &Committer{
 		log: c.Logger, agreement: c.Agreement, raft: c.Raft, resolve: c.Resolve,
-		changing: make(chan struct{}, 1),
+		changing: make(chan struct{}, 1), initCluster: c.InitCluster,
 	}
 }
 
@@ -194,6 +198,11 @@ func (c *Committer) reopen() error {
 
 // Commit writes the cluster-wide settings s to the Raft log. The caller holds the Committer's lock.
 func (c *Committer) Commit(s *Settings) error {
+	if s.Revision == 1 && c.initCluster != nil {
+		if err := c.initCluster(c.agreement.established); err != nil {
+			return err
+		}
+	}
 	b, err := json.Marshal(s)
 	if err != nil {
 		return fmt.Errorf("encode the cluster's settings: %w", err)

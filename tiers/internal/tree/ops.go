@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/control"
@@ -79,6 +80,10 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 	p := &c.parent
 	if access.Inherits(op) {
 		c.list = p.acl.Inherited(op.Inherit, a.txn.Caller)
+	} else if a.level >= aclinherit.MinLevel && p.acl != a.acls.open && a.exists(aclinherit.Path) {
+		if how := aclinherit.Implied(op); how != tiers.InheritNone {
+			c.list = p.acl.Inherited(how, a.txn.Caller)
+		}
 	}
 	if p.creates < math.MaxInt32 {
 		p.creates = cmp.Or(p.creates+1, 1) // an imported counter may be negative; 0 means no children

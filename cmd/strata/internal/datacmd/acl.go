@@ -34,7 +34,8 @@ func NewACL() *cobra.Command {
 		Short: "Show and set the access control lists of znodes",
 		Long: `Show and set access control lists (ACLs). As in ZooKeeper, a change affects only one znode, and the
 parent's ACL governs creation and deletion: an open parent lets anyone replace a protected child.
-Znodes that Strata creates start with their parent's ACL.`,
+Znodes that Strata creates start with their parent's ACL. "strata acl inherit" extends that to
+ZooKeeper clients.`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -68,7 +69,7 @@ exits with 1. Skipped znodes are listed on stderr.`,
 		Example: "  strata acl set -r /config auth::cdrwa x509:CN=web:r --login admin.login",
 		Args:    cli.Args(2, 1+tiers.MaxACL),
 		RunE:    set.Run(set.replaceACLs),
-	}), newGrant())
+	}), newGrant(), newInherit())
 	return cmd
 }
 

@@ -255,6 +255,7 @@ func (s *Member) NodeConfig(routes []coord.Route) coord.Config {
 		Tag: "strata", ServerSpec: s.zkServerSpec, RequirePasswords: !s.security.trustHashes,
 		MemoryLimit: int64(s.memoryLimit),
 	}
+	c.InitialACLInherit = s.security.aclInherit
 	s.protectPeerPort(&c)
 	if s.timeoutsGiven {
 		c.Tick, c.MinSessionTimeout, c.MaxSessionTimeout = s.tick, s.minSession, s.maxSession

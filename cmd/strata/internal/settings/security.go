@@ -21,6 +21,7 @@ type securitySettings struct {
 	superUsers    []string // members only
 	tlsDir        string   // members only
 	trustHashes   bool     // members only
+	aclInherit    bool     // members only
 
 	// trustsByDefault is set for an installation that trusts loopback without having chosen to.
 	trustsByDefault bool
@@ -36,6 +37,8 @@ func (s *securitySettings) registerMember(f *pflag.FlagSet) {
 		"this member's `DIR` from \"strata ca\": the default for the cluster key and the TLS files of all listeners; implies --trust-loopback=false, and by default --trust-login-hashes=false")
 	f.BoolVar(&s.trustHashes, "trust-login-hashes", true,
 		"let agents and commands log in with the hash of a digest password, as those of release 0.3.0 do. If false, they must send the password")
+	f.BoolVar(&s.aclInherit, "initial-acl-inherit", false,
+		"turn on ACL inheritance when forming a new cluster; existing clusters ignore this flag (see \"strata acl inherit\")")
 	f.StringArrayVar(&s.superUsers, "super-user", nil,
 		"`IDENTITY` of an administrator, such as x509:CN=admin or sasl:ops, who bypasses ACLs on every listener and has the admin role change; repeatable; implies --trust-loopback=false")
 }

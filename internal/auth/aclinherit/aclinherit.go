@@ -1,0 +1,63 @@
+// Package aclinherit defines the cluster-wide setting under which a create with the open ACL
+// derives its ACL from the parent, as if it had set [tiers.Op.Inherit].
+//
+// ZooKeeper clients must send an ACL with each create, and most send the open one. Without the
+// setting, their znodes therefore escape the grants on their ancestors.
+//
+// The setting is on while the znode [Path] exists. Like other control-plane znodes, only a super
+// user can change it, every client can read it, and backups contain it.
+package aclinherit
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// Path is the znode whose existence turns the setting on.
+	Path = tiers.OwnPath + "/acl-inherit"
+	// MinLevel is the feature level from which the setting has an effect.
+	MinLevel = 4
+)
+
+// Implied returns the inheritance that the setting gives to op, or [tiers.InheritNone] if it does
+// not affect op. An empty znode that can have children counts as a directory, which any of several
+// peers may create first.
+//
+// Implied is part of the replicated state machine, so changing its result requires a new feature
+// level.
+func Implied(op *tiers.Op) tiers.Inheritance {
+	switch {
+	case op.Kind != tiers.OpCreate, op.Inherit != tiers.InheritNone,
+		!slices.Equal(op.ACL, tiers.OpenACL), tiers.AtOrBelow(op.Path, "/zookeeper"):
+		return tiers.InheritNone
+	case len(op.Data) == 0 && !op.Mode.IsEphemeral():
+		return tiers.InheritShared
+	}
+	return tiers.InheritOwned
+}
+
+// Set turns the setting on or off. It is idempotent.
+func Set(ctx context.Context, t tiers.Tier, on bool) error {
+	apply := func(op tiers.Op, alreadyDone error) error {
+		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
+		if errors.Is(err, alreadyDone) {
+			return nil
+		}
+		return err
+	}
+	if !on {
+		return apply(tiers.Op{Kind: tiers.OpDelete, Path: Path, Version: tiers.AnyVersion},
+			tiers.ErrNoNode)
+	}
+	for _, path := range []string{tiers.OwnPath, Path} {
+		op := tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: tiers.OpenACL}
+		if err := apply(op, tiers.ErrNodeExists); err != nil {
+			return err
+		}
+	}
+	return nil
+}
