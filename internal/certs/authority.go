@@ -26,6 +26,8 @@ func IsMember(c *x509.Certificate) bool { return c.VerifyHostname(MemberName) ==
 type Authority struct {
 	Cert *x509.Certificate
 	Key  crypto.Signer
+
+	minNotBefore time.Time // limits the backdating of new certificates
 }
 
 // Holder describes the member or agent to which a certificate is issued.
@@ -76,7 +78,7 @@ func (a *Authority) Renew(lifetime time.Duration) (*Authority, error) {
 		return nil, fmt.Errorf("sign the CA's certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
-	return &Authority{cert, a.Key}, err
+	return &Authority{Cert: cert, Key: a.Key}, err
 }
 
 // Issue generates a private key and a certificate for h.
@@ -101,7 +103,7 @@ func (a *Authority) Certify(
 	}
 	now := time.Now()
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: h.Name}, NotBefore: now.Add(-backdated),
+		Subject: pkix.Name{CommonName: h.Name}, NotBefore: latest(now.Add(-backdated), a.minNotBefore),
 		NotAfter: now.Add(lifetime), BasicConstraintsValid: true,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},

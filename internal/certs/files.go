@@ -39,7 +39,7 @@ func (f Files) names() []string {
 type Pair struct {
 	Own     tls.Certificate // empty if Token is set
 	CA      *x509.CertPool
-	Revoked Revocations // the revoked keys listed in the CA file
+	Revoked Revocations // the revocations in the CA file
 	Token   string
 
 	certExpiry, caExpiry time.Time // see Expiry

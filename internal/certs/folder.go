@@ -65,7 +65,7 @@ func NewFolder(dir string, lifetime time.Duration, clusterKey []byte) (*Folder, 
 	if err != nil {
 		return nil, err
 	}
-	f := &Folder{Dir: dir, CA: ca, ClusterKey: clusterKey, revoked: make(Revocations)}
+	f := &Folder{Dir: dir, CA: ca, ClusterKey: clusterKey}
 	return f, f.write(caFolder, ca.Cert, ca.Key)
 }
 
@@ -92,7 +92,7 @@ func OpenFolder(dir string) (*Folder, error) {
 	if !ok || !pair.Leaf.IsCA {
 		return nil, fmt.Errorf("%w: %s is not a CA certificate", ErrFile, f.CertFile(caFolder))
 	}
-	f.CA = &Authority{pair.Leaf, signer}
+	f.CA = &Authority{Cert: pair.Leaf, Key: signer}
 	f.ClusterKey, err = os.ReadFile(filepath.Join(dir, caFolder, ClusterKeyName))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -124,7 +124,7 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 		return nil, false, err
 	}
 	switch c, err := f.read(h.Name); {
-	case err == nil && f.revoked.contains(c):
+	case err == nil && f.revoked.contains(c, f.CA.Cert):
 		return nil, false, fmt.Errorf("%s is %w, but revoked: remove it to issue a new certificate",
 			filepath.Join(f.Dir, h.Name), ErrExists)
 	case err == nil && c.CheckSignatureFrom(f.CA.Cert) != nil:
@@ -150,7 +150,7 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 			return nil, false, err
 		}
 	}
-	pair, err := f.CA.Issue(h, lifetime)
+	pair, err := f.issuer().Issue(h, lifetime)
 	if err != nil {
 		return nil, false, err
 	}
@@ -181,10 +181,10 @@ func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err
 		if err != nil {
 			return renewed, err
 		}
-		if f.revoked.contains(old) {
+		if f.revoked.contains(old, f.CA.Cert) {
 			continue
 		}
-		c, err := f.CA.Certify(HolderOf(old), old.PublicKey, lifetime)
+		c, err := f.issuer().Certify(HolderOf(old), old.PublicKey, lifetime)
 		if err == nil {
 			err = errors.Join(f.disk.replaceFile(filepath.Join(f.Dir, name, CAName), f.caFile()),
 				f.replaceCert(name, c))

@@ -1,87 +1,37 @@
 package certs
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 )
 
-const (
-	// revokedBlock is the PEM type of a revoked key in a CA file.
-	revokedBlock = "REVOKED PUBLIC KEY"
-	// revokedName is the file in the CA's directory that lists all revoked keys.
-	revokedName = "revoked.pem"
-)
-
-// Revocations is a set of revoked public keys, as DER-encoded SubjectPublicKeyInfo. Renewal keeps
-// the key, so revoking by serial number would leave earlier certificates valid.
-type Revocations map[string]bool
-
-// ParseRevocations returns the revoked keys in a PEM file, ignoring other blocks.
-func ParseRevocations(file []byte) (Revocations, error) {
-	revoked := make(Revocations)
-	// Fail on a malformed block. pem.Decode skips those, which would silently drop a revocation.
-	remaining := bytes.Count(file, []byte("BEGIN "+revokedBlock))
-	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
-		if block.Type != revokedBlock {
-			continue
-		}
-		if _, err := x509.ParsePKIXPublicKey(block.Bytes); err != nil {
-			return nil, fmt.Errorf("invalid %s block: %w", revokedBlock, err)
-		}
-		revoked[string(block.Bytes)] = true
-		remaining--
-	}
-	if remaining != 0 {
-		return nil, fmt.Errorf("invalid %s block: truncated or not base64", revokedBlock)
-	}
-	return revoked, nil
-}
-
-func (r Revocations) contains(c *x509.Certificate) bool {
-	return r[string(c.RawSubjectPublicKeyInfo)]
-}
-
-// Verify returns ErrRefused if a key in the peer's certificate chain is revoked.
-func (r Revocations) Verify(state tls.ConnectionState) error {
-	for _, chain := range state.VerifiedChains {
-		if i := slices.IndexFunc(chain, r.contains); i >= 0 {
-			return fmt.Errorf("%w: the certificate of %q is revoked", ErrRefused, chain[i].Subject)
-		}
-	}
-	return nil
-}
-
-func (r Revocations) encode() (file []byte) {
-	for _, key := range slices.Sorted(maps.Keys(r)) {
-		file = append(file, encode(revokedBlock, []byte(key))...)
-	}
-	return file
-}
+// revokedName is the file in the CA's directory that lists all revocations.
+const revokedName = "revoked.pem"
 
 // Verify checks a connection against the current revocations. See [Revocations.Verify].
 func (s *Source) Verify(state tls.ConnectionState) error { return s.get().Revoked.Verify(state) }
 
-// Revoke revokes the key of the named certificate, and rewrites the CA file of every member and
-// agent in the folder. It is idempotent, so it can be repeated after a failure.
+// Revoke revokes every certificate that has been issued for a name, and rewrites the CA file of
+// every member and agent in the folder. It is idempotent, so it can be repeated after a failure.
 func (f *Folder) Revoke(name string) (*x509.Certificate, error) {
 	if err := CheckName(name); err != nil {
 		return nil, err
 	}
 	c, err := f.read(name)
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: check the name; if its directory was removed, issue the name again and then revoke it", err)
+	} else if err != nil {
 		return nil, err
 	}
-	f.revoked[string(c.RawSubjectPublicKeyInfo)] = true
-	if err := f.disk.replaceFile(f.revokedFile(), f.revoked.encode()); err != nil {
+	if err := f.revoked.revokeName(c); err != nil {
+		return nil, err
+	}
+	if err := f.disk.replaceFile(f.revokedFile(), f.revoked.appendTo(nil)); err != nil {
 		return nil, err
 	}
 	entries, err := os.ReadDir(f.Dir)
@@ -108,31 +58,49 @@ func (f *Folder) appendRevocations(path string) error {
 	} else if err != nil {
 		return err
 	}
-	present, err := ParseRevocations(file)
-	if err != nil {
+	if _, err := ParseRevocations(file); err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrFile, path, err)
 	}
-	missing := maps.Clone(f.revoked)
-	maps.DeleteFunc(missing, func(key string, _ bool) bool { return present[key] })
-	file = slices.Concat(bytes.TrimSpace(file), []byte("\n"), missing.encode())
-	return f.disk.replaceFile(path, file)
+	return f.disk.replaceFile(path, f.revoked.appendTo(file))
 }
 
 func (f *Folder) revokedFile() string { return filepath.Join(f.Dir, caFolder, revokedName) }
 
+// loadRevocations reads the CA's list of revocations. It adds those that were appended to the CA
+// files of members, such as a CRL, so that a renewal cannot undo them.
 func (f *Folder) loadRevocations() error {
-	file, err := os.ReadFile(f.revokedFile())
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	entries, err := os.ReadDir(f.Dir)
+	if err != nil {
 		return err
 	}
-	if f.revoked, err = ParseRevocations(file); err != nil {
-		return fmt.Errorf("%w: %s: %w", ErrFile, f.revokedFile(), err)
+	paths := []string{f.revokedFile()}
+	for _, e := range entries {
+		if c, err := f.read(e.Name()); err == nil && IsMember(c) {
+			paths = append(paths, filepath.Join(f.Dir, e.Name(), CAName))
+		}
 	}
-	return nil
+	var all []byte
+	for _, path := range paths {
+		file, err := os.ReadFile(path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		found, err := ParseRevocations(file)
+		if err != nil {
+			return fmt.Errorf("%w: %s: %w", ErrFile, path, err)
+		}
+		all = found.appendTo(all)
+	}
+	f.revoked, err = ParseRevocations(all)
+	return err
+}
+
+// issuer returns the CA, set up so that a certificate is valid even if its name was revoked within
+// the same second.
+func (f *Folder) issuer() *Authority {
+	return &Authority{Cert: f.CA.Cert, Key: f.CA.Key, minNotBefore: f.revoked.earliestValid()}
 }
 
 // caFile returns the content of the CA file for a member or agent: the CA certificate and the
-// revoked keys.
-func (f *Folder) caFile() []byte {
-	return append(encode("CERTIFICATE", f.CA.Cert.Raw), f.revoked.encode()...)
-}
+// revocations.
+func (f *Folder) caFile() []byte { return f.revoked.appendTo(encode("CERTIFICATE", f.CA.Cert.Raw)) }

@@ -76,9 +76,13 @@ func (c *AdminClient) transport(host string) (*http.Transport, error) {
 	if !roots.AppendCertsFromPEM(pem) {
 		return nil, fmt.Errorf("--admin-ca %s: no PEM certificate found", f.CA)
 	}
+	revoked, err := certs.ParseRevocations(pem)
+	if err != nil {
+		return nil, fmt.Errorf("--admin-ca %s: %w", f.CA, err)
+	}
 	t.TLSClientConfig.InsecureSkipVerify = true // verifyServer replaces the default verification
 	t.TLSClientConfig.VerifyConnection = func(s tls.ConnectionState) error {
-		return verifyServer(s.PeerCertificates, roots, host)
+		return verifyServer(s.PeerCertificates, roots, &revoked, host)
 	}
 	return t, nil
 }
@@ -97,7 +101,9 @@ func loadKeyPair(f certs.Files) (tls.Certificate, error) {
 
 // verifyServer accepts a certificate that is valid for host. Like an agent, it accepts a member
 // certificate at any address, such as that of a Kubernetes Service or a forwarded port.
-func verifyServer(chain []*x509.Certificate, roots *x509.CertPool, host string) error {
+func verifyServer(
+	chain []*x509.Certificate, roots *x509.CertPool, revoked *certs.Revocations, host string,
+) error {
 	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), DNSName: host}
 	for _, c := range chain[1:] { // crypto/tls rejects a server without a certificate
 		options.Intermediates.AddCert(c)
@@ -105,10 +111,11 @@ func verifyServer(chain []*x509.Certificate, roots *x509.CertPool, host string) 
 	if certs.IsMember(chain[0]) {
 		options.DNSName = certs.MemberName
 	}
-	if _, err := chain[0].Verify(options); err != nil {
+	verified, err := chain[0].Verify(options)
+	if err != nil {
 		return &tls.CertificateVerificationError{UnverifiedCertificates: chain, Err: err}
 	}
-	return nil
+	return revoked.Verify(tls.ConnectionState{VerifiedChains: verified})
 }
 
 // localTokenFor returns the local admin token that a server has named in its response to a request

@@ -53,10 +53,10 @@ Certificates expire after --years, and the CA is extended if it would expire fir
 agents log a warning 30 days before expiry. --renew extends all certificates and keeps their keys:
 copy cert.pem and ca.pem again, in any order. Running processes reload them.
 
---revoke revokes one certificate, including its renewals. It adds the certificate's public key to a
-revocation list in the ca.pem of each member's and agent's directory below --dir. Copy the updated
-ca.pem from those directories to every member, and to every relay (an agent that serves other
-agents). Within seconds, they close the connections that use the revoked certificate.`,
+--revoke revokes every certificate that has been issued for a name so far. It adds the revocation to
+the ca.pem of each member's and agent's directory below --dir. Copy the updated ca.pem from those
+directories to every member, and to every relay (an agent that serves other agents). Within seconds,
+they close the connections that use a revoked certificate.`,
 		Example: `  strata ca --member one=10.0.0.1 --member two=10.0.0.2 --member three=10.0.0.3 --agent web
   strata ca --member four=10.0.0.4,four.example.org
   strata ca --renew
@@ -87,7 +87,7 @@ agents). Within seconds, they close the connections that use the revoked certifi
 		"`FILE` containing the key of an existing cluster (default: generate a key)")
 	f.IntVar(&r.years, "years", r.years, "issue certificates that are valid for `N` years")
 	f.BoolVar(&r.renew, "renew", false, "extend the validity of all certificates in --dir")
-	f.StringArrayVar(&r.revoke, "revoke", nil, "revoke the certificate of `NAME`, repeatable")
+	f.StringArrayVar(&r.revoke, "revoke", nil, "revoke all certificates of `NAME`, repeatable")
 	return cmd
 }
 

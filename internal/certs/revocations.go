@@ -1,0 +1,187 @@
+package certs
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/asn1"
+	"encoding/pem"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// The PEM types of revocations.
+const (
+	revokedBlock = "REVOKED PUBLIC KEY"
+	subjectBlock = "REVOKED SUBJECT"
+	crlBlock     = "X509 CRL"
+)
+
+// Revocations holds the revocations of a CA file. The zero value is empty. There are three kinds:
+//
+//   - A public key. It covers renewals, which keep the key but change the serial number.
+//   - A subject, with a time. It covers the certificates that one CA has issued for a name until
+//     then, even if their files are lost. A later certificate for the name is valid.
+//   - A CRL. It covers the listed certificates of the CA that signed it, even after its nextUpdate.
+type Revocations struct {
+	blocks   []*pem.Block             // all revocations, in the order of the file
+	keys     map[string]bool          // by DER-encoded SubjectPublicKeyInfo
+	subjects map[subjectKey]time.Time // the latest revoked NotBefore
+	serials  map[string][]signedBy    // the CRLs that list a serial number, which is in decimal
+}
+
+// signedBy reports whether a CA has signed a particular CRL.
+type signedBy func(ca *x509.Certificate) bool
+
+// revokedSubject is the ASN.1 content of a subjectBlock.
+type revokedSubject struct {
+	AuthorityKeyID []byte
+	Subject        []byte    // DER
+	Until          time.Time `asn1:"generalized"`
+}
+
+type subjectKey struct{ authorityKeyID, subject string }
+
+func subjectKeyOf(c *x509.Certificate) subjectKey {
+	return subjectKey{string(c.AuthorityKeyId), string(c.RawSubject)}
+}
+
+// ParseRevocations returns the revocations in a PEM file, ignoring other blocks.
+func ParseRevocations(file []byte) (r Revocations, err error) {
+	// Fail on a malformed block. pem.Decode skips those, which would silently drop a revocation.
+	remaining := make(map[string]int)
+	for _, kind := range []string{revokedBlock, subjectBlock, crlBlock} {
+		remaining[kind] = bytes.Count(file, []byte("BEGIN "+kind))
+	}
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if remaining[block.Type] == 0 {
+			continue
+		}
+		if err := r.add(block); err != nil {
+			return Revocations{}, fmt.Errorf("invalid %s block: %w", block.Type, err)
+		}
+		remaining[block.Type]--
+	}
+	for kind, n := range remaining {
+		if n != 0 {
+			return Revocations{}, fmt.Errorf("invalid %s block: truncated or not base64", kind)
+		}
+	}
+	return r, nil
+}
+
+// add parses and adds one revocation.
+func (r *Revocations) add(block *pem.Block) error {
+	if r.keys == nil {
+		r.keys, r.subjects = make(map[string]bool), make(map[subjectKey]time.Time)
+		r.serials = make(map[string][]signedBy)
+	}
+	switch block.Type {
+	case revokedBlock:
+		if _, err := x509.ParsePKIXPublicKey(block.Bytes); err != nil {
+			return err
+		}
+		r.keys[string(block.Bytes)] = true
+	case subjectBlock:
+		var s revokedSubject
+		if _, err := asn1.Unmarshal(block.Bytes, &s); err != nil {
+			return err
+		}
+		key := subjectKey{string(s.AuthorityKeyID), string(s.Subject)}
+		r.subjects[key] = latest(r.subjects[key], s.Until)
+	case crlBlock:
+		if err := r.addCRL(block.Bytes); err != nil {
+			return err
+		}
+	}
+	r.blocks = append(r.blocks, block)
+	return nil
+}
+
+// addCRL indexes a CRL. Its signature is checked later, because the signer may be an intermediate
+// CA that only the peer presents.
+//
+//nolint:staticcheck // x509.ParseRevocationList rejects version 1, which "openssl ca" can produce
+func (r *Revocations) addCRL(der []byte) error {
+	list, err := x509.ParseDERCRL(der)
+	if err != nil {
+		return err
+	}
+	signed := func(ca *x509.Certificate) bool { return ca.CheckCRLSignature(list) == nil }
+	for _, entry := range list.TBSCertList.RevokedCertificates {
+		serial := entry.SerialNumber.String()
+		r.serials[serial] = append(r.serials[serial], signed)
+	}
+	return nil
+}
+
+// revokeName revokes the key of c, and all certificates that its CA has issued for its subject.
+func (r *Revocations) revokeName(c *x509.Certificate) error {
+	if !r.keys[string(c.RawSubjectPublicKeyInfo)] {
+		if err := r.add(&pem.Block{Type: revokedBlock, Bytes: c.RawSubjectPublicKeyInfo}); err != nil {
+			return err
+		}
+	}
+	if r.coversSubject(c) {
+		return nil
+	}
+	until := latest(c.NotBefore, time.Now().Add(-backdated)).UTC()
+	der, err := asn1.Marshal(revokedSubject{c.AuthorityKeyId, c.RawSubject, until})
+	if err != nil {
+		return err
+	}
+	return r.add(&pem.Block{Type: subjectBlock, Bytes: der})
+}
+
+func (r *Revocations) coversSubject(c *x509.Certificate) bool {
+	until, found := r.subjects[subjectKeyOf(c)]
+	return found && !c.NotBefore.After(until)
+}
+
+// earliestValid returns a NotBefore that no revoked subject covers.
+func (r *Revocations) earliestValid() (t time.Time) {
+	for _, until := range r.subjects {
+		t = latest(t, until.Add(time.Second))
+	}
+	return t
+}
+
+// contains reports whether c, which issuer has signed, is revoked.
+func (r *Revocations) contains(c, issuer *x509.Certificate) bool {
+	return r.keys[string(c.RawSubjectPublicKeyInfo)] || r.coversSubject(c) ||
+		slices.ContainsFunc(r.serials[c.SerialNumber.String()],
+			func(signed signedBy) bool { return signed(issuer) })
+}
+
+// Verify returns ErrRefused if a certificate in the peer's chain is revoked.
+func (r *Revocations) Verify(state tls.ConnectionState) error {
+	for _, chain := range state.VerifiedChains {
+		for i, c := range chain {
+			if r.contains(c, chain[min(i+1, len(chain)-1)]) {
+				return fmt.Errorf("%w: the certificate of %q is revoked", ErrRefused, c.Subject)
+			}
+		}
+	}
+	return nil
+}
+
+// appendTo returns a PEM file with the revocations added that it lacks.
+func (r *Revocations) appendTo(file []byte) []byte {
+	if len(file) > 0 {
+		file = slices.Concat(bytes.TrimSpace(file), []byte("\n"))
+	}
+	for _, block := range r.blocks {
+		if text := encode(block.Type, block.Bytes); !bytes.Contains(file, text) {
+			file = append(file, text...)
+		}
+	}
+	return file
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
