@@ -55,7 +55,7 @@ func loadAdminAuth(c *Config, log *slog.Logger) (a *adminAuth, err error) {
 	// If this server has no admin listener, the application's own HTTP server verifies client
 	// certificates.
 	for _, u := range a.users.Get() {
-		if u.Token == "" && a.cfg.CAFile == "" && c.AdminListen != "" {
+		if u.Token == "" && u.Subject != "" && a.cfg.CAFile == "" && c.AdminListen != "" {
 			return nil, fmt.Errorf("Config.Admin.UsersFile: %s has only a certificate: set Config.Admin.CAFile to the CA that signs it", u.Name)
 		}
 	}

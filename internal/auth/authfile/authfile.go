@@ -18,19 +18,17 @@ import (
 
 var ErrNoUsers = errors.New("no users")
 
-// Follow loads a credentials file, and reloads it when it changes. A file without users is an error
-// at startup. On a reload it yields the value none, so that removing the last user revokes that
-// user.
+// Follow loads a credentials file, and reloads it when it changes. A file without users yields the
+// value none, so that removing the last user revokes that user.
 func Follow[T any](
 	path string, read func(string) (T, error), none T, log *slog.Logger,
 ) (*reload.Value[T], error) {
-	started := false
 	return reload.New([]string{path}, func() (T, error) {
 		users, err := read(path)
-		if started && errors.Is(err, ErrNoUsers) {
+		if errors.Is(err, ErrNoUsers) {
+			log.Warn("the credentials file has no users, so it authenticates no client", "file", path)
 			return none, nil
 		}
-		started = true
 		return users, err
 	}, log)
 }
