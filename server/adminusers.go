@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/auth/authfile"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/confparse"
 )
 
@@ -109,7 +110,7 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 				return u, err
 			}
 		case "certificate":
-			u.Subject = values[0]
+			u.Subject = identity.NormalizeSubject(values[0])
 		default:
 			return u, fmt.Errorf("unknown key %q: want role, token or certificate", key)
 		}

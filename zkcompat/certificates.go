@@ -150,7 +150,7 @@ func (f *CertificateFiles) loadPair(read func(string) ([]byte, error)) (tls.Cert
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(cert, key)
+	return certs.KeyPair(cert, key)
 }
 
 var errNoPEM = errors.New("no PEM certificate found")

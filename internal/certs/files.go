@@ -78,7 +78,9 @@ func (f Files) Read(member bool) (*Pair, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.Own, err = tls.X509KeyPair(cert, key); err != nil {
+	if p.Own, err = KeyPair(cert, key); errors.Is(err, ErrEncryptedKey) {
+		return wrong("%s: %w", f.Key, err)
+	} else if err != nil {
 		return wrong("%s and %s are not a matching certificate and key: %w", f.Cert, f.Key, err)
 	}
 	p.certExpiry, p.caExpiry = Expiry(p.Own.Certificate, ca)

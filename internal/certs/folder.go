@@ -2,7 +2,6 @@ package certs
 
 import (
 	"crypto"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -82,8 +81,10 @@ func OpenFolder(dir string) (*Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err != nil {
+	pair, err := KeyPair(cert, key)
+	if errors.Is(err, ErrEncryptedKey) {
+		return nil, fmt.Errorf("%w: %s: %w", ErrFile, keyFile, err)
+	} else if err != nil {
 		return nil, fmt.Errorf("%w: %s and %s are not a matching CA certificate and key: %w",
 			ErrFile,
 			f.CertFile(caFolder), keyFile, err)

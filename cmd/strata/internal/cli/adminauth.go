@@ -59,7 +59,7 @@ func (c *AdminClient) transport(host string) (*http.Transport, error) {
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
 	f := c.tlsFiles()
 	if f.Cert != "" || f.Key != "" {
-		pair, err := loadKeyPair(f)
+		pair, err := LoadKeyPair(f)
 		if err != nil {
 			return nil, fmt.Errorf("--admin-cert %q with --admin-key %q: %w", f.Cert, f.Key, err)
 		}
@@ -87,7 +87,8 @@ func (c *AdminClient) transport(host string) (*http.Transport, error) {
 	return t, nil
 }
 
-func loadKeyPair(f certs.Files) (tls.Certificate, error) {
+// LoadKeyPair reads the certificate and the key of f.
+func LoadKeyPair(f certs.Files) (tls.Certificate, error) {
 	cert, err := readCredential(f.Cert)
 	if err != nil {
 		return tls.Certificate{}, err
@@ -96,7 +97,7 @@ func loadKeyPair(f certs.Files) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(cert, key)
+	return certs.KeyPair(cert, key)
 }
 
 // verifyServer accepts a certificate that is valid for host. Like an agent, it accepts a member

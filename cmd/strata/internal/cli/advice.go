@@ -62,7 +62,7 @@ func agentName(f *pflag.FlagSet) string {
 	case t.Cert == "":
 		return ""
 	}
-	pair, err := loadKeyPair(certs.Files{Cert: t.Cert, Key: t.Key})
+	pair, err := LoadKeyPair(certs.Files{Cert: t.Cert, Key: t.Key})
 	if err != nil {
 		return ""
 	}

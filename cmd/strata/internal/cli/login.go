@@ -37,9 +37,10 @@ func ReadLogin(file string) (who tiers.Identity, password string, err error) {
 	if err != nil {
 		return who, "", err
 	}
-	line := strings.TrimSuffix(string(text), "\n")
+	// Ignore blank lines, but keep trailing spaces, which may be part of the password.
+	line, rest, _ := strings.Cut(strings.TrimLeft(string(text), "\n"), "\n")
 	user, password, ok := strings.Cut(line, ":")
-	if !ok || user == "" || strings.Contains(line, "\n") {
+	if !ok || user == "" || strings.TrimSpace(rest) != "" {
 		return who, "", errors.New(file + ": want one line USER:PASSWORD")
 	}
 	algorithm, err := identity.ParseAlgorithm(os.Getenv("STRATA_DIGEST_ALGORITHM"))

@@ -50,7 +50,7 @@ func parseACLEntry(text string) (e tiers.ACL, err error) {
 	if first == last {
 		return e, errors.New("want SCHEME:ID:PERMISSIONS, such as world:anyone:r")
 	}
-	e.Who = tiers.Identity{Scheme: text[:first], ID: text[first+1 : last]}
+	e.Who = identity.Normalize(tiers.Identity{Scheme: text[:first], ID: text[first+1 : last]})
 	for _, letter := range text[last+1:] {
 		bit := strings.IndexRune(api.PermLetters, letter)
 		if bit < 0 {

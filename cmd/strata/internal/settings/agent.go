@@ -2,7 +2,6 @@ package settings
 
 import (
 	"cmp"
-	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/tiers"
@@ -155,7 +155,7 @@ func checkAgentCredentials(cfg agent.Config) error {
 	t := cfg.TLS
 	var errs confparse.Errors
 	if t.Cert != "" {
-		_, err := tls.LoadX509KeyPair(t.Cert, t.Key)
+		_, err := cli.LoadKeyPair(certs.Files{Cert: t.Cert, Key: t.Key})
 		errs.AddIf(err != nil, "--member-tls-cert, --member-tls-key: %w", err)
 	}
 	if t.Token != "" {

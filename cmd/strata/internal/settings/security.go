@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/tiers"
@@ -77,7 +78,7 @@ func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	for _, text := range s.security.superUsers {
 		scheme, id, _ := strings.Cut(text, ":")
 		s.listeners.SuperUsers = append(s.listeners.SuperUsers,
-			tiers.Identity{Scheme: scheme, ID: id})
+			identity.Normalize(tiers.Identity{Scheme: scheme, ID: id}))
 	}
 	if s.security.tlsDir != "" {
 		s.useTLSDir()
