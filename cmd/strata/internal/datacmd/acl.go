@@ -69,7 +69,7 @@ exits with 1. Skipped znodes are listed on stderr.`,
 		Example: "  strata acl set -r /config auth::cdrwa x509:CN=web:r --login admin.login",
 		Args:    cli.Args(2, 1+tiers.MaxACL),
 		RunE:    set.Run(set.replaceACLs),
-	}), newGrant(), newInherit())
+	}), newGrant(), newRevoke(), newInherit())
 	return cmd
 }
 

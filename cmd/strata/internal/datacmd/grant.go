@@ -28,7 +28,7 @@ This requires admin permission. The change is not atomic, and can be repeated.`,
 	})
 }
 
-// maxGrantPaths is the maximum number of paths in one "strata acl grant".
+// maxGrantPaths is the maximum number of paths in one "strata acl grant" or "strata acl revoke".
 const maxGrantPaths = 1000
 
 func (c *aclCommand) grant(
@@ -51,7 +51,10 @@ func (c *aclCommand) grant(
 			return err
 		}
 		changed, denied, err := c.walk(ctx, tier, root, func(path string) error {
-			return addEntries(ctx, tier, path, entries)
+			_, err := editACL(ctx, tier, path, func(acl []tiers.ACL) []tiers.ACL {
+				return mergeACL(acl, entries)
+			})
+			return err
 		})
 		total += changed
 		if err == nil && len(denied) > 0 {
@@ -111,31 +114,35 @@ func deleteUnused(ctx context.Context, t tiers.Tier, created []string) {
 	}
 }
 
-// addEntries adds entries to the ACL of one znode. On a route with conditional writes, it does not
-// overwrite a concurrent change.
-func addEntries(ctx context.Context, t tiers.Tier, path string, entries []tiers.ACL) error {
+// editACL replaces the ACL of one znode with the result of edit, unless that is nil. On a route
+// with conditional writes, it does not overwrite a concurrent change.
+func editACL(
+	ctx context.Context, t tiers.Tier, path string, edit func([]tiers.ACL) []tiers.ACL,
+) (changed bool, err error) {
 	for {
 		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Fresh: true})
 		if err != nil {
-			return err
+			return false, err
 		}
-		op := tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: mergeACL(v.ACL, entries),
-			Version: tiers.AnyVersion}
+		if len(v.ACL) == 0 {
+			v.ACL = tiers.OpenACL // an empty ACL allows everything
+		}
+		op := tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: edit(v.ACL), Version: tiers.AnyVersion}
+		if op.ACL == nil {
+			return false, nil
+		}
 		if t.Contract(path).Conditional {
 			op.Version = v.Stat.Aversion
 		}
 		_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
 		if !errors.Is(err, tiers.ErrBadVersion) {
-			return err
+			return err == nil, err
 		}
 	}
 }
 
 // mergeACL returns acl with the permissions of entries added.
 func mergeACL(acl, entries []tiers.ACL) []tiers.ACL {
-	if len(acl) == 0 {
-		acl = tiers.OpenACL // an empty ACL allows everything
-	}
 	acl = slices.Clone(acl)
 	for _, e := range entries {
 		if i := slices.IndexFunc(acl, func(x tiers.ACL) bool { return x.Who == e.Who }); i >= 0 {
