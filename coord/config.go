@@ -65,6 +65,10 @@ type Config struct {
 	// none. The address is published in /zookeeper/config, so it must be reachable by clients. A
 	// wildcard host is replaced by one of this machine's addresses. [NoClientAddress] publishes none.
 	ClientAddress string
+	// AdminURL is the scheme and bound address of this member's admin listener, if any, such as
+	// "https://0.0.0.0:8080". The member reports it to every client of Bind, so that commands can
+	// find the listener. Package server sets it for the nodes that it opens.
+	AdminURL string
 	// ServerSpec, if not empty, is published in /zookeeper/config instead of the member's own
 	// addresses. It is the value of a "server.N" line in a zoo.cfg, HOST:PORT:PORT[;[HOST:]PORT].
 	// ClientAddress overrides the part after the semicolon. Together they are limited to 200 bytes.

@@ -170,6 +170,7 @@ func (m *member) openPort(keys peernet.Keys, certificates *certs.Source) (err er
 		Keys: keys, Certificates: certificates, Mixed: m.cfg.TLS.Optional,
 		Verifier: m.greeter.Verifier(), AgentByToken: m.cfg.AgentByToken, Logger: m.log,
 		AnonymousAgents: m.cfg.Standalone,
+		Admin:           peernet.AdminLocation{Member: m.cfg.Name, URL: m.cfg.AdminURL},
 	}
 	if m.cfg.Standalone {
 		options.LocalTokenDir = m.cfg.Dir

@@ -64,6 +64,12 @@ func (s *Server) completeNodeConfig(cfg *coord.Config) {
 	cfg.Logger = cmp.Or(cfg.Logger, s.log)
 	cfg.SuperUsers = slices.Concat(cfg.SuperUsers, s.cfg.SuperUsers)
 	cfg.MaxTxn = cmp.Or(cfg.MaxTxn, 2*int(s.cfg.ZK.MaxFrame))
+	if l := s.admin.listener; l != nil && cfg.AdminURL == "" {
+		cfg.AdminURL = "http://" + l.Addr().String()
+		if s.adminAuth.certs != nil {
+			cfg.AdminURL = "https://" + l.Addr().String()
+		}
+	}
 	if files, known := openFiles(); known {
 		cfg.MaxAgents = cmp.Or(cfg.MaxAgents, maxAgentsFor(files))
 	}

@@ -122,6 +122,9 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 		return nil, 0, err
 	}
 	first, err := firstByte(c)
+	if err == nil && first == locateAdmin {
+		return nil, 0, p.sendAdminLocation(c)
+	}
 	if err == nil && first == forwarded {
 		c = relayed{c}
 		if _, err = readHops(c); err == nil {

@@ -35,6 +35,8 @@ type Options struct {
 	// LocalTokenDir, if not empty, is the directory for a token that identifies the administrators
 	// of this host; see IsLocalAdmin.
 	LocalTokenDir string
+	// Admin is the response to LocateAdmin. If its Member is empty, that request is rejected.
+	Admin AdminLocation
 	// Only restricts the Port to the listed protocols. If it is empty, all are accepted.
 	Only []Protocol
 	// Verifier checks the peers of streams between members. If nil, the Port does not support the
@@ -203,7 +205,9 @@ func (p *Port) dispatch(c net.Conn) {
 	if err == nil && !l.offer(stream) {
 		err = fmt.Errorf("no listener is accepting protocol %v", proto)
 	}
-	if err != nil {
+	if errors.Is(err, errAnswered) {
+		c.Close()
+	} else if err != nil {
 		p.warn(c.RemoteAddr().String(), err)
 		p.log.Debug("rejected a peer connection", "from", c.RemoteAddr(), "err", err)
 		if stream != nil {

@@ -46,6 +46,17 @@ func (c *AdminClient) tlsFiles() certs.Files {
 		Key:  cmp.Or(c.key, os.Getenv("STRATA_ADMIN_KEY")),
 		CA:   cmp.Or(c.ca, os.Getenv("STRATA_ADMIN_CA")),
 	}
+	switch dir := flagValue(c.Flags, "tls-dir"); {
+	case dir != "" && c.cert == "": // a flag overrides the environment's identity as a whole
+		f.Cert, f.Key = certIn(dir), c.key
+	case f.Cert != "":
+	case c.viaMembers && os.Getenv("STRATA_MEMBER_TLS_CERT") != "":
+		f.Cert, f.Key = os.Getenv("STRATA_MEMBER_TLS_CERT"), os.Getenv("STRATA_MEMBER_TLS_KEY")
+		f.CA = cmp.Or(f.CA, os.Getenv("STRATA_MEMBER_TLS_CA"),
+			filepath.Join(filepath.Dir(f.Cert), certs.CAName))
+	default:
+		f.Cert = certIn(os.Getenv("STRATA_TLS_DIR"))
+	}
 	if dir := filepath.Dir(f.Cert); f.Cert != "" && f.Key == "" {
 		f.Key = filepath.Join(dir, certs.KeyName)
 		f.CA = cmp.Or(f.CA, filepath.Join(dir, certs.CAName))

@@ -21,20 +21,30 @@ import (
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
-const defaultAdmin = "http://127.0.0.1:8080"
+const (
+	defaultAdminPort = "8080"
+	defaultAdminHost = "127.0.0.1:" + defaultAdminPort
+	defaultAdmin     = "http://" + defaultAdminHost
+)
 
 // AdminClient calls the admin API of a member or agent. Unset flags fall back to the environment.
+// Its first request must not be concurrent with others.
 type AdminClient struct {
 	base      string
 	tokenFile string
 	ca        string
 	cert      string
 	key       string
+	members   []string
+
+	pinned     bool     // see PinMember
+	viaMembers bool     // the listener is chosen from the list of members
+	chosen     *url.URL // the result of URL; nil until it succeeds
 
 	Flags *pflag.FlagSet
 }
 
-// Register adds --admin and the credential flags to f.
+// Register adds --members, --admin and the credential flags to f.
 func (c *AdminClient) Register(f *pflag.FlagSet) {
 	c.RegisterFor(f, "`URL` of the admin API of any member")
 }
@@ -42,6 +52,8 @@ func (c *AdminClient) Register(f *pflag.FlagSet) {
 // RegisterFor is like Register, with a custom description of --admin.
 func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
 	c.Flags = f
+	f.StringSliceVar(&c.members, "members", nil, "`HOST:PORT,...` of one or more members (their --bind); without --admin, the command uses the admin API of the first that is ready (env STRATA_MEMBERS)")
+	registerTLSDir(f)
 	f.StringVar(&c.base, "admin", defaultAdmin, usage+" (env STRATA_ADMIN)")
 	f.StringVar(&c.tokenFile, "admin-token-file", "", "`FILE` containing a bearer token for the admin API (env STRATA_ADMIN_TOKEN_FILE, or the token itself in STRATA_ADMIN_TOKEN)")
 	f.StringVar(&c.ca, "admin-ca", "", "PEM `FILE` of the CA that verifies the admin API's certificate (default: system roots; env STRATA_ADMIN_CA)")
@@ -51,15 +63,20 @@ func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
 		"PEM `FILE` of the private key for --admin-cert (default: key.pem in the same directory, with ca.pem as --admin-ca; env STRATA_ADMIN_KEY)")
 }
 
-// URL returns the base URL of the admin API, from --admin or STRATA_ADMIN.
-func (c *AdminClient) URL() (*url.URL, error) {
+// configuredURL returns the base URL from --admin or STRATA_ADMIN, or the default.
+func (c *AdminClient) configuredURL() (*url.URL, error) {
 	base, from := c.base, "--admin"
 	if env := os.Getenv("STRATA_ADMIN"); env != "" && !c.Flags.Changed("admin") {
 		base, from = env, "STRATA_ADMIN"
+	} else if !c.Flags.Changed("admin") {
+		base = defaultAdminHost
 	}
 	whole := base
 	if !strings.Contains(base, "://") {
 		whole = "http://" + base
+		if c.hasTLSDir() {
+			whole = "https://" + base
+		}
 	}
 	u, err := url.Parse(whole)
 	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -72,7 +89,7 @@ func (c *AdminClient) URL() (*url.URL, error) {
 func (c *AdminClient) request(
 	ctx context.Context, method, path string, query url.Values, header http.Header, body io.Reader,
 ) (*http.Request, error) {
-	u, err := c.URL()
+	u, err := c.URL(ctx)
 	if err != nil {
 		return nil, err
 	}

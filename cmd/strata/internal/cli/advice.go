@@ -53,7 +53,7 @@ func agentName(f *pflag.FlagSet) string {
 	t, err := completeAgentTLS(agent.TLS{
 		Cert: flagValue(f, "member-tls-cert"), Key: flagValue(f, "member-tls-key"),
 		Token: flagValue(f, "member-token-file"),
-	})
+	}, f)
 	switch {
 	case err != nil:
 		return ""

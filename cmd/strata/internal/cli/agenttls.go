@@ -17,6 +17,20 @@ import (
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
+// registerTLSDir adds --tls-dir, which every command that connects to a cluster has.
+func registerTLSDir(f *pflag.FlagSet) {
+	f.String("tls-dir", "",
+		"`DIR` from \"strata ca\" with your certificate, its key and the CA (env STRATA_TLS_DIR)")
+}
+
+// certIn returns the certificate file in a directory from "strata ca", or "" if dir is empty.
+func certIn(dir string) string {
+	if dir == "" {
+		return ""
+	}
+	return filepath.Join(dir, certs.CertName)
+}
+
 // registerAgentTLS adds the flags for an agent's credentials. Members use the same flag names.
 func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
 	f.StringVar(&t.Cert, "member-tls-cert", "", "PEM `FILE` of the certificate for authenticating to members, issued by \"strata ca --agent\" (env STRATA_MEMBER_TLS_CERT)")
@@ -28,10 +42,16 @@ func registerAgentTLS(t *agent.TLS, f *pflag.FlagSet) {
 
 // completeAgentTLS fills in the credential files that no flag names, from environment variables and
 // from the certificate's directory.
-func completeAgentTLS(t agent.TLS) (agent.TLS, error) {
+func completeAgentTLS(t agent.TLS, f *pflag.FlagSet) (agent.TLS, error) {
+	if t.Cert == "" && t.Token == "" {
+		t.Cert = certIn(flagValue(f, "tls-dir"))
+	}
 	if t.Cert == "" && t.Token == "" { // flags override the environment's identity as a whole
 		t.Cert, t.Token = os.Getenv("STRATA_MEMBER_TLS_CERT"), os.Getenv("STRATA_MEMBER_TOKEN_FILE")
 		t.Key = cmp.Or(t.Key, os.Getenv("STRATA_MEMBER_TLS_KEY"))
+	}
+	if t.Cert == "" && t.Token == "" {
+		t.Cert = certIn(os.Getenv("STRATA_TLS_DIR"))
 	}
 	t.CA = cmp.Or(t.CA, os.Getenv("STRATA_MEMBER_TLS_CA"))
 	var errs confparse.Errors
@@ -66,7 +86,7 @@ func ExplainAgentError(err error, c *agent.Config) error {
 		return fmt.Errorf("--member-tls-cert, --member-tls-key, --member-token-file, --member-tls-ca: %w",
 			err)
 	case errors.Is(err, agent.ErrRefused) && c.TLS == agent.TLS{}:
-		return fmt.Errorf("%w: see --member-tls-cert and --member-token-file", err)
+		return fmt.Errorf("%w: pass --tls-dir, or see --member-tls-cert and --member-token-file", err)
 	case errors.As(err, &file) && c.Dir != "":
 		return fmt.Errorf("cannot use --dir %s: %w", c.Dir, file)
 	}

@@ -41,31 +41,40 @@ type ClusterClient struct {
 func (c *ClusterClient) Register(f *pflag.FlagSet) {
 	c.flags = f
 	f.StringSliceVar(&c.Members, "members", []string{defaultMember}, "`HOST:PORT,...` of one or more members (their --bind), or of agents that relay for them (their --listen) (env STRATA_MEMBERS)")
+	registerTLSDir(f)
 	registerAgentTLS(&c.TLS, f)
 }
 
 // Config returns the settings of the connection.
 func (c *ClusterClient) Config() (agent.Config, error) {
-	list, from := c.Members, "--members"
-	if env := os.Getenv("STRATA_MEMBERS"); env != "" && !FlagGiven(c.flags.Lookup("members")) {
+	members, err := memberAddresses(c.flags, c.Members)
+	if err != nil {
+		return agent.Config{}, err
+	}
+	tls, err := completeAgentTLS(c.TLS, c.flags)
+	return agent.Config{Members: members, TLS: tls}, err
+}
+
+// memberAddresses validates and returns list, which is the value of --members, or STRATA_MEMBERS
+// if that flag is not given.
+func memberAddresses(flags *pflag.FlagSet, list []string) (members []string, err error) {
+	from := "--members"
+	if env := os.Getenv("STRATA_MEMBERS"); env != "" && !FlagGiven(flags.Lookup("members")) {
 		list, from = strings.Split(env, ","), "STRATA_MEMBERS"
 	}
-	var members []string
 	for _, a := range list {
 		if a = strings.TrimSpace(a); a == "" {
 			continue
 		}
 		if host, err := netlisten.HostOf(a); err != nil || host == "" {
-			return agent.Config{}, fmt.Errorf("%s %q: want HOST:PORT,... like %s", from, a,
-				defaultMember)
+			return nil, fmt.Errorf("%s %q: want HOST:PORT,... like %s", from, a, defaultMember)
 		}
 		members = append(members, a)
 	}
 	if len(members) == 0 {
-		return agent.Config{}, fmt.Errorf("%s is empty: want HOST:PORT,...", from)
+		return nil, fmt.Errorf("%s is empty: want HOST:PORT,...", from)
 	}
-	tls, err := completeAgentTLS(c.TLS)
-	return agent.Config{Members: members, TLS: tls}, err
+	return members, nil
 }
 
 // load is like Config, but gives up once ctx is done. It also reads the command's --login, so that

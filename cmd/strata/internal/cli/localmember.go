@@ -23,6 +23,7 @@ func ExplainDefaultRefused(ctx context.Context) error {
 	defer cancel()
 	var client AdminClient
 	client.Register(pflag.NewFlagSet("", pflag.ContinueOnError))
+	client.PinMember()
 	var s admin.Status
 	if client.Get(ctx, "/v1/status", &s) != nil || s.Role == admin.RoleAgent || s.Address == "" {
 		return fmt.Errorf("connection to the default address %s refused: set --members or STRATA_MEMBERS to the --bind address of a running member", defaultMember)

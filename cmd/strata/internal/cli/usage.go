@@ -164,8 +164,6 @@ func addressFlagHint(cmd *cobra.Command, err error) string {
 		return ""
 	}
 	switch name := unknown.GetSpecifiedName(); {
-	case name == "members" && cmd.Flag("admin") != nil:
-		return "this command uses the admin API: pass a member's --admin-listen address with --admin"
 	case name == "members" && cmd.Flag("join") != nil:
 		return "pass the addresses of the other members with --join"
 	case name == "admin" && cmd.Flag("admin-listen") != nil:

@@ -89,6 +89,7 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 	defer stop()
 	query := url.Values{}
 	if b.stale {
+		b.admin.PinMember()
 		query.Set("stale", "true")
 	}
 	body, err := b.admin.Do(ctx, http.MethodGet, "/v1/backup", query, nil, nil)

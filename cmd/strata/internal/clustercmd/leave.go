@@ -47,6 +47,8 @@ down, strong routes are unavailable until they return.`,
 	f := cmd.Flags()
 	f.SortFlags = false
 	v.admin.RegisterFor(f, "`URL` of the admin API of the member to remove")
+	v.admin.PinMember()
+	f.Lookup("members").Usage = "`HOST:PORT` of the member to remove (its --bind), instead of --admin"
 	f.BoolVar(&v.force, "force", false,
 		"leave even if a quorum of the remaining voters does not respond in time")
 	f.BoolVar(&v.yes, "yes", false, "confirm that the member should leave the cluster permanently")

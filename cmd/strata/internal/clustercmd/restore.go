@@ -102,7 +102,7 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 		}
 	}
 	if !s.yes {
-		u, err := c.URL()
+		u, err := c.URL(cmd.Context())
 		if err != nil {
 			return err
 		}

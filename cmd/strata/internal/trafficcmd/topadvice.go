@@ -103,7 +103,9 @@ func (c *topCommand) limitText(l *gate.Limit) string {
 	}
 	words = append(words, "--for", "1h")
 	c.admin.Flags.Visit(func(f *pflag.Flag) {
-		if strings.HasPrefix(f.Name, "admin") {
+		if list, ok := f.Value.(pflag.SliceValue); ok && f.Name == "members" {
+			words = append(words, "--members", api.ShellWord(strings.Join(list.GetSlice(), ",")))
+		} else if strings.HasPrefix(f.Name, "admin") || f.Name == "tls-dir" {
 			words = append(words, "--"+f.Name, api.ShellWord(f.Value.String()))
 		}
 	})

@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/peernet"
+)
+
+// probeTimeout bounds each of the two steps of trying a member: finding its admin listener, and
+// reading its status.
+const probeTimeout = 2 * time.Second
+
+// PinMember declares that the command acts on a particular member, so that it must not fail over.
+// The client then ignores STRATA_MEMBERS, and accepts only one address in --members.
+func (c *AdminClient) PinMember() { c.pinned = true }
+
+func (c *AdminClient) hasTLSDir() bool {
+	return flagValue(c.Flags, "tls-dir") != "" || os.Getenv("STRATA_TLS_DIR") != ""
+}
+
+// URL returns the base URL of the admin API. With a list of members, the first call chooses one,
+// and all requests of the command go there. A failed request is never sent to another member,
+// because it may have taken effect.
+func (c *AdminClient) URL(ctx context.Context) (_ *url.URL, err error) {
+	if c.chosen != nil {
+		return c.chosen, nil
+	}
+	c.viaMembers = c.prefersMembers(ctx)
+	if c.viaMembers {
+		c.chosen, err = c.chooseMember(ctx)
+	} else {
+		c.chosen, err = c.configuredURL()
+	}
+	return c.chosen, err
+}
+
+// prefersMembers reports whether to use the list of members instead of configuredURL.
+func (c *AdminClient) prefersMembers(ctx context.Context) bool {
+	switch {
+	case c.Flags.Changed("admin"):
+		return false
+	case c.Flags.Changed("members"):
+		return true
+	case c.pinned, os.Getenv("STRATA_ADMIN") != "", os.Getenv("STRATA_MEMBERS") == "":
+		return false
+	}
+	// Containers set STRATA_MEMBERS for data commands, and expect admin commands to reach their own
+	// member or agent.
+	return c.hasTLSDir() || !anyListens(ctx, []string{defaultAdminHost})
+}
+
+// chooseMember returns the admin API of the first member that is ready and has a quorum, or else of
+// the first that responds.
+func (c *AdminClient) chooseMember(ctx context.Context) (*url.URL, error) {
+	members, err := memberAddresses(c.Flags, c.members)
+	if err != nil {
+		return nil, err
+	}
+	if c.pinned && len(members) > 1 {
+		return nil, errors.New("this command acts on one member: pass only its address in --members")
+	}
+	// Read the credentials first, because a pipe may take longer than probeTimeout.
+	if _, err := awaitInput(ctx, func() (string, error) {
+		if _, err := c.transport(""); err != nil {
+			return "", err
+		}
+		return c.token()
+	}); err != nil {
+		return nil, err
+	}
+	var fallback *url.URL
+	var errs []error
+	for _, addr := range members {
+		u, healthy, err := c.probe(ctx, addr)
+		switch {
+		case err != nil:
+			errs = append(errs, fmt.Errorf("%s: %w", addr, err))
+		case healthy:
+			return u, nil
+		default:
+			fallback = cmp.Or(fallback, u)
+		}
+	}
+	if fallback == nil {
+		return nil, fmt.Errorf("cannot use the admin API of any member in --members or STRATA_MEMBERS: %w", errors.Join(errs...))
+	}
+	return fallback, nil
+}
+
+// probe finds the admin API of the member at addr, and checks that it accepts the credentials.
+func (c *AdminClient) probe(ctx context.Context, addr string) (u *url.URL, healthy bool, err error) {
+	u, name, err := c.locate(ctx, addr)
+	if err != nil {
+		return nil, false, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	candidate := *c
+	candidate.chosen = u
+	var s admin.Status
+	if err := candidate.Get(ctx, "/v1/status", &s); err != nil {
+		return nil, false, err
+	}
+	// Behind a port mapping, the same port number can belong to another process.
+	if name != "" && s.Member != name || name == "" && !samePort(s.Address, addr) {
+		return nil, false, fmt.Errorf("the admin API at %s belongs to another process: pass the member's with --admin", u.Host)
+	}
+	return u, s.Ready && !s.ReadOnly, nil
+}
+
+func samePort(a, b string) bool { return (&url.URL{Host: a}).Port() == (&url.URL{Host: b}).Port() }
+
+// locate returns the admin URL and the name of the member at addr. The name is empty for an older
+// release. The member's response is not authenticated, so it can neither disable TLS to another
+// host, nor select another host unless the user's CA verifies that.
+func (c *AdminClient) locate(ctx context.Context, addr string) (_ *url.URL, name string, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, "", err
+	}
+	defer conn.Close()
+	host, hasCA := (&url.URL{Host: addr}).Hostname(), c.tlsFiles().CA != ""
+	at, err := peernet.LocateAdmin(ctx, conn)
+	switch {
+	case errors.Is(err, peernet.ErrNoAdminLocation) && hasCA:
+		return &url.URL{Scheme: "https", Host: net.JoinHostPort(host, defaultAdminPort)}, "", nil
+	case err != nil:
+		return nil, "", fmt.Errorf("%w: pass a member's --bind address, or use --admin", err)
+	}
+	reported, err := url.Parse(at.URL)
+	if err != nil || reported.Port() == "" {
+		return nil, "", errors.New("the member reports no admin listener: start it with --admin-listen, or use --admin")
+	}
+	bound, peer := net.ParseIP(reported.Hostname()), conn.RemoteAddr().(*net.TCPAddr).IP
+	local := peer.IsLoopback() || peer.Equal(conn.LocalAddr().(*net.TCPAddr).IP)
+	switch {
+	case bound.IsLoopback() && !local:
+		return nil, "", errors.New("the member's admin API listens only on loopback: run this command on its host, or change its --admin-listen")
+	case bound.IsUnspecified() && local && !hasCA:
+		host = "127.0.0.1" // where the local admin token is valid
+	case bound.IsLoopback(), hasCA && bound != nil && !bound.IsUnspecified() && !bound.Equal(peer):
+		host = bound.String()
+	}
+	secure := reported.Scheme == "https" || hasCA
+	if isLoopbackHost(host) {
+		secure = reported.Scheme == "https" && hasCA
+	}
+	u := &url.URL{Scheme: "http", Host: net.JoinHostPort(host, reported.Port())}
+	if secure {
+		u.Scheme = "https"
+	}
+	return u, at.Member, nil
+}
