@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -39,7 +40,10 @@ func (c *aclCommand) inherit(
 		if args[0] != "on" && args[0] != "off" {
 			return fmt.Errorf("invalid argument %q: want on or off", args[0])
 		}
-		switch err := aclinherit.Set(ctx, t.Tier(), args[0] == "on"); {
+		// A cluster without authentication has no super users, and accepts this claim instead. All
+		// others ignore it.
+		tier := tiers.As(t.Tier(), identity.Super())
+		switch err := aclinherit.Set(ctx, tier, args[0] == "on"); {
 		case errors.Is(err, tiers.ErrNoAuth): // not wrapped, because the usual hint advises a grant
 			return errors.New("change ACL inheritance: permission denied: use the certificate of one of the members' --super-user identities")
 		case err != nil:
