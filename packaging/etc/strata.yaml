@@ -19,8 +19,9 @@ trust-login-hashes: false
 #bind: 10.0.0.1:7400
 #join: [10.0.0.1:7400, 10.0.0.2:7400, 10.0.0.3:7400]
 #bootstrap-expect: 3
-#key-file: /etc/strata/one/strata.key
-#member-tls-cert: /etc/strata/one/cert.pem
+#tls-dir: /etc/strata/one
+#super-user: ["x509:CN=admin"]
+#zk-tls-listen: 10.0.0.1:2281
 
 # Uncomment to accept ZooKeeper clients from other hosts.
 #zk-listen: 10.0.0.1:2181
