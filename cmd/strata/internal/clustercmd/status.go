@@ -69,6 +69,7 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 
 func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error {
 	if c.alive {
+		c.admin.PinMember()
 		body, err := c.admin.Do(ctx, http.MethodGet, "/healthz", nil, nil, nil)
 		if err != nil {
 			return err
