@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/traffic/gate"
 )
@@ -102,6 +103,9 @@ func (c *limitCommand) query() url.Values {
 		if c.flags.Changed(f.name) {
 			q.Set(f.name, c.flags.Lookup(f.name).Value.String())
 		}
+	}
+	if q.Has("identity") {
+		q.Set("identity", normalizeIdentity(q.Get("identity")))
 	}
 	for _, name := range []string{"rate", "bytes", "concurrent", "watches", "sessions",
 		"for"} {
@@ -290,4 +294,12 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 	}
 	c.register(cmd)
 	return cmd
+}
+
+// normalizeIdentity converts the value of --identity to the form that servers match.
+func normalizeIdentity(text string) string {
+	if subject, ok := strings.CutPrefix(text, "x509:"); ok {
+		return "x509:" + identity.NormalizeSubject(subject)
+	}
+	return text
 }

@@ -155,6 +155,7 @@ func (c *trafficCommand) check() error {
 			return fmt.Errorf("--port %d: want 1 to 65535", p)
 		}
 	}
+	c.filter.Identity = normalizeIdentity(c.filter.Identity)
 	return c.filter.Check()
 }
 
