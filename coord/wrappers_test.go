@@ -16,7 +16,7 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 		Type: "validatingTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
 			v := newValidatingTier(&sessions.Tier{Tier: inner}, m.strong, nil)
-			v.Feeder = feederOf{inner}
+			v.Feeder, v.inheritance = feederOf{inner}, m.inheritance
 			return v
 		},
 		HidesUncopied: "it wraps only a member's router, which has no cache",

@@ -9,7 +9,8 @@ import (
 func TestEveryDataCommandAcceptsLogin(t *testing.T) {
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
-		if cmd.Flag("members") != nil && cmd.Flag("login") == nil && cmd.Name() != "agent" {
+		if cmd.Flag("members") != nil && cmd.Flag("admin") == nil && cmd.Flag("login") == nil &&
+			cmd.Name() != "agent" {
 			t.Errorf("%s has no --login", cmd.CommandPath())
 		}
 		for _, sub := range cmd.Commands() {

@@ -147,6 +147,7 @@ precedence, reloading, and which settings must match across members.
 // environment describes the variables that a member or agent reads.
 var environment = [][2]string{
 	{"STRATA_MEMBERS", "Default for an agent's `--members`."},
+	{"STRATA_TLS_DIR", "Default for the `--tls-dir` of commands and agents."},
 	{"STRATA_MEMBER_TLS_CERT", "Default for an agent's `--member-tls-cert`."},
 	{"STRATA_MEMBER_TLS_KEY", "Default for an agent's `--member-tls-key`."},
 	{"STRATA_MEMBER_TLS_CA", "Default for an agent's `--member-tls-ca`."},
