@@ -18,6 +18,7 @@ const securityGuide = "../docs/security.md"
 func TestSecurityGuideCommandsWork(t *testing.T) {
 	guide.Read(t, securityGuide).Check(t, map[string]func(*testing.T, *guide.Page){
 		"short path": testShortPath,
+		"lifecycle":  testSecuredLifecycle,
 		"cluster":    testSecuredCluster,
 		"clients":    testClientAuthentication,
 		"revocation": testTokenAndRevocation,
@@ -29,6 +30,7 @@ func TestSecurityGuideCommandsWork(t *testing.T) {
 
 // guideCluster has the hosts of the security guide.
 type guideCluster struct {
+	network    *guideNetwork
 	members    []*guideHost
 	web, admin *guideHost
 }
@@ -36,11 +38,12 @@ type guideCluster struct {
 // newGuideCluster creates the hosts, and distributes certificates as the security guide does.
 func newGuideCluster(t *testing.T, security *guide.Page) *guideCluster {
 	n := newGuideNetwork(t)
-	c := &guideCluster{web: n.addHost("web", 4), admin: n.addHost("admin", 9)}
+	c := &guideCluster{network: n, web: n.addHost("web", 4), admin: n.addHost("admin", 9)}
 	for i, name := range []string{"one", "two", "three"} {
 		c.members = append(c.members, n.addHost(name, i+1))
 	}
 	c.admin.run(security.Block(t, "scp -r strata-ca/one"))
+	c.admin.run(security.Block(t, "$PWD/strata-ca/admin"))
 	return c
 }
 
@@ -49,17 +52,10 @@ func (c *guideCluster) holders() []*guideHost { return append(slices.Clone(c.mem
 func testSecuredCluster(t *testing.T, g *guide.Page) {
 	c := newGuideCluster(t, g)
 	servers := c.startMembers(t, g)
-	c.web.run(g.Block(t, "export STRATA_MEMBERS")).awaitReady()
+	c.closeTree(t, g)
 	c.members[0].await("strata status", "tls       between all members")
 	// The agent has no client TLS, but its clients can name its certificate in an ACL.
-	c.web.shell(kazooScript("", `k.create("/x509", acl=[make_acl("x509", "CN=web", all=True)])`))
-
-	c.web.shell("strata set /services/db policy")
-	for _, key := range []string{"> admin.login", "acl set -r / auth::cdrwa world",
-		"acl set -r /locks", "# denied"} {
-		c.web.run(g.Block(t, key))
-	}
-	c.web.await("strata get /services/db", "policy")
+	c.web.shell(kazooScript("", `k.create("/locks/web/x509", acl=[make_acl("x509", "CN=web", all=True)])`))
 
 	// Each step is followed by new handshakes: of a restarted member, and of web with every member.
 	step := 0
@@ -71,7 +67,7 @@ func testSecuredCluster(t *testing.T, g *guide.Page) {
 		servers[i] = servers[i].restart()
 		step++
 		for _, h := range c.members {
-			c.web.await(fmt.Sprintf("strata set /locks/step %d --members %s:7400 && echo succeeded",
+			c.web.await(fmt.Sprintf("strata set /locks/web/step %d --members %s:7400 && echo succeeded",
 				step, h.addr), "succeeded")
 		}
 	}
@@ -98,7 +94,7 @@ func testClientAuthentication(t *testing.T, g *guide.Page) {
 	h := newGuideNetwork(t).addHost("one", 1)
 	server := h.run(g.Block(t, "--tls-cert one/cert.pem --tls-key")).awaitReady()
 	h.run(g.Block(t, "use_ssl=True"))
-	h.await(kazooScript("", `k.get_children("/locks/bob")`), "NoAuthError")
+	h.await(kazooScript("", `print(k.get_children("/locks"))`), "['bob']")
 	h.run(g.Block(t, "openssl pkcs12"))
 	server.stop()
 

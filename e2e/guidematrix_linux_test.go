@@ -23,20 +23,25 @@ func (c *guideCluster) startMembers(t *testing.T, g *guide.Page) (servers []*gui
 	return servers
 }
 
-// testShortPath runs the guide's ten commands, and then checks what each identity may do on each
+// closeTree sets the recipe's ACLs, and returns the agent of web.
+func (c *guideCluster) closeTree(t *testing.T, g *guide.Page) *guideProcess {
+	c.admin.run(g.Block(t, "strata acl inherit on"))
+	return c.web.run(g.Block(t, "STRATA_TLS_DIR=web")).awaitReady()
+}
+
+// testShortPath runs the guide's recipe, and then checks what each identity may do on each
 // interface.
 func testShortPath(t *testing.T, g *guide.Page) {
 	count := func(key string) int { return len(guide.SplitCommands(t, g.Block(t, key))) }
 	if n := count("scp -r strata-ca/one") + 3*count("strata serve --name one") +
-		count("strata acl grant"); n > 10 {
-		t.Errorf("the short path has %d commands, want at most 10", n)
+		count("strata acl inherit on"); n > 11 {
+		t.Errorf("the short path has %d commands, want at most 11", n)
 	}
 	c := newGuideCluster(t, g)
 	c.startMembers(t, g)
-	status := g.Block(t, "--admin-cert strata-ca")
+	const status = "strata status"
 	c.admin.await(status, "every client can change /, ")
-	c.admin.run(g.Block(t, "strata acl grant"))
-	c.web.run(g.Block(t, "export STRATA_MEMBERS")).awaitReady()
+	c.closeTree(t, g)
 	for _, h := range c.members { // ACLs on eventual routes spread by gossip
 		h.await("strata status > status && ! grep warning status && echo closed", "closed")
 	}
