@@ -19,6 +19,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
+	"github.com/strata-coord/strata/internal/certs"
 )
 
 const (
@@ -217,6 +218,8 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 	case errors.As(err, &unknown):
 		return nil, fmt.Errorf(
 			"the certificate of %s is not trusted: pass its CA with --admin-ca: %w", host, err)
+	case errors.Is(certs.Explain(err), certs.ErrRefused):
+		return nil, fmt.Errorf("admin API request to %s failed: %w", host, certs.Explain(err))
 	case r.Context().Err() == nil && r.Method == http.MethodGet:
 		return nil,
 			fmt.Errorf("admin API request to %s failed: %w: check that --admin is an --admin-listen address, not a --bind or ZooKeeper client address", host, err)
