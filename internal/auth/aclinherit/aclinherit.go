@@ -21,7 +21,13 @@ const (
 	Path = tiers.OwnPath + "/acl-inherit"
 	// MinLevel is the feature level from which the setting has an effect.
 	MinLevel = 4
+	// Confirmation is the data that the tree stores at Path from MinLevel on. Release 0.4.0 lets a
+	// super user create that znode too, but ignores it and leaves it empty.
+	Confirmation = "on"
 )
+
+// ErrUnsupported indicates that the cluster would ignore the setting.
+var ErrUnsupported = errors.New(`the cluster is below feature level 4: upgrade all members, then run "strata upgrade"`)
 
 // Implied returns the inheritance that the setting gives to op, or [tiers.InheritNone] if it does
 // not affect op. An empty znode that can have children counts as a directory, which any of several
@@ -42,21 +48,21 @@ func Implied(op *tiers.Op) tiers.Inheritance {
 
 // Set turns the setting on or off. It is idempotent.
 func Set(ctx context.Context, t tiers.Tier, on bool) error {
-	apply := func(op tiers.Op, alreadyDone error) error {
-		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
-		if errors.Is(err, alreadyDone) {
-			return nil
-		}
-		return err
-	}
 	if !on {
-		return apply(tiers.Op{Kind: tiers.OpDelete, Path: Path, Version: tiers.AnyVersion},
-			tiers.ErrNoNode)
+		op := tiers.Op{Kind: tiers.OpDelete, Path: Path, Version: tiers.AnyVersion}
+		if _, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}}); !errors.Is(err, tiers.ErrNoNode) {
+			return err
+		}
+		return nil
 	}
 	for _, path := range []string{tiers.OwnPath, Path} {
 		op := tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: tiers.OpenACL}
-		if err := apply(op, tiers.ErrNodeExists); err != nil {
+		switch r, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}}); {
+		case errors.Is(err, tiers.ErrNodeExists):
+		case err != nil:
 			return err
+		case path == Path && r.Results[0].Stat.DataLength == 0:
+			return errors.Join(ErrUnsupported, Set(ctx, t, false))
 		}
 	}
 	return nil

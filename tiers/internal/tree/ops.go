@@ -97,6 +97,9 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 	}
 	if a.level >= Level4 {
 		z.ctime = control.CreationTime(controlState{a.content}, parentPath, a.at)
+		if path == aclinherit.Path {
+			z.data = []byte(aclinherit.Confirmation)
+		}
 	}
 	switch {
 	case op.Mode.IsEphemeral():
