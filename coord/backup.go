@@ -144,7 +144,8 @@ var (
 //     the highest values in either tree. Watches fire for the znodes that differ.
 //   - The membership, the member numbers and the cluster's secret do not change.
 //   - The backup's znodes of eventual routes are then created or overwritten, which is not atomic.
-//     Ephemeral znodes and newer znodes remain on those routes.
+//     Ephemeral znodes and newer znodes remain on those routes. Open ones derive their ACL from a
+//     parent that the restore protects.
 //
 // Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
 // [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.

@@ -53,7 +53,11 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 			unmoved = append(unmoved, z)
 		}
 	}
-	if err := m.restoreEventual(ctx, b, unmoved); err != nil || len(moved) == 0 {
+	wasOpen := eventual.NewImporter(m.eventual).OpenPaths()
+	if err := m.restoreEventual(ctx, b, unmoved); err != nil {
+		return err
+	}
+	if err := m.protectSurvivors(ctx, unmoved, wasOpen); err != nil || len(moved) == 0 {
 		return err
 	}
 	return m.restoreMoved(ctx, m.withMissingParents(moved, b.znodes))

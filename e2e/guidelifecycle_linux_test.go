@@ -118,6 +118,7 @@ func (l *lifecycle) restoreEmptied() {
 	l.admin.await("strata get /services/web/meanwhile --members 10.0.0.2:7400", "9000")
 	l.admin.shell("strata restore monday.strata --yes --members 10.0.0.2:7400")
 	l.admin.await("strata acl get -r /services > acls && ! grep world acls && echo closed", "closed")
+	l.web.await("strata get /services/web/meanwhile", "9000")
 }
 
 func (l *lifecycle) upgrade() {
