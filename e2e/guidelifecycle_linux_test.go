@@ -130,8 +130,9 @@ func (l *lifecycle) upgrade() {
 		h.shell(fmt.Sprintf("mount --bind %q /usr/bin/strata", next))
 		l.servers[i] = h.start(l.servers[i].script).awaitReady()
 	}
-	l.admin.await("strata upgrade", "--yes")
-	l.admin.run(upgrades.Block(l.t, "strata upgrade --yes"))
+	commands := guide.SplitCommands(l.t, upgrades.Block(l.t, "strata upgrade --yes"))
+	l.admin.await(commands[0], "all members support level") // a preview exits with 1
+	l.admin.await(commands[1], "raised to level")
 }
 
 // expectSecured checks at every member that web has its data, and that others are locked out.
