@@ -36,13 +36,13 @@ func (b BytesFlag) Set(text string) error {
 }
 
 var (
-	sized = regexp.MustCompile(`(?i)^(-?\d+)\s*(?:b|([kmgt])(i?b)?)?$`)
+	sized = regexp.MustCompile(`(?i)^(-?\d+)\s*(?:b|([kmgt])(i?b?))?$`)
 	// errSize describes the accepted syntax.
 	errSize = errors.New("want a size in bytes with an optional unit, such as 1048576, 64MiB or 1GB")
 )
 
-// ParseBytes parses a number of bytes. K, M, G and T are powers of 1024, as are KiB and so on; KB
-// is 1000.
+// ParseBytes parses a number of bytes. K, M, G and T are powers of 1024, as are Ki, KiB and so on;
+// KB is 1000.
 func ParseBytes(text string) (int64, error) {
 	m := sized.FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {

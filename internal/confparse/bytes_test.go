@@ -4,7 +4,7 @@ import "testing"
 
 func TestParseBytes(t *testing.T) {
 	for text, want := range map[string]int64{"0": 0, "17": 17, "17 b": 17, "1k": 1024, "1KB": 1000,
-		"2MiB": 2 << 20, "3 G": 3 << 30, "1TB": 1e12, "-1": -1} {
+		"2Gi": 2 << 30, "512Mi": 512 << 20, "2MiB": 2 << 20, "3 G": 3 << 30, "1TB": 1e12, "-1": -1} {
 		if got, err := ParseBytes(text); err != nil || got != want {
 			t.Errorf("ParseBytes(%q) = %d, %v, want %d", text, got, err, want)
 		}

@@ -52,6 +52,11 @@ func Cgroups(root fs.FS) (groups []Cgroup) {
 		}
 		for group = path.Clean("/" + group); ; group = path.Dir(group) {
 			limit := readNumber(root, path.Join(mount, group, limitFile), "")
+			// Above memory.high, the kernel throttles a process so severely that it stops serving.
+			high := readNumber(root, path.Join(mount, group, "memory.high"), "")
+			if high > 0 && (limit == 0 || high < limit) {
+				limit = high
+			}
 			if limit > 0 && limit < unlimited {
 				used := readNumber(root, path.Join(mount, group, "memory.stat"), usedKey)
 				groups = append(groups, Cgroup{limit, used})
