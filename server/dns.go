@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/catalog"
@@ -19,6 +21,8 @@ type dnsFrontend struct {
 	udp     net.PacketConn
 	catalog *catalog.Catalog     // nil before serveDNS
 	server  *discoverydns.Server // owns tcp and udp once it is set
+
+	served atomic.Pointer[catalog.Catalog] // catalog, once DNS serves it
 }
 
 func (d *dnsFrontend) bind(addr string) error {
@@ -41,7 +45,13 @@ func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error)
 	if d.tcp == nil && ready == nil {
 		return nil // an unused catalog would put needless load on the members
 	}
-	d.catalog, err = catalog.Open(catalog.Config{Node: node, Options: s.discoveryOptions()})
+	services := catalog.Config{Node: node, Options: s.discoveryOptions()}
+	if d.tcp != nil {
+		services.OnUnreadable = func(path string) {
+			s.log.Warn("DNS cannot read a path of service discovery: "+dnsRemedy, "path", path)
+		}
+	}
+	d.catalog, err = catalog.Open(services)
 	if err != nil {
 		return err
 	}
@@ -55,7 +65,26 @@ func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error)
 		return err
 	}
 	d.metrics.SetDNS(d.server)
+	d.served.Store(d.catalog)
 	return nil
+}
+
+const dnsRemedy = `it serves only world-readable services, so run "strata acl grant world:anyone:r PATH" to publish them`
+
+// warnings names the paths that ACLs hide from DNS, if there are any.
+func (d *dnsFrontend) warnings() []string {
+	services := d.served.Load()
+	if services == nil {
+		return nil
+	}
+	paths := services.Unreadable()
+	if len(paths) == 0 {
+		return nil
+	}
+	if len(paths) > maxNamedPaths {
+		paths = append(paths[:maxNamedPaths], "and more")
+	}
+	return []string{"DNS cannot read " + strings.Join(paths, ", ") + ": " + dnsRemedy}
 }
 
 // discoveryOptions returns the options with which the server watches services.

@@ -44,6 +44,7 @@ func (s *Server) securityWarnings(ctx context.Context) (warnings []string) {
 		"other hosts can use the ZooKeeper port without TLS: replace --zk-listen with --zk-tls-listen")
 	warnIf(s.sharesAgentIdentity(),
 		`every user who can reach the ZooKeeper port has this agent's permissions: set --zk-listen "", or --sasl-users with --enforce-auth-schemes sasl; on a TLS port, require client certificates`)
+	warnings = append(warnings, s.dns.warnings()...)
 	peers, _ := s.peerPortWarning.Load().(string)
 	warnIf(peers != "", peers)
 	if s.actsAsMember() {

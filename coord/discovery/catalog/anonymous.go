@@ -26,11 +26,12 @@ type public struct{ tiers.Tier }
 
 var anyone = []tiers.Identity{tiers.Anyone}
 
-// Read reads as an unauthenticated client, and reports a protected znode as missing.
+// Read reads as an unauthenticated client, and reports a protected instance as missing. A protected
+// service keeps its error: a watcher would take a missing one for the loss of all its instances.
 func (p public) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	q.Caller = anyone
 	v, err := p.Tier.Read(ctx, q)
-	if errors.Is(err, tiers.ErrNoAuth) {
+	if errors.Is(err, tiers.ErrNoAuth) && q.Want == tiers.WantData {
 		return tiers.View{Zxid: v.Zxid},
 			&tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,6 +26,9 @@ type Config struct {
 	Options []discovery.Option
 	// Most is the maximum number of services watched at a time. The default is 1000.
 	Most int
+	// OnUnreadable, if not nil, is called when a path is added to [Catalog.Unreadable]. It may be
+	// called concurrently.
+	OnUnreadable func(path string)
 }
 
 const (
@@ -50,6 +56,8 @@ type Catalog struct {
 
 	mu   sync.RWMutex
 	open map[string]bool // whether each requested service is world-readable; guarded by mu
+
+	unreadable map[string]bool // the paths that Unreadable returns; guarded by mu
 }
 
 // Open returns a Catalog without waiting for the cluster; services are read on first use. The
@@ -65,6 +73,7 @@ func Open(cfg Config) (*Catalog, error) {
 		cfg.Most = defaultMost
 	}
 	c := &Catalog{cfg: cfg, node: anonymousReader{cfg.Node}, open: make(map[string]bool)}
+	c.unreadable = make(map[string]bool)
 	c.directory = discovery.NewDirectory(c.node, cfg.Dir, cfg.Most, cfg.Options...)
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.list.init(c)
@@ -101,6 +110,10 @@ func (c *Catalog) Service(ctx context.Context, name string) (*discovery.Watcher,
 		return nil, fmt.Errorf("follow %s/%s: %w", c.cfg.Dir, name, ErrNoService)
 	}
 	w, release, err := c.directory.Use(ctx, name)
+	if errors.Is(err, tiers.ErrNoAuth) {
+		c.recordAccess(c.cfg.Dir+"/"+name, true)
+		return nil, fmt.Errorf("follow %s/%s: %w", c.cfg.Dir, name, ErrNoService)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -115,10 +128,12 @@ func (c *Catalog) checkPublic(ctx context.Context, name string) (open bool, err 
 		Want: tiers.WantChildren, Caller: anyone})
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
+		c.recordAccess(c.cfg.Dir+"/"+name, false)
 		return false, ErrNoService
 	case err != nil && !errors.Is(err, tiers.ErrNoAuth):
 		return false, err
 	}
+	c.recordAccess(c.cfg.Dir+"/"+name, err != nil)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.open[name] = err == nil
@@ -136,7 +151,7 @@ func (c *Catalog) pollACLs() {
 		case <-c.ctx.Done():
 			return
 		}
-		followed := c.Followed()
+		followed := c.directory.Followed()
 		c.mu.Lock()
 		for name := range c.open {
 			if followed[name] == nil { // checked again on the next request
@@ -144,7 +159,13 @@ func (c *Catalog) pollACLs() {
 			}
 		}
 		c.mu.Unlock()
-		for name := range followed {
+		names := slices.Collect(maps.Keys(followed))
+		for _, path := range c.Unreadable() {
+			if name, ok := strings.CutPrefix(path, c.cfg.Dir+"/"); ok && followed[name] == nil {
+				names = append(names, name)
+			}
+		}
+		for _, name := range names {
 			ctx, cancel := context.WithTimeout(c.ctx, aclCheckTimeout)
 			_, _ = c.checkPublic(ctx, name) // on error, the previous result stays in effect
 			cancel()
@@ -153,5 +174,14 @@ func (c *Catalog) pollACLs() {
 	}
 }
 
-// Followed returns the watchers of all currently watched services, by name.
-func (c *Catalog) Followed() map[string]*discovery.Watcher { return c.directory.Followed() }
+// Followed returns the watchers of all currently watched services, by name. It omits the services
+// that are no longer world-readable, because the state of their instances is unknown.
+func (c *Catalog) Followed() map[string]*discovery.Watcher {
+	all := c.directory.Followed()
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	maps.DeleteFunc(all, func(name string, w *discovery.Watcher) bool {
+		return c.unreadable[c.cfg.Dir+"/"+name] || errors.Is(w.Err(), tiers.ErrNoAuth)
+	})
+	return all
+}

@@ -64,9 +64,11 @@ func (l *list) run(ctx context.Context) {
 
 func (l *list) read(ctx context.Context, tier tiers.Tier) ([]string, error) {
 	v, err := tier.Read(ctx, tiers.Query{Path: l.c.cfg.Dir, Want: tiers.WantChildren})
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+	denied := errors.Is(err, tiers.ErrNoAuth)
+	if err != nil && !denied && !errors.Is(err, tiers.ErrNoNode) {
 		return nil, err
 	}
+	l.c.recordAccess(l.c.cfg.Dir, denied)
 	// Include services whose znode is gone but whose last known instances are still served, because
 	// most of them disappeared at once.
 	names := v.Children
