@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -46,8 +48,15 @@ func (im importer) Write(
 		Cluster: datadir.ClusterID(c.Key), Key: c.Key, Number: uint32(i + 1), Settings: settings,
 	}
 	return fileowner.Adopt(dir, func() error {
-		return datadir.Create(dir, name, c.Identity(name), importLevel, identity,
+		err := datadir.Create(dir, name, c.Identity(name), importLevel, identity,
 			func(dir string) error { return im.Plant(dir, c, sessions, settings) })
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(dir, migration.MarkerFile), nil, 0o600); err != nil {
+			return fmt.Errorf("coord: import: %w", err)
+		}
+		return atomicfile.SyncDir(dir)
 	})
 }
 

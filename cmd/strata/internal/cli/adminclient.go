@@ -214,7 +214,7 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 		return nil, fmt.Errorf("authentication required at %s: see --admin-token-file and --admin-cert (%w)",
 			host, errors.Unwrap(err))
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the admin API of another member", host)
+		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the admin API of another member, or --members to a member's --bind address", host)
 	case errors.As(err, &unknown):
 		return nil, fmt.Errorf(
 			"the certificate of %s is not trusted: pass its CA with --admin-ca: %w", host, err)

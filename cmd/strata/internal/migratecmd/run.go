@@ -27,7 +27,7 @@ import (
 const recordFile = "strata-migrate.json"
 
 func newRun() *cobra.Command {
-	h := &host{site: new(site), member: new(settings.Member)}
+	h := &host{site: new(site), member: &settings.Member{Migrating: true}}
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run the migration process beside a ZooKeeper server",

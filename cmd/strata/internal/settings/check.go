@@ -39,6 +39,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 	}
 	s.recordGiven(flags)
 	errs.Add(s.adoptExistingData(flags))
+	s.applyMigratedDefaults(flags)
 	errs.Add(s.completeSecurity(flags))
 	if s.zoo != nil {
 		s.classifyZooKeys()

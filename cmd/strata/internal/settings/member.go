@@ -58,6 +58,7 @@ type Member struct {
 	Notes           []string  // warnings about the --config file
 	Findings        []Finding // about the --config file, if it is a zoo.cfg
 	Accepted        []string  // the findings and ACL schemes that do not block a cutover
+	Migrating       bool      // set before Read by "strata migrate run"
 	zoo             *zooFile  // nil unless the --config file is a zoo.cfg
 }
 

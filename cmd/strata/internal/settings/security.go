@@ -30,7 +30,7 @@ type securitySettings struct {
 
 func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
 	f.BoolVar(&s.trustLoopback, "trust-loopback", true,
-		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically")
+		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically. A member that was migrated from ZooKeeper defaults to false")
 }
 
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {

@@ -82,6 +82,8 @@ type zooFile struct {
 	flags *pflag.FlagSet
 	p     *properties.Properties
 	used  map[string]bool // the keys that were applied
+
+	adminDisabled bool // by admin.enableServer, and no flag overrides that
 }
 
 // parseZooCfg parses a zoo.cfg, and merges the dynamic configuration file that it names.
@@ -353,6 +355,7 @@ func (z *zooFile) setAdmin() error {
 	}
 	if enabled, err := z.getBool(zooAdminEnabled); err != nil || !enabled &&
 		z.get(zooAdminEnabled) != "" {
+		z.adminDisabled = true
 		return errors.Join(err, z.set("admin-listen", ""))
 	}
 	host := z.get(zooAdminAddress)

@@ -1,0 +1,30 @@
+package settings
+
+import (
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/migration"
+)
+
+// applyMigratedDefaults changes the defaults of a member whose data comes from ZooKeeper, where
+// local users cannot bypass ACLs. Members that releases up to 0.4.0 migrated keep their defaults.
+func (s *Member) applyMigratedDefaults(flags *pflag.FlagSet) {
+	_, err := os.Stat(filepath.Join(s.DataDir, migration.MarkerFile))
+	awaitsCutover := s.Migrating && coord.StoredName(s.DataDir) == ""
+	if err != nil && !awaitsCutover {
+		return
+	}
+	if !cli.FlagGiven(flags.Lookup("trust-loopback")) {
+		s.security.trustLoopback = false
+	}
+	// Unlike ZooKeeper, a member needs its admin API for the status and for backups. The AdminServer
+	// is often disabled because another application needs its port, so take a free one.
+	if s.zoo != nil && s.zoo.adminDisabled && !s.security.trustLoopback {
+		s.listeners.AdminListen = "127.0.0.1:0"
+	}
+}

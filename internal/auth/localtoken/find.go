@@ -1,0 +1,27 @@
+package localtoken
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// Find loads the newest token in a data directory. Older ones were left by processes that crashed.
+func Find(dir string) (*Token, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("find the local admin token: %w", err)
+	}
+	var newest fs.FileInfo
+	for _, e := range entries {
+		info, err := e.Info()
+		if err == nil && IsFile(e.Name()) && (newest == nil || info.ModTime().After(newest.ModTime())) {
+			newest = info
+		}
+	}
+	if newest == nil {
+		return nil, fmt.Errorf("find the local admin token in %s: %w: specify the data directory of a running process with an admin listener and --trust-loopback=false", dir, fs.ErrNotExist)
+	}
+	return Read(filepath.Join(dir, newest.Name()))
+}
