@@ -55,6 +55,7 @@ type member struct {
 	roster      *membership.Roster
 	agreement   *routing.Agreement
 	removal     *membership.Removal
+	stopGuard   *membership.StopGuard
 
 	// The components that serve requests and change the cluster.
 	table               *routing.Table
@@ -367,6 +368,7 @@ func (m *member) start() {
 	cfg := m.membershipConfig()
 	m.removal, m.bootstrapper = membership.NewRemoval(cfg), membership.NewBootstrapper(cfg)
 	m.upgrader, m.membership = membership.NewUpgrader(cfg), membership.NewManager(cfg)
+	m.stopGuard = membership.NewStopGuard(cfg, m.quorumErr, m.suspendVote)
 	m.running, m.stop = context.WithCancel(context.Background())
 	methods := map[byte]peernet.Method{
 		peerrpc.MethodPromise:  {Handle: m.bootstrapper.HandlePromise},
@@ -379,6 +381,8 @@ func (m *member) start() {
 		peerrpc.MethodMember:   peerrpc.LeaderMethod(m.running, m.membership.ChangeMember),
 		peerrpc.MethodRoutes:   peerrpc.LeaderMethod(m.running, m.rerouter.Change),
 		peerrpc.MethodUpgrade:  peerrpc.LeaderMethod(m.running, m.upgrader.Raise),
+
+		peerrpc.MethodStopState: {Handle: m.stopGuard.HandleQuery},
 	}
 	if m.cfg.fleet != nil {
 		maps.Copy(methods, m.cfg.fleet.Methods)
@@ -404,6 +408,7 @@ func (m *member) membershipConfig() *membership.Config {
 		Advertise: m.cfg.Advertise, Join: m.cfg.Join, BootstrapExpect: m.cfg.BootstrapExpect,
 		Fleet: m.cfg.fleet != nil, AutoUpgrade: m.cfg.AutoUpgrade, Logger: m.log,
 		Raft: m.strong, Greeter: m.greeter, Lock: m.changeLock, Settings: m.agreement,
+		Network: m.cfg.Network,
 		CheckUpgrade: func(ctx context.Context) error {
 			_, err := m.committer.Propose(ctx)
 			return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -84,7 +85,7 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 	case b.cfg.BootstrapExpect > 1:
 	case b.joinsOthers(ctx):
 		b.log.Info("waiting to join the cluster at the join addresses; to bootstrap a new cluster instead, set bootstrap-expect on all members", "join", b.cfg.Join)
-		attempt = b.checkBootstrap // another voter may include this one in its bootstrap
+		attempt = b.awaitCluster
 	default:
 		attempt = b.tryStandalone
 	}
@@ -129,15 +130,48 @@ func (b *Bootstrapper) tryStandalone(ctx context.Context) error {
 	return nil
 }
 
+// awaitCluster is the attempt of a member that waits to be added, or to be included in another
+// voter's bootstrap. Its Join addresses may still turn out to be its own, because DNS can publish a
+// pod's name after the pod has started.
+func (b *Bootstrapper) awaitCluster(ctx context.Context) error {
+	if err := b.checkBootstrap(ctx); err != nil || b.joinsOthers(ctx) {
+		return err
+	}
+	return b.tryStandalone(ctx)
+}
+
 // joinsOthers reports whether any Join address may belong to another member. An address can also be
-// an alias of this member.
+// an alias of this member, or a name that resolves to both this member and others.
 func (b *Bootstrapper) joinsOthers(ctx context.Context) bool {
-	addrs := b.cfg.Join
+	addrs := slices.Clone(b.cfg.Join)
+	for _, addr := range b.cfg.Join {
+		addrs = append(addrs, b.resolve(ctx, addr)...)
+	}
+	slices.Sort(addrs)
+	addrs = slices.Compact(addrs)
 	greetings := b.greeter.greetAll(ctx, addrs, b.greeter.Greeting())
 	return slices.ContainsFunc(addrs, func(a string) bool {
-		x, answered := greetings[a]
-		return !answered || x.Identity != b.affiliation.identity
+		if x, answered := greetings[a]; answered {
+			return x.Identity != b.affiliation.identity
+		}
+		return slices.Contains(b.cfg.Join, a) // a host may have addresses that no member binds
 	})
+}
+
+// resolve returns the IP addresses and port of a Join address, or nil if the lookup fails.
+func (b *Bootstrapper) resolve(ctx context.Context, addr string) (addrs []string) {
+	ctx, cancel := context.WithTimeout(ctx, peerrpc.Timeout)
+	defer cancel()
+	if b.cfg.Network != peernet.System() {
+		addrs, _ = b.greeter.port.Resolve(ctx, addr)
+		return addrs
+	}
+	host, port, _ := net.SplitHostPort(addr)
+	ips, _ := net.DefaultResolver.LookupHost(ctx, host)
+	for _, ip := range ips {
+		addrs = append(addrs, net.JoinHostPort(ip, port))
+	}
+	return addrs
 }
 
 func (b *Bootstrapper) server() strong.Server {

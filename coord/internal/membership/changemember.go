@@ -21,6 +21,8 @@ const (
 	DemoteMember  MemberChange = "demote"
 	// LeaveCluster removes a member although it is alive. Only that member requests it.
 	LeaveCluster MemberChange = "leave"
+	// SuspendVote demotes a stopping member until it returns; see StopGuard.
+	SuspendVote MemberChange = "suspend"
 )
 
 // ChangeRequest is the request of peerrpc.MethodMember. The field order is part of the wire format.
@@ -64,7 +66,8 @@ func (c *ChangeRequest) check(seats []Seat, probe prober) (s Seat, voters []stri
 		err = fmt.Errorf("%w: unknown member %q: the members are %s", tiers.ErrBadArguments,
 			c.Name, strings.Join(names, ", "))
 	case c.Change == PromoteMember:
-	case c.Change != RemoveMember && c.Change != LeaveCluster && c.Change != DemoteMember:
+	case c.Change != RemoveMember && c.Change != LeaveCluster && c.Change != DemoteMember &&
+		c.Change != SuspendVote:
 		err = fmt.Errorf("%w: unknown membership change %q", tiers.ErrBadArguments, c.Change)
 	case s.Votes && len(voters) == 0:
 		err = fmt.Errorf("%w: %s is the last voter: to dismantle the cluster, stop it and delete its data directory", tiers.ErrBadArguments, s.Name)
@@ -93,6 +96,8 @@ func (ms *Manager) applyChange(ctx context.Context, call *ChangeRequest) (again 
 		return false, ms.add(ctx, &s)
 	case s.Name == ms.self:
 		return ms.transferLeadership(ctx, voters, call.Force)
+	case call.Change == SuspendVote:
+		return false, ms.suspendVote(ctx, &s)
 	}
 	s.wantVote, s.explicit = false, call.Change == DemoteMember
 	if call.Force {

@@ -14,6 +14,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -62,6 +63,7 @@ type Config struct {
 	// AutoUpgrade raises the feature level as soon as all members support it.
 	AutoUpgrade bool
 
+	Network  peernet.Network
 	Raft     *strong.Tier
 	Greeter  *Greeter
 	Lock     *ChangeLock

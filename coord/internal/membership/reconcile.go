@@ -95,7 +95,7 @@ func (ms *Manager) admit(
 		}
 		return
 	}
-	if m.Role == string(Voter) || m.Role == string(Replica) && !voter {
+	if m.Role == string(Voter) || m.Role == string(Replica) && (!voter || !ms.isStaying(ctx, m)) {
 		return
 	}
 	// Register the member's data directory before the member takes part in Raft.

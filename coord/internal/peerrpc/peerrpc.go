@@ -24,6 +24,8 @@ const (
 
 	MethodRefusals byte = 16 // recently refused requests; empty
 
+	MethodStopState byte = 30 // the sender's planned stop; the recipient's
+
 	// Instances with Role Auto serve these methods even while they are not voters. All use JSON.
 	MethodStatus  byte = 11 // instance status; instance status
 	MethodPaxos   byte = 12 // Paxos request; Paxos response

@@ -1,0 +1,253 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/strong"
+)
+
+const (
+	// stopPollInterval precedes each step, so that members that stop together see each other.
+	stopPollInterval = time.Second
+	// stopTogetherWindow is the longest time between two stops that count as one scale-down.
+	stopTogetherWindow = 15 * time.Second
+	// clusterStopDelay is how long a member waits while no voter is staying.
+	clusterStopDelay = time.Minute
+	// releaseLifetime is how long a release is valid. A member that still runs then serves again.
+	releaseLifetime = time.Minute
+	// demotionTimeout limits one attempt to demote a voter.
+	demotionTimeout = 10 * time.Second
+)
+
+// StopGuard delays a planned stop until the cluster keeps its quorum without this member.
+//
+// An orchestrator such as the StatefulSet controller stops members regardless of the quorum, and
+// does not tell a member whether it will return. It does remove the highest ordinals when it scales
+// down. The members that are about to stop therefore poll each other's stopState, and apply these
+// rules in the order of their names:
+//
+//  1. The tail consists of the voters after the last one that is staying. A member waits while an
+//     earlier member is unavailable, or is stopping and not in the tail.
+//  2. The tail may never return, so its voters are demoted one at a time. A single voter of an odd
+//     number keeps its vote, because its demotion would not increase the failure tolerance. A
+//     rolling update of three or five voters therefore never changes the Raft configuration.
+//  3. Any other voter stops once a majority remains without it.
+//  4. If no voter is staying for clusterStopDelay, the whole cluster is stopping or has no quorum
+//     to protect. The member then stops, and keeps its vote.
+//
+// For example, if b and c of three voters stop, both are demoted and a serves as the only voter. If
+// a and b stop, b waits until a has returned.
+//
+// A member publishes stateReleased before its final poll. Of two members that decide concurrently,
+// at least one therefore sees the other's release, and does not count on it. A demotion is not
+// recorded in the registry, so the leader promotes the member as soon as it runs without a planned
+// stop.
+type StopGuard struct {
+	cfg       *Config
+	quorumErr func() error
+	demote    func(ctx context.Context, name string) error
+
+	mu         sync.Mutex           // guards the fields below
+	waiters    int                  // calls of Wait in flight
+	claims     int                  // those of them that are in their final poll
+	releasedAt time.Time            // when Wait last succeeded
+	released   map[string]time.Time // when other members last published stateReleased
+}
+
+// stopQuery is the request of peerrpc.MethodStopState. The field order is part of the wire format.
+type stopQuery struct {
+	_msgpack struct{}  `msgpack:",as_array"`
+	Name     string    // of the sender
+	State    stopState // of the sender
+}
+
+// NewStopGuard returns a StopGuard. quorumErr reports why this member does not contribute to a
+// quorum, and demote sends SuspendVote to the leader.
+func NewStopGuard(
+	c *Config, quorumErr func() error, demote func(ctx context.Context, name string) error,
+) *StopGuard {
+	return &StopGuard{
+		cfg: c, quorumErr: quorumErr, demote: demote, released: make(map[string]time.Time),
+	}
+}
+
+// Wait returns nil once the member may stop. If ctx is done first, the planned stop is canceled.
+func (g *StopGuard) Wait(ctx context.Context) error {
+	defer g.count(&g.waiters)()
+	start := time.Now()
+	lastStaying, reason := start, "the other members have not been polled yet"
+	for {
+		if err := retry.Sleep(ctx, stopPollInterval); err != nil {
+			return fmt.Errorf("%s: %w", reason, err)
+		}
+		peers := g.poll(ctx, start)
+		if slices.ContainsFunc(peers, stopPeer.serves) {
+			lastStaying = time.Now()
+		}
+		step := planStop(g.cfg.Name, peers)
+		switch {
+		case ctx.Err() != nil:
+			continue // the poll was interrupted
+		case step == stopStep{} && g.claim(ctx, start):
+			return nil
+		case time.Since(lastStaying) > clusterStopDelay:
+			g.cfg.Logger.Warn("no other voter is staying in service, so this member stops too")
+			g.release()
+			return nil
+		case step.demote != "":
+			attempt, cancel := context.WithTimeout(ctx, demotionTimeout)
+			if err := g.demote(attempt, step.demote); err != nil {
+				step.wait = err.Error()
+			}
+			cancel()
+		}
+		if step.wait != "" && step.wait != reason {
+			reason = step.wait
+			g.cfg.Logger.Warn("delaying this member's stop to keep the quorum", "reason", reason)
+		}
+	}
+}
+
+// claim publishes stateReleased, and keeps it if another poll confirms that the member may stop.
+func (g *StopGuard) claim(ctx context.Context, start time.Time) bool {
+	defer g.count(&g.claims)()
+	if planStop(g.cfg.Name, g.poll(ctx, start)) != (stopStep{}) {
+		return false
+	}
+	g.release()
+	return true
+}
+
+func (g *StopGuard) release() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.releasedAt = time.Now()
+}
+
+// count increments a counter of g until done is called.
+func (g *StopGuard) count(n *int) (done func()) {
+	add := func(delta int) {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		*n += delta
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
+func (g *StopGuard) state() stopState {
+	healthy := g.quorumErr() == nil
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.claims > 0 || time.Since(g.releasedAt) < releaseLifetime:
+		return stateReleased
+	case g.waiters > 0:
+		return stateWaiting
+	case healthy:
+		return stateServing
+	}
+	return stateDown
+}
+
+// poll returns the input of planStop for a stop that was requested at start.
+func (g *StopGuard) poll(ctx context.Context, start time.Time) []stopPeer {
+	seats := g.cfg.Greeter.roster.Seats()
+	slices.SortFunc(seats, func(a, b Seat) int { return compareOrdinals(a.Name, b.Name) })
+	peers, query := make([]stopPeer, len(seats)), stopQuery{Name: g.cfg.Name, State: g.state()}
+	var calls sync.WaitGroup
+	for i, s := range seats {
+		peers[i] = stopPeer{name: s.Name, votes: s.Votes, state: stateWaiting}
+		if s.Name != g.cfg.Name {
+			calls.Go(func() { peers[i].state = g.stateOf(ctx, &s, &query, start) })
+		}
+	}
+	calls.Wait()
+	// Ignore the non-voters that the leader will not promote. One that serves is a replica by choice.
+	var relevant []stopPeer
+	for i, p := range peers {
+		if p.votes || p.state != stateServing && seats[i].Rank == strong.RankOwn {
+			relevant = append(relevant, p)
+		}
+	}
+	return relevant
+}
+
+func (g *StopGuard) stateOf(ctx context.Context, s *Seat, q *stopQuery, start time.Time) stopState {
+	state, err := g.cfg.Greeter.queryStopState(ctx, s.Name, s.Addr, q)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case err != nil && g.released[s.Name].After(start.Add(-stopTogetherWindow)):
+		return stateReleased
+	case state == stateServing:
+		delete(g.released, s.Name)
+	}
+	return state
+}
+
+// HandleQuery serves peerrpc.MethodStopState.
+func (g *StopGuard) HandleQuery(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+	var q stopQuery
+	if err := wire.Unmarshal(body, &q); err != nil {
+		return nil, fmt.Errorf("decode a query for this member's planned stop: %w", err)
+	}
+	isSender := func(s strong.Server) bool { return s.Name == q.Name }
+	if q.State == stateReleased && slices.ContainsFunc(g.cfg.Raft.Servers(), isSender) {
+		g.mu.Lock()
+		g.released[q.Name] = time.Now()
+		g.mu.Unlock()
+	}
+	return []byte{byte(g.state())}, nil
+}
+
+// queryStopState returns the state of another member, or stateDown and an error.
+func (g *Greeter) queryStopState(
+	ctx context.Context, name, addr string, q *stopQuery,
+) (stopState, error) {
+	body, err := wire.Marshal(q)
+	if err == nil {
+		body, err = g.CallMember(ctx, peerrpc.MethodStopState, name, addr, body)
+	}
+	var remote *peernet.RemoteError
+	switch {
+	case errors.As(err, &remote) && remote.Code == peernet.CodeUnknownMethod:
+		return stateServing, nil // releases up to 0.4.0 have no planned stops
+	case err != nil:
+		return stateDown, err
+	case len(body) == 0 || stopState(body[0]) > stateReleased:
+		return stateDown, fmt.Errorf("member %s sent a malformed stop state", name)
+	}
+	return stopState(body[0]), nil
+}
+
+// isStaying reports whether m responds and has no planned stop, so that it may be promoted.
+func (ms *Manager) isStaying(ctx context.Context, m Peer) bool {
+	state, err := ms.greeter.queryStopState(ctx, m.Name, m.Address, &stopQuery{Name: ms.self})
+	return err == nil && state != stateWaiting && state != stateReleased
+}
+
+// suspendVote implements SuspendVote for a member other than the leader.
+func (ms *Manager) suspendVote(ctx context.Context, s *Seat) error {
+	if !s.Votes {
+		return nil
+	}
+	if err := ms.checkQuorumWithout(ctx, s.Name); err != nil {
+		return err
+	}
+	if err := ms.raft.Demote(s.Name); err != nil {
+		return err
+	}
+	ms.log.Info("demoted a stopping member to non-voter until it returns", "member", s.Name)
+	return nil
+}

@@ -1,0 +1,90 @@
+package membership
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+// stopState is a member's progress toward a planned stop. The values are part of the wire format.
+type stopState byte
+
+const (
+	stateDown     stopState = iota // unreachable, or not contributing to a quorum
+	stateServing                   // contributing to a quorum, with no planned stop
+	stateWaiting                   // keeps serving until it is safe to stop
+	stateReleased                  // may exit at any time, or has just done so
+)
+
+// stopPeer is a member that votes, or that will vote once it has caught up.
+type stopPeer struct {
+	name  string
+	votes bool
+	state stopState
+}
+
+func (p stopPeer) serves() bool { return p.votes && p.state == stateServing }
+
+// stopStep is the next step of a waiting member. The zero value means that it may stop.
+type stopStep struct {
+	wait   string // why the member must keep running
+	demote string // the voter to demote first
+}
+
+// compareOrdinals orders names as a StatefulSet orders its pods: strata-9 before strata-10.
+func compareOrdinals(a, b string) int {
+	return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
+}
+
+// planStop returns the next step for the member self. peers is sorted by compareOrdinals. See
+// StopGuard for the rules.
+func planStop(self string, peers []stopPeer) stopStep {
+	own := slices.IndexFunc(peers, func(p stopPeer) bool { return p.name == self })
+	if own < 0 || !peers[own].votes {
+		return stopStep{}
+	}
+	voters, remaining, lastServing := 0, 0, -1
+	for i, p := range peers {
+		if p.votes {
+			voters++
+		}
+		if p.serves() {
+			lastServing = i
+		}
+		if p.votes && i != own && (p.state == stateServing || p.state == stateWaiting) {
+			remaining++
+		}
+	}
+	inTail := func(i int) bool { return lastServing >= 0 && i > lastServing }
+	for i, p := range peers[:own] {
+		switch {
+		case p.serves():
+		case p.state == stateDown:
+			return stopStep{wait: fmt.Sprintf("member %s is unavailable", p.name)}
+		case !inTail(i):
+			return stopStep{wait: fmt.Sprintf("member %s is restarting first", p.name)}
+		}
+	}
+	if inTail(own) {
+		tail := slices.DeleteFunc(slices.Clone(peers[lastServing+1:]),
+			func(p stopPeer) bool { return !p.votes })
+		if len(tail) > 1 || voters%2 == 0 {
+			return stopStep{demote: nextDemotion(tail)}
+		}
+	}
+	// One or two voters cannot keep a quorum through a restart, however long the member waits.
+	if 2*remaining > voters || remaining == voters-1 {
+		return stopStep{}
+	}
+	return stopStep{wait: fmt.Sprintf("only %d of %d voters would remain", remaining, voters)}
+}
+
+// nextDemotion prefers a voter that is absent or may exit, because the others must commit the change.
+func nextDemotion(tail []stopPeer) string {
+	for _, p := range tail {
+		if p.state != stateWaiting {
+			return p.name
+		}
+	}
+	return tail[len(tail)-1].name
+}

@@ -1,0 +1,163 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+// withPods runs f on a healthy cluster of the given size.
+func withPods(t *testing.T, size int, f func(*testing.T, *podCluster)) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		c := newPodCluster(w, size, "plain")
+		c.awaitRecovery()
+		f(t, c)
+	})
+}
+
+// terminate stops members concurrently, as kubelets with the chart's preStop hook do.
+func (c *podCluster) terminate(names ...string) (wait func()) {
+	var work sync.WaitGroup
+	for _, name := range names {
+		work.Go(func() {
+			ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Minute)
+			defer cancel()
+			if err := c.node(name).PrepareStop(ctx); err != nil {
+				c.t.Error(err)
+			}
+			c.Stop(name)
+		})
+	}
+	return work.Wait
+}
+
+// expectVoters checks that a member accepts a write, and knows the given number of voters.
+func (c *podCluster) expectVoters(name string, want int) {
+	c.t.Helper()
+	do(c.t, c.node(name).Tier(), 0, create(fmt.Sprint("/", time.Now().UnixNano()), tiers.Persistent))
+	if got := votersOf(c.node(name)); len(got) != want {
+		c.t.Errorf("voters = %v, want %d", got, want)
+	}
+}
+
+func TestPrepareStopScalesDownAndBackUp(t *testing.T) {
+	for _, x := range []struct{ from, to int }{{2, 1}, {3, 1}, {4, 3}, {5, 3}, {5, 1}} {
+		t.Run(fmt.Sprint(x.from, " to ", x.to), func(t *testing.T) {
+			withPods(t, x.from, func(_ *testing.T, c *podCluster) {
+				c.Stop("m0") // so that a departing member can be the leader
+				c.awaitRecovery()
+				c.terminate(c.names[x.to:]...)()
+				c.expectVoters("m0", x.to)
+				c.awaitRecovery()
+			})
+		})
+	}
+}
+
+func TestPrepareStopScalesDownOneMemberAfterAnother(t *testing.T) {
+	withPods(t, 3, func(_ *testing.T, c *podCluster) {
+		for _, order := range [][]string{{"m2", "m1"}, {"m1", "m2"}} {
+			for _, name := range order {
+				c.terminate(name)()
+			}
+			c.expectVoters("m0", 1)
+			c.awaitRecovery()
+		}
+	})
+}
+
+func TestPrepareStopKeepsVotersDuringRollingUpdate(t *testing.T) {
+	withPods(t, 3, func(_ *testing.T, c *podCluster) {
+		for i, name := range slices.Backward(c.names) {
+			c.terminate(name)()
+			c.expectVoters(c.names[(i+1)%3], 3)
+			c.awaitRecovery()
+		}
+	})
+}
+
+func TestPrepareStopWaitsWhileAnotherMemberIsDown(t *testing.T) {
+	for _, x := range [][2]string{{"m0", "m2"}, {"m1", "m2"}, {"m2", "m0"}} {
+		down, stopping := x[0], x[1]
+		t.Run(down, func(t *testing.T) {
+			withPods(t, 3, func(t *testing.T, c *podCluster) {
+				c.kill(down)
+				wait := c.terminate(stopping)
+				time.Sleep(90 * time.Second)
+				if !c.Running(stopping) {
+					t.Fatalf("%s stopped while %s was down", stopping, down)
+				}
+				c.expectVoters(stopping, 3)
+				c.start(down)
+				wait()
+				c.expectVoters(down, 3)
+			})
+		})
+	}
+}
+
+func TestPrepareStopOfAllMembersKeepsTheirVotes(t *testing.T) {
+	withPods(t, 3, func(t *testing.T, c *podCluster) {
+		c.terminate(c.names...)()
+		c.start("m1", "m2")
+		ready(t, c.node("m1"))
+		c.expectVoters("m1", 3)
+	})
+}
+
+func TestPrepareStopScalesDownWhileSurvivorRestarts(t *testing.T) {
+	withPods(t, 3, func(t *testing.T, c *podCluster) {
+		wait := c.terminate("m1", "m2")
+		c.terminate("m0")()
+		c.expectVoters("m1", 3)
+		c.start("m0")
+		wait()
+		c.expectVoters("m0", 1)
+	})
+}
+
+func TestAbandonedPrepareStopRestoresVote(t *testing.T) {
+	withPods(t, 2, func(t *testing.T, c *podCluster) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := c.node("m0").PrepareStop(ctx); !errors.Is(err, context.Canceled) {
+			t.Errorf("PrepareStop with a canceled context = %v, want Canceled", err)
+		}
+		if err := c.node("m1").PrepareStop(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(30 * time.Second)
+		c.expectVoters("m0", 1)
+		c.awaitRecovery()
+	})
+}
+
+// The members have the flags of the chart with one replica.
+func TestFirstPodBootstrapsOnlyWithoutOtherPods(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		c := newPodCluster(w, 1, "plain")
+		c.base.Join = append(c.base.Join, "all:7400")
+		c.start("m0")
+		time.Sleep(5 * time.Second) // DNS publishes the pod late
+		c.Net().SetName("all", c.Host("m0"))
+		c.awaitRecovery()
+		c.addPod()
+		c.addPod()
+		c.awaitRecovery()
+
+		c.kill("m0")
+		time.Sleep(30 * time.Second)
+		c.Wipe("m0")
+		c.Move("m0", c.NewHost())
+		c.Net().SetName("all", c.Host("m0"), c.Host("m1"), c.Host("m2"))
+		c.awaitRecovery()
+	})
+}
