@@ -91,6 +91,9 @@ type Access struct {
 	// defined. A loopback client that sends this token has the role [Changes]. LocalTokenFile names
 	// the file that contains it, and is reported to loopback clients that fail to authenticate.
 	LocalToken, LocalTokenFile string
+	// TrustedNetwork also accepts LocalToken from remote clients, even without TLS, while no users
+	// are defined. Connections to a container's published port are remote.
+	TrustedNetwork bool
 	// Identities returns the ACL identities of an authenticated user; see [IdentitiesOf]. If nil,
 	// users have none.
 	Identities func(User) []tiers.Identity
@@ -120,9 +123,12 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 	if a.Users != nil {
 		users = a.Users()
 	}
-	here := isLocal(r)
+	here, local := isLocal(r), User{Name: localUser, Role: Changes, Token: a.LocalToken}
+	if !here && a.TrustedNetwork && len(users) == 0 {
+		_, here = identify(r, []User{local})
+	}
 	if here && a.LocalToken != "" {
-		users = append(slices.Clip(users), User{Name: localUser, Role: Changes, Token: a.LocalToken})
+		users = append(slices.Clip(users), local)
 	}
 	switch {
 	case len(users) == 0 && here:

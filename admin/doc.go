@@ -17,6 +17,7 @@
 //	POST /v1/restore       replace the replicated tree with a backup; see [Restored]
 //	GET  /v1/members       members and their replication lag; see [MemberStatus]
 //	POST /v1/members/NAME  remove, promote or demote a member
+//	POST /v1/prepare-stop  wait until this member can stop without losing the quorum
 //	POST /v1/leave         remove this member from the cluster and stop it
 //	GET  /commands/NAME    ZooKeeper AdminServer commands
 //

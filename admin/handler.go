@@ -73,6 +73,8 @@ type Config struct {
 	Verify func(ctx context.Context, maxPaths int) (*Comparison, error)
 	// Leave implements POST /v1/leave.
 	Leave Leave
+	// PrepareStop implements POST /v1/prepare-stop; see coord.Node.PrepareStop.
+	PrepareStop func(context.Context) error
 	// Upgrade implements POST /v1/upgrade, which raises the cluster's feature level.
 	Upgrade func(context.Context) error
 	// Finalize implements POST /v1/finalize, which finalizes a migration from ZooKeeper.
@@ -247,6 +249,7 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 /v1/verify     compare the members' replicas and list the paths that differ
 /v1/routes     routes from path prefixes to tiers
 /v1/restore    POST a backup to replace the replicated tree
+/v1/prepare-stop  POST to wait until this member can stop without losing the quorum
 /v1/leave      POST to remove this member from the cluster permanently
 /v1/upgrade    POST to raise the cluster's feature level
 /v1/finalize   POST to finalize a migration from ZooKeeper

@@ -94,6 +94,13 @@ func (h handler) paths(metrics http.Handler) []path {
 				return h.cfg.ChangeMember(r.Context(), r.PathValue("name"), change, forced(r))
 			},
 		}),
+		h.operation("POST /v1/prepare-stop", operation{
+			confirm: "prepare-stop",
+			effect:  "this member may give up its vote",
+			enabled: h.cfg.PrepareStop != nil, done: "ready to stop",
+			lacking: "planned stops are not supported by this server",
+			run:     func(r *http.Request) error { return h.cfg.PrepareStop(r.Context()) },
+		}),
 		h.operation("POST /v1/leave", operation{
 			confirm: "leave", confirmMember: true,
 			effect:  "leaving permanently removes this member from its cluster and stops it",

@@ -136,7 +136,7 @@ func (a *adminAuth) access(isMember bool) *admin.Access {
 		Users: a.currentUsers,
 	}
 	if a.cfg.RemoteReads {
-		access.Strangers = admin.Reads
+		access.Strangers, access.TrustedNetwork = admin.Reads, true
 	}
 	if host, err := os.Hostname(); err == nil {
 		access.Hosts = append(access.Hosts, host)

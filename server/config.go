@@ -113,7 +113,8 @@ type AdminConfig struct {
 	// OpenDiscovery is the access to HTTP service discovery without credentials: "none" (the
 	// default), "read" or "register".
 	OpenDiscovery string
-	// RemoteReads gives other hosts the read role while there is no UsersFile.
+	// RemoteReads gives other hosts the read role while there is no UsersFile, and then also
+	// accepts the local admin token from them.
 	RemoteReads bool
 	// DisableBackup and DisableRestore turn off /v1/backup and /v1/restore.
 	DisableBackup, DisableRestore bool

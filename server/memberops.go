@@ -147,6 +147,15 @@ func (v *memberBackend) changeMember(ctx context.Context, name, change string, f
 	return node.ChangeMember(ctx, name, coord.MemberChange(change), force)
 }
 
+// prepareStop implements POST /v1/prepare-stop.
+func (v *memberBackend) prepareStop(ctx context.Context) error {
+	node, err := v.opened()
+	if err != nil {
+		return err
+	}
+	return node.PrepareStop(ctx)
+}
+
 // leave removes this member from its cluster and closes the Server.Done channel. Server.Close waits
 // until the HTTP response to the leave request has been sent.
 func (v *memberBackend) leave(ctx context.Context, force bool) error {

@@ -99,7 +99,21 @@ const explain = () =>
         ].join("\n"),
       ),
       h("p", {class: "soft"}, "Once a user exists, everyone must sign in with a token."),
+      h(
+        "label",
+        {},
+        'With --insecure-members, you can instead enter the output of "strata token DIR"',
+        h("input", {id: "local-token", type: "password", autocomplete: "off", required: true}),
+      ),
     ],
+    word: "Sign in",
+    act: async () => {
+      token.set(document.getElementById("local-token").value.trim());
+      now.access = await ask("/v1/access");
+      if (now.access.signed_in) return;
+      token.set("");
+      throw new Error("The server did not accept this token.");
+    },
   });
 
 const leader = (s) =>
@@ -153,7 +167,7 @@ const door = () =>
         autofocus: true,
       }),
     ),
-    nothing("Users and their tokens are defined in the server's --admin-users file."),
+    nothing('Enter a token from the --admin-users file, or the output of "strata token DIR".'),
     token.get() && problem(unknown),
     h("button", {class: "main"}, "Sign in"),
   );

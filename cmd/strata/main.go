@@ -79,13 +79,13 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 	addGroup(root, "Configuration and discovery", configcmd.New(), servicescmd.New())
 	addGroup(root, "Cluster", clustercmd.NewStatus(), clustercmd.NewMembers(),
 		clustercmd.NewRoutes(), clustercmd.NewLeave(), clustercmd.NewUpgrade(),
-		clustercmd.NewVerify(), clustercmd.NewOutcome())
+		clustercmd.NewVerify(), clustercmd.NewOutcome(), clustercmd.NewPrepareStop())
 	addGroup(root, "Backup and recovery", clustercmd.NewBackup(), clustercmd.NewRestore(),
 		clustercmd.NewRecover())
 	addGroup(root, "Migration from ZooKeeper", migratecmd.NewImport(), migratecmd.NewExport(),
 		migratecmd.NewMigrate())
 	addGroup(root, "Traffic", trafficcmd.NewTop(), trafficcmd.NewTraffic(), trafficcmd.NewLimit())
-	addGroup(root, "Credentials", clustercmd.NewKey(), clustercmd.NewCA())
+	addGroup(root, "Credentials", clustercmd.NewKey(), clustercmd.NewCA(), clustercmd.NewToken())
 	addGroup(root, "Other", newVersion(), newManual())
 	root.SetHelpCommandGroupID("Other")
 	root.SetCompletionCommandGroupID("Other")
