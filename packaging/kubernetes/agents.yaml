@@ -28,7 +28,9 @@ spec:
     rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: strata, app.kubernetes.io/component: agent}
+      labels:
+        app.kubernetes.io/component: agent
+        app.kubernetes.io/name: strata
       annotations:
         prometheus.io/port: "8080"
         prometheus.io/scrape: "true"

@@ -31,6 +31,7 @@ kind: StatefulSet
 metadata:
   name: strata
   labels: {app.kubernetes.io/name: strata, app.kubernetes.io/component: member}
+  annotations: {strata-replicas: "3", strata-seeds: "3"}
 spec:
   serviceName: strata-members
   replicas: 3
@@ -40,12 +41,14 @@ spec:
     matchLabels: {app.kubernetes.io/name: strata, app.kubernetes.io/component: member}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: strata, app.kubernetes.io/component: member}
+      labels:
+        app.kubernetes.io/component: member
+        app.kubernetes.io/name: strata
       annotations:
         prometheus.io/port: "8080"
         prometheus.io/scrape: "true"
     spec:
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 3600
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -96,6 +99,8 @@ spec:
             # Sidecars and forwarded ports need a credential. kubectl exec finds one in /data.
             - --trust-loopback=false
             - --trust-login-hashes=false
+            # Commands in a member's pod can repair any znode.
+            - --super-user=x509:CN=strata
           env:
             - name: NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -115,6 +120,12 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
+          # The controller deletes pods regardless of the quorum when it updates or scales down. A
+          # deleted member keeps serving until the cluster no longer needs it.
+          lifecycle:
+            preStop:
+              exec: {command: [strata, prepare-stop, "--admin=127.0.0.1:8080"]}
           # The disruption budget and rolling updates count ready pods, so a member is ready only
           # while it is connected to a quorum and has its vote.
           readinessProbe:

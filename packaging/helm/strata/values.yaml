@@ -24,7 +24,7 @@ tls:
     # If true, those Secrets have cert-manager's keys: tls.crt, tls.key and ca.crt.
     enabled: false
     # If set, the chart requests the certificates. Use a CA that serves only this cluster, such as
-    # {name: strata-ca, kind: Issuer}.
+    # {name: strata-ca, kind: Issuer}. The CA must outlive them; see docs/kubernetes.md.
     issuerRef: {}
     duration: 8760h
     # Renew before the alert StrataCertificateExpiring fires, which it does 30 days before expiry.
@@ -33,8 +33,10 @@ tls:
     clusterKeySecret: ""
 
 members:
-  # To lower this, remove one member at a time, as docs/kubernetes.md describes.
+  # To scale in either direction, change this number; see docs/kubernetes.md.
   replicas: 3
+  # The longest time for which a deleted member keeps serving because the quorum needs it.
+  terminationGracePeriodSeconds: 3600
   # Kubernetes cannot change the storage of an existing StatefulSet.
   storage: {size: 10Gi, className: ""}
   # If false, several members may run on one node, which is only suitable for a trial.
@@ -51,6 +53,7 @@ members:
     requests: {cpu: 500m, memory: 512Mi}
     limits: {memory: 2Gi}
   podAnnotations: {}
+  podLabels: {}
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
@@ -65,6 +68,7 @@ agents:
     requests: {cpu: 50m, memory: 64Mi}
     limits: {memory: 512Mi}
   podAnnotations: {}
+  podLabels: {}
   priorityClassName: ""
   nodeSelector: {}
   # The Service routes only to the local agent, so tainted nodes need one too.
@@ -84,6 +88,7 @@ backup:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 2Gi}
   podAnnotations: {}
+  podLabels: {}
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []

@@ -15,10 +15,39 @@ immutable, so a label must never be added here.
 {app.kubernetes.io/name: {{ include "strata.name" (first .) }}, app.kubernetes.io/component: {{ last . }}}
 {{- end -}}
 
-{{/* The addresses of the first three members, which bootstrap the cluster. */}}
+{{/* The labels of a component's pods, given as (list $ COMPONENT VALUES-OF-THE-COMPONENT). */}}
+{{- define "strata.podLabels" -}}
+{{ include "strata.strings" (list (last .).podLabels (include "strata.labels" (initial .) | fromYaml)) }}
+{{- end -}}
+
+{{/* The number of members. The result of "kubectl scale" stays until members.replicas changes. */}}
+{{- define "strata.replicas" -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "strata.name" .) -}}
+{{- $applied := dig "metadata" "annotations" "strata-replicas" "0" $live -}}
+{{- if and .Release.IsUpgrade (eq (int $applied) (int .Values.members.replicas)) -}}
+{{ $live.spec.replicas }}
+{{- else -}}
+{{ .Values.members.replicas }}
+{{- end -}}
+{{- end -}}
+
+{{/*
+The number of members that bootstrap the cluster, at most three. A scale-down keeps the previous
+number, because a changed pod template would restart the remaining members at the same time.
+*/}}
+{{- define "strata.seedCount" -}}
+{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "strata.name" .) -}}
+{{- $count := int (include "strata.replicas" .) | default (int .Values.members.replicas) -}}
+{{- if gt (int (dig "spec" "replicas" 0 $live)) $count -}}
+{{- $count = dig "metadata" "annotations" "strata-seeds" $count $live -}}
+{{- end -}}
+{{ min $count 3 }}
+{{- end -}}
+
+{{/* The addresses of the members that bootstrap the cluster. */}}
 {{- define "strata.seeds" -}}
 {{- $name := include "strata.name" . -}}
-{{- range $i := until (int (min .Values.members.replicas 3)) -}}
+{{- range $i := until (int (include "strata.seedCount" .)) -}}
 {{ if $i }},{{ end }}{{ $name }}-{{ $i }}.{{ $name }}-members:7400
 {{- end -}}
 {{- end -}}
@@ -104,4 +133,23 @@ resources: {requests: {storage: {{ .size }}}}
 {{- with .className }}
 storageClassName: {{ toYaml . }}
 {{- end }}
+{{- end -}}
+
+{{/* A pod that only mounts the backup claim. It is scheduled like the pods that store backups. */}}
+{{- define "strata.bindPod" -}}
+{{- $backup := .Values.backup -}}
+metadata:
+  labels: {{- include "strata.podLabels" (list . "backup" $backup) | nindent 4 }}
+  annotations: {{- include "strata.strings" (list $backup.podAnnotations) | nindent 4 }}
+spec:
+  restartPolicy: Never
+  {{- include "strata.pod" (list . $backup) | nindent 2 }}
+  containers:
+    - name: strata
+      {{- include "strata.container" (list . $backup) | nindent 6 }}
+      args: [version]
+      volumeMounts: [{name: backups, mountPath: /backups}]
+  volumes:
+    - name: backups
+      persistentVolumeClaim: {claimName: {{ include "strata.name" . }}-backups}
 {{- end -}}

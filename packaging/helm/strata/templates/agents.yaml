@@ -30,7 +30,7 @@ spec:
     rollingUpdate: {maxSurge: 10%, maxUnavailable: 0}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{- include "strata.podLabels" (list . "agent" $agents) | nindent 8 }}
       annotations: {{- include "strata.annotations" $agents | nindent 8 }}
     spec:
       {{- include "strata.pod" (list . $agents) | nindent 6 }}

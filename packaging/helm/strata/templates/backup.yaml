@@ -17,7 +17,7 @@ spec:
       activeDeadlineSeconds: 3600
       template:
         metadata:
-          labels: {{ $labels }}
+          labels: {{- include "strata.podLabels" (list . "backup" $backup) | nindent 12 }}
           {{- with $backup.podAnnotations }}
           annotations: {{- include "strata.strings" (list .) | nindent 12 }}
           {{- end }}
@@ -52,6 +52,17 @@ metadata:
   labels: {{ $labels }}
   annotations: {helm.sh/resource-policy: keep}
 spec: {{- include "strata.claim" $backup.storage | nindent 2 }}
+---
+{{- $pod := include "strata.bindPod" . }}
+# A storage class with WaitForFirstConsumer binds the claim only when a pod mounts it, and
+# "helm --wait" waits for that. A Job's pod is immutable, so the name contains its hash.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-bind-{{ sha256sum $pod | trunc 8 }}
+  labels: {{ $labels }}
+spec:
+  template: {{- $pod | nindent 4 }}
 {{- end }}
 {{- if not .Values.members.adminUsersSecret }}
 ---

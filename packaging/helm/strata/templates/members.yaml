@@ -1,6 +1,7 @@
 {{- $name := include "strata.name" . }}
 {{- $labels := include "strata.labels" (list . "member") }}
 {{- $members := .Values.members }}
+{{- $seeds := int (include "strata.seedCount" .) }}
 {{- $hasUsers := or $members.adminUsersSecret .Values.backup.enabled -}}
 apiVersion: v1
 kind: Service
@@ -46,19 +47,20 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{ $labels }}
+  annotations: {strata-replicas: "{{ $members.replicas }}", strata-seeds: "{{ $seeds }}"}
 spec:
   serviceName: {{ $name }}-members
-  replicas: {{ $members.replicas }}
+  replicas: {{ include "strata.replicas" . }}
   # Start the pods in parallel, because no member becomes ready without a quorum.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {{ $labels }}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{- include "strata.podLabels" (list . "member" $members) | nindent 8 }}
       annotations: {{- include "strata.annotations" $members | nindent 8 }}
     spec:
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: {{ int ($members.terminationGracePeriodSeconds | default 3600) }}
       {{- include "strata.pod" (list . $members) | nindent 6 }}
       # Spread the members so that a quorum survives the loss of a node or, with three zones, a zone.
       {{- if $members.onePerNode }}
@@ -84,9 +86,12 @@ spec:
             - --data-dir=/data
             # The brackets are required for IPv6 and harmless for IPv4.
             - --bind=[$(ADDRESS)]:7400
-            {{- if gt (int $members.replicas) 1 }}
+            {{- if gt $seeds 1 }}
             - --join={{ include "strata.seeds" . }}
-            - --bootstrap-expect={{ min $members.replicas 3 }}
+            - --bootstrap-expect={{ $seeds }}
+            {{- else }}
+            # Only the first pod can bootstrap a cluster, and only while there is no other pod.
+            - --join={{ include "strata.seeds" . }},{{ $name }}-members:7400
             {{- end }}
             - --key-file=/etc/strata/strata.key
             - --member-tls-cert=$(STRATA_MEMBER_TLS_CERT)
@@ -103,6 +108,8 @@ spec:
             {{- if $hasUsers }}
             - --admin-users=/etc/strata-users/users.yaml
             {{- end }}
+            # Commands in a member's pod can repair any znode.
+            - --super-user=x509:CN=strata
             {{- range $members.superUsers }}
             - {{ printf "--super-user=%s" . | quote }}
             {{- end }}
@@ -128,6 +135,12 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30
+          # The controller deletes pods regardless of the quorum when it updates or scales down. A
+          # deleted member keeps serving until the cluster no longer needs it.
+          lifecycle:
+            preStop:
+              exec: {command: [strata, prepare-stop, "--admin=127.0.0.1:8080"]}
           # The disruption budget and rolling updates count ready pods, so a member is ready only
           # while it is connected to a quorum and has its vote.
           readinessProbe:
