@@ -99,6 +99,8 @@ spec:
             # Sidecars and forwarded ports need a credential. kubectl exec finds one in /data.
             - --trust-loopback=false
             - --trust-login-hashes=false
+            # Existing and restored clusters ignore this flag.
+            - --initial-acl-inherit
             # Commands in a member's pod can repair any znode.
             - --super-user=x509:CN=strata
           env:

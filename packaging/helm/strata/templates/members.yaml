@@ -108,6 +108,8 @@ spec:
             {{- if $hasUsers }}
             - --admin-users=/etc/strata-users/users.yaml
             {{- end }}
+            # Existing and restored clusters ignore this flag.
+            - --initial-acl-inherit
             # Commands in a member's pod can repair any znode.
             - --super-user=x509:CN=strata
             {{- range $members.superUsers }}
