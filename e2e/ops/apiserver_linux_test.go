@@ -178,7 +178,8 @@ func (k kubernetes) podCommand(pod string, spec podSpec) string {
 	flags := []string{"--name=" + pod, "--read-only", "--cap-drop=ALL", k.connect(pod, addr),
 		fmt.Sprintf("--user=%d", spec.SecurityContext.RunAsUser),
 		fmt.Sprintf("--group-add=%d", spec.SecurityContext.FSGroup),
-		"--add-host=strata-admin:" + podAddresses["strata-0"]}
+		"--add-host=strata-admin:" + podAddresses["strata-0"],
+		"--add-host=strata-members:" + podAddresses["strata-0"]}
 	for name, addr := range podAddresses {
 		flags = append(flags, "--add-host="+name+".strata-members:"+addr)
 	}

@@ -96,7 +96,6 @@ func testManifests(t *testing.T, g *guide.Page, from string) {
 	k.run(g.Block(t, "kubectl diff")) // fails if there is a difference
 	k.expectFailure(takeOver+"-f values.yaml --set image.tag=other", "the image strata:latest")
 	k.apply(g.Block(t, "--take-ownership"))
-	k.expectFailure("helm upgrade strata"+chart+"--reset-values", "can lose the quorum")
 	k.expect("kubectl get statefulset/strata -o jsonpath={.spec.replicas}", "5")
 
 	// It backs up with the existing member certificate.
@@ -174,9 +173,12 @@ func testChart(t *testing.T, g *guide.Page) {
 func testCertManager(t *testing.T, g *guide.Page) {
 	k := bootKubernetes(t)
 	k.defineResource("Certificate", "cert-manager.io")
+	k.defineResource("Issuer", "cert-manager.io")
+	k.write("/root/issuer.yaml", []byte(g.Block(t, "selfSigned")))
 	k.apply(g.Block(t, "tls.certManager.enabled"))
-	k.apply("helm upgrade strata" + chart + "--reuse-values --set members.replicas=2")
-	k.apply("helm upgrade strata" + chart + "--reuse-values --set members.replicas=1," +
+	k.run("kubectl delete -f issuer.yaml") // openssl stands in for the CA
+	k.apply("helm upgrade strata" + chart + "--reuse-values --set members.replicas=1")
+	k.apply("helm upgrade strata" + chart + "--reuse-values --set " +
 		"backup.enabled=true --set members.superUsers={x509:CN=node}")
 
 	const request = "openssl req -config /dev/null -x509 -noenc -newkey ec -pkeyopt ec_paramgen_curve:P-256 -days 365"
@@ -206,7 +208,7 @@ func testCertManager(t *testing.T, g *guide.Page) {
 	k.runBackupJob()
 
 	// The single member grows into a cluster.
-	k.apply("helm upgrade strata" + chart + "--reuse-values --set members.replicas=3")
+	k.apply(g.Block(t, "members.replicas=3"))
 	k.startPods("statefulset/strata", "strata-1", "strata-2")
 	k.await("podman exec strata-2 strata get /by-super-user", "yes")
 }

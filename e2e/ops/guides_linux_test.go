@@ -35,6 +35,8 @@ func TestKubernetesGuide(t *testing.T) {
 		"manifests-0.4.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.4.0") },
 	}, map[string]string{
 		"kubectl delete pvc":    "requires a kubelet",
+		"port-forward":          "e2e/kubechart.py signs in",
+		"image.tag=VERSION":     "e2e/kubechart.py updates the chart",
 		"ls /backups":           "requires a kubelet",
 		"kubernetes_sd_configs": "Debian's Prometheus lacks Kubernetes discovery",
 	})

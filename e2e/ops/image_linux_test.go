@@ -117,6 +117,9 @@ func testCompose(t *testing.T, g *guide.Page) {
 	for i := range names {
 		m.await(httpStatus(address(i)+":8080/readyz?for=quorum"), "200")
 	}
-	m.await(strings.ReplaceAll(g.Block(t, "compose exec"), "docker compose", "podman"), "100")
+	m.await(strings.ReplaceAll(g.Block(t, "exec two"), "docker compose", "podman"), "100")
+	token := m.run(strings.ReplaceAll(g.Block(t, "strata token"), "docker compose", "podman"))
+	m.expect("curl -sf -H 'Authorization: Bearer "+strings.TrimSpace(token)+"' "+address(0)+
+		":8080/v1/access", "local-admin")
 	m.await("curl -sf "+address(0)+":8080/metrics", "\nstrata_voters 3\n")
 }
