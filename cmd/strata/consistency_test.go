@@ -19,7 +19,7 @@ import (
 var commandsWithoutData = []string{
 	"", "acl", "agent", "ca", "config", "config release", "config rule", "config sync",
 	"leave", "lock", "man", "members demote", "members promote", "members remove", "serve",
-	"services drain", "services register", "services remove",
+	"prepare-stop", "services drain", "services register", "services remove",
 	"export", "import", "migrate", "migrate abort", "migrate check", "migrate cutover",
 	"migrate finalize", "migrate rollback", "migrate run", "migrate status",
 }

@@ -93,6 +93,8 @@ func testManifests(t *testing.T, g *guide.Page, from string) {
 	k.expectFailure(takeOver, "5 replicas (members.replicas)")
 	k.expectFailure(takeOver, "--admin-open-discovery=read (agents.openDiscovery)")
 	k.write("/root/values.yaml", []byte(g.Block(t, "openDiscovery: read")))
+	// The annotation that records members.replicas is the only expected difference.
+	k.run("kubectl annotate --overwrite statefulset/strata strata-replicas=5")
 	k.run(g.Block(t, "kubectl diff")) // fails if there is a difference
 	k.expectFailure(takeOver+"-f values.yaml --set image.tag=other", "the image strata:latest")
 	k.apply(g.Block(t, "--take-ownership"))
