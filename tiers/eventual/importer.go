@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// Importer takes over znodes and watches from another tier. Strata members use it to change a
+// Importer exchanges znodes and watches with another tier. Strata members use it to change a
 // route; applications do not need it. Its methods bypass ACLs.
 type Importer struct{ t *Tier }
 
@@ -177,31 +177,10 @@ func (m Importer) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, ex
 	v := m.t.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	z, fired := v.znodes[path], false
 	v.seq++ // earlier results precede these events
-	notify := func(eventType tiers.EventType) {
-		e := tiers.Event{Type: eventType, Path: path, Zxid: v.zxid(), Seq: v.seq, ACL: tiers.OpenACL}
-		if z != nil {
-			if e.ACL = z.list().Entries; eventType != tiers.NodeChildrenChanged {
-				e.Data = z.data()
-			}
-		}
-		w.Notify(e)
-		fired = true
+	now := tiers.Event{Path: path, Zxid: v.zxid(), Seq: v.seq}
+	if z := v.znodes[path]; z != nil {
+		now.ACL, now.Data = z.list().Entries, z.data()
 	}
-	switch {
-	case z == nil && existed:
-		notify(tiers.NodeDeleted)
-	case z == nil, scope == tiers.ScopeChildren:
-	case existed:
-		notify(tiers.NodeDataChanged)
-	default:
-		notify(tiers.NodeCreated)
-	}
-	if z != nil && (scope == tiers.ScopeChildren || scope == tiers.ScopePersistent) {
-		notify(tiers.NodeChildrenChanged)
-	}
-	if !fired || scope == tiers.ScopePersistent || scope == tiers.ScopeRecursive {
-		v.hub.Add(path, scope, w)
-	}
+	v.hub.Adopt(w, scope, existed, now)
 }

@@ -233,6 +233,9 @@ func applyCommands(t *tree.Tree, e *tree.Entry) {
 	if len(e.Reap) > 0 {
 		t.Reap(e.At, e.ReapAsOf, e.Reap)
 	}
+	if e.Graft != nil {
+		t.Graft(e.At, e.Graft)
+	}
 	if e.Rewind != 0 {
 		t.Rewind(e.Rewind)
 	}

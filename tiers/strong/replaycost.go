@@ -45,6 +45,9 @@ const (
 // add adds an applied log entry to the estimated cost of replaying the log after a restart.
 func (r *replayTracker) add(e *tree.Entry, size int) {
 	work := entryWork + size/workBytes
+	if e.Graft != nil {
+		work += len(e.Graft.Znodes)
+	}
 	for i := range e.Batches {
 		for j := range e.Batches[i].Txns {
 			work += len(e.Batches[i].Txns[j].Ops)

@@ -1,8 +1,10 @@
 package strong
 
 import (
+	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
@@ -19,3 +21,24 @@ func Walk(t *Tier, root string, visit func(*Znode) bool) {
 // Mute suppresses the watch events of the paths for which muted returns true, until the next call.
 // If muted is nil, all events are delivered. muted must not block or call t.
 func Mute(t *Tier, muted func(path string) bool) { t.tree.Hub().Mute(muted) }
+
+// Graft stores znodes from another tier in one log entry, with their timestamps, versions and
+// owners. Parents must come first. It skips a znode whose parent or owner is missing, and stores
+// nothing unless the given cluster settings are still current. It must be called on the leader, and
+// requires feature level 4. Members use it to change a route; applications do not need it.
+func Graft(t *Tier, settings []byte, znodes []Znode) error {
+	if t.Level() < tree.Level4 {
+		return fmt.Errorf("strong: storing znodes from another tier requires feature level 4, but the cluster is at level %d", t.Level())
+	}
+	err := t.commit(&tree.Entry{Graft: &tree.Graft{Settings: settings, Znodes: znodes}})
+	if err != nil {
+		return fmt.Errorf("strong: store %d znodes from another tier: %w", len(znodes), err)
+	}
+	return nil
+}
+
+// AdoptWatch moves a watch to t from another tier, and notifies it if the znode exists in either.
+// The existed argument specifies whether the znode existed in the other tier.
+func AdoptWatch(t *Tier, w tiers.Watcher, path string, scope tiers.Scope, existed bool) {
+	t.tree.AdoptWatch(w, path, scope, existed)
+}

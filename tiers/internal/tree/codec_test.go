@@ -29,6 +29,10 @@ func fullEntry() *Entry {
 			Number: 1 << 63}}, {Session: -1, Request: 1 << 63}},
 		Stage: &Stage{ID: [16]byte{7}, Step: 3, Data: []byte("chunks"), Last: true},
 		Level: NewestLevel, Settings: []byte("settings"), History: histories, ReapAsOf: 7, Rewind: 9,
+		Graft: &Graft{Settings: []byte("s"), Znodes: []Znode{{
+			Path: "/g", Data: []byte("d"), Container: true, TTL: 7 * time.Millisecond,
+			Stat: tiers.Stat{Ctime: 1, Mtime: 2, Version: 3, Aversion: 4, Cversion: 5, EphemeralOwner: 6},
+		}}},
 		Batches: []Batch{{Origin: testOrigin},
 			{Origin: Origin{1 << 31, math.MaxUint32}, First: 1 << 63, Txns: []tiers.Txn{{}, {
 				Session: -1, Request: 1 << 63, Caller: []tiers.Identity{alice, {}}, Note: "why",
@@ -190,6 +194,12 @@ func entryValue(e *Entry) any {
 		seals = append(seals, []any{uint64(x.Write.Member), uint64(x.Write.Incarnation),
 			x.Write.Number, int64(x.Session), uint64(x.Request)})
 	}
+	grafted := []any{}
+	for _, z := range e.Graft.Znodes {
+		grafted = append(grafted, []any{z.Path, z.Data, []any{}, z.Stat.Ctime, z.Stat.Mtime,
+			int64(z.Stat.Version), int64(z.Stat.Aversion), int64(z.Stat.Cversion),
+			int64(z.Stat.EphemeralOwner), uint64(1), z.TTL.Milliseconds()})
+	}
 	rules := []any{}
 	for _, r := range e.History.Rules {
 		rules = append(rules, []any{r.Prefix, int64(r.Versions), r.Age.Milliseconds()})
@@ -198,7 +208,7 @@ func entryValue(e *Entry) any {
 		e.At, batches, []any{e.TermStart.Member}, []any{e.Register.Name, e.Register.Identity[:]}, e.Key,
 		expire, reap, uint64(1), standings, e.Config, seals,
 		[]any{e.Stage.ID[:], e.Stage.Step, e.Stage.Data, uint64(1)}, uint64(e.Level), e.Settings,
-		[]any{e.History.Room, rules}, int64(e.ReapAsOf), e.Rewind,
+		[]any{e.History.Room, rules}, int64(e.ReapAsOf), e.Rewind, []any{e.Graft.Settings, grafted},
 	}
 }
 

@@ -42,6 +42,7 @@ type Entry struct {
 	// ReapAsOf is the zxid at which the leader found the TTL znodes in Reap expired; see Tree.Reap.
 	ReapAsOf tiers.Zxid
 	Rewind   int64 // sets the tree's time back to this value; see Tree.Rewind
+	Graft    *Graft
 }
 
 // Batch holds consecutively numbered transactions that one incarnation of a member has submitted.
@@ -90,8 +91,9 @@ const (
 	levelField // this and the following fields require feature level 1
 	settingsField
 	historyField
-	reapAsOfField // this and the following field require feature level 4
-	rewindField   // the highest count
+	reapAsOfField // this and the following fields require feature level 4
+	rewindField
+	graftField // the highest count
 )
 
 // These are the minimum encoded sizes of array elements. The decoder rejects an array length that
@@ -149,6 +151,8 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	b = append(b, entryVersion, 0, 0, 0, 0)
 	fields := minFields
 	switch {
+	case e.Graft != nil:
+		fields = graftField
 	case e.Rewind != 0:
 		fields = rewindField
 	case e.ReapAsOf != 0:
@@ -240,6 +244,9 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	if fields >= rewindField {
 		b = appendInt(b, e.Rewind)
 	}
+	if fields >= graftField {
+		b = appendGraft(b, e.Graft)
+	}
 	return addChecksum(b, start)
 }
 
@@ -323,9 +330,9 @@ func (r *reader) entry(e *Entry) {
 	fields := r.array(1)
 	switch {
 	case r.err != nil:
-	case fields > rewindField:
+	case fields > graftField:
 		r.err = fmt.Errorf("%w: the log entry has %d fields, but this release supports %d",
-			ErrVersion, fields, rewindField)
+			ErrVersion, fields, graftField)
 		return
 	case fields < minFields:
 		r.fail("an encoded record has too few fields")
@@ -419,6 +426,9 @@ func (r *reader) entry(e *Entry) {
 	}
 	if fields >= rewindField {
 		e.Rewind = r.int()
+	}
+	if fields >= graftField && !r.absent() {
+		e.Graft = r.graft()
 	}
 	if r.err == nil {
 		r.err = e.Level.known()

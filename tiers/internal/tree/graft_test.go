@@ -1,0 +1,62 @@
+package tree
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestGraftRequiresLevelAndCurrentSettings(t *testing.T) {
+	for _, c := range []struct {
+		level    Level
+		settings string
+		want     bool
+	}{{Level3, "paused", false}, {Level4, "switched", false}, {Level4, "paused", true}} {
+		d := newDriver(t)
+		d.Raise(c.level)
+		d.SetSettings([]byte(c.settings))
+		d.Graft(1, &Graft{[]byte("paused"), []Znode{{Path: "/a", ACL: tiers.OpenACL}}})
+		if got := d.has("/a"); got != c.want {
+			t.Errorf("level %d, settings %q: stored = %v, want %v", c.level, c.settings, got, c.want)
+		}
+	}
+}
+
+func TestGraftKeepsInvariantsAcrossSnapshot(t *testing.T) {
+	d := newDriver(t)
+	d.Raise(Level4)
+	d.must(7, tiers.Op{Kind: tiers.OpOpenSession, Timeout: 1e9})
+	d.must(0, createOp("/a", tiers.Container), createOp("/a/kept", tiers.Persistent))
+	stored := []Znode{
+		{Path: "/a"}, {Path: "/a/n-0000005003"}, {Path: "/a/n-9999999999"},
+		{Path: "/e", Stat: tiers.Stat{EphemeralOwner: 7}},
+		{Path: "/box"}, {Path: "/box", Container: true, Stat: tiers.Stat{Cversion: 2}},
+	}
+	skipped := []Znode{
+		{Path: "/e/child"}, {Path: "/missing/child"}, {Path: "/zookeeper/x"}, {Path: "/ttl", TTL: -1},
+		{Path: "/orphan", Stat: tiers.Stat{EphemeralOwner: 8}},
+	}
+	all := slices.Concat(stored, skipped)
+	for i := range all {
+		all[i].ACL = tiers.OpenACL
+	}
+	d.Graft(1, &Graft{Znodes: all})
+	if due := d.dueAt(1); !slices.Equal(due, []string{"/box"}) {
+		t.Errorf("due znodes = %v, want /box", due)
+	}
+	d.Tree = restored(t, d.Tree)
+	for i, z := range all {
+		if got, want := d.has(z.Path), i < len(stored); got != want {
+			t.Errorf("%s exists = %v, want %v", z.Path, got, want)
+		}
+	}
+	next := d.must(0, createOp("/a/n-", tiers.PersistentSequential)).Results[0].Path
+	if want := "/a/n-0000005005"; next != want {
+		t.Errorf("sequential create = %s, want %s", next, want)
+	}
+	d.must(7, tiers.Op{Kind: tiers.OpCloseSession})
+	if d.has("/e") {
+		t.Error("/e exists after its session has closed")
+	}
+}
