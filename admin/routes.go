@@ -16,18 +16,18 @@ type RoutesAnswer struct {
 	// Effects lists the path prefixes that the change switches between Raft replication and gossip
 	// replication (the eventual tier).
 	Effects []RouteEffect `json:"effects,omitempty"`
-	// Move is set if the change carries existing znodes over to the eventual tier. Otherwise they
+	// Move is set if the change carries existing znodes over to their new tier. Otherwise they
 	// stay in their previous tier, where clients can no longer see them.
 	Move *MovePlan `json:"move,omitempty"`
 }
 
-// MovePlan describes the znodes that a route change moves to the eventual tier.
+// MovePlan describes the znodes that a route change moves to another tier.
 type MovePlan struct {
 	Znodes     int `json:"znodes"`
 	Ephemerals int `json:"ephemerals"` // how many of the znodes are ephemeral
 	Sessions   int `json:"sessions"`   // the number of sessions that own them
 	Bytes      int `json:"bytes"`      // the size of the znodes' paths, data and ACLs
-	Discarded  int `json:"discarded"`  // hidden znodes in the eventual tier that are deleted
+	Discarded  int `json:"discarded"`  // hidden znodes in the destination that are deleted
 	// Obstacles lists the reasons why the move would be refused.
 	Obstacles []string `json:"obstacles"`
 	// Clients lists the clients that recently sent requests to these paths that depend on the
@@ -68,7 +68,7 @@ type RouteChange struct {
 	Set    []string // routes to add or replace, such as "/services=eventual"
 	Remove []string // prefixes whose routes are removed
 	Hide   bool     // allow the change even if it hides existing znodes
-	Move   bool     // carry znodes from the strong to the eventual tier
+	Move   bool     // carry znodes to or from the eventual tier
 	Dry    bool     // report the effects without applying the change
 }
 

@@ -19,9 +19,9 @@ type RouteChange struct {
 	// strong to eventual. Those znodes stay in the old tier and become inaccessible.
 	Hide bool `json:"hide,omitempty"`
 	// Move copies the znodes to the new tier when a prefix changes from strong or readonly to
-	// eventual. It requires feature level 2 (see [Upgrade]), and cannot be combined with Hide. The
-	// caller must know that no client uses these znodes for mutual exclusion: only the well-known
-	// lock recipes are detected.
+	// eventual, which requires feature level 2, or back, which requires level 4 (see [Upgrade]). It
+	// cannot be combined with Hide. Before a move to the eventual tier, the caller must know that no
+	// client uses the znodes for mutual exclusion: only the well-known lock recipes are detected.
 	Move bool `json:"move,omitempty"`
 	// Dry requests a dry run, which returns the plan without changing anything.
 	Dry bool `json:"dry,omitempty"`
@@ -33,7 +33,7 @@ type RoutePlan struct {
 	// Effects has an entry for each prefix that switches to a tier with separate storage, such as
 	// from strong to eventual. If it is empty, clients see the same znodes as before.
 	Effects []RouteEffect `json:"effects"`
-	// Move is set if the change copies znodes to the eventual tier. Effects then reports no znodes
+	// Move is set if the change copies znodes to another tier. Effects then reports no znodes
 	// as hidden.
 	Move *MovePlan `json:"move,omitempty"`
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/internal/strongops"
 )
 
-// MovePlan describes the znodes that a route change moves to the eventual tier. See
+// MovePlan describes the znodes that a route change moves to another tier. See
 // [RouteChange.Move].
 type MovePlan struct {
 	Znodes     int `json:"znodes"`
@@ -15,14 +15,14 @@ type MovePlan struct {
 	Sessions   int `json:"sessions"`   // the number of sessions that own them
 	Bytes      int `json:"bytes"`      // the size of the znodes' paths, data and ACLs
 	// Discarded is the number of znodes that an earlier route change left hidden at these paths in
-	// the eventual tier. The move deletes them.
+	// the destination. The move deletes them.
 	Discarded int `json:"discarded"`
-	// Obstacles lists the reasons why the znodes cannot be moved to the eventual tier. Only a dry
+	// Obstacles lists the reasons why the znodes cannot be moved to their new tier. Only a dry
 	// run returns any; a real change fails instead.
 	Obstacles []string `json:"obstacles"`
 	// Clients lists the clients that relied on the strong tier at these paths in the last hour. It
 	// is based on the sampled traffic statistics of all members that run in a server.Server, so it
-	// may be incomplete.
+	// may be incomplete. It is empty for a move from the eventual tier.
 	Clients []AffectedClient `json:"clients"`
 	// Gaps gives the reasons why Clients may be incomplete, such as members that keep no traffic
 	// statistics.

@@ -41,6 +41,14 @@ func TestRoutesCommandPreviewsAndAppliesChanges(t *testing.T) {
 		!strings.Contains(out, "/tasks      eventual") {
 		t.Errorf("set --move: exit %d, %s %s, want /tasks on the eventual tier", code, out, errs)
 	}
+	if code, _, errs := routes("set", "/tasks=strong"); code != 1 ||
+		!strings.Contains(errs, "--yes --move") {
+		t.Errorf("set back: exit %d, %s, want 1 and advice to use --move", code, errs)
+	}
+	if code, out, errs := routes("set", "/tasks=strong", "--move", "--yes"); code != 0 ||
+		!strings.Contains(out, "moves 2 znodes") || strings.Contains(out, "cannot see") {
+		t.Errorf("set back --move: exit %d, %s %s, want 2 moved znodes", code, out, errs)
+	}
 	if code, out, errs := routes("set", "/jobs=eventual", "/config=strong", "--yes"); code != 0 ||
 		!strings.Contains(out, "/jobs       eventual") {
 		t.Errorf("set --yes: exit %d, %s %s, want /jobs on the eventual tier", code, out, errs)

@@ -90,6 +90,8 @@ func (r *Table) checkEffects(effects []Effect, hide bool) error {
 		orMove := ""
 		if (Route{Tier: e.From}).tree() == TierStrong && e.To == TierEventual {
 			orMove = "; to keep znodes that are not locks, request a move (--move)"
+		} else if e.From == TierEventual && IsBuiltIn(e.To) {
+			orMove = "; to keep them, request a move (--move)"
 		}
 		switch {
 		case e.Ephemerals > 0 && exclusive:

@@ -89,6 +89,7 @@ func TestRouteChangeRequiresHideAndRefusesToHideLocks(t *testing.T) {
 		{TierStrong, TierEventual, 2, 1, true, "may be locks"},
 		{TierReadonly, TierEventual, 2, 1, true, "may be locks"},
 		{TierEventual, TierStrong, 2, 1, false, "become inaccessible"},
+		{TierEventual, TierReadonly, 2, 1, false, "--move"},
 		{TierEventual, TierStrong, 2, 1, true, ""},
 	} {
 		e := Effect{Prefix: "/a", From: c.from, To: c.to, Hidden: c.hidden, Ephemerals: c.ephemerals}

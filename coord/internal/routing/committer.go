@@ -59,6 +59,8 @@ type Committer struct {
 	// finishMove deletes the znodes that a move between tiers has left behind. NewRerouter sets it.
 	finishMove  func(context.Context) error
 	initCluster func(established bool) error // may be nil
+	// updatePlaceholders is Rerouter.updatePlaceholders. NewRerouter sets it.
+	updatePlaceholders func(context.Context, *Settings) error
 }
 
 // NewCommitter returns a Committer. The caller must start Run.
@@ -101,6 +103,7 @@ func (c *Committer) Run(ctx context.Context) {
 			continue
 		}
 		s, interval := c.agreement.Current(), compareInterval
+		c.maintainPlaceholders(ctx, &s)
 		if s.Move != nil {
 			interval = finishInterval
 		}
@@ -113,6 +116,13 @@ func (c *Committer) Run(ctx context.Context) {
 			failed = err.Error()
 			c.log.Warn("failed to commit the cluster's settings; will retry", "err", err)
 		}
+	}
+}
+
+// maintainPlaceholders calls updatePlaceholders. It only logs a failure, because Run retries.
+func (c *Committer) maintainPlaceholders(ctx context.Context, s *Settings) {
+	if err := c.updatePlaceholders(ctx, s); err != nil {
+		c.log.Debug("failed to update the ancestors of a strong route; will retry", "err", err)
 	}
 }
 

@@ -7,15 +7,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
 const (
 	// moveLevel is the feature level from which a route change can move znodes to the eventual
-	// tier.
-	moveLevel = 2
+	// tier, and moveBackLevel the one from which it can move them to the replicated tree.
+	moveLevel     = 2
+	moveBackLevel = 4
 	// moveBatch is the number of znodes that are copied or purged at a time.
 	moveBatch = 500
 	// purgeTimeout limits one attempt to delete the znodes that a move between tiers has left
@@ -25,20 +26,91 @@ const (
 
 var errSuperseded = errors.New("the leader changed during the route change: check the routes, and retry if necessary")
 
-// Move describes a route change that carries znodes from the strong to the eventual tree. ADR 22
-// lists its steps and invariants. A Move is immutable.
+// Move describes a route change that carries znodes between the replicated tree and the eventual
+// tier. A Move is immutable.
+//
+// Both directions take the same steps. Each is a revision of the settings, so that a new leader can
+// finish or abort the move:
+//
+//  1. Pause. Members reject writes to the paths, and serve reads from the source. The leader purges
+//     the destination, waits until the source is settled, and copies the znodes.
+//  2. Switch, once every member has the copy. Members transfer their watches. After any failure,
+//     the leader resumes the old routes instead.
+//  3. Finish, once the leader has purged the store that does not serve the paths.
+//
+// Clients therefore see only one store at a time, and that store is complete. ADR 22 gives the
+// reasons for this design.
 type Move struct {
 	From []Route `json:"from"` // the complete routes before the change
 	To   []Route `json:"to"`
+	// Back is set if the znodes move from the eventual tier to the replicated tree.
+	Back bool `json:"back,omitempty"`
 }
 
-// has reports whether the route change moves path from the strong to the eventual tier.
+// newMove returns the move between two sets of routes. It has no prefixes if no znodes can move.
+func newMove(from, to []Route) *Move {
+	m := &Move{From: from, To: to}
+	m.Back = len(m.prefixes()) == 0
+	return m
+}
+
+// moveStore is the source or the destination of a move. Its methods affect the moving paths, and
+// write only while the given settings are current.
+type moveStore interface {
+	// settle waits until the local store has all acknowledged writes. All members have paused.
+	settle(ctx context.Context, s *Settings) error
+	// collect returns the local znodes, parents first, and adds their obstacles to plan.
+	collect(m *Move, plan *MovePlan) []eventual.Imported
+	// count returns the number of local znodes that purge would discard.
+	count(m *Move) int
+	// write stores znodes that the other store has collected.
+	write(ctx context.Context, s *Settings, znodes []eventual.Imported) error
+	// purge deletes the znodes, after all members have confirmed s.
+	purge(ctx context.Context, s *Settings, confirm confirmFunc) error
+}
+
+func (r *Rerouter) stores(m *Move) (source, destination moveStore) {
+	if m.Back {
+		return eventualStore{r}, strongStore{r}
+	}
+	return strongStore{r}, eventualStore{r}
+}
+
+// trees returns the names of the trees between which the znodes move.
+func (m *Move) trees() (source, destination string) {
+	if m.Back {
+		return TierEventual, TierStrong
+	}
+	return TierStrong, TierEventual
+}
+
+// level returns the feature level that the move requires.
+func (m *Move) level() strong.Level {
+	if m.Back {
+		return moveBackLevel
+	}
+	return moveLevel
+}
+
+// has reports whether the route change moves path.
 func (m *Move) has(path string) bool {
-	return Lookup(m.To, path).tree() == TierEventual && Lookup(m.From, path).tree() == TierStrong &&
+	source, destination := m.trees()
+	return Lookup(m.To, path).tree() == destination && Lookup(m.From, path).tree() == source &&
 		!isAtOrBelow(path, "/zookeeper")
 }
 
-// prefixes returns the route prefixes that move to the eventual tier, parents first.
+// pauses returns a function that reports whether a path rejects writes during the copy. A move back
+// also pauses the eventual ancestors of its prefixes, because it may have to write them.
+func (m *Move) pauses() func(path string) bool {
+	if !m.Back {
+		return m.has
+	}
+	ancestors := slices.DeleteFunc(ancestorsOf(m.prefixes()),
+		func(path string) bool { return Lookup(m.From, path).tree() != TierEventual })
+	return func(path string) bool { return m.has(path) || slices.Contains(ancestors, path) }
+}
+
+// prefixes returns the route prefixes that move, parents first.
 func (m *Move) prefixes() (all []string) {
 	for _, d := range differences(m.From, m.To, sameTree) {
 		if m.has(d.prefix) {
@@ -48,21 +120,24 @@ func (m *Move) prefixes() (all []string) {
 	return all
 }
 
-// touches reports whether path or any path below it moves to the eventual tier.
+// touches reports whether path or any path below it moves.
 func (m *Move) touches(path string) bool {
 	return m.has(path) ||
 		slices.ContainsFunc(m.prefixes(), func(p string) bool { return isAtOrBelow(p, path) })
 }
 
-// staysAbove reports whether a route at or below path still uses the strong tier's storage after
-// the move.
-func (m *Move) staysAbove(path string) bool {
-	return slices.ContainsFunc(m.To, func(r Route) bool {
-		return r.tree() == TierStrong && isAtOrBelow(r.Prefix, path)
-	})
+// hasRouteBelow reports whether a route at or below path uses the named tree.
+func hasRouteBelow(routes []Route, tree, path string) bool {
+	return slices.ContainsFunc(routes,
+		func(r Route) bool { return r.tree() == tree && isAtOrBelow(r.Prefix, path) })
 }
 
-// walk calls visit for each local znode that is to move to the eventual tier, parents first, until
+// leadsToRoute reports whether path is the prefix of a route or one of its ancestors.
+func leadsToRoute(routes []Route, path string) bool {
+	return slices.ContainsFunc(routes, func(r Route) bool { return isAtOrBelow(r.Prefix, path) })
+}
+
+// walk calls visit for each znode of the replicated tree at the moving paths, parents first, until
 // visit returns false.
 func (m *Move) walk(t *strong.Tier, visit func(*strong.Znode) bool) {
 	prefixes, more := m.prefixes(), true
@@ -77,15 +152,26 @@ func (m *Move) walk(t *strong.Tier, visit func(*strong.Znode) bool) {
 	}
 }
 
-// switched reports whether a move of znodes to the eventual tier has reached the point where the
+// switched reports whether a move of znodes between tiers has reached the point where the
 // new routes are in effect. Before that, the znodes are being copied (s.Closed is not empty), or
 // the move was aborted.
 func (s *Settings) switched() bool { return s.Move != nil && SameTrees(s.Routes, s.Move.To) }
 
-// move switches from the old to the new settings, and copies the affected znodes from the strong to
-// the eventual tier. The caller holds the committer's lock.
-func (r *Rerouter) move(ctx context.Context, c *Change, was, now *Settings) (*ChangeResult, error) {
-	m := &Move{From: was.Routes, To: now.Routes}
+// moves reports whether a requested move needs more than a plain route change. Below moveBackLevel,
+// an empty eventual route can still become strong.
+func (r *Rerouter) moves(m *Move) bool {
+	if m.Back && r.raft.Level() < moveBackLevel && r.table.importer.Count(m.has) == 0 {
+		return slices.ContainsFunc(m.prefixes(),
+			func(prefix string) bool { return Lookup(m.From, prefix).Prefix != prefix })
+	}
+	return len(m.prefixes()) > 0
+}
+
+// move switches from the old to the new settings, and copies the affected znodes to their new tier.
+// The caller holds the committer's lock.
+func (r *Rerouter) move(
+	ctx context.Context, c *Change, m *Move, was, now *Settings,
+) (*ChangeResult, error) {
 	result, err := r.planMove(ctx, m)
 	if err != nil {
 		return nil, err
@@ -113,37 +199,33 @@ func (r *Rerouter) move(ctx context.Context, c *Change, was, now *Settings) (*Ch
 	if err := r.committer.Commit(now); err != nil {
 		return nil, &tiers.UnknownOutcomeError{Cause: err}
 	}
-	r.log.Info("moved znodes to the eventual tier", "routes", now.Routes,
+	r.log.Info("moved znodes to another tier", "routes", now.Routes,
 		"znodes", result.Move.Znodes)
 	if err := r.finishMove(ctx); err != nil {
-		r.log.Warn("failed to delete the moved znodes from the strong tier; will retry", "err", err)
+		r.log.Warn("failed to delete the moved znodes from their previous tier; will retry", "err", err)
 	}
 	result.Settings = *now
 	return result, nil
 }
 
-// copyZnodes copies the moving znodes to the eventual tier while writes to them are blocked, and
+// copyZnodes copies the moving znodes to the destination while writes to them are blocked, and
 // waits until every member has stored them. It updates the totals in plan.
 func (r *Rerouter) copyZnodes(ctx context.Context, paused *Settings, plan *MovePlan) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	if err := r.clearEventual(ctx, paused, r.confirmWithRetry); err != nil {
+	source, destination := r.stores(paused.Move)
+	if err := destination.purge(ctx, paused, r.confirmWithRetry); err != nil {
 		return err
 	}
-	// All members have finished their writes to the moving paths. Wait until the local tree
-	// includes those writes before copying it.
-	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
+	if err := source.settle(ctx, paused); err != nil {
 		return err
 	}
 	znodes := r.collect(paused.Move, plan)
 	if err := plan.refusal(); err != nil {
 		return err
 	}
-	for batch := range slices.Chunk(znodes, moveBatch) {
-		err := r.fenced(paused, func() error { return r.table.importer.Write(batch) })
-		if err != nil {
-			return err
-		}
+	if err := destination.write(ctx, paused, znodes); err != nil {
+		return err
 	}
 	protect := func() error { return r.table.protectMounts(paused.Move.From, paused.Move.To) }
 	if err := r.fenced(paused, protect); err != nil {
@@ -176,99 +258,23 @@ func (r *Rerouter) fenced(s *Settings, write func() error) error {
 	return write()
 }
 
-// clearEventual deletes any znodes that the eventual tier holds at the paths of a move. When it
-// returns nil, no member has such a znode, in memory or on disk, and this member has received all
-// their tombstones.
-func (r *Rerouter) clearEventual(
-	ctx context.Context, s *Settings,
-	confirm func(context.Context, *moveRequest) ([]moveReply, error),
-) error {
-	importer := r.table.importer
-	for ctx.Err() == nil {
-		replies, err := confirm(ctx,
-			&moveRequest{Revision: s.Revision, Await: encodeVector(importer.Known())})
-		if err != nil {
-			return err
-		}
-		live := 0
-		for _, x := range replies {
-			live += x.Live
-			if err := importer.Await(ctx, decodeVector(x.Known)); err != nil {
-				return fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
-			}
-		}
-		if live == 0 {
-			return nil
-		}
-		if err := r.fenced(s, func() error {
-			importer.Clear(s.Move.has)
-			return nil
-		}); err != nil {
-			return err
-		}
-	}
-	return fmt.Errorf("%w: delete hidden znodes from the eventual tier: %w", tiers.ErrUnavailable,
-		ctxerr.Of(ctx))
-}
-
-// finishMove deletes the redundant copy of moved znodes: the one in the strong tier after a
-// completed move, or in the eventual tier after an aborted one. It then clears Settings.Move. The
-// caller holds the committer's lock.
-func (r *Rerouter) finishMove(ctx context.Context) (err error) {
+// finishMove deletes the redundant copy of moved znodes: the source after a completed move, or the
+// destination after an aborted one. It then clears Settings.Move. The caller holds the committer's
+// lock.
+func (r *Rerouter) finishMove(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, purgeTimeout)
 	defer cancel()
 	s := r.agreement.Current()
-	switch {
-	case s.Move == nil || len(s.Closed) > 0:
+	if s.Move == nil || len(s.Closed) > 0 {
 		return nil
-	case s.switched():
-		if _, err = r.confirm(ctx, &moveRequest{Revision: s.Revision}); err == nil {
-			err = r.purgeStrong(ctx, &s)
-		}
-	default:
-		err = r.clearEventual(ctx, &s, r.confirm)
 	}
-	if err != nil {
+	source, redundant := r.stores(s.Move)
+	if s.switched() {
+		redundant = source
+	}
+	if err := redundant.purge(ctx, &s, r.confirm); err != nil {
 		return fmt.Errorf("finish moving %v: %w", s.Move.prefixes(), err)
 	}
 	s.Revision, s.Move = s.Revision+1, nil
 	return r.committer.Commit(&s)
-}
-
-// purgeStrong deletes the moved znodes from the strong tier. A znode with a descendant route that
-// stays in that tier is kept, and only loses its data.
-func (r *Rerouter) purgeStrong(ctx context.Context, s *Settings) error {
-	var ops []tiers.Op
-	s.Move.walk(r.raft, func(z *strong.Znode) bool {
-		op := tiers.Op{Kind: tiers.OpDelete, Path: z.Path, Version: tiers.AnyVersion}
-		if z.Stat.EphemeralOwner == 0 && s.Move.staysAbove(z.Path) {
-			op.Kind = tiers.OpSetData
-		}
-		if op.Kind == tiers.OpDelete || len(z.Data) > 0 {
-			ops = append(ops, op)
-		}
-		return true
-	})
-	slices.Reverse(ops) // children first
-	for batch := range slices.Chunk(ops, moveBatch) {
-		var pending []*tiers.Pending
-		if err := r.fenced(s, func() error {
-			for _, op := range batch {
-				_, rules := strong.RulesOf(r.raft, op.Path)
-				pending = append(pending, r.raft.Submit(ctx, tiers.Txn{
-					Caller: []tiers.Identity{{Scheme: "super"}}, Ops: []tiers.Op{op},
-					Checked: rules,
-				}))
-			}
-			return nil
-		}); err != nil {
-			return err
-		}
-		for _, p := range pending {
-			if _, err := p.Wait(ctx); err != nil && !errors.Is(err, tiers.ErrNoNode) {
-				return err
-			}
-		}
-	}
-	return nil
 }

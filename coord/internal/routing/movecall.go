@@ -13,11 +13,11 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// moveRequest asks a member to confirm one step of moving znodes to the eventual tier. It is the
+// moveRequest asks a member to confirm one step of moving znodes to another tier. It is the
 // JSON request of peerrpc.MethodMove, and is harmless if it is repeated or arrives late.
 type moveRequest struct {
 	// Preview, if set, makes the request a dry run of that move, and the fields after Bytes are
-	// ignored. The member changes nothing. It reports its eventual records and recent traffic at
+	// ignored. The member changes nothing. It reports its hidden znodes and recent traffic at
 	// the affected paths, and whether its disk has space for Bytes more bytes.
 	Preview *Move  `json:"preview,omitempty"`
 	Bytes   uint64 `json:"bytes,omitempty"`
@@ -34,9 +34,13 @@ type moveRequest struct {
 
 // moveReply is the JSON response to a moveRequest.
 type moveReply struct {
-	Member string        `json:"member"`
-	Live   int           `json:"live"` // the number of eventual records at the moving paths
-	Known  []vectorEntry `json:"known,omitempty"`
+	Member string `json:"member"`
+	// Live is the number of eventual records at the moving paths. In a dry run, it is the number of
+	// hidden znodes in the destination.
+	Live  int           `json:"live"`
+	Known []vectorEntry `json:"known,omitempty"`
+	// Checksum covers the eventual znodes at the moving paths. It is set only for a move back.
+	Checksum uint64 `json:"checksum,omitempty"`
 	// Obstacle and Traffic are set only for a dry run. Obstacle is why this member prevents the
 	// move, if it does. Traffic is the recent client use of the moving paths, or nil if the member
 	// records none.
@@ -78,6 +82,9 @@ func (r *Rerouter) HandleMove(ctx context.Context, _ net.Addr, body []byte) ([]b
 	return json.Marshal(reply)
 }
 
+// confirmFunc is Rerouter.confirm or Rerouter.confirmWithRetry.
+type confirmFunc func(context.Context, *moveRequest) ([]moveReply, error)
+
 // confirm sends one step of a move to all members. It returns tiers.ErrUnavailable unless all of
 // them complete it.
 func (r *Rerouter) confirm(ctx context.Context, call *moveRequest) ([]moveReply, error) {
@@ -92,17 +99,19 @@ func (r *Rerouter) confirmWithRetry(ctx context.Context, call *moveRequest) ([]m
 func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveReply, error) {
 	reply, importer := moveReply{Member: r.self}, r.table.importer
 	if m := call.Preview; m != nil {
-		reply.Live = importer.Count(m.has)
+		_, destination := r.stores(m)
+		reply.Live = destination.count(m)
 		if err := importer.CheckSpace(call.Bytes); err != nil {
 			reply.Obstacle = err.Error()
 		}
-		if r.traffic != nil {
+		if r.traffic != nil && !m.Back {
 			reply.Traffic = r.traffic.Report(m.touches)
 		}
 		return reply, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
+	sessions.RegisterOwners(r.table.sessions) // awaitClosed waits for the results
 	if err := r.awaitClosed(ctx, call.Revision); err != nil {
 		return reply, err
 	}
@@ -117,12 +126,14 @@ func (r *Rerouter) confirmLocal(ctx context.Context, call *moveRequest) (moveRep
 	}
 	if s.switched() {
 		r.table.transferWatches(s.Move, false)
-		return reply, nil
 	}
 	if err := importer.Await(ctx, decodeVector(call.Await)); err != nil {
 		return reply, err
 	}
-	if call.Adopt {
+	if s.Move.Back {
+		sessions.StartLeases(r.table.sessions)
+		reply.Checksum = importer.Checksum(s.Move.has)
+	} else if call.Adopt {
 		sessions.OpenRegistered(ctx, r.table.sessions)
 	}
 	// Count the znodes before reading the version vector, so that the vector includes every

@@ -13,11 +13,10 @@ import (
 	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 const (
-	// maxMoveZnodes and maxMoveBytes limit the size of a move to the eventual tier. Writes are
+	// maxMoveZnodes and maxMoveBytes limit the size of a move in either direction. Writes are
 	// blocked during the copy, which must finish within closeTimeout.
 	maxMoveZnodes = 50_000
 	maxMoveBytes  = 32 << 20
@@ -30,7 +29,7 @@ const (
 	maxClients   = 1000
 )
 
-// MovePlan describes the znodes that a route change moves to the eventual tier. It has the fields
+// MovePlan describes the znodes that a route change moves to another tier. It has the fields
 // of coord.MovePlan, which documents them.
 type MovePlan struct {
 	Znodes     int             `json:"znodes"`
@@ -58,7 +57,7 @@ func (p *MovePlan) refusal() error {
 	if len(p.Obstacles) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: the znodes cannot move to the eventual tier: %s", tiers.ErrBadArguments,
+	return fmt.Errorf("%w: the znodes cannot move: %s", tiers.ErrBadArguments,
 		strings.Join(p.Obstacles, "; "))
 }
 
@@ -70,7 +69,7 @@ func (m *Move) draft() *ChangeResult {
 		result.Effects = append(result.Effects,
 			Effect{Prefix: d.prefix, From: d.a.Tier, To: d.b.Tier})
 		if !m.has(d.prefix) {
-			plan.addObstacle("%s changes from the %s to the %s tier, which cannot move znodes: change that route separately", d.prefix, d.a.Tier, d.b.Tier)
+			plan.addObstacle("%s changes from the %s to the %s tier, which cannot be part of this move: change that route separately", d.prefix, d.a.Tier, d.b.Tier)
 		}
 	}
 	if m.has("/") {
@@ -79,7 +78,7 @@ func (m *Move) draft() *ChangeResult {
 	return result
 }
 
-// planMove reports which znodes m would move to the eventual tier, and anything that prevents it.
+// planMove reports which znodes m would move, and anything that prevents it.
 func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error) {
 	if err := tiers.Sync(ctx, r.raft, "/"); err != nil {
 		return nil, err
@@ -90,7 +89,7 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	}
 	plan := result.Move
 	r.collect(m, plan)
-	if level := r.raft.Level(); level < moveLevel {
+	if level := r.raft.Level(); level < m.level() {
 		plan.addObstacle("the cluster is at feature level %d, so members may be too old to move znodes: upgrade all members, then run \"strata upgrade\"", level)
 		return result, nil
 	}
@@ -101,46 +100,41 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	}
 	slices.SortFunc(replies, func(a, b moveReply) int { return cmp.Compare(a.Member, b.Member) })
 	for _, x := range replies {
-		if plan.Discarded = max(plan.Discarded, x.Live); x.Obstacle != "" {
+		plan.Discarded = max(plan.Discarded, x.Live)
+		if x.Obstacle != "" {
 			plan.addObstacle("%s", x.Obstacle)
 		}
-		plan.addTraffic(x.Member, x.Traffic)
+		if !m.Back { // the replicated tree supports every operation
+			plan.addTraffic(x.Member, x.Traffic)
+		}
 	}
 	plan.mergeClients()
 	return result, nil
 }
 
-// collect reads the znodes that are to move to the eventual tier from the local tree. It records in
-// plan their totals, and the reason for each znode that cannot move.
-func (r *Rerouter) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported) {
+// znodeSize returns the size that a znode contributes to MovePlan.Bytes.
+func znodeSize(path string, data []byte, acl []tiers.ACL) int {
+	size := len(path) + len(data)
+	for _, a := range acl {
+		size += len(a.Who.Scheme) + len(a.Who.ID)
+	}
+	return size
+}
+
+// collect reads the moving znodes from this member's source. It records in plan their totals, and
+// the reason for each znode that cannot move.
+func (r *Rerouter) collect(m *Move, plan *MovePlan) []eventual.Imported {
+	source, _ := r.stores(m)
+	znodes, owners := source.collect(m, plan), make(map[tiers.SessionID]bool)
 	plan.Ephemerals, plan.Bytes = 0, 0
-	owners, mounts := make(map[tiers.SessionID]bool), EventualMounts(m.To)
-	m.walk(r.raft, func(z *strong.Znode) bool {
-		x := eventual.Imported{Path: z.Path, Data: z.Data, ACL: z.ACL, Stat: z.Stat}
-		mount := slices.Contains(mounts, z.Path)
-		if !mount { // a mount point is never deleted, and must not lose its ACL
-			if x.Container, x.TTL = z.Container, z.TTL; z.Due {
-				return true
-			}
-		}
+	for i := range znodes {
+		z := &znodes[i]
+		plan.Bytes += znodeSize(z.Path, z.Data, z.ACL)
 		if id := z.Stat.EphemeralOwner; id != 0 {
-			owner, state := r.raft.Lookup(id)
-			if state != strong.SessionLive {
-				return true
-			}
-			x.Timeout, owners[id] = owner.Timeout, true
+			owners[id] = true
 			plan.Ephemerals++
 		}
-		if why := obstacleOf(&x, mount, r.exists); why != "" {
-			plan.addObstacle("%q %s", z.Path, why)
-		}
-		znodes = append(znodes, x)
-		plan.Bytes += len(z.Path) + len(z.Data)
-		for _, a := range z.ACL {
-			plan.Bytes += len(a.Who.Scheme) + len(a.Who.ID)
-		}
-		return len(znodes) <= maxMoveZnodes
-	})
+	}
 	plan.Znodes, plan.Sessions = len(znodes), len(owners)
 	if plan.Znodes > maxMoveZnodes || plan.Bytes > maxMoveBytes {
 		plan.addObstacle("a move is limited to %d znodes and %d MiB: move longer prefixes one at a time", maxMoveZnodes, maxMoveBytes>>20)

@@ -11,7 +11,7 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual"
 )
 
-func TestMoveCarriesOnlyStrongPrefixesToEventualTier(t *testing.T) {
+func TestMoveCarriesPrefixesInOneDirection(t *testing.T) {
 	for _, c := range []struct{ from, to, wantPrefixes, wantErr string }{
 		{"/=strong", "/=strong /a=eventual", "/a", ""},
 		{"/=strong /a=readonly", "/=strong /a=eventual", "/a", ""},
@@ -21,9 +21,12 @@ func TestMoveCarriesOnlyStrongPrefixesToEventualTier(t *testing.T) {
 		{"/=strong /b=eventual", "/=strong /a=eventual", "/a", "/b changes from the eventual"},
 		{"/=strong", "/=strong /a=eventual /b=custom", "/a", "/b changes from the strong"},
 		{"/=strong", "/=eventual", "/", "the root cannot move"},
+		{"/=strong /a=eventual", "/=strong", "/a", ""},
+		{"/=strong /a=eventual", "/=strong /a=eventual /a/b=readonly", "/a/b", ""},
+		{"/=eventual", "/=strong", "/", "the root cannot move"},
 	} {
 		desc := c.from + " to " + c.to
-		m := Move{From: routesOf(c.from), To: routesOf(c.to)}
+		m := newMove(routesOf(c.from), routesOf(c.to))
 		if got := strings.Join(m.prefixes(), " "); got != c.wantPrefixes {
 			t.Errorf("%s: prefixes = %q, want %q", desc, got, c.wantPrefixes)
 		}

@@ -19,33 +19,35 @@ func (r *Table) prepareMove(was, s *Settings) {
 		return
 	}
 	if len(s.Closed) > 0 {
-		m := s.Move
+		paused := s.Move.pauses()
 		r.Router.GuardWrites(func(path string) error {
-			if m.has(path) {
+			if paused(path) {
 				return errRouteChanging
 			}
 			return nil
 		})
 	}
-	var moved func(string) bool
 	if s.switched() {
-		moved = s.Move.has
 		r.importer.HideEnded() // the strong tree has already deleted these znodes
 	}
-	strong.Mute(r.strong, moved)
 	routes := slices.Clone(s.Routes)
+	strong.Mute(r.strong, func(path string) bool {
+		return Lookup(routes, path).tree() != TierStrong && !isAtOrBelow(path, "/zookeeper")
+	})
 	r.importer.Mute(func(path string) bool { return Lookup(routes, path).tree() != TierEventual })
 }
 
-// transferWatches moves the watches on moved paths from the strong to the eventual tree. It is
+// transferWatches moves the watches on moved paths from the source to the destination. It is
 // called when the new routes take effect, with first set, and again later for the watches set by
 // reads that were then in flight.
 func (r *Table) transferWatches(m *Move, first bool) {
 	r.transferring.Lock()
 	defer r.transferring.Unlock()
 	prefixes := m.prefixes()
+	from, to := m.trees()
+	source, destination := r.treeOf(Route{Tier: from}), r.treeOf(Route{Tier: to})
 	var watches []movedWatch
-	r.strong.EachWatch(func(w tiers.Watcher, path string) {
+	source.Tier.EachWatch(func(w tiers.Watcher, path string) {
 		watches = append(watches, movedWatch{watcher: w, path: path})
 	})
 	for _, x := range watches {
@@ -54,34 +56,44 @@ func (r *Table) transferWatches(m *Move, first bool) {
 			func(p string) bool { return isAtOrBelow(p, path) }) {
 			continue
 		}
-		v, err := r.strong.ReadLocal(tiers.Query{Path: path, Want: tiers.WantData,
-			Caller: []tiers.Identity{{Scheme: "super"}}})
+		_, err := source.Read(aclQuery(path))
+		existed := err == nil
 		for scope := tiers.ScopeData; scope < tiers.ScopeAny; scope++ {
 			switch {
-			case scope != tiers.ScopeRecursive || moved && !m.staysAbove(path):
-				if moved && r.strong.Unwatch(w, path, scope) {
-					r.importer.AdoptWatch(w, path, scope, err == nil)
+			case scope != tiers.ScopeRecursive || moved && !hasRouteBelow(m.To, from, path):
+				if moved && source.Tier.Unwatch(w, path, scope) {
+					r.adoptWatch(to, w, path, scope, existed)
 				}
 			// The remaining cases are recursive watches on a subtree that is partly in the strong
 			// tier and partly in the eventual tier.
-			case !r.strong.HasWatch(w, path, scope), !first && r.eventual.HasWatch(w, path, scope):
-			case Lookup(m.To, path).tree() == TierEventual:
-				r.importer.AdoptWatch(w, path, scope, err == nil || !moved)
+			case !source.Tier.HasWatch(w, path, scope):
+			case !first && destination.Tier.HasWatch(w, path, scope):
+			case Lookup(m.To, path).tree() == to:
+				r.adoptWatch(to, w, path, scope, existed || !moved)
 			default:
-				_ = r.eventual.AddWatch(path, scope, w) // it cannot fail
-				w.Notify(tiers.Event{Type: tiers.NodeDataChanged, Path: path, Zxid: v.Zxid,
-					Data: v.Data, ACL: r.strongACL(path)})
+				_ = destination.Tier.AddWatch(path, scope, w) // only a quarantined member fails
+				r.adoptWatch(from, w, path, scope, existed)   // notifies the watcher
 			}
 		}
 	}
 }
 
-// strongACL returns the ACL of a znode in the strong tree, or the open ACL if it does not exist.
-func (r *Table) strongACL(path string) []tiers.ACL {
-	acl := tiers.OpenACL
-	strong.Walk(r.strong, path, func(z *strong.Znode) bool {
-		acl = z.ACL
-		return false
-	})
-	return acl
+// adoptWatch sets a watch in the named tree, and notifies it of the znode's state there.
+func (r *Table) adoptWatch(
+	tree string, w tiers.Watcher, path string, scope tiers.Scope, existed bool,
+) {
+	if tree == TierStrong {
+		strong.AdoptWatch(r.strong, w, path, scope, existed)
+	} else {
+		r.importer.AdoptWatch(w, path, scope, existed)
+	}
+}
+
+// eventualMounts returns the paths that always exist in the eventual tier. The source of a move
+// keeps them until it is purged, because reads may still be in flight.
+func (s *Settings) eventualMounts() []string {
+	if s.Move != nil && s.Move.Back {
+		return EventualMounts(slices.Concat(s.Routes, s.Move.From))
+	}
+	return EventualMounts(s.Routes)
 }

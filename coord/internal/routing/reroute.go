@@ -44,7 +44,7 @@ func NewRerouter(c LeaderConfig, committer *Committer) *Rerouter {
 		peers: c.Agreement.peers, agreement: c.Agreement, committer: committer, lock: c.Lock,
 		traffic: c.Traffic,
 	}
-	committer.finishMove = r.finishMove
+	committer.finishMove, committer.updatePlaceholders = r.finishMove, r.updatePlaceholders
 	return r
 }
 
@@ -116,8 +116,8 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	if len(ds) > 0 && was.Move != nil {
 		return nil, errors.Join(fmt.Errorf("%w: the leftover znodes of an earlier move are still being deleted, which requires all members", tiers.ErrReconfigInProgress), unfinished)
 	}
-	if m := (Move{From: was.Routes, To: now.Routes}); c.Move && len(m.prefixes()) > 0 {
-		return r.move(ctx, c, &was, &now)
+	if m := newMove(was.Routes, now.Routes); c.Move && r.moves(m) {
+		return r.move(ctx, c, m, &was, &now)
 	}
 	var effects []Effect
 	if len(ds) > 0 {
@@ -160,6 +160,7 @@ func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error
 	if err := r.committer.Commit(&now); err != nil {
 		return nil, err
 	}
+	r.committer.maintainPlaceholders(ctx, &now)
 	r.log.Info("changed the routes of the cluster", "routes", now.Routes)
 	return &ChangeResult{Settings: now, Effects: effects}, nil
 }

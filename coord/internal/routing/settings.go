@@ -19,7 +19,7 @@ type Settings struct {
 	Revision                                   uint64
 	Since                                      time.Time
 	Closed                                     []string
-	// Move is set while znodes are being moved to the eventual tier, until their redundant copy is
+	// Move is set while znodes are being moved to another tier, until their redundant copy is
 	// deleted. While it is set, the paths in Closed reject writes but still serve reads.
 	Move *Move
 	// Migration is the state of a migration from ZooKeeper. coord.Status reports its phase.

@@ -167,7 +167,7 @@ func (r *Table) SessionTrees() (ts []sessions.Tree) {
 func (r *Table) Apply(was, now *Settings) error {
 	root, routes, err := r.buildRoutes(now)
 	if err == nil {
-		err = r.eventual.SetMounts(EventualMounts(now.Routes))
+		err = r.eventual.SetMounts(now.eventualMounts())
 	}
 	if err == nil {
 		r.prepareMove(was, now)

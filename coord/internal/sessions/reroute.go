@@ -22,6 +22,25 @@ func OpenRegistered(ctx context.Context, m *Manager) {
 	}
 }
 
+// RegisterOwners submits the pending registrations of the sessions that this member hosts, so that
+// a route change can copy their ephemeral znodes to the replicated tree.
+func RegisterOwners(m *Manager) { m.submitPending() }
+
+// StartLeases starts the lease of each hosted session whose ephemeral znodes a route change has
+// copied to the replicated tree, as if the session had created them there. If a session awaits its
+// registration, the result of that starts the lease instead.
+func StartLeases(m *Manager) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for id, s := range m.sessions {
+		if s.opened.has(replicated) && !s.needsRegistration && m.cfg.Replicated.Owns(id) {
+			s.verifyOwnership(m.cfg.Replicated)
+			s.ownership.BeginCreate()
+			s.ownership.FinishCreates(1, true)
+		}
+	}
+}
+
 func openRequired(ctx context.Context, m *Manager, s *session) {
 	s.order.Lock()
 	defer s.order.Unlock()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -23,7 +24,7 @@ The traffic statistics cannot see:
   - clients that rely on linearizable reads, on zxids, or on an exclusive create as a lock
 `
 
-// printMove describes a planned move of znodes to the eventual tier, anything that prevents it, and
+// printMove describes a planned move of znodes to another tier, anything that prevents it, and
 // the clients that it affects.
 func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) error {
 	var b strings.Builder
@@ -33,11 +34,16 @@ func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) erro
 	fmt.Fprintf(&b, "moves %d znodes (%d ephemeral, owned by %d sessions) with %d bytes\n",
 		m.Znodes, m.Ephemerals, m.Sessions, m.Bytes)
 	if m.Discarded > 0 {
-		fmt.Fprintf(&b, "deletes %d znodes that are hidden in the eventual tier\n", m.Discarded)
+		fmt.Fprintf(&b, "deletes %d znodes that are hidden in the new tier\n", m.Discarded)
 	}
 	if len(m.Obstacles) > 0 {
 		fmt.Fprintf(&b, "\nThe move is not possible:\n  - %s\n",
 			strings.Join(m.Obstacles, "\n  - "))
+	}
+	if !slices.ContainsFunc(effects, func(e admin.RouteEffect) bool { return isReplicated(e.From) }) {
+		b.WriteString("Writes to these paths will need a quorum, as will the sessions that own ephemeral znodes there.\n")
+		_, err := io.WriteString(w, b.String())
+		return err
 	}
 	if len(m.Clients) == 0 {
 		b.WriteString("\nNo recorded request needs the strong tier.\n")

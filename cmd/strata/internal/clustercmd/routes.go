@@ -26,8 +26,8 @@ func NewRoutes() *cobra.Command {
 last changed. All members share the same routes, and a change applies to all of them together.
 
 Switching a prefix between the strong and readonly tiers changes only how reads are served. With
---move, a switch from either of them to the eventual tier keeps the znodes and their watches, and
-ephemeral znodes still belong to their sessions.
+--move, a switch from either of them to the eventual tier, or back, keeps the znodes and their
+watches, and ephemeral znodes still belong to their sessions.
 
 Any other change of tier hides the prefix's existing znodes. They are not deleted: they stay in the
 old tier, where clients cannot see them, and reappear if you undo the change.
@@ -38,6 +38,7 @@ znode on a strong or readonly route, because it may be a lock. All members must 
 		Example: `  strata routes
   strata routes set /jobs=eventual --dry-run  # preview the change and the affected clients
   strata routes set /jobs=eventual --move --yes
+  strata routes set /services/app=strong --move --yes
   strata routes remove /jobs --yes            # fall back to the parent prefix's route`,
 		Args: cli.Args(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -141,7 +142,7 @@ func newRouteChange(
 	cli.OutputFlag(cmd.Flags(), &output)
 	cmd.Flags().BoolVar(&hide, "hide", false, "allow the change even if it hides existing znodes")
 	cmd.Flags().BoolVar(&move, "move", false,
-		"carry the znodes along when a prefix changes to the eventual tier")
+		"carry the znodes along when a prefix changes to or from the eventual tier")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false,
 		"only report what would move and which clients it would affect")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the change")
@@ -156,7 +157,8 @@ func confirmationFlags(effects []admin.RouteEffect, hide bool) string {
 		return e.Hidden > 0
 	}) {
 		if slices.ContainsFunc(effects, func(e admin.RouteEffect) bool {
-			return e.To == "eventual" && (e.From == "strong" || e.From == "readonly")
+			return e.To == coord.TierEventual && isReplicated(e.From) ||
+				e.From == coord.TierEventual && isReplicated(e.To)
 		}) {
 			return "--yes --move (keeps the znodes) or --yes --hide"
 		}
@@ -164,6 +166,8 @@ func confirmationFlags(effects []admin.RouteEffect, hide bool) string {
 	}
 	return "--yes"
 }
+
+func isReplicated(tier string) bool { return tier == coord.TierStrong || tier == coord.TierReadonly }
 
 func printEffects(w io.Writer, effects []admin.RouteEffect) error {
 	if len(effects) == 0 {
