@@ -18,7 +18,7 @@ type kind uint8
 const (
 	live     kind = iota // received from the source
 	fromDisk             // loaded from disk; served only while Config.Cut reports true
-	foreign              // belongs to a different cluster; never served
+	foreign              // belongs to a different cluster or tree; never served
 )
 
 // home identifies the cluster that cached data came from and the identity with which it was read.
@@ -42,6 +42,9 @@ func (c *Copy) checkOrigin() (home, error) {
 	}
 	c.endFeeds()
 	c.mu.Lock()
+	if c.state > 0 && replicated && !c.replicated { // see predatesMove
+		c.kind, c.from = foreign, nil
+	}
 	c.replicated, c.zxid, c.generation = replicated, 0, generation
 	c.progress, c.nextZxid = tiers.Progress{}, position{}
 	if moved {

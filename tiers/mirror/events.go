@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // rankedEvent is an event with a sort key. The events of one update are ordered by zxid, and within
@@ -32,8 +33,8 @@ func (a *rankedEvent) compare(b *rankedEvent) int {
 }
 
 // events derives watch events, in commit order, from znode changes that have already been applied
-// to c. If anew is set, the previous contents came from another cluster, so versions are not
-// comparable and every znode counts as changed. The caller must hold c.mu.
+// to c. If anew is set, the previous contents came from another cluster or tree, so versions are
+// not comparable and every znode counts as changed. The caller must hold c.mu.
 func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 	add := func(rank int8, t tiers.EventType, n *node, z tiers.Zxid) {
 		e := rankedEvent{rank: rank, Event: tiers.Event{Type: t, Path: n.Path, Zxid: z, ACL: n.ACL}}
@@ -42,6 +43,8 @@ func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 		}
 		if !c.replicated {
 			e.Zxid = c.m.cfg.Zxid()
+		} else if anew { // z may stem from the previous contents
+			e.Zxid = min(z, max(c.zxid, c.m.cfg.Zxid()))
 		}
 		all = append(all, e)
 	}
@@ -49,7 +52,8 @@ func (c *Copy) events(steps []step, anew bool) (all []rankedEvent) {
 		old, now := steps[i].old, steps[i].now
 		// In the eventual tier, a different Czxid means that another session's znode has taken over
 		// the path, not that the znode was deleted and recreated.
-		again := old != nil && now != nil && old.Stat.Czxid != now.Stat.Czxid && c.replicated
+		again := old != nil && now != nil && old.Stat.Czxid != now.Stat.Czxid && c.replicated &&
+			!watch.MovedIn(&old.Stat, &now.Stat)
 		if now == nil {
 			add(rankDeleted, tiers.NodeDeleted, old, c.deletion(old))
 		} else if again {

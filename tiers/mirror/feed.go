@@ -110,6 +110,9 @@ func (r *reader) Next(ctx context.Context) (*tiers.Batch, error) {
 
 var errDropped = fmt.Errorf("%w: the subtree was evicted from the agent's cache", tiers.ErrUnavailable)
 
+var errRerouted = fmt.Errorf("%w: the agent is reloading the subtree after a route change",
+	tiers.ErrUnavailable)
+
 func (r *reader) failure(err error) error {
 	return &tiers.OpError{Op: "feed", Path: r.q.Path, Err: err}
 }
@@ -121,6 +124,12 @@ func (r *reader) begin() (tiers.Feed, error) {
 		return nil, r.failure(tiers.ErrClosed)
 	}
 	if r.feed == nil {
+		r.c.mu.RLock()
+		outdated := r.c.predatesMove(r.q.Path)
+		r.c.mu.RUnlock()
+		if outdated {
+			return nil, r.failure(errRerouted)
+		}
 		feeder := r.c.serve()
 		if feeder == nil {
 			return nil, r.failure(errDropped)

@@ -92,9 +92,17 @@ func cacheable(q *tiers.Query) bool {
 	return q.Want <= tiers.WantNothing && q.Want != tiers.WantACL && !q.Fresh
 }
 
+// predatesMove reports whether path has moved to the replicated tree since it was cached. The Stats
+// then hold clock values, and a reader that took one for a zxid would wait for it indefinitely. The
+// caller must hold c.mu.
+func (c *Copy) predatesMove(path string) bool { return !c.replicated && c.m.cfg.Replicated(path) }
+
 // answer executes q against the cached subtree and fills in v. ok is false if the cache cannot
 // answer with certainty. The caller must hold c.mu.
 func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err error) {
+	if c.predatesMove(path) {
+		return false, nil
+	}
 	if q.Want == tiers.WantNothing {
 		return c.checkWatch(q.Watch, path, nil, v), nil
 	}

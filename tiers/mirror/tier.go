@@ -287,7 +287,7 @@ func (t *Tier) recordRead(q *tiers.Query, c *tiers.Contract, v *tiers.View, err 
 	case missing || q.Fresh || q.Want >= tiers.WantNothing:
 		shown = v.Zxid
 	default:
-		shown = newest(&v.Stat)
+		shown = min(newest(&v.Stat), v.Zxid) // the route may have become eventual during the read
 	}
 	t.marks.observe(q.Session, shown)
 }

@@ -47,7 +47,7 @@ func (s *State) Missed(now *State, scope tiers.Scope, since tiers.Zxid) []tiers.
 		return []tiers.EventType{tiers.NodeDeleted}
 	case s.Missing:
 		data, children = true, now.Stat.NumChildren > 0
-	case since > 0 && s.Stat.Czxid != 0 && now.Stat.Czxid > since && OneShot(scope):
+	case since > 0 && !MovedIn(&s.Stat, &now.Stat) && now.Stat.Czxid > since && OneShot(scope):
 		return []tiers.EventType{tiers.NodeDeleted} // and created again
 	case since > 0 && now.Exists:
 		data, children = now.Stat.Mzxid > since, now.Stat.Pzxid > since
@@ -69,4 +69,11 @@ func (s *State) Missed(now *State, scope tiers.Scope, since tiers.Zxid) []tiers.
 		missed = append(missed, tiers.NodeChildrenChanged)
 	}
 	return missed
+}
+
+// MovedIn reports whether now, a Stat of the replicated tree, describes the znode that had the Stat
+// old in the eventual tier. Its Czxid is then new although it was not deleted. In that tier, a Czxid
+// is 0 or a clock value above any zxid, whereas recreating a znode increases it.
+func MovedIn(old, now *tiers.Stat) bool {
+	return old.Czxid == 0 || old.Czxid > now.Czxid && old.Ctime == now.Ctime
 }
