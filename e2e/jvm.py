@@ -5,6 +5,8 @@ It needs Debian's zookeeper, maven, default-jdk-headless and python3-kazoo, and 
 """
 import glob
 import os
+import re
+import shlex
 import subprocess
 import sys
 
@@ -21,7 +23,7 @@ NEWEST = VERSIONS[-1]
 SOURCES = {
     VERSIONS[0]: ["Cases", "Proxy", "Client", "Suite", "Sessions", "Basics", "ReadOnly", "Sasl"],
     NEWEST: ["Later", "Framework", "Contender", "Sharers", "Locks", "Caches", "Recipes", "Tls", "Turns",
-             "Registrar"],
+             "Registrar", "Mover"],
 }
 REAPING = ["--container-check-interval", "100ms"]
 
@@ -195,6 +197,31 @@ def recipes_below_services():
     recipes(single(*REAPING), root="/services/recipes")
 
 
+def refused_application_works_after_the_advised_move() -> None:
+    """Runs the command that `strata status` prints for a Curator application below /services/app."""
+    cluster = three()
+    agent = harness.Agent(cluster)
+    harness.members.append(agent)
+    agent.start().ready()
+
+    def strata(*args: str) -> str:
+        command = [harness.binary(), *args, "--admin", "http://" + cluster[0].admin]
+        return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    def advice() -> list[str]:
+        return re.findall(r"strata (routes set .*? --move --yes)", strata("status"))
+
+    def follow_advice() -> None:
+        until("the status recommends a command", advice)
+        commands = set(advice())
+        assert commands == {"routes set /services/app=strong --move --yes"}, commands
+        strata(*shlex.split(commands.pop()))
+
+    application = programs().start(NEWEST, "Mover", cluster[0].zk, agent.zk)
+    when_asked("refused", [application], follow_advice, "moved")
+    ends_well(application)
+
+
 def certificates():
     """A folder with a CA, a certificate of the members, and those of two clients, as PEM and PKCS12."""
     here = scratch("certificates")
@@ -283,7 +310,7 @@ CASES = zkcli.CASES + [
     java_on_one, java_on_three_while_the_leader_is_killed, java_on_one_of_three_without_a_majority,
     mutex_on_one, mutex_on_three_while_the_leader_is_killed,
     recipes_on_one, recipes_on_three_while_the_leader_is_killed,
-    recipes_below_services,
+    recipes_below_services, refused_application_works_after_the_advised_move,
     shared_with_go(turns.mutex), shared_with_go(turns.latch), shared_with_go(turns.read_write), shared_with_go(turns.semaphore),
     tls_on_one, tls_on_three_while_the_leader_is_killed,
     sasl_on_one, sasl_on_three_while_the_leader_is_killed,
