@@ -63,7 +63,7 @@ var endpoints = [][2]string{
 	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header `Strata-Confirm: finalize`."},
 	{"POST /v1/upgrade", "Raises the cluster's feature level. Requires the header 'Strata-Confirm: upgrade'."},
 	{"GET /v1/routes", "Lists the routes from path prefixes to tiers."},
-	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' moves them to the eventual tier instead. Requires the header 'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
+	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' moves them to or from the eventual tier instead. Requires the header 'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
 	{"GET /v1/backup", "Streams a backup of the replicated tree and the persistent znodes of eventual routes. 'stale=true' uses the local replica without contacting a quorum."},
 	{"POST /v1/backup/stored", "Records that the caller has verified and stored a backup, in the metric 'strata_last_backup_timestamp_seconds'."},
 	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body. Requires the header 'Strata-Confirm: restore'."},
