@@ -287,7 +287,10 @@ func (t *Tier) recordRead(q *tiers.Query, c *tiers.Contract, v *tiers.View, err 
 	case missing || q.Fresh || q.Want >= tiers.WantNothing:
 		shown = v.Zxid
 	default:
-		shown = min(newest(&v.Stat), v.Zxid) // the route may have become eventual during the read
+		shown = newest(&v.Stat)
+		if v.Zxid != 0 { // the Stat has clock values if the route became eventual during the read
+			shown = min(shown, v.Zxid)
+		}
 	}
 	t.marks.observe(q.Session, shown)
 }
