@@ -135,7 +135,10 @@ func (rc *recovery) settle(ctx context.Context) error {
 		case !w.replicated:
 			c.sessions.markApplied(w, n)
 			// Applying a write twice could reorder it with later ones, or change its result.
-			if w.maybeApplied = true; w.strict || w.sequential() {
+			// That includes a write whose path has moved to the replicated tree in the meantime.
+			w.maybeApplied = true
+			moved := len(w.txn.Ops) > 0 && c.Contract(w.txn.Ops[0].Path).ReplicatedZxids
+			if w.strict || w.sequential() || moved {
 				c.sessions.markLost(w, n)
 				doubtful = append(doubtful, x)
 				delete(c.rpc.calls, n)
