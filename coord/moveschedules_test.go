@@ -42,9 +42,8 @@ type moveSchedule struct {
 
 // movedWrite is an acknowledged write.
 type movedWrite struct {
-	op       tiers.Op
-	at       time.Time
-	eventual bool
+	op tiers.Op
+	at time.Time
 }
 
 func runMoveSchedule(t *testing.T, seed uint64) {
@@ -153,15 +152,22 @@ func (s *moveSchedule) startLoad(round int) (stop func()) {
 
 // write executes and records op, and reports whether it was acknowledged.
 func (s *moveSchedule) write(ctx context.Context, tier tiers.Tier, op tiers.Op) bool {
+	const maxRoundTrip = 20 * time.Millisecond
+	sent := time.Now()
 	r, err := tiers.Do(ctx, tier, tiers.Txn{Ops: []tiers.Op{op}})
+	resent := r.Write == tiers.WriteID{} && time.Since(sent) > maxRoundTrip
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.crashed[tier]: // an embedded client crashes with its member
 		delete(s.writes, op.Path)
 		return false
+	case err == nil && op.Kind == tiers.OpDelete && resent:
+		// After a failover, an agent reports success even if its new member lacks the znode.
+		s.t.Logf("the outcome of the resent delete of %s is unknown", op.Path)
+		delete(s.writes, op.Path)
 	case err == nil:
-		s.writes[op.Path] = movedWrite{op, time.Now(), r.Write == tiers.WriteID{}}
+		s.writes[op.Path] = movedWrite{op, time.Now()}
 	case errors.Is(err, tiers.ErrUnknownOutcome), !errors.Is(err, tiers.ErrUnavailable):
 		delete(s.writes, op.Path)
 	}
@@ -233,13 +239,6 @@ func (s *moveSchedule) complete(change RouteChange, tier string) {
 	}
 }
 
-// mayBeLost reports whether a member crashed before the eventual tier could replicate w. That tier
-// can lose such a write with or without a move.
-func (s *moveSchedule) mayBeLost(w movedWrite) bool {
-	return w.eventual && slices.ContainsFunc(s.crashes,
-		func(at time.Time) bool { return at.Sub(w.at).Abs() < 0 })
-}
-
 func (s *moveSchedule) verify(tier tiers.Tier, keeper tiers.SessionID) error {
 	v, err := readMoved(s.t, tier, "/x/api/closer", tiers.WantStat)
 	if !errors.Is(err, tiers.ErrNoNode) {
@@ -259,7 +258,7 @@ func (s *moveSchedule) verify(tier tiers.Tier, keeper tiers.SessionID) error {
 		if w.op.Kind == tiers.OpDelete {
 			kept = errors.Is(err, tiers.ErrNoNode)
 		}
-		if !kept && !s.mayBeLost(w) {
+		if !kept {
 			return errors.Join(fmt.Errorf("lost the %v of %s at %v, with crashes at %v: data = %q",
 				w.op.Kind, path, w.at, s.crashes, v.Data), err)
 		}
