@@ -282,7 +282,14 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 				return err
 			}
 			var l gate.Limit
-			err := c.request(cmd.Context(), http.MethodDelete, "/v1/limits", c.query(), &l)
+			q := c.query()
+			err := c.request(cmd.Context(), http.MethodDelete, "/v1/limits", q, &l)
+			// The HTTP API and releases up to 0.4.0 store an identity as it was written.
+			written := c.flags.Lookup("identity").Value.String()
+			if err != nil && written != q.Get("identity") {
+				q.Set("identity", written)
+				err = c.request(cmd.Context(), http.MethodDelete, "/v1/limits", q, &l)
+			}
 			if err != nil {
 				return err
 			}
