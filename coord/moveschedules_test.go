@@ -152,20 +152,13 @@ func (s *moveSchedule) startLoad(round int) (stop func()) {
 
 // write executes and records op, and reports whether it was acknowledged.
 func (s *moveSchedule) write(ctx context.Context, tier tiers.Tier, op tiers.Op) bool {
-	const maxRoundTrip = 20 * time.Millisecond
-	sent := time.Now()
-	r, err := tiers.Do(ctx, tier, tiers.Txn{Ops: []tiers.Op{op}})
-	resent := r.Write == tiers.WriteID{} && time.Since(sent) > maxRoundTrip
+	_, err := tiers.Do(ctx, tier, tiers.Txn{Ops: []tiers.Op{op}})
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case s.crashed[tier]: // an embedded client crashes with its member
 		delete(s.writes, op.Path)
 		return false
-	case err == nil && op.Kind == tiers.OpDelete && resent:
-		// After a failover, an agent reports success even if its new member lacks the znode.
-		s.t.Logf("the outcome of the resent delete of %s is unknown", op.Path)
-		delete(s.writes, op.Path)
 	case err == nil:
 		s.writes[op.Path] = movedWrite{op, time.Now()}
 	case errors.Is(err, tiers.ErrUnknownOutcome), !errors.Is(err, tiers.ErrUnavailable):

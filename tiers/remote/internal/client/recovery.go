@@ -386,15 +386,14 @@ func (w *write) rebuildStat(i int, z tiers.Zxid, now tiers.Stat) tiers.Stat {
 }
 
 // confirmResent handles the failure of a transaction that was resent after a failover, to a tier
-// that cannot look up the first attempt's outcome. It reports success instead if the first attempt
-// explains the failure: a delete finds no znode, or a create finds a znode with the same owner and
-// data.
+// that cannot look up the first attempt's outcome. A create that finds a znode with the same owner
+// and data has succeeded. The outcome of a delete that finds no znode is unknown, because the new
+// member may not have received that znode yet.
 func (c *Client) confirmResent(w *write, r tiers.Receipt, err error) {
 	op := &w.txn.Ops[0]
 	switch {
 	case len(w.txn.Ops) == 1 && op.Kind == tiers.OpDelete && errors.Is(err, tiers.ErrNoNode):
-		deleted := tiers.Receipt{Zxid: r.Zxid, Seq: r.Seq, Results: make([]tiers.Result, 1)}
-		c.sessions.complete(w, deleted, nil)
+		c.sessions.complete(w, tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errConnLost})
 		return
 	case len(w.txn.Ops) != 1 || op.Kind != tiers.OpCreate || !errors.Is(err, tiers.ErrNodeExists):
 		c.sessions.complete(w, r, err)
