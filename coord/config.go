@@ -119,7 +119,7 @@ type Config struct {
 	// bootstrapping members sets Routes. The default is DefaultRoutes.
 	InitialRoutes []Route
 	// InitialACLInherit turns on ACL inheritance in a cluster that this member bootstraps: every
-	// create with [tiers.OpenACL] then derives its ACL from the parent. Set it on all initial
+	// create with the open ACL then derives its ACL from the parent. Set it on all initial
 	// members. Existing clusters ignore it; "strata acl inherit" changes their setting.
 	InitialACLInherit bool
 

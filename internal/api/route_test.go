@@ -1,10 +1,11 @@
-package api
+package api_test
 
 import (
 	"fmt"
 	"testing"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api"
 )
 
 func TestParseRouteAcceptsRoutesFormattedByCoord(t *testing.T) {
@@ -13,15 +14,15 @@ func TestParseRouteAcceptsRoutesFormattedByCoord(t *testing.T) {
 		{Prefix: "/b", Tier: coord.TierReadonly, MaxStaleness: coord.LeastStaleness},
 		{Prefix: "/c", Tier: coord.TierEventual},
 	} {
-		if got, err := ParseRoute(want.String()); err != nil || coord.Route(got) != want {
+		if got, err := api.ParseRoute(want.String()); err != nil || coord.Route(got) != want {
 			t.Errorf("ParseRoute(%q) = %+v, %v, want the same route", want, got, err)
 		}
-		if TierGuarantees[want.Tier] == "" {
+		if api.TierGuarantees[want.Tier] == "" {
 			t.Errorf("TierGuarantees has no entry for %q", want.Tier)
 		}
 	}
 	spec := fmt.Sprintf("/a=strong,history=%d", coord.MostHistory+1)
-	if got, err := ParseRoute(spec); err == nil {
+	if got, err := api.ParseRoute(spec); err == nil {
 		t.Errorf("ParseRoute(%q) = %+v, want an error", spec, got)
 	}
 }

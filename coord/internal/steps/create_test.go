@@ -19,7 +19,9 @@ func TestRecipesDeriveACLs(t *testing.T) {
 		"config/rollout/begin.go", "config/rules/store.go", "discovery/settingsstore.go",
 		// These create no open znodes.
 		"internal/routing/mountacl.go", "internal/routing/movetable.go",
-		"internal/routing/movewatches.go",
+		"internal/routing/movewatches.go", "restoreacls.go",
+		// This gives restored znodes the ACLs that they had in the backup.
+		"restoreeventual.go",
 	}
 	coord := os.DirFS("../..")
 	err := fs.WalkDir(coord, ".", func(name string, _ fs.DirEntry, err error) error {
