@@ -33,7 +33,7 @@ func refusalWarnings(refusals []Refusal, now time.Time) (lines []string) {
 			parts = append(parts, "refused "+requests)
 		}
 		if i+1 == len(refusals) || refusals[i+1].Directory != r.Directory {
-			lines = append(lines, fmt.Sprintf("the eventual route of %s %s; run: %s", r.Directory,
+			lines = append(lines, fmt.Sprintf("the eventual route of %s %s; a move briefly disconnects all ZooKeeper clients, and refused ones may need a restart; run: %s", r.Directory,
 				strings.Join(parts, "; "), r.Remedy))
 			parts = nil
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -132,5 +133,44 @@ func TestRestoreRejectsCorruptAttachmentAndReportsMissingOne(t *testing.T) {
 		if done, err := restore(""); !strings.Contains(done.Backup.Omitted, "/services") {
 			t.Errorf("Restore of an older backup omitted %q, %v; want /services", done.Backup.Omitted, err)
 		}
+	})
+}
+
+func TestSequentialNamesFollowZnodesRestoredOnNewRoute(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		ns := w.startVoters(3)
+		ready(t, ns...)
+		awaitSettings(t, ns[0])
+		const saved = "/services/app/n-0000005002"
+		putValue(t, ns[0], saved, "")
+		raw := backup(t, ns[0])
+		failOnError(t, second(ns[0].ChangeRoutes(t.Context(),
+			RouteChange{Move: true, Set: []Route{{Prefix: "/services/app", Tier: TierStrong}}})))
+		for _, n := range ns[:2] { // at least one is a follower
+			failOnError(t, second(n.Restore(t.Context(), bytes.NewReader(raw))))
+			r := do(t, n.Tier(), 0, create("/services/app/n-", tiers.PersistentSequential))
+			if got := r.Results[0].Path; got <= saved {
+				t.Errorf("sequential create = %s, want a name after %s", got, saved)
+			}
+		}
+	})
+}
+
+func TestBackupWithoutRoutesRestoresMovedDirectory(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
+		ready(t, n)
+		awaitSettings(t, n)
+		putValue(t, n, "/visible", "strong")
+		failOnError(t, second(n.ChangeRoutes(t.Context(),
+			RouteChange{Hide: true, Set: []Route{{Prefix: "/services/app", Tier: TierStrong}}})))
+		failOnError(t, n.member().restoreAttachment(t.Context(), &eventualBackup{znodes: []eventual.Imported{
+			{Path: "/services/app", Data: []byte("saved"), ACL: tiers.OpenACL},
+			{Path: "/visible", Data: []byte("hidden"), ACL: tiers.OpenACL},
+		}}))
+		awaitRestoredValue(t, n, "/services/app", "saved")
+		awaitRestoredValue(t, n, "/visible", "strong")
 	})
 }

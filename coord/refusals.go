@@ -13,7 +13,9 @@ import (
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/coord/internal/refusals"
 	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -113,7 +115,24 @@ func (m *member) shareRefusals(ctx context.Context) {
 	})
 }
 
+// recordHeldLocks warns of the locks that clients acquired before this member was upgraded. It scans
+// the eventual tier only while the cluster has yet to refuse locks.
+func (m *member) recordHeldLocks() {
+	if m.strong.Level() >= refuseLocksLevel || !m.eventual.Complete() || !m.refusals.ScanDue() {
+		return
+	}
+	held := eventual.NewImporter(m.eventual).Collect(func(path string) bool {
+		return locknames.MatchEphemeral(path, func(string) bool { return false })
+	})
+	for i := range held {
+		if z := &held[i]; z.Stat.EphemeralOwner != 0 {
+			m.refusals.RecordHeld(z.Path, z.Stat.EphemeralOwner)
+		}
+	}
+}
+
 func (m *member) reportRefusals() ([]Refusal, int64) {
+	m.recordHeldLocks()
 	recent, total := m.refusals.Report()
 	return convertAll(recent, func(r refusals.Refusal) Refusal { return Refusal(r) }), total
 }

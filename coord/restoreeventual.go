@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // restoreWindow is the number of concurrent writes with which restoreMoved creates znodes.
@@ -46,8 +47,10 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 	}
 	var unmoved, moved []eventual.Imported
 	for _, z := range b.znodes {
-		// A backup without routes can contain znodes that were hidden, which must stay hidden.
-		if len(saved) > 0 && replicated(routing.Lookup(now, z.Path).Tier) {
+		// A backup of release 0.4.0 has no routes, and can contain znodes that were hidden. Those must
+		// not replace the data that its tree has for their route.
+		route := routing.Lookup(now, z.Path)
+		if replicated(route.Tier) && (len(saved) > 0 || m.lacksReplicated(route.Prefix)) {
 			moved = append(moved, z)
 		} else {
 			unmoved = append(unmoved, z)
@@ -61,6 +64,11 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 		return err
 	}
 	return m.restoreMoved(ctx, m.withMissingParents(moved, b.znodes))
+}
+
+func (m *member) lacksReplicated(path string) bool {
+	_, err := m.strong.ReadLocal(tiers.Query{Path: path})
+	return errors.Is(err, tiers.ErrNoNode)
 }
 
 // restoreEventual writes znodes of b to the eventual tier, and returns once they are on disk.
@@ -100,7 +108,7 @@ func (m *member) withMissingParents(moved, saved []eventual.Imported) (all []eve
 				continue
 			}
 			known[parent] = true
-			if _, err := m.strong.ReadLocal(tiers.Query{Path: parent}); errors.Is(err, tiers.ErrNoNode) {
+			if m.lacksReplicated(parent) {
 				all = append(all, eventual.Imported{Path: parent, ACL: acl})
 			}
 		}
@@ -127,6 +135,10 @@ func (m *member) restoreMoved(ctx context.Context, znodes []eventual.Imported) e
 			}
 			writes.Wait()
 			if err := cmp.Or(errs...); err != nil {
+				return err
+			}
+			paths := convertAll(batch, func(z *eventual.Imported) string { return z.Path })
+			if err := strong.SkipSequences(ctx, m.strong, paths); err != nil {
 				return err
 			}
 		}

@@ -27,10 +27,13 @@ var contender = regexp.MustCompile(`^(?:` + strings.Join([]string{
 	`(?:lock|read|write|candidate|lease)-[[:xdigit:]]{32}-`,
 }, "|") + `)$`)
 
+// takenEntry matches the path with which a consumer of kazoo's LockingQueue locks an entry.
+var takenEntry = regexp.MustCompile(`/taken/entry-\d{3}-\d{10}$`)
+
 // MatchCreate reports whether creating path with the given mode contends for a lock.
 func MatchCreate(path string, mode tiers.CreateMode) bool {
 	if !mode.IsSequential() {
-		return false
+		return mode.IsEphemeral() && takenEntry.MatchString(path)
 	}
 	name := path[strings.LastIndexByte(path, '/')+1:]
 	// These markers of kazoo and Curator are unambiguous, and kazoo's locks can be persistent.
@@ -50,5 +53,5 @@ func MatchEphemeral(path string, exists func(path string) bool) bool {
 		return true
 	}
 	// The leases of kazoo's semaphore have random names, but a lock is next to their parent.
-	return exists(tiers.ParentPath(path) + SemaphoreSuffix)
+	return takenEntry.MatchString(path) || exists(tiers.ParentPath(path)+SemaphoreSuffix)
 }

@@ -42,3 +42,11 @@ func TestPersistentZnodesMatchOnlyUnambiguousMarkers(t *testing.T) {
 		}
 	}
 }
+
+func TestTakenEntryOfLockingQueueMatches(t *testing.T) {
+	for directory, want := range map[string]bool{"/q/taken": true, "/q/entries": false} {
+		if got := MatchCreate(directory+"/entry-100-0000001002", tiers.Ephemeral); got != want {
+			t.Errorf("MatchCreate in %s = %v, want %v", directory, got, want)
+		}
+	}
+}

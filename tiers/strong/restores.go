@@ -165,11 +165,15 @@ func (rs *restores) step(
 // sendStep has the leader commit a step of a restore. If it returns errNoLeader, the step was not
 // appended to any log.
 func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
-	e := &tree.Entry{Stage: s}
+	return rs.send(ctx, &tree.Entry{Stage: s})
+}
+
+// send is like sendStep for any log entry of a restore.
+func (rs *restores) send(ctx context.Context, e *tree.Entry) error {
 	leader := rs.epoch().leader
 	switch {
 	case rs.leaderTerm() != 0:
-		return rs.commitStep(ctx, s)
+		return rs.commitStep(ctx, e)
 	case leader == "" || leader == rs.cfg.Name:
 		return errNoLeader
 	}
@@ -184,21 +188,21 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case e.Stage == nil:
+	case e.Stage == nil && e.Graft == nil:
 		return nil, errors.New("received a malformed part of a backup to restore")
 	case rs.raft.State() != raft.Leader:
 		return nil, errNoLeader
 	}
-	return nil, rs.commitStep(ctx, e.Stage)
+	return nil, rs.commitStep(ctx, e)
 }
 
 // commitStep commits one log entry of a backup restore on the leader. Before the last one, which
 // ends sessions, it waits until no client can still believe that it holds a lock.
-func (rs *restores) commitStep(ctx context.Context, s *tree.Stage) error {
-	if s.Last {
-		return rs.leases.commitRestore(ctx, s)
+func (rs *restores) commitStep(ctx context.Context, e *tree.Entry) error {
+	if e.Stage != nil && e.Stage.Last {
+		return rs.leases.commitRestore(ctx, e.Stage)
 	}
-	return rs.commit(&tree.Entry{Stage: s})
+	return rs.commit(&tree.Entry{Stage: e.Stage, Graft: e.Graft})
 }
 
 // abort tells all members to discard the partially transferred backup. It does nothing if there is

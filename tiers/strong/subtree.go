@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -33,6 +34,23 @@ func Graft(t *Tier, settings []byte, znodes []Znode) error {
 	err := t.commit(&tree.Entry{Graft: &tree.Graft{Settings: settings, Znodes: znodes}})
 	if err != nil {
 		return fmt.Errorf("strong: store %d znodes from another tier: %w", len(znodes), err)
+	}
+	return nil
+}
+
+// SkipSequences makes the later sequential siblings of the given znodes sort after them. It can be
+// called on any member, and does nothing below feature level 4. Members use it after a restore;
+// applications do not need it.
+func SkipSequences(ctx context.Context, t *Tier, paths []string) error {
+	if t.Level() < tree.Level4 {
+		return nil
+	}
+	g := &tree.Graft{Settings: t.Settings()}
+	for _, path := range paths {
+		g.Znodes = append(g.Znodes, Znode{Path: path})
+	}
+	if err := t.restores.send(ctx, &tree.Entry{Graft: g}); err != nil {
+		return fmt.Errorf("strong: advance the counters for sequential znodes: %w", err)
 	}
 	return nil
 }

@@ -16,7 +16,8 @@ type Graft struct {
 	// under any others, so a delayed entry cannot overwrite the writes of clients.
 	Settings []byte
 	// Znodes lists parents before their children. Their zxids are assigned by the tree, and
-	// Stat.Cversion is a lower bound for the next sequence number.
+	// Stat.Cversion is a lower bound for the next sequence number. A znode without an ACL is not
+	// stored. It only advances its parent's counter past its name, and so needs no hidden path.
 	Znodes []Znode
 }
 
@@ -30,7 +31,10 @@ func (t *Tree) Graft(at int64, g *Graft) {
 	}
 	t.clock(at)
 	for i := range g.Znodes {
-		if z := &g.Znodes[i]; t.canGraft(z) {
+		switch z := &g.Znodes[i]; {
+		case len(z.ACL) == 0:
+			t.changes.skipPast(z.Path)
+		case t.canGraft(z):
 			t.changes.graft(z, t.zxid+1)
 		}
 	}
@@ -39,7 +43,7 @@ func (t *Tree) Graft(at int64, g *Graft) {
 
 func (c *content) canGraft(z *Znode) bool {
 	if !tiers.ValidPath(z.Path) || z.Path == "/" || tiers.AtOrBelow(z.Path, "/zookeeper") ||
-		len(z.ACL) == 0 || z.TTL < 0 || z.TTL > tiers.MaxTTL {
+		z.TTL < 0 || z.TTL > tiers.MaxTTL {
 		return false
 	}
 	parent, old := c.znode(tiers.ParentPath(z.Path)), c.znode(z.Path)
@@ -80,6 +84,18 @@ func (c *changes) graft(from *Znode, zxid tiers.Zxid) {
 	c.edit(parentPath, parent)
 	c.edit(path, &z)
 	c.account(path, 1, len(z.data))
+}
+
+// skipPast makes the later sequential siblings of an existing znode sort after it.
+func (c *changes) skipPast(path string) {
+	if path == "/" || !tiers.ValidPath(path) || c.znode(path) == nil {
+		return
+	}
+	parentPath := tiers.ParentPath(path)
+	if parent, n := c.znode(parentPath), sequenceNumber(path); parent.creates <= n {
+		parent.creates = n + 1
+		c.edit(parentPath, parent)
+	}
 }
 
 // replaceZnode replaces a znode that is not ephemeral with one whose kind may differ.
