@@ -37,7 +37,8 @@ func (w *writer) inherit(paths []string) {
 	defer v.mu.Unlock()
 	var wrote []*crdt.Record
 	for _, path := range paths {
-		// Implicit parents derive their ACLs themselves, and a mount point's parent is in another tier.
+		// Implicit parents derive their ACLs themselves, and a mount point's parent is in another
+		// tier.
 		z := v.znodes[path]
 		if z == nil || z.record == nil || z.list() != openList || path == "/" || v.mounts[path] {
 			continue

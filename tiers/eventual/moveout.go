@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
-// Collect returns the znodes at the paths that the callback selects, sorted by path, so that another
-// tier can take them over. Their data and ACLs must not be modified.
+// Collect returns the znodes at the paths that the callback selects, sorted by path, so that
+// another tier can take them over. Their data and ACLs must not be modified.
 //
 // The result has the znodes that clients see, including implicit parents, whose Stat.Czxid is 0. It
 // also has the provisionally deleted znodes of live sessions, which their clients expect to find
@@ -51,8 +51,8 @@ func (m Importer) Collect(within func(path string) bool) (znodes []Imported) {
 	return slices.CompactFunc(znodes, func(a, b Imported) bool { return a.Path == b.Path })
 }
 
-// Checksum returns a checksum of the paths and data of the selected znodes. It omits the znodes that
-// are deleted automatically, so it becomes equal on all members once clients stop writing.
+// Checksum returns a checksum of the paths and data of the selected znodes. It omits the znodes
+// that are deleted automatically, so it becomes equal on all members once clients stop writing.
 func (m Importer) Checksum(within func(path string) bool) (sum uint64) {
 	v := m.t.view
 	v.mu.RLock()

@@ -115,14 +115,7 @@ func (w *writer) set(op *tiers.Op, acl []tiers.ACL, now time.Time) *crdt.Record 
 // record comes last, so that no other owner's record becomes visible while they are committed.
 func (w *writer) endAll(path string, now time.Time) (rs []*crdt.Record) {
 	shown := w.t.view.znodes[path].record
-	end := func(old *crdt.Record) {
-		r := w.next(path, now)
-		r.Deleted, r.Ended, r.Version, r.Attached = true, old.Session, old.Version, old.Attached
-		if old.Whole {
-			r.Created, r.Changed = old.Created, old.Changed
-		}
-		rs = append(rs, r)
-	}
+	end := func(old *crdt.Record) { rs = append(rs, w.deletion(old, now)) }
 	for _, old := range w.t.view.records.On(path) {
 		if !old.Deleted && old != shown {
 			end(old)
@@ -132,6 +125,16 @@ func (w *writer) endAll(path string, now time.Time) (rs []*crdt.Record) {
 		end(shown)
 	}
 	return rs
+}
+
+// deletion returns the tombstone with which a client deletes old.
+func (w *writer) deletion(old *crdt.Record, now time.Time) *crdt.Record {
+	r := w.next(old.Path, now)
+	r.Deleted, r.Ended, r.Version, r.Attached = true, old.Session, old.Version, old.Attached
+	if old.Whole {
+		r.Created, r.Changed = old.Created, old.Changed
+	}
+	return r
 }
 
 // create returns the record for a create operation.
