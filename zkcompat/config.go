@@ -77,9 +77,10 @@ type Config struct {
 	// ancestors without one. If nil, it does so only for the root.
 	LocalPaths func() []string
 	// InheritsACLs, if not nil, reports whether the cluster's ACL inheritance is on. It must not
-	// block. While it returns true, exists without a watch succeeds with an empty Stat if the client
-	// may not read the znode. Many recipes check each ancestor of their path, which a grant on that
-	// path does not cover. This reveals no more than NoAuth, which only existing znodes return.
+	// block. While it returns true, exists without a watch succeeds with an empty Stat if the
+	// client may not read the znode. Many recipes check each ancestor of their path, which a grant
+	// on that path does not cover. This reveals no more than NoAuth, which only existing znodes
+	// return.
 	InheritsACLs func() bool
 
 	// Reconfig changes the cluster's membership, and returns the new contents and Stat of

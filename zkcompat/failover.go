@@ -20,7 +20,7 @@ import (
 //
 // A client tries other members only if it is disconnected, so each is disconnected once. If it
 // returns, it is served on the routes that need no quorum; see leases.resume. Each silent member
-// costs the client up to a third of its session timeout, during which it has no service. Two kinds
+// costs the client up to one session timeout, during which it has no service. Two kinds
 // of evidence avoid that:
 //   - The member probes the client ports of the other voters. While too many of them hang or have
 //     no quorum themselves, no quorum can exist, and no client is disconnected. An unreachable port
@@ -151,7 +151,7 @@ func (f *failover) concludeSearches(conns []*conn, now time.Time) {
 		}
 	}
 	for id, s := range f.searching {
-		if now.Sub(s.began) > s.timeout+f.srv.cfg.SendOnAfter {
+		if now.Sub(s.began) > 2*s.timeout+f.srv.cfg.SendOnAfter {
 			delete(f.searching, id)
 			f.nextScout = time.Time{}
 		}

@@ -130,7 +130,7 @@ func TestClientsSearchOneAtATimeAfterFailedSearch(t *testing.T) {
 			conns = append(conns, m.connect(zkclient.Session{}))
 		}
 		// The second client to search does not return.
-		for period, want := range []int{0, 1, 3} {
+		for period, want := range []int{0, 1, 1, 3} {
 			if got := disconnectedAfter(searchTimeout-time.Second, conns...); got != want {
 				t.Errorf("disconnected clients after period %d = %d, want %d", period, got, want)
 			}
