@@ -47,8 +47,8 @@ type Status struct {
 	// on agents.
 	Checksum *ChecksumStatus `json:"checksum,omitempty"`
 	// Warnings describe replicas that differ, this member's lag, unavailable voters, a nearly full
-	// memory budget, refused writes and certificates that expire within 30 days. The handler derives
-	// them from the other fields.
+	// memory budget, refused writes and certificates that expire within 30 days. The handler
+	// derives them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Quorum describes the availability of the voters. It is nil on agents and on members that are
 	// not part of a cluster.

@@ -137,9 +137,9 @@ var (
 // nothing. A restore has these effects:
 //
 //   - Sessions that own an ephemeral znode on a strong or readonly route end. So that lock holders
-//     stop first, Restore waits up to one minute for their leases to expire. Writes may stall during
-//     the wait. Below feature level 4, every session ends that has owned an ephemeral znode on any
-//     route, or has written after a reconnect.
+//     stop first, Restore waits up to one minute for their leases to expire. Writes may stall
+//     during the wait. Below feature level 4, every session ends that has owned an ephemeral znode
+//     on any route, or has written after a reconnect.
 //   - Zxids, and therefore fencing tokens, as well as versions and sequence numbers, continue above
 //     the highest values in either tree. Watches fire for the znodes that differ.
 //   - The membership, the member numbers and the cluster's secret do not change.

@@ -20,8 +20,9 @@ type RouteChange struct {
 	Hide bool `json:"hide,omitempty"`
 	// Move copies the znodes to the new tier when a prefix changes from strong or readonly to
 	// eventual, which requires feature level 2, or back, which requires level 4 (see [Upgrade]). It
-	// cannot be combined with Hide. Before a move to the eventual tier, the caller must know that no
-	// client uses the znodes for mutual exclusion: only the well-known lock recipes are detected.
+	// cannot be combined with Hide. Before a move to the eventual tier, the caller must know that
+	// no client uses the znodes for mutual exclusion: only the well-known lock recipes are
+	// detected.
 	Move bool `json:"move,omitempty"`
 	// Dry requests a dry run, which returns the plan without changing anything.
 	Dry bool `json:"dry,omitempty"`

@@ -115,8 +115,8 @@ func (m *member) shareRefusals(ctx context.Context) {
 	})
 }
 
-// recordHeldLocks warns of the locks that clients acquired before this member was upgraded. It scans
-// the eventual tier only while the cluster has yet to refuse locks.
+// recordHeldLocks warns of the locks that clients acquired before this member was upgraded. It
+// scans the eventual tier only while the cluster has yet to refuse locks.
 func (m *member) recordHeldLocks() {
 	if m.strong.Level() >= refuseLocksLevel || !m.eventual.Complete() || !m.refusals.ScanDue() {
 		return

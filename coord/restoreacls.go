@@ -14,7 +14,8 @@ import (
 // the znodes that they created before then to arrive.
 const aclSpreadDelay = 2 * time.Second
 
-// protectSurvivors closes the eventual znodes that a restore has left open below a protected parent.
+// protectSurvivors closes the eventual znodes that a restore has left open below a protected
+// parent.
 //
 // A restore deletes nothing on eventual routes. If it follows the loss of all disks, applications
 // have already registered again in the empty cluster, where every znode was open. Those znodes now

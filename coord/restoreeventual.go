@@ -47,8 +47,8 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 	}
 	var unmoved, moved []eventual.Imported
 	for _, z := range b.znodes {
-		// A backup of release 0.4.0 has no routes, and can contain znodes that were hidden. Those must
-		// not replace the data that its tree has for their route.
+		// A backup of release 0.4.0 has no routes, and can contain znodes that were hidden. Those
+		// must not replace the data that its tree has for their route.
 		route := routing.Lookup(now, z.Path)
 		if replicated(route.Tier) && (len(saved) > 0 || m.lacksReplicated(route.Prefix)) {
 			moved = append(moved, z)

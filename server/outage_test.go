@@ -281,3 +281,37 @@ func TestOfflineAgentReportsAncestorsOfCachedSubtree(t *testing.T) {
 		wantCode(t, conn, jute.NodeOp{Op: jute.OpExists, Path: "/config/other"}, jute.CodeConnectionLoss)
 	})
 }
+
+func TestDeletedRegistrationDoesNotReturnFromStaleMember(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newOutageSimulation(t)
+		conn := s.register(t, 1, "deleted")
+		wantCode(t, conn, createOp(outageService+"/kept", true), jute.CodeOK)
+		<-time.After(time.Second)
+		s.Isolate(0)
+		<-time.After(15 * time.Second)
+		wantCode(t, conn, jute.NodeOp{Op: jute.OpDelete, Path: outageService + "/deleted", Version: -1}, jute.CodeOK)
+		s.connect(t, 0, conn.Session())
+		s.Heal()
+		<-time.After(6 * time.Second)
+		s.wantListed(t, time.Second, "kept")
+	})
+}
+
+func TestAgentWithoutQuorumAvoidsMemberWithOlderData(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newOutageSimulation(t)
+		for range 4 { // the agent dials the members in random order
+			s.Block([][2]int{{0, 1}, {1, 0}, {0, 2}, {2, 0}})
+			<-time.After(10 * time.Second)
+			s.put(t, 1, "/missed", "")
+			s.Block([][2]int{{1, 2}, {2, 1}})
+			<-time.After(10 * time.Second)
+			if got := s.Agent(agentIndex).Member(); got == s.Node(0).Status().Member {
+				t.Fatalf("the agent uses member %s, want one that has the last write", got)
+			}
+			s.Heal()
+			<-time.After(10 * time.Second)
+		}
+	})
+}

@@ -52,8 +52,8 @@ type BackupInfo struct {
 	// LastEntry is the leader's timestamp of the last change in the backup, or zero if there is
 	// none.
 	LastEntry time.Time `json:"-"`
-	// EventualZnodes counts the znodes of eventual routes, and Omitted describes any persistent data
-	// that is missing. Package coord sets both from the attachment.
+	// EventualZnodes counts the znodes of eventual routes, and Omitted describes any persistent
+	// data that is missing. Package coord sets both from the attachment.
 	EventualZnodes int    `json:"-"`
 	Omitted        string `json:"-"`
 

@@ -77,7 +77,8 @@ func TestRevertedMemberHaltsAndDoesNotRestart(t *testing.T) {
 				if state := m.tier.raft.State(); state != raft.Shutdown {
 					t.Errorf("Raft state = %v, want Shutdown", state)
 				}
-				if installed := m.tier.fsm.installed.Load() > 0; installed != tc.compacted {
+				snapshots, _ := old.Snapshots.List()
+				if installed := len(snapshots) > 0; installed != tc.compacted {
 					t.Errorf("halted at a snapshot = %t, want %t", installed, tc.compacted)
 				}
 				leader.do(t, 0, txn.Ops...)

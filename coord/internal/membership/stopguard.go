@@ -173,7 +173,8 @@ func (g *StopGuard) poll(ctx context.Context, start time.Time) []stopPeer {
 		}
 	}
 	calls.Wait()
-	// Ignore the non-voters that the leader will not promote. One that serves is a replica by choice.
+	// Ignore the non-voters that the leader will not promote. One that serves is a replica by
+	// choice.
 	var relevant []stopPeer
 	for i, p := range peers {
 		if p.votes || p.state != stateServing && seats[i].Rank == strong.RankOwn {

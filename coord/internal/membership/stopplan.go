@@ -79,7 +79,8 @@ func planStop(self string, peers []stopPeer) stopStep {
 	return stopStep{wait: fmt.Sprintf("only %d of %d voters would remain", remaining, voters)}
 }
 
-// nextDemotion prefers a voter that is absent or may exit, because the others must commit the change.
+// nextDemotion prefers a voter that is absent or may exit, because the others must commit the
+// change.
 func nextDemotion(tail []stopPeer) string {
 	for _, p := range tail {
 		if p.state != stateWaiting {

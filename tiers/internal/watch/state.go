@@ -72,8 +72,8 @@ func (s *State) Missed(now *State, scope tiers.Scope, since tiers.Zxid) []tiers.
 }
 
 // MovedIn reports whether now, a Stat of the replicated tree, describes the znode that had the Stat
-// old in the eventual tier. Its Czxid is then new although it was not deleted. In that tier, a Czxid
-// is 0 or a clock value above any zxid, whereas recreating a znode increases it.
+// old in the eventual tier. Its Czxid is then new although it was not deleted. In that tier, a
+// Czxid is 0 or a clock value above any zxid, whereas recreating a znode increases it.
 func MovedIn(old, now *tiers.Stat) bool {
 	return old.Czxid == 0 || old.Czxid > now.Czxid && old.Ctime == now.Ctime
 }

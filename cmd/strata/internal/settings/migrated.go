@@ -22,8 +22,8 @@ func (s *Member) applyMigratedDefaults(flags *pflag.FlagSet) {
 	if !cli.FlagGiven(flags.Lookup("trust-loopback")) {
 		s.security.trustLoopback = false
 	}
-	// Unlike ZooKeeper, a member needs its admin API for the status and for backups. The AdminServer
-	// is often disabled because another application needs its port, so take a free one.
+	// Unlike ZooKeeper, a member needs its admin API for the status and for backups. The
+	// AdminServer is often disabled because another application needs its port, so take a free one.
 	if s.zoo != nil && s.zoo.adminDisabled && !s.security.trustLoopback {
 		s.listeners.AdminListen = "127.0.0.1:0"
 	}

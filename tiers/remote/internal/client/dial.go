@@ -105,6 +105,9 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 				return d.link, d.welcome, nil
 			case second == nil:
 				second = &d
+			case cn.isMoreCurrent(&d, second):
+				second.link.Fail(errUnused)
+				second = &d
 			default:
 				d.link.Fail(errUnused)
 			}
@@ -126,6 +129,20 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 		return cn.dialAny()
 	}
 	return nil, nil, errors.Join(errs...)
+}
+
+// isMoreCurrent reports whether a is a better choice than b, if neither is ideal. The member that
+// the client used last has its sessions and all that it has seen. Of the others, the one that lost
+// its quorum later has more.
+func (cn *connector) isMoreCurrent(a, b *dialResult) bool {
+	last := cn.previous[max(len(cn.previous)-1, 0):]
+	switch {
+	case a.welcome.Alone != b.welcome.Alone:
+		return b.welcome.Alone
+	case slices.Contains(last, b.addr):
+		return false
+	}
+	return slices.Contains(last, a.addr) || a.welcome.Zxid > b.welcome.Zxid
 }
 
 // quorumProbeInterval is the mean time between probes while the connected member has no quorum.

@@ -95,9 +95,9 @@ type Welcome struct {
 	Member   string
 	Members  []string // addresses at which members serve agents
 	Paths    []Contract
-	Alone    bool  // the member has no quorum
-	Now      int64 // the member's clock: milliseconds since the Unix epoch
-	Zxid     int64
+	Alone    bool   // the member has no quorum
+	Now      int64  // the member's clock: milliseconds since the Unix epoch
+	Zxid     int64  // the last applied zxid if Alone is set; not sent by 0.4.0
 	Cluster  string // cluster ID; empty if the member does not know it yet
 	Relayed  bool   // the connection passes through a relay
 	MaxTxn   int    // limit for a transaction's data in bytes; 0 if unknown

@@ -244,6 +244,12 @@ func (s *Server) welcome() protocol.Welcome {
 	w.Paths, w.Leads = s.contracts(), s.cfg.Leads != nil && s.cfg.Leads()
 	if up := s.cfg.Upstream; up != nil {
 		w.Replaced = up.PreviousCluster()
+	} else if w.Alone {
+		ctx, cancel := context.WithTimeout(context.Background(), renewalTimeout)
+		defer cancel()
+		// After an error, the zxid is 0, and agents prefer other members.
+		v, _ := s.cfg.Tier.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, Prefix: true})
+		w.Zxid = int64(v.Zxid)
 	}
 	return w
 }
