@@ -161,3 +161,17 @@ func TestFirstPodBootstrapsOnlyWithoutOtherPods(t *testing.T) {
 		c.awaitRecovery()
 	})
 }
+
+func TestPrepareStopScalesDownOnlyAfterSurvivorReturns(t *testing.T) {
+	withPods(t, 3, func(t *testing.T, c *podCluster) {
+		c.kill("m0")
+		wait := c.terminate("m1", "m2")
+		time.Sleep(90 * time.Second)
+		if !c.Running("m1") || !c.Running("m2") {
+			t.Error("a member stopped while m0 was down")
+		}
+		c.start("m0")
+		wait()
+		c.expectVoters("m0", 1)
+	})
+}

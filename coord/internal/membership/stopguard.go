@@ -43,7 +43,8 @@ const (
 //     rolling update of three or five voters therefore never changes the Raft configuration.
 //  3. Any other voter stops once a majority remains without it.
 //  4. If no voter is staying for clusterStopDelay, the whole cluster is stopping or has no quorum
-//     to protect. The member then stops, and keeps its vote.
+//     to protect. The member then stops, and keeps its vote. While there is a quorum, a first voter
+//     that is down counts as staying, because every scale-down keeps it.
 //
 // For example, if b and c of three voters stop, both are demoted and a serves as the only voter. If
 // a and b stop, b waits until a has returned.
@@ -91,7 +92,9 @@ func (g *StopGuard) Wait(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", reason, err)
 		}
 		peers := g.poll(ctx, start)
-		if slices.ContainsFunc(peers, stopPeer.serves) {
+		awaitsFirst := len(peers) > 0 && peers[0].votes && peers[0].state == stateDown &&
+			g.quorumErr() == nil
+		if awaitsFirst || slices.ContainsFunc(peers, stopPeer.serves) {
 			lastStaying = time.Now()
 		}
 		step := planStop(g.cfg.Name, peers)
