@@ -9,6 +9,8 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/auth/aclinherit"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -165,6 +167,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	}
 	defer func() { err = errors.Join(err, f.Close(), os.Remove(f.Name())) }()
 	var saved *eventualBackup
+	inherited := m.inheritance.enabled()
 	done, err := strong.RestoreWith(ctx, m.strong, r, f, func(attachment []byte) (err error) {
 		if saved, err = decodeEventualBackup(attachment); err != nil {
 			return err
@@ -175,6 +178,11 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
 	// The tree has been replaced, so finish even if the caller has stopped waiting.
+	if inherited {
+		if err := aclinherit.Set(m.running, tiers.As(m.strong, identity.Super()), true); err != nil {
+			return done, fmt.Errorf("coord: the tree was restored, but ACL inheritance may be off: %w: run \"strata acl inherit on\", and restore again", err)
+		}
+	}
 	if err := m.restoreAttachment(m.running, saved); err != nil {
 		return done, fmt.Errorf("coord: the tree was restored, but not all znodes of eventual routes: %w: restore again", err)
 	}

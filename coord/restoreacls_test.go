@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/auth/aclinherit"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,6 +28,21 @@ func TestRestoreProtectsZnodesCreatedInEmptiedCluster(t *testing.T) {
 		expectACL(t, emptied, "/services/private", createOnly[:1])
 		for _, path := range []string{"/public", "/public/a", "/private/open"} {
 			expectACL(t, emptied, "/services"+path, tiers.OpenACL)
+		}
+	})
+}
+
+func TestRestoreOfOlderBackupKeepsACLInheritance(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
+		ready(t, n)
+		awaitSettings(t, n)
+		raw := backup(t, n)
+		failOnError(t, aclinherit.Set(t.Context(), tiers.As(n.Tier(), identity.Super()), true))
+		failOnError(t, second(n.Restore(t.Context(), bytes.NewReader(raw))))
+		if !n.InheritsACLs() {
+			t.Error("InheritsACLs() = false after the restore, want true")
 		}
 	})
 }

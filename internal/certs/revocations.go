@@ -54,7 +54,8 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 	for _, kind := range []string{revokedBlock, subjectBlock, crlBlock} {
 		remaining[kind] = bytes.Count(file, []byte("BEGIN "+kind))
 	}
-	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+	block, rest := pem.Decode(file)
+	for ; block != nil; block, rest = pem.Decode(rest) {
 		if remaining[block.Type] == 0 {
 			continue
 		}
@@ -62,6 +63,17 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 			return Revocations{}, fmt.Errorf("invalid %s block: %w", block.Type, err)
 		}
 		remaining[block.Type]--
+	}
+	// CAs publish their CRLs in DER, which operators append as it is.
+	for rest = bytes.TrimLeft(rest, "\r\n"); len(rest) > 0; {
+		crl, err := x509.ParseRevocationList(rest)
+		if err != nil {
+			break // PEM permits other text
+		}
+		if err := r.add(&pem.Block{Type: crlBlock, Bytes: crl.Raw}); err != nil {
+			return Revocations{}, fmt.Errorf("invalid CRL in DER format: %w", err)
+		}
+		rest = rest[len(crl.Raw):]
 	}
 	for kind, n := range remaining {
 		if n != 0 {

@@ -89,6 +89,8 @@ func TestCRLRevokesOnlyItsSignersCertificatesAndSurvivesRenewal(t *testing.T) {
 			},
 		}, ca.Cert, ca.Key)
 		r.check(err)
+		r.check(os.WriteFile(r.memberCA(), append(r.open().caFile(), der...), 0o600))
+		r.expectRevoked("a certificate in a DER CRL", c, c == web)
 		file = append(file, encode("X509 CRL", der)...)
 	}
 	r.check(os.WriteFile(r.memberCA(), file, 0o600))

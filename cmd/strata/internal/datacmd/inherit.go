@@ -48,6 +48,8 @@ func (c *aclCommand) inherit(
 			return errors.New("change ACL inheritance: permission denied: use the certificate of one of the members' --super-user identities")
 		case err != nil:
 			return fmt.Errorf("change ACL inheritance: %w", err)
+		case args[0] == "on":
+			cmd.PrintErrln(`Existing znodes keep their ACLs. Find open ones with "strata acl get -r /".`)
 		}
 	}
 	_, err := t.Tier().Read(ctx, tiers.Query{Path: aclinherit.Path, Fresh: true})
