@@ -624,6 +624,7 @@ func clusterCalls(f *fixture) calls {
 		},
 	})
 	if f.kind == "member" {
+		all["coord.Node.PrepareStop"] = n.PrepareStop
 		all["coord.Node.Leave"] = func(ctx context.Context) error {
 			return n.Leave(ctx, true)
 		}

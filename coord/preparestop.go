@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
 // PrepareStop blocks until this member can stop without costing the cluster its quorum. The member
@@ -19,6 +20,9 @@ import (
 // It returns nil immediately on a member that is not ready, on an agent, and with Role Auto, whose
 // Shutdown hands over the vote.
 func (n *Node) PrepareStop(ctx context.Context) error {
+	if err := ctxerr.Of(ctx); err != nil {
+		return fmt.Errorf("coord: prepare to stop: %w", err)
+	}
 	m := n.member()
 	if m == nil || m.cfg.fleet != nil || m.readyErr() != nil {
 		return nil

@@ -19,8 +19,6 @@ func (m Importer) Protected() (znodes []Imported) {
 // Protect creates those of the persistent znodes that are missing, and gives the others their ACL
 // without changing their data. Parents must come first. Existing ephemeral znodes are left as they
 // are.
-//
-// Deprecated: use Restore, which also restores the data.
 func (m Importer) Protect(znodes []Imported) error {
 	super := []tiers.Identity{{Scheme: "super"}}
 	for i := range znodes {

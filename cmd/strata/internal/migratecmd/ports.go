@@ -43,7 +43,7 @@ func (h *host) checkListeners(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("check the admin listener: %w", err)
 		}
-		defer os.RemoveAll(dir)
+		defer func() { _ = os.RemoveAll(dir) }() // a leftover token is valid for no listener
 		c.Admin.LocalTokenDir = dir
 	}
 	s, err := server.Listen(c)
