@@ -66,14 +66,11 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 	}
 	// CAs publish their CRLs in DER, which operators append as it is.
 	for rest = bytes.TrimLeft(rest, "\r\n"); len(rest) > 0; {
-		crl, err := x509.ParseRevocationList(rest)
-		if err != nil {
-			break // PEM permits other text
+		var crl asn1.RawValue
+		rest, err = asn1.Unmarshal(rest, &crl)
+		if err != nil || r.add(&pem.Block{Type: crlBlock, Bytes: crl.FullBytes}) != nil {
+			break // PEM permits other content
 		}
-		if err := r.add(&pem.Block{Type: crlBlock, Bytes: crl.Raw}); err != nil {
-			return Revocations{}, fmt.Errorf("invalid CRL in DER format: %w", err)
-		}
-		rest = rest[len(crl.Raw):]
 	}
 	for kind, n := range remaining {
 		if n != 0 {
