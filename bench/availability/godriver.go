@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"log/slog"
 	"strings"
 	"sync"
@@ -22,7 +21,8 @@ const DriverCommand = "deploy-driver"
 
 // goDriver implements the protocol of driver with Strata's Go API.
 type goDriver struct {
-	out   *log.Logger // serializes the lines
+	outMu sync.Mutex // serializes the lines
+	out   io.Writer
 	tasks sync.WaitGroup
 
 	mu      sync.Mutex
@@ -37,7 +37,7 @@ type goCaller struct {
 
 // ServeDriver runs the Go clients of a rolling deploy until the end of the commands.
 func ServeDriver(ctx context.Context, commands io.Reader, w io.Writer) error {
-	d := &goDriver{out: log.New(w, "", 0), callers: make(map[string]goCaller)}
+	d := &goDriver{out: w, callers: make(map[string]goCaller)}
 	defer d.tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -63,7 +63,7 @@ func ServeDriver(ctx context.Context, commands io.Reader, w io.Writer) error {
 
 func (d *goDriver) reportError(name string, err error) {
 	if err != nil {
-		d.out.Printf("error %s %q", name, err)
+		d.writeLine(fmt.Sprintf("error %s %q", name, err))
 	}
 }
 
@@ -83,7 +83,7 @@ func (d *goDriver) list(ctx context.Context, source, name string) (err error) {
 		}
 	}
 	if err == nil {
-		d.out.Println(source, name, strings.Join(ids, " "))
+		d.writeLine(source, name, strings.Join(ids, " "))
 	}
 	return err
 }
@@ -105,7 +105,7 @@ func (d *goDriver) runClient(ctx context.Context, kind, name, service, hosts str
 	if err != nil {
 		return err
 	}
-	d.out.Println("registered", name)
+	d.writeLine("registered", name)
 	if kind == kindCandidate {
 		lead := func(ctx context.Context, _ *lock.Leadership) error {
 			<-ctx.Done()
@@ -127,7 +127,7 @@ func (d *goDriver) runCaller(ctx context.Context, node *agent.Agent, name, dir s
 	d.mu.Lock()
 	d.callers[name] = goCaller{node, dir, watcher}
 	d.mu.Unlock()
-	d.out.Println("watching", name)
+	d.writeLine("watching", name)
 	<-ctx.Done()
 	return nil
 }
@@ -141,8 +141,15 @@ func (d *goDriver) reportLostSessions(ctx context.Context, node *agent.Agent, na
 		}
 		select {
 		case <-session.Context().Done():
-			d.out.Printf("lost %s %q", name, context.Cause(session.Context()))
+			d.writeLine(fmt.Sprintf("lost %s %q", name, context.Cause(session.Context())))
 		case <-ctx.Done():
 		}
 	}
+}
+
+// writeLine reports one event. If that fails, the benchmark has exited, which also ends the input.
+func (d *goDriver) writeLine(words ...any) {
+	d.outMu.Lock()
+	defer d.outMu.Unlock()
+	_, _ = fmt.Fprintln(d.out, words...)
 }
