@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
@@ -197,7 +198,9 @@ func (u *agentApp) checkRead(
 		return v, err
 	}
 	u.w.done[readCount].Add(1)
-	if v.Zxid < minZxid {
+	// An offline agent serves its cache even if that lacks a change that the session has seen.
+	offline := v.Unchecked && agentconn.Of(u.p).Client.WatchStream().Connectivity() == "offline"
+	if v.Zxid < minZxid && !offline {
 		u.w.violation("zxid decreased: %s, session %v, read %s at zxid %v, want at least %v",
 			u.name, id, path, v.Zxid, minZxid)
 	}

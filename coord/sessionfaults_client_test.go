@@ -183,7 +183,9 @@ func (x *sessionClient) work(ctx context.Context) {
 	}
 	if x.rand.IntN(60) == 0 {
 		x.logf("leaves %s", n.Name())
-		n.Sessions().Detach(x.lease)
+		left := x.lease
+		left.HungUp = true // a member without a quorum hides its znodes, unless it learns of the move
+		n.Sessions().Detach(left)
 		x.at = nil
 	}
 }

@@ -74,8 +74,9 @@ func TestRevertedMemberHaltsAndDoesNotRestart(t *testing.T) {
 				if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "empty data directory") {
 					t.Errorf("DivergenceErr() = %v, want ErrCorrupt with the remedy", err)
 				}
-				if state := m.tier.raft.State(); state != raft.Shutdown {
-					t.Errorf("Raft state = %v, want Shutdown", state)
+				// Raft's State can report Follower if it handled an RPC during its shutdown.
+				if err := m.tier.raft.Snapshot().Error(); !errors.Is(err, raft.ErrRaftShutdown) {
+					t.Errorf("request to Raft = %v, want ErrRaftShutdown", err)
 				}
 				snapshots, _ := old.Snapshots.List()
 				if installed := len(snapshots) > 0; installed != tc.compacted {
