@@ -38,8 +38,8 @@ type Event struct {
 	// failover. It then happened between Zxid and Until, inclusive.
 	Until Zxid
 	// Head is set for the deletion of a lock's contender. It is the Stat.Czxid of the first
-	// contender that remains after the whole commit, or 0 if that is unknown. See
-	// [Query.Contender].
+	// contender that remains after the whole commit, or 0 if that is unknown or the recipient may
+	// lack the permission to list the contenders. See [Query.Contender].
 	Head Zxid
 }
 

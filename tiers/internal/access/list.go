@@ -65,6 +65,22 @@ func (a *List) Allows(perms tiers.Perm, caller []tiers.Identity) bool {
 	return a.admitsName(perms, caller) || a.admitsAddress(perms, caller) || tiers.IsSuper(caller)
 }
 
+// Covers reports whether the list is certain to grant perm to every caller to which other grants
+// it. To take linear time, it matches an entry of the ip scheme only at the same position, as in an
+// inherited list.
+func (a *List) Covers(other []tiers.ACL, perm tiers.Perm) bool {
+	if a.Allows(perm, nil) {
+		return true
+	}
+	for i, e := range other {
+		same := i < len(a.Entries) && a.Entries[i].Who == e.Who && a.Entries[i].Perms&perm != 0
+		if e.Perms&perm != 0 && !same && !a.admitsName(perm, []tiers.Identity{e.Who}) {
+			return false
+		}
+	}
+	return len(other) > 0
+}
+
 // admitsName implements Allows for all entries except those of the ip scheme.
 func (a *List) admitsName(perms tiers.Perm, caller []tiers.Identity) bool {
 	if a.named == nil {

@@ -133,7 +133,9 @@ func (c *content) listQueues(txn *tiers.Txn, results []tiers.Result) {
 	}
 }
 
-// markHeads sets tiers.Event.Head in the events of a commit whose changes are complete.
+// markHeads sets tiers.Event.Head in the events of a commit whose changes are complete. Head
+// replaces a listing, so it is omitted unless every recipient of the event may list the directory.
+// A waiter whose access has been revoked therefore fails instead of acquiring the lock.
 func (c *changes) markHeads() {
 	for i := range c.events {
 		ev := &c.events[i]
@@ -148,7 +150,7 @@ func (c *changes) markHeads() {
 		if kids == nil || kids.queue == nil {
 			continue
 		}
-		if head := kids.queue.head(); head != "" {
+		if head := kids.queue.head(); head != "" && c.znode(dir).acl.Covers(ev.ACL, tiers.PermRead) {
 			ev.Head = c.znode(strings.TrimSuffix(dir, "/") + "/" + head).czxid
 		}
 	}

@@ -121,6 +121,45 @@ func TestLockRequestListsQueueOnlyWithReadPermission(t *testing.T) {
 	}
 }
 
+func TestEventNamesHeadOnlyIfItsRecipientsMayListTheQueue(t *testing.T) {
+	alice := tiers.Identity{Scheme: "digest", ID: "alice:a"}
+	bob := tiers.Identity{Scheme: "digest", ID: "bob:b"}
+	network := tiers.Identity{Scheme: "ip", ID: "10.0.0.0/8"}
+	allow := func(who ...tiers.Identity) (list []tiers.ACL) {
+		for _, id := range who {
+			list = append(list, tiers.ACL{Perms: tiers.PermAll, Who: id})
+		}
+		return list
+	}
+	for name, x := range map[string]struct {
+		contenders, dir []tiers.ACL
+		wantHead        bool
+	}{
+		"same ACL":         {allow(alice, network), allow(alice, network), true},
+		"access granted":   {allow(alice), allow(bob, alice), true},
+		"open directory":   {allow(alice), tiers.OpenACL, true},
+		"identity revoked": {allow(alice, bob), allow(alice), false},
+		"network revoked":  {allow(alice, network), allow(alice), false},
+		"read revoked":     {allow(alice), grantTo(tiers.PermCreate|tiers.PermDelete, alice), false},
+		"open contenders":  {tiers.OpenACL, allow(alice), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d, deletions := newLevel4Driver(t), new(deletionLog)
+			d.must(0, createWithPath("/l", tiers.Persistent))
+			d.Hub().Add("/l", tiers.ScopeRecursive, deletions)
+			request := lockRequest("/l/lock-")
+			request.ACL = x.contenders
+			holder := d.must(1, request).Results[0].Path
+			d.must(1, request)
+			d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: holder, Version: tiers.AnyVersion},
+				tiers.Op{Kind: tiers.OpSetACL, Path: "/l", ACL: x.dir, Version: tiers.AnyVersion})
+			if head := (*deletions)[0].Head; (head != 0) != x.wantHead {
+				t.Errorf("Head = %v, want it to be set: %v", head, x.wantHead)
+			}
+		})
+	}
+}
+
 // BenchmarkQueue measures one acquisition and one release in queues of several lengths.
 func BenchmarkQueue(b *testing.B) {
 	for _, waiters := range []int{100, 1000, 10000} {
