@@ -78,8 +78,9 @@ type Server struct {
 // Start serves a node that the application has opened. It does not wait for the node to be ready,
 // and ctx bounds only the call itself. The application must close the server, and then the node.
 //
-// Traffic analysis and rate limits cover the clients of the server's listeners. To extend them to
-// the application's own requests and to connected agents, use [Listen] and [Server.OpenNode].
+// Traffic analysis and rate limits cover the clients of the server's listeners. To extend both to
+// connected agents, and the analysis to the application's own requests, use [Listen] and
+// [Server.OpenNode].
 func Start(ctx context.Context, node Node, cfg Config) (*Server, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("start server: %w", err)

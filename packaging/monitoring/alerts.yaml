@@ -145,7 +145,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
-          description: The member stops accepting writes when its free space falls below the reserve. Free some space or enlarge the volume.
+          description: Writes can fail once free space falls below the reserve. Free some space or enlarge the volume.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadisklow
       - alert: StrataDiskFull
         expr: strata_disk_free_bytes < strata_disk_reserve_bytes

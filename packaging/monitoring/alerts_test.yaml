@@ -439,7 +439,7 @@ tests:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'warning'}
             exp_annotations:
               summary: 'one:8080 has 256MiB of free disk space'
-              description: 'The member stops accepting writes when its free space falls below the reserve. Free some space or enlarge the volume.'
+              description: 'Writes can fail once free space falls below the reserve. Free some space or enlarge the volume.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratadisklow'
       - {eval_time: 8m, alertname: StrataDiskFull}
       - eval_time: 12m
