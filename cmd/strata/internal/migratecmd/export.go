@@ -143,7 +143,7 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "export: cannot represent %s\n", loss)
 	}
 	if len(losses) > 0 && !s.force {
-		return fmt.Errorf("ZooKeeper cannot represent the %d listed items: remove them, or pass --force to export the rest", len(losses))
+		return fmt.Errorf("ZooKeeper cannot represent the %d listed items: remove them, or pass --force to accept a snapshot that may be incomplete or unreadable", len(losses))
 	}
 	if err := fileowner.Adopt(s.to, func() error { return s.write(dir, x) }); err != nil {
 		return err
