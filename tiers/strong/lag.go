@@ -31,7 +31,7 @@ type lagMonitor struct {
 	mu  sync.Mutex
 	due uint64 // value of confirmed at the previous check; guarded by mu
 
-	overdue overdueWrite // owned by the caller of recordOverdue
+	overdue overdueWrite // owned by timeouts.run
 	blocked atomic.Bool  // this member's writes do not reach the leader
 }
 

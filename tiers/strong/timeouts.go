@@ -28,7 +28,8 @@ func (to *timeouts) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			to.failOverdue(now.Add(-to.patience()))
+			forwarded := to.failOverdue(now.Add(-to.patience()))
+			to.lag.recordOverdue(forwarded, to.peerTimeout())
 		}
 	}
 }
@@ -50,10 +51,10 @@ func (to *timeouts) patience() time.Duration {
 }
 
 // failOverdue fails the requests that were queued before the given time. Transactions that were
-// already forwarded to the leader fail with an unknown outcome.
-func (to *timeouts) failOverdue(before time.Time) {
+// already forwarded to the leader fail with an unknown outcome, and are returned. It is safe for
+// concurrent use, because a quarantine and the member's removal also call it.
+func (to *timeouts) failOverdue(before time.Time) (forwarded []*tiers.Pending) {
 	refused, unknown, reads, orphans := to.outbox.Overdue(before)
-	to.lag.recordOverdue(unknown, to.peerTimeout())
 	cause := to.unavailable()
 	at := tiers.Receipt{Zxid: to.tree.Zxid()}
 	for _, x := range refused {
@@ -67,4 +68,5 @@ func (to *timeouts) failOverdue(before time.Time) {
 	}
 	completeReads(orphans, to.placed.readAll(orphans))
 	to.rounds.failOverdue(before, cause)
+	return unknown
 }
