@@ -2,13 +2,13 @@ package compare
 
 // Quotations from the manual that several expectations share.
 const (
-	docsKinds      = "Several watch types can coexist on one path, and checkWatches and removeWatches accept types 4 and 5 (3.9)"
+	docsKinds      = "Several watch types can coexist on one path"
 	docsPaths      = "The empty path is the root in all reads and watches"
 	docsRecord     = "An error response ends after the error code"
 	docsFlags      = "createContainer with any flags from 0 to 4 creates a container"
 	docsTTL        = "createTTL with flags other than the two TTL modes is rejected with -8"
 	docsParts      = "In a multi, create2 and createContainer return type 15, the path and a Stat"
-	docsExists     = "exists requires READ permission if the znode exists (3.9.2)"
+	docsExists     = "the caller needs READ permission on an existing znode"
 	docsSilent     = "A watch on a znode that the client may not read is set, but delivers no events while access is denied"
 	docsAfterClose = "Requests that follow a closeSession or an unknown opcode are neither executed nor answered"
 	docsServers    = "createSession and deleteContainer are rejected"
@@ -19,7 +19,7 @@ const (
 var Expected = []Expectation{
 	{Story: "*", At: "* event.zxid", Real: "-1", Ours: "z*",
 		Why:  "events carry their zxid from 3.9 on",
-		Docs: "Events carry the zxid of their change (3.9)"},
+		Docs: "a watch event carries the zxid of its change"},
 
 	{Story: "what each right allows *", At: "6 A reply.err", Real: "0", Ours: "-102",
 		Why: "exists needs READ from 3.9.2 on", Docs: docsExists},
@@ -114,7 +114,7 @@ var Expected = []Expectation{
 
 	{Story: "words hash", At: "3 W text.fields", Real: "text(0=ZXID: DIGEST*)", Ours: "text()",
 		Maybe: true, Why: "ZooKeeper lists a digest for every 128th transaction",
-		Docs: "The word `hash` returns an empty response"},
+		Docs: "The four-letter command `hash` returns an empty response"},
 
 	{Story: "words *", At: "* W text.*", Real: "Mode: standalone", Ours: "Mode: observer",
 		Agent: true, Why: "an agent serves clients without voting, like an observer"},
