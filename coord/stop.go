@@ -32,7 +32,7 @@ const (
 var ErrStillStopping = errors.New("the member is still shutting down")
 
 // Close calls Shutdown with a deadline of 15 seconds. With Role Auto, use Shutdown if copying the
-// data to another instance can take more than about ten seconds.
+// data to another instance can take more than about eight seconds.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
