@@ -3,6 +3,7 @@ package lock_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -14,6 +15,11 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
+)
+
+var (
+	firstSeed = flag.Uint64("locks.seed", 1, "first seed of the random fault tests")
+	seedCount = flag.Uint64("locks.seeds", 1, "minimum number of seeds of the random fault tests")
 )
 
 // lossy is a tier that randomly rejects requests and drops requests or responses.
@@ -85,7 +91,7 @@ func runWithFaults(t *testing.T, seeds, minGrants int, newRecipe func(*faultRun)
 			t.Error("no holder lost its lock, want the faults to cause at least one loss")
 		}
 	})
-	for seed := range uint64(seeds) {
+	for seed := *firstSeed; seed < *firstSeed+max(*seedCount, uint64(seeds)); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withCluster(t, func(t *testing.T, c *cluster) {
 				s := newFaultRun(c)

@@ -35,8 +35,13 @@ func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, net
 // grants conflict, tokens increase, and no znodes are left.
 func TestRecipesStaySafeUnderRandomNetworkFaults(t *testing.T) {
 	longtest.Search(t)
+	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { runWithNetworkFaults(t, seed) })
+	}
+}
+
+func runWithNetworkFaults(t *testing.T, seed uint64) {
 	withRealMembers(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
-		const seed = 1
 		s := newFaultRun(nil)
 		s.timeout, s.hold = time.Minute, 20*time.Second // long enough for sessions to expire
 		recipes := map[string]acquireFunc{
