@@ -50,8 +50,7 @@ func (t *Tree) HistoryConfig() *History {
 func (s *historyStore) setRules(h *History) {
 	s.history = h
 	s.rules = slices.Clone(h.Rules)
-	// Quota and configuration znodes change without a version increment, so they cannot have a
-	// history.
+	// The tree itself rewrites the quota and configuration znodes, which therefore have no history.
 	s.rules = slices.DeleteFunc(s.rules, func(r HistoryRule) bool {
 		return tiers.AtOrBelow(r.Prefix, "/zookeeper") && !tiers.AtOrBelow(r.Prefix, ownRoot)
 	})

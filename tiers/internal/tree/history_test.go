@@ -85,6 +85,32 @@ func TestRevisionNumbersContinueAfterDelete(t *testing.T) {
 	}
 }
 
+func TestHistoryRecordsDataReplacedAtSameVersion(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, after []byte
+		want          string
+	}{
+		"longer":    {[]byte("old"), []byte("replaced"), "[1 0]"},
+		"same size": {[]byte("old"), []byte("new"), "[1 0]"},
+		"null":      {[]byte{}, nil, "[1 0]"},
+		"unchanged": {[]byte("old"), []byte("old"), "[0]"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newHistoryDriver(t, 100, 1<<20, 0)
+			for _, data := range [][]byte{c.before, c.after} {
+				d.Graft(1, &Graft{Znodes: []Znode{{Path: "/c", Data: data, ACL: tiers.OpenACL}}})
+			}
+			d = d.reloaded()
+			if got := fmt.Sprint(d.numbers("/c")); got != c.want {
+				t.Errorf("revisions = %s, want %s", got, c.want)
+			}
+			if got := d.version("/c", 0); got != string(c.before) {
+				t.Errorf("revision 0 = %q, want %q", got, c.before)
+			}
+		})
+	}
+}
+
 // When history is enabled, a znode's existing state becomes its oldest known revision.
 func TestEnablingHistoryStartsFromCurrentState(t *testing.T) {
 	d := newDriver(t)

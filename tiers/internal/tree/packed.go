@@ -153,13 +153,6 @@ func (p packed) owner() tiers.SessionID {
 	return z.owner
 }
 
-// version returns the znode's data version.
-func (p packed) version() int32 {
-	var z state
-	p.unpack(&z)
-	return z.version
-}
-
 func (p packed) kind() kind { return kind(p[0] & flagKind) }
 
 // touch reads the first and last byte of p to prefetch it into the CPU cache. The last byte is that

@@ -25,10 +25,23 @@ func (c *changes) trackChange(path string, was packed) {
 	if now != nil && now.kind() == ephemeral {
 		now = nil
 	}
-	if was == nil && now == nil || was != nil && now != nil && was.version() == now.version() {
-		return // the data did not change
+	if !sameRevision(was, now) {
+		c.steps = append(c.steps, dataChange{path, was, now})
 	}
-	c.steps = append(c.steps, dataChange{path, was, now})
+}
+
+// sameRevision reports whether two states of a znode have the same version and data. A nil state
+// means that the znode is absent. The version alone is no proof, because a graft can replace the
+// data under the same one. Previous versions are stored as deltas from the current data, so a
+// history that missed a change could no longer be decoded.
+func sameRevision(a, b packed) bool {
+	if a == nil || b == nil {
+		return a == nil && b == nil
+	}
+	var x, y state
+	a.unpack(&x)
+	b.unpack(&y)
+	return x.version == y.version && (x.data == nil) == (y.data == nil) && bytes.Equal(x.data, y.data)
 }
 
 // recordVersions adds a history version for each tracked change of the current commit. The
