@@ -350,8 +350,16 @@ func TestAgentLeavesRelayFeedFromOtherMember(t *testing.T) {
 			t.Errorf("getData before the event = %.8q, want the old value", got)
 		}
 
+		// A longer partition would cost the member its quorum, and make the agent fail over.
+		for member := range outageMembers {
+			o.net.Mend(o.Host(member), o.Host(own))
+		}
 		o.put(t, own, "/services/api/b", "")
 		<-time.After(3 * time.Second)
+		if a, r := o.memberOf(o.agent), o.memberOf(relay); a != own || r != other {
+			t.Fatalf("members of the agent and the relay = %d and %d, want %d and %d", a, r, own, other)
+		}
+		// The cache holds back the relay's batches, so only a feed from the member can supply b.
 		o.silence(own)
 		o.get("/services/api/b", false, noWait)
 	})
