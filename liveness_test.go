@@ -88,11 +88,12 @@ func (d *degradable) setRoundTrip(rtt time.Duration) { d.SetLatency(rtt/2, rtt/2
 
 // slowDisks delays one in n fsyncs of every member. The stable store needs two for a write.
 func (d *degradable) slowDisks(delay time.Duration, n int) {
+	perCall := map[simdisk.Op]int{simdisk.AppendLog: 1, simdisk.Probe: 1, simdisk.WriteStable: 2}
 	for _, m := range d.machines {
 		var fsyncs atomic.Int64
 		fsyncs.Store(rand.Int64N(int64(n)))
 		m.Disk().SetHooks(simdisk.Hooks{Intercept: func(c simdisk.Call) (i simdisk.Injection) {
-			for range map[simdisk.Op]int{simdisk.AppendLog: 1, simdisk.WriteStable: 2}[c.Op] {
+			for range perCall[c.Op] {
 				if !c.Done && fsyncs.Add(1)%int64(n) == 0 {
 					i.Delay += delay
 				}
@@ -248,6 +249,28 @@ func checkLiveness(t *testing.T, d *degradable, fault degradation) {
 	d.slowDisks(0, 1)
 	d.setRoundTrip(time.Millisecond)
 	d.Heal()
+}
+
+// The leader can meet the first spike of equally slow disks, while its followers still look fast.
+func TestLeaderOutlastsSingleSlowFsync(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		d := newDegradable(t, layouts[0])
+		leader := d.Node(d.leader)
+		before := leader.Status().Term
+		var spiked atomic.Bool
+		d.machines[d.leader].Disk().SetHooks(simdisk.Hooks{
+			Intercept: func(c simdisk.Call) (i simdisk.Injection) {
+				if c.Op == simdisk.AppendLog && !spiked.Swap(true) {
+					i.Delay = 700 * time.Millisecond
+				}
+				return i
+			},
+		})
+		must(leader.Put(t.Context(), "/a", nil))
+		if got := leader.Status().Term; got != before {
+			t.Errorf("term = %d, want %d", got, before)
+		}
+	})
 }
 
 func TestSlowLeaderStaysIfQuorumNeedsItsDisk(t *testing.T) {

@@ -139,6 +139,10 @@ type Stores struct {
 	// Reopen, if not nil, reopens the log after a failed write. The result replaces Log, and the
 	// old log must stay readable until Reopen returns. Calls are never concurrent.
 	Reopen func() (raft.LogStore, error)
+	// Probe, if not nil, syncs a small write to the disk that holds Log. A leader calls it while a
+	// write to Log is late. A success shows that the disk has not hung, and doubles the time for
+	// which the leader waits before it steps down. Calls can be concurrent.
+	Probe func() error
 	// Incarnation identifies this start of the member. It must be greater than that of any earlier
 	// start with the same data. If it is 0, Open maintains a counter in Stable.
 	Incarnation uint32

@@ -18,7 +18,6 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
-	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
 
@@ -67,9 +66,6 @@ func newEngine(cfg Config) *engine {
 		diverged: func() error { return nil },
 	}
 	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
-	if cfg.Stores == nil {
-		e.disk.Probe = func() error { return storage.Probe(cfg.Dir) }
-	}
 	e.peers = transport.NewPeers(e.dialPeer)
 	return e
 }

@@ -192,6 +192,7 @@ func makeWrites(t *Tier) {
 // closes the transport.
 func startRaft(t *Tier) (err error) {
 	recorded := t.stores.recordedIndex()
+	t.disk.Probe = t.stores.Probe
 	t.raftLog, err = disk.NewLog(disk.LogConfig{
 		Disk: t.disk, Store: t.stores.Log, Reopen: t.stores.Reopen, Snapshots: t.stores.Snapshots,
 		Check: t.checkEntry, Leads: t.isLeader, Configured: t.configured,

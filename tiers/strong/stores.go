@@ -32,6 +32,7 @@ func openStores(c *Config, segmentSize int) (*Stores, error) {
 	return &Stores{
 		Log: s.Log, Stable: s.Stable, Snapshots: s.Snapshots,
 		Reopen: s.Reopen, Closers: []io.Closer{s},
+		Probe: func() error { return storage.Probe(c.Dir) },
 	}, nil
 }
 

@@ -60,7 +60,7 @@ func OpenRaftStores(disk *simdisk.Disk, dir string) (*strong.Stores, error) {
 		}
 	}
 	log, stable, snapshots := disk.Open()
-	return &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}, nil
+	return &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots, Probe: disk.Prober()}, nil
 }
 
 // PowerOff disconnects the machine from the network and from its disk. The caller must then stop

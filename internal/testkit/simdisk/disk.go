@@ -273,6 +273,14 @@ func (d *Disk) Open() (raft.LogStore, raft.StableStore, raft.SnapshotStore) {
 	return &logStore{m}, &stableStore{m}, &snapshotStore{m}
 }
 
+// Prober returns a function with which the process that now uses the disk tests it with an fsync.
+func (d *Disk) Prober() func() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	m := d.mounted
+	return func() error { return m.write(Call{Op: Probe}, &write{apply: func(*mount, int) {}}, 0) }
+}
+
 // mount is one process's view of the disk.
 type mount struct {
 	d       *Disk

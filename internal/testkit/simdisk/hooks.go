@@ -20,6 +20,7 @@ const (
 	WriteSnapshot
 	CommitSnapshot
 	RemoveSnapshot
+	Probe // an fsync that stores nothing
 )
 
 // IsRead reports whether the call leaves the disk unchanged and cannot fail with an injected error.

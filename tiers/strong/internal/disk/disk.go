@@ -24,7 +24,7 @@ import (
 // it must have been abandoned, or have taken stallFactor deadlines.
 type Disk struct {
 	// Probe, if not nil, syncs a small file on the same disk as the log; see hangs. It must be set
-	// before the first write.
+	// before the first write to the log.
 	Probe func() error
 
 	deadline            time.Duration
