@@ -43,6 +43,10 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 					func() error { return w.try("upgrade --yes").err })
 			}
 		}
+		if w.level4 {
+			w.checkAllowLocks()
+			w.checkRevokedName()
+		}
 		if !w.treeOnly {
 			w.checkStoredFeatures()
 			w.checkUnfinishedReleases()
@@ -52,7 +56,8 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 	})
 }
 
-// A backup has no sessions and no eventual routes' znodes, and a restore changes the Stats.
+// A backup has no sessions, and a restore changes the Stats. The znodes of eventual routes are
+// complete only in the backups of release 0.5.0 and later.
 func TestBackupsOfEarlierReleasesCanBeRestored(t *testing.T) {
 	forEachFixture(t, hasAllFeatures, func(t *testing.T, w *workspace) {
 		bind := freeAddr(t)
@@ -62,7 +67,7 @@ func TestBackupsOfEarlierReleasesCanBeRestored(t *testing.T) {
 
 		want := tree{}
 		for path, znode := range w.want.Znodes {
-			if !hasAnyPrefix(path, "/services", "/jobs-", "/moved-") {
+			if w.level4 || !hasAnyPrefix(path, eventualPrefixes...) {
 				want[path] = maps.Clone(znode)
 				delete(want[path], "stat")
 			}
@@ -186,7 +191,7 @@ func (w *workspace) checkCounters(when string, next int) {
 	}
 	created := c.Stat(c.Read(jute.OpExists, path)[0]).Czxid
 	for stored, znode := range w.want.Znodes {
-		if hasAnyPrefix(stored, "/services", "/jobs-", "/moved-") {
+		if hasAnyPrefix(stored, eventualPrefixes...) {
 			continue // The eventual tier has its own zxids.
 		}
 		for _, field := range []string{"mzxid", "pzxid"} {
@@ -241,6 +246,11 @@ func (w *workspace) checkStoredFeatures() {
 		want := w.want.Answers["config get "+dir+"/large --version 0"]
 		if got := w.answer("get " + dir + "/large"); got != want {
 			t.Errorf("%s/large after the rollback = %s, want %s", dir, got, want)
+		}
+
+		if w.level4 {
+			w.checkMovesToStrongRoutes(part)
+			w.checkACLInheritance(part)
 		}
 	}
 }

@@ -31,6 +31,9 @@ type fixture struct {
 	shards bool
 	// level3 means that the fixture has the content of level3_test.go.
 	level3 bool
+	// level4 means that the fixture has the content of level4_test.go, and that its backup has the
+	// persistent znodes of eventual routes.
+	level4 bool
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
 	// surfaces lists the releases whose runtime surface is probed on this cluster.
@@ -76,10 +79,33 @@ var fixtures = []*fixture{
 			"acl grant ip:192.0.2.1:r /config/granted",
 		},
 	},
+	{
+		version: "0.5.0", cluster: "three", shards: true, level3: true, level4: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.5.0"},
+		probes: []string{
+			"config release resume late-paused", "config release pause late-paused",
+			"services drains shop-late", "services policy primary-late", "acl get /config/app",
+			"locks", "shards", "routes set /app=eventual --move --dry-run",
+			"verify", "ls -r /config/late", "acl get -r /config/late",
+			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
+			"acl inherit", "routes set /services/api=strong --move --dry-run",
+			"backup verify backup.strata", "token " + tokenDir,
+		},
+	},
 }
 
 // parts names the two uses of each feature: before the snapshot, and in the log after it.
 var parts = []string{"early", "late"}
+
+// tierPrefixes has a prefix on a strong, a readonly and an eventual route.
+var tierPrefixes = []string{"", "/config", "/services"}
+
+// eventualPrefixes matches the paths on the fixtures' eventual routes, and those on the strong
+// routes below /services.
+var eventualPrefixes = []string{"/services", "/jobs-", "/moved-", "/unsafe-"}
 
 // expected is the state that the release reported before it stopped.
 type expected struct {

@@ -27,7 +27,7 @@ const (
 
 // useDerivedACLs creates a znode in each tier whose ACL is derived from its parent's.
 func (r *recorder) useDerivedACLs(part string) {
-	for _, prefix := range []string{"", "/config", "/services"} {
+	for _, prefix := range tierPrefixes {
 		parent := prefix + "/derived-" + part
 		r.main.Must(persistent(parent, "", joe))
 		r.run("acl grant world:anyone:r %s --login joe.login", parent)

@@ -49,6 +49,7 @@ var (
 		"POST /v1/upgrade", "PUT /v1/config/releases/early-sale/rollback",
 		"PUT /v1/limits?tag=probe&rate=100&for=1h", "DELETE /v1/limits?tag=probe",
 		"GET /v1/verify", "POST /v1/backup/stored",
+		"POST /v1/routes?set=/services/api=strong&move=true&dry=true",
 	}
 	// adminServerCommands are the routes below /commands.
 	adminServerCommands = []string{
@@ -75,6 +76,9 @@ var (
 	// streamProbes are commands that run until they are stopped.
 	streamProbes = []string{"watch -r /config/app", "services shop-late -w", "traffic --tag probe"}
 )
+
+// tokenDir is the directory of an agent that has a local admin token.
+const tokenDir = "token-agent"
 
 const instanceJSON = `{"address": "192.0.2.1:80", "ttl": "30s", "zone": "b", "version": "1.2",
 	"weight": 0.5, "ports": {"admin": 81}, "metadata": {"team": "x"}, "load": 0.7}`
@@ -107,6 +111,11 @@ func (p *prober) probeCluster() {
 		"--memory-limit", "2GiB") // some fields and metrics exist only under a limit
 	agent := p.awaitReady(p.startServer("agent",
 		"agent", "--dns-listen", "127.0.0.1:0", "--sync", "/config/app="+p.path("app")))
+	servers := slices.Concat(members, []*server{agent})
+	if p.level4 {
+		servers = append(servers, p.awaitReady(p.startServer(tokenDir,
+			"agent", "--dir", tokenDir, "--trust-loopback=false")))
+	}
 	leader, follower := p.findLeader(members)
 	p.target = leader
 	for _, stored := range p.want.Sessions {
@@ -158,8 +167,9 @@ func (p *prober) probeCluster() {
 	name := follower.String()
 	p.probeRoute("member", leader, "POST /v1/restore", "restore", p.read("backup.strata"))
 	p.probeRoute("member", leader, "POST /v1/members/NAME?change=demote", "members", "", "NAME", name)
+	p.probeRoute("member", follower, "POST /v1/prepare-stop", "prepare-stop", "")
 	p.probeRoute("member", follower, "POST /v1/leave", "leave "+name, "")
-	for _, s := range append(members, agent) {
+	for _, s := range servers {
 		s.Kill()
 	}
 }
@@ -197,6 +207,7 @@ func (p *prober) generateTraffic(s *server) *zktest.Client {
 		jute.NodeOp{Op: jute.OpGetData, Path: "/config/app", Watch: true})
 	c.Exists("/missing")
 	c.Try(zktest.Delete("/app"))
+	c.Try(jute.NodeOp{Op: jute.OpSetData, Path: "/services/static", Version: 1}) // the route refuses it
 	return c
 }
 

@@ -58,7 +58,8 @@ func TestRecordFixture(t *testing.T) {
 	check(t, os.WriteFile(filepath.Join(folder, "three.json"), append(text, '\n'), 0o644))
 	if out, err := exec.Command("tar", "--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
-		"three", "agent", "auto", "backup.strata", version2Backup, "ca", "joe.login").CombinedOutput(); err != nil {
+		"three", "agent", registrarDir, "auto", "backup.strata", version2Backup, "ca", "joe.login",
+	).CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
 }
@@ -78,6 +79,7 @@ type recorder struct {
 func (r *recorder) recordCluster() {
 	r.run("ca --dir ca --agent web --member=one=127.0.0.1 --member=two=127.0.0.1 --member=three=127.0.0.1")
 	r.run("ca --dir ca --renew --years 90")
+	r.recordRevokedName()
 	r.write("joe.login", "joe:secret\n")
 	r.members = r.startCluster("--max-session-timeout", "1h", "--container-check-interval", "1h")
 	polltest.UntilNoError(r.t, "the routes can be changed", pollInterval, waitTimeout, func() error {
@@ -92,6 +94,7 @@ func (r *recorder) recordCluster() {
 	r.writeLateZnodes()
 	r.useFeatures("late")
 	r.recordVersion2Backup()
+	r.recordHTTPRegistration()
 
 	r.want.Znodes = readMember(r.t, r.members[0])
 	for _, member := range r.members {
@@ -145,6 +148,9 @@ func (r *recorder) connect(main, other zkclient.Session) {
 	r.main = zktest.Open(r.t, r.members[0].zk, main).Super().Auth("digest", "joe:secret")
 	r.other = zktest.Open(r.t, r.members[1].zk, other)
 }
+
+// reconnect resumes the sessions after a change of tier, which disconnects the clients.
+func (r *recorder) reconnect() { r.connect(r.main.Session(), r.other.Session()) }
 
 func (r *recorder) ask(format string, args ...any) {
 	r.questions = append(r.questions, fmt.Sprintf(format, args...))

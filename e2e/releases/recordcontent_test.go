@@ -117,13 +117,15 @@ func (r *recorder) useFeatures(part string) {
 	r.ask("acl get /owned-%s --login joe.login -o json", part)
 
 	r.useDerivedACLs(part)
+	r.useAutoCreate(part)
+	r.useACLInheritance(part)
 	r.useReleases(part)
 
-	// A change of tier disconnects the clients.
 	r.run("routes set /jobs-%s=eventual --yes --hide", part)
 	r.run("routes set /moved-%s=eventual --yes --move", part)
 	r.run("set /jobs-%s/shown eventual", part)
-	r.connect(r.main.Session(), r.other.Session())
+	r.useAllowLocks(part)
+	r.useMovesToStrongRoutes(part)
 }
 
 // useHistory writes versions by command and by client, across a deletion, with an ACL, beyond the
