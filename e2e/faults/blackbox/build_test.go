@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const previousRelease = "2da7f73b" // 0.4.0
+const previousRelease = "e33fe426" // 0.5.0
 
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }
