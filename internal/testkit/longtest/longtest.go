@@ -1,5 +1,8 @@
-// Package longtest puts slow tests and random searches behind the build tag "long". With that tag,
-// the flag -short selects only the quick searches, which can also run under the race detector.
+// Package longtest keeps slow tests and random searches out of the default tests. They run with the
+// build tag "long". With that tag, the flag -short selects only the quick searches, which can also
+// run under the race detector.
+//
+// The safety checks of some searches also gate every change; see [SafetySearch].
 package longtest
 
 import (
@@ -18,7 +21,7 @@ func Require(t testing.TB) {
 
 // Search skips a quick random search unless the build tag "long" is set, or a flag such as
 // -faults.seed asks for a search. A seed does not fix the order of goroutines, so such a test can
-// find an old bug in any run, and must not gate a change.
+// miss a timing bound in any run.
 func Search(t testing.TB) {
 	t.Helper()
 	requested := enabled
