@@ -37,7 +37,7 @@ var (
 // TestConsensus delays and interrupts individual storage calls and messages at random, and checks
 // Raft's safety properties after every step. See docs/internals/fault-testing.md.
 func TestConsensus(t *testing.T) {
-	longtest.Search(t)
+	checked := longtest.SafetySearch(t, "elections", "committed entries", "acknowledged writes")
 	first := *consensusSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix()) * 1000
@@ -53,10 +53,18 @@ func TestConsensus(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			result := runConsensusSeed(t, seed, nil)
 			steps, simulated = steps+result.steps, simulated+result.simulated
+			checked.Add("elections", result.elections)
+			checked.Add("committed entries", result.committed)
+			checked.Add("acknowledged writes", result.verifiedWrites)
 			for _, v := range result.violations {
 				failures[v.property]++
-				t.Errorf("seed %d, %v into the search, violates %v",
+				message := fmt.Sprintf("seed %d, %v into the search, violates %v",
 					seed, time.Since(start).Round(ms), v)
+				if v.property == convergence {
+					longtest.Livenessf(t, "%s", message)
+				} else {
+					t.Error(message)
+				}
 			}
 			if t.Failed() {
 				t.Log(result.report)
@@ -76,6 +84,9 @@ type consensusResult struct {
 	report     string      // the schedule and the logs before the first violation
 	steps      int
 	simulated  time.Duration
+
+	elections, committed int // the leaders and log entries that the checker has seen
+	verifiedWrites       int // the acknowledged writes that were compared with the final trees
 }
 
 // runConsensusSeed simulates one seed. It seeds global random sources, so t must not be parallel.
@@ -117,6 +128,8 @@ func runConsensusSeed(
 			x.run()
 			x.cluster.stop()
 			result.steps, result.simulated = o.steps, time.Since(o.start)
+			result.elections, result.committed = len(o.checker.leaders), len(o.checker.committed)-1
+			result.verifiedWrites = x.verifiedWrites
 			for _, m := range x.cluster.members {
 				m.disk.Crash(simdisk.TailKept) // cancels the delays of abandoned calls
 			}

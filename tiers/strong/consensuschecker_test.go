@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// property names a guarantee that TestConsensus checks.
+// property names a guarantee that TestConsensus checks. All but convergence are safety properties.
 type property string
 
 const (

@@ -2,6 +2,7 @@ package strong
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -33,6 +34,8 @@ type consensusRun struct {
 	ctx      context.Context // canceled after the first violation
 	logs     string          // the members' logs at the first violation
 	clients  sync.WaitGroup
+	// verifiedWrites is the number of acknowledged writes that checkFinalState has looked up.
+	verifiedWrites int
 
 	mu           sync.Mutex
 	writes       int                   // guarded by mu
@@ -259,9 +262,16 @@ func (x *consensusRun) checkFinalState() {
 	}
 	ctx, cancel := context.WithTimeout(x.ctx, recoveryLimit)
 	defer cancel()
-	if err := c.agree(ctx); err != nil && x.ctx.Err() == nil {
-		x.monitor.failf(convergence, "%v", err)
+	switch err := c.agree(ctx); {
+	case errors.Is(err, errTreesDiffer):
+		x.monitor.failf(stateMachineSafety, "%v", err)
+	case err != nil:
+		if x.ctx.Err() == nil {
+			x.monitor.failf(convergence, "%v", err)
+		}
+		return // a member that lags may lack acknowledged writes
 	}
+	x.verifiedWrites = len(x.acknowledged)
 	for _, m := range c.members {
 		tier := m.currentTier()
 		x.await("clear the disk error of "+m.name, func() bool { return tier.DiskErr() == nil })

@@ -14,9 +14,11 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// agree waits until all members have applied the same index, and returns an error if their trees
-// differ. Comparing zxids would not suffice: a rejected or withdrawn transaction has no zxid, but
-// the tree records its outcome.
+var errTreesDiffer = errors.New("state divergence")
+
+// agree waits until all members have applied the same index, and returns errTreesDiffer if their
+// trees or checksums differ. Comparing zxids would not suffice: a rejected or withdrawn transaction
+// has no zxid, but the tree records its outcome.
 func (c *faultCluster) agree(ctx context.Context) error {
 	if err := c.ready(ctx); err != nil {
 		return err
@@ -28,12 +30,12 @@ func (c *faultCluster) agree(ctx context.Context) error {
 			for i, m := range c.members {
 				if at := firstDifference(images[0], images[i]); at >= 0 {
 					return fmt.Errorf(
-						"the trees of %s and %s differ at the same entry: %q, %q",
+						"%w: the trees of %s and %s differ at the same entry: %q, %q", errTreesDiffer,
 						c.members[0].name, m.name, around(images[0], at), around(images[i], at),
 					)
 				}
 				if s := m.currentTier().Status().Checksum; len(s.Differing)+len(s.Quarantined) > 0 {
-					return fmt.Errorf("%s reports divergence of identical trees: %+v", m.name, s)
+					return fmt.Errorf("%w: %s reports it for identical trees: %+v", errTreesDiffer, m.name, s)
 				}
 			}
 			return nil
