@@ -26,9 +26,13 @@ var orderSearch = sessionorder.NewSearch(flag.CommandLine, 1, 1)
 // TestSessionOrder checks the session ordering rules on fake time. It is in this package because it
 // replaces the server's ZooKeeper listener with one on the simulated network.
 func TestSessionOrder(t *testing.T) {
-	longtest.Search(t)
+	checked := longtest.SafetySearch(t, "responses", "watch events")
 	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
-		faketime.Test(t, func(t *testing.T) { sessionorder.Run(t, s, newSimulation(t, s)) })
+		faketime.Test(t, func(t *testing.T) {
+			responses, events := sessionorder.Run(t, s, newSimulation(t, s))
+			checked.Add("responses", responses)
+			checked.Add("watch events", events)
+		})
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -57,21 +58,28 @@ type run struct {
 }
 
 // Run drives a new deployment with the scenario's clients and faults. It fails the test with the
-// first violation of each class.
-func Run(t *testing.T, s Scenario, d Deployment) {
+// first violation of each class, and returns the numbers of responses and watch events that it has
+// checked. It reports an overdue connection or an unavailable deployment with longtest.Livenessf.
+func Run(t *testing.T, s Scenario, d Deployment) (responses, events int) {
 	r := &run{
 		t: t, scenario: s, deployment: d, shared: new(group),
 		latestName: map[string]string{}, suspects: map[*link]bool{},
 	}
 	t.Log(s)
 	if err := r.setUp(t.Context()); err != nil {
-		t.Fatalf("create the initial znodes: %v", err)
+		longtest.Livenessf(t, "create the initial znodes: %v", err)
+		return 0, 0
 	}
 	r.drive(t.Context())
-	if err := r.readJournal(t.Context()); err != nil {
+	journal, err := r.listJournal(t.Context())
+	if err != nil {
+		longtest.Livenessf(t, "list the journal: %v", err)
+		return 0, 0
+	}
+	if err := r.recordJournal(journal); err != nil {
 		t.Fatalf("read the journal: %v", err)
 	}
-	r.logTotals()
+	responses, events = r.logTotals()
 	violations := check(&r.history)
 	counts := map[string]int{}
 	for _, v := range violations {
@@ -79,11 +87,17 @@ func Run(t *testing.T, s Scenario, d Deployment) {
 	}
 	slices.SortStableFunc(violations, func(a, b violation) int { return int(a.rule - b.rule) })
 	for _, v := range violations {
-		if count := counts[v.class()]; count > 0 {
+		count := counts[v.class()]
+		delete(counts, v.class())
+		switch {
+		case count == 0:
+		case v.rule == lossCloses: // the only rule with a deadline
+			longtest.Livenessf(t, "seed %d, first of %d violations of %v", s.Seed, count, v)
+		default:
 			t.Errorf("seed %d, first of %d violations of %v", s.Seed, count, v)
-			delete(counts, v.class())
 		}
 	}
+	return responses, events
 }
 
 func (r *run) drive(ctx context.Context) {
@@ -146,19 +160,22 @@ func (r *run) logf(format string, args ...any) {
 	r.t.Log(formatTime(time.Since(r.start)), fmt.Sprintf(format, args...))
 }
 
-func (r *run) logTotals() {
-	codes, events := map[string]int{}, 0
+// logTotals logs and returns the numbers of messages that the clients have received.
+func (r *run) logTotals() (responses, events int) {
+	codes := map[string]int{}
 	for _, c := range r.history.connections {
 		for _, m := range c.received {
 			if m.request == nil {
 				events++
 			} else {
+				responses++
 				codes[m.request.code.String()]++
 			}
 		}
 	}
 	r.logf("%d connections, %d journal entries, %d events, responses: %v",
 		len(r.history.connections), len(r.history.journal), events, codes)
+	return responses, events
 }
 
 // dial connects to a node. If the znodes are protected, it authenticates the connection.
@@ -233,15 +250,19 @@ func (r *run) setUp(ctx context.Context) error {
 	return err
 }
 
-// readJournal lists the journal after a write, so that the list includes every write that a client
+// listJournal lists the journal after a write, so that the list includes every write that a client
 // has observed.
-func (r *run) readJournal(ctx context.Context) error {
+func (r *run) listJournal(ctx context.Context) ([]string, error) {
 	reply, err := r.retry(ctx, 0,
 		single(nil, jute.OpSetData, probePath), single(nil, jute.OpGetChildren, journalDir))
 	if err != nil {
-		return err
+		return nil, err
 	}
-	names := jute.NewDecoder(reply.Body).Strings()
+	return jute.NewDecoder(reply.Body).Strings(), nil
+}
+
+// recordJournal adds the journal's entries to the history, in the order of their creation.
+func (r *run) recordJournal(names []string) error {
 	slices.SortFunc(names, func(a, b string) int {
 		return cmp.Compare(a[strings.IndexByte(a, '-')+1:], b[strings.IndexByte(b, '-')+1:])
 	})
