@@ -238,37 +238,35 @@ func TestAddReportsUnknownOutcomeIfSessionExpires(t *testing.T) {
 // Responses are lost, sessions expire and callers time out. The counter must equal the sum of all
 // acknowledged deltas and a subset of the deltas with an unknown outcome.
 func TestCounterStaysAccurateUnderRandomFaults(t *testing.T) {
-	longtest.Search(t)
-	for seed := range uint64(8) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withCluster(t, func(t *testing.T, c *cluster) {
-				sum := &counterModel{path: path}
-				var wg sync.WaitGroup
-				for i := range uint64(4) {
-					m := c.partitionableMember()
-					m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
-					defer m.Leave()
-					for j := range uint64(3) {
-						rng := rand.New(rand.NewPCG(seed, 100+10*i+j))
-						wg.Go(func() {
-							for range 10 {
-								m.renewals.setPartitioned(rng.IntN(3) == 0)
-								sum.add(t, m, rng, 1_500)
-								<-time.After(time.Duration(rng.IntN(3_000)) * time.Millisecond)
-							}
-							m.renewals.setPartitioned(false)
-						})
-					}
+	checked := longtest.SafetySearch(t, "acknowledged additions")
+	eachSeed(t, 8, func(t *testing.T, seed uint64) {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			sum := &counterModel{path: path}
+			var wg sync.WaitGroup
+			for i := range uint64(4) {
+				m := c.partitionableMember()
+				m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
+				defer m.Leave()
+				for j := range uint64(3) {
+					rng := rand.New(rand.NewPCG(seed, 100+10*i+j))
+					wg.Go(func() {
+						for range 10 {
+							m.renewals.setPartitioned(rng.IntN(3) == 0)
+							sum.add(t, m, rng, 1_500)
+							<-time.After(time.Duration(rng.IntN(3_000)) * time.Millisecond)
+						}
+						m.renewals.setPartitioned(false)
+					})
 				}
-				wg.Wait()
-				<-time.After(time.Minute)
-				recovered := c.member(nil)
-				defer recovered.Leave()
-				sum.check(t, recovered)
-				c.expectContenders(0)
-			})
+			}
+			wg.Wait()
+			<-time.After(time.Minute)
+			recovered := c.member(nil)
+			defer recovered.Leave()
+			checked.Add("acknowledged additions", sum.check(t, recovered))
+			expectCleanup(t, c, path)
 		})
-	}
+	})
 }
 
 // counterModel tracks the values that a counter may have.
@@ -276,7 +274,8 @@ type counterModel struct {
 	path string
 
 	mu           sync.Mutex
-	acknowledged int64   // guarded by mu
+	additions    int     // the number of acknowledged deltas; guarded by mu
+	acknowledged int64   // their sum; guarded by mu
 	open         []int64 // deltas with an unknown outcome; guarded by mu
 }
 
@@ -291,6 +290,7 @@ func (y *counterModel) add(t *testing.T, m lock.Node, rng *rand.Rand, timeout in
 	defer y.mu.Unlock()
 	switch {
 	case err == nil:
+		y.additions++
 		y.acknowledged += delta
 	case errors.Is(err, tiers.ErrUnknownOutcome):
 		y.open = append(y.open, delta)
@@ -299,15 +299,21 @@ func (y *counterModel) add(t *testing.T, m lock.Node, rng *rand.Rand, timeout in
 	}
 }
 
-func (y *counterModel) check(t *testing.T, m lock.Node) {
+// check compares the counter with the model, and returns the number of additions that this covers.
+func (y *counterModel) check(t *testing.T, m lock.Node) int {
 	t.Helper()
 	got, err := lock.NewCounter(m, y.path).Get(t.Context())
+	if errors.Is(err, tiers.ErrUnavailable) {
+		longtest.Livenessf(t, "Get after the faults = %v, want the counter's value", err)
+		return 0
+	}
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if err != nil || !isSubsetSum(got-y.acknowledged, y.open) {
 		t.Errorf("Get = %d, %v, want %d plus a subset of %v", got, err,
 			y.acknowledged, y.open)
 	}
+	return y.additions
 }
 
 // isSubsetSum reports whether some subset of addends adds up to sum.

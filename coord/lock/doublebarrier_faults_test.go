@@ -3,7 +3,6 @@ package lock_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -114,73 +113,72 @@ func (s *barrierFaultRun) pass(m *member, timeout time.Duration, work func(in *l
 }
 
 func TestDoubleBarrierRecoversFromRandomFaults(t *testing.T) {
-	longtest.Search(t)
+	checked := longtest.SafetySearch(t, "entries", "lost participants")
 	const members, each, times = 3, 2, 12
 	var mu sync.Mutex
 	var entered, lost int // guarded by mu
 	t.Cleanup(func() {
-		t.Logf("%d entered, %d lost", entered, lost)
+		checked.Add("entries", entered)
+		checked.Add("lost participants", lost)
 		if entered < 100 || lost < 10 {
-			t.Errorf("%d entries and %d losses, want at least 100 and 10", entered, lost)
+			longtest.Livenessf(t, "%d entries and %d losses, want at least 100 and 10", entered, lost)
 		}
 	})
-	for seed := range uint64(40) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withCluster(t, func(t *testing.T, c *cluster) {
-				s := &barrierFaultRun{t: t, size: members * each, inside: make(map[*lock.Inside]bool)}
-				if err := c.AddWatch(path, tiers.ScopeRecursive, &s.participantLog); err != nil {
-					t.Fatal(err)
+	eachSeed(t, 40, func(t *testing.T, seed uint64) {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			s := &barrierFaultRun{t: t, size: members * each, inside: make(map[*lock.Inside]bool)}
+			if err := c.AddWatch(path, tiers.ScopeRecursive, &s.participantLog); err != nil {
+				t.Fatal(err)
+			}
+			defer c.Unwatch(&s.participantLog, "", tiers.ScopeAny)
+			all := make([]*member, members)
+			for i := range all {
+				m := c.partitionableMember()
+				m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, uint64(i)))}
+				defer m.Leave()
+				all[i] = m
+			}
+			each := func(f func(m *member, rng *rand.Rand)) {
+				var wg sync.WaitGroup
+				for i := range s.size {
+					wg.Go(func() {
+						f(all[i%members],
+							rand.New(rand.NewPCG(seed, uint64(100+i))))
+					})
 				}
-				defer c.Unwatch(&s.participantLog, "", tiers.ScopeAny)
-				all := make([]*member, members)
-				for i := range all {
-					m := c.partitionableMember()
-					m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, uint64(i)))}
-					defer m.Leave()
-					all[i] = m
+				wg.Wait()
+			}
+			each(func(m *member, rng *rand.Rand) {
+				pause := func(limit time.Duration) <-chan time.Time {
+					return time.After(time.Duration(rng.Int64N(int64(limit))))
 				}
-				each := func(f func(m *member, rng *rand.Rand)) {
-					var wg sync.WaitGroup
-					for i := range s.size {
-						wg.Go(func() {
-							f(all[i%members],
-								rand.New(rand.NewPCG(seed, uint64(100+i))))
-						})
-					}
-					wg.Wait()
+				for range times {
+					<-pause(3 * time.Second)
+					m.renewals.setPartitioned(rng.IntN(4) == 0)
+					s.pass(m, 40*time.Second, func(in *lock.Inside) {
+						select {
+						case <-pause(10 * time.Second):
+						case <-in.Context().Done():
+						}
+					})
 				}
-				each(func(m *member, rng *rand.Rand) {
-					pause := func(limit time.Duration) <-chan time.Time {
-						return time.After(time.Duration(rng.Int64N(int64(limit))))
-					}
-					for range times {
-						<-pause(3 * time.Second)
-						m.renewals.setPartitioned(rng.IntN(4) == 0)
-						s.pass(m, 40*time.Second, func(in *lock.Inside) {
-							select {
-							case <-pause(10 * time.Second):
-							case <-in.Context().Done():
-							}
-						})
-					}
-				})
-				for _, m := range all {
-					m.renewals.setPartitioned(false)
-				}
-				// Wait until abandoned znodes are deleted and lost sessions have expired.
-				<-time.After(time.Minute)
-				before := s.entered
-				each(func(m *member, _ *rand.Rand) { s.pass(m, time.Hour, func(*lock.Inside) {}) })
-				if s.entered != before+s.size {
-					t.Errorf("after the faults, %d participants passed, want %d",
-						s.entered-before, s.size)
-				}
-				<-time.After(time.Minute)
-				c.expectParticipants()
-				mu.Lock()
-				entered, lost = entered+s.entered, lost+s.lost
-				mu.Unlock()
 			})
+			for _, m := range all {
+				m.renewals.setPartitioned(false)
+			}
+			// Wait until abandoned znodes are deleted and lost sessions have expired.
+			<-time.After(time.Minute)
+			before := s.entered
+			each(func(m *member, _ *rand.Rand) { s.pass(m, time.Hour, func(*lock.Inside) {}) })
+			if s.entered != before+s.size {
+				longtest.Livenessf(t, "after the faults, %d participants passed, want %d",
+					s.entered-before, s.size)
+			}
+			<-time.After(time.Minute)
+			expectCleanup(t, c, path)
+			mu.Lock()
+			entered, lost = entered+s.entered, lost+s.lost
+			mu.Unlock()
 		})
-	}
+	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -251,52 +252,54 @@ func readonlyMember() (m *member, end func()) {
 // There are never two leaders. An observer on a lossy tier never returns to an earlier leader, and
 // eventually sees the final state.
 func TestElectionHasAtMostOneLeaderUnderRandomFaults(t *testing.T) {
-	longtest.Search(t)
-	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc {
-		t := s.cluster.t
-		watching := s.cluster.member(func(inner tiers.Tier) tiers.Tier {
-			return &lossy{Tier: inner, rng: rand.New(rand.NewPCG(7, 7))}
-		})
-		o := observe(t, watching)
-		s.after = func() {
-			defer watching.Leave()
-			o.end()
-			token := int64(0)
-			for _, l := range o.all() {
-				if l.None() {
-					continue
-				}
-				if l.Token < token {
-					t.Errorf("observed token %d after %d, want tokens that never decrease",
-						l.Token, token)
-				}
-				token = l.Token
-			}
-			if !o.last().None() || len(o.all()) < 30 {
-				t.Errorf("%d observations ending with %+v, want at least 30 ending with no leader",
-					len(o.all()),
-					o.last())
-			}
-		}
-		return electionAcquirer(t, s, path)
-	}, path)
+	checked := longtest.SafetySearch(t, "grants", "lost locks")
+	recipeSearch{
+		recipe: electionRecipe(t, path), minSeeds: 8, minGrants: 30, queues: []string{path},
+		prepare: addLossyObserver,
+	}.run(t, checked)
 }
 
-func electionAcquirer(t *testing.T, s *faultRun, path string) acquireFunc {
-	return func(ctx context.Context, m lock.Node, rng *rand.Rand) (*lock.Held, func(string) func(), error) {
-		l, err := lock.NewElection(m, path).Campaign(ctx, []byte("data"))
-		if err != nil {
-			return nil, nil, err
+// addLossyObserver observes the election during a run, and checks the observations after it.
+func addLossyObserver(s *faultRun) {
+	t := s.cluster.t
+	watching := s.cluster.member(func(inner tiers.Tier) tiers.Tier {
+		return &lossy{Tier: inner, rng: rand.New(rand.NewPCG(7, 7))}
+	})
+	o := observe(t, watching)
+	s.after = func() {
+		defer watching.Leave()
+		o.end()
+		token := int64(0)
+		for _, l := range o.all() {
+			if l.None() {
+				continue
+			}
+			if l.Token < token {
+				t.Errorf("observed token %d after %d, want tokens that never decrease", l.Token, token)
+			}
+			token = l.Token
 		}
-		if rng.IntN(2) > 0 {
+		if !o.last().None() || len(o.all()) < 30 {
+			longtest.Livenessf(t,
+				"%d observations ending with %+v, want at least 30 ending with no leader",
+				len(o.all()), o.last())
+		}
+	}
+}
+
+func electionRecipe(t *testing.T, path string) lockholders.Recipe {
+	return func(ctx context.Context, a lockholders.Attempt) (*lock.Held, lockholders.Grant, error) {
+		grant := lockholders.Grant{Lock: path}
+		l, err := lock.NewElection(a.Node, path).Campaign(ctx, []byte("data"))
+		if err != nil {
+			return nil, grant, err
+		}
+		if a.Rand.IntN(2) > 0 {
 			if err := l.SetData(ctx, []byte("more")); err != nil && ctx.Err() == nil &&
 				!errors.Is(err, lock.ErrLost) && !errors.Is(err, tiers.ErrSessionExpired) {
 				t.Errorf("SetData: %v", err)
 			}
 		}
-		return l.Held, func(client string) func() {
-			return s.rec.Grant(path, client,
-				l.Token())
-		}, nil
+		return l.Held, grant, nil
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
 var (
@@ -57,64 +57,78 @@ func (l *lossy) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return l.Tier.Read(ctx, q)
 }
 
+// eachSeed runs test in a subtest for each seed that the flags select, and for at least minSeeds.
+func eachSeed(t *testing.T, minSeeds uint64, test func(t *testing.T, seed uint64)) {
+	for seed := *firstSeed; seed < *firstSeed+max(*seedCount, minSeeds); seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { test(t, seed) })
+	}
+}
+
 // faultRun is a randomized test of a lock recipe. Contenders on several members acquire, time out,
 // hold and release, while responses are lost and members are partitioned for longer than their
-// session timeout. A history records all grants and checks them for mutual exclusion.
+// session timeout. A ledger records all grants and checks them for mutual exclusion.
 type faultRun struct {
 	cluster *cluster // nil if the test uses real members
 	// timeout and hold limit how long a contender waits for the lock and holds it.
 	timeout, hold time.Duration
-	rec           *history.Recorder
-	mu            sync.Mutex
-	open          map[*lock.Held]func() // ends each active grant in the history; guarded by mu
-	grants        int                   // guarded by mu
-	lost          int                   // guarded by mu
-	after         func()                // if not nil, makes additional checks after the run
+	ledger        *lockholders.Ledger
+	grants, lost  atomic.Int64
+	after         func() // if not nil, makes additional checks after the run
 }
 
 func newFaultRun(c *cluster) *faultRun {
-	return &faultRun{cluster: c, timeout: 20 * time.Second, hold: 3 * time.Second, rec: history.New(),
-		open: make(map[*lock.Held]func())}
-}
-
-// acquireFunc acquires a lock once. record adds the grant to the history, and returns a function
-// that ends it.
-type acquireFunc func(ctx context.Context, m lock.Node, rng *rand.Rand) (
-	held *lock.Held, record func(client string) (finish func()), err error)
-
-// runWithFaults performs one faultRun per seed, each with a new recipe. Every run must produce at
-// least minGrants grants, and leave no children at the paths in empty.
-func runWithFaults(t *testing.T, seeds, minGrants int, newRecipe func(*faultRun) acquireFunc, empty ...string) {
-	var lost atomic.Int64
-	t.Cleanup(func() {
-		if lost.Load() == 0 {
-			t.Error("no holder lost its lock, want the faults to cause at least one loss")
-		}
-	})
-	for seed := *firstSeed; seed < *firstSeed+max(*seedCount, uint64(seeds)); seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withCluster(t, func(t *testing.T, c *cluster) {
-				s := newFaultRun(c)
-				s.run(t, seed, newRecipe(s))
-				lost.Add(int64(s.lost))
-				if s.grants < minGrants {
-					t.Errorf("%d grants, want at least %d", s.grants, minGrants)
-				}
-				if s.after != nil {
-					s.after()
-				}
-				for _, p := range empty {
-					expectNoChildren(t, c, p)
-				}
-				if err := s.rec.Check(history.Options{}); err != nil {
-					t.Error(err)
-				}
-			})
-		})
+	return &faultRun{
+		cluster: c, timeout: 20 * time.Second, hold: 3 * time.Second, ledger: lockholders.NewLedger(),
 	}
 }
 
-func (s *faultRun) run(t *testing.T, seed uint64, claim acquireFunc) {
+// recipeSearch performs one faultRun per seed.
+type recipeSearch struct {
+	recipe    lockholders.Recipe
+	minSeeds  uint64
+	minGrants int64           // in each run
+	queues    []string        // the paths that must have no children after a run
+	prepare   func(*faultRun) // if not nil, it is called before each run
+}
+
+func (x recipeSearch) run(t *testing.T, checked *longtest.Coverage) {
+	var lost atomic.Int64
+	t.Cleanup(func() {
+		if lost.Load() == 0 {
+			longtest.Livenessf(t, "no holder lost its lock, want the faults to cause at least one loss")
+		}
+	})
+	eachSeed(t, x.minSeeds, func(t *testing.T, seed uint64) {
+		withCluster(t, func(t *testing.T, c *cluster) {
+			s := newFaultRun(c)
+			if x.prepare != nil {
+				x.prepare(s)
+			}
+			s.run(t, seed, x.recipe)
+			lost.Add(s.lost.Load())
+			if s.after != nil {
+				s.after()
+			}
+			expectCleanup(t, c, x.queues...)
+			s.check(t, checked, x.minGrants)
+		})
+	})
+}
+
+// check verifies the grants of a finished run.
+func (s *faultRun) check(t *testing.T, checked *longtest.Coverage, minGrants int64) {
+	t.Helper()
+	if err := s.ledger.Check(); err != nil {
+		t.Error(err)
+	}
+	if grants := s.grants.Load(); grants < minGrants {
+		longtest.Livenessf(t, "%d grants, want at least %d", grants, minGrants)
+	}
+	checked.Add("grants", int(s.grants.Load()))
+	checked.Add("lost locks", int(s.lost.Load()))
+}
+
+func (s *faultRun) run(t *testing.T, seed uint64, recipe lockholders.Recipe) {
 	var wg sync.WaitGroup
 	finish := make(chan struct{})
 	var partitioners sync.WaitGroup
@@ -124,7 +138,7 @@ func (s *faultRun) run(t *testing.T, seed uint64, claim acquireFunc) {
 		defer m.Leave()
 		for j := range uint64(3) {
 			rng := rand.New(rand.NewPCG(seed, 100+10*i+j))
-			wg.Go(func() { s.contend(t, 10, m, fmt.Sprintf("m%d/%d", i, j), rng, claim) })
+			wg.Go(func() { s.contend(t, 10, m, fmt.Sprintf("m%d/%d", i, j), rng, recipe) })
 		}
 		rng := rand.New(rand.NewPCG(seed, 200+i))
 		partitioners.Go(func() {
@@ -146,153 +160,88 @@ func (s *faultRun) run(t *testing.T, seed uint64, claim acquireFunc) {
 }
 
 func (s *faultRun) contend(
-	t *testing.T, times int, m lock.Node, name string, rng *rand.Rand, claim acquireFunc,
+	t *testing.T, times int, m lock.Node, name string, rng *rand.Rand, recipe lockholders.Recipe,
 ) {
+	c := lockholders.Contender{
+		Name: name, Node: m, Ledger: s.ledger, Rand: rng, MaxWait: s.timeout, MaxHold: s.hold,
+	}
 	for range times {
-		ctx, cancel := context.WithTimeout(t.Context(),
-			time.Duration(rng.Int64N(int64(s.timeout))))
-		held, record, err := claim(ctx, m, rng)
-		cancel()
-		if errors.Is(err, context.DeadlineExceeded) {
-			continue
-		} else if err != nil {
-			t.Errorf("%s: acquire = %v, want nil or a timeout", name, err)
+		outcome, err := c.Contend(t.Context(), recipe)
+		if err != nil {
+			t.Errorf("%v, want success, a timeout or a loss", err)
 			return
 		}
-		s.granted(held, func() func() { return record(name) })
-		select {
-		case <-time.After(time.Duration(rng.Int64N(int64(s.hold)))):
-		case <-held.Context().Done():
+		if outcome != lockholders.NotGranted {
+			s.grants.Add(1)
 		}
-		s.finish(held)
-		if err := held.Release(t.Context()); err != nil && !errors.Is(err, lock.ErrLost) &&
-			!errors.Is(err, tiers.ErrSessionExpired) {
-			t.Errorf("%s: Release = %v, want nil or a loss", name, err)
+		if outcome == lockholders.Lost {
+			s.lost.Add(1)
 		}
 	}
 }
 
-// granted records a grant. It first ends the grants whose contexts are canceled, because their
-// holders may not have been scheduled since.
-func (s *faultRun) granted(held *lock.Held, record func() func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for h, finish := range s.open {
-		if h.Context().Err() != nil {
-			finish()
-			delete(s.open, h)
-		}
-	}
-	s.open[held] = record()
-	s.grants++
-}
-
-func (s *faultRun) finish(held *lock.Held) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if finish := s.open[held]; finish != nil {
-		finish()
-		delete(s.open, held)
-	}
-	if held.State().Phase == lock.Lost {
-		s.lost++
-	}
-}
-
-// expectNoChildren fails the test if path has children.
-func expectNoChildren(t *testing.T, tier tiers.Tier, path string) {
+// expectCleanup reports a liveness failure if any of the paths still has children.
+func expectCleanup(t *testing.T, tier tiers.Tier, paths ...string) {
 	t.Helper()
-	view, err := tier.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantChildren})
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) || len(view.Children) > 0 {
-		t.Errorf("children of %s = %q, %v, want none", path, view.Children, err)
-	}
-}
-
-func mutexAcquirer(s *faultRun, path string) acquireFunc {
-	return func(ctx context.Context, m lock.Node, _ *rand.Rand) (*lock.Held, func(string) func(), error) {
-		held, err := lock.New(m, path).Acquire(ctx)
-		return held, func(client string) func() {
-			return s.rec.Grant(path, client,
-				held.Token())
-		}, err
-	}
-}
-
-func rwAcquirer(s *faultRun, path string, opts ...lock.Option) acquireFunc {
-	return func(ctx context.Context, m lock.Node, rng *rand.Rand) (*lock.Held, func(string) func(), error) {
-		rw := lock.NewRW(m, path, opts...)
-		if rng.IntN(3) > 0 {
-			held, err := rw.RLock(ctx)
-			return held, func(client string) func() {
-				return s.rec.GrantShared(path, client,
-					held.Token())
-			}, err
+	for _, path := range paths {
+		view, err := tier.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantChildren})
+		if err != nil && !errors.Is(err, tiers.ErrNoNode) || len(view.Children) > 0 {
+			longtest.Livenessf(t, "children of %s = %q, %v, want none", path, view.Children, err)
 		}
-		held, err := rw.Lock(ctx)
-		return held, func(client string) func() {
-			return s.rec.Grant(path, client,
-				held.Token())
-		}, err
 	}
 }
 
-func semaphoreAcquirer(s *faultRun, path string, opts ...lock.Option) acquireFunc {
-	const capacity = 5
-	return func(ctx context.Context, m lock.Node, rng *rand.Rand) (*lock.Held, func(string) func(), error) {
-		weight := 1 + rng.IntN(capacity)
-		held, err := lock.NewSemaphore(m, path, capacity, opts...).Acquire(ctx, weight)
-		return held, func(client string) func() {
-			return s.rec.GrantPart(path, client, held.Token(),
-				weight, capacity)
-		}, err
-	}
-}
-
-func leaseAcquirer(s *faultRun, path string) acquireFunc {
-	return func(ctx context.Context, m lock.Node, _ *rand.Rand) (*lock.Held, func(string) func(), error) {
-		leased, err := lock.NewLease(m, path, 2*time.Second).Acquire(ctx, []byte("data"))
+func leaseRecipe(path string) lockholders.Recipe {
+	return func(ctx context.Context, a lockholders.Attempt) (*lock.Held, lockholders.Grant, error) {
+		grant := lockholders.Grant{Lock: path}
+		leased, err := lock.NewLease(a.Node, path, 2*time.Second).Acquire(ctx, []byte("data"))
 		if errors.Is(err, lock.ErrLost) { // the first term expired before it was stored
 			err = context.DeadlineExceeded
 		}
 		if err != nil {
-			return nil, nil, err
+			return nil, grant, err
 		}
-		return leased.Held, func(client string) func() {
-			return s.rec.Grant(path, client,
-				leased.Token())
-		}, nil
+		return leased.Held, grant, nil
 	}
 }
 
 func TestMutexStaysExclusiveUnderRandomFaults(t *testing.T) {
-	longtest.Search(t)
-	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc { return mutexAcquirer(s, path) }, path)
+	checked := longtest.SafetySearch(t, "grants", "lost locks")
+	recipeSearch{
+		recipe: lockholders.Mutex(path), minSeeds: 8, minGrants: 30, queues: []string{path},
+	}.run(t, checked)
 }
 
 func TestLeaseStaysExclusiveUnderRandomFaults(t *testing.T) {
-	longtest.Search(t)
-	runWithFaults(t, 8, 30, func(s *faultRun) acquireFunc { return leaseAcquirer(s, path) }, path)
+	checked := longtest.SafetySearch(t, "grants", "lost locks")
+	recipeSearch{
+		recipe: leaseRecipe(path), minSeeds: 8, minGrants: 30, queues: []string{path},
+	}.run(t, checked)
 }
 
 func TestRWMutexKeepsWritersExclusiveUnderRandomFaults(t *testing.T) {
-	longtest.Search(t)
-	for name, opts := range map[string][]lock.Option{"kazoo": nil,
-		"curator": {lock.CuratorNames()}} {
+	checked := longtest.SafetySearch(t, "grants", "lost locks")
+	for name, opts := range map[string][]lock.Option{"kazoo": nil, "curator": {lock.CuratorNames()}} {
 		t.Run(name, func(t *testing.T) {
-			runWithFaults(t, 5, 40, func(s *faultRun) acquireFunc { return rwAcquirer(s, path, opts...) }, path)
+			recipeSearch{
+				recipe: lockholders.RWMutex(path, opts...), minSeeds: 5, minGrants: 40,
+				queues: []string{path},
+			}.run(t, checked)
 		})
 	}
 }
 
 func TestSemaphoreRespectsCapacityUnderRandomFaults(t *testing.T) {
-	longtest.Search(t)
-	empty := map[string][]string{"kazoo": {path, path + "-__lock__"}, "curator": {path + "/locks",
-		path + "/leases"}}
-	for name, opts := range map[string][]lock.Option{"kazoo": nil,
-		"curator": {lock.CuratorNames()}} {
+	checked := longtest.SafetySearch(t, "grants", "lost locks")
+	queues := map[string][]string{
+		"kazoo": {path, path + "-__lock__"}, "curator": {path + "/locks", path + "/leases"},
+	}
+	for name, opts := range map[string][]lock.Option{"kazoo": nil, "curator": {lock.CuratorNames()}} {
 		t.Run(name, func(t *testing.T) {
-			runWithFaults(t, 5, 40, func(s *faultRun) acquireFunc { return semaphoreAcquirer(s, path, opts...) },
-				empty[name]...)
+			recipeSearch{
+				recipe: lockholders.Semaphore(path, opts...), minSeeds: 5, minGrants: 40,
+				queues: queues[name],
+			}.run(t, checked)
 		})
 	}
 }

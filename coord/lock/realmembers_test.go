@@ -13,9 +13,9 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
-	"github.com/strata-coord/strata/tiers/tiertest/history"
 )
 
 // withRealMembers runs f with three real members on a simulated network and fake time.
@@ -34,31 +34,29 @@ func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, net
 // All recipes run on real members while the network is partitioned, frozen, asymmetric or slow. No
 // grants conflict, tokens increase, and no znodes are left.
 func TestRecipesStaySafeUnderRandomNetworkFaults(t *testing.T) {
-	longtest.Search(t)
-	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { runWithNetworkFaults(t, seed) })
-	}
+	checked := longtest.SafetySearch(t, "grants", "lost locks")
+	eachSeed(t, 1, func(t *testing.T, seed uint64) { runWithNetworkFaults(t, seed, checked) })
 }
 
-func runWithNetworkFaults(t *testing.T, seed uint64) {
+func runWithNetworkFaults(t *testing.T, seed uint64, checked *longtest.Coverage) {
 	withRealMembers(t, func(t *testing.T, nodes []*coord.Node, network *simnet.Net) {
 		s := newFaultRun(nil)
 		s.timeout, s.hold = time.Minute, 20*time.Second // long enough for sessions to expire
-		recipes := map[string]acquireFunc{
-			"/locks/mutex": mutexAcquirer(s, "/locks/mutex"), "/locks/rw": rwAcquirer(s, "/locks/rw"),
-			"/locks/semaphore": semaphoreAcquirer(s, "/locks/semaphore"),
-			"/locks/lease":     leaseAcquirer(s, "/locks/lease"),
-			"/locks/election":  electionAcquirer(t, s, "/locks/election"),
+		recipes := map[string]lockholders.Recipe{
+			"/locks/mutex":     lockholders.Mutex("/locks/mutex"),
+			"/locks/rw":        lockholders.RWMutex("/locks/rw"),
+			"/locks/semaphore": lockholders.Semaphore("/locks/semaphore"),
+			"/locks/lease":     leaseRecipe("/locks/lease"),
+			"/locks/election":  electionRecipe(t, "/locks/election"),
 		}
 		var work, faults sync.WaitGroup
 		n := uint64(0)
-		for path, claim := range recipes {
+		for path, recipe := range recipes {
 			for i, node := range nodes {
 				n++
 				rng := rand.New(rand.NewPCG(seed, n))
 				work.Go(func() {
-					s.contend(t, 3, node, fmt.Sprintf("%s of %d", path, i),
-						rng, claim)
+					s.contend(t, 3, node, fmt.Sprintf("%s of %d", path, i), rng, recipe)
 				})
 			}
 		}
@@ -78,18 +76,10 @@ func runWithNetworkFaults(t *testing.T, seed uint64) {
 		over()
 		faults.Wait()
 		<-time.After(time.Minute)
-		if err := s.rec.Check(history.Options{}); err != nil {
-			t.Errorf("seed %d: %v", seed, err)
-		}
+		s.check(t, checked, 10)
 		orders.check(t, nodes[0])
-		for _, path := range []string{"/locks/mutex", "/locks/rw", "/locks/semaphore",
-			"/locks/semaphore-__lock__", "/locks/lease", "/locks/election", "/locks/orders"} {
-			expectNoChildren(t, nodes[0].Tier(), path)
-		}
-		t.Logf("%d grants, %d of them lost", s.grants, s.lost)
-		if s.grants < 10 {
-			t.Errorf("seed %d: %d grants, want at least 10", seed, s.grants)
-		}
+		expectCleanup(t, nodes[0].Tier(), "/locks/mutex", "/locks/rw", "/locks/semaphore",
+			"/locks/semaphore-__lock__", "/locks/lease", "/locks/election", "/locks/orders")
 	})
 }
 

@@ -101,13 +101,17 @@ func (l *ownershipLog) join(t *testing.T, m *member, client string, count, weigh
 	return func() { cancel(); <-done }
 }
 
-func (c *cluster) expectNoShardZnodes(count int) {
-	c.t.Helper()
+func shardQueues(count int) []string {
 	dirs := []string{path + "/members", path + "/leader"}
 	for i := range count {
 		dirs = append(dirs, fmt.Sprint(path, "/shards/", i))
 	}
-	for _, dir := range dirs {
+	return dirs
+}
+
+func (c *cluster) expectNoShardZnodes(count int) {
+	c.t.Helper()
+	for _, dir := range shardQueues(count) {
 		view, err := c.Read(c.t.Context(), tiers.Query{Path: dir, Want: tiers.WantChildren})
 		if err != nil && !errors.Is(err, tiers.ErrNoNode) || len(view.Children) > 0 {
 			c.t.Errorf("children of %s = %q, %v, want none", dir, view.Children, err)
@@ -261,66 +265,65 @@ func TestShardsRejectInvalidArgumentsAndReadonlyTier(t *testing.T) {
 // shard has two owners, and tokens increase. After the faults, the assignment is complete, balanced
 // and stable.
 func TestShardsHaveAtMostOneOwnerUnderRandomFaults(t *testing.T) {
-	longtest.Search(t)
+	checked := longtest.SafetySearch(t, "grants")
 	const count = 7
-	for seed := range uint64(9) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			keep := lock.KeepShards(time.Duration(seed%3) * 10 * time.Second)
-			withCluster(t, func(t *testing.T, c *cluster) {
-				l := newOwnershipLog()
-				var wg sync.WaitGroup
-				recovered := make(chan struct{})
-				for i := range uint64(4) {
-					m := c.partitionableMember()
-					m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
-					defer m.Leave()
-					rng := rand.New(rand.NewPCG(seed, 100+i))
-					pause := func(maxMillis int) { <-time.After(time.Duration(rng.IntN(maxMillis)) * time.Millisecond) }
-					name := fmt.Sprint("m", i)
-					wg.Go(func() {
-						for range 8 {
-							leave := l.join(t, m, name, count, 1,
-								func() time.Duration { return rand.N(30 * time.Second) }, keep)
-							for range 3 {
-								m.renewals.setPartitioned(rng.IntN(3) == 0)
-								pause(15_000)
-							}
-							leave()
+	eachSeed(t, 9, func(t *testing.T, seed uint64) {
+		keep := lock.KeepShards(time.Duration(seed%3) * 10 * time.Second)
+		withCluster(t, func(t *testing.T, c *cluster) {
+			l := newOwnershipLog()
+			var wg sync.WaitGroup
+			recovered := make(chan struct{})
+			for i := range uint64(4) {
+				m := c.partitionableMember()
+				m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
+				defer m.Leave()
+				rng := rand.New(rand.NewPCG(seed, 100+i))
+				pause := func(maxMillis int) { <-time.After(time.Duration(rng.IntN(maxMillis)) * time.Millisecond) }
+				name := fmt.Sprint("m", i)
+				wg.Go(func() {
+					for range 8 {
+						leave := l.join(t, m, name, count, 1,
+							func() time.Duration { return rand.N(30 * time.Second) }, keep)
+						for range 3 {
+							m.renewals.setPartitioned(rng.IntN(3) == 0)
+							pause(15_000)
 						}
-						m.renewals.setPartitioned(false)
-						leave := l.join(t, m, name, count, 1, forever, keep)
-						<-recovered
 						leave()
-					})
-				}
-				<-time.After(20 * time.Minute)
-				before := l.owned()
-				all := 0
-				for name, shards := range before {
-					if all += len(shards); len(shards) < 1 || len(shards) > 2 {
-						t.Errorf("%s owns %v, want 1 or 2 shards", name, shards)
 					}
+					m.renewals.setPartitioned(false)
+					leave := l.join(t, m, name, count, 1, forever, keep)
+					<-recovered
+					leave()
+				})
+			}
+			<-time.After(20 * time.Minute)
+			before := l.owned()
+			all := 0
+			for name, shards := range before {
+				if all += len(shards); len(shards) < 1 || len(shards) > 2 {
+					longtest.Livenessf(t, "%s owns %v, want 1 or 2 shards", name, shards)
 				}
-				if all != count {
-					t.Errorf("after the faults, owned shards = %v, want all assigned", before)
-				}
-				<-time.After(5 * time.Minute)
-				if now := l.owned(); fmt.Sprint(now) != fmt.Sprint(before) {
-					t.Errorf("without faults, owned shards changed from %v to %v", before, now)
-				}
-				l.mu.Lock()
-				if l.grants < 50 {
-					t.Errorf("%d grants, want at least 50", l.grants)
-				}
-				l.mu.Unlock()
-				close(recovered)
-				wg.Wait()
-				<-time.After(time.Minute)
-				c.expectNoShardZnodes(count)
-				if err := l.rec.Check(history.Options{}); err != nil {
-					t.Error(err)
-				}
-			})
+			}
+			if all != count {
+				longtest.Livenessf(t, "after the faults, owned shards = %v, want all assigned", before)
+			}
+			<-time.After(5 * time.Minute)
+			if now := l.owned(); fmt.Sprint(now) != fmt.Sprint(before) {
+				longtest.Livenessf(t, "without faults, owned shards changed from %v to %v", before, now)
+			}
+			l.mu.Lock()
+			checked.Add("grants", l.grants)
+			if l.grants < 50 {
+				longtest.Livenessf(t, "%d grants, want at least 50", l.grants)
+			}
+			l.mu.Unlock()
+			close(recovered)
+			wg.Wait()
+			<-time.After(time.Minute)
+			expectCleanup(t, c, shardQueues(count)...)
+			if err := l.rec.Check(history.Options{}); err != nil {
+				t.Error(err)
+			}
 		})
-	}
+	})
 }
