@@ -11,10 +11,11 @@ import (
 )
 
 // Scenario describes one run. Its nodes are numbered from 0: members, then relays, then agents.
-// Agents connect to the relays if there are any.
+// Agents connect to the relays if there are any, except for the first DirectAgents of them.
 type Scenario struct {
 	Seed                    uint64
 	Members, Relays, Agents int
+	DirectAgents            int
 	// Mirror lists subtrees that agents may cache permanently, so that caches outlive failovers.
 	Mirror []string
 
@@ -76,7 +77,7 @@ func (s Scenario) Nodes() int { return s.Members + s.Relays + s.Agents }
 
 // Upstream returns the nodes to which a relay or agent connects, or which a member joins.
 func (s Scenario) Upstream(node int) []int {
-	if s.Relays > 0 && node >= s.Members+s.Relays {
+	if s.Relays > 0 && node >= s.Members+s.Relays+s.DirectAgents {
 		return interval(s.Members, s.Members+s.Relays)
 	}
 	return interval(0, s.Members)
