@@ -103,6 +103,32 @@ func TestFilesWithoutALevelAreDetected(t *testing.T) {
 	}
 }
 
+func TestGateRunsEverySafetySearch(t *testing.T) {
+	files, err := sources(os.DirFS("."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	listed := regexp.MustCompile(`\bTest\w+`).FindAllString(readText(t, ".ci/safety"), -1)
+	search := regexp.MustCompile(`(?m)^func (\w+)\(.*\n(?:(?:\t.*)?\n)*?\t.*longtest\.SafetySearch\(`)
+	var found []string
+	for _, f := range files {
+		if !f.test || !slices.Contains(f.imports, module+"/internal/testkit/longtest") {
+			continue
+		}
+		for _, match := range search.FindAllStringSubmatch(readText(t, f.name), -1) {
+			found = append(found, match[1])
+		}
+	}
+	slices.Sort(found)
+	slices.Sort(listed)
+	if !slices.Equal(listed, found) {
+		t.Errorf(".ci/safety lists %v, want the callers of longtest.SafetySearch: %v", listed, found)
+	}
+	if !regexp.MustCompile(`(?m)^gate=\(.*\bsafety\b`).MatchString(readText(t, ".ci/run")) {
+		t.Error(`the gate in .ci/run lacks the stage "safety"`)
+	}
+}
+
 func TestEveryPythonSuiteBelongsToALevel(t *testing.T) {
 	var listed []string
 	for _, call := range regexp.MustCompile(`\bsuites ([\w/ ]+)`).FindAllStringSubmatch(stageCommands(t), -1) {
