@@ -3,7 +3,10 @@
 package e2e
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -11,11 +14,15 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // Members, a relay and agents move between an earlier release and this build one process at a time,
 // under load. The upgrade and the downgrade use the same order, so old agents run with new members
-// and new agents with old members.
+// and new agents with old members. Finally, the feature level is raised, unless the earlier release
+// already has the highest one.
 func TestRollingUpgradeWithAgents(t *testing.T) {
 	for line := range strings.Lines(readText(t, "../.ci/releases")) {
 		version, _, _ := strings.Cut(line, " ")
@@ -68,23 +75,74 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 			load.startWriter(t, "/written-"+a.name, a)
 		}
 	}
+	runStep := func(step string, action func()) {
+		t.Helper()
+		for _, p := range probes {
+			p.watch(t)
+		}
+		action()
+		load.check(t, step, members)
+		for _, p := range probes {
+			p.check(t, step, !lossyAgents || p.agent.program == binary)
+		}
+	}
+	oldLevel, last := featureLevel(t, members[0]), members[len(members)-1]
+	raises := oldLevel < int(strong.NewestLevel)
 	for _, program := range []string{binary, old, binary} {
 		for _, m := range slices.Concat(members, agents) {
-			for _, p := range probes {
-				p.watch(t)
+			if raises && program == binary && m == last {
+				expectUpgradeRefused(t, binary, members[0], last.name+" runs version")
 			}
-			restartWith(t, m, program)
-			step := fmt.Sprintf("%s runs %s", m.name, filepath.Base(program))
-			load.check(t, step, members)
-			for _, p := range probes {
-				p.check(t, step, !lossyAgents || p.agent.program == binary)
-			}
+			runStep(fmt.Sprintf("%s runs %s", m.name, filepath.Base(program)),
+				func() { restartWith(t, m, program) })
 		}
+	}
+	if got := featureLevel(t, members[0]); got != oldLevel {
+		t.Errorf("feature level before strata upgrade = %d, want %d", got, oldLevel)
+	}
+	runStep("after strata upgrade", func() { raiseToNewestLevel(t, members) })
+	if raises {
+		runStep("after the old binary was rejected",
+			func() { expectOldBinaryRejected(t, last, old, "too old for the cluster") })
 	}
 	mustRun(binary, "verify", "--admin", members[0].admin)
 	mustRun(binary, backup...)
 	load.stop()
 	load.done.Wait()
+}
+
+// featureLevel returns the cluster's feature level, as a member reports it.
+func featureLevel(t *testing.T, m *member) int {
+	t.Helper()
+	body, err := m.get("/v1/status", http.StatusOK)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var status struct{ Upgrade admin.Upgrade }
+	if err := json.Unmarshal([]byte(body), &status); err != nil {
+		t.Fatalf("decode the status of %s: %v", m.name, err)
+	}
+	return status.Upgrade.Level
+}
+
+// raiseToNewestLevel runs "strata upgrade --yes", which also succeeds if the cluster already has
+// this build's feature level, and waits until every member reports that level.
+func raiseToNewestLevel(t *testing.T, members cluster) {
+	t.Helper()
+	until(t, "strata upgrade succeeds", func() error {
+		if out, err := run(binary, "upgrade", "--yes", "--admin", members[0].admin); err != nil {
+			return errors.New(out)
+		}
+		return nil
+	})
+	for _, m := range members {
+		until(t, m.name+" has the highest feature level", func() error {
+			if got, want := featureLevel(t, m), int(strong.NewestLevel); got != want {
+				return fmt.Errorf("feature level = %d, want %d", got, want)
+			}
+			return nil
+		})
+	}
 }
 
 // agentProbe is a ZooKeeper client of one agent. It owns ephemeral znodes on both trees and
