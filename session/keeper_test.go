@@ -58,3 +58,88 @@ func TestSharedReturnsWhenCallerContextEnds(t *testing.T) {
 		k.Close(t.Context(), false)
 	})
 }
+
+// resumableTable records when a session is closed after it was attached again.
+type resumableTable struct {
+	fakeTable
+	closed chan time.Time
+}
+
+func (x *resumableTable) Attach(
+	_ context.Context, id tiers.SessionID, _ []byte, timeout time.Duration, _ func(error),
+) (tiers.Lease, error) {
+	return tiers.Lease{ID: id, Timeout: timeout}, nil
+}
+
+func (x *resumableTable) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
+	x.closed <- time.Now()
+	return x.fakeTable.Close(ctx, l)
+}
+
+// outageTier blocks reads until the given time.
+type outageTier struct {
+	tiers.Tier
+	until time.Time
+}
+
+func (o outageTier) Read(ctx context.Context, _ tiers.Query) (tiers.View, error) {
+	select {
+	case <-time.After(time.Until(o.until)):
+		return tiers.View{}, nil
+	case <-ctx.Done():
+		return tiers.View{}, context.Cause(ctx)
+	}
+}
+
+// The close releases the session's locks, so it must not come before the end of the lease. It also
+// deletes the session's registrations, which need time to move after an outage.
+func TestKeeperClosesLapsedSessionAfterLeaseAndTakeover(t *testing.T) {
+	const short, long = 4 * time.Second, 40 * time.Second
+	for _, test := range []struct{ timeout, outage, want time.Duration }{
+		{long, 0, long},
+		{short, 0, short - short/10 + takeoverTime},
+		{short, time.Minute, time.Minute + takeoverTime},
+	} {
+		faketime.Test(t, func(t *testing.T) {
+			x, renewed := &resumableTable{closed: make(chan time.Time, 1)}, time.Now()
+			x.setSafe(renewed.Add(test.timeout))
+			tier := outageTier{until: renewed.Add(test.outage)}
+			k := NewKeeper("the test", tier, x, slog.New(slog.DiscardHandler))
+			defer k.Close(t.Context(), false)
+			if _, err := k.Open(t.Context(), test.timeout); err != nil {
+				t.Fatal(err)
+			}
+			select {
+			case at := <-x.closed:
+				if got := at.Sub(renewed); got != test.want {
+					t.Errorf("timeout %v, outage %v: closed %v after the last renewal, want %v",
+						test.timeout, test.outage, got, test.want)
+				}
+			case <-time.After(2 * test.want):
+				t.Errorf("timeout %v, outage %v: the session is still open, want it closed after %v",
+					test.timeout, test.outage, test.want)
+			}
+		})
+	}
+}
+
+// Abandon does not wait for lock holders, so their locks must stay until the session expires.
+func TestKeeperDoesNotCloseAbandonedSession(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		x := &resumableTable{closed: make(chan time.Time, 1)}
+		k := NewKeeper("the test", outageTier{}, x, slog.New(slog.DiscardHandler))
+		defer k.Close(t.Context(), false)
+		s, err := k.Open(t.Context(), 10*time.Second)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Abandon(t.Context(), tiers.ErrClosed); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-x.closed:
+			t.Error("the session was closed after Abandon, want it left to expire")
+		case <-time.After(time.Minute):
+		}
+	})
+}

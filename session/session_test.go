@@ -168,3 +168,32 @@ func TestCloseHonorsDeadlineWhileGoroutineIsStuck(t *testing.T) {
 		close(release)
 	})
 }
+
+// Closing the session in the cluster grants its locks to other clients.
+func TestCloseWaitsForLockHoldersUntilHandoverTimeout(t *testing.T) {
+	const timeout = 4 * time.Second
+	for _, test := range []struct{ work, want time.Duration }{
+		{time.Second, time.Second}, {time.Minute, timeout / 2},
+	} {
+		faketime.Test(t, func(t *testing.T) {
+			x := &resumableTable{closed: make(chan time.Time, 1)}
+			s, err := Open(t.Context(), nil, x, timeout)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, work := range []time.Duration{test.work / 10, test.work} {
+				working, stop := context.WithTimeout(t.Context(), work)
+				defer stop()
+				s.Holds(working)
+			}
+			begun := time.Now()
+			if err := s.Close(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if got := (<-x.closed).Sub(begun); got != test.want {
+				t.Errorf("with a holder that stops after %v, the session was closed after %v, want %v",
+					test.work, got, test.want)
+			}
+		})
+	}
+}

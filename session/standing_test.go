@@ -110,3 +110,21 @@ func TestSystemSleepCountsAgainstLease(t *testing.T) {
 		}
 	})
 }
+
+// A member reports that a session owns nothing once its lock's znode is deleted, possibly before
+// the holder learns of the deletion.
+func TestLeaseStaysInForceWhileLockIsHeld(t *testing.T) {
+	runWithSession(t, func(t *testing.T, x *fakeTable, s *Session) {
+		x.setSafe(time.Now().Add(10 * time.Second))
+		want := s.Standing().Until
+		s.Holds(s.Context())
+		x.setSafe(time.Time{})
+		if got := s.Standing().Until; !got.Equal(want) {
+			t.Errorf("Standing().Until without ephemerals = %v, want %v", got, want)
+		}
+		<-time.After(time.Until(want) + time.Millisecond)
+		if cause := context.Cause(s.Context()); !errors.Is(cause, ErrNotRenewed) {
+			t.Errorf("context cause after the lease = %v, want ErrNotRenewed", cause)
+		}
+	})
+}
