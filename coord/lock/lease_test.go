@@ -205,3 +205,35 @@ func TestLeaseIsNotGrantedUntilTermIsStored(t *testing.T) {
 		c.expectContenders(0)
 	})
 }
+
+// slowSetDataTier delays every setData.
+type slowSetDataTier struct {
+	tiers.Tier
+	delay time.Duration
+}
+
+func (s slowSetDataTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	p := s.Tier.Submit(ctx, txn)
+	if txn.Ops[0].Kind == tiers.OpSetData {
+		time.Sleep(s.delay)
+	}
+	return p
+}
+
+// Other clients see the term start with the write, so a slow response must not extend it.
+func TestLeaseTermStartsWhenRenewIsCalled(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member(func(inner tiers.Tier) tiers.Tier { return slowSetDataTier{inner, time.Second} })
+		defer m.Leave()
+		leased := lease(t, lock.NewLease(m, path, time.Minute), "")
+		called := time.Now()
+		if err := leased.Renew(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		<-leased.Context().Done()
+		if took := time.Since(called); took != time.Minute {
+			t.Errorf("the lease expired %v after the call to Renew, want 1m", took)
+		}
+		expectLost(t, leased.Held, lock.TermOver)
+	})
+}

@@ -9,8 +9,11 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -361,6 +364,36 @@ func TestMutexExcludesConcurrentContenders(t *testing.T) {
 			if tokens[i+1] <= tokens[i] {
 				t.Fatalf("token %d after %d, want a higher token", tokens[i+1], tokens[i])
 			}
+		}
+	})
+}
+
+// pausedAtCreate makes a session's lease run out during its create, before any of the session's
+// timers fire, as a pause of the process does.
+type pausedAtCreate struct {
+	tiers.Tier
+	renewals *renewals
+}
+
+func (p pausedAtCreate) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	p.renewals.mu.Lock()
+	p.renewals.partitioned, p.renewals.last = true, time.Now().Add(-clustertest.SessionTimeout)
+	p.renewals.mu.Unlock()
+	return p.Tier.Submit(ctx, txn)
+}
+
+func TestLockIsNotGrantedAfterLeaseHasRunOut(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.partitionableMember()
+		defer m.Leave()
+		m.Backend = pausedAtCreate{m.Backend, m.renewals}
+		s, err := m.Session(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if _, err := lock.New(s, path).TryAcquire(t.Context()); !errors.Is(err, session.ErrNotRenewed) {
+			t.Errorf("TryAcquire = %v, want %v", err, session.ErrNotRenewed)
 		}
 	})
 }

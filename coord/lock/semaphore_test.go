@@ -252,3 +252,78 @@ func TestCanceledSemaphoreWaitersLeaveQueue(t *testing.T) {
 		release(t, held)
 	})
 }
+
+// The pool is empty when the waiter requests the semaphore's mutex, but the contender ahead of it
+// takes the last permit afterwards.
+func TestSemaphoreWaiterCountsPermitsTakenWhileItQueued(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member(nil)
+		defer m.Leave()
+		s := lock.NewSemaphore(m, path, 1)
+		release(t, startAcquire(t.Context(), withWeight(s, 1)).mustHold(t))
+		turn := startAcquire(t.Context(), lock.New(m, queuePath).Acquire).mustHold(t)
+		w := startAcquire(t.Context(), withWeight(s, 1))
+		c.wantChildren(queuePath, 2)
+		c.do(m.LastSession().ID(), tiers.Op{
+			Kind: tiers.OpCreate, Path: foreignPermit, Mode: tiers.Ephemeral, ACL: tiers.OpenACL,
+		})
+		release(t, turn)
+		if w.returned() {
+			t.Fatalf("Acquire returned %v while the only permit is held, want it to wait", w.err)
+		}
+		c.remove(foreignPermit)
+		release(t, w.mustHold(t))
+	})
+}
+
+// foreignPermit is a permit of another client, in kazoo's layout.
+const foreignPermit = path + "/6ba7b8109dad41d180b400c04fd430c8"
+
+// unreadablePermit fails all reads of foreignPermit with err, unless that is nil.
+type unreadablePermit struct {
+	tiers.Tier
+	err error
+}
+
+func (u unreadablePermit) Follow(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	if q.Path == foreignPermit && u.err != nil {
+		return tiers.Completed(tiers.Receipt{}, u.err)
+	}
+	return u.Tier.Follow(ctx, q, after)
+}
+
+func TestSemaphoreCountsEphemeralAndUnreadableChildren(t *testing.T) {
+	for name, test := range map[string]struct {
+		mode          tiers.CreateMode
+		readErr, want error
+	}{
+		"ephemeral":             {tiers.Ephemeral, nil, lock.ErrHeld},
+		"protected by an ACL":   {tiers.Ephemeral, tiers.ErrNoAuth, lock.ErrHeld},
+		"failed read":           {tiers.Ephemeral, tiers.ErrBadArguments, tiers.ErrBadArguments},
+		"deleted since listing": {tiers.Ephemeral, tiers.ErrNoNode, nil},
+		"persistent":            {tiers.Persistent, nil, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				m := c.member(func(inner tiers.Tier) tiers.Tier {
+					return unreadablePermit{inner, test.readErr}
+				})
+				defer m.Leave()
+				s := lock.NewSemaphore(m, path, 2)
+				defer release(t, startAcquire(t.Context(), withWeight(s, 1)).mustHold(t))
+				c.do(m.LastSession().ID(), tiers.Op{
+					Kind: tiers.OpCreate, Path: foreignPermit, Mode: test.mode, ACL: tiers.OpenACL,
+				})
+				held, err := s.TryAcquire(t.Context(), 1)
+				if !errors.Is(err, test.want) {
+					t.Errorf("TryAcquire = %v, want %v", err, test.want)
+				}
+				if err == nil {
+					release(t, held)
+				}
+			})
+		})
+	}
+}
