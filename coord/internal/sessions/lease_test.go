@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -127,6 +128,50 @@ func TestUncommittedCreateDoesNotRenewLeaseOfEarlierLock(t *testing.T) {
 		advance(2 * tick)
 		if got := b.SafeUntil(l.ID); !got.After(time.Now()) {
 			t.Errorf("deadline after the commit = %v, want one in the future", got)
+		}
+	})
+}
+
+// A create with an unknown outcome can still be applied, although the replica shows no znode.
+func TestLeaseOutlastsFailedCreateOnlyIfItsOutcomeIsUnknown(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
+		m := c.members[0]
+		for failure, want := range map[error]bool{
+			tiers.ErrUnknownOutcome: true, tiers.ErrUnavailable: false,
+		} {
+			l, _ := m.open(20 * time.Second)
+			m.mustCreate(l.ID, "/services/1") // registers the session
+			m.strong.setDown(failure)
+			_, err := m.create(l.ID, "/locks/1").Wait(t.Context())
+			wantErr(t, err, failure)
+			m.strong.setDown(nil)
+			advance(2 * tick)
+			if got := !m.SafeUntil(l.ID).IsZero(); got != want {
+				t.Errorf("the session has a lease after %q = %v, want %v", failure, got, want)
+			}
+		}
+	})
+}
+
+// A route change can copy a session's ephemeral znodes into the replicated tree.
+func TestLeaseStartsForZnodesThatRouteChangeHasCopied(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
+		m := c.members[0]
+		owner, _ := m.open(10 * time.Second)
+		other, _ := m.open(10 * time.Second)
+		m.mustCreate(owner.ID, "/services/1")
+		m.mustCreate(other.ID, "/services/2")
+		want := time.Now().Add(owner.Timeout)
+		c.mu.Lock()
+		c.owners[owner.ID] = true
+		c.mu.Unlock()
+		sessions.StartLeases(m.Manager)
+		advance(2 * tick)
+		if got := m.SafeUntil(owner.ID); !got.Equal(want) {
+			t.Errorf("deadline of the owner = %v, want %v", got, want)
+		}
+		if got := m.SafeUntil(other.ID); !got.IsZero() {
+			t.Errorf("deadline of another session = %v, want none", got)
 		}
 	})
 }

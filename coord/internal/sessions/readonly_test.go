@@ -307,3 +307,34 @@ func TestStartingMemberDoesNotTakeSessionOfDepartedClient(t *testing.T) {
 		}
 	})
 }
+
+// A snapshot does not report the end of a session that was also registered in the entries that it
+// replaces.
+func TestSessionThatEndedInSnapshotExpiresAfterOutage(t *testing.T) {
+	runCluster(t, 1, func(t *testing.T, c *cluster) {
+		m := c.members[0]
+		l, h := m.open(maxTimeout)
+		_, other := m.open(maxTimeout)
+		m.strong.setReadOnly(true)
+		advance(2 * tick)
+		c.mu.Lock()
+		c.ended[l.ID] = true
+		c.mu.Unlock()
+		m.strong.setReadOnly(false)
+		advance(2 * tick)
+		h.expectDisconnect(t, tiers.ErrSessionExpired)
+		other.expectDisconnect(t, nil)
+	})
+}
+
+func TestExpiredSessionCannotBeAttachedWithoutQuorum(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
+		a, b := c.members[0], c.members[1]
+		l, _ := a.open(10 * time.Second)
+		a.mustCreate(l.ID, "/locks/1")
+		c.expire(l.ID)
+		b.strong.setReadOnly(true)
+		_, _, err := b.attachReadOnly(l)
+		wantErr(t, err, tiers.ErrSessionExpired)
+	})
+}
