@@ -84,3 +84,18 @@ func TestUnconfirmedHeartbeatIsRetriedUntilConfirmed(t *testing.T) {
 		}
 	})
 }
+
+// The member measured the remaining lease at an unknown time after the request was sent.
+func TestReportedLeaseCountsFromWhenRequestWasSent(t *testing.T) {
+	withLockTxn(t, func(t *testing.T, _ *testCluster, c *Client, lock tiers.Txn) {
+		const left = 8 * time.Second
+		sent := time.Now()
+		<-time.After(time.Second)
+		c.sessions.applyReport(lock.Session, sent, protocol.LeaseReport{
+			Certainty: protocol.CertaintyKnown, Owns: true, For: int64(left),
+		})
+		if got := c.sessions.SafeUntil(lock.Session).Sub(sent); got != left {
+			t.Errorf("SafeUntil() is %v after the request, want %v", got, left)
+		}
+	})
+}
