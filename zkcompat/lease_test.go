@@ -2,6 +2,7 @@ package zkcompat_test
 
 import (
 	"context"
+	"encoding/binary"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -287,4 +288,48 @@ func TestOfflineAgentResumesReadOnlyOwnerThatIsAhead(t *testing.T) {
 			t.Errorf("read has AtLeast %#x, want the client's last zxid", got)
 		}
 	})
+}
+
+// offlineCache answers reads like an offline agent whose cache is at the given zxid.
+type offlineCache struct {
+	tiers.Tier
+	zxid atomic.Int64
+}
+
+func (o *offlineCache) Follow(_ context.Context, q tiers.Query, _ *tiers.Pending) *tiers.Pending {
+	z := tiers.Zxid(o.zxid.Load())
+	view := tiers.View{Zxid: z, Unchecked: true, Armed: q.Watch != nil}
+	return tiers.Completed(tiers.Receipt{Zxid: z, View: view}, nil)
+}
+
+// A watch on an outdated cache lowers the zxid that the client presents when it reconnects. If that
+// fell below the creation of a lock, the next server could conclude that the client holds none.
+func TestOutdatedWatchDoesNotRewindOwnerBeforeItsLock(t *testing.T) {
+	t.Parallel()
+	for _, resumed := range []bool{false, true} {
+		for behind := range int64(2) {
+			faketime.Test(t, func(t *testing.T) {
+				ts := newLeaseServer(t, "")
+				cache := &offlineCache{Tier: ts.cfg.Tier}
+				ts.restart(func() { ts.cfg.Tier = cache })
+				owner := ts.listener.connect(t)
+				owner.createEphemeral("/lock")
+				locked := owner.do(set("/lock", "x"), jute.CodeOK).Zxid
+				if resumed {
+					if owner = ts.tryResume(owner, locked, false); owner == nil {
+						t.Fatal("the handshake was refused, want the session resumed")
+					}
+				}
+				cache.zxid.Store(locked - behind)
+				owner.sendOp(get("/lock", true))
+				frame, err := owner.tryReadFrame()
+				const codeOffset = 12 // after the xid and the zxid
+				served := err == nil && jute.Code(binary.BigEndian.Uint32(frame[codeOffset:])) == jute.CodeOK
+				if want := behind == 0; served != want {
+					t.Errorf("resumed = %v: watch served %d zxids before the last write = %v, want %v",
+						resumed, behind, served, want)
+				}
+			})
+		}
+	}
 }
