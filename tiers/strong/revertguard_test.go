@@ -51,6 +51,9 @@ func TestRevertedMemberHaltsAndDoesNotRestart(t *testing.T) {
 				c.start(m)
 				c.ready(m)
 				m.do(t, 0, create("/before", "", tiers.Persistent))
+				// Without m's acknowledgement, the leader would keep retrying the request with that
+				// entry, and m would halt there instead of at the snapshot.
+				<-time.After(time.Second)
 				c.stop(m)
 				if tc.compacted {
 					for i := range 10 {
