@@ -1,0 +1,63 @@
+package routing
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+)
+
+func encodedSettings(t *testing.T, revision uint64, tierOfApp string) []byte {
+	t.Helper()
+	b, err := json.Marshal(testSettings(revision, Route{Prefix: "/app", Tier: tierOfApp}))
+	mustSucceed(t, err)
+	return b
+}
+
+// A restarted member replays the log, and a previous leader's entry can be committed late. Neither
+// may bring back a route whose tier no longer has the znodes.
+func TestAgreementAdoptsOnlyLaterRevisions(t *testing.T) {
+	const stored = 5
+	for revision, want := range map[uint64]string{
+		stored - 1: TierStrong, stored: TierStrong, stored + 1: TierEventual,
+	} {
+		configured := testSettings(0, Route{Prefix: "/app", Tier: TierEventual})
+		a := newTestAgreement(t, AgreementConfig{
+			Explicit: configured, Initial: configured, Stored: encodedSettings(t, stored, TierStrong),
+		})
+		a.OnCommit(encodedSettings(t, revision, TierEventual))
+		mustSucceed(t, a.Err())
+		if got := Lookup(a.Current().Routes, "/app").Tier; got != want {
+			t.Errorf("tier of /app after revision %d = %s, want %s", revision, got, want)
+		}
+	}
+}
+
+func TestMemberStopsServingIfItCannotApplySettings(t *testing.T) {
+	configured := testSettings(0, Route{Prefix: "/app", Tier: TierStrong})
+	for name, c := range map[string]struct {
+		explicit  Settings
+		committed []byte
+		applyErr  error
+	}{
+		"malformed settings":      {committed: []byte("{")},
+		"other configured routes": {configured, encodedSettings(t, 1, TierEventual), nil},
+		"missing tier":            {Settings{}, encodedSettings(t, 1, "custom"), ErrNoTier},
+	} {
+		a := newTestAgreement(t, AgreementConfig{Explicit: c.explicit, Initial: configured})
+		var failure error
+		mustSucceed(t, a.Activate(func(_, now *Settings) error {
+			if now.Revision == 1 {
+				return c.applyErr
+			}
+			return nil
+		}, func(err error) { failure = err }))
+		a.OnCommit(c.committed)
+		if failure == nil || !errors.Is(a.Err(), failure) {
+			t.Errorf("%s: Err = %v and reported failure = %v, want one error", name, a.Err(), failure)
+		}
+		a.OnCommit(encodedSettings(t, 2, TierStrong))
+		if got := a.Current().Revision; got != 0 {
+			t.Errorf("%s: revision = %d after the failure, want 0", name, got)
+		}
+	}
+}
