@@ -4,12 +4,15 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 func TestHeldTombstonesLeaveMemoryForOtherTiers(t *testing.T) {
@@ -34,4 +37,133 @@ func TestHeldTombstonesLeaveMemoryForOtherTiers(t *testing.T) {
 			t.Errorf("Admit for another tier = %v, want nil", err)
 		}
 	})
+}
+
+// dropSwitch returns an option that lets a member drop tombstones only during a call of drop, which
+// makes one attempt. No time passes in that call.
+func dropSwitch() (option func(*Config), drop func(*member)) {
+	var enabled atomic.Bool
+	return func(cfg *Config) { cfg.DropTombstones = enabled.Load }, func(m *member) {
+		synctest.Wait()
+		enabled.Store(true)
+		defer enabled.Store(false)
+		m.tier.dropTombstones()
+	}
+}
+
+func TestTombstoneIsDroppedOnlyIfNoMemberNeedsIt(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const path = "/services/a"
+		option, drop := dropSwitch()
+		c := newCluster(t, 3, option)
+		a := c.members[0]
+		a.do(t, 0, create(path, tiers.Persistent))
+		a.do(t, 0, remove(path))
+		r := a.record(path)
+		<-time.After(dropAfter + 2*time.Second)
+		p := c.peerOf(a, c.members[1])
+		known, incarnation := p.receipt.known, p.incarnation
+		expectKept := func(although string) {
+			t.Helper()
+			if !a.record(path).Deleted {
+				t.Fatalf("the tombstone was dropped although %s, want it kept", although)
+			}
+		}
+		report := func(response *message, incarnation uint64) {
+			s := a.tier.replicator
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			p.receipt, p.incarnation = receiptOf(response), incarnation
+		}
+
+		a.tier.dropTombstones()
+		expectKept("dropping is disabled")
+		for reason, response := range map[string]*message{
+			"a peer lacks it":             {known: crdt.Vector{r.Origin: r.Seq - 1}},
+			"a peer runs an old release":  {known: known, ignoresDropped: true},
+			"a peer holds all tombstones": {known: known, hold: holdAll},
+			"a peer holds this one":       {known: known, hold: r.Created},
+		} {
+			report(response, incarnation)
+			drop(a)
+			expectKept(reason)
+		}
+		report(&message{known: known}, incarnation-1)
+		drop(a)
+		expectKept("a peer has restarted since its last sync")
+
+		report(&message{known: known, hold: r.Created - 1}, incarnation)
+		a.tier.evicted.Store(r.Created)
+		drop(a)
+		expectKept("a forgotten member may know the znode")
+		a.tier.evicted.Store(0)
+		drop(a)
+		if a.record(path).Deleted {
+			t.Error("the tombstone was kept although every member has it, want it dropped")
+		}
+	})
+}
+
+// An unreachable member may have updated the znodes that it knows, even after it is forgotten.
+func TestTombstonesOfZnodesKnownToAbsentMemberAreKept(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const known, later = "/services/known", "/services/later"
+		option, drop := dropSwitch()
+		c := newCluster(t, 2, option)
+		a := c.members[0]
+		a.do(t, 0, create(known, tiers.Persistent))
+		c.stop(c.members[1])
+		c.until("m2 is dead", func() bool { return a.memberInfo("m2").State == Dead })
+		<-time.After(10 * time.Second)
+		a.do(t, 0, create(later, tiers.Persistent))
+		a.do(t, 0, remove(known))
+		a.do(t, 0, remove(later))
+		<-time.After(dropAfter + 2*time.Second)
+		drop(a)
+		if got := a.tier.Stats().Tombstones; got != 2 {
+			t.Errorf("%d tombstones while m2 is dead, want 2", got)
+		}
+		a.tier.Forget("m2")
+		drop(a)
+		for path, want := range map[string]bool{known: true, later: false} {
+			if got := a.record(path).Deleted; got != want {
+				t.Errorf("%s has a tombstone after m2 was forgotten = %v, want %v", path, got, want)
+			}
+		}
+	})
+}
+
+func TestTombstoneIsKeptWhileLaterWritesDependOnIt(t *testing.T) {
+	const live, ended = 8, 9
+	option, drop := dropSwitch()
+	register := &fakeRegister{lives: map[tiers.SessionID]Life{live: LifeLive, ended: LifeEnded}}
+	withMember(t, func(t *testing.T, m *member) {
+		now, hour := millisToClock(time.Now().UnixMilli()), millisToClock(time.Hour.Milliseconds())
+		cases := map[string]struct {
+			crdt.Record
+			kept bool
+		}{
+			"/ordinary":                  {crdt.Record{}, false},
+			"/fast-clock":                {crdt.Record{Clock: now + hour}, true},
+			"/own-epoch":                 {crdt.Record{Ended: live, Epoch: now, Attached: now}, false},
+			"/later-epoch":               {crdt.Record{Ended: live, Epoch: now, Attached: 1}, true},
+			"/later-epoch-ended-session": {crdt.Record{Ended: ended, Epoch: now, Attached: 1}, false},
+			"/provisional":               {crdt.Record{Session: live, Ctime: 1}, true},
+		}
+		for path, c := range cases {
+			c.Path, c.Deleted = "/services"+path, true
+			m.merge(c.Record)
+		}
+		<-time.After(dropAfter + time.Second)
+		m.merge(crdt.Record{Path: "/services/just-arrived", Clock: now, Deleted: true})
+		drop(m)
+		for path, c := range cases {
+			if got := m.record("/services" + path).Deleted; got != c.kept {
+				t.Errorf("the tombstone of %s was kept = %v, want %v", path, got, c.kept)
+			}
+		}
+		if !m.record("/services/just-arrived").Deleted {
+			t.Error("a tombstone was dropped on arrival, want it kept")
+		}
+	}, option, func(cfg *Config) { cfg.Register, cfg.Expire = register, false })
 }
