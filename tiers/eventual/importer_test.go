@@ -1,0 +1,107 @@
+package eventual
+
+import (
+	"context"
+	"errors"
+	"os"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+func inServiceDir(path string) bool { return tiers.ParentPath(path) == "/services" }
+
+func TestCollectReturnsZnodesAsTheyWereImported(t *testing.T) {
+	withMember(t, func(t *testing.T, m *member) {
+		want := []Imported{
+			{Path: "/services/box", ACL: tiers.OpenACL, Container: true},
+			{Path: "/services/ephemeral", ACL: webOnly, Timeout: time.Minute,
+				Stat: tiers.Stat{EphemeralOwner: id}},
+			{Path: "/services/ttl", ACL: tiers.OpenACL, TTL: time.Hour},
+			{Path: "/services/value", Data: []byte("x"), ACL: webOnly,
+				Stat: tiers.Stat{Ctime: 1, Mtime: 2, Version: 3, Aversion: 4, DataLength: 1}},
+		}
+		m.importZnodes(t, want...)
+		got := NewImporter(m.tier).Collect(inServiceDir)
+		for i := range got {
+			s := &got[i].Stat
+			s.Czxid, s.Mzxid, s.Pzxid = 0, 0, 0 // each tier assigns its own
+		}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("Collect = %+v, want %+v", got, want)
+		}
+	})
+}
+
+// A znode that is only provisionally deleted would reappear when its session resumes.
+func TestClearDeletesSelectedZnodesIncludingSuspendedOnes(t *testing.T) {
+	withMember(t, func(t *testing.T, m *member) {
+		importer := NewImporter(m.tier)
+		m.do(t, id, open(time.Minute))
+		m.do(t, id, create("/services/ephemeral", tiers.Ephemeral))
+		m.do(t, 0, create("/services/persistent", tiers.Persistent))
+		m.do(t, 0, create("/other", tiers.Persistent))
+		m.merge(crdt.Record{Path: "/services/suspended", Deleted: true, Session: 9, Ctime: 1})
+		if got := importer.Count(inServiceDir); got != 3 {
+			t.Errorf("Count = %d, want 3", got)
+		}
+		importer.Clear(inServiceDir)
+		if got := importer.Count(inServiceDir); got != 0 {
+			t.Errorf("Count after Clear = %d, want 0", got)
+		}
+		if !m.has(t, "/other") {
+			t.Error("Clear deleted /other, want it kept")
+		}
+	})
+}
+
+func TestChecksumDependsOnSelectedPathsAndData(t *testing.T) {
+	withMember(t, func(t *testing.T, m *member) {
+		m.do(t, id, open(time.Minute))
+		for _, c := range []struct {
+			op      tiers.Op
+			changes bool
+		}{
+			{create("/services/a", tiers.Persistent), true},
+			{set("/services/a", "x"), true},
+			{create("/other", tiers.Persistent), false},
+			{create("/services/ephemeral", tiers.Ephemeral), false},
+			{create("/services/box", tiers.Container), false},
+			{remove("/services/a"), true},
+		} {
+			before := NewImporter(m.tier).Checksum(inServiceDir)
+			m.do(t, id, c.op)
+			if got := NewImporter(m.tier).Checksum(inServiceDir) != before; got != c.changes {
+				t.Errorf("%v %s changed the checksum = %v, want %v", c.op.Kind, c.op.Path, got, c.changes)
+			}
+		}
+	})
+}
+
+func TestAwaitReturnsOnlyWhenRecordsAreMergedAndOnDisk(t *testing.T) {
+	withMember(t, func(t *testing.T, m *member) {
+		const path = "/services/a"
+		importer := NewImporter(m.tier)
+		m.merge(crdt.Record{Path: "/services/earlier"})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		awaited := crdt.Vector{remoteOrigin: 2}
+		if err := importer.Await(ctx, awaited); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Await of a missing record = %v, want DeadlineExceeded", err)
+		}
+		m.merge(crdt.Record{Path: path})
+		if err := importer.Await(t.Context(), awaited); err != nil {
+			t.Fatalf("Await = %v, want nil", err)
+		}
+		crashed := t.TempDir()
+		if err := os.CopyFS(crashed, os.DirFS(m.tier.cfg.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		if load(t, crashed).Get(path) == nil {
+			t.Errorf("the journal lacks %s after Await, want it stored", path)
+		}
+	}, withDataDirs(t))
+}
