@@ -1,8 +1,10 @@
 package tree
 
 import (
+	"reflect"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -58,5 +60,40 @@ func TestGraftKeepsInvariantsAcrossSnapshot(t *testing.T) {
 	d.must(7, tiers.Op{Kind: tiers.OpCloseSession})
 	if d.has("/e") {
 		t.Error("/e exists after its session has closed")
+	}
+}
+
+func TestGraftKeepsDataACLVersionsAndTimes(t *testing.T) {
+	d := newLevel4Driver(t)
+	d.must(0, put("/replaced", "hidden"))
+	for _, path := range []string{"/new", "/replaced"} {
+		want := Znode{
+			Path: path, Data: []byte("x"), ACL: grantTo(tiers.PermAll, alice), TTL: time.Hour,
+			Stat: tiers.Stat{Ctime: 1, Mtime: 2, Version: 3, Aversion: 4, DataLength: 1},
+		}
+		e, err := DecodeEntry(AppendEntry(nil, &Entry{Graft: &Graft{Znodes: []Znode{want}}}))
+		if err != nil {
+			t.Fatal(err)
+		}
+		zxid := d.Zxid() + 1
+		d.Graft(1, e.Graft)
+		want.Stat.Czxid, want.Stat.Mzxid, want.Stat.Pzxid = zxid, zxid, zxid
+		if got, _ := describeZnode(d.Tree, path, 2); !reflect.DeepEqual(got, &want) {
+			t.Errorf("grafted znode = %+v, want %+v", got, want)
+		}
+	}
+}
+
+func TestGraftChangesNoOwnerOfExistingZnode(t *testing.T) {
+	d := newLevel4Driver(t)
+	d.must(1, createOp("/ephemeral", tiers.Ephemeral), createOp("/persistent", tiers.Persistent))
+	d.Graft(1, &Graft{Znodes: []Znode{
+		{Path: "/ephemeral", ACL: tiers.OpenACL},
+		{Path: "/persistent", ACL: tiers.OpenACL, Stat: tiers.Stat{EphemeralOwner: 1}},
+	}})
+	for path, want := range map[string]tiers.SessionID{"/ephemeral": 1, "/persistent": 0} {
+		if got := d.znode(path).stat().EphemeralOwner; got != want {
+			t.Errorf("owner of %s = %v, want %v", path, got, want)
+		}
 	}
 }

@@ -286,3 +286,80 @@ func TestNewClusterResetsMembersAndAdvancesCounters(t *testing.T) {
 		}
 	}
 }
+
+// Watches and caches detect a change by these fields of the Stat.
+func TestBackupRestoreRaisesStatOfEachPropertyThatItReverts(t *testing.T) {
+	const path = "/a"
+	for name, c := range map[string]struct {
+		change []tiers.Op
+		field  func(tiers.Stat) int64
+	}{
+		"version": {[]tiers.Op{overwrite(path, "1"), overwrite(path, "2")},
+			func(s tiers.Stat) int64 { return int64(s.Version) }},
+		"mzxid": {[]tiers.Op{overwrite(path, "")}, func(s tiers.Stat) int64 { return int64(s.Mzxid) }},
+		"aversion": {
+			[]tiers.Op{replaceACL(path, tiers.OpenACL), replaceACL(path, grantTo(tiers.PermAll, bob))},
+			func(s tiers.Stat) int64 { return int64(s.Aversion) }},
+		"czxid": {[]tiers.Op{deleteAny(path + "/b"), deleteAny(path), put(path, "")},
+			func(s tiers.Stat) int64 { return int64(s.Czxid) }},
+		"pzxid": {[]tiers.Op{put(path+"/c", "")}, func(s tiers.Stat) int64 { return int64(s.Pzxid) }},
+		"cversion": {[]tiers.Op{deleteAny(path + "/b")},
+			func(s tiers.Stat) int64 { return int64(s.Cversion) }},
+	} {
+		d := newLevel4Driver(t)
+		d.SetKey([]byte("secret"))
+		d.must(0, put(path, ""), put(path+"/b", ""))
+		raw := snapshotOf(t, d.Tree)
+		d.must(0, c.change...)
+		before := c.field(d.znode(path).stat())
+		restoreByStages(t, d.Tree, 2000, raw)
+		if got := c.field(d.znode(path).stat()); got <= before {
+			t.Errorf("%s after the restore = %d, want more than %d", name, got, before)
+		}
+	}
+}
+
+func TestBackupRestoreKeepsOnlyLiveSessionsWithoutEphemerals(t *testing.T) {
+	const idle, released, holder, closed, laterIdle, laterHolder, laterClosed = 1, 2, 3, 4, 5, 6, 7
+	for _, level := range []Level{Level3, Level4} {
+		d := newDriver(t)
+		d.SetKey([]byte("secret"))
+		d.Raise(level)
+		d.must(idle, openSessionOp)
+		d.must(released, openSessionOp, createWithPath("/released", tiers.Ephemeral))
+		d.must(holder, openSessionOp, createWithPath("/held", tiers.Ephemeral))
+		d.must(closed, openSessionOp)
+		raw := snapshotOf(t, d.Tree)
+		d.must(released, deleteAny("/released"))
+		d.must(closed, closeSessionOp)
+		d.must(laterIdle, openSessionOp)
+		d.must(laterHolder, openSessionOp, createWithPath("/held-later", tiers.Ephemeral))
+		d.must(laterClosed, openSessionOp, closeSessionOp)
+		restoreByStages(t, d.Tree, 2000, raw)
+		for id := tiers.SessionID(idle); id <= laterClosed; id++ {
+			want := level == Level4 && (id == idle || id == released || id == laterIdle)
+			if live, ended := d.sessions.get(id) != nil, d.sessions.ended.has(id); live != want ||
+				ended == want {
+				t.Errorf("level %d: session %d is live = %v and ended = %v, want %v and %v",
+					level, id, live, ended, want, !want)
+			}
+		}
+		if d.ephemerals != 0 {
+			t.Errorf("level %d: %d ephemeral znodes remain, want none", level, d.ephemerals)
+		}
+	}
+}
+
+// The routes describe where the running members store their znodes.
+func TestBackupRestoreKeepsLevelAndSettingsOfCluster(t *testing.T) {
+	d := newDriver(t)
+	d.Raise(Level2)
+	d.SetSettings([]byte("saved"))
+	raw := snapshotOf(t, d.Tree)
+	d.Raise(Level4)
+	d.SetSettings([]byte("current"))
+	restoreByStages(t, d.Tree, 2000, raw)
+	if level, settings := d.Level(), string(d.Settings()); level != Level4 || settings != "current" {
+		t.Errorf("level = %d and settings = %q, want %d and current", level, settings, Level4)
+	}
+}
