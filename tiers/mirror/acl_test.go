@@ -2,6 +2,8 @@ package mirror
 
 import (
 	"errors"
+	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -106,6 +108,70 @@ func TestReadWithoutCallerUsesCacheIdentity(t *testing.T) {
 				t.Errorf("Own = %v: Read() as anyone = %+v, %v; want ErrNoAuth", own, v, err)
 			}
 			m.Close()
+		}
+	})
+}
+
+func TestCacheServesOnlyCallersWithReadPermission(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newRecordedTree(t)
+		relay, web := tiers.Identity{Scheme: "x509", ID: "CN=relay"},
+			tiers.Identity{Scheme: "x509", ID: "CN=web"}
+		for perms := range tiers.PermAll + 1 {
+			op := create(fmt.Sprint("/a/", int(perms)))
+			op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: relay}, {Perms: perms, Who: web}}
+			if _, err := s.do(op); err != nil {
+				t.Fatal(err)
+			}
+		}
+		m := New(Config{Source: s.tree, Caller: []tiers.Identity{relay}})
+		defer m.Close()
+		if !m.Keep("/a").Wait(t.Context()) {
+			t.Fatal("the cache did not load")
+		}
+		for perms := range tiers.PermAll + 1 {
+			for _, want := range []tiers.Want{tiers.WantStat, tiers.WantData, tiers.WantChildren} {
+				q := tiers.Query{
+					Path: fmt.Sprint("/a/", int(perms)), Want: want, Caller: []tiers.Identity{web},
+				}
+				_, hit, err := m.Read(&q, Need{})
+				if allowed := perms&tiers.PermRead != 0; hit != allowed || err != nil {
+					t.Errorf("Read(%v) with permissions %05b = hit %v, %v; want hit %v",
+						want, perms, hit, err, allowed)
+				}
+			}
+		}
+	})
+}
+
+type eventQueue chan tiers.Event
+
+func (q eventQueue) Notify(e tiers.Event) { q <- e }
+
+// Servers use the ACL of an event to decide which clients may receive it.
+func TestCachedEventsCarryACLOfTheirZnode(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newRecordedTree(t)
+		m := New(Config{Source: s.tree, Caller: []tiers.Identity{{Scheme: "super"}}})
+		defer m.Close()
+		events := make(eventQueue, 10)
+		if !m.Keep("/a").Wait(t.Context()) || !m.AddWatch("/a", tiers.ScopeRecursive, events) {
+			t.Fatal("the cache did not load, or refused the watch")
+		}
+		writeOnly := create("/a/x")
+		writeOnly.ACL = []tiers.ACL{{Perms: tiers.PermWrite, Who: tiers.Anyone}}
+		for _, op := range []tiers.Op{writeOnly, set("/a/x", "secret"), remove("/a/x")} {
+			if _, err := s.do(op); err != nil {
+				t.Fatal(err)
+			}
+			select {
+			case e := <-events:
+				if !slices.Equal(e.ACL, writeOnly.ACL) {
+					t.Errorf("ACL of %v %s = %v, want %v", e.Type, e.Path, e.ACL, writeOnly.ACL)
+				}
+			case <-time.After(time.Second):
+				t.Fatalf("%v fired no event, want one", op.Kind)
+			}
 		}
 	})
 }
