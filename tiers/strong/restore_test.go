@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 func mustCreate(
@@ -296,4 +297,51 @@ func (h *pausingReader) Read(b []byte) (int, error) {
 		<-h.open
 	}
 	return h.Reader.Read(b)
+}
+
+// While a restore waits for leases to run out, no entry may start a new one.
+func TestClosedLeaseGateDelaysOnlyEntriesThatGrantLease(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		g := &leaseGate{turn: make(chan struct{}, 1)}
+		if _, err := g.acquire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for name, c := range map[string]struct {
+			op   tiers.Op
+			want error
+		}{
+			"open a session":    {tiers.Op{Kind: tiers.OpOpenSession}, context.DeadlineExceeded},
+			"ephemeral create":  {create("/a", "", tiers.Ephemeral), context.DeadlineExceeded},
+			"lock request":      {create("/a", "", tiers.EphemeralSequential), context.DeadlineExceeded},
+			"persistent create": {create("/a", "", tiers.Persistent), nil},
+			"delete":            {tiers.Op{Kind: tiers.OpDelete}, nil},
+			"close a session":   {tiers.Op{Kind: tiers.OpCloseSession}, nil},
+		} {
+			other := tiers.Txn{Ops: []tiers.Op{set("/b", "")}}
+			entry := &tree.Entry{Batches: []tree.Batch{
+				{Txns: []tiers.Txn{other}},
+				{Txns: []tiers.Txn{other, {Ops: []tiers.Op{set("/b", ""), c.op}}}},
+			}}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			if _, err := g.admit(ctx, entry); !errors.Is(err, c.want) {
+				t.Errorf("admit(%s) = %v, want %v", name, err, c.want)
+			}
+			cancel()
+		}
+	})
+}
+
+func TestRestoreRejectsBackupOfNextFeatureLevel(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		old, next := newCluster(t, 1), newCluster(t, 1)
+		for level, c := range map[Level]*cluster{NewestLevel - 1: old, NewestLevel: next} {
+			c.members[0].tier.BeginAt(level, nil)
+			c.form()
+		}
+		backup := bytes.NewReader(backupOf(t, next.members[0].tier))
+		_, err := old.members[0].tier.RestoreBackup(t.Context(), backup)
+		if !errors.Is(err, ErrNotRestored) {
+			t.Errorf("RestoreBackup = %v, want ErrNotRestored", err)
+		}
+	})
 }
