@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -284,4 +285,43 @@ func TestRecoverRepairsCorruptLog(t *testing.T) {
 		t.Errorf("Recover = %+v, %v, want a saved copy of the corrupt log", r, err)
 	}
 	ready(t, openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}))
+}
+
+func TestBackupWithoutQuorumFailsUnlessStale(t *testing.T) {
+	withMoveCluster(t, func(t *testing.T, c *testCluster, ns []*Node) {
+		c.net.Partition([]string{c.Host(ns[0].Name()), c.Host(ns[1].Name())},
+			[]string{c.Host(ns[2].Name())})
+		defer c.net.Heal()
+		putValue(t, ns[0], "/missed", "x")
+		for stale, want := range map[bool]error{false: tiers.ErrUnavailable, true: nil} {
+			if _, err := ns[2].Backup(t.Context(), io.Discard, stale); !errors.Is(err, want) {
+				t.Errorf("Backup with stale = %v at a partitioned member = %v, want %v", stale, err, want)
+			}
+		}
+	})
+}
+
+// hookedWriter discards its data, and calls a function before the first write.
+type hookedWriter struct{ first func() }
+
+func (w *hookedWriter) Write(b []byte) (int, error) {
+	if w.first != nil {
+		w.first()
+		w.first = nil
+	}
+	return len(b), nil
+}
+
+// The tiers are read at different times, so the backup could lack the moved znodes.
+func TestBackupFailsIfZnodesMoveMeanwhile(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
+		ready(t, n)
+		awaitSettings(t, n)
+		out := &hookedWriter{func() { changeRoutes(t, n, moveX) }}
+		if _, err := n.Backup(t.Context(), out, false); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("Backup = %v, want ErrUnavailable", err)
+		}
+	})
 }

@@ -2,11 +2,13 @@ package coord
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 func TestRestoreProtectsZnodesCreatedInEmptiedCluster(t *testing.T) {
@@ -45,4 +47,45 @@ func TestRestoreOfOlderBackupKeepsACLInheritance(t *testing.T) {
 			t.Error("InheritsACLs() = false after the restore, want true")
 		}
 	})
+}
+
+func TestRestoreOnNewRouteKeepsACLsOfZnodesAndTheirParents(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(aclConfig(t, "one"))
+		ready(t, n)
+		awaitSettings(t, n)
+		const parent, app = "/services/team", "/services/team/app"
+		putACL(t, n, parent, createOnly)
+		putACL(t, n, app, createOnly[:1])
+		raw := backup(t, n)
+		saved, err := decodeEventualBackup(attachmentOf(t, raw))
+		failOnError(t, err)
+
+		// The parent's ACL decides who may delete and replace the znode.
+		var inserted []string
+		for _, z := range n.member().withMissingParents(saved.znodes[1:], saved.znodes) {
+			inserted = append(inserted, z.Path)
+			if z.Path == parent && !slices.Equal(z.ACL, createOnly) {
+				t.Errorf("ACL of the inserted parent = %v, want %v", z.ACL, createOnly)
+			}
+		}
+		if want := []string{"/services", parent, app}; !slices.Equal(inserted, want) {
+			t.Errorf("withMissingParents = %v, want %v", inserted, want)
+		}
+
+		changeRoutes(t, n, moveTo(app, TierStrong))
+		failOnError(t, second(n.Restore(t.Context(), bytes.NewReader(raw))))
+		expectACL(t, n, app, createOnly[:1])
+		putACL(t, n, app, tiers.OpenACL)
+		failOnError(t, n.member().restoreAttachment(t.Context(), saved))
+		expectACL(t, n, app, createOnly[:1])
+	})
+}
+
+func attachmentOf(t *testing.T, raw []byte) []byte {
+	t.Helper()
+	info, err := ReadBackup(bytes.NewReader(raw))
+	failOnError(t, err)
+	return strong.BackupAttachment(&info)
 }
