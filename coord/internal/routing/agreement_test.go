@@ -61,3 +61,25 @@ func TestMemberStopsServingIfItCannotApplySettings(t *testing.T) {
 		}
 	}
 }
+
+// Running members ignore a previous leader's late entry, but a new member would adopt it.
+func TestLeaderReplacesIgnoredSettingsInLog(t *testing.T) {
+	for name, outdate := range map[string]func(*Settings){
+		"older revision": func(s *Settings) { s.Revision-- },
+		"other routes":   func(s *Settings) { s.Routes = s.Routes[:1] },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLeader(t, func(t *testing.T, l *testLeader) {
+				mustSucceed(t, l.committer.reopen())
+				want, late := l.agreement.Current(), l.agreement.Current()
+				outdate(&late)
+				mustSucceed(t, l.committer.Commit(&late))
+				mustSucceed(t, l.committer.reconcile(t.Context()))
+				got, err := decodeSettings(l.raft.Settings())
+				if err != nil || got.Revision <= want.Revision || !SameTrees(got.Routes, want.Routes) {
+					t.Errorf("settings in the log = %+v, %v, want a later revision of %+v", got, err, want)
+				}
+			})
+		})
+	}
+}

@@ -29,6 +29,7 @@ import (
 type testLeader struct {
 	*Rerouter
 	t        *testing.T
+	net      *simnet.Net
 	follower *strong.Tier
 	// onMove and onSurvey produce the follower's replies, while the leader waits for them. They do
 	// not run on the test's goroutine. If they are nil, the follower agrees with the leader.
@@ -96,15 +97,15 @@ func openStrongTier(
 }
 
 func newTestLeader(t *testing.T) *testLeader {
-	l, network := &testLeader{t: t}, simnet.New(1)
+	l := &testLeader{t: t, net: simnet.New(1)}
 	s := testSettings(0, Route{Prefix: "/services", Tier: TierEventual})
-	a := newTestAgreement(t, AgreementConfig{Initial: s, Peers: l})
+	a := newTestAgreement(t, AgreementConfig{Initial: s, Peers: l, Cluster: l})
 	self := strong.Server{Name: a.self, Address: "10.0.0.1:7400", Voter: true}
-	tree, port := openStrongTier(t, network.Host("10.0.0.1"), self, func(b []byte) {
+	tree, port := openStrongTier(t, l.net.Host("10.0.0.1"), self, func(b []byte) {
 		a.OnCommit(b)
 		a.SetPersisted(a.Current().Revision)
 	})
-	l.follower, _ = openStrongTier(t, network.Host("10.0.0.2"), followerServer, nil)
+	l.follower, _ = openStrongTier(t, l.net.Host("10.0.0.2"), followerServer, nil)
 	tree.BeginAt(strong.NewestLevel, nil)
 	mustSucceed(t, tree.Bootstrap([]strong.Server{self}))
 	l.awaitLeader(tree)
@@ -159,6 +160,10 @@ func (l *testLeader) startNewTerm() {
 		}
 	}
 }
+
+// AnnouncedID and HasState implement Cluster.
+func (*testLeader) AnnouncedID() string { return "cluster" }
+func (*testLeader) HasState() bool      { return true }
 
 // Call implements Caller.
 func (*testLeader) Call(context.Context, byte, string, []byte) ([]byte, error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -385,4 +386,97 @@ func TestNewEventualPrefixGetsACLOfItsParent(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The move may have to write an ancestor, which must not be deleted or changed concurrently.
+func TestMoveToStrongTierPausesEventualAncestors(t *testing.T) {
+	toStrong.run(t, "to strong", func(t *testing.T, l *testLeader) {
+		toStrong.pause(l)
+		_, err := tiers.Do(t.Context(), l.table.Router, tiers.Txn{Ops: []tiers.Op{
+			{Kind: tiers.OpSetData, Path: "/services", Version: tiers.AnyVersion},
+		}})
+		if !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("setData on the parent = %v, want ErrUnavailable", err)
+		}
+	})
+}
+
+// The tombstones of the purge would otherwise race with the copy.
+func TestMoveCopiesOnlyAfterFollowerHasNoHiddenZnodes(t *testing.T) {
+	toEventual.run(t, "to eventual", func(t *testing.T, l *testLeader) {
+		steps := 0
+		l.onMove = func(_ *moveRequest, x *moveReply) error {
+			if !l.paused() || steps == 3 {
+				return nil
+			}
+			l.expectMissing(toEventual.znode(), TierEventual)
+			steps++
+			x.Live = 3 - steps
+			return nil
+		}
+		mustSucceed(t, l.change(toEventual.change()))
+	})
+}
+
+func TestCopyFailsIfReplicatedTreeSkipsZnode(t *testing.T) {
+	toStrong.run(t, "to strong", func(t *testing.T, l *testLeader) {
+		orphan := []eventual.Imported{{Path: toStrong.dir + "/missing/a", ACL: tiers.OpenACL}}
+		err := strongStore{l.Rerouter}.write(t.Context(), toStrong.pause(l), orphan)
+		if !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("write of a znode without a parent = %v, want ErrUnavailable", err)
+		}
+	})
+}
+
+func TestMemberConfirmsPauseOnlyAfterWritesInFlight(t *testing.T) {
+	for _, stage := range []string{"router", "log"} {
+		toEventual.run(t, stage, func(t *testing.T, l *testLeader) {
+			const path, delay = "/app/late", 20 * time.Millisecond
+			l.promoteFollower()
+			done := make(chan error, 1)
+			write := func(tier tiers.Tier) {
+				go func() { done <- l.create(tier, path) }()
+				synctest.Wait()
+			}
+			if stage == "router" {
+				l.table.Router.GuardWrites(func(string) error {
+					<-time.After(10 * delay)
+					return nil
+				})
+				write(l.table.Router)
+			}
+			s := toEventual.pause(l)
+			if stage == "log" {
+				l.net.SetDelay(delay, delay)
+				write(l.raft)
+			}
+			mustSucceed(t, l.awaitClosed(t.Context(), s.Revision))
+			if !l.exists(path) {
+				t.Errorf("%s is missing at the confirmation, want the write applied", path)
+			}
+			mustSucceed(t, <-done)
+		})
+	}
+}
+
+type idleWatcher struct{ _ byte }
+
+func (*idleWatcher) Notify(tiers.Event) {}
+
+// A read that was dispatched before the switch can set its watch in the source afterwards.
+func TestConfirmationOfSwitchTransfersLateWatches(t *testing.T) {
+	forBothDirections(t, func(t *testing.T, l *testLeader, m testMove) {
+		s := m.pause(l)
+		mustSucceed(t, l.copyZnodes(t.Context(), s, new(MovePlan)))
+		s.Revision, s.Closed, s.Routes = s.Revision+1, nil, s.Move.To
+		mustSucceed(t, l.committer.Commit(s))
+		w := new(idleWatcher)
+		mustSucceed(t, l.tier(m.from).AddWatch(m.znode(), tiers.ScopePersistent, w))
+		mustSucceed(t, l.finishMove(t.Context()))
+		for tier, want := range map[string]bool{m.from: false, m.to: true} {
+			if got := l.tier(tier).HasWatch(w, m.znode(), tiers.ScopePersistent); got != want {
+				t.Errorf("the %s tier has the watch = %v, want %v", tier, got, want)
+			}
+		}
+	})
 }

@@ -2,6 +2,7 @@ package routing
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
@@ -97,5 +98,21 @@ func TestRouteChangeDoesNotSwitchInLaterTerm(t *testing.T) {
 		}
 		mustSucceed(t, l.committer.reconcile(t.Context()))
 		l.expectServed(toEventual.znode(), TierStrong)
+	})
+}
+
+func TestHiddenDataKeepsACLWhenVisibleZnodeIsOpened(t *testing.T) {
+	toEventual.run(t, "hide", func(t *testing.T, l *testLeader) {
+		dir, nested := toEventual.dir, Route{Prefix: toEventual.znode(), Tier: TierStrong}
+		mustSucceed(t, l.change(Change{Set: []Route{hideApp.Set[0], nested}, Hide: true}))
+		_, err := tiers.Do(t.Context(), tiers.As(l.table.Router, testOwner), tiers.Txn{Ops: []tiers.Op{
+			{Kind: tiers.OpSetACL, Path: dir, ACL: tiers.OpenACL, Version: tiers.AnyVersion},
+		}})
+		mustSucceed(t, err)
+		s := l.agreement.Current()
+		mustSucceed(t, l.updatePlaceholders(t.Context(), &s))
+		if got := l.strongZnode(dir).ACL; !slices.Equal(got, ownerACL) {
+			t.Errorf("ACL of the hidden %s = %v, want %v", dir, got, ownerACL)
+		}
 	})
 }
