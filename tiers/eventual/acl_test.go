@@ -166,3 +166,26 @@ func TestEphemeralKeepsACLAcrossUpdateAndSessionMove(t *testing.T) {
 		a.expectACL(t, "the session has moved", path, writable)
 	})
 }
+
+func TestExpiredZnodeIsListedOnlyForCallersWhoCouldReadIt(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, withDataDirs(t))
+		m := c.members[0]
+		m.do(t, id, open(time.Second))
+		op := create("/services/a", tiers.Ephemeral)
+		op.ACL = webOnly
+		m.do(t, id, op)
+		<-time.After(5 * time.Second)
+		for _, when := range []string{"before", "after"} {
+			for caller, want := range map[tiers.Identity]string{webUser: "a", tiers.Anyone: ""} {
+				v, err := tiers.As(m.tier, caller).Read(t.Context(),
+					tiers.Query{Path: "/services", Want: tiers.WantLosses})
+				if err != nil || len(v.Losses) != 1 || v.Losses[0].Name != want {
+					t.Errorf("losses for %v %s a restart = %+v, %v, want one with the name %q",
+						caller, when, v.Losses, err, want)
+				}
+			}
+			c.restart()
+		}
+	})
+}

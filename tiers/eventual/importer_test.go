@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"path/filepath"
 	"reflect"
 	"testing"
 	"time"
@@ -13,6 +14,18 @@ import (
 )
 
 func inServiceDir(path string) bool { return tiers.ParentPath(path) == "/services" }
+
+// copyJournal stores in dir the journal that a crash of m would leave now.
+func (m *member) copyJournal(t *testing.T, dir string) {
+	t.Helper()
+	b, err := os.ReadFile(m.tier.disk.path)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, filepath.Base(m.tier.disk.path)), b, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 func TestCollectReturnsZnodesAsTheyWereImported(t *testing.T) {
 	withMember(t, func(t *testing.T, m *member) {
@@ -97,11 +110,41 @@ func TestAwaitReturnsOnlyWhenRecordsAreMergedAndOnDisk(t *testing.T) {
 			t.Fatalf("Await = %v, want nil", err)
 		}
 		crashed := t.TempDir()
-		if err := os.CopyFS(crashed, os.DirFS(m.tier.cfg.Dir)); err != nil {
-			t.Fatal(err)
-		}
+		m.copyJournal(t, crashed)
 		if load(t, crashed).Get(path) == nil {
 			t.Errorf("the journal lacks %s after Await, want it stored", path)
 		}
 	}, withDataDirs(t))
+}
+
+// The client expects to find a provisionally deleted znode when it reconnects.
+func TestCollectIncludesSuspendedZnodesOfLiveSessions(t *testing.T) {
+	const live, ended = 8, 9
+	register := &fakeRegister{lives: map[tiers.SessionID]Life{live: LifeLive, ended: LifeEnded}}
+	withMember(t, func(t *testing.T, m *member) {
+		for path, session := range map[string]int64{"/services/live": live, "/services/ended": ended} {
+			r := crdt.Record{Path: path, Deleted: true, Session: session, Ctime: 1}
+			m.merge(r)
+			m.tier.view.mu.Lock()
+			m.tier.writer.trackSuspended(&r)
+			m.tier.view.mu.Unlock()
+		}
+		got := NewImporter(m.tier).Collect(inServiceDir)
+		if len(got) != 1 || got[0].Stat.EphemeralOwner != live {
+			t.Errorf("Collect = %+v, want only the znode of the live session", got)
+		}
+	}, func(cfg *Config) { cfg.Register, cfg.Expire = register, false })
+}
+
+func TestImportedEphemeralSupersedesTombstoneThatOnlyOtherMembersRetain(t *testing.T) {
+	withMember(t, func(t *testing.T, m *member) {
+		const path, session = "/services/a", 9
+		earlier := millisToClock(time.Now().Add(-time.Minute).UnixMilli())
+		m.importZnodes(t, Imported{Path: path, ACL: tiers.OpenACL, Timeout: time.Minute,
+			Stat: tiers.Stat{EphemeralOwner: session}})
+		m.merge(crdt.Record{Path: path, Deleted: true, Ended: session, Epoch: earlier, Clock: earlier})
+		if !m.has(t, path) {
+			t.Errorf("%s is missing after an older tombstone has arrived, want it visible", path)
+		}
+	})
 }

@@ -51,12 +51,14 @@ func TestMembersThatMissedDroppedTombstoneDeleteOnlyThatZnode(t *testing.T) {
 		const deleted, shared, unseen = "/services/deleted", "/services/shared", "/services/unseen"
 		c := newCluster(t, 3)
 		a, b, x := c.members[0], c.members[1], c.members[2]
-		a.do(t, 0, create(deleted, tiers.Persistent))
 		a.do(t, 0, create(shared, tiers.Persistent))
-		c.until("all members have the znodes", func() bool { return len(c.membersWith(shared)) == 3 })
+		x.do(t, 0, create(deleted, tiers.Persistent)) // m1 keeps its count of child list changes
+		c.until("all members have the znodes", func() bool {
+			return len(c.membersWith(shared)) == 3 && len(c.membersWith(deleted)) == 3
+		})
 		c.net.Partition([]string{a.ip}, []string{b.ip}, []string{x.ip})
 		a.do(t, 0, remove(deleted))
-		a.do(t, 0, create("/services/later", tiers.Persistent)) // replaces the child list's record
+		a.do(t, 0, create("/services/later", tiers.Persistent)) // now carries m1's count
 		a.dropAllTombstones()
 		b.do(t, 0, create(unseen, tiers.Persistent))
 		<-time.After(30 * time.Second) // until the connections have failed, with their pushes
@@ -91,6 +93,27 @@ func TestVersionVectorIsNotAdoptedFromSenderOfMissedTombstones(t *testing.T) {
 					c.dropped, got, c.want)
 			}
 		}
+	})
+}
+
+func TestPushDoesNotHideDroppedTombstoneFromReceiver(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const path = "/services/deleted"
+		c := newCluster(t, 2)
+		a, b := c.members[0], c.members[1]
+		a.merge(crdt.Record{Path: path})
+		c.until("m2 has the znode", func() bool { return b.has(t, path) })
+		synctest.Wait()
+		a.merge(crdt.Record{Path: path, Deleted: true})
+		a.merge(crdt.Record{Path: "/services/later"})
+		a.dropAllTombstones()
+		p := newPeer(a.tier.replicator, a.memberInfo(b.name))
+		defer p.stop()
+		defer p.client.Load().Close()
+		if err := p.push(b.tier.known()); err != nil {
+			t.Fatalf("push = %v, want nil", err)
+		}
+		c.until("m2 has deleted the znode", func() bool { return !b.has(t, path) })
 	})
 }
 

@@ -167,3 +167,41 @@ func TestTombstoneIsKeptWhileLaterWritesDependOnIt(t *testing.T) {
 		}
 	}, option, func(cfg *Config) { cfg.Register, cfg.Expire = register, false })
 }
+
+func TestHoldReachesPeersAndSurvivesRestartWithDroppedVector(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, withDataDirs(t))
+		a, b := c.members[0], c.members[1]
+		hold := a.tier.clocks.at()
+		a.tier.evicted.Store(hold)
+		a.do(t, 0, create("/services/a", tiers.Persistent))
+		a.do(t, 0, remove("/services/a"))
+		<-time.After(3 * time.Second)
+		a.dropAllTombstones()
+		dropped := crdt.Vector{a.tier.origin: 2}
+		if got := c.peerOf(b, a).receipt.hold; got != hold {
+			t.Errorf("hold that m2 has received = %d, want %d", got, hold)
+		}
+		c.stop(a)
+		c.start(a)
+		if got := a.tier.known(); got.hold != hold || !covers(got.dropped, dropped) {
+			t.Errorf("after a restart, hold = %d and dropped vector = %v, want %d and %v",
+				got.hold, got.dropped, hold, dropped)
+		}
+	})
+}
+
+// Peers rely on this period, because such a tombstone is not reported as dropped.
+func TestTombstoneIsForgottenOnlyAfterTombstoneAge(t *testing.T) {
+	const age = 20 * time.Second
+	withMember(t, func(t *testing.T, m *member) {
+		m.do(t, 0, create("/services/a", tiers.Persistent))
+		m.do(t, 0, remove("/services/a"))
+		for _, want := range []int{1, 0} {
+			<-time.After(age - time.Second)
+			if got := m.tier.Stats().Tombstones; got != want {
+				t.Errorf("%d tombstones after %v, want %d", got, time.Since(m.tier.started), want)
+			}
+		}
+	}, func(cfg *Config) { cfg.TombstoneAge = age })
+}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -26,6 +27,34 @@ func TestLocalWriteSupersedesEveryKnownRecordOfItsPath(t *testing.T) {
 			if m.has(t, r.Path) {
 				t.Errorf("%s exists after its deletion", r.Path)
 			}
+		}
+	})
+}
+
+// Other members may have received writes that a crash has removed from the journal.
+func TestWriteAfterCrashSupersedesLostWrites(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const path = "/services/a"
+		dir, crashed, frozen := t.TempDir(), t.TempDir(), time.Now()
+		c := newCluster(t, 1, func(cfg *Config) {
+			cfg.Dir, cfg.Clock = dir, func() time.Time { return frozen }
+		})
+		m := c.members[0]
+		m.do(t, 0, create(path, tiers.Persistent))
+		if err := m.tier.disk.sync(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		m.copyJournal(t, crashed)
+		for range 100 {
+			m.do(t, 0, set(path, "lost"))
+		}
+		lost := m.record(path)
+		c.stop(m)
+		dir = crashed
+		c.start(m)
+		m.do(t, 0, set(path, "new"))
+		if got := m.record(path); got.Compare(&lost) <= 0 {
+			t.Errorf("clock after the crash = %d, want more than %d", got.Clock, lost.Clock)
 		}
 	})
 }

@@ -57,3 +57,20 @@ func TestLearnDroppedNeverLowersVector(t *testing.T) {
 		t.Errorf("Dropped = %v, want %v", got, want)
 	}
 }
+
+// The entry for incarnation 0 summarizes only the runs that the vector does not list.
+func TestVectorCoversForgottenButNotIncompleteRuns(t *testing.T) {
+	v := Vector{{"m1", 0}: 5, {"m1", 3}: 10, {"m1", 7}: 10}
+	for _, c := range []struct {
+		origin Origin
+		seq    uint64
+		want   bool
+	}{
+		{Origin{"m1", 3}, 10, true}, {Origin{"m1", 3}, 11, false}, {Origin{"m1", 5}, 99, true},
+		{Origin{"m1", 6}, 1, false}, {Origin{"m1", 7}, 11, false}, {Origin{"m2", 3}, 1, false},
+	} {
+		if got := v.Covers(c.origin, c.seq); got != c.want {
+			t.Errorf("Covers(%v, %d) = %v, want %v", c.origin, c.seq, got, c.want)
+		}
+	}
+}
