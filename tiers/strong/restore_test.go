@@ -345,3 +345,25 @@ func TestRestoreRejectsBackupOfNextFeatureLevel(t *testing.T) {
 		}
 	})
 }
+
+func TestMemberRunsOneRestoreAndIgnoresStepsOfOthers(t *testing.T) {
+	var rs restores
+	steps, err := rs.begin()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := rs.begin(); !errors.Is(err, ErrRestoring) {
+		t.Fatalf("begin during a restore = %v, want ErrRestoring", err)
+	}
+	other := steps.id
+	other[0]++
+	rs.notifyStep(&other, stepResult{step: 1})
+	rs.notifyStep(&steps.id, stepResult{step: 2})
+	if got := len(steps.done); got != 1 || (<-steps.done).step != 2 {
+		t.Errorf("the restore received %d results, want only that of its own step", got)
+	}
+	rs.end()
+	if _, err := rs.begin(); err != nil {
+		t.Errorf("begin after a restore = %v, want nil", err)
+	}
+}

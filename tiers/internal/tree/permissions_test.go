@@ -182,3 +182,47 @@ func TestEventsCarryACLOfTheirZnode(t *testing.T) {
 		}
 	}
 }
+
+func TestUnauthenticatedReporterNeedsWritePermissionOnRollout(t *testing.T) {
+	address := []tiers.Identity{identity("ip", "10.0.0.2")}
+	for release, want := range map[string]error{"mine": nil, "theirs": tiers.ErrNoAuth} {
+		d := legacyControlPlane(t, NewestLevel)
+		d.mustAsSuper(replaceACL("/team", grantTo(tiers.PermRead, tiers.Anyone)))
+		err := d.submitAs(address, put(controlDir+"reports/"+release+"/web", ""))
+		if !errors.Is(err, want) {
+			t.Errorf("report for the rollout %s = %v, want %v", release, err, want)
+		}
+	}
+}
+
+// Clients behind a relay have no address, so they cannot show that they share a machine.
+func TestRelayedClientCannotReportUnderAnotherClientsHost(t *testing.T) {
+	d, host := legacyControlPlane(t, NewestLevel), controlDir+"reports/mine/web"
+	for _, c := range []struct {
+		subject, path string
+		want          error
+	}{{"CN=web", host, nil}, {"CN=db", host + ",1", tiers.ErrNoAuth}, {"CN=web", host + ",1", nil}} {
+		err := d.submitAs([]tiers.Identity{identity("x509", c.subject)}, put(c.path, ""))
+		if !errors.Is(err, c.want) {
+			t.Errorf("create %s as %s = %v, want %v", c.path, c.subject, err, c.want)
+		}
+	}
+}
+
+// A rollback trusts the record, so it must not claim a change that needs other permissions.
+func TestReleaseRecordMustMatchChangesOfItsTransaction(t *testing.T) {
+	for _, op := range []tiers.Op{overwrite("/open/leaf", ""), deleteAny("/open/leaf")} {
+		for _, deleted := range []bool{false, true} {
+			record := put(controlDir+"releases/new",
+				fmt.Sprintf(`{"name":"new","changes":[{"path":%q,"deleted":%v}]}`, op.Path, deleted))
+			var want error
+			if deleted != (op.Kind == tiers.OpDelete) {
+				want = tiers.ErrNoAuth
+			}
+			err := legacyControlPlane(t, NewestLevel).submitAs([]tiers.Identity{alice}, record, op)
+			if !errors.Is(err, want) {
+				t.Errorf("%v recorded with deleted = %v: got %v, want %v", op.Kind, deleted, err, want)
+			}
+		}
+	}
+}

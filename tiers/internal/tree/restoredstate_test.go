@@ -363,3 +363,42 @@ func TestBackupRestoreKeepsLevelAndSettingsOfCluster(t *testing.T) {
 		t.Errorf("level = %d and settings = %q, want %d and current", level, settings, Level4)
 	}
 }
+
+func TestBackupRestoreDoesNotReuseSequenceNumbersOfDeletedParent(t *testing.T) {
+	d, next := newLevel4Driver(t), createWithPath("/q/n-", tiers.PersistentSequential)
+	d.SetKey([]byte("secret"))
+	d.must(0, put("/q", ""))
+	raw := snapshotOf(t, d.Tree)
+	issued := d.must(0, next).Results[0].Path
+	d.must(0, deleteAny(issued), deleteAny("/q"))
+	restoreByStages(t, d.Tree, 2000, raw)
+	if got := d.must(0, next).Results[0].Path; got <= issued {
+		t.Errorf("sequential create after the restore = %s, want a name after %s", got, issued)
+	}
+}
+
+// Session IDs contain the member's number.
+func TestNewClusterSkipsMemberNumbersAfterHighestSavedOne(t *testing.T) {
+	tr := New()
+	var last uint32
+	for i := range 2 * minMemberGap {
+		last = tr.Register(fmt.Sprint("m", i), [16]byte{byte(i + 1)})
+	}
+	tr = reseededTree(t, snapshotOf(t, tr), 0, "key")
+	if got := tr.Register("new", [16]byte{0, 1}); got <= last+minMemberGap {
+		t.Errorf("Register = %d, want more than %d", got, last+minMemberGap)
+	}
+}
+
+// Other members that load the same snapshot have not received the earlier parts.
+func TestSnapshotDiscardsPartiallyLoadedBackup(t *testing.T) {
+	tr := New()
+	raw := snapshotOf(t, tr)
+	steps := stages(t, raw)
+	if err := errors.Join(tr.Stage(1, steps[0]), tr.Restore(bytes.NewReader(raw))); err != nil {
+		t.Fatal(err)
+	}
+	if err := tr.Stage(1, steps[1]); !errors.Is(err, ErrNotStaged) {
+		t.Errorf("Stage after Restore = %v, want ErrNotStaged", err)
+	}
+}
