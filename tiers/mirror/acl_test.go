@@ -175,3 +175,33 @@ func TestCachedEventsCarryACLOfTheirZnode(t *testing.T) {
 		}
 	})
 }
+
+// ACLs do not hide names, so the member must answer.
+func TestCacheDoesNotListDirectoryWithHiddenChild(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s, hidden := newRecordedTree(t), create("/a/hidden")
+		hidden.ACL = []tiers.ACL{{Perms: tiers.PermWrite, Who: tiers.Anyone}}
+		if _, err := s.do(hidden); err != nil {
+			t.Fatal(err)
+		}
+		m := New(Config{Source: s.tree})
+		defer m.Close()
+		if !m.Keep("/a").Wait(t.Context()) {
+			t.Fatal("the cache did not load")
+		}
+		for _, q := range []tiers.Query{{Path: "/a", Want: tiers.WantChildren}, {Path: hidden.Path}} {
+			if v, hit, err := m.Read(&q, Need{}); hit {
+				t.Errorf("Read(%s) = %v, %v from the cache; want a miss", q.Path, v.Children, err)
+			}
+		}
+	})
+}
+
+// Diverged replicas can give different ACLs the same Stat.
+func TestZnodesWithDifferentACLsAreNotEqual(t *testing.T) {
+	open := newNode(&tiers.Change{Path: "/a"})
+	closed := newNode(&tiers.Change{Path: "/a", ACL: []tiers.ACL{{Who: tiers.Anyone}}})
+	if open.equal(closed) {
+		t.Error("equal = true for znodes with different ACLs, want false")
+	}
+}

@@ -19,6 +19,15 @@ func TestLoginUsesAlgorithm(t *testing.T) {
 	}
 }
 
+func TestIsPasswordRejectsEmptyAndPartialPasswords(t *testing.T) {
+	id := Login("ann:secret").ID
+	for _, password := range []string{"", "secre", "ann:secret", id[len("ann:"):]} {
+		if IsPassword(id, password) {
+			t.Errorf("IsPassword(%q, %q) = true, want false", id, password)
+		}
+	}
+}
+
 func TestIsPasswordAcceptsEveryAlgorithm(t *testing.T) {
 	for i := range digestHashes {
 		for _, credential := range []string{"ann:secret", "ann:a:b", "ann:", "ann"} {

@@ -197,3 +197,39 @@ func TestAllowsCostIsIndependentOfACLLength(t *testing.T) {
 			few, many)
 	}
 }
+
+func TestOnlyAdminPermissionRevealsPasswordHashes(t *testing.T) {
+	user := identity("digest", "ann:hash")
+	for perms := range tiers.PermAll + 1 {
+		want := "ann:x"
+		if perms&tiers.PermAdmin != 0 {
+			want = user.ID
+		}
+		if got := New(grantTo(perms, user)).Redacted([]tiers.Identity{user})[0].Who.ID; got != want {
+			t.Errorf("ID shown with permissions %05b = %s, want %s", perms, got, want)
+		}
+	}
+}
+
+func TestCoversRequiresPermissionForEveryGranteeOfOtherList(t *testing.T) {
+	ann, bob, network := identity("sasl", "ann"), identity("sasl", "bob"), identity("ip", "10.0.0.0/8")
+	read, write := tiers.PermRead, tiers.PermWrite
+	for _, c := range []struct {
+		list, other []tiers.ACL
+		want        bool
+	}{
+		{grantTo(read, tiers.Anyone), grantTo(read, ann), true},
+		{grantTo(read, ann), grantTo(read, ann), true},
+		{grantTo(read, network), grantTo(read, network), true},
+		{grantTo(read, ann), grantTo(write, bob), true},
+		{grantTo(write, ann), grantTo(read, ann), false},
+		{grantTo(write, network), grantTo(read, network), false},
+		{grantTo(read, ann), grantTo(read, bob), false},
+		{grantTo(read, ann), grantTo(read, tiers.Anyone), false},
+		{grantTo(read, ann), nil, false},
+	} {
+		if got := New(c.list).Covers(c.other, read); got != c.want {
+			t.Errorf("%v covers the readers of %v = %v, want %v", c.list, c.other, got, c.want)
+		}
+	}
+}

@@ -129,3 +129,17 @@ func TestInitialLoadIsNotSharedWithReaderWhoMayNotSeeIt(t *testing.T) {
 		})
 	}
 }
+
+func TestACLsThatDifferInOneFieldHaveSeparateVisibility(t *testing.T) {
+	classes := newClasses()
+	classes.intern([]tiers.ACL{{Perms: tiers.PermRead, Who: ann}})
+	for _, e := range []tiers.ACL{
+		{Perms: tiers.PermWrite, Who: ann},
+		{Perms: tiers.PermRead, Who: tiers.Identity{Scheme: "sasl", ID: ann.ID}},
+		{Perms: tiers.PermRead, Who: tiers.Identity{Scheme: ann.Scheme, ID: "CN=bob"}},
+	} {
+		if got := classes.of([]tiers.ACL{e}).visibility([]tiers.Identity{ann}); got != hidden {
+			t.Errorf("visibility of %v for ann = %d, want hidden", e, got)
+		}
+	}
+}
