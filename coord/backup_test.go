@@ -325,3 +325,18 @@ func TestBackupFailsIfZnodesMoveMeanwhile(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreDirRefusesDirectoryOfSameMember(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		cfg := Config{Name: "one", Dir: t.TempDir()}
+		n := w.addNode(cfg)
+		ready(t, n)
+		raw := backup(t, n)
+		cfg.Bind = n.Addr().String()
+		failOnError(t, n.Close())
+		if _, err := RestoreDir(t.Context(), bytes.NewReader(raw), cfg); !errors.Is(err, ErrNotEmpty) {
+			t.Errorf("RestoreDir = %v, want ErrNotEmpty", err)
+		}
+	})
+}

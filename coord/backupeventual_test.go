@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -172,5 +173,35 @@ func TestBackupWithoutRoutesRestoresMovedDirectory(t *testing.T) {
 		}}))
 		awaitRestoredValue(t, n, "/services/app", "saved")
 		awaitRestoredValue(t, n, "/visible", "strong")
+	})
+}
+
+func TestAttachmentKeepsEveryPropertyOfZnode(t *testing.T) {
+	want := []eventual.Imported{
+		{Path: "/services/a", Data: []byte("x"), ACL: createOnly, TTL: time.Hour,
+			Stat: tiers.Stat{Ctime: 1, Mtime: 2, Version: 3, Aversion: 4}},
+		{Path: "/services/b", ACL: tiers.OpenACL, Container: true},
+	}
+	attachment, err := (&eventualBackup{znodes: want}).encode()
+	failOnError(t, err)
+	got, err := decodeEventualBackup(attachment)
+	failOnError(t, err)
+	if !reflect.DeepEqual(got.znodes, want) {
+		t.Errorf("decoded znodes = %+v, want %+v", got.znodes, want)
+	}
+}
+
+func TestRestoreDoesNotReplaceValueWithHiddenEventualZnode(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir()})
+		ready(t, n)
+		awaitSettings(t, n)
+		putValue(t, n, "/services/app", "hidden")
+		changeRoutes(t, n,
+			RouteChange{Hide: true, Set: []Route{{Prefix: "/services/app", Tier: TierStrong}}})
+		putValue(t, n, "/services/app", "visible")
+		failOnError(t, second(n.Restore(t.Context(), bytes.NewReader(backup(t, n)))))
+		awaitRestoredValue(t, n, "/services/app", "visible")
 	})
 }

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -88,4 +90,20 @@ func attachmentOf(t *testing.T, raw []byte) []byte {
 	info, err := ReadBackup(bytes.NewReader(raw))
 	failOnError(t, err)
 	return strong.BackupAttachment(&info)
+}
+
+// Another member can accept a create before the restored ACL of its parent arrives.
+func TestRestoreProtectsOpenZnodeThatArrivesLate(t *testing.T) {
+	withMoveCluster(t, func(t *testing.T, _ *testCluster, ns []*Node) {
+		const path = "/services/late"
+		saved := &eventualBackup{znodes: []eventual.Imported{{Path: "/services", ACL: createOnly}}}
+		done := make(chan error, 1)
+		go func() { done <- ns[0].member().restoreAttachment(t.Context(), saved) }()
+		<-time.After(aclSpreadDelay / 2)
+		failOnError(t, eventual.NewImporter(ns[1].member().eventual).Write(
+			[]eventual.Imported{{Path: path, ACL: tiers.OpenACL}}))
+		failOnError(t, <-done)
+		<-time.After(aclSpreadDelay / 2)
+		expectWriters(t, ns[0], path, aclWeb, aclBatch)
+	})
 }

@@ -2,6 +2,7 @@ package coord
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -88,6 +89,25 @@ func TestServiceSettingsRequireFeatureLevel2(t *testing.T) {
 			time.Sleep(time.Second)
 			if got := w.Set().Get("a").State; got != state {
 				t.Errorf("state %v, want %v", got, state)
+			}
+		}
+	})
+}
+
+func TestOnlyWritePermissionAllowsSettingsOfEventualService(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(aclConfig(t, "one"))
+		ready(t, n)
+		awaitSettings(t, n)
+		for perms, want := range map[tiers.Perm]error{
+			tiers.PermWrite: nil, tiers.PermAll &^ tiers.PermWrite: tiers.ErrNoAuth,
+		} {
+			dir := fmt.Sprint("/services/", int(perms))
+			putACL(t, n, dir, []tiers.ACL{{Perms: perms, Who: aclWeb}})
+			err := discovery.SetFailClosed(t.Context(), nodeAs{n, aclWeb}, dir, true)
+			if !errors.Is(err, want) {
+				t.Errorf("SetFailClosed with permissions %05b = %v, want %v", perms, err, want)
 			}
 		}
 	})
