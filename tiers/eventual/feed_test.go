@@ -49,6 +49,7 @@ func TestFeedReportsHiddenAndRestoredInstances(t *testing.T) {
 		c.stop(a)
 		c.start(a)
 		b.do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: "/services/db", Version: tiers.AnyVersion})
+		c.until("the deletion reaches m1", func() bool { return a.record("/services/db").Deleted })
 		follow(true)
 		if _, has := x.Znodes["/services/db"]; has {
 			t.Error("the feed missed a deletion across the restart")
