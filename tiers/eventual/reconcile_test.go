@@ -191,3 +191,26 @@ func TestPeerIsOutOfContactBeforeTombstonesExpire(t *testing.T) {
 		}
 	}
 }
+
+func TestReconciliationKeepsZnodesOfAllPages(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const deleted = "/services/deleted"
+		c := newCluster(t, 2)
+		a, b := c.members[0], c.members[1]
+		large := []string{"/services/1", "/services/2", "/services/3"}
+		a.merge(crdt.Record{Path: deleted})
+		for _, path := range large {
+			a.merge(crdt.Record{Path: path, Data: make([]byte, maxBatchBytes)})
+		}
+		c.until("m2 has the znodes", func() bool { return b.has(t, large[2]) })
+		synctest.Wait()
+		a.merge(crdt.Record{Path: deleted, Deleted: true})
+		a.dropAllTombstones()
+		c.until("m2 has deleted the znode", func() bool { return !b.has(t, deleted) })
+		for _, path := range large {
+			if !b.has(t, path) {
+				t.Errorf("m2 lacks %s after reconciling, want it kept", path)
+			}
+		}
+	})
+}

@@ -459,9 +459,9 @@ func TestMemberConfirmsPauseOnlyAfterWritesInFlight(t *testing.T) {
 	}
 }
 
-type idleWatcher struct{ _ byte }
+type eventQueue chan tiers.Event
 
-func (*idleWatcher) Notify(tiers.Event) {}
+func (q eventQueue) Notify(e tiers.Event) { q <- e }
 
 // A read that was dispatched before the switch can set its watch in the source afterwards.
 func TestConfirmationOfSwitchTransfersLateWatches(t *testing.T) {
@@ -470,13 +470,37 @@ func TestConfirmationOfSwitchTransfersLateWatches(t *testing.T) {
 		mustSucceed(t, l.copyZnodes(t.Context(), s, new(MovePlan)))
 		s.Revision, s.Closed, s.Routes = s.Revision+1, nil, s.Move.To
 		mustSucceed(t, l.committer.Commit(s))
-		w := new(idleWatcher)
+		w := make(eventQueue, 100)
 		mustSucceed(t, l.tier(m.from).AddWatch(m.znode(), tiers.ScopePersistent, w))
 		mustSucceed(t, l.finishMove(t.Context()))
 		for tier, want := range map[string]bool{m.from: false, m.to: true} {
 			if got := l.tier(tier).HasWatch(w, m.znode(), tiers.ScopePersistent); got != want {
 				t.Errorf("the %s tier has the watch = %v, want %v", tier, got, want)
 			}
+		}
+	})
+}
+
+// The copy and the purge must not appear to clients as creations and deletions.
+func TestMoveFiresNoCreationOrDeletionEvents(t *testing.T) {
+	forBothDirections(t, func(t *testing.T, l *testLeader, m testMove) {
+		events := make(eventQueue, 100)
+		for _, tier := range []string{m.from, m.to} {
+			mustSucceed(t, l.tier(tier).AddWatch("/", tiers.ScopeRecursive, events))
+		}
+		mustSucceed(t, l.change(m.change()))
+		next := m.dir + "/next"
+		mustSucceed(t, l.create(l.table.Router, next))
+		synctest.Wait()
+		var got []string
+		for range len(events) {
+			e := <-events
+			if e.Type != tiers.NodeDataChanged && tiers.AtOrBelow(e.Path, m.dir) {
+				got = append(got, e.Type.String()+" "+e.Path)
+			}
+		}
+		if want := []string{"NodeCreated " + next}; !slices.Equal(got, want) {
+			t.Errorf("events = %q, want %q", got, want)
 		}
 	})
 }

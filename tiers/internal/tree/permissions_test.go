@@ -126,6 +126,7 @@ func TestControlPlaneRejectsChangesThatCouldHarmOtherClients(t *testing.T) {
 		"delete an active rollout":   deleteAny(controlDir + "rollouts/mine"),
 		"overwrite a release":        overwrite(controlDir+"releases/applied", "{}"),
 		"restrict a rollout":         replaceACL(controlDir+"rollouts/mine", grantTo(tiers.PermAll, bob)),
+		"second name of a rule":      put(tiers.RulesPath+"/%2Fopen%", ""),
 		"private rule":               putPrivate(tiers.RulePath("/open"), ""),
 		"private service settings":   putPrivate(controlDir+"services/%2Fopen", ""),
 		"second name of a service":   put(controlDir+"services/%2fopen", ""),

@@ -402,3 +402,13 @@ func TestSnapshotDiscardsPartiallyLoadedBackup(t *testing.T) {
 		t.Errorf("Stage after Restore = %v, want ErrNotStaged", err)
 	}
 }
+
+func TestNewClusterRejectsBackupThatExhaustsZxids(t *testing.T) {
+	for _, zxid := range []tiers.Zxid{-1, maxZxid + 1} {
+		tr := New()
+		tr.zxid = zxid
+		if err := tr.Reseed(1, []byte("key"), [16]byte{1}); !errors.Is(err, errZxidTooLarge) {
+			t.Errorf("Reseed at zxid %v = %v, want %v", zxid, err, errZxidTooLarge)
+		}
+	}
+}
