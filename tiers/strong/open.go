@@ -104,7 +104,7 @@ func Open(cfg Config) (*Tier, error) {
 		t.rounds.run, t.rounds.stayFresh, t.rounds.refresh, t.mode.run,
 		t.heartbeats.run, t.expiry.run, t.expiry.detectPauses, t.cleaner.run, t.reaper.run,
 		t.watchDisk, t.space.run, t.memory.run, t.recorder.run, t.snapshotter.run,
-		t.checksums.run, t.quarantine.run,
+		t.checksums.run, t.quarantine.run, t.releaseDeparted,
 	} {
 		t.work.Go(func() { run(ctx) })
 	}

@@ -50,6 +50,7 @@ func (n *Network) runReports(ctx context.Context, m *Manager) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
+			n.closeDeparted()
 			guests := m.Guests()
 			if len(guests) == 0 ||
 				slices.Equal(guests, reported) && now.Sub(last) < reportRepeatInterval {

@@ -250,6 +250,23 @@ func (n *Network) client(m Member) *peernet.Client {
 	return c
 }
 
+// closeDeparted closes the connections to members that are no longer listed at their address.
+func (n *Network) closeDeparted() {
+	members := n.members()
+	var departed []*peernet.Client
+	n.mu.Lock()
+	for key, c := range n.clients {
+		if !slices.ContainsFunc(members, func(x Member) bool { return key == endpoint{x.Name, x.Addr} }) {
+			departed = append(departed, c)
+			delete(n.clients, key)
+		}
+	}
+	n.mu.Unlock()
+	for _, c := range departed {
+		c.Close()
+	}
+}
+
 // Close stops the reports and the server, and closes all peer connections.
 func (n *Network) Close() error {
 	if n.stop != nil {

@@ -54,6 +54,29 @@ func (p *Peers) client(l lane) *peernet.Client {
 	return c
 }
 
+// Disconnect closes the connections to a member, and fails their calls. A later call reconnects.
+func (p *Peers) Disconnect(name string) {
+	for _, l := range []lane{{name: name}, {name: name, bulk: true}} {
+		p.mu.Lock()
+		c := p.clients[l]
+		delete(p.clients, l)
+		p.mu.Unlock()
+		if c != nil {
+			c.Close()
+		}
+	}
+}
+
+// Names returns the members for which there is a client. A name can occur twice.
+func (p *Peers) Names() (names []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for l := range p.clients {
+		names = append(names, l.name)
+	}
+	return names
+}
+
 // Close fails all calls in progress and all future calls.
 func (p *Peers) Close() error {
 	p.mu.Lock()

@@ -2,8 +2,10 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +25,11 @@ type streams struct {
 	stopDialing context.CancelFunc
 	conns       peernet.Conns
 	received    atomic.Pointer[time.Time] // when bulk data last arrived, or nil
+
+	mu sync.Mutex
+	// dialed holds the open outbound connections by target. An entry is nil while Release empties
+	// the target's pool. Guarded by mu.
+	dialed map[raft.ServerAddress]*peernet.Conns
 }
 
 func (s *streams) Accept() (net.Conn, error) {
@@ -83,11 +90,66 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	if name == "" {
 		return nil, fmt.Errorf("strong: dial %s: Raft address has no member name", addr)
 	}
+	target := s.connsTo(address)
+	if target == nil {
+		return nil, errReleased
+	}
 	c, err := s.port.DialMember(ctx, peernet.Raft, name, addr)
 	if err != nil {
 		return nil, err
 	}
-	return s.conns.Add(peernet.WithProgressDeadline(c, messageTimeout), nil)
+	return target.Add(s.conns.Add(peernet.WithProgressDeadline(c, messageTimeout), nil))
+}
+
+var errReleased = errors.New("strong: the member has left the Raft configuration")
+
+// connsTo returns the set of connections to a target, or nil while they are being released.
+func (s *streams) connsTo(target raft.ServerAddress) *peernet.Conns {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	conns, known := s.dialed[target]
+	if !known {
+		conns = new(peernet.Conns)
+		s.dialed[target] = conns
+	}
+	return conns
+}
+
+// Dialed returns the members that Raft has dialed since they were last released. A name can occur
+// more than once.
+func (t *Transport) Dialed() (names []string) {
+	t.streams.mu.Lock()
+	defer t.streams.mu.Unlock()
+	for target := range t.streams.dialed {
+		name, _ := splitAddress(target)
+		names = append(names, name)
+	}
+	return names
+}
+
+// Release closes Raft's connections to a member. Calls must not be concurrent.
+//
+// hashicorp/raft pools connections and their buffers forever, and drops one only after a request
+// on it has failed. Release therefore sends requests until the pool is empty.
+func (t *Transport) Release(name string) {
+	s, released := t.streams, make(map[raft.ServerAddress]*peernet.Conns)
+	s.mu.Lock()
+	for target, conns := range s.dialed {
+		if owner, _ := splitAddress(target); owner == name {
+			released[target], s.dialed[target] = conns, nil
+		}
+	}
+	s.mu.Unlock()
+	for target, conns := range released {
+		conns.CloseAll()
+		for range maxPooledConns {
+			_ = t.NetworkTransport.AppendEntries(raft.ServerID(name), target,
+				new(raft.AppendEntriesRequest), new(raft.AppendEntriesResponse))
+		}
+		s.mu.Lock()
+		delete(s.dialed, target)
+		s.mu.Unlock()
+	}
 }
 
 // Addr returns the address that Raft advertises to other members.

@@ -98,7 +98,10 @@ var _ raft.Transport = (*Transport)(nil)
 
 // New returns a Transport that listens on c.Port. The caller must call Close.
 func New(c Config) *Transport {
-	s := &streams{Listener: c.Port.Listener(peernet.Raft), port: c.Port, advertise: c.Advertise}
+	s := &streams{
+		Listener: c.Port.Listener(peernet.Raft), port: c.Port, advertise: c.Advertise,
+		dialed: make(map[raft.ServerAddress]*peernet.Conns),
+	}
 	s.dialing, s.stopDialing = context.WithCancel(context.Background())
 	rc := &raft.NetworkTransportConfig{
 		Stream: s, MaxPool: maxPooledConns, Timeout: messageTimeout, Logger: c.Logger,
