@@ -42,7 +42,8 @@ func NewSessionID(member, incarnation, counter uint32) (id SessionID, ok bool) {
 		uint64(incarnation)<<sessionCounterBits | uint64(counter)), true
 }
 
-// Home returns the number and the incarnation of the member that opened the session.
+// Home returns the number and the incarnation of the member that opened the session. The number
+// starts again at 1 after 32,767.
 func (id SessionID) Home() (member, incarnation uint32) {
 	u := uint64(id)
 	return uint32(u >> (sessionIncarnationBits + sessionCounterBits) & (1<<15 - 1)),

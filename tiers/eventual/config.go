@@ -85,8 +85,9 @@ type Config struct {
 	// the members that it knows.
 	Register Register
 	// Number returns this member's unique number in the cluster, starting at 1, or false if none
-	// has been assigned yet. The number makes sequential znode names unique. If Number is nil,
-	// sequential creates are rejected.
+	// has been assigned yet. Its last three digits make sequential znode names unique, so they must
+	// differ between the members that can run at the same time. If Number is nil, sequential
+	// creates are rejected.
 	Number func() (uint32, bool)
 	// CheckLock is called for a transaction whose only operation creates a znode of a well-known
 	// lock, election or semaphore recipe. Such a lock is not exclusive across members. An error

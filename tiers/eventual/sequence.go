@@ -10,16 +10,20 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/strata-coord/strata/internal/membernum"
 	"github.com/strata-coord/strata/tiers"
 )
 
 const (
 	sequencesFile = "sequences.json"
-	// A sequence number is this member's counter times numberSpan, plus the member's number. It
-	// must fit in 31 bits, because ZooKeeper clients parse the ten-digit suffix as a signed
-	// integer.
-	numberSpan = 1000
+	// A sequence number is this member's counter times numberSpan, plus the member's slot (see
+	// package membernum). It must fit in 31 bits, because ZooKeeper clients parse the ten-digit
+	// suffix as a signed integer.
+	numberSpan = membernum.Slots
 	maxCount   = (1<<31-1)/numberSpan - 1
+	// slotStride is how much later than its previous owner a member starts to count in a slot. It
+	// thus avoids the names of znodes that this owner created, even of those that were deleted.
+	slotStride = 20_000
 	// countBlock is the number of counter values reserved by one disk write.
 	countBlock = 1000
 )
@@ -111,25 +115,18 @@ func (s *sequences) save() error {
 // numbered appends to path the ten-digit sequence number that combines a counter value and a
 // member's number.
 func numbered(path string, count, member uint32) string {
-	digits := strconv.FormatUint(uint64(count)*numberSpan+uint64(member), 10)
+	shifted := (uint64(count) + uint64(member/numberSpan)*slotStride) % (maxCount + 1)
+	digits := strconv.FormatUint(shifted*numberSpan+uint64(membernum.Slot(member)), 10)
 	const zeros = "0000000000"
 	return path + zeros[len(digits):] + digits
 }
 
 // numberedFor allocates the full path for a sequential create below parent. It fails with
-// ErrUnavailable if this member has no number yet or the disk fails, and with ErrContract if the
-// member's number is too large for a sequence number. The caller must hold view.mu.
+// ErrUnavailable if this member has no number or the disk fails. The caller must hold view.mu.
 func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	member, ok := w.t.cfg.Number()
-	switch {
-	case !ok:
-		return "", fmt.Errorf("%w: sequential creates need a member number, which a quorum assigns when this member joins the cluster", tiers.ErrUnavailable)
-	case member >= numberSpan:
-		return "", &tiers.ContractError{
-			Tier: "eventual", Path: op.Path, What: "a sequential create",
-			Hint: fmt.Sprintf("this member's number is %d, but only members numbered below %d can issue sequence numbers: use another member, or %s", member, numberSpan,
-				strongHint),
-		}
+	if !ok {
+		return "", fmt.Errorf("%w: sequential creates need a member number whose last three digits no other member has, which a quorum assigns when this member joins the cluster", tiers.ErrUnavailable)
 	}
 	z := w.t.view.znodes[parent]
 	born, _ := z.clocks()

@@ -3,6 +3,7 @@ package eventual
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -149,25 +150,24 @@ func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 	}
 }
 
-func TestSequentialCreateRequiresValidMemberNumber(t *testing.T) {
+func TestSequentialCreateWorksWithAnyMemberNumber(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var number uint32
 		c := newCluster(t, 1, func(cfg *Config) {
 			cfg.Number = func() (uint32, bool) { return number, number != 0 }
 		})
-		for _, x := range []struct {
-			number uint32
-			err    error
-		}{{0, tiers.ErrUnavailable}, {numberSpan, tiers.ErrContract}, {numberSpan - 1, nil}} {
-			number = x.number
-			_, err := tiers.Do(t.Context(), c.members[0].tier,
-				tiers.Txn{Ops: []tiers.Op{create("/services/x-", tiers.PersistentSequential)}})
-			if !errors.Is(err, x.err) {
-				t.Errorf("number %d: %v, want %v", number, err, x.err)
-			}
+		txn := tiers.Txn{Ops: []tiers.Op{create("/services/x-", tiers.PersistentSequential)}}
+		if _, err := tiers.Do(t.Context(), c.members[0].tier, txn); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("create without a number = %v, want %v", err, tiers.ErrUnavailable)
 		}
-		if !c.members[0].has(t, fmt.Sprintf("/services/x-%010d", numberSpan-1)) {
-			t.Error("the znode for the highest member number is missing")
+		for _, x := range []struct{ number, suffix uint32 }{
+			{999, 999}, {1000, 20_001_000}, {32_768, 640_002_768}, {math.MaxUint32, 20_003_295},
+		} {
+			number = x.number
+			r, err := tiers.Do(t.Context(), c.members[0].tier, txn)
+			if want := fmt.Sprintf("/services/x-%010d", x.suffix); err != nil || r.Results[0].Path != want {
+				t.Errorf("create at member %d = %+v, %v, want %s", number, r.Results, err, want)
+			}
 		}
 	})
 }

@@ -99,6 +99,10 @@ type Config struct {
 	// coord.Config.MemoryLimit. If it is nil, this member has no memory limit.
 	Memory *membudget.Budget
 
+	// ZxidsFromClock makes a cluster that this member creates start its zxids from the clock, as a
+	// restored cluster does, instead of from zero. It has no effect below feature level 5.
+	ZxidsFromClock bool
+
 	// Guard keeps a member with an empty data directory out of Raft until Bootstrap or Admit is
 	// called, or until the leader has verified its Identity. Without Guard, a member that lost its
 	// disk could count as the voter that it used to be, and committed writes could be lost.

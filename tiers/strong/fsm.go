@@ -249,6 +249,7 @@ func applyCommands(t *tree.Tree, e *tree.Entry) {
 		t.Seal(e.Seal)
 	}
 	if len(e.Key) > 0 {
+		t.StartAfter(e.FirstZxid)
 		t.SetKey(e.Key)
 	}
 }

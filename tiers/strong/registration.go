@@ -2,11 +2,14 @@ package strong
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/membernum"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -22,11 +25,14 @@ type registration struct {
 	number atomic.Uint32 // member number; 0 until the member is registered
 	done   chan struct{} // closed when number is set
 	once   sync.Once     // guards closing done
+
+	assigning chan struct{} // capacity 1; held by assignNumber, which predicts the next number
 }
 
 func newRegistration(e *engine, t *tree.Tree, incarnation uint32, a *admission) *registration {
 	return &registration{
 		engine: e, tree: t, admission: a, incarnation: incarnation, done: make(chan struct{}),
+		assigning: make(chan struct{}, 1),
 	}
 }
 
@@ -75,11 +81,7 @@ func (r *registration) run(ctx context.Context) {
 		var err error
 		switch leader := r.epoch().leader; {
 		case r.leaderTerm() != 0:
-			err = r.commit(
-				&tree.Entry{
-					Register: &tree.Registration{Name: r.cfg.Name, Identity: r.cfg.Identity},
-				},
-			)
+			err = r.assignNumber(r.cfg.Name, r.cfg.Identity)
 		case leader != "" && leader != r.cfg.Name:
 			callCtx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
 			_, err = r.peers.Get(leader).Call(callCtx, methodRegister, body)
@@ -149,9 +151,45 @@ func (r *registration) handle(body []byte) error {
 	if err := wire.Unmarshal(body, &who); err != nil {
 		return fmt.Errorf("malformed registration: %w", err)
 	}
-	return r.commit(
-		&tree.Entry{Register: &tree.Registration{Name: who.Name, Identity: who.Identity}},
-	)
+	return r.assignNumber(who.Name, who.Identity)
+}
+
+// assignNumber commits a member's registration on the leader. The tree gives a new member the next
+// number, so assignNumber first registers a nameless placeholder for each number that must be
+// skipped; see package membernum. Members of all releases apply those alike.
+func (r *registration) assignNumber(name string, identity [16]byte) error {
+	r.assigning <- struct{}{}
+	defer func() { <-r.assigning }()
+	for range numbersToSkip(r.tree, name, identity) {
+		placeholder := new(tree.Registration)
+		rand.Read(placeholder.Identity[:])
+		if err := r.commit(&tree.Entry{Register: placeholder}); err != nil {
+			return err
+		}
+	}
+	return r.commit(&tree.Entry{Register: &tree.Registration{Name: name, Identity: identity}})
+}
+
+// numbersToSkip returns how many of the next member numbers conflict with those of members that
+// have not been removed. It returns 0 if the member already has a number, or if no slot is free.
+func numbersToSkip(t *tree.Tree, name string, identity [16]byte) uint32 {
+	var inUse []uint32
+	for n, m := range t.Members() {
+		if m.Name == name && m.Identity == identity {
+			return 0
+		}
+		if m.Name != "" && m.Rank != RankRemoved {
+			inUse = append(inUse, n)
+		}
+	}
+	next := t.LastMember() + 1
+	for skip := range uint32(membernum.Slots) {
+		conflicts := func(n uint32) bool { return membernum.Conflict(n, next+skip) }
+		if !slices.ContainsFunc(inUse, conflicts) {
+			return skip
+		}
+	}
+	return 0
 }
 
 // handleVerifyIdentity returns nil if the requesting member's data directory is the one registered

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/membernum"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -30,8 +31,7 @@ func (t *Tier) Registered() (rs []Registered) {
 // Enroll assigns a permanent member number to another member, without waiting for that member to
 // request one. It must be called on the leader.
 func (t *Tier) Enroll(name string, identity [16]byte) error {
-	e := &tree.Entry{Register: &tree.Registration{Name: name, Identity: identity}}
-	if err := t.commit(e); err != nil {
+	if err := t.self.assignNumber(name, identity); err != nil {
 		return fmt.Errorf("strong: register %s: %w", name, err)
 	}
 	return nil
@@ -88,5 +88,14 @@ func (t *Tier) SetRemoved(removed bool) {
 }
 
 // MemberName returns the name of the member with the given number, or false if the local tree has
-// no such member.
-func (t *Tier) MemberName(number uint32) (string, bool) { return memberName(t.tree, number) }
+// no such member. It also accepts the result of [tiers.SessionID.Home], which repeats after 32,767
+// members, and then returns the latest member that has it.
+func (t *Tier) MemberName(number uint32) (name string, known bool) {
+	last := uint64(t.tree.LastMember())
+	for n := uint64(number); n != 0 && n <= last; n += membernum.Homes {
+		if m, ok := t.tree.Member(uint32(n)); ok && (m.Name != "" || !known) {
+			name, known = m.Name, true
+		}
+	}
+	return name, known
+}

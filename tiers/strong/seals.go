@@ -71,13 +71,13 @@ func (sl *seals) settle(
 func (sl *seals) checkIssued(ctx context.Context, id tiers.WriteID) error {
 	incarnation, last := sl.self.incarnation, sl.outbox.Given()
 	if id.Member != sl.self.number.Load() {
-		name, known := memberName(sl.tree, id.Member)
+		origin, known := sl.tree.Member(id.Member)
 		if !known {
 			return fmt.Errorf("%w: the write ID refers to member number %d, which does not exist", tiers.ErrBadArguments, id.Member)
 		}
 		callCtx, cancel := context.WithTimeout(ctx, sl.extended(5*sl.cfg.Heartbeat))
 		defer cancel()
-		b, err := sl.peers.Get(name).Call(callCtx, methodLastWrite, nil)
+		b, err := sl.peers.Get(origin.Name).Call(callCtx, methodLastWrite, nil)
 		if err != nil || len(b) < 12 {
 			return nil
 		}
@@ -156,13 +156,4 @@ func (sl *seals) handle(body []byte) error {
 func (sl *seals) handleLastWrite([]byte) ([]byte, error) {
 	b := binary.BigEndian.AppendUint32(nil, sl.self.incarnation)
 	return binary.BigEndian.AppendUint64(b, sl.outbox.Given()), nil
-}
-
-func memberName(t *tree.Tree, number uint32) (string, bool) {
-	for n, m := range t.Members() {
-		if n == number {
-			return m.Name, true
-		}
-	}
-	return "", false
 }

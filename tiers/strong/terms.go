@@ -79,6 +79,9 @@ func (ts *terms) start(ctx context.Context) {
 			if e.Level = Level(ts.firstLevel.Load()); e.Level > tree.FirstLevel {
 				e.History = ts.firstHistory.Load()
 			}
+			if ts.cfg.ZxidsFromClock && e.Level >= tree.Level5 {
+				e.FirstZxid = tree.FirstZxidAt(ts.cfg.Clock().UnixMilli())
+			}
 		}
 		err := ts.commit(e)
 		if err == nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/membernum"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -95,7 +96,7 @@ func (e endedSessions) record(id tiers.SessionID, foreign bool) {
 func (m *Manager) openedHere(id tiers.SessionID) bool {
 	member, incarnation, _ := m.cfg.Replicated.Number()
 	home, start := id.Home()
-	return home == member && start == incarnation
+	return home == membernum.Home(member) && start == incarnation
 }
 
 // endedInLog is called on the Raft apply goroutine of every member when a log entry ends a session.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/membernum"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -89,13 +90,14 @@ func (m *Manager) give(
 		}
 		_, fetched := m.ended[id]
 		home, start := id.Home()
+		isHome := home == membernum.Home(member)
 		// If this member issued the session ID since its last restart and has no record that the
 		// session moved, the session has ended. An ID that claims a later restart was never issued.
 		a := Answer{
 			MovedTo: was.to,
-			Ended:   fetched || was.at.IsZero() && home == member && start >= incarnation,
+			Ended:   fetched || was.at.IsZero() && isHome && start >= incarnation,
 		}
-		kept := home == member && start+1 == incarnation || slices.Contains(m.cfg.Guests, id)
+		kept := isHome && start+1 == incarnation || slices.Contains(m.cfg.Guests, id)
 		if kept && !m.cfg.LastAlive.IsZero() {
 			a.Away = max(time.Since(m.cfg.LastAlive), 1)
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/strata-coord/strata/internal/membernum"
 	"github.com/strata-coord/strata/internal/reconnect"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -40,7 +41,7 @@ func (m *Manager) newID(mayBackOff bool) (tiers.SessionID, error) {
 	if mayBackOff {
 		counter |= reconnect.BackoffBit
 	}
-	id, ok := tiers.NewSessionID(member, incarnation, counter)
+	id, ok := tiers.NewSessionID(membernum.Home(member), incarnation, counter)
 	if !ok || m.issued == reconnect.BackoffBit {
 		return 0, fmt.Errorf(
 			"%w: this member has run out of session IDs: restart it",

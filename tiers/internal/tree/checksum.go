@@ -134,8 +134,10 @@ func (p position) hash(member uint32) uint64 {
 // members. It uses a cryptographic hash, so that checksums reveal nothing about the secret.
 func (c *content) rehashCluster() {
 	b := appendString(appendString(nil, string(c.key)), string(c.settings))
+	c.registry = make([]numberedMember, 0, len(c.members))
 	for _, n := range slices.Sorted(maps.Keys(c.members)) {
 		m := c.members[n]
+		c.registry = append(c.registry, numberedMember{n, m})
 		b = appendString(appendUint(b, uint64(n)), m.Name)
 		b = appendUint(append(b, m.Identity[:]...), uint64(m.Rank))
 	}

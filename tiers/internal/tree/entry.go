@@ -43,6 +43,8 @@ type Entry struct {
 	ReapAsOf tiers.Zxid
 	Rewind   int64 // sets the tree's time back to this value; see Tree.Rewind
 	Graft    *Graft
+	// FirstZxid is the zxid after which a new cluster starts. It takes effect only with Key.
+	FirstZxid tiers.Zxid
 }
 
 // Batch holds consecutively numbered transactions that one incarnation of a member has submitted.
@@ -93,7 +95,8 @@ const (
 	historyField
 	reapAsOfField // this and the following fields require feature level 4
 	rewindField
-	graftField // the highest count
+	graftField
+	firstZxidField // requires feature level 5; the highest count
 )
 
 // These are the minimum encoded sizes of array elements. The decoder rejects an array length that
@@ -151,6 +154,8 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	b = append(b, entryVersion, 0, 0, 0, 0)
 	fields := minFields
 	switch {
+	case e.FirstZxid != 0:
+		fields = firstZxidField
 	case e.Graft != nil:
 		fields = graftField
 	case e.Rewind != 0:
@@ -247,6 +252,9 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	if fields >= graftField {
 		b = appendGraft(b, e.Graft)
 	}
+	if fields >= firstZxidField {
+		b = appendInt(b, int64(e.FirstZxid))
+	}
 	return addChecksum(b, start)
 }
 
@@ -332,9 +340,9 @@ func (r *reader) entry(e *Entry) {
 	fields := r.array(1)
 	switch {
 	case r.err != nil:
-	case fields > graftField:
+	case fields > firstZxidField:
 		r.err = fmt.Errorf("%w: the log entry has %d fields, but this release supports %d",
-			ErrVersion, fields, graftField)
+			ErrVersion, fields, firstZxidField)
 		return
 	case fields < minFields:
 		r.fail("an encoded record has too few fields")
@@ -431,6 +439,9 @@ func (r *reader) entry(e *Entry) {
 	}
 	if fields >= graftField && !r.absent() {
 		e.Graft = r.graft()
+	}
+	if fields >= firstZxidField {
+		e.FirstZxid = tiers.Zxid(r.int())
 	}
 	if r.err == nil {
 		r.err = e.Level.known()

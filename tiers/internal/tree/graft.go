@@ -139,6 +139,9 @@ func (t *Tree) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, exist
 const graftedFields = 11
 
 func appendGraft(b []byte, g *Graft) []byte {
+	if g == nil {
+		return appendNil(b)
+	}
 	b = appendArray(appendBytes(appendArray(b, 2), g.Settings), len(g.Znodes))
 	for i := range g.Znodes {
 		z, isContainer := &g.Znodes[i], uint64(0)

@@ -29,8 +29,10 @@ const (
 	// It also adds the Graft command, and honors tiers.AutoCreate and the setting of package
 	// aclinherit.
 	Level4 Level = 4
+	// Level5 lets a new cluster start its zxids from the clock; see Entry.FirstZxid.
+	Level5 Level = 5
 	// NewestLevel is the highest feature level that this release supports.
-	NewestLevel Level = 4
+	NewestLevel Level = 5
 )
 
 // Level returns the cluster's feature level. It takes no lock.

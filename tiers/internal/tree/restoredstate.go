@@ -23,14 +23,13 @@ import (
 // skips past the values used after the previous one. The zxid rule above applies only to a running
 // cluster at FirstLevel; see restoredZxid for all other cases.
 const (
-	zxidEpoch       = 1 << 32
-	perMilli        = 1000
-	centuryMS       = 100 * 365 * 24 * 3600 * 1000
-	minSequenceGap  = 1 << 16
-	maxSequenceGap  = 1 << 26
-	minMemberGap    = 16
-	maxMemberGap    = 1024
-	maxMemberNumber = 1<<15 - 1 // the largest that fits in a session ID
+	zxidEpoch      = 1 << 32
+	perMilli       = 1000
+	centuryMS      = 100 * 365 * 24 * 3600 * 1000
+	minSequenceGap = 1 << 16
+	maxSequenceGap = 1 << 26
+	minMemberGap   = 16
+	maxMemberGap   = 1024
 )
 
 // counterGap computes how far counters skip ahead after a restore. ms is the time in milliseconds
@@ -54,7 +53,7 @@ func (l counterGap) creates(from int32) int32 {
 
 func (l counterGap) member(from uint32) uint32 {
 	more := min(minMemberGap+uint32(l.ms/3_600_000), maxMemberGap)
-	return max(from, min(from+more, maxMemberNumber-maxMemberGap))
+	return max(from, from+more) // a corrupt backup could make the sum overflow
 }
 
 // endAll ends all sessions and deletes their ephemeral znodes with zxid z. It fires no watches and

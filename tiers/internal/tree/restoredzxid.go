@@ -42,3 +42,22 @@ func restoredZxid(saved, present tiers.Zxid, since, now int64, seed []byte) tier
 	sum := sha256.Sum256(seed)
 	return max(start, present) + 1 + tiers.Zxid(binary.BigEndian.Uint64(sum[:])%within)
 }
+
+// FirstZxidAt returns the Entry.FirstZxid of a cluster that is created at the given time in Unix
+// milliseconds. It is above the zxids of the clusters that this one replaces, so resources that
+// have seen their fencing tokens accept the new ones.
+//
+// It lags the clock by precisionMS. A restore of the cluster's first state would otherwise conclude
+// that the clock is wrong, and move up to a day ahead of it.
+func FirstZxidAt(now int64) tiers.Zxid { return zxidAt(now - precisionMS) }
+
+// StartAfter makes the zxids of a new cluster continue after z. It does nothing once the cluster
+// has its secret, or below Level5.
+func (t *Tree) StartAfter(z tiers.Zxid) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.level >= Level5 && t.key == nil && z > t.zxid && z <= maxZxid {
+		t.zxid = z
+		t.history.Reset(uint64(z))
+	}
+}

@@ -12,7 +12,6 @@ package tree
 import (
 	"errors"
 	"iter"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -81,6 +80,8 @@ type content struct {
 	ephemerals  int
 	znodeSum    uint64 // see checksum
 	clusterHash uint64 // see rehashCluster
+	// registry lists the members by number. rehashCluster replaces it, and it is never modified.
+	registry []numberedMember
 
 	// The following fields refer to earlier states, and are discarded when the state is replaced.
 	checkpoints []checkpoint // in ascending order
@@ -173,18 +174,41 @@ func (t *Tree) Register(name string, identity [16]byte) uint32 {
 	return last + 1
 }
 
+type numberedMember struct {
+	number uint32
+	Member
+}
+
 // Members iterates over all members that have ever registered, ordered by member number.
 func (t *Tree) Members() iter.Seq2[uint32, Member] {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	ms := maps.Clone(t.members)
+	registry := t.registry
 	return func(yield func(uint32, Member) bool) {
-		for _, n := range slices.Sorted(maps.Keys(ms)) {
-			if !yield(n, ms[n]) {
+		for _, m := range registry {
+			if !yield(m.number, m.Member) {
 				return
 			}
 		}
 	}
+}
+
+// Member returns the member with the given number.
+func (t *Tree) Member(number uint32) (m Member, ok bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	m, ok = t.members[number]
+	return m, ok
+}
+
+// LastMember returns the highest member number, or 0 if no member has registered.
+func (t *Tree) LastMember() uint32 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if len(t.registry) == 0 {
+		return 0
+	}
+	return t.registry[len(t.registry)-1].number
 }
 
 // Stats holds size statistics of a tree.
