@@ -195,7 +195,7 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 		Members: cfg.Members, Dial: d.dial, DialRelay: d.dialRelay(&cfg.TLS), Timeout: cfg.Patience,
 		Mirror: cfg.Mirror, MirrorBytes: cfg.MirrorBytes, OwnIdentity: own != nil,
 		Relay: cfg.Listen != "", Dir: cfg.Dir, Identity: d.identity, Logger: cfg.Logger,
-		Certificates: own,
+		Certificates: own, Network: cfg.Network,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)

@@ -52,7 +52,7 @@ func openAgentNode(cfg *Config) (*agentNode, error) {
 // connect completes the connection settings in c from the node's Config, and starts connecting to a
 // member in the background.
 func (a *agentNode) connect(dialer *peernet.Port, c agentconn.Config) (err error) {
-	c.Members, c.Dir, c.Logger = a.cfg.Join, a.cfg.Dir, a.cfg.Logger
+	c.Members, c.Dir, c.Network, c.Logger = a.cfg.Join, a.cfg.Dir, a.cfg.Network, a.cfg.Logger
 	c.Release = membership.CurrentRelease().VersionString()
 	c.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 		return dialer.Dial(ctx, peernet.Agents, addr)

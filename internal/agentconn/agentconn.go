@@ -36,6 +36,8 @@ type Config struct {
 	// Dial connects to a member. DialRelay, which may be nil, connects to a relay (an agent that
 	// serves other agents) to receive changes from its cache.
 	Dial, DialRelay func(ctx context.Context, addr string) (net.Conn, error)
+	// Network is the network on which Dial connects.
+	Network peernet.Network
 	// Certificates are those that Dial presents. They are nil without TLS.
 	Certificates *certs.Source
 	// Release is the version that is reported to members.
@@ -103,7 +105,7 @@ func Open(cfg Config) (*Conn, error) {
 	c.Client, err = remote.Open(remote.Config{
 		Members: cfg.Members, Find: cfg.Find, Release: cfg.Release, Timeout: cfg.Timeout,
 		Dial: cfg.Dial, DialRelay: cfg.DialRelay, CutOff: peernet.ErrNoWayUp,
-		Contracts: contracts, Pins: pins, Logger: cfg.Logger,
+		LookupHost: peernet.LookupHostOf(cfg.Network), Contracts: contracts, Pins: pins, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, errors.Join(err, c.Disk.Close())

@@ -112,12 +112,27 @@ func Reachable(n Network, addr string) bool {
 	return slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.IsLoopback() })
 }
 
+// hostResolver is implemented by a Network that has its own DNS, as simulated networks do.
+type hostResolver interface {
+	LookupHost(ctx context.Context, host string) ([]string, error)
+}
+
+// LookupHostOf returns the function with which a network resolves host names, or nil if that is
+// unknown.
+func LookupHostOf(n Network) func(ctx context.Context, host string) ([]string, error) {
+	if resolver, ok := n.(hostResolver); ok {
+		return resolver.LookupHost
+	}
+	if n == System() {
+		return net.DefaultResolver.LookupHost
+	}
+	return nil
+}
+
 // Resolve expands the host name in addr if the Network has its own LookupHost method, as simulated
 // networks do. Otherwise it returns addr unchanged, for the system resolver.
 func (p *Port) Resolve(ctx context.Context, addr string) ([]string, error) {
-	resolver, ok := p.network.(interface {
-		LookupHost(ctx context.Context, host string) ([]string, error)
-	})
+	resolver, ok := p.network.(hostResolver)
 	host, port, err := net.SplitHostPort(addr)
 	if !ok || err != nil || net.ParseIP(host) != nil {
 		return []string{addr}, nil

@@ -54,9 +54,12 @@ func (c *Client) PreviousCluster() string { return c.pin.predecessor() }
 // or nil. members are the addresses of the old cluster, and seeds are the configured addresses.
 func findSuccessor(round []dialResult, pinned string, members, seeds []string) *protocol.Welcome {
 	byCluster := make(map[string][]dialResult)
+	var redirects []dialResult
 	for _, d := range round {
 		switch w := d.welcome; {
-		case w == nil || w.Cluster == "":
+		case w == nil:
+		case w.Cluster == "":
+			redirects = append(redirects, d)
 		case w.Cluster == pinned: // the pinned cluster still exists, even if it cannot serve
 			return nil
 		case !w.Alone && w.Err.Decode() == nil:
@@ -65,7 +68,7 @@ func findSuccessor(round []dialResult, pinned string, members, seeds []string) *
 	}
 	var successor *protocol.Welcome
 	for _, peers := range byCluster {
-		if !hasTakenOver(peers, pinned, members, seeds) {
+		if !hasTakenOver(peers, redirects, pinned, members, seeds) {
 			continue
 		}
 		if successor != nil {
@@ -78,7 +81,8 @@ func findSuccessor(round []dialResult, pinned string, members, seeds []string) *
 
 // hasTakenOver reports whether a cluster with a new ID has replaced the client's cluster: whether
 // the given peers, all from the new cluster, respond at enough of the old cluster's addresses.
-func hasTakenOver(peers []dialResult, pinned string, members, seeds []string) bool {
+// The address of an instance without a vote counts if it redirects agents to those peers.
+func hasTakenOver(peers, redirects []dialResult, pinned string, members, seeds []string) bool {
 	var addrs, names []string
 	for _, d := range peers {
 		w := d.welcome
@@ -93,7 +97,13 @@ func hasTakenOver(peers []dialResult, pinned string, members, seeds []string) bo
 	if len(union(names)) < 2 { // several addresses may lead to one member
 		return len(members) == 1 && coversMajority(addrs, seeds) && !peers[0].welcome.Relayed
 	}
-	return coversMajority(addrs, seeds) || len(members) > 1 && coversMajority(addrs, members)
+	instances := slices.Clone(addrs)
+	for _, d := range redirects {
+		if len(union(seeds)) > 1 && coversMajority(addrs, d.welcome.Members) {
+			instances = append(instances, d.addr)
+		}
+	}
+	return coversMajority(instances, seeds) || len(members) > 1 && coversMajority(addrs, members)
 }
 
 // consider is called when dialing all addresses has reached no usable member. It switches the
@@ -104,17 +114,15 @@ func (a *adoption) consider(round []dialResult) bool {
 	if pinned == "" || c.chunksOnly {
 		return false
 	}
+	round, seeds := a.probeNames(round)
 	a.queryRelays(round)
-	switch w := findSuccessor(round, pinned, members, c.cfg.Members); {
+	switch w := findSuccessor(round, pinned, members, seeds); {
 	case w == nil:
 		a.candidate = ""
 	case w.Cluster != a.candidate:
 		a.candidate, a.since = w.Cluster, time.Now()
 	case time.Since(a.since) >= adoptionDelay:
-		c.log.Warn("adopting a rebuilt cluster: expiring sessions and resetting caches",
-			"previous", pinned, "cluster", w.Cluster)
-		a.candidate = ""
-		a.adopt(w)
+		a.adopt(w.Cluster, w.Members)
 		return true
 	}
 	return false
@@ -140,10 +148,14 @@ func (a *adoption) queryRelays(round []dialResult) {
 	}
 }
 
-// adopt switches the client to the cluster that sent w, and discards all state of the previous
-// cluster. It is called by run while no member is connected.
-func (a *adoption) adopt(w *protocol.Welcome) {
+// adopt switches the client to another cluster, and discards all state of the previous one. It is
+// called by run while no member is connected.
+func (a *adoption) adopt(cluster string, members []string) {
 	c := a.c
+	previous, _ := c.pin.get()
+	c.log.Warn("adopting a rebuilt cluster: expiring sessions and resetting caches",
+		"previous", previous, "cluster", cluster)
+	a.candidate = ""
 	c.connector.stopFallback()
 	// Process the old cluster's queued responses before discarding its state, because they may
 	// still add sessions or raise the last seen zxid.
@@ -165,9 +177,9 @@ func (a *adoption) adopt(w *protocol.Welcome) {
 	}
 	c.seen.Store(0)
 	c.floor.Store(0)
-	c.pin.replace(w.Cluster, w.Members)
-	c.topology.setMembers(w.Members, false)
-	c.topology.setCluster(w.Cluster)
+	c.pin.replace(cluster, members)
+	c.topology.setMembers(members, false)
+	c.topology.setCluster(cluster)
 	a.mu.Lock()
 	hooks := a.hooks
 	a.mu.Unlock()

@@ -20,16 +20,17 @@ import (
 
 // Config configures a Client. Package remote documents the fields, as remote.Config.
 type Config struct {
-	Members   []string
-	Find      func() []string
-	Dial      func(ctx context.Context, addr string) (net.Conn, error)
-	DialRelay func(ctx context.Context, addr string) (net.Conn, error)
-	CutOff    error
-	Release   string
-	Timeout   time.Duration
-	Contracts map[string]tiers.Contract
-	Pins      PinStore
-	Logger    *slog.Logger
+	Members    []string
+	Find       func() []string
+	Dial       func(ctx context.Context, addr string) (net.Conn, error)
+	DialRelay  func(ctx context.Context, addr string) (net.Conn, error)
+	LookupHost func(ctx context.Context, host string) ([]string, error)
+	CutOff     error
+	Release    string
+	Timeout    time.Duration
+	Contracts  map[string]tiers.Contract
+	Pins       PinStore
+	Logger     *slog.Logger
 }
 
 const (

@@ -153,10 +153,15 @@ const quorumProbeInterval = 5 * time.Second
 var errQuorumElsewhere = errors.New("the member has no quorum, but another member has one")
 
 // probeQuorum closes l if its member has no quorum and another member has one. A quarantined member
-// never regains its quorum, so the client cannot wait for that. ctx must end with l.
+// never regains its quorum, so the client cannot wait for that. Neither does a member of a cluster
+// that has been superseded. ctx must end with l.
 func (cn *connector) probeQuorum(ctx context.Context, l *protocol.Link, relayed bool) {
 	c := cn.c
 	for retry.Sleep(ctx, quorumProbeInterval/2+rand.N(quorumProbeInterval)) == nil {
+		if cluster, _ := c.pin.successor(); cluster != "" {
+			l.Fail(errWrongCluster)
+			return
+		}
 		_, addrs := c.Whereabouts()
 		addrs = slices.DeleteFunc(slices.Clone(addrs), func(a string) bool { return a == l.Addr })
 		if relayed {

@@ -19,6 +19,9 @@ const surveyTimeout = 500 * time.Millisecond
 // that cluster, and the client rejects all others from then on.
 func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 	c := cn.c
+	if cluster, members := c.pin.successor(); cluster != "" {
+		c.adoption.adopt(cluster, members)
+	}
 	l, w, err := cn.dialAny()
 	if err != nil {
 		return nil, nil, err

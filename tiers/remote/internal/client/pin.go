@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/succession"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -97,6 +98,17 @@ func (p *clusterPin) replace(cluster string, members []string) {
 	defer p.mu.Unlock()
 	p.replaced, p.cluster, p.members = p.cluster, cluster, union(members)
 	p.markDirty()
+}
+
+// successor returns the cluster that has replaced the client's according to the store, or an empty
+// ID.
+func (p *clusterPin) successor() (cluster string, members []string) {
+	source, ok := p.store.(succession.Source)
+	if !ok {
+		return "", nil
+	}
+	pinned, _ := p.get()
+	return source.Successor(pinned)
 }
 
 // predecessor returns the ID of the cluster that the client used before it last switched, if any.
