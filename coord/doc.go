@@ -7,6 +7,8 @@
 // [Open] starts a [Node], and [Node.Ready] waits until it can serve requests. This starts a
 // single-member cluster:
 //
+//	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+//	defer stop()
 //	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: "data", Bind: "127.0.0.1:7400"})
 //	...
 //	defer node.Close()

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"path/filepath"
 	"sync"
-	"time"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/discovery"
@@ -32,7 +31,7 @@ type host struct {
 // to form and maintain its cluster.
 func (h *host) open(ctx context.Context, i int) (*coord.Node, error) {
 	return coord.Open(ctx, coord.Config{
-		Role: coord.Auto, Join: h.Join, Zone: h.Name, ReplaceAfter: time.Second,
+		Role: coord.Auto, Join: h.Join, Zone: h.Name,
 		Dir: filepath.Join(h.Dir, fmt.Sprint(i)), Bind: h.Binds[i],
 		Logger: slog.New(slog.DiscardHandler),
 	})
@@ -80,8 +79,7 @@ func (h *host) serve(ctx context.Context, i int, ready func(addr string)) error 
 	if err != nil {
 		return err
 	}
-	// Skip the graceful shutdown: all instances stop together, and their data is discarded.
-	defer func() { _ = node.Abort() }()
+	defer node.Close() // hands this instance's vote over, if it has one
 	if err := node.Ready(ctx); err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"syscall"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/tiers"
@@ -26,7 +27,7 @@ func main() {
 	dir := flag.String("dir", "owntier-data", "data directory for the member and the custom tier")
 	listen := flag.String("listen", "127.0.0.1:2181", "address for ZooKeeper clients")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, os.Stdout, *dir, *listen); err != nil {
 		fmt.Fprintln(os.Stderr, "owntier:", err)

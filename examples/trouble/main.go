@@ -19,6 +19,7 @@ import (
 	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 )
 
@@ -26,7 +27,7 @@ func main() {
 	servers := flag.String("servers", "127.0.0.1:2181", "comma-separated server addresses")
 	reveal := flag.Bool("tell", false, "reveal each noisy client's request rate and access pattern")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	p := plan{
 		servers: strings.Split(*servers, ","), reveal: *reveal,
