@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/succession"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 )
@@ -54,15 +56,15 @@ func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 	cfg.Name = state.Name
 	template.Name, template.Role, template.BootstrapExpect = state.Name, Voter, 0
 	template.Logger, template.Network = cfg.Logger, cfg.Network
-	a.host = &instanceHost{template: template}
 	dialer, identity, err := cfg.dialer()
 	if err != nil {
 		return a, err
 	}
+	a.host = newInstanceHost(&template, dialer.Certificates())
 	resolver, _ := cfg.Network.(fleet.HostResolver) // simulated networks have their own DNS
 	a.instance = fleet.NewInstance(fleet.Config{
 		Bind: cfg.Bind, Join: cfg.Join, BootstrapExpect: cfg.BootstrapExpect, Voters: cfg.Voters,
-		Zone: cfg.Zone, ReplaceAfter: cfg.ReplaceAfter,
+		Zone: cfg.Zone, ReplaceAfter: cfg.ReplaceAfter, Newest: cfg.release().Newest,
 		Dir: a.dir, Dialer: dialer, Resolver: resolver, Host: a.host, Logger: cfg.Logger,
 	})
 	if err := a.instance.Open(ctx); err != nil {
@@ -92,9 +94,9 @@ func (a *autoNode) ready(ctx context.Context) error {
 		return nil
 	}
 	if why := a.waitingFor(); why != nil {
-		return fmt.Errorf("coord: %s is not ready: %w: %w", a.cfg.Name, why, ctxerr.Of(ctx))
+		err = fmt.Errorf("coord: %s is not ready: %w: %w", a.cfg.Name, why, ctxerr.Of(ctx))
 	}
-	return err
+	return a.withRemedy(err)
 }
 
 func (a *autoNode) readyErr() error {
@@ -102,7 +104,26 @@ func (a *autoNode) readyErr() error {
 	if err == nil {
 		return nil
 	}
-	return cmp.Or(a.waitingFor(), err)
+	return a.withRemedy(cmp.Or(a.waitingFor(), err))
+}
+
+// deployErr implements the first check of Node.DeployErr.
+func (a *autoNode) deployErr() error {
+	if err := a.readyErr(); err != nil {
+		return err
+	}
+	if a.quorumLost() {
+		return a.withRemedy(errNoQuorum)
+	}
+	return cmp.Or(a.instance.LeaderErr(), a.instance.UnsettledErr())
+}
+
+// withRemedy adds to err, which may be nil, what an operator must do if the fleet has no leader.
+func (a *autoNode) withRemedy(err error) error {
+	if remedy := a.instance.LeaderErr(); err != nil && remedy != nil {
+		return fmt.Errorf("%w; %w", err, remedy)
+	}
+	return err
 }
 
 // waitingFor explains why the node cannot serve requests yet: its own member is not ready, or the
@@ -174,3 +195,13 @@ func (p instancePins) LoadPin() (cluster string, members []string) {
 	}
 	return cluster, members
 }
+
+// Successor returns the cluster that the instance has joined in place of the given one, if any.
+func (p instancePins) Successor(pinned string) (cluster string, members []string) {
+	if s := p.dir.State(); s.Cluster != pinned && slices.Contains(s.Lineage.Ancestors, pinned) {
+		return s.Cluster, s.Members
+	}
+	return "", nil
+}
+
+var _ succession.Source = instancePins{}

@@ -41,9 +41,8 @@ const (
 )
 
 const (
-	defaultVoters       = 3
-	maxVoters           = 9
-	defaultReplaceAfter = 30 * time.Second
+	defaultVoters = 3
+	maxVoters     = 9
 )
 
 // Config configures a [Node]. A member requires Name, Dir and Bind. An agent requires only Join.
@@ -97,9 +96,13 @@ type Config struct {
 	// Zone is the failure domain of an instance with Role Auto. The leader spreads voters across
 	// zones. Instances with an empty Zone count as one zone.
 	Zone string
-	// ReplaceAfter is how long a voter with Role Auto may be unreachable before another instance
-	// replaces it. A short time is safe, because a replaced voter that returns becomes an agent.
-	// The default is 30s and the minimum is 1s. The leader's value applies.
+	// ReplaceAfter is how long a voter with Role Auto may be unreachable or unhealthy before a
+	// healthy instance replaces it. The default and the minimum are 1s. A short time is safe, because
+	// a replaced voter that returns becomes an agent. A longer one saves copying the data when a
+	// voter only restarts, but a second failure in that time can cost the quorum.
+	//
+	// If it is set, it is also how long the leader counts on an unreachable instance, instead of
+	// 30s; see [ErrHandoverFailed]. The leader's value applies.
 	ReplaceAfter time.Duration
 	// Routes assigns path prefixes to tiers. If it is empty, the member adopts the cluster's
 	// routes. A member refuses to start if its routes would store any path in a different place
@@ -256,6 +259,16 @@ type Config struct {
 	releaseOverride *membership.Release
 }
 
+// release returns the description of this binary that other members receive.
+func (c *Config) release() membership.Release {
+	if c.releaseOverride != nil {
+		return *c.releaseOverride
+	}
+	release := membership.CurrentRelease()
+	release.TLS = c.TLS.mode()
+	return release
+}
+
 // minHeartbeat is the smallest Config.Heartbeat. It allows for Go scheduler delays.
 const minHeartbeat = 20 * time.Millisecond
 
@@ -308,13 +321,12 @@ func (c *Config) complete() error {
 // completeAuto applies the defaults for Role Auto and validates the result.
 func (c *Config) completeAuto() error {
 	c.Name = cmp.Or(c.Name, string(Auto))
-	c.Voters, c.ReplaceAfter = cmp.Or(c.Voters, defaultVoters), cmp.Or(c.ReplaceAfter,
-		defaultReplaceAfter)
+	c.Voters = cmp.Or(c.Voters, defaultVoters)
 	switch {
 	case c.Voters < 1 || c.Voters > maxVoters || c.Voters%2 == 0:
 		return fmt.Errorf("coord: Config.Voters is %d: want an odd number up to %d", c.Voters,
 			maxVoters)
-	case c.ReplaceAfter < time.Second:
+	case c.ReplaceAfter != 0 && c.ReplaceAfter < time.Second:
 		return fmt.Errorf("coord: Config.ReplaceAfter is %v: want at least 1s, or 0 for the default",
 			c.ReplaceAfter)
 	}

@@ -6,22 +6,56 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers/remote"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // instanceHost implements fleet.Host: it opens the port of a node with Role Auto, and starts the
 // node's member when the node becomes a voter. The port is the same whether or not a member runs.
 type instanceHost struct {
+	certificates *certs.Source // nil without TLS
+	space        *freespace.Watch
+
 	mu sync.Mutex // guards the fields below
 	// template is the Config for the members that the instance starts. The bind method sets its
 	// Bind and Advertise fields to the address in use.
 	template Config
 	addr     net.Addr
+}
+
+// newInstanceHost returns a host whose members use the given configuration.
+func newInstanceHost(template *Config, certificates *certs.Source) *instanceHost {
+	disk := strong.Config{
+		Space:       func() (free, total uint64, err error) { return freespace.Of(template.Dir) },
+		DiskReserve: template.DiskReserve,
+	}
+	if template.strongParts != nil {
+		template.strongParts(&disk)
+	}
+	return &instanceHost{
+		template: *template, certificates: certificates,
+		space: &freespace.Watch{Space: disk.Space, Reserve: disk.DiskReserve},
+	}
+}
+
+func (h *instanceHost) Problem() string {
+	var s strong.PeerStatus
+	cert, ca := h.certificates.Expiry()
+	for _, expiry := range []time.Time{cert, ca} {
+		s.CertificateExpired = s.CertificateExpired || !expiry.IsZero() && time.Now().After(expiry)
+	}
+	if h.space.Measure() == nil && h.space.Now().Short() {
+		s.Disk = h.space.Now().String()
+	}
+	return voterProblem(&s)
 }
 
 func (h *instanceHost) config() Config {
@@ -118,9 +152,27 @@ func (m fleetMember) Roster() fleet.Roster         { return m.roster }
 func (m fleetMember) Manager() fleet.Manager       { return m.membership }
 func (m fleetMember) ClusterID() string            { return m.affiliation.ClusterID() }
 func (m fleetMember) Removed() bool                { return m.removal.Err() != nil }
+func (m fleetMember) Problem() string              { return m.problem() }
 func (m fleetMember) Started() time.Time           { return m.opened }
 func (m fleetMember) JoinGossip(addr string) error { return m.eventual.Join(addr) }
 
 func (m fleetMember) Close(ctx context.Context) error {
 	return m.shutdown(ctx, new(shutdownSteps), true)
+}
+
+var errDepartedSeed = errors.New("the voter at this address has left the cluster")
+
+// vetAddress implements eventual.Config.Vet. The Join addresses of a fleet's member are those of the
+// voters at its start. While it has a leader, it dials only the ones that still belong to a member.
+func (m *member) vetAddress(ctx context.Context, addr string) error {
+	hasAddress := func(s strong.Server) bool {
+		current, _ := m.roster.Address(s.Name)
+		return addr == s.Address || addr == current
+	}
+	leader, _ := m.strong.Leader()
+	if m.cfg.fleet != nil && leader != "" && slices.Contains(m.cfg.Join, addr) &&
+		!slices.ContainsFunc(m.strong.Servers(), hasAddress) {
+		return errDepartedSeed
+	}
+	return m.greeter.VetAddress(ctx, addr)
 }

@@ -10,9 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
-	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 func TestVoterHandoverKeepsDataWhenScalingDownToOne(t *testing.T) {
@@ -135,12 +133,7 @@ func TestVoterHandoverSucceedsEvenIfSnapshotTransferExceedsJoinTimeout(t *testin
 		env := s.withEnv(func(c *Config) {
 			c.Voters = 1
 			// A simulated disk truncates its log exactly, so the successor needs the snapshot.
-			c.strongParts = func(c *strong.Config) {
-				log, stable, snapshots := simdisk.New(4, 0).Open()
-				c.Stores = func() (*strong.Stores, error) {
-					return &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}, nil
-				}
-			}
+			c.strongParts = withSimulatedDisk
 		})
 		s.boot(2)
 		s.slowDown(env)

@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // super bypasses every ACL.
@@ -181,4 +183,12 @@ lines:
 		n++
 	}
 	return n
+}
+
+// withSimulatedDisk is a Config.strongParts that keeps Raft's state in memory, for one start.
+func withSimulatedDisk(c *strong.Config) {
+	c.Stores = func() (*strong.Stores, error) {
+		log, stable, snapshots := simdisk.New(4, 0).Open()
+		return &strong.Stores{Log: log, Stable: stable, Snapshots: snapshots}, nil
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
@@ -75,6 +76,7 @@ type member struct {
 
 	quarantines probedQuarantines
 	inheritance *aclInheritance
+	ownsSlot    atomic.Bool // caches a positive result of sequenceNumber
 }
 
 var _ backend = (*member)(nil)
@@ -154,13 +156,8 @@ func (m *member) replicated() replicated {
 func (m *member) createGreeter(keys peernet.Keys) {
 	m.affiliation = membership.NewAffiliation(m.dir, m.log)
 	m.roster = membership.NewRoster(m.cfg.Name, m.log)
-	release := membership.CurrentRelease()
-	release.TLS = m.cfg.TLS.mode()
-	if m.cfg.releaseOverride != nil {
-		release = *m.cfg.releaseOverride
-	}
 	m.greeter = membership.NewGreeter(membership.GreeterConfig{
-		Name: m.cfg.Name, Release: release, HasKeys: len(keys) > 0, Affiliation: m.affiliation,
+		Name: m.cfg.Name, Release: m.cfg.release(), HasKeys: len(keys) > 0, Affiliation: m.affiliation,
 		Roster: m.roster, Logger: m.log,
 	})
 }
@@ -263,7 +260,7 @@ func (m *member) openTiers(
 		Name: m.cfg.Name, Identity: m.affiliation.Identity(), Port: m.port,
 		Advertise: m.cfg.Advertise, Seeds: m.cfg.Join, Dir: eventualDir,
 		Mounts: routing.EventualMounts(settings.Routes), Meta: meta,
-		Zxid: m.zxid, Label: "strata", Number: m.number, Keys: keys, Vet: m.greeter.VetAddress,
+		Zxid: m.zxid, Label: "strata", Number: m.sequenceNumber, Keys: keys, Vet: m.vetAddress,
 		Accept: m.greeter.AcceptMember, Register: register,
 		Logger: m.log.With("tier", "eventual"), DiskReserve: m.cfg.DiskReserve, Memory: m.memory,
 		ReapInterval: m.cfg.ContainerCheckInterval, MountParents: m.agreement.MountParents,
@@ -324,12 +321,13 @@ func (m *member) strongConfig() strong.Config {
 		Dir:  filepath.Join(c.Dir, datadir.StrongDir),
 		Port: m.port, Advertise: c.Advertise, Established: m.dir.Cluster() != nil,
 		Resolve: m.roster.Address, Logger: m.log.With("tier", "strong"), Guard: true,
-		KnownLevel:    m.dir.Meta().Level,
-		LastAlive:     m.dir.LastAlive(),
-		OnSettings:    m.agreement.OnCommit,
-		MountParents:  m.agreement.MountParents,
-		TouchInterval: min(250*time.Millisecond, heartbeat),
-		ReapInterval:  c.ContainerCheckInterval, EnforceQuota: c.EnforceQuota,
+		ZxidsFromClock: c.fleet != nil, // a fleet can lose all its data and start again by itself
+		KnownLevel:     m.dir.Meta().Level,
+		LastAlive:      m.dir.LastAlive(),
+		OnSettings:     m.agreement.OnCommit,
+		MountParents:   m.agreement.MountParents,
+		TouchInterval:  min(250*time.Millisecond, heartbeat),
+		ReapInterval:   c.ContainerCheckInterval, EnforceQuota: c.EnforceQuota,
 		MaxTxn: c.MaxTxn, Heartbeat: c.Heartbeat, MaxHeartbeat: c.MaxHeartbeat,
 		DiskDeadline: c.DiskDeadline, DiskReserve: c.DiskReserve, Memory: m.memory,
 	}
@@ -423,6 +421,7 @@ func (m *member) membershipConfig() *membership.Config {
 		},
 	}
 	if c.Fleet {
+		c.InstanceWaits = m.cfg.fleet.UpgradeWaits
 		for _, f := range m.cfg.fleet.Founders {
 			c.Founders = append(c.Founders, membership.Founder(f))
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/agentconn"
@@ -38,6 +39,7 @@ type Node struct {
 	own      *session.Keeper // holds the application's own sessions
 
 	sessionTimeout time.Duration // Config.SessionTimeout
+	deployed       atomic.Bool   // DeployErr has returned nil
 
 	running  context.Context // canceled during shutdown
 	stop     context.CancelFunc

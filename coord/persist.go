@@ -4,11 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/membernum"
 	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // persistRetryInterval is the delay before a failed write of the cluster identity is retried.
@@ -30,6 +33,23 @@ func (m *member) number() (uint32, bool) {
 		return number, true
 	}
 	return m.affiliation.Number()
+}
+
+// sequenceNumber returns the member's number, and whether the member may issue sequential names on
+// eventual routes with it. It may not while an earlier member has the same slot, because a leader
+// of release 0.5.0 skips no numbers; see package membernum.
+func (m *member) sequenceNumber() (uint32, bool) {
+	number, known := m.number()
+	if number <= membernum.Slots || m.ownsSlot.Load() {
+		return number, known
+	}
+	_, _, confirmed := m.strong.Number() // the local registry has all earlier members
+	taken := slices.ContainsFunc(m.strong.Registered(), func(r strong.Registered) bool {
+		return r.Number < number && membernum.Slot(r.Number) == membernum.Slot(number) &&
+			r.Name != "" && r.Rank != strong.RankRemoved
+	})
+	m.ownsSlot.Store(confirmed && !taken)
+	return number, !taken
 }
 
 // recordLiveness saves the IDs of the sessions that have failed over to this member, and of those

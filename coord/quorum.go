@@ -89,6 +89,15 @@ func voterProblem(s *strong.PeerStatus) string {
 	return ""
 }
 
+// problem returns the reason why this member does not count toward a quorum, if any.
+func (m *member) problem() string {
+	self, err := strong.StatusOf(context.Background(), m.strong, m.cfg.Name)
+	if err != nil {
+		return "" // unreachable: a member reads its own status without a request
+	}
+	return voterProblem(self)
+}
+
 var (
 	errNoQuorum  = errors.New("not connected to a leader with a quorum: start the other voters or repair the network")
 	errNoVoteYet = errors.New("waiting to be promoted to a voter")
@@ -104,12 +113,37 @@ func (n *Node) QuorumErr() error {
 	if err := n.ReadyErr(); err != nil {
 		return err
 	}
+	var err error
 	if m := n.member(); m != nil {
-		return m.quorumErr()
+		err = m.quorumErr()
+	} else if n.QuorumLost() {
+		err = errNoQuorum
 	}
-	if n.QuorumLost() {
-		return errNoQuorum
+	if a, ok := n.backend.(*autoNode); ok {
+		return a.withRemedy(err)
 	}
+	return err
+}
+
+// DeployErr is the non-blocking readiness check for a service that embeds Strata. It keeps a rolling
+// deployment from stopping voters faster than the cluster can replace them.
+//
+// With Role Auto, it first returns nil when the node is ready, the cluster has a quorum, and no
+// failed or stopping voter awaits a replacement that a running instance can provide. With other
+// roles, it first returns nil when [Node.QuorumErr] does. From then on it always returns nil, so
+// that an outage of the cluster takes no running instance out of its load balancer.
+func (n *Node) DeployErr() error {
+	if n.deployed.Load() {
+		return nil
+	}
+	check := n.QuorumErr
+	if a, ok := n.backend.(*autoNode); ok {
+		check = a.deployErr
+	}
+	if err := check(); err != nil {
+		return err
+	}
+	n.deployed.Store(true)
 	return nil
 }
 
@@ -122,10 +156,8 @@ func (m *member) quorumErr() error {
 	if err := m.strong.DiskErr(); err != nil {
 		return err
 	}
-	if self, err := strong.StatusOf(context.Background(), m.strong, m.cfg.Name); err == nil {
-		if problem := voterProblem(self); problem != "" {
-			return errors.New(problem)
-		}
+	if problem := m.problem(); problem != "" {
+		return errors.New(problem)
 	}
 	if leader, _ := m.strong.Leader(); leader == "" || m.readOnly() {
 		return errNoQuorum

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,8 @@ var (
 
 // RestoreDir initializes the empty directory cfg.Dir from the backup in r, as the first member of a
 // new cluster, with name cfg.Name and address cfg.Bind. Other members then join with empty
-// directories.
+// directories. An instance with Role Auto can open the directory too, and the other instances of the
+// backup's cluster then join it.
 //
 // The new cluster has its own secret, so it rejects the members and sessions of the original
 // cluster. Zxids, fencing tokens, sequence numbers and member numbers skip past any value that the
@@ -40,6 +42,9 @@ var (
 func RestoreDir(ctx context.Context, r io.Reader, cfg Config) (done Restored, err error) {
 	if err := ctxerr.Of(ctx); err != nil {
 		return Restored{}, fmt.Errorf("coord: restore a backup into %s: %w", cfg.Dir, err)
+	}
+	if cfg.Role == Auto {
+		cfg.Name = cmp.Or(cfg.Name, string(Auto))
 	}
 	cfg.Role = Voter
 	if err := cfg.complete(); err != nil {
@@ -86,7 +91,7 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	}
 	// Mark the directory as a member's only after the restore is complete. Otherwise, an
 	// interrupted restore could later start as an empty cluster.
-	return done, d.Save()
+	return done, d.SaveRestored(datadir.Lineage{Ancestors: []string{seed.Info.Cluster}, Time: time.Now()})
 }
 
 // Remains describes the cluster state that [Recover] found in a data directory.
@@ -118,8 +123,9 @@ type Remains struct {
 // entry. All other members, including survivors, must join with empty directories. The lost members
 // must never run again.
 //
-// dir may also be the Config.Dir of a voter with Role Auto. If the process runs as root, the new
-// files get the owner of the directory.
+// dir may also be the Config.Dir of a voter with Role Auto. Instances without a vote then join the
+// new cluster by themselves. If the process runs as root, the new files get the owner of the
+// directory.
 //
 // If Recover returns [ErrDirInUse], [ErrForeignDir], [ErrCorruptDir], [ErrNoState] or
 // [ErrLostState], the directory is unchanged.
@@ -222,7 +228,8 @@ func recoverInstance(
 		return found, zxid, fmt.Errorf("coord: delete the cache of the previous cluster: %w", err)
 	}
 	return found, zxid, d.Update(func(s *fleet.State) bool {
-		s.Cluster, s.Founders = "", nil
+		s.Lineage = datadir.Lineage{Time: time.Now()}.Replacing(s.Cluster, s.Lineage)
+		s.Cluster, s.Members, s.Founders = "", nil, nil
 		return true
 	})
 }

@@ -51,10 +51,12 @@ func (a *autoNode) StartErr(c tiers.Contract, local bool) error {
 	case local && (err == nil || a.conn.HasDiskData()):
 		return nil
 	case err == nil && c.ReplicatedZxids && a.quorumLost():
-		err = cmp.Or(a.waitingFor(), errors.New("a majority of the voters must reach each other"))
+		err = a.withRemedy(cmp.Or(a.waitingFor(), errNoMajority))
 	}
 	return startError(a.cfg.Name, err)
 }
+
+var errNoMajority = errors.New("a majority of the voters must reach each other")
 
 // trackStart records the progress of the node's first connection, until ctx is done.
 func (a *agentNode) trackStart(ctx context.Context) {

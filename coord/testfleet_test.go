@@ -25,27 +25,35 @@ type testFleet struct {
 // withFleet runs f on fake time. The first instances are the seeds. None is started yet.
 func withFleet(t *testing.T, seed uint64, seeds int, f func(t *testing.T, s *testFleet)) {
 	withNetwork(t, seed, func(t *testing.T, w *testNetwork) {
-		s := &testFleet{
-			testNetwork: w, disks: t.TempDir(), nodes: make(map[int]*Node),
-			dirs: make(map[int]int),
-		}
-		s.net.SetDelay(0, 2*time.Millisecond)
-		for i := range seeds {
-			s.join = append(s.join, fleetHost(i)+":7400")
-		}
+		s := newTestFleet(w, seeds)
 		defer func() { s.each(s.running(), s.kill) }()
 		f(t, s)
 	})
 }
 
+func newTestFleet(w *testNetwork, seeds int) *testFleet {
+	s := &testFleet{
+		testNetwork: w, disks: w.t.TempDir(), nodes: make(map[int]*Node), dirs: make(map[int]int),
+	}
+	s.net.SetDelay(0, 2*time.Millisecond)
+	for i := range seeds {
+		s.join = append(s.join, fleetHost(i)+":7400")
+	}
+	return s
+}
+
 func fleetHost(i int) string { return fmt.Sprintf("10.1.%d.%d", i/200, i%200+1) }
+
+// dir returns the current directory of instance i.
+func (s *testFleet) dir(i int) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return filepath.Join(s.disks, fmt.Sprintf("%d-%d", i, s.dirs[i]))
+}
 
 // start starts instance i with its current directory.
 func (s *testFleet) start(i int) {
-	s.mu.Lock()
-	dir := filepath.Join(s.disks, fmt.Sprintf("%d-%d", i, s.dirs[i]))
-	s.mu.Unlock()
-	host := fleetHost(i)
+	dir, host := s.dir(i), fleetHost(i)
 	s.net.Up(host)
 	cfg := Config{
 		Name: fmt.Sprintf("i%d", i), Role: Auto, Dir: dir, Bind: host + ":7400", Join: s.join,

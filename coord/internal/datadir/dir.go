@@ -92,6 +92,8 @@ type Meta struct {
 	Level strong.Level `json:"level,omitempty"`
 	// Left is when the member permanently left its cluster, or zero.
 	Left time.Time `json:"left,omitzero"`
+	// Lineage is set by an offline restore, for an instance with Role Auto that opens the directory.
+	Lineage Lineage `json:"lineage,omitzero"`
 }
 
 // Open validates and locks the directory of the named member. An empty name matches any member.

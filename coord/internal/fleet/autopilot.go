@@ -30,6 +30,7 @@ type autopilot struct {
 	mu      sync.Mutex
 	reports map[string]*record // by name; guarded by mu
 	census  census             // guarded by mu
+	verdict verdict            // guarded by mu
 
 	// downSince and voterSince record, by member name, when this leader first saw the member
 	// unreachable and first saw it as a voter. Only the goroutine of run uses them.
@@ -53,6 +54,7 @@ func (ap *autopilot) reset() {
 	ap.census.inherited = ap.peerAddresses()
 	ap.census.request()
 	clear(ap.reports)
+	ap.verdict = verdict{unsettled: unchecked}
 	ap.downSince, ap.voterSince = nil, nil
 }
 
@@ -76,7 +78,9 @@ func (ap *autopilot) run(ctx context.Context) {
 		}
 		me := ap.instance.peers.status()
 		ap.recordStatus(&me, &Status{Cluster: me.Cluster})
+		observed := time.Now()
 		o := ap.observe(ctx)
+		ap.recordVerdict(observed, &o.View)
 		step := Next(&o.View)
 		if o.draining || o.Joining > 0 || o.stray != "" || step != (Step{}) {
 			pause = fastCheckInterval
@@ -95,7 +99,9 @@ func (ap *autopilot) apply(ctx context.Context, o *observation, step Step) error
 	case o.stray != "":
 		return ap.remove(ctx, o.stray)
 	case step.Recruit != "":
-		ap.recruit(ctx, step.Recruit)
+		if hasQuorum(&o.View) { // otherwise the instance would start a member that cannot join
+			ap.recruit(ctx, step.Recruit)
+		}
 	case step.Remove == ap.instance.name:
 		return ap.transferLeadership(ctx, Successors(&o.View))
 	case step.Remove != "":
@@ -150,6 +156,9 @@ func (ap *autopilot) remove(ctx context.Context, name string) error {
 		ap.mu.Lock()
 		defer ap.mu.Unlock()
 		if r := ap.reports[name]; r != nil {
+			if r.Problem != "" {
+				ap.log.Warn("took the vote from an unhealthy instance", "instance", name, "problem", r.Problem)
+			}
 			r.released = r.Leaves
 			if hadVote && !r.Leaves && ap.downFor(name, 0) {
 				r.Votes, r.silent = false, true

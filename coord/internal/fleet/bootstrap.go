@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -126,17 +127,26 @@ func (e *exchange) poll(
 }
 
 // chooseFounders selects up to want first voters, spread over the zones, from the instances that
-// answered the first phase of Paxos.
+// answered the first phase of Paxos. It selects unhealthy instances only if all are, so that the
+// cluster can report their problem. The cluster starts at a feature level that all seeds support.
 func chooseFounders(
 	want int, seeds map[string]seed, promised map[string]Acceptor,
 ) (founders []Founder) {
-	v := &View{Want: want}
-	for _, name := range slices.Sorted(maps.Keys(promised)) {
+	names := slices.Sorted(maps.Keys(promised))
+	unhealthy := func(name string) bool { return seeds[name].Problem != "" }
+	if healthy := slices.DeleteFunc(slices.Clone(names), unhealthy); len(healthy) > 0 {
+		names = healthy
+	}
+	v, level := &View{Want: want}, math.MaxInt
+	for _, name := range names {
 		v.Candidates = append(v.Candidates, Candidate{Name: name, Zone: seeds[name].Zone})
+	}
+	for name := range seeds {
+		level = min(level, seeds[name].Newest)
 	}
 	for step := Next(v); step.Recruit != ""; step = Next(v) {
 		x := seeds[step.Recruit]
-		founders = append(founders, Founder{Name: x.Name, Address: x.Address, Newest: x.Newest})
+		founders = append(founders, Founder{Name: x.Name, Address: x.Address, Newest: level})
 		v.Voters = append(v.Voters, Voter{Name: x.Name, Zone: x.Zone})
 		v.Candidates = slices.DeleteFunc(v.Candidates,
 			func(c Candidate) bool { return c.Name == step.Recruit })

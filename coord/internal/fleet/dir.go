@@ -41,6 +41,8 @@ type State struct {
 	// Cluster is the cluster that the instance knows of. If it is set, the instance never takes
 	// part in a bootstrap.
 	Cluster string `json:"cluster,omitempty"`
+	// Lineage names the clusters that Cluster replaces.
+	Lineage datadir.Lineage `json:"lineage,omitzero"`
 	// Members are the last known addresses of the members.
 	Members []string `json:"members,omitempty"`
 	// Votes is set while the instance is, or may become, a voter, so that the cluster may rely on
@@ -54,7 +56,8 @@ type State struct {
 }
 
 // OpenDir creates or reads the directory, and locks it. A new instance gets a random name that
-// starts with prefix. The errors are those of package datadir.
+// starts with prefix. If an offline restore has filled the directory, the instance becomes the
+// restored cluster's only voter. The errors are those of package datadir.
 func OpenDir(path, prefix string) (_ *Dir, err error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("coord: create data directory %s: %w", path, err)
@@ -66,10 +69,30 @@ func OpenDir(path, prefix string) (_ *Dir, err error) {
 	if d.lock, err = datadir.Lock(path); err != nil {
 		return nil, err
 	}
-	if err = d.read(prefix); err != nil {
+	if err = d.adoptRestored(); err == nil {
+		err = d.read(prefix)
+	}
+	if err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
+}
+
+// adoptRestored turns a directory that an offline restore has filled into that of a voter. It does
+// nothing to any other directory.
+func (d *Dir) adoptRestored() error {
+	meta, ok := datadir.ReadRestored(d.path)
+	if !ok {
+		return nil
+	}
+	err := d.Update(func(s *State) bool {
+		*s = State{Format: instanceFormat, Name: meta.Name, Votes: true, Lineage: meta.Lineage}
+		return true
+	})
+	if err != nil {
+		return err
+	}
+	return datadir.MoveRestored(d.path, d.memberPath())
 }
 
 func (d *Dir) read(prefix string) error {
@@ -118,8 +141,8 @@ func (d *Dir) readMemberCluster() error {
 	return nil
 }
 
-// checkOwnership returns datadir.ErrForeignDir unless the directory is empty or belongs to an
-// instance.
+// checkOwnership returns datadir.ErrForeignDir unless the directory is empty, belongs to an
+// instance, or has just been restored.
 func (d *Dir) checkOwnership() error {
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
@@ -127,8 +150,9 @@ func (d *Dir) checkOwnership() error {
 	}
 	own := func(e fs.DirEntry) bool { return e.Name() == instanceFile }
 	member := func(e fs.DirEntry) bool { return e.Name() == datadir.MetaFile }
+	_, restored := datadir.ReadRestored(d.path)
 	switch {
-	case datadir.IsEmpty(entries), slices.ContainsFunc(entries, own):
+	case datadir.IsEmpty(entries), slices.ContainsFunc(entries, own), restored:
 		return nil
 	case slices.ContainsFunc(entries, member):
 		return datadir.RoleError(d.path, "a member with a fixed role",

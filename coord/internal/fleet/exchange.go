@@ -8,11 +8,13 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -26,6 +28,12 @@ type Status struct {
 	Newest int `json:"newest"`
 	// Cluster is the cluster that the instance knows of, if any.
 	Cluster string `json:"cluster,omitempty"`
+	// Lineage names the clusters that Cluster replaces.
+	Lineage datadir.Lineage `json:"lineage,omitzero"`
+	// Process is a random value that changes when the instance restarts.
+	Process string `json:"process,omitempty"`
+	// Problem is the reason why the instance is not, or would not be, a healthy voter.
+	Problem string `json:"problem,omitempty"`
 	// Votes is set if the instance runs a Raft member or is about to start one. Leaves is set if
 	// the instance is shutting down.
 	Votes  bool `json:"votes,omitempty"`
@@ -52,7 +60,12 @@ type Status struct {
 	Released bool `json:"released,omitempty"`
 	// Peers lists the addresses of the running instances. Only members receive it.
 	Peers []string `json:"peers,omitempty"`
+	// Unsettled is the reason why a deployment must not stop another instance yet, if any.
+	Unsettled string `json:"unsettled,omitempty"`
 }
+
+// memberAddresses returns as many of the member addresses as an instance stores.
+func (x *Status) memberAddresses() []string { return x.Members[:min(len(x.Members), maxMembers)] }
 
 const (
 	// retryInterval is how often an instance searches for a leader while it has none.
@@ -68,11 +81,29 @@ type exchange struct {
 	instance *Instance
 	cfg      *Config
 
+	process    string        // see Status.Process
+	pool       *peerrpc.Pool // for status exchanges
+	reportSoon notify.Signal // shortens the wait for the next report
+
 	bootstrap bootstrapState
 
-	mu     sync.Mutex
-	leader string // the leader's address, or empty if unknown; guarded by mu
+	mu     sync.Mutex // guards the fields below
+	leader string     // the leader's address, or empty if unknown
+	// leaderlessSince is when the searches for the leader began to fail, or zero if the last one
+	// succeeded.
+	leaderlessSince time.Time
+	unsettled       string // see Instance.UnsettledErr
+	successor       string // a cluster that supersedes the one in which this instance votes
 }
+
+func newExchange(i *Instance) *exchange {
+	return &exchange{
+		instance: i, cfg: &i.cfg, process: strconv.FormatUint(rand.Uint64(), 36),
+		pool: peerrpc.NewPool(i.dialer), reportSoon: notify.NewSignal(), unsettled: noLeader,
+	}
+}
+
+const noLeader = "no leader is reachable"
 
 // members returns the addresses at which the cluster's members may be running.
 func (e *exchange) members() []string {
@@ -93,8 +124,8 @@ func (e *exchange) status() Status {
 	state := e.instance.dir.State()
 	c := Status{
 		Name: state.Name, Address: e.cfg.Host.Address(), Zone: e.cfg.Zone,
-		Newest: int(membership.CurrentRelease().Newest), Cluster: state.Cluster, Votes: state.Votes,
-		Members: e.members(),
+		Newest: int(e.cfg.Newest), Cluster: state.Cluster, Lineage: state.Lineage,
+		Process: e.process, Problem: e.instance.problem(), Votes: state.Votes, Members: e.members(),
 	}
 	e.mu.Lock()
 	c.Leader = e.leader
@@ -131,14 +162,19 @@ func (e *exchange) handleStatus(_ context.Context, _ net.Addr, body []byte) ([]b
 	return json.Marshal(&me)
 }
 
-// observe updates this instance from a peer's status, if the peer is in the same cluster or this
-// instance knows none yet.
+// observe updates this instance from a peer's status. It ignores a peer of another cluster, unless
+// this instance knows none yet or that cluster supersedes its own.
 func (e *exchange) observe(x *Status) {
 	if x.Cluster == "" {
 		return
 	}
-	if v := e.instance.current(); v != nil {
-		if x.Cluster != cmp.Or(v.member.ClusterID(), e.instance.dir.State().Cluster) {
+	state, v := e.instance.dir.State(), e.instance.current()
+	if supersedes(x, &state) {
+		e.followSuccessor(x)
+		return
+	}
+	if v != nil {
+		if x.Cluster != cmp.Or(v.member.ClusterID(), state.Cluster) {
 			return
 		}
 		if x.Stays {
@@ -147,23 +183,29 @@ func (e *exchange) observe(x *Status) {
 		if len(x.Peers) > 0 {
 			v.autopilot.inherit(x.Peers)
 		}
-		return
 	}
-	members := x.Members[:min(len(x.Members), maxMembers)]
-	changed := false
-	err := e.instance.dir.Update(func(s *State) bool {
-		same := s.Cluster == x.Cluster && len(members) > 0
-		// Adopt the member addresses only from a peer that runs a member, because other peers'
-		// lists may be outdated.
-		changed = s.Cluster == "" || same && x.Votes && !slices.Equal(s.Members, members)
-		if changed {
-			s.Cluster, s.Members = x.Cluster, members
-		}
-		return changed
-	})
-	if err != nil {
+	if err := e.instance.dir.Update(func(s *State) bool { return s.learn(x, v != nil) }); err != nil {
 		e.instance.log.Warn("failed to save the addresses of the cluster's members", "err", err)
 	}
+}
+
+// learn copies what a peer knows about the cluster, and reports whether s has changed. An instance
+// that runs a member takes the cluster's ID and addresses from that member instead.
+func (s *State) learn(x *Status, runsMember bool) (changed bool) {
+	members := x.memberAddresses()
+	switch {
+	case runsMember:
+	case s.Cluster == "" && s.Lineage.IsZero(): // a recovered voter has a lineage before its ID
+		s.Cluster, s.Members, changed = x.Cluster, members, true
+	// Adopt the member addresses only from a peer that runs a member, because other peers' lists
+	// may be outdated.
+	case s.Cluster == x.Cluster && x.Votes && len(members) > 0 && !slices.Equal(s.Members, members):
+		s.Members, changed = members, true
+	}
+	if s.Cluster == x.Cluster && s.Lineage.IsZero() && !x.Lineage.IsZero() {
+		s.Lineage, changed = x.Lineage.Replacing("", s.Lineage), true
+	}
+	return changed
 }
 
 // exchangeWith sends this instance's status to addr and returns the peer's.
@@ -183,7 +225,12 @@ func (e *exchange) callJSON(ctx context.Context, method byte, addr string, req, 
 	if err != nil {
 		return err
 	}
-	b, err := peerrpc.Call(ctx, e.instance.dialer, method, addr, body)
+	var b []byte
+	if method == peerrpc.MethodStatus {
+		b, err = e.pool.Call(ctx, method, addr, body)
+	} else {
+		b, err = peerrpc.Call(ctx, e.instance.dialer, method, addr, body)
+	}
 	if err != nil || resp == nil {
 		return err
 	}
@@ -193,15 +240,34 @@ func (e *exchange) callJSON(ctx context.Context, method byte, addr string, req, 
 // run periodically sends this instance's status to the leader until ctx is canceled. While no
 // cluster is known, it attempts a bootstrap.
 func (e *exchange) run(ctx context.Context) {
+	defer e.pool.Close()
 	for ctx.Err() == nil {
-		again := e.report(ctx).Again
+		reply := e.report(ctx)
+		e.recordReply(&reply)
+		again := reply.Again
 		if again == 0 {
 			again = retryInterval
 			if e.instance.dir.State().Cluster == "" && e.instance.Member() == nil {
 				e.tryBootstrap(ctx)
 			}
 		}
-		_ = retry.Sleep(ctx, again/2+rand.N(again)) // the loop checks ctx
+		_ = retry.Sleep(ctx, retryInterval/2) // the loop checks ctx
+		select {
+		case <-ctx.Done():
+		case <-e.reportSoon:
+		case <-time.After((again-retryInterval)/2 + rand.N(again)):
+		}
+	}
+}
+
+// recordReply stores the result of report.
+func (e *exchange) recordReply(reply *Status) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if reply.Again > 0 {
+		e.leaderlessSince, e.unsettled, e.successor = time.Time{}, reply.Unsettled, ""
+	} else {
+		e.leaderlessSince, e.unsettled = cmp.Or(e.leaderlessSince, time.Now()), noLeader
 	}
 }
 

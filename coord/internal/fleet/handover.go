@@ -132,7 +132,7 @@ func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, aw
 // responded for the given duration.
 func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) error {
 	lastLeader, lastMember := time.Now(), time.Now()
-	state := "no leader is reachable"
+	state := noLeader
 	for i.dir.State().Votes {
 		reply := i.peers.report(ctx)
 		if h := i.handover.halted(); h != nil {
@@ -141,7 +141,7 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		if reply.Again > 0 {
 			lastLeader, state = time.Now(), "no running instance has taken over the vote"
 		} else if ctx.Err() == nil {
-			state = "no leader is reachable"
+			state = noLeader
 		}
 		if !reply.Out {
 			lastMember = time.Now()

@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -11,15 +12,19 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// Config configures an Instance. The fields up to ReplaceAfter are those of coord.Config, with
-// defaults applied.
+// Config configures an Instance. The fields up to Zone are those of coord.Config, with defaults
+// applied.
 type Config struct {
 	Bind            string
 	Join            []string
 	BootstrapExpect int
 	Voters          int
 	Zone            string
-	ReplaceAfter    time.Duration
+
+	// ReplaceAfter is coord.Config.ReplaceAfter, or 0 for the defaults.
+	ReplaceAfter time.Duration
+	// Newest is the highest feature level that the instance supports.
+	Newest strong.Level
 
 	// Dir stores the instance's state. The caller closes it after the instance has stopped.
 	Dir *Dir
@@ -31,6 +36,21 @@ type Config struct {
 	Logger   *slog.Logger
 }
 
+const (
+	// defaultReplaceAfter is short because a deployment can stop the next voter within seconds. An
+	// unnecessary replacement costs only one copy of the data.
+	defaultReplaceAfter = time.Second
+	// defaultForgetAfter is long because an instance that is forgotten too early can lose its
+	// cluster, while the last voters report a clean shutdown.
+	defaultForgetAfter = 30 * time.Second
+)
+
+// replaceAfter returns how long a voter may be unhealthy before the leader replaces it.
+func (c *Config) replaceAfter() time.Duration { return cmp.Or(c.ReplaceAfter, defaultReplaceAfter) }
+
+// forgetAfter returns how long the leader assumes that an unreachable instance is still running.
+func (c *Config) forgetAfter() time.Duration { return cmp.Or(c.ReplaceAfter, defaultForgetAfter) }
+
 // Host provides an instance's network address and its member. The listener and the member use the
 // same port, so the instance runs at most one of them at a time.
 type Host interface {
@@ -41,6 +61,8 @@ type Host interface {
 	Listen(methods map[byte]peernet.Method, members func() []string) (io.Closer, error)
 	// StartMember starts a member. After an error, nothing is left running.
 	StartMember(ctx context.Context, c *MemberConfig) (Member, error)
+	// Problem returns what Member.Problem would, while the instance runs no member.
+	Problem() string
 }
 
 // MemberConfig specifies the member that an instance runs.
@@ -51,6 +73,8 @@ type MemberConfig struct {
 	Founders []Founder
 	// Methods are this package's RPC methods, which the member must serve along with its own.
 	Methods map[byte]peernet.Method
+	// UpgradeWaits implements membership.Config.InstanceWaits.
+	UpgradeWaits func(to strong.Level) (waits []string, complete bool)
 }
 
 // Member is the cluster member that runs in an instance while it has a vote.
@@ -62,6 +86,8 @@ type Member interface {
 	ClusterID() string
 	// Removed reports whether the member has been notified of its removal.
 	Removed() bool
+	// Problem returns the reason why the member is not a healthy voter, such as a full disk, or "".
+	Problem() string
 	// Started returns when the member was started.
 	Started() time.Time
 	// JoinGossip connects the member to the gossip peer at addr.
@@ -73,6 +99,7 @@ type Member interface {
 // Raft is the subset of [strong.Tier] that this package uses.
 type Raft interface {
 	Leads() bool
+	Level() strong.Level
 	Leader() (name, addr string)
 	Servers() []strong.Server
 	Untouched() bool

@@ -48,6 +48,9 @@ type Instance struct {
 	mu       sync.Mutex     // guards the fields below
 	listener io.Closer      // nil while a member runs
 	voter    *runningMember // nil while no member runs
+	// lastProblem is the problem that the previous member had when it was stopped, at lastStopped.
+	lastProblem string
+	lastStopped time.Time
 }
 
 // assignment instructs an instance to start a member.
@@ -71,16 +74,21 @@ func NewInstance(c Config) *Instance {
 		seeds: newSeedResolver(&c), assignments: make(chan assignment, 1),
 	}
 	i.running, i.stop = context.WithCancel(context.Background())
-	i.peers = &exchange{instance: i, cfg: &i.cfg}
+	i.peers = newExchange(i)
 	return i
 }
 
 // Open restarts the member if the instance had a vote, and otherwise starts listening.
 func (i *Instance) Open(ctx context.Context) error {
-	if state := i.dir.State(); state.Votes {
-		return i.startMember(ctx, assignment{founders: state.Founders, join: state.Members})
+	state := i.dir.State()
+	if !state.Votes {
+		return i.listen()
 	}
-	return i.listen()
+	err := i.startMember(ctx, assignment{founders: state.Founders, join: state.Members})
+	if err == nil {
+		i.recordCluster(i.Member()) // after a recovery, the agent connection needs the new ID
+	}
+	return err
 }
 
 // Start starts the goroutines that send the instance's status to the leader, and that start a
@@ -140,6 +148,25 @@ func (i *Instance) Member() Member {
 	return nil
 }
 
+// problemMemory is how long an instance keeps reporting the problem for which it has lost its vote.
+// Some problems show only while a member runs, so two such instances would otherwise replace each
+// other continuously.
+const problemMemory = time.Minute
+
+// problem returns the reason why the instance is not, or would not be, a healthy voter, or "".
+func (i *Instance) problem() string {
+	i.mu.Lock()
+	v, last, stopped := i.voter, i.lastProblem, i.lastStopped
+	i.mu.Unlock()
+	switch {
+	case v != nil:
+		return v.member.Problem()
+	case last != "" && time.Since(stopped) < problemMemory:
+		return last
+	}
+	return i.cfg.Host.Problem()
+}
+
 // MemberAddresses returns the addresses at which the cluster's members may be running.
 func (i *Instance) MemberAddresses() []string { return i.peers.members() }
 
@@ -174,7 +201,7 @@ func (i *Instance) methods() map[byte]peernet.Method {
 func (i *Instance) startMember(ctx context.Context, t assignment) error {
 	c := &MemberConfig{
 		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
-		Methods: i.methods(),
+		Methods: i.methods(), UpgradeWaits: i.upgradeWaits,
 	}
 	for _, f := range t.founders {
 		c.Join = append(c.Join, f.Address)
@@ -266,7 +293,7 @@ func (i *Instance) run(ctx context.Context) {
 			i.startVoting(ctx, t)
 		case <-check:
 			i.recordCluster(v.member)
-			if v.unwanted() {
+			if v.unwanted() || i.peers.isSuperseded() && v.member.Raft().Untouched() {
 				i.stopVoting(ctx, v)
 			}
 		}
@@ -333,8 +360,9 @@ func (i *Instance) startVoting(ctx context.Context, t assignment) {
 func (i *Instance) stopVoting(ctx context.Context, v *runningMember) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), memberStopTimeout)
 	defer cancel()
+	problem := v.member.Problem()
 	i.mu.Lock()
-	i.voter = nil
+	i.voter, i.lastProblem, i.lastStopped = nil, problem, time.Now()
 	i.mu.Unlock()
 	v.stopAutopilot()
 	if err := v.member.Close(ctx); err != nil {

@@ -14,9 +14,12 @@ const shrinkMargin = 5 * time.Second
 type Voter struct {
 	Name string
 	Zone string // empty if unknown
-	// Down is set if the voter failed the latest probe, and Gone if it has been down for long
-	// enough to be replaced.
+	// Down is set if the voter is unhealthy, and Gone if it has been so for long enough to be
+	// replaced. A voter is healthy if it responded to the latest probe and reports no problem.
 	Down, Gone bool
+	// Faulty is set if the voter is down because of a problem that it reports, such as a full disk.
+	// Raft's quorum may still need it.
+	Faulty bool
 	// Displaced is set if the voter cannot return, because another instance now has its address, or
 	// its own instance is up but no longer runs a Raft member.
 	Displaced bool
@@ -28,7 +31,7 @@ type Voter struct {
 	Leads     bool
 }
 
-// Candidate is a non-voting instance that could become a voter.
+// Candidate is a healthy non-voting instance that supports the cluster's feature level.
 type Candidate struct {
 	Name string
 	Zone string
@@ -71,6 +74,7 @@ func Next(v *View) Step {
 			serving = append(serving, x)
 		}
 	}
+	slices.SortStableFunc(gone, func(a, b Voter) int { return boolCompare(a.Faulty, b.Faulty) })
 	zones := make(map[string]int) // serving voters by zone
 	for _, x := range serving {
 		zones[x.Zone]++
@@ -125,6 +129,17 @@ func canSpareOne(v *View) bool {
 		}
 	}
 	return 2*(reachable-1) > len(v.Voters)-1
+}
+
+// hasQuorum reports whether a majority of the voters responds.
+func hasQuorum(v *View) bool {
+	responding := 0
+	for _, x := range v.Voters {
+		if !x.Down || x.Faulty {
+			responding++
+		}
+	}
+	return 2*responding > len(v.Voters)
 }
 
 // Successors returns the voters to which the leader may transfer leadership: the reachable voters

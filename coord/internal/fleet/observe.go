@@ -18,10 +18,7 @@ const (
 	recruitTimeout = 15 * time.Second
 	// shutdownWindow is how long the leader waits for other instances that stop at the same time.
 	shutdownWindow = 500 * time.Millisecond
-	// These shorter timeouts apply while a voter is stopping. An unreachable voter is replaced
-	// after voterGrace instead of Config.ReplaceAfter, and an unreachable successor is abandoned
-	// after successorGrace.
-	voterGrace     = time.Second
+	// successorGrace is how long a future voter may be unreachable before another is recruited.
 	successorGrace = 3 * time.Second
 	// reportGrace is how long the leader waits for instances that it does not know to contact it,
 	// before it concludes that there are none.
@@ -31,8 +28,7 @@ const (
 	reportIntervalPerInstance = 20 * time.Millisecond
 	// maxReports limits the instances that a leader tracks.
 	maxReports = 2000
-	// maxMissing limits how many unreachable instances are named in the error of a voter that
-	// stopped without being replaced.
+	// maxMissing limits how many instances an error names.
 	maxMissing = 8
 )
 
@@ -46,6 +42,10 @@ type record struct {
 	silent bool
 	// tried is when the leader last asked the instance to become a voter.
 	tried time.Time
+	// problemSince is since when the instance has reported a Problem, or zero.
+	problemSince time.Time
+	// started is when the leader first received the status of the instance's current process.
+	started time.Time
 
 	// These fields are zero unless the instance is stopping.
 	leavingSince time.Time // when the leader learned of the shutdown
@@ -70,7 +70,7 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 	now := time.Now()
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
-	resp.Again = ap.reportInterval()
+	resp.Again, resp.Unsettled = ap.reportInterval(), ap.verdict.unsettled
 	r := ap.reports[x.Name]
 	if r == nil {
 		maps.DeleteFunc(ap.reports,
@@ -81,7 +81,17 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 		r = &record{first: now}
 		ap.reports[x.Name] = r
 	}
+	if r.Process != x.Process {
+		r.started = now
+	}
+	if ap.verdict.observed.Before(r.started) {
+		resp.Unsettled = unchecked
+	}
 	r.Status, r.last, r.silent = *x, now, false
+	r.problemSince = cmp.Or(r.problemSince, now)
+	if x.Problem == "" {
+		r.problemSince = time.Time{}
+	}
 	switch {
 	case !x.Leaves:
 		r.leavingSince, r.deadline, r.released = time.Time{}, time.Time{}, false
@@ -111,20 +121,22 @@ type observation struct {
 // observe probes the members and classifies the result.
 func (ap *autopilot) observe(ctx context.Context) *observation {
 	gossip := make(map[string]string) // state by name
-	var alive []string                // probing only these avoids waiting for dead members
+	var probed []string
 	for _, m := range ap.member.Roster().Members() {
 		gossip[m.Name] = m.State
-		if m.State == membership.StateAlive && m.Role != "" {
-			alive = append(alive, m.Name)
+		// Do not wait for a dead member again. Gossip alone is no evidence, because it can declare
+		// a member dead that is only on a slow link.
+		if m.Role != "" && (m.State == membership.StateAlive || !ap.downFor(m.Name, 0)) {
+			probed = append(probed, m.Name)
 		}
 	}
-	seats := ap.member.Roster().Seats()
-	return ap.classify(seats, ap.member.Raft().Reachable(ctx, alive), gossip)
+	seats, raft := ap.member.Roster().Seats(), ap.member.Raft()
+	return ap.classify(seats, raft.Reachable(ctx, probed), gossip, raft.Level())
 }
 
 // classify combines the members' state with the status that each instance last sent, without I/O.
 func (ap *autopilot) classify(
-	seats []membership.Seat, reachable map[string]bool, gossip map[string]string,
+	seats []membership.Seat, reachable map[string]bool, gossip map[string]string, level strong.Level,
 ) *observation {
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
@@ -134,7 +146,7 @@ func (ap *autopilot) classify(
 	})
 	ap.expireReports(o.draining)
 	ap.trackMembers(seats, reachable, gossip)
-	ap.observeNonMembers(o, seats, gossip)
+	ap.observeNonMembers(o, seats, gossip, level)
 	ap.observeMembers(o, seats)
 	ap.observeSurvivors(o)
 	if ap.census.outstanding() {
@@ -144,14 +156,14 @@ func (ap *autopilot) classify(
 }
 
 // expireReports marks the instances whose status is overdue as unreachable, and forgets them after
-// Config.ReplaceAfter. They are kept while a voter is stopping, because they may be able to replace
+// Config.forgetAfter. They are kept while a voter is stopping, because they may be able to replace
 // it. The caller holds mu.
 func (ap *autopilot) expireReports(draining bool) {
 	overdue := 3*ap.reportInterval() + 2*peerrpc.Timeout
 	for name, r := range ap.reports {
 		age := time.Since(r.last)
 		r.silent = r.silent || age > overdue
-		if r.silent && (r.Leaves || !draining && age > ap.instance.cfg.ReplaceAfter) {
+		if r.silent && (r.Leaves || !draining && age > ap.instance.cfg.forgetAfter()) {
 			delete(ap.reports, name)
 		}
 	}
@@ -187,7 +199,7 @@ func (ap *autopilot) trackMembers(
 
 // observeNonMembers classifies the instances outside the Raft configuration. The caller holds mu.
 func (ap *autopilot) observeNonMembers(
-	o *observation, seats []membership.Seat, gossip map[string]string,
+	o *observation, seats []membership.Seat, gossip map[string]string, level strong.Level,
 ) {
 	taken := make(map[string]bool) // names and addresses of members
 	for _, m := range seats {
@@ -207,14 +219,13 @@ func (ap *autopilot) observeNonMembers(
 		case time.Since(r.recruited) < successorGrace:
 			o.Joining++
 		case r.Votes:
-			if time.Since(r.recruited) < recruitTimeout &&
-				(!o.draining || time.Since(r.last) < successorGrace) {
+			if time.Since(r.recruited) < recruitTimeout && time.Since(r.last) < successorGrace {
 				o.Joining++
 			}
-		case !taken[r.Address]:
+		case !taken[r.Address] && r.Problem == "" && r.Newest >= int(level):
 			o.Candidates = append(o.Candidates, Candidate{
 				Name: name, Zone: r.Zone, Failed: time.Since(r.tried) < recruitTimeout,
-				Settled: time.Since(r.first) >= ap.instance.cfg.ReplaceAfter,
+				Settled: time.Since(r.first) >= ap.instance.cfg.forgetAfter(),
 			})
 		}
 	}
@@ -228,14 +239,13 @@ func (ap *autopilot) observeMembers(o *observation, seats []membership.Seat) {
 		case m.Votes:
 			o.Voters = append(o.Voters, ap.observeVoter(&m, o.draining))
 		case r != nil && r.Leaves,
-			ap.downFor(m.Name, ap.instance.cfg.ReplaceAfter) &&
+			ap.downFor(m.Name, ap.instance.cfg.forgetAfter()) &&
 				(r == nil || time.Since(r.recruited) > recruitTimeout):
 			o.stray = m.Name
 		case r == nil || m.Rank != strong.RankOwn: // a replica, which is never promoted
-		case !r.Votes && ap.downFor(m.Name, successorGrace):
+		case r.Problem != "", !r.Votes && ap.downFor(m.Name, successorGrace):
 			o.stray = m.Name
-		case o.draining && ap.downFor(m.Name, successorGrace) &&
-			time.Since(r.last) > successorGrace:
+		case ap.downFor(m.Name, successorGrace) && time.Since(r.last) > successorGrace:
 			stalled = m.Name
 		default:
 			o.Joining++
@@ -250,9 +260,9 @@ func (ap *autopilot) observeMembers(o *observation, seats []membership.Seat) {
 
 // observeVoter returns the state of a voter. The caller holds mu.
 func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
-	grace := ap.instance.cfg.ReplaceAfter
-	if draining {
-		grace = voterGrace
+	grace := ap.instance.cfg.replaceAfter()
+	if draining { // a stopping voter cannot wait for a longer Config.ReplaceAfter
+		grace = defaultReplaceAfter
 	}
 	x := Voter{
 		Name: m.Name, Leads: m.Name == ap.instance.name,
@@ -270,10 +280,13 @@ func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
 		// member's start.
 		x.Displaced = !r.Votes && r.last.Sub(ap.voterSince[m.Name]) > 2*peerrpc.Timeout
 	}
-	if x.Down {
+	switch r := ap.reports[m.Name]; {
+	case x.Down:
 		for name, r := range ap.reports {
 			x.Displaced = x.Displaced || r.Address == m.Addr && name != m.Name && !r.silent
 		}
+	case r != nil && r.Problem != "" && !r.Leaves:
+		x.Faulty, x.Down, x.Gone = true, true, time.Since(r.problemSince) >= grace
 	}
 	return x
 }
@@ -287,7 +300,7 @@ func (ap *autopilot) observeSurvivors(o *observation) {
 	for name, r := range ap.reports {
 		switch {
 		case r.Leaves:
-		case r.silent && time.Since(r.last) > ap.instance.cfg.ReplaceAfter:
+		case r.silent && time.Since(r.last) > ap.instance.cfg.forgetAfter():
 			o.missing = append(o.missing, name)
 		default:
 			o.Survivors = true

@@ -13,12 +13,17 @@ import (
 // Each case changes the reports of the voters a (the leader), b and c and of the spare instance d.
 // It then lets time pass, and checks the leader's decision.
 func TestAutopilotDecidesFromReports(t *testing.T) {
-	const replaceAfter = time.Minute
+	const replaceAfter, level = time.Minute, 4
 	type reports = map[string]*record
 	stop := func(rs reports, names ...string) {
 		for _, name := range names {
 			r := rs[name]
 			r.Leaves, r.leavingSince, r.deadline = true, time.Now(), time.Now().Add(time.Hour)
+		}
+	}
+	fill := func(rs reports, names ...string) {
+		for _, name := range names {
+			rs[name].Problem, rs[name].problemSince = "disk: full", time.Now()
 		}
 	}
 	for _, c := range []struct {
@@ -32,6 +37,11 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 		{"a voter is briefly down", "c", nil, replaceAfter - time.Second, ""},
 		{"a voter stays down", "c", nil, replaceAfter, "recruit d"},
 		{"a silent spare is not recruited", "cd", nil, replaceAfter, ""},
+		{"a voter's disk is briefly full", "", func(rs reports) { fill(rs, "c") }, time.Second, ""},
+		{"a voter's disk stays full", "", func(rs reports) { fill(rs, "c") }, replaceAfter, "recruit d"},
+		{"a spare's disk is full", "c", func(rs reports) { fill(rs, "d") }, replaceAfter, ""},
+		{"all disks are full", "", func(rs reports) { fill(rs, "a", "b", "c", "d") }, replaceAfter, ""},
+		{"a spare lacks the feature level", "c", func(rs reports) { rs["d"].Newest-- }, replaceAfter, ""},
 		{"a voter's address is reused", "c",
 			func(rs reports) { rs["d"].Address = "c:1" }, 0, "remove c"},
 		{"a new voter's report predates its member", "",
@@ -44,7 +54,7 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 		{"a voter stops without a successor", "",
 			func(rs reports) { stop(rs, "c", "d") }, shutdownWindow, "remove c"},
 		{"a crashed voter is replaced sooner during a handover", "c",
-			func(rs reports) { stop(rs, "b", "d") }, voterGrace, "remove c"},
+			func(rs reports) { stop(rs, "b", "d") }, defaultReplaceAfter, "remove c"},
 		{"a stopping instance has started a member", "",
 			func(rs reports) { stop(rs, "d"); rs["d"].Votes = true }, 0, "evict d"},
 		{"all instances stop", "",
@@ -63,7 +73,7 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 				var seats []membership.Seat
 				reachable, gossip := make(map[string]bool), make(map[string]string)
 				for _, name := range strings.Fields("a b c d") {
-					s := Status{Name: name, Address: name + ":1", Votes: name != "d"}
+					s := Status{Name: name, Address: name + ":1", Votes: name != "d", Newest: level}
 					ap.reports[name] = &record{Status: s, first: time.Now(), last: time.Now()}
 					if s.Votes {
 						seats = append(seats, membership.Seat{Name: name, Addr: s.Address, Votes: true})
@@ -75,12 +85,12 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 				if c.change != nil {
 					c.change(ap.reports)
 				}
-				ap.classify(seats, reachable, gossip)
+				ap.classify(seats, reachable, gossip, level)
 				time.Sleep(c.wait)
 				for name := range reachable {
 					ap.reports[name].last = time.Now()
 				}
-				if got := decisionOf(ap.classify(seats, reachable, gossip)); got != c.want {
+				if got := decisionOf(ap.classify(seats, reachable, gossip, level)); got != c.want {
 					t.Errorf("decision = %q, want %q", got, c.want)
 				}
 			})

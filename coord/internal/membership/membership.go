@@ -70,6 +70,10 @@ type Config struct {
 	Settings Settings
 	// CheckUpgrade returns an error if the members' settings prevent raising the feature level.
 	CheckUpgrade func(ctx context.Context) error
+	// InstanceWaits is set for a fleet. On the leader, it describes the instances without a vote
+	// that prevent raising the feature level to the given one. complete is false while a new leader
+	// may not know all instances.
+	InstanceWaits func(to strong.Level) (waits []string, complete bool)
 	// OnTick is called by Manager.Run on every tick, whether or not the member is the leader.
 	OnTick func(now time.Time)
 	Logger *slog.Logger

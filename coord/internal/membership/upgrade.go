@@ -41,6 +41,8 @@ type Upgrader struct {
 	greeter *Greeter
 	check   func(context.Context) error
 	lock    *ChangeLock
+
+	instanceWaits func(strong.Level) ([]string, bool) // nil except in a fleet
 }
 
 // NewUpgrader returns an Upgrader. The caller must start Run.
@@ -48,19 +50,30 @@ func NewUpgrader(c *Config) *Upgrader {
 	return &Upgrader{
 		auto: c.AutoUpgrade, log: c.Logger, dir: c.Greeter.affiliation.dir, raft: c.Raft,
 		roster: c.Greeter.roster, greeter: c.Greeter, check: c.CheckUpgrade, lock: c.Lock,
+		instanceWaits: c.InstanceWaits,
 	}
 }
 
 // Outlook returns the feature level that the cluster could be raised to and the members that
 // prevent it, according to gossip.
-func (u *Upgrader) Outlook() Upgrade { return u.outlook(nil) }
+func (u *Upgrader) Outlook() Upgrade {
+	up, _ := u.outlook(nil)
+	return up
+}
 
 // outlook is like Outlook, but uses the members' direct responses, keyed by address, where they are
-// available. They are more current than gossip.
-func (u *Upgrader) outlook(greetings map[string]Greeting) Upgrade {
+// available. They are more current than gossip. complete is false if an instance that prevents the
+// upgrade may be missing.
+func (u *Upgrader) outlook(greetings map[string]Greeting) (up Upgrade, complete bool) {
 	registered := u.raft.Registered()
 	self := Peer{Member: Member{Name: u.roster.self}, release: u.greeter.release}
-	return planUpgrade(u.raft.Level(), &self, u.roster.Members(), registered, greetings)
+	up = planUpgrade(u.raft.Level(), &self, u.roster.Members(), registered, greetings)
+	if u.instanceWaits == nil || up.Newest == up.Level {
+		return up, true
+	}
+	waits, complete := u.instanceWaits(strong.Level(up.Newest))
+	up.Waits = append(up.Waits, waits...)
+	return up, complete
 }
 
 // planUpgrade determines the newest feature level of any member, and the members that lack it.
@@ -129,10 +142,12 @@ func (u *Upgrader) Raise(ctx context.Context, _ *UpgradeRequest) *peerrpc.Reply 
 			addrs = append(addrs, m.Address)
 		}
 	}
-	up := u.outlook(u.greeter.greetAll(ctx, addrs, u.greeter.introduction()))
+	up, complete := u.outlook(u.greeter.greetAll(ctx, addrs, u.greeter.introduction()))
 	switch {
 	case len(up.Waits) > 0:
 		return peerrpc.Reject(BlockedError(up))
+	case !complete:
+		return &peerrpc.Reply{Again: true}
 	case up.Newest > up.Level:
 		if err := u.check(ctx); err != nil {
 			return peerrpc.Reject(fmt.Errorf("%w: %w", tiers.ErrBadArguments, err))
@@ -159,7 +174,7 @@ func (u *Upgrader) Run(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if up := u.outlook(nil); !u.raft.Leads() || up.Newest == up.Level || len(up.Waits) > 0 {
+		if up := u.Outlook(); !u.raft.Leads() || up.Newest == up.Level || len(up.Waits) > 0 {
 			continue
 		}
 		if err := u.Raise(ctx, nil).Err(); err != nil {

@@ -27,6 +27,7 @@ Stop all survivors and inspect each with --dry-run. Recover the one whose last l
 highest term, using the highest index to break ties. It becomes a single-member cluster: start it as
 before. All other members, including other survivors, must join it with empty data directories.
 Never restart the lost members with their old directories, because their logs cannot be merged.
+In a service with Role Auto, instances without a vote join the recovered one by themselves.
 
 Writes that reached only the lost members are lost, and all sessions expire. Fencing tokens, zxids
 and sequence numbers skip ahead so that none is reused.

@@ -53,8 +53,8 @@ up to the longest session timeout of a holder. It does not wait for a holder who
 one minute. Writes may time out meanwhile.
 
 With --data-dir, the command initializes an empty directory for the first member of a new cluster.
-Start that member with "strata serve" and the same --name. Other members must join with empty data
-directories, never with those of the old cluster.
+Start that member with "strata serve" and the same --name, or open the directory with Role Auto.
+Other members must join with empty data directories, never with those of the old cluster.
 
 No restore reuses fencing tokens, zxids, session IDs or sequence numbers. They continue above those
 in the backup and, assuming correct clocks, above all that were issued after it.`,

@@ -1,0 +1,93 @@
+package fleet
+
+import (
+	"fmt"
+	"time"
+)
+
+// An instance keeps its cluster's ID through any outage, and passes it on to new instances. That
+// prevents a second cluster, because a lost cluster looks just like a partitioned one. Only an
+// operator ends the wait, with a recovery or an offline restore. Both record the ID of the cluster
+// that they replace in a datadir.Lineage, which spreads with the instances' status.
+//
+// An instance without a vote joins a cluster that supersedes its own once its own has had no leader
+// for successionDelay. A copy that someone restores beside a working cluster therefore attracts no
+// instance. A voter never joins by itself, because its data may be newer than the new cluster's. A
+// member that has received no data yet is simply stopped.
+
+// successionDelay is longer than an election.
+const successionDelay = 5 * time.Second
+
+// isLost reports whether the instance has searched for its cluster's leader in vain for
+// successionDelay.
+func (e *exchange) isLost() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return !e.leaderlessSince.IsZero() && time.Since(e.leaderlessSince) >= successionDelay
+}
+
+// isSuperseded reports whether the cluster in which this instance votes has been replaced.
+func (e *exchange) isSuperseded() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.successor != ""
+}
+
+// supersedes reports whether the cluster in a peer's status replaces the one in s.
+func supersedes(x *Status, s *State) bool {
+	return s.Cluster != "" && x.Cluster != s.Cluster && x.Lineage.Supersedes(s.Cluster, s.Lineage)
+}
+
+// followSuccessor updates the instance from the status of a peer whose cluster supersedes its own.
+func (e *exchange) followSuccessor(x *Status) {
+	if !e.isLost() {
+		return
+	}
+	var previous State
+	err := e.instance.dir.Update(func(s *State) bool {
+		if !supersedes(x, s) {
+			return false
+		}
+		previous = *s
+		s.Lineage = x.Lineage.Replacing(s.Cluster, s.Lineage)
+		s.Cluster, s.Members = x.Cluster, x.memberAddresses()
+		return !s.Votes
+	})
+	log := e.instance.log.With("previous", previous.Cluster, "cluster", x.Cluster)
+	switch {
+	case err != nil:
+		log.Warn("failed to save the ID of the recovered cluster; will retry", "err", err)
+	case previous.Cluster == "": // another response came first
+	case !previous.Votes:
+		log.Warn("joining the cluster that was recovered or restored in place of this instance's")
+		e.mu.Lock()
+		e.leaderlessSince, e.successor = time.Now(), ""
+		e.mu.Unlock()
+		e.reportSoon.Set()
+	default:
+		e.mu.Lock()
+		known := e.successor == x.Cluster
+		e.successor = x.Cluster
+		e.mu.Unlock()
+		if m := e.instance.Member(); !known && m != nil && !m.Raft().Untouched() {
+			log.Error("this voter cannot join the recovered cluster", "err", e.instance.LeaderErr())
+		}
+	}
+}
+
+// LeaderErr returns an error with the remedy if the instance knows a cluster, but its last search
+// for the leader has failed.
+func (i *Instance) LeaderErr() error {
+	state, e := i.dir.State(), i.peers
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	switch {
+	case state.Cluster == "" || e.leaderlessSince.IsZero():
+		return nil
+	case e.successor != "" && state.Votes:
+		return fmt.Errorf("cluster %s was recovered or restored as cluster %s: restart this instance with an empty directory in place of %s",
+			state.Cluster, e.successor, i.dir.path)
+	}
+	return fmt.Errorf("no leader of cluster %s is reachable: start its voters with their directories, or repair the network; if most voters are permanently lost, run strata recover or strata restore as described in docs/backup.md#recover-a-fleet",
+		state.Cluster)
+}
