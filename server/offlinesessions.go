@@ -103,7 +103,7 @@ func (v *offlineSessions) atMember(
 	})
 	l, err := handshake(ctx)
 	if err != nil && errors.Is(context.Cause(ctx), errNoMember) ||
-		errors.Is(err, tiers.ErrUnavailable) && !errors.Is(err, lease.ErrClusterReplaced) &&
+		retry.Transient(err) && !errors.Is(err, lease.ErrClusterReplaced) &&
 			conn.Client.Member() == "" {
 		return l, errNoMember
 	}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
@@ -46,7 +45,7 @@ func (v *Value[T]) initialRead(ctx context.Context) error {
 			}
 			return bad
 		}
-		if ctx.Err() == nil && !steps.Retryable(err) {
+		if ctx.Err() == nil && !retry.Transient(err) {
 			return err
 		}
 		if ctx.Err() == nil && backoff.Wait(ctx) == nil {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/stage"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -135,7 +134,7 @@ func (h *heartbeat) run(ctx context.Context, registered func()) {
 			// The cluster rejects heartbeats until it has received this host's first report on the
 			// release. That report may still be in flight, so retry quickly.
 			next = time.After(backoff.Next())
-		case interval <= 0 || steps.Retryable(err):
+		case interval <= 0 || retry.Transient(err):
 			next = time.After(minHeartbeat)
 		}
 		select {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -107,9 +108,9 @@ func (k *known) errorState(
 	path string, now time.Time, staleAfter time.Duration,
 ) (errorState, error) {
 	// A transient read failure does not by itself make the value stale, unless the znode is known
-	// to have changed since the last successful read.
-	passing := errors.Is(k.failed, tiers.ErrUnavailable) ||
-		errors.Is(k.failed, tiers.ErrUnknownOutcome) || errors.Is(k.failed, context.DeadlineExceeded)
+	// to have changed since the last successful read, or the route's staleness limit is exceeded.
+	passing := retry.Transient(k.failed) && !errors.Is(k.failed, tiers.ErrStale) ||
+		errors.Is(k.failed, context.DeadlineExceeded)
 	switch {
 	case k.failed != nil && (k.due || !passing), k.age(now) >= staleAfter:
 		return errorState{kind: "stale"},

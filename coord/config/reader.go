@@ -10,7 +10,6 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/stage"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -170,7 +169,7 @@ func (r *Reader) Tell(ctx context.Context, wrong error) (again bool) { return r.
 // more release. The release whose removal fixes the failure is rolled back on all hosts, and the
 // others become visible again.
 func (r *Reader) Report(ctx context.Context, wrong error) (again bool) {
-	if ctx.Err() != nil || steps.Retryable(wrong) || errors.Is(wrong, large.ErrGone) {
+	if ctx.Err() != nil || retry.Transient(wrong) || errors.Is(wrong, large.ErrGone) {
 		return false // the failure is unrelated to the values
 	}
 	down := errors.Is(wrong, ErrServiceDown)

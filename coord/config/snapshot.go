@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -44,7 +43,7 @@ func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
 	var s *Snapshot
-	err := retry.Do(ctx, steps.Retryable, func() (err error) {
+	err := retry.Do(ctx, retry.Transient, func() (err error) {
 		s, err = g.trySnapshot(ctx)
 		return err
 	})

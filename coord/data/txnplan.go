@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -172,13 +173,8 @@ func (p *plan) exists(path string) (bool, error) {
 func (p *plan) failedOp(r tiers.Receipt, err error) int {
 	// These errors concern the whole transaction, although some tiers report them as the result of
 	// its first operation.
-	for _, general := range []error{
-		tiers.ErrUnknownOutcome, tiers.ErrUnavailable, tiers.ErrClosed, tiers.ErrSessionExpired,
-		tiers.ErrSessionMoved,
-	} {
-		if errors.Is(err, general) {
-			return -1
-		}
+	if retry.Recoverable(err) || errors.Is(err, tiers.ErrClosed) {
+		return -1
 	}
 	failed := -1
 	if len(r.Results) == len(p.ops) {

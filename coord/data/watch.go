@@ -10,9 +10,9 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/data/large"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 )
@@ -156,7 +156,7 @@ func (w *watch) followUntilClosed(ctx context.Context) error {
 // read fails permanently.
 func (w *watch) follow(ctx context.Context) error {
 	complete := false
-	loop := notify.Loop{Wake: w.changes.wake, Retryable: steps.Retryable}
+	loop := notify.Loop{Wake: w.changes.wake, Retryable: retry.Transient}
 	return loop.Run(ctx, func() (bool, error) {
 		if err := w.reload(ctx); err != nil || complete || ctx.Err() != nil {
 			return false, err
@@ -182,7 +182,7 @@ func (w *watch) reload(ctx context.Context) (err error) {
 	} else {
 		err = w.scanPaths(ctx, paths)
 	}
-	if steps.Retryable(err) {
+	if retry.Transient(err) {
 		w.changes.restore(all, paths)
 	}
 	return err

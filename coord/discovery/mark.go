@@ -218,7 +218,7 @@ func (m *marking) updateSettings(ctx context.Context, change func(*settings) boo
 // readInstance reads the instance, and retries until ctx ends.
 func (m *marking) readInstance(ctx context.Context) (*Instance, error) {
 	var i *Instance
-	err := retry.Do(ctx, steps.Retryable, func() (err error) {
+	err := retry.Do(ctx, retry.Transient, func() (err error) {
 		i, _, err = fetchInstance(ctx, m.tier, m.path, m.id)
 		return err
 	})

@@ -56,7 +56,7 @@ func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 			if retry.Sleep(ctx, markVerifyDelay) != nil {
 				return nil
 			}
-		case !steps.Retryable(err) && !errors.Is(err, tiers.ErrBadVersion):
+		case !retry.Transient(err) && !errors.Is(err, tiers.ErrBadVersion):
 			return err
 		case backoff.Wait(ctx) != nil:
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -222,7 +223,7 @@ func (w *Watcher) queryLosses(ctx context.Context) {
 		pause = time.Duration(len(v.Losses)) * queryPausePerLoss
 	}
 	q.notBefore = now.Add(pause)
-	failed := steps.Retryable(err) || errors.Is(err, context.DeadlineExceeded)
+	failed := retry.Transient(err) || errors.Is(err, context.DeadlineExceeded)
 	switch {
 	case q.interval > 0 && q.interval <= lastRecheck:
 		q.timer.Reset(q.interval)

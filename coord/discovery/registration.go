@@ -143,7 +143,7 @@ func Register(
 
 // first performs the initial registration, retrying until ctx is done.
 func (r *Registration) first(ctx context.Context) error {
-	return retry.Do(ctx, steps.Recoverable, func() error { return r.reconcile(ctx) })
+	return retry.Do(ctx, retry.Recoverable, func() error { return r.reconcile(ctx) })
 }
 
 // run reconciles the znode after every change or session loss, until ctx is done.

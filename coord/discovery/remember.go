@@ -8,7 +8,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
@@ -120,7 +119,7 @@ func (w *Watcher) begin(ctx context.Context) error {
 		case len(known) > 0 && ctx.Err() == nil && patient.Err() != nil:
 			w.useCached(known, err)
 			return nil
-		case !steps.Retryable(err):
+		case !retry.Transient(err):
 			return errors.Join(err, damage)
 		}
 		if backoff.Wait(patient) != nil && (len(known) == 0 || ctx.Err() != nil) {

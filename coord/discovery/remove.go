@@ -30,7 +30,7 @@ func Remove(ctx context.Context, node Reader, dir, id string) error {
 	}
 	t := tiers.Uncached(node.Tier())
 	v, err := t.Read(ctx, tiers.Query{Path: dir, Want: tiers.WantLosses, Fresh: true})
-	if errors.Is(err, tiers.ErrNoAuth) || steps.Retryable(err) {
+	if errors.Is(err, tiers.ErrNoAuth) || retry.Transient(err) {
 		return fmt.Errorf("remove %s: %w", path, err)
 	}
 	// If the member does not track vanished instances, assume that some caller may still be using

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -56,7 +57,7 @@ func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error)
 		s, _, err = store.read(ctx)
 		return err
 	})
-	if steps.Retryable(err) {
+	if retry.Transient(err) {
 		s, err = store.readReplica(ctx)
 	}
 	if err != nil {

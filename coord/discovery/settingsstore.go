@@ -78,7 +78,7 @@ func (st settingsStore) update(ctx context.Context, change func(*settings) bool)
 		lostRace := errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNodeExists) ||
 			errors.Is(err, tiers.ErrNoNode)
 		switch {
-		case !lostRace && !steps.Retryable(err):
+		case !lostRace && !retry.Transient(err):
 			return err
 		case backoff.Wait(ctx) == nil:
 		case lostRace:
@@ -162,7 +162,7 @@ func deleteSettings(ctx context.Context, node Reader, dir string) (deleted bool,
 			return true
 		})
 	})
-	if steps.Retryable(err) {
+	if retry.Transient(err) {
 		if s, readErr := store.readReplica(ctx); readErr == nil && s.isDefault() {
 			return deleted, nil
 		}

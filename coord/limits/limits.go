@@ -106,10 +106,10 @@ func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 		case errors.Is(err, tiers.ErrNoNode) && len(ops) == 2:
 			ops = []tiers.Op{znode}
 		case errors.Is(err, tiers.ErrNoNode):
-			if err := makeParent(ctx, t); err != nil && !steps.Retryable(err) {
+			if err := makeParent(ctx, t); err != nil && !retry.Transient(err) {
 				return err
 			}
-		case !steps.Retryable(err):
+		case !retry.Transient(err):
 			return err
 		}
 		if backoff.Wait(ctx) != nil {
@@ -137,7 +137,7 @@ func Remove(ctx context.Context, t Tree, l Limit) error {
 	}
 	old := tiers.Op{Kind: tiers.OpDelete, Path: pathOf(l.Name()), Version: tiers.AnyVersion}
 	attempts := 0
-	err := retry.Do(ctx, steps.Retryable, func() error {
+	err := retry.Do(ctx, retry.Transient, func() error {
 		attempts++
 		return submit(ctx, t.Tier(), old)
 	})
@@ -220,7 +220,7 @@ func sorted(all []Limit) []Limit {
 // leader or is unreachable.
 func Follow(ctx context.Context, t Tree, g *gate.Gate, changed func([]Limit)) error {
 	var last []Limit
-	err := retry.Do(ctx, steps.Retryable, func() error {
+	err := retry.Do(ctx, retry.Transient, func() error {
 		return watch(ctx, t, func(all []Limit) error {
 			if slices.Equal(all, last) {
 				return nil

@@ -135,7 +135,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 // retryWithSession runs an idempotent step until it succeeds, fails permanently, or ctx is done. If
 // the session expires, it continues with a new one.
 func (q *queue) retryWithSession(ctx context.Context, step func(*session.Session) error) error {
-	err := retry.Do(ctx, steps.Recoverable, func() error {
+	err := retry.Do(ctx, retry.Recoverable, func() error {
 		s, err := q.session(ctx)
 		if err != nil {
 			return err

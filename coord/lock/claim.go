@@ -150,7 +150,7 @@ func (c *claim) enter(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", c.ops[0].Path, ErrLost) // see Semaphore.permits
 		case errors.Is(err, tiers.ErrNoNode):
 			err = c.makeDir(ctx)
-		case c.ops[last].Kind == tiers.OpGet && !steps.Retryable(err):
+		case c.ops[last].Kind == tiers.OpGet && !retry.Transient(err):
 			// An agent does not know whether its cluster supports the read; see queue.peek.
 			c.ops, err = c.ops[:last], nil
 		}
@@ -160,7 +160,7 @@ func (c *claim) enter(ctx context.Context) error {
 		case c.names != nil:
 			c.session.Go(c.watch)
 			return nil
-		case err != nil && !steps.Retryable(err):
+		case err != nil && !retry.Transient(err):
 			return err
 		case err != nil:
 			if err := c.waitToRetry(ctx, &backoff); err != nil {
@@ -227,7 +227,7 @@ func (c *claim) resolveCreate(ctx context.Context) error {
 	var backoff retry.Backoff
 	for {
 		err := c.resolveCreateOnce(ctx)
-		if err == nil || !steps.Retryable(err) {
+		if err == nil || !retry.Transient(err) {
 			return err
 		}
 		if err := backoff.Wait(ctx); err != nil {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -107,7 +106,7 @@ func (c *contender) checkGranted(ctx context.Context) error {
 		switch {
 		case err == nil && predecessor != "":
 			return fmt.Errorf("%s: %w", c.dir, ErrHeld)
-		case err == nil || !steps.Retryable(err):
+		case err == nil || !retry.Transient(err):
 			return err
 		}
 		if err := c.waitToRetry(ctx, &backoff); err != nil {
@@ -133,7 +132,7 @@ func (c *contender) wait(ctx context.Context) error {
 			backoff.Reset()
 		case ctx.Err() != nil:
 			return c.canceledError(ctx)
-		case !steps.Retryable(err):
+		case !retry.Transient(err):
 			return err
 		default:
 			if err := c.waitToRetry(ctx, &backoff); err != nil {

@@ -150,7 +150,7 @@ func (c *Counter) resolveOutcome(
 			return nil
 		case errors.Is(err, tiers.ErrNoNode):
 			return tiers.ErrUnavailable
-		case !steps.Retryable(err):
+		case !retry.Transient(err):
 			return unknownOutcomeError(unknown, err)
 		}
 		if err := backoff.Wait(ctx); err != nil {

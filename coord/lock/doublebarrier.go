@@ -146,7 +146,7 @@ func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
 		switch {
 		case ctx.Err() != nil && err != nil:
 			return 0, p.canceledError(ctx)
-		case err != nil && !steps.Retryable(err):
+		case err != nil && !retry.Transient(err):
 			return 0, err
 		case err != nil:
 			if err := p.waitToRetry(ctx, &backoff); err != nil {
@@ -235,7 +235,7 @@ func (p *entrance) ensureReady(ctx context.Context) (tiers.Zxid, error) {
 // participants created it. It retries transient errors until ctx is done.
 func dropReady(ctx context.Context, t tiers.Tier, dir string, round tiers.Zxid) error {
 	path := dir + "/" + readyName
-	return retry.Do(ctx, steps.Retryable, func() error {
+	return retry.Do(ctx, retry.Transient, func() error {
 		view, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
 		if err == nil && view.Stat.Czxid <= round {
 			_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: path,

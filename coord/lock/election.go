@@ -84,7 +84,7 @@ func (l *Leadership) setData(ctx context.Context, data []byte) error {
 			return fmt.Errorf("set the leader's data: %w", context.Cause(c.ctx))
 		case ctx.Err() != nil:
 			return &tiers.OpError{Op: "set the leader's data at", Path: c.path(), Err: ctxerr.Of(ctx)}
-		case !steps.Retryable(err):
+		case !retry.InSession(err):
 			return fmt.Errorf("set the leader's data at %s: %w", c.path(), err)
 		}
 		_ = backoff.Wait(both) // cancellation is detected in the next iteration

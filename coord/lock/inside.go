@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
@@ -68,7 +67,7 @@ func (in *Inside) leave(ctx context.Context) error {
 		switch {
 		case over:
 			return err
-		case err != nil && !steps.Retryable(err):
+		case err != nil && !retry.Transient(err):
 			return err
 		case err != nil:
 			if err := backoff.Wait(ctx); err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -31,7 +30,7 @@ const stableTerm = time.Second
 //   - If ctx is done, Run returns an error that wraps the cause of ctx and any error of lead.
 //   - If the leadership was lost, Run discards the result of lead and campaigns again.
 //   - If lead returns a transient error of Strata, Run campaigns again. These are ErrUnavailable,
-//     ErrUnknownOutcome, ErrStale, ErrSessionExpired, a request that exceeded its deadline, and the
+//     ErrUnknownOutcome, ErrStale, a lost session, a request that exceeded its deadline, and the
 //     loss of another lock in an outage.
 //   - Otherwise the work has finished or failed, and Run returns the result of lead. It does the
 //     same if lead itself has resigned.
@@ -60,7 +59,7 @@ func (e *Election) Run(
 			if time.Since(elected) >= stableTerm {
 				backoff.Reset()
 			}
-		} else if !steps.Recoverable(err) {
+		} else if !retry.Recoverable(err) {
 			return fmt.Errorf("run election %s: %w", e.queue.path, ctxerr.Add(ctx, err))
 		}
 		if ctx.Err() != nil || backoff.Wait(ctx) != nil {
@@ -113,7 +112,7 @@ func (l *Leadership) serve(
 	resignErr := l.Resign(ctx)
 	return errors.Is(resignErr, ErrLost) ||
 		resignErr != nil && (l.claim.session.Context().Err() != nil ||
-			errors.Is(resignErr, tiers.ErrSessionExpired)), err
+			retry.SessionLost(resignErr)), err
 }
 
 // isTransient reports whether err comes from a Strata call that an outage can cause to fail.
@@ -123,5 +122,5 @@ func isTransient(err error) bool {
 		return true
 	}
 	request, ok := errors.AsType[*tiers.OpError](err)
-	return steps.Recoverable(err) || ok && errors.Is(request, context.DeadlineExceeded)
+	return retry.Recoverable(err) || ok && errors.Is(request, context.DeadlineExceeded)
 }

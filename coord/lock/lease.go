@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -190,7 +189,7 @@ func (l *Leased) write(ctx context.Context, data []byte) error {
 			return fmt.Errorf("renew: %w", context.Cause(c.ctx))
 		case ctx.Err() != nil:
 			return &tiers.OpError{Op: "renew", Path: c.path(), Err: ctxerr.Of(ctx)}
-		case err != nil && !steps.Retryable(err):
+		case err != nil && !retry.InSession(err):
 			return fmt.Errorf("renew %s: %w", c.path(), err)
 		}
 		_ = backoff.Wait(both) // cancellation is detected in the next iteration

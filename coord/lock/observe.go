@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -41,7 +40,7 @@ func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 			switch {
 			case ctx.Err() != nil:
 				return
-			case steps.Retryable(err):
+			case retry.Transient(err):
 				_ = backoff.Wait(ctx)
 				continue
 			case err != nil:

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
@@ -62,12 +61,12 @@ func (s *Semaphore) awaitPermits(ctx context.Context, turn *claim, weight int, w
 	wake, pool := notify.NewSignal(), s.newPool(turn.tier)
 	defer turn.tier.Unwatch(wake, "", tiers.ScopeAny)
 	announced := weight == 1
-	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
+	loop := notify.Loop{Wake: wake, Retryable: retry.Transient}
 	return loop.Run(ctx, func() (bool, error) {
 		err := pool.checkFree(ctx, weight, turn.listed,
 			&tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeChildren})
 		if !wait || !errors.Is(err, ErrHeld) {
-			return !steps.Retryable(err), err
+			return !retry.Transient(err), err
 		}
 		if !announced {
 			// After a failure, TryAcquire calls only take longer to give up.

@@ -65,7 +65,7 @@ func (q *queue) acquire(
 	var backoff retry.Backoff
 	for {
 		s, err := q.node.Session(ctx)
-		if steps.Retryable(err) && backoff.Wait(ctx) == nil {
+		if retry.Transient(err) && backoff.Wait(ctx) == nil {
 			continue
 		} else if err != nil {
 			return nil, ctxerr.Add(ctx, err)
@@ -83,7 +83,7 @@ func (q *queue) acquire(
 				return held, nil
 			}
 		}
-		lost := c.ctx.Err() != nil || errors.Is(err, tiers.ErrSessionExpired)
+		lost := c.ctx.Err() != nil || retry.SessionLost(err)
 		c.leave(ctx)
 		if !lost || ctx.Err() != nil {
 			return nil, ctxerr.Add(ctx, err)

@@ -105,8 +105,7 @@ func (s *Semaphore) acquire(
 	var backoff retry.Backoff
 	for {
 		held, err := s.acquirePermitsLocked(ctx, weight, turn, wait)
-		lost := errors.Is(err, ErrLost) ||
-			errors.Is(err, tiers.ErrSessionExpired) && !errors.Is(err, tiers.ErrClosed)
+		lost := errors.Is(err, ErrLost) || retry.NeedsSession(err)
 		// If the queue's mutex or the session was lost before the permits were granted, start over.
 		if err == nil {
 			return held, nil
@@ -248,7 +247,7 @@ func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier, granted tie
 		}
 		if ctx.Err() != nil {
 			return ctxerr.Of(ctx)
-		} else if !steps.Retryable(err) {
+		} else if !retry.Transient(err) {
 			return err
 		} else if err := backoff.Wait(ctx); err != nil {
 			return err

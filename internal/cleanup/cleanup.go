@@ -64,9 +64,9 @@ func Start(s Session, path string, remove func(context.Context) error) *Task {
 		if previous != nil {
 			_ = previous.Wait(ctx) // its result belongs to its own caller
 		}
-		t.err = retry.Do(ctx, retry.Transient, func() error {
+		t.err = retry.Do(ctx, retry.InSession, func() error {
 			err := remove(ctx)
-			if retry.Transient(err) {
+			if retry.InSession(err) {
 				t.delayedBy.Store(&err)
 			}
 			return err

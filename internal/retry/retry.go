@@ -4,12 +4,10 @@ package retry
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math/rand/v2"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // Sleep waits for d. If ctx is done first, it returns the context's cause. If d is not positive,
@@ -83,10 +81,4 @@ func Do(ctx context.Context, retryable func(error) bool, op func() error) error 
 			return ctxerr.Add(ctx, err)
 		}
 	}
-}
-
-// Transient reports whether a request that a tier has failed with err may succeed later.
-func Transient(err error) bool {
-	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) ||
-		errors.Is(err, tiers.ErrUnknownOutcome)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
@@ -86,7 +87,7 @@ func (t *Tier) noQuorumReachable() bool {
 // mayReadOffline reports whether the cache may serve a read that failed upstream with err. That
 // includes reads that went to the member only to set a watch.
 func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
-	if !errors.Is(err, tiers.ErrUnavailable) && !errors.Is(err, tiers.ErrStale) {
+	if !retry.Transient(err) {
 		return false
 	}
 	var limited *tiers.LimitedError

@@ -71,7 +71,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 			return p.applied(ctx, &record)
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 			lost = err
-		case lost == nil || !steps.Retryable(err):
+		case lost == nil || !retry.Transient(err):
 			return Record{}, p.failure(ctx, err)
 		}
 		// Resending cannot apply the release twice, because the transaction fails if the znode that

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/manifest"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -97,7 +97,7 @@ func (c *Collector) Collect(ctx context.Context) (deleted int, err error) {
 	for _, path := range slices.Sorted(maps.Keys(byPath)) {
 		n, failed := c.collectPath(ctx, path, byPath[path])
 		deleted, err = deleted+n, cmp.Or(err, failed) // One bad store must not block the others.
-		if ctx.Err() != nil || steps.Retryable(failed) {
+		if ctx.Err() != nil || retry.Transient(failed) {
 			break
 		}
 	}

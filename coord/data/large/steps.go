@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -19,7 +18,7 @@ const stepTimeout = 30 * time.Second
 func retryStep(ctx context.Context, step func() error) error {
 	start := time.Now()
 	return retry.Do(ctx, func(err error) bool {
-		return steps.Retryable(err) && ctx.Err() == nil && time.Since(start) <= stepTimeout
+		return retry.Transient(err) && ctx.Err() == nil && time.Since(start) <= stepTimeout
 	}, step)
 }
 

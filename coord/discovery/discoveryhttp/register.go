@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
@@ -312,7 +311,7 @@ func (g *registrar) expire(at instanceKey, x *registration) {
 func (g *registrar) remove(at instanceKey) {
 	path := g.pathOf(at)
 	// Ignore the error: the deletion fails only if the process is stopping or a retry cannot help.
-	_ = retry.Do(g.running, steps.Retryable, func() error { return g.removeOnce(path) })
+	_ = retry.Do(g.running, retry.Transient, func() error { return g.removeOnce(path) })
 }
 
 func (g *registrar) removeOnce(path string) error {
@@ -407,7 +406,7 @@ func (g *registrar) delete(ctx context.Context, at instanceKey) error {
 	if err == nil {
 		err = g.deleteElsewhere(ctx, at, held)
 	}
-	if !steps.Retryable(err) || !g.begin() {
+	if !retry.Transient(err) || !g.begin() {
 		g.release(at, x)
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -86,7 +87,7 @@ func (m *Manager) closeSession(ctx context.Context, s *session) *tiers.Pending {
 			// example for lack of disk space.
 			state, _ := m.cfg.Replicated.SessionState(s.id)
 			switch stopped := slow.Stop(); {
-			case !isRetryable(err) && (err != nil || state == Ended):
+			case !retry.Transient(err) && (err != nil || state == Ended):
 				p.Complete(r, closeError(err))
 			case stopped:
 				slow.Reset(0) // sending can block, and this may be the Raft apply goroutine
@@ -102,10 +103,6 @@ func closeError(err error) error {
 		return nil // the session and its ephemeral znodes are already deleted
 	}
 	return err
-}
-
-func isRetryable(err error) bool {
-	return errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrUnknownOutcome)
 }
 
 func closeTxn(id tiers.SessionID) tiers.Txn {
@@ -151,9 +148,9 @@ func (m *Manager) submitClose(ctx context.Context, s *session) *tiers.Pending {
 	p.Then(func(_ tiers.Receipt, err error) {
 		m.mu.Lock()
 		s.submitting = false
-		retry := s.closePending && isRetryable(err)
+		again := s.closePending && retry.Transient(err)
 		m.mu.Unlock()
-		if !retry {
+		if !again {
 			m.forget(s)
 		}
 	})

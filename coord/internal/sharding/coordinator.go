@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -173,7 +174,7 @@ func (c *coordinator) write(ctx context.Context) error {
 	for _, ops := range cleanup {
 		// Deleting a departed instance's assignments fails if another client has created znodes
 		// among them. Ignore such permanent errors, which must not stop the coordinator.
-		if _, err := c.term.commit(ctx, ops...); steps.Retryable(err) {
+		if _, err := c.term.commit(ctx, ops...); retry.Transient(err) {
 			return err
 		}
 	}

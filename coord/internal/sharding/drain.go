@@ -18,7 +18,7 @@ func drainedPath(group string) string { return group + "/drained" }
 func SetDrained(ctx context.Context, t tiers.Tier, group, name string, drained bool) error {
 	path := drainedPath(group) + "/" + hex.EncodeToString([]byte(name))
 	retried := false // an earlier attempt may have deleted the request
-	return retry.Do(ctx, steps.Retryable, func() error {
+	return retry.Do(ctx, retry.Transient, func() error {
 		if drained {
 			return steps.MakeAll(ctx, t, path)
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -39,7 +38,7 @@ func Follow(
 				backoff.Reset()
 			}
 			feed.Close()
-		} else if !steps.Retryable(err) {
+		} else if !retry.Transient(err) {
 			return err
 		}
 		if err := backoff.Wait(ctx); err != nil {

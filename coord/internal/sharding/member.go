@@ -114,7 +114,7 @@ func (m *Member) Run(ctx context.Context) error {
 	}
 	// ErrNoNode means that the registration or the group was deleted. Joining recreates both.
 	retryable := func(err error) bool {
-		return steps.Recoverable(err) || errors.Is(err, tiers.ErrNoNode)
+		return retry.Recoverable(err) || errors.Is(err, tiers.ErrNoNode)
 	}
 	err := retry.Do(ctx, retryable, func() error {
 		if err := m.await(ctx, func() bool { return m.checked }); err != nil {
@@ -236,7 +236,7 @@ func (m *Member) maintain(ctx context.Context, znode *ephemeral, id string, stat
 	expiry := time.AfterFunc(MaxTimeout, m.wake.Set)
 	defer expiry.Stop()
 	_, written := layout.registration(id, status)
-	loop := notify.Loop{Wake: m.wake, Retryable: steps.Retryable}
+	loop := notify.Loop{Wake: m.wake, Retryable: retry.Transient}
 	return loop.Run(ctx, func() (bool, error) {
 		_, err := t.Read(ctx, tiers.Query{Path: znode.path, Want: tiers.WantStat,
 			Watch: &tiers.WatchSpec{Watcher: m.wake, Scope: tiers.ScopeData}})

@@ -27,7 +27,7 @@ func decodeServed(data []byte) (s Served) {
 // RecordReady stores that the holder of a shard's lock is ready. held is the path of the holder's
 // znode, without which the write fails. It retries until ctx is done.
 func RecordReady(ctx context.Context, t tiers.Tier, held string, s Served) error {
-	return retry.Do(ctx, steps.Retryable, func() error {
+	return retry.Do(ctx, retry.Transient, func() error {
 		_, err := tiers.Do(ctx, t,
 			tiers.Txn{Ops: []tiers.Op{checkOp(held), setOp(steps.Parent(held), encode(s))}})
 		return err
@@ -48,7 +48,7 @@ var errClaimDeleted = errors.New("a znode was deleted during the read")
 func (m *Member) ReadPeers(ctx context.Context, shard int) (Peers, error) {
 	var table *Table
 	err := retry.Do(ctx, func(err error) bool {
-		return steps.Recoverable(err) || errors.Is(err, errClaimDeleted)
+		return retry.Recoverable(err) || errors.Is(err, errClaimDeleted)
 	}, func() error {
 		s, err := m.cfg.Session(ctx)
 		if err == nil {

@@ -230,7 +230,7 @@ func (r *Records) follow(ctx context.Context, w *worker) error {
 		if removes {
 			// The coordinator also deletes the assignments of an expired session, perhaps before
 			// this process notices the expiry. That must not unload any shard.
-			if err := retry.Do(ctx, steps.Retryable, func() error {
+			if err := retry.Do(ctx, retry.Transient, func() error {
 				_, err := t.Read(ctx, tiers.Query{Path: r.instancePath(w.id)})
 				return err
 			}); err != nil {

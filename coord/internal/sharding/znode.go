@@ -21,7 +21,7 @@ type ephemeral struct {
 // create creates the znode, and retries transient errors until ctx is done. After any result, the
 // caller must call remove.
 func (e *ephemeral) create(ctx context.Context, data []byte) error {
-	return retry.Do(ctx, steps.Retryable, func() error {
+	return retry.Do(ctx, retry.Transient, func() error {
 		err := e.submit(ctx, steps.Create(e.path, data, tiers.Ephemeral))
 		if errors.Is(err, tiers.ErrNodeExists) {
 			err = nil
@@ -62,7 +62,7 @@ func (e *ephemeral) awaitDeletion(ctx context.Context) error {
 func watchData(ctx context.Context, t tiers.Tier, path string, apply func([]byte) error) error {
 	wake := notify.NewSignal()
 	defer t.Unwatch(wake, "", tiers.ScopeAny)
-	loop := notify.Loop{Wake: wake, Retryable: steps.Retryable}
+	loop := notify.Loop{Wake: wake, Retryable: retry.Transient}
 	return loop.Run(ctx, func() (bool, error) {
 		view, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData,
 			Watch: &tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeData}})

@@ -1,6 +1,5 @@
 // Package steps provides operations that client libraries such as coord/lock and coord/config
-// share: classifying errors, creating a path's ancestors, and resolving the outcome of a
-// transaction.
+// share: creating a path's ancestors, and resolving the outcome of a transaction.
 package steps
 
 import (
@@ -16,17 +15,6 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 )
-
-// Retryable reports whether err is transient. A transaction that failed with such an error may
-// still be applied: call [Settle] before repeating one that is not idempotent.
-func Retryable(err error) bool { return retry.Transient(err) }
-
-// Recoverable reports whether err is transient, or can be resolved by continuing with the node's
-// next session. ErrClosed means that there will be none.
-func Recoverable(err error) bool {
-	return Retryable(err) ||
-		errors.Is(err, tiers.ErrSessionExpired) && !errors.Is(err, tiers.ErrClosed)
-}
 
 // NodeOf returns the node or agent behind p, which may be a session. If that is unknown, it
 // returns p.
@@ -98,7 +86,7 @@ func Settle(ctx context.Context, t tiers.Tier, session tiers.SessionID, path str
 		switch {
 		case err == nil, errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoAuth):
 			return nil // ACLs are checked when a txn is applied, so a denial is ordered too
-		case !Retryable(err):
+		case !retry.Transient(err):
 			return err
 		}
 		if err := backoff.Wait(ctx); err != nil {

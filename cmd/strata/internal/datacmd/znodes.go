@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -179,7 +180,7 @@ reject its credentials, for example after a revocation, it warns on stderr and k
 				opts = append(opts, data.Recursive())
 			}
 			_, err := data.Stat(ctx, t, args[0])
-			if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) {
+			if retry.Transient(err) {
 				cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("waiting for the cluster: %w", err))
 			}
 			for event, err := range data.Watch(ctx, t, args[0], opts...) {

@@ -27,7 +27,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
-	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/internal/retry"
 )
 
 // registration holds the flags of "strata services register".
@@ -273,7 +273,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	err = reg.Drain(ctx, nil)
-	if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
+	if retry.Transient(err) || errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Errorf("failed to deregister %s because the cluster is unreachable: callers see the instance until its session expires, in about 10s", name)
 	}
 	return err

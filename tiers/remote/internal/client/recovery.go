@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -238,7 +239,7 @@ func (rc *recovery) settleOne(ctx context.Context, x *call) (bool, error) {
 			rc.progress()
 			break
 		}
-		if !errors.Is(err, tiers.ErrUnavailable) {
+		if !retry.Transient(err) {
 			return false, err
 		}
 		select {

@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -514,8 +513,7 @@ func (ws *watchTable) finishAttempt(
 	if armed {
 		s.link, s.confirmed = l, ws.tick()
 	}
-	if k.outstanding > 0 || k.from.armFirst && s.link == nil ||
-		errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) {
+	if k.outstanding > 0 || k.from.armFirst && s.link == nil || retry.Transient(err) {
 		return missed, lost
 	}
 	now, since := watch.StateOf(&v.Stat, err), tiers.Zxid(k.from.zxid)

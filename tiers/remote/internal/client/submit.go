@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -78,7 +79,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 		if err != nil && len(r.Results) == 0 { // rejected before it was decoded
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		}
-		if w.session != w.txn.Session && isSessionLost(err) {
+		if w.session != w.txn.Session && retry.SessionLost(err) {
 			// The internal session that carries writes without a session has ended. The write was
 			// not applied, so resend it without reporting an error to the caller.
 			c.sessions.forgetOwn(w.session)
@@ -86,7 +87,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			return
 		}
 		switch {
-		case isSessionLost(err) && c.sessions.isUnresolved(w.txn.Session):
+		case retry.SessionLost(err) && c.sessions.isUnresolved(w.txn.Session):
 			err = fmt.Errorf("%w: the write was not applied: this member does not know the session and has no quorum", tiers.ErrUnavailable)
 			r.Results = tiers.FailedResults(len(w.txn.Ops), 0, err)
 		case errors.Is(err, tiers.ErrSessionMoved) && c.sessions.mayReclaim(w.holder):
@@ -106,7 +107,3 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 }
 
 var errReclaiming = fmt.Errorf("%w: the write was not applied: the agent is attaching the session again", tiers.ErrUnavailable)
-
-func isSessionLost(err error) bool {
-	return errors.Is(err, tiers.ErrSessionExpired) || errors.Is(err, tiers.ErrSessionMoved)
-}
