@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -119,6 +120,11 @@ func (m *Manager) attachWith(
 	}
 	if errors.Is(err, tiers.ErrSessionExpired) {
 		m.awaitRelease(ctx, id)
+	}
+	if retry.Transient(err) && !errors.Is(err, tiers.ErrUnavailable) {
+		// An attach can be repeated even if it has taken effect. tiers.Sessions specifies
+		// ErrUnavailable for that, and agents up to release 0.4.0 retry no other error.
+		err = fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 	}
 	if err != nil {
 		return tiers.Lease{}, &tiers.OpError{Op: "session", Err: err}

@@ -89,7 +89,7 @@ func (m *Manager) attachThroughLog(ctx context.Context, c *attachRequest) (tiers
 			// the local replica lagged behind the last move; retry
 			c.asOf = caughtUpZxid(m.cfg.Replicated)
 			continue
-		case errors.Is(err, tiers.ErrUnknownOutcome), errors.Is(err, tiers.ErrSessionMoved):
+		case errors.Is(err, tiers.ErrSessionMoved):
 			err = fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 		}
 		return tiers.Lease{}, err

@@ -51,6 +51,7 @@ type testCluster struct {
 	// members report as quarantined.
 	alone       atomic.Uint32
 	quarantined atomic.Pointer[string]
+	attachFault atomic.Pointer[attachFault]
 }
 
 // faultyTier counts reads, and delays or fails them as the testCluster specifies.
@@ -104,10 +105,11 @@ func (h *testCluster) start(i int) {
 		h.t.Fatal(err)
 	}
 	h.servers[i] = server.Serve(l, server.Config{
-		Member: fmt.Sprintf("m%d", i+1), Sessions: h.Sessions, Feeder: h.Tier, MaxTxn: h.maxTxn,
-		Tier:  faultyTier{h.Sessions.Tier(), h, &h.reads[i]},
-		Leads: func() bool { return h.leader == i+1 },
-		Alone: func() bool { return h.alone.Load()&(1<<i) != 0 },
+		Member: fmt.Sprintf("m%d", i+1), Feeder: h.Tier, MaxTxn: h.maxTxn,
+		Sessions: faultySessions{h.Sessions, h},
+		Tier:     faultyTier{h.Sessions.Tier(), h, &h.reads[i]},
+		Leads:    func() bool { return h.leader == i+1 },
+		Alone:    func() bool { return h.alone.Load()&(1<<i) != 0 },
 		Quarantined: func() []string {
 			if name := h.quarantined.Load(); name != nil {
 				return []string{*name}

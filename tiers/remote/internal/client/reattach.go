@@ -3,9 +3,11 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
@@ -25,6 +27,13 @@ const (
 	// not confirm as alive.
 	unresolvedRetry = 500 * time.Millisecond
 )
+
+// undecided reports whether a member's error leaves open what became of a session. The client then
+// keeps the session, and attaches it again. ErrClosed means that the member is stopping.
+//
+// That is safe after an attach that has taken effect, because the next one replaces it. It cannot
+// prolong a lock either, because only a confirmed renewal extends the holder's lease.
+func undecided(err error) bool { return retry.Transient(err) || errors.Is(err, tiers.ErrClosed) }
 
 // reattachAll attaches all sessions to a new member and notifies the holders of sessions that have
 // ended. If the member has no quorum (alone is set), sessions that it does not know are marked as
@@ -75,8 +84,21 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 		case <-ctx.Done():
 			return ctxerr.Of(ctx)
 		}
+		all = slices.DeleteFunc(all, t.dropIfNotHolder)
 	}
 	return nil
+}
+
+// dropIfNotHolder reports whether h has released its session, or has lost it to a newer local
+// holder, in which case h is notified. Another attach would take the session from its new holder.
+func (t *sessionTable) dropIfNotHolder(h *heldSession) bool {
+	t.mu.Lock()
+	holds := t.byID[h.lease.ID] == h
+	t.mu.Unlock()
+	if !holds {
+		t.notifyLost(h, tiers.ErrSessionMoved)
+	}
+	return !holds
 }
 
 // reattachment returns the request that attaches the session to another member, unless its client
@@ -144,33 +166,51 @@ func (t *sessionTable) reclaim(h *heldSession) {
 	t.c.rpc.mu.Lock()
 	l := t.c.rpc.link
 	t.c.rpc.mu.Unlock()
+	if l == nil {
+		return // recovery will reattach it
+	}
+	// Of two concurrent attaches, the second would displace the first, which looks like a move.
 	t.mu.Lock()
-	there, delay := t.byAttachment[h.attachment] == h, retryDelay
+	start := t.byAttachment[h.attachment] != h && h.reclaimingOn != l
+	if start {
+		h.reclaimingOn = l
+	}
+	t.mu.Unlock()
+	if start {
+		t.reclaimOn(l, h)
+	}
+}
+
+// reclaimOn repeats the attach until the member decides it, l fails, or h is no longer the holder.
+func (t *sessionTable) reclaimOn(l *protocol.Link, h *heldSession) {
+	if l.Err() != nil || t.dropIfNotHolder(h) {
+		return
+	}
+	t.mu.Lock()
+	h.tried = true
+	delay := retryDelay
 	if h.unresolved {
 		delay = unresolvedRetry
 	}
 	t.mu.Unlock()
-	if l == nil || l.Err() != nil || there {
-		return // recovery will reattach it, or already has
-	}
 	t.reattach(l, h, func(err error) {
 		switch {
 		case err == nil:
-		case errors.Is(err, tiers.ErrUnavailable):
-			time.AfterFunc(delay, func() { t.reclaim(h) })
+		case undecided(err):
+			time.AfterFunc(delay, func() { t.reclaimOn(l, h) })
 		default:
 			t.notifyLost(h, err)
 		}
 	})
 }
 
-// retryUnresolved keeps trying to attach the sessions that the member could not confirm as alive,
-// until it regains a quorum or they expire.
+// retryUnresolved keeps trying to attach the sessions that a recovery has left unattached, until
+// the member regains a quorum or they expire.
 func (t *sessionTable) retryUnresolved() {
 	t.mu.Lock()
 	var away []*heldSession
 	for _, h := range t.byGrip {
-		if h.unresolved {
+		if t.byAttachment[h.attachment] != h {
 			away = append(away, h)
 		}
 	}
@@ -180,8 +220,7 @@ func (t *sessionTable) retryUnresolved() {
 	}
 }
 
-// reattachRound tries once to attach each session, and returns the sessions for which the member
-// returned ErrUnavailable.
+// reattachRound tries once to attach each session, and returns those that remain undecided.
 func (t *sessionTable) reattachRound(
 	ctx context.Context, rc *recovery, all []*heldSession,
 ) ([]*heldSession, error) {
@@ -198,7 +237,7 @@ func (t *sessionTable) reattachRound(
 	for range all {
 		select {
 		case r := <-ch:
-			if errors.Is(r.err, tiers.ErrUnavailable) {
+			if undecided(r.err) {
 				left = append(left, r.h)
 				continue
 			}
@@ -225,7 +264,7 @@ func (t *sessionTable) recordAttachment(l *protocol.Link, h *heldSession, attach
 			// The member may reject the writes that were sent for the previous attachment.
 			h.lease.Pipeline.Fail(writeorder.ErrGap)
 		}
-		h.attachment, h.tried, h.unresolved = attachment, false, false
+		h.attachment, h.tried, h.unresolved, h.reclaimingOn = attachment, false, false, nil
 		t.byAttachment[attachment] = h
 	}
 	t.mu.Unlock()

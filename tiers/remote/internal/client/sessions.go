@@ -78,9 +78,11 @@ type heldSession struct {
 	lateEnds time.Time
 	// unresolved is set while the member cannot determine whether the session is alive.
 	unresolved bool
-	xids       requestid.Sequence
-	connection writeorder.Connection // the holder's handshake; immutable
-	writes     writeState
+	// reclaimingOn is the connection on which reclaimOn is attaching the session, or nil.
+	reclaimingOn *protocol.Link
+	xids         requestid.Sequence
+	connection   writeorder.Connection // the holder's handshake; immutable
+	writes       writeState
 }
 
 func (t *sessionTable) init(c *Client) {
@@ -287,12 +289,15 @@ func (t *sessionTable) release(l tiers.Lease) *heldSession {
 }
 
 // handleLoss processes the member's notice that a session attached by this client has ended or
-// moved elsewhere.
+// moved elsewhere, or that the member has dropped it without deciding either.
 func (t *sessionTable) handleLoss(attachment uint64, why error) {
 	t.mu.Lock()
 	h := t.byAttachment[attachment]
-	if h != nil && errors.Is(why, tiers.ErrSessionMoved) && t.movedByOwnAttempt(h) {
+	own := h != nil && errors.Is(why, tiers.ErrSessionMoved) && t.movedByOwnAttempt(h)
+	if own {
 		h.late--
+	}
+	if own || h != nil && undecided(why) {
 		delete(t.byAttachment, attachment)
 		t.mu.Unlock()
 		t.reclaim(h)
