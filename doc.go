@@ -37,6 +37,9 @@
 //     as with errgroup, the error does not match that result. ErrNoNode, for example, always refers
 //     to the call that returned it. [ErrSessionExpired] and [ErrClosed] do match, because they are
 //     the reasons for which Strata itself cancels contexts.
+//   - If a call was retrying when its context ended, its error also names the last failure, such as
+//     a full disk or a missing quorum. After an attempt that may have been applied, the error does
+//     not match [ErrUnavailable], which promises that a call had no effect.
 //
 // Iterators and lock.Shards.Join run until their context is done, and then end without an error.
 //

@@ -29,7 +29,7 @@ func (v *Value[T]) initialRead(ctx context.Context) error {
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), localReadTimeout)
 		defer cancel()
 	}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		err := v.read(ctx)
 		if err == nil {
@@ -45,10 +45,7 @@ func (v *Value[T]) initialRead(ctx context.Context) error {
 			}
 			return bad
 		}
-		if ctx.Err() == nil && !retry.Transient(err) {
-			return err
-		}
-		if ctx.Err() == nil && backoff.Wait(ctx) == nil {
+		if err = attempts.Retry(ctx, retry.Transient, err); err == nil {
 			continue
 		}
 		if v.hasDefault && errors.Is(ctx.Err(), context.DeadlineExceeded) {

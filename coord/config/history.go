@@ -184,12 +184,12 @@ func rollback(
 		message = fmt.Sprintf("rollback to version %d", number)
 	}
 	t := &writer{node.Tier(), message, as}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		now, err := readLatest(ctx, node,
 			tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 		if err != nil {
-			return 0, err
+			return 0, attempts.Explain(ctx, err)
 		}
 		last := now.History[0]
 		if seen != nil && *seen != last.Number {
@@ -212,10 +212,10 @@ func rollback(
 		case errors.Is(err, tiers.ErrBadVersion), errors.Is(err, tiers.ErrNoNode),
 			errors.Is(err, tiers.ErrNodeExists): // lost a race with another writer; retry
 		default:
-			return 0, err
+			return 0, attempts.Explain(ctx, err)
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return 0, fmt.Errorf("roll back %s: too many concurrent updates: %w", path, err)
+		if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
+			return 0, fmt.Errorf("roll back %s: %w", path, err)
 		}
 	}
 }

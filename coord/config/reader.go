@@ -79,25 +79,26 @@ func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 		}
 		r.subscribed = true
 	}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	r.last.number = 0 // the retry limit applies to each Read
 	for before := (*round)(nil); ; before = r.last {
 		r.last = r.begin(ctx)
 		err := f(r.last)
 		err = cmp.Or(r.announce(ctx), err)
 		if ctx.Err() != nil || r.last.isConsistent(before) {
-			return err
+			return attempts.Explain(ctx, err)
 		}
 		r.last.number++
 		if r.last.number > maxRounds {
-			return fmt.Errorf("%w: cannot read the configuration values consistently because they keep changing",
-				tiers.ErrUnavailable)
+			return errKeepChanging
 		}
-		if err := backoff.Wait(ctx); err != nil {
+		if err := attempts.Wait(ctx, errKeepChanging); err != nil {
 			return err
 		}
 	}
 }
+
+var errKeepChanging = fmt.Errorf("%w: cannot read the configuration values consistently because they keep changing", tiers.ErrUnavailable)
 
 // readPlan returns the rollout plan and its zxid. If the read fails, it returns the last known
 // plan.

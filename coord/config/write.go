@@ -85,16 +85,16 @@ func (c Change[T]) Update(ctx context.Context, f func(*T) error) error {
 	if _, err := contract.Refusal(&conditional); err != nil {
 		return fmt.Errorf("update: %w", err)
 	}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		switch done, err := c.attempt(ctx, f); {
 		case err != nil:
-			return err
+			return attempts.Explain(ctx, err)
 		case done:
 			return nil
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return fmt.Errorf("update %s: too many concurrent updates: %w", v.path, err)
+		if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
+			return fmt.Errorf("update %s: %w", v.path, err)
 		}
 	}
 }

@@ -23,7 +23,7 @@ const maxPlans = 10
 // one batch of reads.
 func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([]Znode, error) {
 	lookup := existence(func(string) (bool, error) { return true, nil })
-	backoff := conflictBackoff()
+	attempts := retry.Attempts{Backoff: conflictBackoff()}
 	for attempt := 1; ; attempt++ {
 		p, err := newPlan(t.steps, lookup)
 		if err != nil {
@@ -35,15 +35,19 @@ func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([
 		}
 		failed := p.failedOp(r, err)
 		if failed < 0 {
-			return nil, commitError(err)
+			return nil, commitError(attempts.Explain(ctx, err))
 		}
 		s := &t.steps[p.origins[failed]]
-		if !s.mispredicted(&p.ops[failed], err) || attempt == maxPlans ||
-			attempt > 1 && backoff.Wait(ctx) != nil {
+		if !s.mispredicted(&p.ops[failed], err) || attempt == maxPlans {
 			return nil, t.stepError(p.origins[failed], s.explain(err))
 		}
+		if attempt > 1 {
+			if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
+				return nil, commitError(err)
+			}
+		}
 		if lookup, err = lookUp(ctx, tier, t.steps); err != nil {
-			return nil, commitError(err)
+			return nil, commitError(attempts.Explain(ctx, err))
 		}
 	}
 }

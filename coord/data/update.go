@@ -42,7 +42,7 @@ var ErrRecreated = ctxerr.NewResult("another client recreated the znode during t
 func Update(
 	ctx context.Context, t Tree, path string,
 	modify func(value []byte, exists bool) ([]byte, error),
-) (tiers.Stat, error) {
+) (_ tiers.Stat, err error) {
 	const what = "update"
 	if err := checkPath(what, path); err != nil {
 		return tiers.Stat{}, err
@@ -53,7 +53,8 @@ func Update(
 			Hint: "route the path to the strong or readonly tier",
 		})
 	}
-	backoff := conflictBackoff()
+	attempts := retry.Attempts{Backoff: conflictBackoff()}
+	defer func() { err = attempts.Explain(ctx, err) }()
 	for {
 		value, old, exists, err := getLatest(ctx, t, path)
 		if err != nil {
@@ -74,9 +75,9 @@ func Update(
 		if !isConflict(err) {
 			return stat, opError(what, path, err)
 		}
-		if cause := backoff.Wait(ctx); cause != nil {
-			return tiers.Stat{}, &tiers.OpError{Op: what, Path: path, Err: fmt.Errorf(
-				"nothing was written because other clients kept modifying the znode: %w", cause)}
+		if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
+			return tiers.Stat{}, &tiers.OpError{Op: what, Path: path,
+				Err: fmt.Errorf("nothing was written: %w", err)}
 		}
 	}
 }

@@ -48,10 +48,11 @@ type Directory struct {
 
 // followed is a Directory's entry for one service.
 type followed struct {
-	cancel  context.CancelFunc // cancels the initial read
-	opened  chan struct{}      // closed when watcher and err are set
-	watcher *Watcher
-	err     error
+	cancel   context.CancelFunc // cancels the initial read
+	opened   chan struct{}      // closed when watcher and err are set
+	watcher  *Watcher
+	err      error
+	failures retry.Monitor // of the initial read
 
 	users int       // guarded by Directory.mu
 	last  time.Time // when it was last used. Guarded by Directory.mu
@@ -110,7 +111,7 @@ func (d *Directory) Use(
 		}
 	case <-ctx.Done():
 		err = fmt.Errorf("watch service %s: %w: no response from the cluster: %w", path,
-			tiers.ErrUnavailable, ctxerr.Of(ctx))
+			tiers.ErrUnavailable, f.failures.Err(ctx))
 	}
 	if err != nil {
 		release()
@@ -152,10 +153,11 @@ func (d *Directory) take(name, path string) (*followed, error) {
 	}
 	ctx, cancel := context.WithCancel(d.running)
 	f = &followed{cancel: cancel, opened: make(chan struct{}), users: 1}
-	d.all[name] = f
+	d.all[name], ctx = f, f.failures.Attach(ctx)
 	d.work.Go(func() {
 		defer close(f.opened)
-		if f.watcher, f.err = Follow(ctx, d.node, path, d.opts...); f.err == nil {
+		f.watcher, f.err = Follow(ctx, d.node, path, d.opts...)
+		if f.err == nil {
 			return
 		}
 		d.mu.Lock()

@@ -207,7 +207,12 @@ func (m *marking) settings() settingsStore {
 // updateSettings applies the given function to the service's settings, which requires a quorum. If
 // the instance's znode is writable without a quorum, updateSettings waits for one only briefly, so
 // that the caller can fall back to writing that znode.
-func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) error {
+func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) (err error) {
+	defer func() {
+		if retry.Transient(err) {
+			m.attempts.Record(ctx, err)
+		}
+	}()
 	update := func(ctx context.Context) error { return m.settings().update(ctx, change) }
 	if !m.tier.Contract(m.path).MinorityWritable {
 		return update(ctx)

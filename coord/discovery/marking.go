@@ -27,6 +27,8 @@ type marking struct {
 
 	sawDrainMark bool // the most recently read data contained a drain
 
+	attempts retry.Attempts // includes a failure to update the service's settings
+
 	writes int
 	since  time.Time // timestamp of the last write, in formats that store one
 	shown  State     // the state as written; not every format can express every state
@@ -39,7 +41,6 @@ const markVerifyDelay = 500 * time.Millisecond
 // store writes the operator's state to the instance's znode, and retries until ctx ends. It writes
 // nothing if the optional skip function returns true for the instance.
 func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
-	var backoff retry.Backoff
 	for {
 		i, v, err := fetchInstance(ctx, m.tier, m.path, m.id)
 		if err == nil {
@@ -56,9 +57,12 @@ func (m *marking) store(ctx context.Context, skip func(*Instance) bool) error {
 			if retry.Sleep(ctx, markVerifyDelay) != nil {
 				return nil
 			}
-		case !retry.Transient(err) && !errors.Is(err, tiers.ErrBadVersion):
-			return err
-		case backoff.Wait(ctx) != nil:
+		case errors.Is(err, tiers.ErrBadVersion):
+			err = m.attempts.Wait(ctx, retry.ErrConflict)
+		default:
+			err = m.attempts.Retry(ctx, retry.Transient, err)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -173,19 +173,21 @@ func (r *Registration) do(
 	ctx context.Context, s *session.Session, ops ...tiers.Op,
 ) (tiers.Receipt, error) {
 	receipt, err := tiers.Do(ctx, r.tier, tiers.Txn{Session: s.ID(), Ops: ops})
-	if unknown := errors.Is(err, tiers.ErrUnknownOutcome); err == nil || unknown {
-		r.writer, r.unsettled = s, unknown
+	if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
+		r.writer, r.unsettled = s, err
 	}
 	return receipt, err
 }
 
 // settle waits until no earlier write of the registration can still be applied.
 func (r *Registration) settle(ctx context.Context) error {
-	if !r.unsettled {
+	if r.unsettled == nil {
 		return nil
 	}
-	err := steps.Settle(ctx, r.tier, r.writer.ID(), r.path)
-	r.unsettled = err != nil
+	err := steps.Settle(ctx, r.tier, r.writer.ID(), r.path, r.unsettled)
+	if err == nil {
+		r.unsettled = nil
+	}
 	return err
 }
 

@@ -49,10 +49,10 @@ type Registration struct {
 	past    map[tiers.SessionID]struct{} // lost sessions that used to own the znode
 	there   bool                         // the znode existed when last seen
 	seen    tiers.Stat                   // metadata of the last data read or written
-	// writer is the last session that may have created the znode, or nil. unsettled is set while
-	// one of its writes may still be applied.
+	// writer is the last session that may have created the znode, or nil. unsettled is the
+	// error of a write of that session that may still be applied, or nil.
 	writer    *session.Session
-	unsettled bool
+	unsettled error
 
 	verdict verdict    // health according to the check; owned by the caller of applyCheckResult
 	passed  bool       // the check has passed at least once; owned like verdict
@@ -75,6 +75,8 @@ type Registration struct {
 	load      float64     // the load last passed to Report; guarded by mu
 	reporting *time.Timer // timer for the pending load write, or nil; guarded by mu
 	reported  time.Time   // when the load was last written; guarded by mu
+
+	failures retry.Monitor // the last failure of run since its last success
 
 	stop context.CancelFunc
 	work sync.WaitGroup // tracks run and the health check goroutine
@@ -131,7 +133,7 @@ func Register(
 	}
 	running, stop := context.WithCancel(context.Background())
 	r.stop = stop
-	r.work.Go(func() { r.run(running) })
+	r.work.Go(func() { r.run(r.failures.Attach(running)) })
 	switch {
 	case r.check.TTL > 0:
 		r.work.Go(func() { r.awaitHeartbeats(running) })
@@ -170,6 +172,7 @@ func (r *Registration) run(ctx context.Context) {
 		if err == nil {
 			err = r.followRecordedDrain(ctx)
 		}
+		r.failures.Record(err)
 		switch {
 		case err == nil:
 			backoff.Reset()
@@ -269,9 +272,8 @@ func (r *Registration) awaitWritten(ctx context.Context, change uint64) error {
 		select {
 		case <-step:
 		case <-ctx.Done():
-			err := fmt.Errorf("the update is still pending and will be retried: %w",
-				ctxerr.Of(ctx))
-			return errors.Join(err, failed)
+			return fmt.Errorf("the update is still pending and will be retried: %w",
+				r.failures.Unfinished(ctx))
 		}
 	}
 }

@@ -108,7 +108,7 @@ func (w *Watcher) begin(ctx context.Context) error {
 		patient, cancel = context.WithTimeout(ctx, cacheFallbackDelay)
 		defer cancel()
 	}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		began := time.Now()
 		_, err := w.refresh(patient)
@@ -120,9 +120,10 @@ func (w *Watcher) begin(ctx context.Context) error {
 			w.useCached(known, err)
 			return nil
 		case !retry.Transient(err):
-			return errors.Join(err, damage)
+			return errors.Join(attempts.Explain(ctx, err), damage)
 		}
-		if backoff.Wait(patient) != nil && (len(known) == 0 || ctx.Err() != nil) {
+		err = attempts.Wait(patient, err)
+		if err != nil && (len(known) == 0 || ctx.Err() != nil) {
 			return errors.Join(err, damage)
 		}
 	}

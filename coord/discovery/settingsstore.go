@@ -69,24 +69,17 @@ func (st settingsStore) hasControlPlane() bool {
 // update modifies the service's settings by compare-and-set, and retries until ctx ends. The given
 // function may be called several times, and reports whether it modified the settings.
 func (st settingsStore) update(ctx context.Context, change func(*settings) bool) error {
-	var backoff retry.Backoff
-	for {
+	return retry.Do(ctx, retry.Transient, func() error {
 		s, stat, err := st.read(ctx)
 		if err == nil && change(s) {
 			err = st.write(ctx, s, stat)
 		}
-		lostRace := errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNodeExists) ||
-			errors.Is(err, tiers.ErrNoNode)
-		switch {
-		case !lostRace && !retry.Transient(err):
-			return err
-		case backoff.Wait(ctx) == nil:
-		case lostRace:
+		if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNodeExists) ||
+			errors.Is(err, tiers.ErrNoNode) {
 			return fmt.Errorf("%w: another client changed the service's settings at the same time", tiers.ErrUnavailable)
-		default:
-			return err
 		}
-	}
+		return err
+	})
 }
 
 // write stores the service's settings, provided that their znode has not changed since it was read.
@@ -186,9 +179,14 @@ func tryWithQuorum(ctx context.Context, node Reader, f func(context.Context) err
 	bounded, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err := f(bounded)
-	if err != nil && bounded.Err() != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w: no response from a quorum within %v", tiers.ErrUnavailable,
-			timeout.Round(time.Millisecond))
+	if err == nil || bounded.Err() == nil || ctx.Err() != nil {
+		return err
 	}
-	return err
+	// err must not be wrapped, because its deadline is not the caller's.
+	late := fmt.Errorf("%w: no response from a quorum within %v: %s", tiers.ErrUnavailable,
+		timeout.Round(time.Millisecond), err.Error())
+	if errors.Is(err, tiers.ErrUnknownOutcome) {
+		return &tiers.UnknownOutcomeError{Cause: late}
+	}
+	return late
 }

@@ -95,24 +95,24 @@ func Set(ctx context.Context, t Tree, l Limit) error {
 // write creates a znode, atomically replacing any existing one.
 func write(ctx context.Context, t tiers.Tier, znode tiers.Op) error {
 	old := tiers.Op{Kind: tiers.OpDelete, Path: znode.Path, Version: tiers.AnyVersion}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for ops := []tiers.Op{znode}; ; {
 		err := submit(ctx, t, ops...)
 		switch {
 		case err == nil:
 			return nil
 		case errors.Is(err, tiers.ErrNodeExists):
-			ops = []tiers.Op{old, znode}
+			ops, err = []tiers.Op{old, znode}, retry.ErrConflict
 		case errors.Is(err, tiers.ErrNoNode) && len(ops) == 2:
-			ops = []tiers.Op{znode}
+			ops, err = []tiers.Op{znode}, retry.ErrConflict
 		case errors.Is(err, tiers.ErrNoNode):
-			if err := makeParent(ctx, t); err != nil && !retry.Transient(err) {
-				return err
+			if err = makeParent(ctx, t); err != nil && !retry.Transient(err) {
+				return attempts.Explain(ctx, err)
 			}
 		case !retry.Transient(err):
-			return err
+			return attempts.Explain(ctx, err)
 		}
-		if backoff.Wait(ctx) != nil {
+		if err := attempts.Wait(ctx, err); err != nil {
 			return err
 		}
 	}

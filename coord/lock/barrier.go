@@ -86,7 +86,7 @@ func (b *Barrier) Remove(ctx context.Context) error {
 		if errors.Is(err, tiers.ErrUnknownOutcome) {
 			// Wait until the delete has either been applied or can no longer be applied. A delayed
 			// delete could otherwise remove a barrier that is created later.
-			if err := steps.Settle(ctx, s.Tier(), s.ID(), b.queue.path); err != nil {
+			if err := steps.Settle(ctx, s.Tier(), s.ID(), b.queue.path, err); err != nil {
 				return err
 			}
 		}
@@ -105,7 +105,12 @@ func (b *Barrier) Remove(ctx context.Context) error {
 // ctx. Wait keeps waiting during leader elections and loss of quorum.
 func (b *Barrier) Wait(ctx context.Context) error {
 	wake := notify.NewSignal()
-	err := b.queue.retryWithSession(ctx, func(s *session.Session) error {
+	var attempts retry.Attempts
+	err := attempts.Do(ctx, retry.Recoverable, func() error {
+		s, err := b.queue.session(ctx)
+		if err != nil {
+			return err
+		}
 		defer s.Tier().Unwatch(wake, "", tiers.ScopeAny)
 		for {
 			_, err := s.Tier().Read(ctx, tiers.Query{
@@ -116,6 +121,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			} else if err != nil {
 				return err
 			}
+			attempts.Forget()
 			select {
 			case <-wake:
 			case <-s.Context().Done():
@@ -127,7 +133,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 		}
 	})
 	if err != nil {
-		return fmt.Errorf("wait at barrier %s: %w", b.queue.path, err)
+		return fmt.Errorf("wait at barrier %s: %w", b.queue.path, ctxerr.Add(ctx, err))
 	}
 	return nil
 }

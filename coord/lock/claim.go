@@ -40,6 +40,8 @@ type claim struct {
 	listed  tiers.Zxid     // zxid of the latest known state of the queue; set by contender
 	results []tiers.Result // results of ops, or nil if the response was lost; set by enter
 
+	attempts retry.Attempts // the failures on the way to the grant; owned by the caller of enter
+
 	unobserve func() // unregisters the session observer; set by newClaim
 
 	// guards the fields below; never held while calling the session or the tier
@@ -74,7 +76,7 @@ type claim struct {
 // znodes whose names begin with the given prefix.
 func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op) *claim {
 	c := &claim{session: s, tier: s.Tier(), dir: dir, prefix: prefix, ops: ops, policy: p,
-		writing: make(serial, 1)}
+		writing: serial{turn: make(chan struct{}, 1)}, attempts: retry.Attempts{Withdraws: true}}
 	// c.observe cancels this context when the session ends.
 	c.ctx, c.end = context.WithCancelCause(context.Background())
 	c.working, c.stopped = context.WithCancel(context.Background())
@@ -117,10 +119,9 @@ func (c *claim) path() string {
 
 // enter creates the znodes of the lock request and starts watching each of them.
 func (c *claim) enter(ctx context.Context) error {
-	var backoff retry.Backoff
 	for left := tiers.MaxThrottleDelay; ; {
 		if ctx.Err() != nil {
-			return c.canceledError(ctx)
+			return c.canceledError(ctx, nil)
 		}
 		// The create uses the session's context rather than ctx, so that remove can still learn its
 		// outcome after ctx is canceled.
@@ -132,11 +133,12 @@ func (c *claim) enter(ctx context.Context) error {
 				continue // the request was throttled by a rate limit
 			}
 			if limited := (*tiers.LimitedError)(nil); errors.As(err, &limited) {
-				return err
+				return c.attempts.Explain(ctx, err)
 			}
 		}
-		if ctx.Err() != nil && errors.Is(err, tiers.ErrUnavailable) {
-			return ctxerr.Add(ctx, err) // err explains the outage
+		if ctx.Err() != nil && errors.Is(err, tiers.ErrUnavailable) &&
+			!errors.Is(err, tiers.ErrUnknownOutcome) {
+			return c.attempts.Explain(ctx, ctxerr.Add(ctx, err)) // err explains the outage
 		}
 		switch last := len(c.ops) - 1; {
 		case err == nil:
@@ -144,7 +146,10 @@ func (c *claim) enter(ctx context.Context) error {
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 			// Determine the outcome before retrying. A second create could otherwise leave a
 			// duplicate znode.
-			err = c.resolveCreate(ctx)
+			unknown := err
+			if err = c.resolveCreate(ctx, unknown); err == nil {
+				c.attempts.Record(ctx, retry.NoEffect(ctx, unknown))
+			}
 		case errors.Is(err, tiers.ErrNoNode) && c.ops[0].Kind == tiers.OpDelete &&
 			(len(receipt.Results) == 0 || !errors.Is(receipt.Results[0].Err, tiers.ErrRolledBack)):
 			return fmt.Errorf("%s: %w", c.ops[0].Path, ErrLost) // see Semaphore.permits
@@ -156,14 +161,15 @@ func (c *claim) enter(ctx context.Context) error {
 		}
 		switch {
 		case ctx.Err() != nil && err != nil:
-			return c.canceledError(ctx)
+			return c.canceledError(ctx, err)
 		case c.names != nil:
+			c.attempts.Reset()
 			c.session.Go(c.watch)
 			return nil
 		case err != nil && !retry.Transient(err):
 			return err
 		case err != nil:
-			if err := c.waitToRetry(ctx, &backoff); err != nil {
+			if err := c.waitToRetry(ctx, err); err != nil {
 				return err
 			}
 		}
@@ -223,23 +229,17 @@ func (c *claim) recordCreated(r tiers.Receipt) {
 
 // resolveCreate determines the outcome of a create whose response was lost, retrying until ctx is
 // done. On success, c.names is set if the znodes were created; if it is nil, they never will be.
-func (c *claim) resolveCreate(ctx context.Context) error {
-	var backoff retry.Backoff
-	for {
-		err := c.resolveCreateOnce(ctx)
-		if err == nil || !retry.Transient(err) {
-			return err
-		}
-		if err := backoff.Wait(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-func (c *claim) resolveCreateOnce(ctx context.Context) error {
-	if err := steps.Settle(ctx, c.tier, c.session.ID(), c.dir); err != nil {
+func (c *claim) resolveCreate(ctx context.Context, unknown error) error {
+	if err := steps.Settle(ctx, c.tier, c.session.ID(), c.dir, unknown); err != nil {
 		return err
 	}
+	var attempts retry.Attempts
+	attempts.Record(ctx, unknown)
+	return attempts.Do(ctx, retry.Transient, func() error { return c.findZnodes(ctx) })
+}
+
+// findZnodes sets c.names to the lock request's znodes that exist.
+func (c *claim) findZnodes(ctx context.Context) error {
 	view, err := c.tier.Read(ctx, tiers.Query{Path: c.dir, Want: tiers.WantChildren, Fresh: true})
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return err
@@ -262,15 +262,20 @@ func (c *claim) resolveCreateOnce(ctx context.Context) error {
 	return nil
 }
 
-// waitToRetry waits for the next backoff interval. It returns an error if ctx is done or the lock
-// request has ended, in which case the caller must not retry.
-func (c *claim) waitToRetry(ctx context.Context, backoff *retry.Backoff) error {
-	if backoff.Wait(ctx) != nil {
-		return c.canceledError(ctx)
+// waitToRetry waits before the next attempt after err. It returns an error if ctx is done or the
+// lock request has ended, in which case the caller must not retry.
+func (c *claim) waitToRetry(ctx context.Context, err error) error {
+	if c.attempts.Wait(ctx, err) != nil {
+		return c.canceledError(ctx, nil)
 	}
 	return context.Cause(c.ctx)
 }
 
-func (c *claim) canceledError(ctx context.Context) error {
-	return &tiers.OpError{Op: "wait for", Path: c.dir, Err: ctxerr.Of(ctx)}
+// canceledError returns the error of a request whose context is done. err is the result of the
+// attempt that was in progress, or nil.
+func (c *claim) canceledError(ctx context.Context, err error) error {
+	if retry.Recoverable(err) {
+		c.attempts.Record(ctx, err)
+	}
+	return c.attempts.Explain(ctx, &tiers.OpError{Op: "wait for", Path: c.dir, Err: ctxerr.Of(ctx)})
 }

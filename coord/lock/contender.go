@@ -100,16 +100,15 @@ func (c *contender) list(ctx context.Context) ([]string, error) {
 
 // checkGranted returns nil if c has the lock, and ErrHeld if another contender is ahead of it.
 func (c *contender) checkGranted(ctx context.Context) error {
-	var backoff retry.Backoff
 	for {
 		predecessor, err := c.findPredecessor(ctx)
 		switch {
 		case err == nil && predecessor != "":
 			return fmt.Errorf("%s: %w", c.dir, ErrHeld)
 		case err == nil || !retry.Transient(err):
-			return err
+			return c.attempts.Explain(ctx, err)
 		}
-		if err := c.waitToRetry(ctx, &backoff); err != nil {
+		if err := c.waitToRetry(ctx, err); err != nil {
 			return err
 		}
 	}
@@ -118,7 +117,6 @@ func (c *contender) checkGranted(ctx context.Context) error {
 // wait blocks until c has the lock.
 func (c *contender) wait(ctx context.Context) error {
 	defer c.tier.Unwatch(c.ahead, "", tiers.ScopeAny)
-	var backoff retry.Backoff
 	for {
 		predecessor, err := c.findPredecessor(ctx)
 		granted := err == nil && predecessor == ""
@@ -129,13 +127,13 @@ func (c *contender) wait(ctx context.Context) error {
 		case granted:
 			return nil
 		case err == nil:
-			backoff.Reset()
+			c.attempts.Reset()
 		case ctx.Err() != nil:
-			return c.canceledError(ctx)
+			return c.canceledError(ctx, err)
 		case !retry.Transient(err):
 			return err
 		default:
-			if err := c.waitToRetry(ctx, &backoff); err != nil {
+			if err := c.waitToRetry(ctx, err); err != nil {
 				return err
 			}
 		}
@@ -150,6 +148,7 @@ func (c *contender) awaitDeletion(ctx context.Context, name string) (granted boo
 	} else if err != nil {
 		return false, err
 	}
+	c.attempts.Forget()
 	select {
 	case ev := <-c.ahead:
 		if ev.Head == 0 || ev.Head != c.created {

@@ -60,18 +60,18 @@ func (c *Counter) Get(ctx context.Context) (int64, error) {
 // completed: delta was added either once or not at all. After any other error, such as
 // [ErrOverflow] or [ErrNoCounter], the counter is unchanged.
 func (c *Counter) Add(ctx context.Context, delta int64) (sum int64, err error) {
-	var undecided error
-	err = c.queue.retryWithSession(ctx, func(s *session.Session) (err error) {
-		if sum, err = c.add(ctx, s, delta); errors.Is(err, tiers.ErrUnknownOutcome) {
-			undecided, err = err, nil // a retry could add delta twice
+	notAdded := func(err error) bool { // after an unknown outcome, a retry could add delta twice
+		return retry.Recoverable(err) && !errors.Is(err, tiers.ErrUnknownOutcome)
+	}
+	err = retry.Do(ctx, notAdded, func() error {
+		s, err := c.queue.session(ctx)
+		if err == nil {
+			sum, err = c.add(ctx, s, delta)
 		}
 		return err
 	})
-	if err == nil {
-		err = undecided
-	}
 	if err != nil {
-		return 0, fmt.Errorf("add to counter %s: %w", c.queue.path, err)
+		return 0, fmt.Errorf("add to counter %s: %w", c.queue.path, ctxerr.Add(ctx, err))
 	}
 	return sum, nil
 }
@@ -141,7 +141,8 @@ func (c *Counter) write(
 func (c *Counter) resolveOutcome(
 	ctx context.Context, s *session.Session, marker string, unknown error,
 ) error {
-	var backoff retry.Backoff
+	var attempts retry.Attempts
+	attempts.Record(ctx, unknown)
 	for {
 		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
 			{Kind: tiers.OpCheck, Path: marker, Version: tiers.AnyVersion}}})
@@ -149,12 +150,12 @@ func (c *Counter) resolveOutcome(
 		case err == nil:
 			return nil
 		case errors.Is(err, tiers.ErrNoNode):
-			return tiers.ErrUnavailable
+			return retry.NoEffect(ctx, unknown)
 		case !retry.Transient(err):
 			return unknownOutcomeError(unknown, err)
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return unknownOutcomeError(unknown, err)
+		if err := attempts.Wait(ctx, err); err != nil {
+			return err
 		}
 	}
 }
@@ -174,7 +175,7 @@ func (c *Counter) create(ctx context.Context, t tiers.Tier) error {
 	err := steps.EnsureShared(ctx, t, c.queue.path, []byte{})
 	if errors.Is(err, tiers.ErrUnknownOutcome) {
 		// nothing was added, so a retry is safe
-		return fmt.Errorf("%w: create the counter's znode", tiers.ErrUnavailable)
+		return fmt.Errorf("create the counter's znode: %w", retry.NoEffect(ctx, err))
 	}
 	return err
 }

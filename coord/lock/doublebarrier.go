@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/cleanup"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -50,17 +51,23 @@ func (b *DoubleBarrier) Enter(ctx context.Context) (*Inside, error) {
 			b.queue.path, tiers.ErrBadArguments, b.count)
 	}
 	var in *Inside
-	err := b.queue.retryWithSession(ctx, func(s *session.Session) (err error) {
-		in, err = b.enter(ctx, s)
+	attempts := retry.Attempts{Withdraws: true}
+	err := attempts.Do(ctx, retry.Recoverable, func() error {
+		s, err := b.queue.session(ctx)
+		if err == nil {
+			in, err = b.enter(ctx, s, &attempts)
+		}
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("enter %s: %w", b.queue.path, err)
+		return nil, fmt.Errorf("enter %s: %w", b.queue.path, ctxerr.Add(ctx, err))
 	}
 	return in, nil
 }
 
-func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside, error) {
+func (b *DoubleBarrier) enter(
+	ctx context.Context, s *session.Session, attempts *retry.Attempts,
+) (*Inside, error) {
 	id := newID()
 	c := newClaim(s, b.queue.path, id, b.queue.policy, ephemeral(b.queue.path, id,
 		b.queue.identifier, tiers.Ephemeral))
@@ -75,6 +82,7 @@ func (b *DoubleBarrier) enter(ctx context.Context, s *session.Session) (*Inside,
 	}
 	var round tiers.Zxid
 	if err == nil {
+		attempts.Forget()
 		round, err = p.awaitRound(ctx)
 	}
 	if err == nil {
@@ -140,23 +148,22 @@ func (p *entrance) ready() string { return p.dir + "/" + readyName }
 // znode created after the participant's znode. All participants that are older than that zxid
 // belong to it.
 func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
-	var backoff retry.Backoff
 	for {
 		round, err := p.checkRound(ctx)
 		switch {
 		case ctx.Err() != nil && err != nil:
-			return 0, p.canceledError(ctx)
+			return 0, p.canceledError(ctx, err)
 		case err != nil && !retry.Transient(err):
 			return 0, err
 		case err != nil:
-			if err := p.waitToRetry(ctx, &backoff); err != nil {
+			if err := p.waitToRetry(ctx, err); err != nil {
 				return 0, err
 			}
 			continue
 		case round != 0:
 			return round, nil
 		}
-		backoff.Reset()
+		p.attempts.Reset()
 		// Each arriving participant checks whether all have arrived, so waiting participants need
 		// to watch only the "ready" znode.
 		select {
@@ -164,7 +171,7 @@ func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
 		case <-p.ctx.Done():
 			return 0, context.Cause(p.ctx)
 		case <-ctx.Done():
-			return 0, p.canceledError(ctx)
+			return 0, p.canceledError(ctx, nil)
 		}
 	}
 }
@@ -221,10 +228,10 @@ func (p *entrance) ensureReady(ctx context.Context) (tiers.Zxid, error) {
 	case err == nil:
 		return receipt.Results[len(ops)-1].Stat.Czxid, nil
 	case errors.Is(err, tiers.ErrUnknownOutcome):
-		if err := steps.Settle(ctx, p.tier, p.session.ID(), p.dir); err != nil {
+		if err := steps.Settle(ctx, p.tier, p.session.ID(), p.dir, err); err != nil {
 			return 0, err
 		}
-		return 0, tiers.ErrUnavailable // makes the caller retry
+		return 0, retry.NoEffect(ctx, err) // makes the caller retry
 	case errors.Is(err, tiers.ErrNodeExists), errors.Is(err, tiers.ErrNoNode):
 		return 0, tiers.ErrUnavailable // lost a race; makes the caller retry
 	}

@@ -62,7 +62,7 @@ func (l *Leadership) Resign(ctx context.Context) error { return l.Release(ctx) }
 // done or the leadership ends. In the latter case the error wraps a [*LostError] or [ErrReleased].
 // If ctx is done first, the data may or may not have been set.
 func (l *Leadership) SetData(ctx context.Context, data []byte) error {
-	return l.claim.writing.do(ctx, func() error { return l.setData(ctx, data) })
+	return l.claim.writing.do(ctx, func(ctx context.Context) error { return l.setData(ctx, data) })
 }
 
 func (l *Leadership) setData(ctx context.Context, data []byte) error {
@@ -71,23 +71,25 @@ func (l *Leadership) setData(ctx context.Context, data []byte) error {
 		Version: tiers.AnyVersion}
 	both, stop := joinContexts(ctx, c.ctx)
 	defer stop()
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		_, err := tiers.Do(both, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{op}})
 		if errors.Is(err, tiers.ErrNoNode) {
 			c.lose(Deleted, nil)
 		}
+		attempts.Record(ctx, err)
 		switch {
 		case err == nil:
 			return nil
 		case c.ctx.Err() != nil:
 			return fmt.Errorf("set the leader's data: %w", context.Cause(c.ctx))
 		case ctx.Err() != nil:
-			return &tiers.OpError{Op: "set the leader's data at", Path: c.path(), Err: ctxerr.Of(ctx)}
+			return attempts.Explain(ctx,
+				&tiers.OpError{Op: "set the leader's data at", Path: c.path(), Err: ctxerr.Of(ctx)})
 		case !retry.InSession(err):
 			return fmt.Errorf("set the leader's data at %s: %w", c.path(), err)
 		}
-		_ = backoff.Wait(both) // cancellation is detected in the next iteration
+		_ = attempts.Backoff.Wait(both) // cancellation is detected in the next iteration
 	}
 }
 

@@ -37,7 +37,7 @@ func (in *Inside) State() State { return in.held.State() }
 // the cluster is reachable, and calling Leave again resumes waiting for the others. If the caller
 // instead enters again, it may be admitted together with participants that are still leaving.
 func (in *Inside) Leave(ctx context.Context) error {
-	return in.held.claim.writing.do(ctx, func() error { return in.leaveOrRelease(ctx) })
+	return in.held.claim.writing.do(ctx, in.leaveOrRelease)
 }
 
 func (in *Inside) leaveOrRelease(ctx context.Context) error {
@@ -61,20 +61,18 @@ func (in *Inside) leave(ctx context.Context) error {
 	}
 	wake := notify.NewSignal()
 	later := make(map[string]bool) // participants known to belong to later rounds
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
-		over, err := in.step(ctx, wake, later)
+		over, err := in.step(ctx, wake, later, &attempts)
 		switch {
 		case over:
-			return err
-		case err != nil && !retry.Transient(err):
-			return err
+			return attempts.Explain(ctx, err)
 		case err != nil:
-			if err := backoff.Wait(ctx); err != nil {
+			if err := attempts.Retry(ctx, retry.Transient, err); err != nil {
 				return err
 			}
 		default:
-			backoff.Reset()
+			attempts.Reset()
 		}
 	}
 }
@@ -84,7 +82,7 @@ func (in *Inside) leave(ctx context.Context) error {
 // others have left; the others delete their znodes and wait for it. Each participant thus watches
 // only one other znode.
 func (in *Inside) step(
-	ctx context.Context, wake notify.Signal, later map[string]bool,
+	ctx context.Context, wake notify.Signal, later map[string]bool, attempts *retry.Attempts,
 ) (over bool, err error) {
 	c := in.held.claim
 	if !in.left && c.ctx.Err() != nil {
@@ -129,6 +127,7 @@ func (in *Inside) step(
 		}
 		return false, err
 	}
+	attempts.Forget()
 	ended := c.ctx.Done()
 	if in.left {
 		ended = nil

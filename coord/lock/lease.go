@@ -61,9 +61,11 @@ func (l *Lease) acquire(
 	for {
 		leased, err := l.begin(ctx, &q, take)
 		var lost *LostError
-		if err == nil || !errors.As(err, &lost) || lost.Reason == TermOver ||
-			backoff.Wait(ctx) != nil {
+		if err == nil || !errors.As(err, &lost) || lost.Reason == TermOver {
 			return leased, err
+		}
+		if backoff.Wait(ctx) != nil {
+			return nil, ctxerr.Add(ctx, err)
 		}
 		// The lease was lost before its first term started, so queue up again.
 	}
@@ -160,12 +162,14 @@ type Leased struct {
 // errors until ctx is done or the lease ends. The error then wraps the cause of ctx, a [*LostError]
 // or [ErrReleased].
 func (l *Leased) Renew(ctx context.Context) error {
-	return l.claim.writing.do(ctx, func() error { return l.write(ctx, l.data) })
+	return l.claim.writing.do(ctx, func(ctx context.Context) error { return l.write(ctx, l.data) })
 }
 
 // Update renews the lease like Renew, and also replaces its data.
 func (l *Leased) Update(ctx context.Context, data []byte) error {
-	return l.claim.writing.do(ctx, func() error { return l.write(ctx, append([]byte{}, data...)) })
+	return l.claim.writing.do(ctx, func(ctx context.Context) error {
+		return l.write(ctx, append([]byte{}, data...))
+	})
 }
 
 // write renews the lease by writing data to its znode. The caller must hold l.claim.writing.
@@ -175,12 +179,13 @@ func (l *Leased) write(ctx context.Context, data []byte) error {
 	op := tiers.Op{Kind: tiers.OpSetData, Path: c.path(), Data: data, Version: tiers.AnyVersion}
 	both, stop := joinContexts(ctx, c.ctx)
 	defer stop()
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		_, err := tiers.Do(both, c.tier, tiers.Txn{Session: c.session.ID(), Ops: []tiers.Op{op}})
 		if errors.Is(err, tiers.ErrNoNode) {
 			c.lose(Deleted, nil)
 		}
+		attempts.Record(ctx, err)
 		switch {
 		case err == nil && c.beginTerm(ends):
 			l.data = data
@@ -188,10 +193,11 @@ func (l *Leased) write(ctx context.Context, data []byte) error {
 		case c.ctx.Err() != nil:
 			return fmt.Errorf("renew: %w", context.Cause(c.ctx))
 		case ctx.Err() != nil:
-			return &tiers.OpError{Op: "renew", Path: c.path(), Err: ctxerr.Of(ctx)}
+			return attempts.Explain(ctx,
+				&tiers.OpError{Op: "renew", Path: c.path(), Err: ctxerr.Of(ctx)})
 		case err != nil && !retry.InSession(err):
 			return fmt.Errorf("renew %s: %w", c.path(), err)
 		}
-		_ = backoff.Wait(both) // cancellation is detected in the next iteration
+		_ = attempts.Backoff.Wait(both) // cancellation is detected in the next iteration
 	}
 }

@@ -62,19 +62,21 @@ func (q *queue) acquire(
 	if err := steps.CheckPath(q.path); err != nil {
 		return nil, err
 	}
-	var backoff retry.Backoff
+	attempts := retry.Attempts{Withdraws: true}
 	for {
 		s, err := q.node.Session(ctx)
-		if retry.Transient(err) && backoff.Wait(ctx) == nil {
+		if err != nil {
+			if err := attempts.Retry(ctx, retry.Transient, err); err != nil {
+				return nil, ctxerr.Add(ctx, err)
+			}
 			continue
-		} else if err != nil {
-			return nil, ctxerr.Add(ctx, err)
 		}
 		if err := q.checkContract(s.Tier().Contract(q.path)); err != nil {
 			return nil, err
 		}
 		c := newContender(q, s)
 		if err = c.enter(ctx); err == nil {
+			attempts.Forget()
 			err = turn(c, ctx)
 		}
 		if err == nil {
@@ -86,11 +88,11 @@ func (q *queue) acquire(
 		lost := c.ctx.Err() != nil || retry.SessionLost(err)
 		c.leave(ctx)
 		if !lost || ctx.Err() != nil {
-			return nil, ctxerr.Add(ctx, err)
+			return nil, attempts.Explain(ctx, ctxerr.Add(ctx, err))
 		}
 		// The session or the znode was lost before the lock was granted, so queue up again.
-		if backoff.Wait(ctx) != nil {
-			return nil, ctxerr.Add(ctx, err)
+		if err := attempts.Wait(ctx, err); err != nil {
+			return nil, err
 		}
 	}
 }

@@ -97,7 +97,7 @@ func (c *claim) awaitCreate(ctx context.Context) error {
 	case !errors.Is(err, tiers.ErrUnknownOutcome):
 		return nil // the create failed, so there is no znode
 	}
-	return c.resolveCreate(ctx)
+	return c.resolveCreate(ctx, err)
 }
 
 // joinContexts returns a child of ctx that is also canceled, with the same cause, when other is

@@ -233,7 +233,7 @@ func (s *Semaphore) compareCapacity(stored []byte) error {
 // checkCapacity compares s.capacity with the stored capacity, and stores it if the znode is
 // missing.
 func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier, granted tiers.Zxid) error {
-	var backoff retry.Backoff
+	attempts := retry.Attempts{Withdraws: true}
 	for local := true; ; local = false { // a repeated read must see the znode created below
 		view, err := t.Read(ctx, tiers.Query{Path: s.path, Want: tiers.WantData, AtLeast: granted,
 			Prefix: local})
@@ -245,12 +245,8 @@ func (s *Semaphore) checkCapacity(ctx context.Context, t tiers.Tier, granted tie
 				continue
 			}
 		}
-		if ctx.Err() != nil {
-			return ctxerr.Of(ctx)
-		} else if !retry.Transient(err) {
-			return err
-		} else if err := backoff.Wait(ctx); err != nil {
-			return err
+		if err := attempts.Retry(ctx, retry.Transient, err); err != nil {
+			return ctxerr.Add(ctx, err)
 		}
 	}
 }

@@ -81,9 +81,10 @@ func Follow(ctx context.Context, node tiers.Provider, path string) (*Router, err
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	r.stop = stop
 	var err error
+	var failures retry.Monitor
 	go func() {
 		defer close(r.done)
-		err = sharding.Follow(running, node.Tier(), sharding.TablePath(path), r.apply)
+		err = sharding.Follow(failures.Attach(running), node.Tier(), sharding.TablePath(path), r.apply)
 	}()
 	select {
 	case <-loaded:
@@ -93,7 +94,7 @@ func Follow(ctx context.Context, node tiers.Provider, path string) (*Router, err
 		return nil, fmt.Errorf("follow shards at %s: %w", path, err)
 	case <-ctx.Done():
 		r.Close()
-		return nil, fmt.Errorf("follow shards at %s: no instance has created the group, or no member with its table is reachable: %w", path, ctxerr.Of(ctx))
+		return nil, fmt.Errorf("follow shards at %s: no instance has created the group, or no member with its table is reachable: %w", path, failures.Err(ctx))
 	}
 }
 

@@ -13,11 +13,9 @@ package cleanup
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // Session is a *session.Session. Its context must derive from [NewContext].
@@ -48,7 +46,7 @@ type Task struct {
 	done    chan struct{}
 	err     error // set before done is closed
 
-	delayedBy atomic.Pointer[error] // the latest transient error, or nil
+	failures retry.Monitor
 }
 
 // Start calls remove in the background, and again after each transient error. Tasks for the same
@@ -64,13 +62,8 @@ func Start(s Session, path string, remove func(context.Context) error) *Task {
 		if previous != nil {
 			_ = previous.Wait(ctx) // its result belongs to its own caller
 		}
-		t.err = retry.Do(ctx, retry.InSession, func() error {
-			err := remove(ctx)
-			if retry.InSession(err) {
-				t.delayedBy.Store(&err)
-			}
-			return err
-		})
+		ctx = t.failures.Attach(ctx)
+		t.err = retry.Do(ctx, retry.InSession, func() error { return remove(ctx) })
 		if t.err != nil && ctx.Err() != nil {
 			t.err = context.Cause(ctx)
 		}
@@ -97,11 +90,7 @@ func (t *Task) Wait(ctx context.Context) error {
 	case t.session.Err() != nil:
 		return context.Cause(t.session)
 	}
-	cause := ctxerr.Of(ctx)
-	if err := t.delayedBy.Load(); err != nil {
-		cause = ctxerr.Add(ctx, *err)
-	}
-	return &tiers.UnknownOutcomeError{Cause: cause}
+	return t.failures.Unfinished(ctx)
 }
 
 // Failed reports whether the task has ended with an error.

@@ -27,32 +27,35 @@ type Loop struct {
 // Run calls the reload function immediately and then repeatedly, on the caller's goroutine. In
 // order of precedence, it stops and returns:
 //   - the function's error, which may be nil, if the function reports that it is done;
-//   - the context's cause, if ctx is done;
+//   - the context's cause, with the last failure since the last success, if ctx is done;
 //   - the first error that is not retryable.
 func (l Loop) Run(ctx context.Context, reload func() (done bool, err error)) error {
+	attempts := retry.Attempts{Backoff: l.Backoff}
 	for {
 		done, err := reload()
 		var retryAfter time.Duration
 		switch {
 		case done:
-			return err
-		case ctx.Err() != nil:
-			return ctxerr.Of(ctx)
+			return attempts.Explain(ctx, err)
 		case err == nil:
-			l.Backoff.Reset()
+			attempts.Reset()
+		case ctx.Err() != nil: // wait returns the context's error
 		case l.Retryable == nil || l.Retryable(err):
-			retryAfter = max(l.Backoff.Next(), 1)
+			attempts.Record(ctx, err)
+			retryAfter = max(attempts.Backoff.Next(), 1)
 		default:
 			return err
 		}
 		if err := l.wait(ctx, retryAfter); err != nil {
-			return err
+			return attempts.Explain(ctx, err)
 		}
 	}
 }
 
 func (l Loop) wait(ctx context.Context, retryAfter time.Duration) error {
 	switch {
+	case ctx.Err() != nil:
+		return ctxerr.Of(ctx)
 	case l.Wait != nil:
 		l.Wait(ctx, retryAfter)
 		return ctxerr.Of(ctx)

@@ -1,4 +1,5 @@
-// Package retry provides exponential backoff, a retry loop and a cancelable sleep.
+// Package retry decides which errors are worth a retry, paces the retries with exponential backoff,
+// and builds the error of a call that runs out of time.
 package retry
 
 import (
@@ -61,24 +62,6 @@ func (b *Backoff) Next() time.Duration {
 // Reset restarts the sequence at Min.
 func (b *Backoff) Reset() { b.delay = 0 }
 
-// Wait sleeps for the next delay. If ctx is done first, it returns the context's cause.
+// Wait sleeps for the next delay. If ctx is done first, it returns the context's cause. A
+// loop that returns an error to its caller uses [Attempts] instead.
 func (b *Backoff) Wait(ctx context.Context) error { return Sleep(ctx, b.Next()) }
-
-// Do calls op, with the default backoff, until it succeeds or returns an error that retryable
-// rejects. It calls op at least once. If ctx is done before a retry, the error wraps both op's
-// last error and the context's cause.
-//
-// op must be idempotent. A write that must resolve an unknown outcome before it is repeated needs
-// an explicit loop.
-func Do(ctx context.Context, retryable func(error) bool, op func() error) error {
-	var backoff Backoff
-	for {
-		err := op()
-		if err == nil || !retryable(err) {
-			return err
-		}
-		if backoff.Wait(ctx) != nil {
-			return ctxerr.Add(ctx, err)
-		}
-	}
-}

@@ -58,7 +58,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 			checks = append(checks, s.Unchanged())
 		}
 	}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	var lost error // non-nil once a response has been lost
 	for begun := time.Now(); ; {
 		receipt, err := steps.SwapAfterFirst(ctx, p.tier, txn, checks)
@@ -68,7 +68,8 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 			p.prune(ctx)
 			return record, nil
 		case errors.Is(err, tiers.ErrNodeExists) && pathOf(err) == recordPath(p.Name):
-			return p.applied(ctx, &record)
+			record, err = p.applied(ctx, &record)
+			return record, attempts.Explain(ctx, err)
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 			lost = err
 		case lost == nil || !retry.Transient(err):
@@ -76,9 +77,14 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		}
 		// Resending cannot apply the release twice, because the transaction fails if the znode that
 		// records the release already exists.
-		if time.Since(begun) > resendTimeout || backoff.Wait(ctx) != nil {
+		if time.Since(begun) > resendTimeout {
+			err = lost
+		} else {
+			err = attempts.Wait(ctx, err)
+		}
+		if err != nil {
 			return Record{}, fmt.Errorf("release %s: %w: check whether the release log lists it",
-				p.Name, lost)
+				p.Name, err)
 		}
 	}
 }

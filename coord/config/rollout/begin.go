@@ -184,8 +184,8 @@ func waitForLevel(ctx context.Context, t Tree) error {
 		if time.Since(begun) > featureLevelWait {
 			return ErrLevel
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return err
+		if backoff.Wait(ctx) != nil {
+			return ctxerr.Add(ctx, ErrLevel)
 		}
 	}
 	return nil
@@ -260,11 +260,11 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 	if err != nil {
 		return err
 	}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		set, err := r.enter(ctx, tier, entry)
 		if err != nil {
-			return err
+			return attempts.Explain(ctx, err)
 		}
 		_, err = steps.SwapAfterFirst(ctx, tier, tiers.Txn{
 			Caller: p.As, Ops: append(slices.Clone(all), set),
@@ -276,19 +276,20 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 			if err == nil && there.ID != r.ID {
 				err = release.ErrNameTaken
 			}
-			return err
+			return attempts.Explain(ctx, err)
 		case errors.Is(err, tiers.ErrBadVersion):
 			if changed := unchanged(ctx, t, p); changed != nil {
-				return changed
+				return attempts.Explain(ctx, changed)
 			}
 			if op := (*tiers.OpError)(nil); errors.As(err, &op) && op.Path != stage.PlanPath {
 				return err // a value was recreated with the same version, so a retry would fail too
 			}
+			err = retry.ErrConflict
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 		default:
-			return err
+			return attempts.Explain(ctx, err)
 		}
-		if waiting := backoff.Wait(ctx); waiting != nil {
+		if err := attempts.Wait(ctx, err); err != nil {
 			return err
 		}
 	}

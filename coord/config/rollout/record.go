@@ -277,8 +277,9 @@ func ops(r *Record, p *plan) ([]tiers.Op, error) {
 // It commits the result, retrying after conflicts. If f returns an error, nothing is written.
 func change(
 	ctx context.Context, t Tree, name string, f func(*Record, *stage.Release) error,
-) (Record, error) {
-	var backoff retry.Backoff
+) (_ Record, err error) {
+	var attempts retry.Attempts
+	defer func() { err = attempts.Explain(ctx, err) }()
 	for {
 		r, err := Get(ctx, t, name)
 		if err != nil {
@@ -299,8 +300,8 @@ func change(
 		if !errors.Is(err, tiers.ErrBadVersion) {
 			return r, err
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return r, fmt.Errorf("staged release %s: too many concurrent updates: %w", name, err)
+		if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
+			return r, fmt.Errorf("staged release %s: %w", name, err)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -197,7 +198,8 @@ func stored(prefix string, record []byte, stat *tiers.Stat) (s Stored, err error
 
 // List returns all stored rules, sorted by prefix.
 func List(ctx context.Context, t Tree) (all []Stored, err error) {
-	for event, err := range data.Watch(ctx, t, tiers.RulesPath) {
+	var failures retry.Monitor
+	for event, err := range data.Watch(failures.Attach(ctx), t, tiers.RulesPath) {
 		switch {
 		case err != nil:
 			return nil, fmt.Errorf("read the validation rules: %w", err)
@@ -217,7 +219,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 		}
 		all = append(all, s)
 	}
-	return nil, ctxerr.Of(ctx)
+	return nil, failures.Err(ctx)
 }
 
 // Remove deletes the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.

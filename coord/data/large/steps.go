@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -16,9 +17,14 @@ const stepTimeout = 30 * time.Second
 
 // retryStep calls step until it succeeds, fails permanently, or stepTimeout has passed.
 func retryStep(ctx context.Context, step func() error) error {
+	return retryStepIf(ctx, retry.Transient, step)
+}
+
+// retryStepIf is like retryStep, but retries only the given class of errors.
+func retryStepIf(ctx context.Context, retryable func(error) bool, step func() error) error {
 	start := time.Now()
 	return retry.Do(ctx, func(err error) bool {
-		return retry.Transient(err) && ctx.Err() == nil && time.Since(start) <= stepTimeout
+		return retryable(err) && time.Since(start) <= stepTimeout
 	}, step)
 }
 
@@ -69,8 +75,8 @@ func (w *Write) checkSupported(ctx context.Context, t tiers.Tier) error {
 	var backoff retry.Backoff
 	for begun := time.Now(); t.Contract(tiers.PiecesPath).Linearizable; {
 		if time.Since(begun) > featureLevelWait || backoff.Wait(ctx) != nil {
-			return fmt.Errorf("%w: larger values require feature level 1: see \"strata upgrade\"",
-				cause)
+			return ctxerr.Add(ctx, fmt.Errorf(
+				"%w: larger values require feature level 1: see \"strata upgrade\"", cause))
 		}
 	}
 	return nil

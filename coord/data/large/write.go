@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -125,7 +126,7 @@ func (p *put) run(
 			return stat, err
 		}
 		if backoff.Wait(ctx) != nil {
-			return stat, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
+			return stat, ctxerr.Add(ctx, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err))
 		}
 	}
 }
@@ -299,12 +300,15 @@ func (p *put) makeRoot(ctx context.Context) error {
 // commit makes the uploaded value visible by writing a reference to its chunks to the znode. It
 // fails if the chunks have been garbage-collected.
 func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
+	// A retry after an unknown outcome could overwrite another client's later write.
+	notApplied := func(err error) bool {
+		return retry.Transient(err) && !errors.Is(err, tiers.ErrUnknownOutcome)
+	}
 	for {
 		var r tiers.Receipt
-		var err error
 		ops := append([]tiers.Op{check(listPath(&p.m)), p.invalidateCollection()}, p.Checks...)
 		ops = append(ops, p.op())
-		_ = retryStep(ctx, func() error { // the result is captured in err
+		err := retryStepIf(ctx, notApplied, func() (err error) {
 			r, err = steps.Do(ctx, p.tier, tiers.Txn{Ops: ops, Note: p.Note})
 			if !errors.Is(err, tiers.ErrUnknownOutcome) {
 				return err
@@ -312,7 +316,7 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 			if stat, applies := p.outcome(ctx); applies {
 				r.Results, err = []tiers.Result{{Stat: stat}}, nil
 			}
-			return nil // do not retry: that could overwrite another client's later write
+			return err
 		})
 		switch {
 		case err == nil:

@@ -24,24 +24,29 @@ func Follow(
 	ctx context.Context, t tiers.Tier, path string, apply func(Update) (done bool, err error),
 ) error {
 	query := tiers.FeedQuery{Path: path}
-	var backoff retry.Backoff
+	var attempts retry.Attempts
 	for {
 		feed, err := tiers.FeedOf(t, query)
 		if err == nil {
-			for u, at := next(ctx, feed); at != nil; u, at = next(ctx, feed) {
+			for {
+				var u Update
+				var at tiers.Position
+				if u, at, err = next(ctx, feed); at == nil {
+					break
+				}
 				u.Reset = u.Reset || query.From == nil
 				query.From = at
 				if done, err := apply(u); done || err != nil {
 					feed.Close()
 					return err
 				}
-				backoff.Reset()
+				attempts.Reset()
 			}
 			feed.Close()
 		} else if !retry.Transient(err) {
 			return err
 		}
-		if err := backoff.Wait(ctx); err != nil {
+		if err := attempts.Wait(ctx, err); err != nil {
 			return err
 		}
 	}
@@ -49,12 +54,12 @@ func Follow(
 
 // next reads batches of changes from the feed until they form a consistent update. It returns a nil
 // position if the feed has failed; whatever the cause, the caller can then open a new feed.
-func next(ctx context.Context, feed tiers.Feed) (Update, tiers.Position) {
+func next(ctx context.Context, feed tiers.Feed) (Update, tiers.Position, error) {
 	var u Update
 	for {
 		b, err := feed.Next(ctx)
 		if err != nil {
-			return Update{}, nil
+			return Update{}, nil, err
 		}
 		if b.RenewAll {
 			u = Update{Reset: true}
@@ -62,7 +67,7 @@ func next(ctx context.Context, feed tiers.Feed) (Update, tiers.Position) {
 		u.Changes = append(u.Changes, b.Changes...)
 		if b.Complete {
 			u.Partial, u.Fresh = !b.Whole, b.Fresh
-			return u, b.At
+			return u, b.At, nil
 		}
 	}
 }

@@ -73,6 +73,8 @@ type Member struct {
 	cfg     Config
 	process string        // the prefix of its registrations' IDs
 	wake    notify.Signal // the registration may need an update
+	// delays has the last failure to register the member or to update its registration.
+	delays retry.Monitor
 
 	mu        sync.Mutex    // guards the fields below
 	changed   chan struct{} // closed and replaced by each update
@@ -116,7 +118,7 @@ func (m *Member) Run(ctx context.Context) error {
 	retryable := func(err error) bool {
 		return retry.Recoverable(err) || errors.Is(err, tiers.ErrNoNode)
 	}
-	err := retry.Do(ctx, retryable, func() error {
+	err := retry.Do(m.delays.Attach(ctx), retryable, func() error {
 		if err := m.await(ctx, func() bool { return m.checked }); err != nil {
 			return err
 		}
@@ -155,7 +157,7 @@ func (m *Member) runSession(ctx context.Context, s *session.Session) error {
 	defer stop()
 	// Verify the shard configuration first: a member that disagrees with the stored one, for
 	// example on the shard count, must not become the coordinator.
-	release, err := m.cfg.Layout.verify(inSession, s)
+	release, err := m.cfg.Layout.verify(m.delays.Attach(inSession), s)
 	if err != nil {
 		return err
 	}
@@ -194,7 +196,7 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	znode := &ephemeral{session: s, path: path}
 	err := w.adopt()
 	if err == nil {
-		err = znode.ensure(active, data)
+		err = znode.ensure(m.delays.Attach(active), data)
 	}
 	fail := func(err error) {
 		if active.Err() == nil {
@@ -204,7 +206,7 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	if err == nil {
 		var loops sync.WaitGroup
 		loops.Go(func() { fail(layout.follow(active, w)) })
-		loops.Go(func() { fail(m.maintain(active, znode, w.id, status)) })
+		loops.Go(func() { fail(m.maintain(m.delays.Attach(active), znode, w.id, status)) })
 		loops.Wait()
 	} else {
 		fail(err)
@@ -236,7 +238,7 @@ func (m *Member) maintain(ctx context.Context, znode *ephemeral, id string, stat
 	expiry := time.AfterFunc(MaxTimeout, m.wake.Set)
 	defer expiry.Stop()
 	_, written := layout.registration(id, status)
-	loop := notify.Loop{Wake: m.wake, Retryable: retry.Transient}
+	loop := notify.Loop{Wake: m.wake, Retryable: retry.InSession}
 	return loop.Run(ctx, func() (bool, error) {
 		_, err := t.Read(ctx, tiers.Query{Path: znode.path, Want: tiers.WantStat,
 			Watch: &tiers.WatchSpec{Watcher: m.wake, Scope: tiers.ScopeData}})
@@ -260,6 +262,7 @@ func (m *Member) maintain(ctx context.Context, znode *ephemeral, id string, stat
 			}
 			written = data
 		}
+		m.delays.Record(nil)
 		m.update(func() { m.published = status.Weight })
 		return false, nil
 	})
@@ -329,7 +332,7 @@ func (m *Member) await(ctx context.Context, condition func() bool) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return ctxerr.Of(ctx)
+			return m.delays.Err(ctx)
 		}
 	}
 }

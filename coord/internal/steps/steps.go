@@ -76,23 +76,22 @@ func AnyoneMay(
 // Settle blocks until every transaction that the session has submitted to path's tier is decided:
 // it has been applied, or never will be. To find out, it submits a no-op that every tier supports,
 // the deletion of a nonexistent znode, which is ordered after those transactions. It retries until
-// ctx is done.
-func Settle(ctx context.Context, t tiers.Tier, session tiers.SessionID, path string) error {
+// ctx is done, and then reports that the outcome is still unknown. unknown is the error of the
+// transaction in doubt.
+func Settle(
+	ctx context.Context, t tiers.Tier, session tiers.SessionID, path string, unknown error,
+) error {
 	never := tiers.Op{Kind: tiers.OpDelete, Path: path + "/" + rand.Text(),
 		Version: tiers.AnyVersion}
-	var backoff retry.Backoff
-	for {
+	var attempts retry.Attempts
+	attempts.Record(ctx, unknown)
+	return attempts.Do(ctx, retry.Transient, func() error {
 		_, err := tiers.Do(ctx, t, tiers.Txn{Session: session, Ops: []tiers.Op{never}})
-		switch {
-		case err == nil, errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoAuth):
+		if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrNoAuth) {
 			return nil // ACLs are checked when a txn is applied, so a denial is ordered too
-		case !retry.Transient(err):
-			return err
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 // Discard starts the deletion of an ephemeral znode that only this session can have created.
