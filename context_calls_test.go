@@ -1,5 +1,3 @@
-//go:build integration || long
-
 package strata_test
 
 import (
@@ -7,10 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"iter"
 	"maps"
 	"slices"
+	"sync"
+	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/agent"
@@ -41,6 +42,45 @@ type calls map[string]call
 var contractTable = []func(*fixture) calls{
 	dataCalls, mutexCalls, holderCalls, barrierCalls, discoveryCalls, configCalls, releaseCalls,
 	policyCalls, shardCalls, clientCalls, clusterCalls,
+}
+
+// fixture holds the znodes and objects that one round of contractTable uses.
+type fixture struct {
+	*topology
+	ctx            context.Context
+	dir            string
+	canceledBefore bool // all calls receive a context that is already done
+	calls          calls
+
+	mu    sync.Mutex
+	undos []func() // guarded by mu
+}
+
+func newFixture(t *testing.T, top *topology, round int, canceledBefore bool) *fixture {
+	f := &fixture{topology: top, ctx: t.Context(), dir: fmt.Sprint("/round", round),
+		canceledBefore: canceledBefore, calls: calls{}}
+	for _, prepare := range contractTable {
+		maps.Copy(f.calls, prepare(f))
+	}
+	time.Sleep(2 * time.Second) // lets gossip, caches and the shard coordinator settle
+	return f
+}
+
+func (f *fixture) undo(undo func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.undos = append(f.undos, undo)
+}
+
+func (f *fixture) hold(held *lock.Held) { f.undo(func() { _ = released(held, nil) }) }
+
+// close closes everything that the fixture and the successful calls have opened.
+func (f *fixture) close() {
+	var all sync.WaitGroup
+	for _, undo := range f.undos {
+		all.Go(undo)
+	}
+	all.Wait()
 }
 
 var errWrongResult = errors.New("the call succeeded with a wrong result")

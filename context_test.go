@@ -10,7 +10,6 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -47,45 +46,6 @@ var causes = slices.Concat(results, []error{
 	tiers.ErrSessionMoved, tiers.ErrClosed, lock.ErrLost, context.DeadlineExceeded,
 	&tiers.LimitedError{After: time.Hour},
 })
-
-// fixture holds the znodes and objects that one round of contractTable uses.
-type fixture struct {
-	*topology
-	ctx            context.Context
-	dir            string
-	canceledBefore bool // all calls receive a context that is already done
-	calls          calls
-
-	mu    sync.Mutex
-	undos []func() // guarded by mu
-}
-
-func newFixture(t *testing.T, top *topology, round int, canceledBefore bool) *fixture {
-	f := &fixture{topology: top, ctx: t.Context(), dir: fmt.Sprint("/round", round),
-		canceledBefore: canceledBefore, calls: calls{}}
-	for _, prepare := range contractTable {
-		maps.Copy(f.calls, prepare(f))
-	}
-	time.Sleep(2 * time.Second) // lets gossip, caches and the shard coordinator settle
-	return f
-}
-
-func (f *fixture) undo(undo func()) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.undos = append(f.undos, undo)
-}
-
-func (f *fixture) hold(held *lock.Held) { f.undo(func() { _ = released(held, nil) }) }
-
-// close closes everything that the fixture and the successful calls have opened.
-func (f *fixture) close() {
-	var all sync.WaitGroup
-	for _, undo := range f.undos {
-		all.Go(undo)
-	}
-	all.Wait()
-}
 
 // run starts all calls, cancels them after the delay, and checks their errors.
 func (f *fixture) run(t *testing.T, sentinel error, delay time.Duration) {
