@@ -5,6 +5,7 @@ package coord
 import (
 	"bytes"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -76,7 +77,10 @@ func TestInstancesJoinLatestRestore(t *testing.T) {
 func TestRestoreBesideWorkingClusterAttractsNoInstance(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 3, 0, func(t *testing.T, s *testFleet) {
-		d, order := newDeployment(s, 4, nil)
+		var log logBuffer
+		d, order := newDeployment(s, 4, func(_ int, c *Config) {
+			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		})
 		original := d.clusterOf(order[0])
 		restored := d.addRestored(d.backup(order[0]))
 		ready(t, d.node(restored))
@@ -86,6 +90,9 @@ func TestRestoreBesideWorkingClusterAttractsNoInstance(t *testing.T) {
 			if got := d.clusterOf(i); got != original {
 				t.Errorf("cluster of instance %d = %q, want %q", i, got, original)
 			}
+		}
+		if want := "both can grant the same locks"; !strings.Contains(log.String(), want) {
+			t.Errorf("the log lacks %q", want)
 		}
 	})
 }

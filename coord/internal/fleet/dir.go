@@ -186,7 +186,13 @@ func (d *Dir) State() State {
 
 // Update calls f under the directory's mutex and persists its changes. If f returns false or the
 // write fails, the changes are discarded.
-func (d *Dir) Update(f func(*State) bool) error {
+func (d *Dir) Update(f func(*State) bool) error { return d.update(f, false) }
+
+// remember is like Update, but keeps the changes in memory even if the write fails. It is for facts
+// that the instance has learned, as opposed to promises, so that it keeps working on a full disk.
+func (d *Dir) remember(f func(*State) bool) error { return d.update(f, true) }
+
+func (d *Dir) update(f func(*State) bool, keepUnsaved bool) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := d.state
@@ -197,17 +203,18 @@ func (d *Dir) Update(f func(*State) bool) error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", instanceFile, err)
 	}
-	if err := datadir.WriteFile(d.path, instanceFile, append(b, '\n')); err != nil {
-		return err
+	err = datadir.WriteFile(d.path, instanceFile, append(b, '\n'))
+	if err == nil || keepUnsaved {
+		d.state = now
 	}
-	d.state = now
-	return nil
+	return err
 }
 
 // clearVote records that the instance is no longer a voter, so that the cluster does not rely on
-// its member's data.
+// its member's data. If that is not saved, the next start runs the member until it learns of its
+// removal again.
 func (d *Dir) clearVote() error {
-	return d.Update(func(s *State) bool {
+	return d.remember(func(s *State) bool {
 		s.Votes, s.Founders = false, nil
 		return true
 	})

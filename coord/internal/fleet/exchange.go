@@ -92,8 +92,9 @@ type exchange struct {
 	// leaderlessSince is when the searches for the leader began to fail, or zero if the last one
 	// succeeded.
 	leaderlessSince time.Time
-	unsettled       string // see Instance.UnsettledErr
-	successor       string // a cluster that supersedes the one in which this instance votes
+	unsettled       string    // see Instance.UnsettledErr
+	successor       string    // a cluster that supersedes the one in which this instance votes
+	rivalLogged     time.Time // see reportRival
 }
 
 func newExchange(i *Instance) *exchange {
@@ -184,7 +185,7 @@ func (e *exchange) observe(x *Status) {
 			v.autopilot.inherit(x.Peers)
 		}
 	}
-	if err := e.instance.dir.Update(func(s *State) bool { return s.learn(x, v != nil) }); err != nil {
+	if err := e.instance.dir.remember(func(s *State) bool { return s.learn(x, v != nil) }); err != nil {
 		e.instance.log.Warn("failed to save the addresses of the cluster's members", "err", err)
 	}
 }

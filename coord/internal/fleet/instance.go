@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
@@ -376,11 +377,15 @@ func (i *Instance) stopVoting(ctx context.Context, v *runningMember) {
 // resumeWithoutVote records that the instance has no vote and reopens the listener. It retries
 // until it succeeds or the instance stops.
 func (i *Instance) resumeWithoutVote() {
+	err := i.dir.clearVote()
+	if errors.Is(err, syscall.ENOSPC) { // the member could not start again on a full disk
+		err = errors.Join(os.RemoveAll(i.dir.memberPath()), i.dir.clearVote())
+	}
+	if err != nil {
+		i.log.Warn("failed to persist that this instance is no longer a voter", "err", err)
+	}
 	for {
-		err := i.dir.clearVote()
-		if err == nil {
-			err = i.listen()
-		}
+		err := i.listen()
 		if err == nil {
 			return
 		}

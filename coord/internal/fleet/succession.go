@@ -41,11 +41,12 @@ func supersedes(x *Status, s *State) bool {
 // followSuccessor updates the instance from the status of a peer whose cluster supersedes its own.
 func (e *exchange) followSuccessor(x *Status) {
 	if !e.isLost() {
+		e.reportRival(x)
 		return
 	}
 	var previous State
-	err := e.instance.dir.Update(func(s *State) bool {
-		if !supersedes(x, s) {
+	err := e.instance.dir.remember(func(s *State) bool {
+		if !supersedes(x, s) { // another response came first
 			return false
 		}
 		previous = *s
@@ -54,10 +55,11 @@ func (e *exchange) followSuccessor(x *Status) {
 		return !s.Votes
 	})
 	log := e.instance.log.With("previous", previous.Cluster, "cluster", x.Cluster)
+	if err != nil {
+		log.Warn("failed to save the ID of the recovered cluster", "err", err)
+	}
 	switch {
-	case err != nil:
-		log.Warn("failed to save the ID of the recovered cluster; will retry", "err", err)
-	case previous.Cluster == "": // another response came first
+	case previous.Cluster == "":
 	case !previous.Votes:
 		log.Warn("joining the cluster that was recovered or restored in place of this instance's")
 		e.mu.Lock()
@@ -72,6 +74,27 @@ func (e *exchange) followSuccessor(x *Status) {
 		if m := e.instance.Member(); !known && m != nil && !m.Raft().Untouched() {
 			log.Error("this voter cannot join the recovered cluster", "err", e.instance.LeaderErr())
 		}
+	}
+}
+
+// rivalLogInterval is the interval at which a leader reports a cluster that supersedes its own.
+const rivalLogInterval = time.Minute
+
+// reportRival logs an error if this instance leads a cluster that the peer's cluster supersedes.
+func (e *exchange) reportRival(x *Status) {
+	m := e.instance.Member()
+	if m == nil || !m.Raft().Leads() {
+		return
+	}
+	e.mu.Lock()
+	due := time.Since(e.rivalLogged) >= rivalLogInterval
+	if due {
+		e.rivalLogged = time.Now()
+	}
+	e.mu.Unlock()
+	if due {
+		e.instance.log.Error("another cluster was recovered or restored in place of this one, and both can grant the same locks; stop the voters of one of them, and empty their directories",
+			"cluster", m.ClusterID(), "other", x.Cluster, "address", x.Address)
 	}
 }
 

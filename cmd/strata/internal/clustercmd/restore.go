@@ -157,7 +157,7 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 		return err
 	}
 	warnOmitted(cmd, "the restore", done.Backup.Omitted)
-	text := fmt.Sprintf("restored %d znodes as of zxid %v, and %d of eventual routes, into %s; new writes continue from zxid %v\n%s",
+	text := fmt.Sprintf("restored %d znodes as of zxid %v, and %d of eventual routes, into %s; new writes continue from zxid %v\n%sor start an application with Role Auto on this directory, with its usual configuration\n",
 		done.Backup.Tree.Znodes, done.Backup.Zxid, done.Backup.EventualZnodes, s.dataDir, done.Zxid,
 		cli.StartHint(s.name, s.dataDir, s.bind))
 	return cli.PrintAs(cmd.OutOrStdout(), s.output, admin.Restored{
