@@ -5,7 +5,6 @@ package coord
 import (
 	"bytes"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -79,7 +78,7 @@ func TestRestoreBesideWorkingClusterAttractsNoInstance(t *testing.T) {
 	withFleet(t, 3, 0, func(t *testing.T, s *testFleet) {
 		var log logBuffer
 		d, order := newDeployment(s, 4, func(_ int, c *Config) {
-			c.Logger = slog.New(slog.NewTextHandler(&log, nil))
+			c.Logger = log.logger()
 		})
 		original := d.clusterOf(order[0])
 		restored := d.addRestored(d.backup(order[0]))
@@ -91,7 +90,7 @@ func TestRestoreBesideWorkingClusterAttractsNoInstance(t *testing.T) {
 				t.Errorf("cluster of instance %d = %q, want %q", i, got, original)
 			}
 		}
-		if want := "both can grant the same locks"; !strings.Contains(log.String(), want) {
+		if want := "both can grant the same locks"; log.lines(want) == 0 {
 			t.Errorf("the log lacks %q", want)
 		}
 	})
