@@ -3,6 +3,7 @@ package strong
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/internal/membernum"
@@ -22,6 +23,7 @@ type Registered struct {
 // Registered returns every member that has ever registered, according to the local tree, ordered by
 // member number.
 func (t *Tier) Registered() (rs []Registered) {
+	rs = slices.Grow(rs, t.tree.MemberCount())
 	for n, m := range t.tree.Members() {
 		rs = append(rs, Registered{Number: n, Name: m.Name, Identity: m.Identity, Rank: m.Rank})
 	}

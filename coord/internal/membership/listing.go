@@ -48,10 +48,13 @@ func NewListing(spec, client string) (l Listing, err error) {
 // ServerIDs returns the IDs that ZooKeeper clients see, by member number. A member named "server.N"
 // has ID N, as in its zoo.cfg. Any other has its number or, if that is taken, the next free ID.
 func ServerIDs(registered []strong.Registered) map[uint32]int64 {
-	ids, taken := make(map[uint32]int64), make(map[int64]bool)
+	ids, taken := make(map[uint32]int64, len(registered)), make(map[int64]bool, len(registered))
 	for _, r := range registered {
 		text, named := strings.CutPrefix(r.Name, "server.")
-		if id, err := ensemble.ParseID(text); named && err == nil && text == fmt.Sprint(id) {
+		if !named {
+			continue
+		}
+		if id, err := ensemble.ParseID(text); err == nil && text == fmt.Sprint(id) {
 			ids[r.Number], taken[id] = id, true
 		}
 	}

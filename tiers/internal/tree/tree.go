@@ -193,6 +193,13 @@ func (t *Tree) Members() iter.Seq2[uint32, Member] {
 	}
 }
 
+// MemberCount returns the number of members that have ever registered.
+func (t *Tree) MemberCount() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.registry)
+}
+
 // Member returns the member with the given number.
 func (t *Tree) Member(number uint32) (m Member, ok bool) {
 	t.mu.RLock()
