@@ -72,9 +72,12 @@ func MoveRestored(from, to string) error {
 		if err != nil {
 			break
 		}
-		err = os.Rename(filepath.Join(from, name), filepath.Join(to, name))
-		if err == nil || errors.Is(err, fs.ErrNotExist) {
-			err = errors.Join(atomicfile.SyncDir(to), atomicfile.SyncDir(from))
+		err = atomicfile.Rename(filepath.Join(from, name), filepath.Join(to, name))
+		if errors.Is(err, fs.ErrNotExist) { // an interrupted call may not have synced it
+			err = atomicfile.SyncDir(to)
+		}
+		if err == nil {
+			err = atomicfile.SyncDir(from)
 		}
 	}
 	if err != nil {
