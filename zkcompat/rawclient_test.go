@@ -3,6 +3,7 @@ package zkcompat_test
 import (
 	"errors"
 	"net"
+	"sync/atomic"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -22,6 +23,8 @@ type rawClient struct {
 	nc  net.Conn
 	xid int32
 	jute.ConnectResponse
+
+	pinged atomic.Bool // whether the test has sent a ping
 }
 
 // handshake sends a connect request and stores the response in c.
@@ -65,6 +68,9 @@ func (c *rawClient) send(op jute.Opcode, record []byte) int32 {
 
 func (c *rawClient) sendWithXid(xid int32, op jute.Opcode, record []byte) {
 	c.t.Helper()
+	if op == jute.OpPing {
+		c.pinged.Store(true)
+	}
 	c.writeFrame(zkclient.Request(xid, op, record))
 }
 
@@ -115,10 +121,14 @@ func (c *rawClient) recvFor(xid int32) reply {
 	return r
 }
 
-// expectReply reads the next reply and checks its xid and code.
+// expectReply reads the next reply and checks its xid and code. The server sends keepalives during
+// a slow request. They are skipped unless they could be replies to the test's own pings.
 func (c *rawClient) expectReply(xid int32, code jute.Code) reply {
 	c.t.Helper()
 	r := c.recv()
+	for r.Xid == jute.XidPing && xid != jute.XidPing && !c.pinged.Load() {
+		r = c.recv()
+	}
 	if r.Xid != xid || r.Code != code {
 		c.t.Fatalf("reply = xid %d, code %d; want xid %d, code %d", r.Xid, r.Code, xid, code)
 	}
