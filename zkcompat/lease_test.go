@@ -211,21 +211,22 @@ func TestCloseSessionReturnsConnectionLossIfLeaseIsUnconfirmed(t *testing.T) {
 	})
 }
 
-// The server cannot determine whether a session is alive. It refuses the client's reconnects for
-// one session timeout, and then reports the session as expired.
-func TestUnknownSessionExpiresAfterRetryingForItsTimeout(t *testing.T) {
+// A server that cannot determine whether a session is alive refuses the client's reconnects for as
+// long as that lasts. It never reports an expiry.
+func TestUnknownSessionIsRefusedUntilItIsConfirmed(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		old := ts.listener.connect(t)
 		ts.unknown.Store(true)
-		for start := time.Now(); time.Since(start) <= leaseTimeout; <-time.After(time.Second) {
-			if ts.tryResume(old, 0, false) != nil {
-				t.Fatalf("handshake answered after %v", time.Since(start))
+		for start := time.Now(); time.Since(start) <= 5*leaseTimeout; <-time.After(time.Second) {
+			if c := ts.tryResume(old, 0, false); c != nil {
+				t.Fatalf("handshake after %v = %+v, want no response", time.Since(start), c.ConnectResponse)
 			}
 		}
-		if c := ts.tryResume(old, 0, false); c == nil || c.SessionID != 0 {
-			t.Errorf("handshake = %+v, want an expired session", c)
+		ts.unknown.Store(false)
+		if c := ts.tryResume(old, 0, false); c == nil || c.SessionID != old.SessionID {
+			t.Errorf("handshake = %+v, want the resumed session", c)
 		}
 	})
 }

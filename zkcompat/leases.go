@@ -37,7 +37,7 @@ type leases struct {
 	ledger *ledger // nil on members, which consult their tree
 
 	mu       sync.Mutex
-	refusals map[resumeAttempt]refusal // guarded by mu
+	refusals map[resumeAttempt]time.Time // the latest refusal of each attempt; guarded by mu
 }
 
 // resumeAttempt is the key that groups a client's repeated attempts to resume a session. If another
@@ -46,15 +46,10 @@ type resumeAttempt struct {
 	id       tiers.SessionID
 	password [16]byte
 	seen     tiers.Zxid
-	// anyCause separates the records of awaitQuorum from those of resume, which counts only the
-	// refusals of sessions whose ownership is unknown.
-	anyCause bool
 }
 
-type refusal struct{ first, last time.Time }
-
 func (l *leases) init(s *Server) {
-	l.srv, l.clock, l.refusals = s, sleepclock.System(), make(map[resumeAttempt]refusal)
+	l.srv, l.clock, l.refusals = s, sleepclock.System(), make(map[resumeAttempt]time.Time)
 	l.table, _ = s.cfg.Sessions.(tiers.SafeSessions)
 	if s.cfg.SessionsWait || s.cfg.OwnershipFile != "" {
 		l.ledger = openLedger(s)
@@ -74,8 +69,8 @@ func (l *leases) run() {
 		}
 		l.ledger.update()
 		l.mu.Lock()
-		maps.DeleteFunc(l.refusals, func(_ resumeAttempt, r refusal) bool {
-			return time.Since(r.last) > ownershipRetention
+		maps.DeleteFunc(l.refusals, func(_ resumeAttempt, at time.Time) bool {
+			return time.Since(at) > ownershipRetention
 		})
 		l.mu.Unlock()
 	}
@@ -100,49 +95,40 @@ func (l *leases) guardCreates(c *conn, ops []tiers.Op) {
 }
 
 // resume decides whether a reconnecting client may continue its session, given the last zxid that
-// it has seen. The session must already be attached. On error, it is detached or closed.
+// it has seen. The session must already be attached. On error, it is detached.
 func (l *leases) resume(ctx context.Context, c *conn, a *attachment, seen tiers.Zxid) error {
 	if l.table == nil {
 		return nil
 	}
 	g := l.newGuard(c, a, l.ledger.deadline(a.ID, seen))
-	deadline, confirmed := l.awaitConfirmation(ctx, g)
-	undecidable := !confirmed && !c.readOnly && lease.IsUnknown(deadline)
-	attempt := resumeAttempt{id: a.ID, password: a.Password, seen: seen}
-	switch refusedFor := l.trackRefusal(attempt, undecidable); {
-	case confirmed:
+	switch {
+	case l.awaitConfirmation(ctx, g):
 		return nil
 	case c.readOnly:
 		g.gate.ReadOnly = true // g is not shared yet
 		return nil
-	case refusedFor > a.Timeout:
-		// For a whole session timeout, the client has been unable to resume its session for lack of
-		// a quorum. Expire the session, so that the client can open a new one and use the paths
-		// that need no quorum. If a quorum exists elsewhere, it has expired this session by now.
-		l.table.Close(l.srv.ctx, a.Lease)
-		return tiers.ErrSessionExpired
 	}
 	l.table.Detach(a.Lease)
 	return errLeaseUnconfirmed
 }
 
 // awaitConfirmation waits briefly until a quorum has renewed the session for long enough to answer
-// the client's handshake safely.
-func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) (time.Time, bool) {
+// the client's handshake safely, and reports whether it has.
+func (l *leases) awaitConfirmation(ctx context.Context, g *leaseGuard) bool {
 	a := g.session
 	for start := time.Now(); ; {
 		g.mu.Lock()
-		deadline, confirmed := g.refresh()
+		_, confirmed := g.refresh()
 		g.mu.Unlock()
 		waited := time.Since(start)
 		if confirmed || l.srv.cfg.Alone() || waited >= min(confirmTimeout, a.Timeout/3) ||
 			g.conn.closeReason() != nil {
-			return deadline, confirmed
+			return confirmed
 		}
 		l.table.Touch(a.ID)
 		select {
 		case <-ctx.Done():
-			return deadline, false
+			return false
 		case <-time.After(pollDelay(waited, a.Timeout)):
 		}
 	}
@@ -158,12 +144,12 @@ func (l *leases) awaitQuorum(c *conn, q *jute.ConnectRequest, err error) bool {
 	if q.SessionID == 0 {
 		return false
 	}
-	s, attempt := l.srv, resumeAttempt{id: tiers.SessionID(q.SessionID), anyCause: true}
+	s, attempt := l.srv, resumeAttempt{id: tiers.SessionID(q.SessionID)}
 	attempt.seen = tiers.Zxid(q.LastZxidSeen)
 	copy(attempt.password[:], q.Password)
 	refused := (errors.Is(err, errLeaseUnconfirmed) || errors.Is(err, tiers.ErrUnavailable)) &&
 		s.lacksQuorum()
-	if l.trackRefusal(attempt, refused) == 0 {
+	if !l.trackRefusal(attempt, refused) {
 		return false
 	}
 	limit := min(time.Duration(q.Timeout)*time.Millisecond, s.cfg.HandshakeTimeout) * 9 / 10
@@ -178,20 +164,16 @@ func (l *leases) awaitQuorum(c *conn, q *jute.ConnectRequest, err error) bool {
 	return false
 }
 
-// trackRefusal records whether an attempt to resume a session was refused. It returns how long the
-// client's repeated attempts have been refused.
-func (l *leases) trackRefusal(attempt resumeAttempt, refused bool) time.Duration {
+// trackRefusal records whether an attempt to resume a session was refused. It reports whether both
+// this attempt and the client's previous one were refused.
+func (l *leases) trackRefusal(attempt resumeAttempt, refused bool) (repeated bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	r, known := l.refusals[attempt]
-	if !refused || !known && len(l.refusals) >= maxRefusals {
+	_, repeated = l.refusals[attempt]
+	if !refused || !repeated && len(l.refusals) >= maxRefusals {
 		delete(l.refusals, attempt)
-		return 0
+		return false
 	}
-	r.last = time.Now()
-	if !known {
-		r.first = r.last
-	}
-	l.refusals[attempt] = r
-	return r.last.Sub(r.first)
+	l.refusals[attempt] = time.Now()
+	return repeated
 }
