@@ -36,7 +36,8 @@ func (n *Node) ReadyErr() error { return n.backend.readyErr() }
 // DiscoveryErr returns nil if the node serves the paths on the eventual tier, which service
 // discovery uses, and otherwise the reason why not. It can be nil while the node is not ready:
 // about two seconds after a restart without a quorum, a member serves reads and writes on these
-// paths from its saved state, to both existing and new clients.
+// paths from its saved state, to both existing and new clients. If that state was more than 30
+// seconds old at the restart, the member must first reach another member.
 func (n *Node) DiscoveryErr() error {
 	if m := n.member(); m != nil {
 		return m.discoveryErr()
@@ -152,9 +153,14 @@ func (m *member) syncErr() error {
 // found no member only because its first attempts were lost, so that does not suffice while Raft
 // reaches another voter.
 func (m *member) hasEventualData() bool {
-	otherVoter := func(s strong.Server) bool { return s.Voter && s.Name != m.cfg.Name }
-	return m.eventual.Synced() || m.eventual.Complete() &&
-		(m.quorumLost() || !slices.ContainsFunc(m.strong.Servers(), otherVoter))
+	return m.eventual.Synced() || m.eventual.Complete() && m.eventual.OutdatedErr() == nil &&
+		(m.quorumLost() || m.isSoleVoter())
+}
+
+// isSoleVoter reports whether the cluster has no voter other than this member.
+func (m *member) isSoleVoter() bool {
+	return !slices.ContainsFunc(m.strong.Servers(),
+		func(s strong.Server) bool { return s.Voter && s.Name != m.cfg.Name })
 }
 
 func (m *member) discoveryErr() error {
@@ -169,7 +175,7 @@ func (m *member) discoveryErr() error {
 	eventual := slices.ContainsFunc(m.settings().Routes,
 		func(r Route) bool { return r.Tier == TierEventual })
 	if known && len(r.Key()) > 0 && r.ReadOnly() && eventual {
-		return nil
+		return m.eventual.OutdatedErr()
 	}
 	return err
 }

@@ -88,7 +88,7 @@ func (s simulation) wantListed(t *testing.T, d time.Duration, want ...string) {
 	}
 }
 
-func TestInstanceStaysListedUntilEndOfRecoveryPeriod(t *testing.T) {
+func TestInstanceStaysListedUntilItsSessionExpires(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		for name, node := range map[string]int{"holder": 0, "holder-at-agent": agentIndex} {
@@ -103,7 +103,7 @@ func TestInstanceStaysListedUntilEndOfRecoveryPeriod(t *testing.T) {
 		all := []string{"holder", "holder-at-agent", "sent-away", "unlogged"}
 		s.wantListed(t, 3*outageTimeout, all...)
 		s.Restart(1)
-		s.wantListed(t, 50*time.Second, all...) // the outage lasted 38 s
+		s.wantListed(t, outageTimeout-time.Second, all...)
 		s.connect(t, 1, late.Session())
 		<-time.After(15 * time.Second)
 		s.wantListed(t, time.Second, "unlogged")

@@ -84,6 +84,10 @@ type Config struct {
 	// have ended. If nil, each member decides for itself, provided that it can reach a majority of
 	// the members that it knows.
 	Register Register
+	// SoleVoter reports whether this member is a quorum by itself. While it is not, a member that
+	// started more than 30 seconds after its last sync refuses reads until it has synced again. If
+	// SoleVoter is nil, saved records of any age are served. It must not block or call the Tier.
+	SoleVoter func() bool
 	// Number returns this member's unique number in the cluster, starting at 1, or false if none
 	// has been assigned yet. Its last three digits make sequential znode names unique, so they must
 	// differ between the members that can run at the same time. If Number is nil, sequential

@@ -17,6 +17,9 @@ var _ tiers.Feeder = (*Tier)(nil)
 // comparing checksums. Batch.Fresh is derived from [tiers.View.Staleness]. The feed delivers
 // nothing until the member has finished its initial sync (see [Tier.Complete]).
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	if err := t.OutdatedErr(); err != nil {
+		return nil, err
+	}
 	v := t.view
 	v.mu.Lock()
 	if v.history == nil {

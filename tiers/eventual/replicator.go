@@ -332,6 +332,7 @@ func (s *replicator) recordSync(p *peer, began time.Time, theirs *message) {
 	s.mu.Lock()
 	p.receipt = receiptOf(theirs)
 	s.lastSync[p.name] = began
+	s.t.age.last.Store(s.t.clocks.wall(time.Now()).UnixMilli())
 	s.updateStaleness()
 	s.mu.Unlock()
 }

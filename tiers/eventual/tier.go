@@ -39,6 +39,7 @@ type Tier struct {
 
 	clocks    *clocks
 	complete  completeness
+	age       syncAge
 	resync    resync
 	rejoinNow notify.Signal // starts a round of rejoinLoop
 	// evicted is the hybrid clock of the last contact with a member that was forgotten while dead.
@@ -96,6 +97,7 @@ func start(cfg Config) (_ *Tier, err error) {
 		t.origin.Incarnation = t.disk.incarnation
 		t.evicted.Store(t.disk.evicted)
 	}
+	t.loadSyncAge()
 	t.view = newView(records, cfg.Mounts, cfg.Zxid)
 	t.view.clocks = t.clocks
 	for _, r := range recordsOf(records) {
@@ -120,7 +122,7 @@ func start(cfg Config) (_ *Tier, err error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	t.stop = cancel
 	for _, f := range []func(context.Context){
-		t.followMembers, t.antiEntropyLoop, t.rejoinLoop, t.watchHosts, t.reapLoop,
+		t.followMembers, t.antiEntropyLoop, t.rejoinLoop, t.watchHosts, t.reapLoop, t.saveSyncAge,
 	} {
 		t.work.Go(func() { f(ctx) })
 	}
@@ -178,6 +180,10 @@ func (t *Tier) Contract(string) tiers.Contract {
 // other member is alive. It is recomputed four times a second and rounded up to the end of that
 // interval.
 func (t *Tier) Read(_ context.Context, q tiers.Query) (v tiers.View, err error) {
+	// The session table needs a session's own znodes even while the records are outdated.
+	if err := t.OutdatedErr(); err != nil && q.Want != tiers.WantEphemerals {
+		return v, err
+	}
 	v.Staleness = time.Duration(t.replicator.staleness.Load())
 	err = t.view.read(&q, &v)
 	return v, err

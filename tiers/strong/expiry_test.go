@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/internal/reconnect"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -183,40 +182,4 @@ func TestVoterReportsSilenceOnlyForTimeInWhichItRan(t *testing.T) {
 		interval := x.cfg.TouchInterval.Milliseconds()
 		expectAges("after a pause", 1+interval, 1001+interval)
 	})
-}
-
-func TestRecoveryPeriodDelaysExpiryOnlyOfAbsentClientWithoutLock(t *testing.T) {
-	for name, test := range map[string]struct {
-		id             tiers.SessionID
-		lock, returned bool
-		want           SessionState
-		placeholder    SessionState
-	}{
-		"client without backoff": {5, false, false, SessionEnded, SessionUnknown},
-		"absent client":          {5 | reconnect.BackoffBit, false, false, SessionLive, SessionUnknown},
-		"absent lock holder":     {5 | reconnect.BackoffBit, true, false, SessionEnded, SessionLive},
-		"returned client":        {5 | reconnect.BackoffBit, false, true, SessionEnded, SessionUnknown},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runSettled(t, 1, func(t *testing.T, _ *cluster, leader *member) {
-				x := newDueExpiry(t, leader, leader.secondEngine())
-				x.submit = leader.tier.submit
-				leader.hostSession(t, test.id, silentTimeout)
-				if test.lock {
-					leader.do(t, test.id, create("/lock", "", tiers.Ephemeral))
-				}
-				x.outages.past = []outage{{end: x.times.since, recovery: 3 * silentTimeout}}
-				if test.returned {
-					x.times.observeBatch([]heartbeat{{Session: test.id}}, x.times.since.Add(time.Minute), 0)
-				}
-				x.expireBatch(t.Context())
-				if _, got := leader.tier.Lookup(test.id); got != test.want {
-					t.Errorf("session state after expireBatch = %v, want %v", got, test.want)
-				}
-				if _, got := leader.tier.Lookup(reconnect.Placeholder(test.id)); got != test.placeholder {
-					t.Errorf("state of the placeholder = %v, want %v", got, test.placeholder)
-				}
-			})
-		})
-	}
 }

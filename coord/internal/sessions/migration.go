@@ -3,7 +3,6 @@ package sessions
 import (
 	"context"
 	"crypto/subtle"
-	"fmt"
 
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
@@ -43,8 +42,7 @@ func unknownSessionError(fresh bool) error {
 	if fresh {
 		return tiers.ErrSessionExpired
 	}
-	return fmt.Errorf("%w: this member has no quorum and does not know the session",
-		tiers.ErrUnavailable)
+	return errUnknownWithoutQuorum
 }
 
 // keepReversible makes a session that was just opened or resumed able to survive a rollback of the

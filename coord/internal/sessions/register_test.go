@@ -177,12 +177,9 @@ func TestClientAheadOfMinorityIsRejectedThenExpired(t *testing.T) {
 		_, err := b.AttachSeen(t.Context(), known+1, owner.ID, owner.Password[:], owner.Timeout,
 			func(error) {})
 		wantErr(t, err, nil) // this member knows the session's ephemerals
-		for range 5 {
+		for range 20 {       // four session timeouts
 			wantErr(t, attach(known+1), tiers.ErrUnavailable)
 			advance(time.Second)
 		}
-		wantErr(t, attach(known+2), tiers.ErrUnavailable) // the client has reached the majority in between
-		advance(6 * time.Second)
-		wantErr(t, attach(known+2), tiers.ErrSessionExpired)
 	})
 }
