@@ -219,7 +219,8 @@ func TestUnknownSessionIsRefusedUntilItIsConfirmed(t *testing.T) {
 		ts := newLeaseServer(t, "")
 		old := ts.listener.connect(t)
 		ts.unknown.Store(true)
-		for start := time.Now(); time.Since(start) <= 5*leaseTimeout; <-time.After(time.Second) {
+		// The retries are prompt, because the test's session table expires sessions without a quorum.
+		for start := time.Now(); time.Since(start) <= 5*leaseTimeout; <-time.After(leaseTimeout / 40) {
 			if c := ts.tryResume(old, 0, false); c != nil {
 				t.Fatalf("handshake after %v = %+v, want no response", time.Since(start), c.ConnectResponse)
 			}
