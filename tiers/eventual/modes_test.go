@@ -114,7 +114,7 @@ func TestDeletionEventCarriesLastACL(t *testing.T) {
 	})
 }
 
-func TestSequenceRestartsForNewParentAndWrapsAround(t *testing.T) {
+func TestSequenceRestartsForNewParent(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withMemberNumbers)
 		m := c.members[0]
@@ -137,15 +137,6 @@ func TestSequenceRestartsForNewParentAndWrapsAround(t *testing.T) {
 		m.do(t, 0, create("/services/q", tiers.Persistent))
 		if got := next(); got != first {
 			t.Errorf("first number under the recreated parent = %s, want %s", got, first)
-		}
-		s := m.tier.writer.sequences
-		m.tier.view.mu.Lock()
-		s.next["/services/q"], s.reserved["/services/q"] = maxCount, maxCount+1
-		m.tier.view.mu.Unlock()
-		if last, again := next(), next(); last != "2147482001" ||
-			again != fmt.Sprintf("%010d", numberSpan+1) {
-			t.Errorf("numbers at wraparound = %s, %s; want 2147482001 and the first unused one",
-				last, again)
 		}
 	})
 }

@@ -1,7 +1,6 @@
 package eventual
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,32 +20,57 @@ const (
 	// suffix as a signed integer.
 	numberSpan = membernum.Slots
 	maxCount   = (1<<31-1)/numberSpan - 1
+	// halfCount separates the values that were issued shortly before a wrap from those after it.
+	halfCount = maxCount / 2
 	// slotStride is how much later than its previous owner a member starts to count in a slot. It
-	// thus avoids the names of znodes that this owner created, even of those that were deleted.
-	slotStride = 20_000
+	// thus avoids the first names that this owner issued, even if their znodes were deleted. The
+	// starting points repeat after slotGenerations owners, so that all are below halfCount.
+	slotStride      = 20_000
+	slotGenerations = 50
 	// countBlock is the number of counter values reserved by one disk write.
 	countBlock = 1000
+	// suffixDigits is the length of a sequence number.
+	suffixDigits = 10
 )
 
-// sequences holds this member's counters for sequential creates, one per parent. A value is never
-// issued twice, even after a crash: values are reserved on disk in blocks before they are used, and
-// a restart skips the rest of the reserved block. A counter resets only when its parent is
-// recreated, or when it is exhausted after about 2.1 million creates. All fields are guarded by
-// view.mu.
+// sequences holds this member's counters for sequential creates, one per parent.
+//
+// The slot makes a number unique across members, and the counter orders it. A counter is a Lamport
+// clock: it moves past the number of every child that becomes visible, so a new znode sorts after
+// its visible siblings. Records do not say whether a create was sequential, so any name that ends
+// in ten digits counts, unless they exceed the numbers that a member can issue. Deleting a child
+// does not move the counter back. The children are scanned only when the counter is first used and
+// when it wraps, so the cost of other creates does not depend on their number.
+//
+// A value is not issued twice, even after a crash: values are reserved on disk in blocks before
+// they are used, and a restart skips the rest of the reserved block. A counter moves back in only
+// two cases: its parent was recreated and has no children, or it wraps.
+//
+// No value follows maxCount, so every member wraps when it sees a child with that value. It then
+// continues after the children up to halfCount. The others are from before the wrap, and following
+// them would wrap the counter again after a few creates. For example, the counter continues at 8
+// if the children have the values 7, maxCount-1 and maxCount. A member that did not see the wrap
+// can still issue a high value. The others then follow it and wrap once more, so all agree again.
+//
+// All fields are guarded by view.mu.
 type sequences struct {
 	// path is the file that stores the reservations. If it is empty, nothing is persisted, because
 	// a member without a directory is a new member after each restart.
-	path          string
-	next          map[string]uint32 // the next counter value, by parent
-	reserved      map[string]uint32 // the end of the block reserved on disk, by parent
-	parentCreated map[string]uint64 // creation clock of each parent used since startup
+	path     string
+	reserved map[string]uint32   // the end of the block reserved on disk, by parent
+	counters map[string]*counter // for each parent used since startup
+}
+
+// counter is the state of the sequential creates below one parent.
+type counter struct {
+	next          uint32 // the lowest value that may be issued
+	parentCreated uint64 // the parent's creation clock at the last create
 }
 
 // openSequences loads the reserved counter values from dir. It discards the counters of parents for
 // which live returns false.
 func openSequences(dir string, live func(parent string) bool) (*sequences, error) {
-	s := &sequences{next: make(map[string]uint32), reserved: make(map[string]uint32),
-		parentCreated: make(map[string]uint64)}
+	s := &sequences{reserved: make(map[string]uint32), counters: make(map[string]*counter)}
 	if dir == "" {
 		return s, nil
 	}
@@ -57,7 +81,7 @@ func openSequences(dir string, live func(parent string) bool) (*sequences, error
 	}
 	for parent, m := range marks {
 		if live(parent) {
-			s.next[parent], s.reserved[parent] = m, m
+			s.reserved[parent] = m
 		}
 	}
 	return s, nil
@@ -79,26 +103,87 @@ func readSequences(path string) (marks map[string]uint32, err error) {
 	return marks, nil
 }
 
-// take returns the next counter value for a sequential create below parent. The counter restarts if
-// the parent's creation clock, born, shows that the parent was recreated. It fails with
-// ErrUnavailable if further values cannot be reserved on disk.
-func (s *sequences) take(parent string, born uint64) (uint32, error) {
-	if last, ok := s.parentCreated[parent]; ok && last != born || s.next[parent] > maxCount {
-		s.next[parent], s.reserved[parent] = 0, 0
+// counterOf returns the counter for a create below z, whose path is parent.
+func (s *sequences) counterOf(parent string, z *znode) *counter {
+	created, _ := z.clocks()
+	c := s.counters[parent]
+	switch {
+	case c == nil:
+		c = &counter{next: s.reserved[parent]}
+		s.counters[parent] = c
+		s.advance(parent, z, countAfterChildren(z, maxCount))
+	case c.parentCreated != created && len(z.extra().kids) == 0:
+		// If the parent has children, its creation clock may have changed only because two members
+		// created it concurrently.
+		c.next, s.reserved[parent] = 0, 0
 	}
-	s.parentCreated[parent] = born
-	n := s.next[parent]
-	if n >= s.reserved[parent] {
-		old := s.reserved[parent]
-		s.reserved[parent] = n + countBlock
-		if err := s.save(); err != nil {
-			s.reserved[parent] = old
-			return 0, fmt.Errorf("%w: a sequence number could not be reserved: %w",
-				tiers.ErrUnavailable, err)
+	c.parentCreated = created
+	return c
+}
+
+// childAdded advances the counter of z, whose path is parent, past a child that has become visible.
+// It does nothing if s is nil or the counter has not been used.
+func (s *sequences) childAdded(parent string, z *znode, name string) {
+	if s != nil && s.counters[parent] != nil {
+		s.advance(parent, z, countAfter(name, maxCount))
+	}
+}
+
+// advance raises the counter of z, whose path is parent, to at least next. It wraps the counter if
+// the result would exceed maxCount.
+func (s *sequences) advance(parent string, z *znode, next uint32) {
+	c := s.counters[parent]
+	if next = max(next, c.next); next <= maxCount {
+		c.next = next
+		return
+	}
+	if c.next > halfCount { // a lower counter keeps its value, and so repeats no name
+		c.next, s.reserved[parent] = 0, 0
+	}
+	c.next = max(c.next, countAfterChildren(z, halfCount))
+}
+
+// countAfter returns the counter value that follows the one in a znode's name. It returns 0 if the
+// name does not end in a sequence number, or if its value exceeds limit.
+func countAfter(name string, limit uint32) uint32 {
+	if len(name) < suffixDigits {
+		return 0
+	}
+	var number uint64
+	for _, digit := range []byte(name[len(name)-suffixDigits:]) {
+		if digit < '0' || digit > '9' {
+			return 0
 		}
+		number = 10*number + uint64(digit-'0')
 	}
-	s.next[parent] = n + 1
-	return n, nil
+	if count := uint32(number / numberSpan); count <= limit {
+		return count + 1
+	}
+	return 0
+}
+
+// countAfterChildren returns the highest result of countAfter for the children of z.
+func countAfterChildren(z *znode, limit uint32) (next uint32) {
+	for name := range z.extra().kids {
+		next = max(next, countAfter(name, limit))
+	}
+	return next
+}
+
+// reserve records on disk that count may have been issued below parent. It fails with
+// ErrUnavailable if the disk does.
+func (s *sequences) reserve(parent string, count uint32) error {
+	old := s.reserved[parent]
+	if count < old {
+		return nil
+	}
+	s.reserved[parent] = count + countBlock
+	if err := s.save(); err != nil {
+		s.reserved[parent] = old
+		return fmt.Errorf("%w: a sequence number could not be reserved: %w",
+			tiers.ErrUnavailable, err)
+	}
+	return nil
 }
 
 func (s *sequences) save() error {
@@ -115,8 +200,7 @@ func (s *sequences) save() error {
 // numbered appends to path the ten-digit sequence number that combines a counter value and a
 // member's number.
 func numbered(path string, count, member uint32) string {
-	shifted := (uint64(count) + uint64(member/numberSpan)*slotStride) % (maxCount + 1)
-	digits := strconv.FormatUint(shifted*numberSpan+uint64(membernum.Slot(member)), 10)
+	digits := strconv.FormatUint(uint64(count)*numberSpan+uint64(membernum.Slot(member)), 10)
 	const zeros = "0000000000"
 	return path + zeros[len(digits):] + digits
 }
@@ -128,20 +212,18 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	if !ok {
 		return "", fmt.Errorf("%w: sequential creates need a member number whose last three digits no other member has, which a quorum assigns when this member joins the cluster", tiers.ErrUnavailable)
 	}
-	z := w.t.view.znodes[parent]
-	born, _ := z.clocks()
-	// Do not reset the counter of a parent that has children. Its creation clock may have changed
-	// only because two members created it concurrently.
-	if len(z.extra().kids) > 0 {
-		born = cmp.Or(w.sequences.parentCreated[parent], born)
-	}
+	v := w.t.view
+	s, z := v.sequences, v.znodes[parent]
+	c := s.counterOf(parent, z)
+	s.advance(parent, z, member/numberSpan%slotGenerations*slotStride)
 	for range maxCount + 1 {
-		count, err := w.sequences.take(parent, born)
-		if err != nil {
+		count := c.next
+		if err := s.reserve(parent, count); err != nil {
 			return "", err
 		}
-		// A client may have created a znode with this name explicitly.
-		if path := numbered(op.Path, count, member); w.t.view.znodes[path] == nil {
+		s.advance(parent, z, count+1)
+		// A znode from before a wrap may have this name.
+		if path := numbered(op.Path, count, member); v.znodes[path] == nil {
 			return path, nil
 		}
 	}

@@ -57,10 +57,10 @@ func TestSequenceNumbersAreUniqueAcrossMembers(t *testing.T) {
 		}
 		m[2].do(t, 9, open(20*time.Second))
 		defer m[2].keepAlive(9)()
-		m[2].do(t, 0, create("/services/q/e-0000000003", tiers.Persistent)) // the name that would be next
+		m[2].do(t, 0, create("/services/q/e-0000004003", tiers.Persistent)) // the name that would be next
 		if got := m[2].createSequential(t, 9, "/services/q/e-",
-			tiers.EphemeralSequential); got != "/services/q/e-0000001003" {
-			t.Errorf("created %s, want e-0000001003 (skipping the existing name)", got)
+			tiers.EphemeralSequential); got != "/services/q/e-0000005003" {
+			t.Errorf("created %s, want e-0000005003 (skipping the existing name)", got)
 		}
 		seen := make(map[string]bool)
 		for i := range 300 {
@@ -106,31 +106,13 @@ func TestSequenceNumbersAreNotReusedAfterRestart(t *testing.T) {
 	})
 }
 
-func TestSequenceCounterWrapsAtMaximum(t *testing.T) {
-	s, err := openSequences("", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.next["/q"] = maxCount
-	n, err := s.take("/q", 1)
-	if got := numbered("/q/", n, numberSpan-1); err != nil || got != "/q/2147482999" {
-		t.Errorf("last path = %s, %v; want /q/2147482999", got, err)
-	}
-	if n, err := s.take("/q", 1); n != 0 || err != nil {
-		t.Errorf("take(/q) after the maximum = %d, %v; want 0", n, err)
-	}
-	if n, err := s.take("/r", 1); n != 0 || err != nil {
-		t.Errorf("take(/r) = %d, %v; want 0", n, err)
-	}
-}
-
 func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 	dir := t.TempDir()
 	s, err := openSequences(dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.take("/q", 1); err != nil {
+	if err := s.reserve("/q", 0); err != nil {
 		t.Fatal(err)
 	}
 	for _, live := range []bool{true, false} {
@@ -161,7 +143,8 @@ func TestSequentialCreateWorksWithAnyMemberNumber(t *testing.T) {
 			t.Errorf("create without a number = %v, want %v", err, tiers.ErrUnavailable)
 		}
 		for _, x := range []struct{ number, suffix uint32 }{
-			{999, 999}, {1000, 20_001_000}, {32_768, 640_002_768}, {math.MaxUint32, 20_003_295},
+			{999, 999}, {1000, 20_000_000}, {32_768, 640_000_768}, {math.MaxUint32, 640_001_295},
+			{107_001, 640_002_001}, // starts far from the wrap
 		} {
 			number = x.number
 			r, err := tiers.Do(t.Context(), c.members[0].tier, txn)

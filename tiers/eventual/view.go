@@ -57,6 +57,7 @@ type view struct {
 	// unpublished holds the parents with child list changes that only this member has counted, and
 	// since when; see publishListChanges. Guarded by mu.
 	unpublished map[string]time.Time
+	sequences   *sequences // nil until newWriter has loaded them; guarded by mu
 }
 
 // totals counts the visible ephemeral znodes and the bytes of visible data.
@@ -337,6 +338,7 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 		kids[name] = struct{}{}
 	}
 	v.listChanged(up, parent, now.Record)
+	v.sequences.childAdded(up, parent, name)
 	siblings := 0
 	if now.Record != nil && now.Record.Session != 0 {
 		siblings = len(parent.ext.kids)

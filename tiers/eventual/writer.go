@@ -23,7 +23,6 @@ type writer struct {
 	// moved holds the time at which each session was seen to move to another member. The new host
 	// takes over the znodes that the session left here; otherwise they are deleted after a timeout.
 	moved       map[tiers.SessionID]time.Time
-	sequences   *sequences
 	lockWarning sync.Once // see checkLock; does not need view.mu
 	// suspended holds, by session, the paths of ephemeral znodes that were provisionally deleted
 	// while no quorum was reachable.
@@ -82,7 +81,7 @@ func newWriter(t *Tier) (*writer, error) {
 		return true
 	})
 	var err error
-	w.sequences, err = openSequences(t.cfg.Dir, func(parent string) bool {
+	t.view.sequences, err = openSequences(t.cfg.Dir, func(parent string) bool {
 		return t.view.mounts[parent] || t.view.records.Get(parent) != nil
 	})
 	return w, err
