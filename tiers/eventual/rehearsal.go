@@ -15,8 +15,10 @@ import (
 // members receive the records as independent writes.
 //
 // A version condition compares with the local replica only, so two members could both accept it.
-// It is allowed where it does not arbitrate between clients: on the session's own ephemeral znode,
-// and on a znode that the same transaction has created.
+// It is allowed where that cannot lose a compare-and-swap: on a znode that belongs to the writer,
+// because its session owns it or the same transaction has created it, and on the delete of any
+// ephemeral znode. Two such deletes have the same effect as one. A restarted instance sends one to
+// remove the registration of its previous session.
 type rehearsal struct {
 	w       *writer
 	txn     *tiers.Txn
@@ -201,13 +203,13 @@ func (r *rehearsal) update(op *tiers.Op, acl []tiers.ACL) error {
 }
 
 func (r *rehearsal) checkVersion(op *tiers.Op, z *znodeState, version int32) error {
-	own := z.created || z.owner != 0 && z.owner == r.txn.Session
+	allowed := z.created || z.owner != 0 && (z.owner == r.txn.Session || op.Kind == tiers.OpDelete)
 	switch {
-	case !own && op.Kind == tiers.OpCheck:
+	case !allowed && op.Kind == tiers.OpCheck:
 		return refuse(op, "a version check", strongHint)
 	case op.Version == tiers.AnyVersion:
 		return nil
-	case !own:
+	case !allowed:
 		return refuse(op, "a conditional "+op.Kind.String(), "use version -1, or "+strongHint)
 	case op.Version != version:
 		return tiers.ErrBadVersion

@@ -30,6 +30,14 @@ func TestAcceptedTransactionsAreAtomicAndOthersAreRefused(t *testing.T) {
 		"owner's delete":    {owner, ops{remove("/d/own", 0)}, nil, map[string]int32{"/d/own": -1}},
 		"owner's stale set": {owner, ops{set("/d/own", 1)}, tiers.ErrBadVersion, nil},
 		"other's set":       {other, ops{set("/d/own", 0)}, tiers.ErrContract, nil},
+		"other's ACL":       {other, ops{protect("/d/own", 0)}, tiers.ErrContract, nil},
+		"other's swap":      {other, ops{check("/d/own", 0), set("/d/own", -1)}, tiers.ErrContract, nil},
+		"other's delete":    {other, ops{remove("/d/own", 0)}, nil, map[string]int32{"/d/own": -1}},
+		"no session":        {0, ops{remove("/d/own", 0)}, nil, map[string]int32{"/d/own": -1}},
+		"stale delete":      {other, ops{remove("/d/own", 1)}, tiers.ErrBadVersion, nil},
+		"missing znode":     {other, ops{remove("/d/none", 0)}, tiers.ErrNoNode, nil},
+		"persistent delete": {other, ops{remove("/d/p", 0)}, tiers.ErrContract, nil},
+		"versioned deletes": {other, ops{remove("/d/own", 0), remove("/d/p", -1)}, tiers.ErrContract, nil},
 		"persistent set":    {0, ops{set("/d", 0)}, tiers.ErrContract, nil},
 		"persistent check":  {owner, ops{check("/d", 0), set("/d", -1)}, tiers.ErrContract, nil},
 		"disguised swap":    {owner, ops{set("/d", -1), set("/d", 1)}, tiers.ErrContract, nil},
@@ -40,6 +48,11 @@ func TestAcceptedTransactionsAreAtomicAndOthersAreRefused(t *testing.T) {
 			tiers.ErrBadVersion, nil},
 		"replace": {other, ops{remove("/d/own", -1), create("/d/own", tiers.Ephemeral), set("/d/own", 0)},
 			nil, map[string]int32{"/d/own": 1}},
+		"replace by version": {other,
+			ops{remove("/d/own", 0), create("/d/own", tiers.Ephemeral), set("/d/own", 0)},
+			nil, map[string]int32{"/d/own": 1}},
+		"delete after set": {other, ops{set("/d/own", -1), remove("/d/own", 0)},
+			tiers.ErrBadVersion, nil},
 		"revoked permission": {owner, ops{protect("/d", -1), set("/d", -1)}, tiers.ErrNoAuth, nil},
 		"deleteall": {other, ops{remove("/d/own", -1), remove("/d/p", -1), remove("/d", -1)},
 			nil, map[string]int32{"/d": -1}},
@@ -85,4 +98,56 @@ func TestAcceptedTransactionsAreAtomicAndOthersAreRefused(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestVersionedDeleteRequiresPermission(t *testing.T) {
+	withMember(t, func(t *testing.T, m *member) {
+		const path = "/services/api/a"
+		m.importZnodes(t, Imported{Path: "/services/api", ACL: webOnly},
+			Imported{Path: path, ACL: tiers.OpenACL, Stat: tiers.Stat{EphemeralOwner: 1}, Timeout: time.Hour})
+		for _, tc := range []struct {
+			caller  []tiers.Identity
+			version int32
+			want    error
+		}{
+			{nil, 0, tiers.ErrNoAuth},
+			{nil, 1, tiers.ErrNoAuth},
+			{[]tiers.Identity{webUser}, 1, tiers.ErrBadVersion},
+			{[]tiers.Identity{webUser}, 0, nil},
+		} {
+			op := tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tc.version}
+			_, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Caller: tc.caller, Ops: []tiers.Op{op}})
+			if !errors.Is(err, tc.want) {
+				t.Errorf("delete of version %d by %v = %v, want %v", tc.version, tc.caller, err, tc.want)
+			}
+		}
+	})
+}
+
+// The previous owner's member misses the replacement, and accepts an update meanwhile.
+func TestReplacedRegistrationOutlivesPreviousSession(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const path = "/services/a"
+		const previous, restarted tiers.SessionID = 1, 2
+		c := newCluster(t, 2)
+		a, b := c.members[0], c.members[1]
+		a.do(t, previous, open(time.Hour))
+		a.do(t, previous, create(path, tiers.Ephemeral))
+		c.awaitEverywhere(path, true)
+		c.net.Partition([]string{a.ip}, []string{b.ip})
+		a.do(t, previous, set(path, "updated"))
+		b.do(t, restarted, open(time.Hour))
+		b.do(t, restarted, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: 0})
+		b.do(t, restarted, create(path, tiers.Ephemeral))
+		a.do(t, previous, tiers.Op{Kind: tiers.OpCloseSession})
+		a.do(t, 0, create("/services/closed", tiers.Persistent))
+		c.net.Heal()
+		c.awaitEverywhere("/services/closed", true)
+		c.awaitEverywhere(path, true)
+		for _, m := range c.members {
+			if got := m.inspect(t, path, tiers.WantStat).Stat.EphemeralOwner; got != restarted {
+				t.Errorf("%s: owner = %v, want %v", m.name, got, restarted)
+			}
+		}
+	})
 }

@@ -166,8 +166,9 @@ func (t *Tier) Addr() string { return t.cfg.Advertise }
 // Contract returns the eventual tier's contract, which is the same for every path.
 //
 // Conditional and Multi are false, because neither holds across members. The tier still accepts
-// version conditions on a session's own ephemeral znodes, transactions on one znode, and
-// transactions of unconditional deletes. They are atomic only on the member that receives them.
+// version conditions on a session's own ephemeral znodes and on the delete of any ephemeral znode,
+// transactions on one znode, and transactions of unconditional deletes. They are atomic only on the
+// member that receives them.
 func (t *Tier) Contract(string) tiers.Contract {
 	return tiers.Contract{Tier: "eventual", Ephemeral: true, Expiring: true, ACLs: true,
 		MinorityWritable: true, SequentialPerMember: t.cfg.Number != nil}

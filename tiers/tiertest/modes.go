@@ -169,6 +169,27 @@ var versions = []test{
 		e.do(create(p, nil, tiers.Persistent))
 		e.do(set(p, "", 0)) // a recreated znode starts at version 0
 	}},
+	// A tier without Conditional may refuse this delete, but must not ignore its version.
+	{name: "VersionedDeleteReplacesEphemeral", run: func(e *env) {
+		if !e.contract.Ephemeral {
+			return
+		}
+		p := e.path("e")
+		previous, restarted := e.session(0), e.session(0)
+		previous.do(create(p, nil, tiers.Ephemeral))
+		version := previous.do(set(p, "old", anyVersion)).Results[0].Stat.Version
+		_, err := e.try(tiers.Txn{Session: restarted.id, Ops: one(remove(p, 0))})
+		if !e.contract.Conditional && isAnyOf(err, tiers.ErrContract) {
+			return
+		}
+		e.wantError("a delete with an outdated version", err, tiers.ErrBadVersion)
+		restarted.do(remove(p, version))
+		restarted.do(create(p, []byte("new"), tiers.Ephemeral))
+		previous.close()
+		if s := restarted.do(set(p, "", anyVersion)).Results[0].Stat; s.EphemeralOwner != restarted.id {
+			e.Errorf("owner of the new znode = %v, want %v", s.EphemeralOwner, restarted.id)
+		}
+	}},
 	{name: "CompareAndSet", run: func(e *env) {
 		if !e.contract.Conditional {
 			return
