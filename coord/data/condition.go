@@ -9,7 +9,8 @@ import (
 
 // Condition is a precondition for [Put], [Delete] or an operation of a [Txn]. The cluster checks it
 // atomically with the write. If the path's tier cannot check the condition, the write fails with
-// tiers.ErrContract; in particular, the eventual tier cannot compare versions or zxids. On that
+// tiers.ErrContract. The eventual tier compares no zxids. It compares versions only for the delete
+// of an ephemeral znode and for its owner's writes, and only with one member's replica. On that
 // tier, [IfVersion] still fails with tiers.ErrNoNode if the znode is missing.
 //
 // All given zxid conditions apply. Of [IfVersion] and [IfMissing], only the last one applies.
