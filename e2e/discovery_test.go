@@ -35,8 +35,10 @@ type backend struct {
 	addr             string
 	session          *client // nil while it is not registered
 	failing, drained bool
-	crashed          bool // it may be retained by mass-loss protection
+	crashed          bool // it may be a last resort
 }
+
+func (b *backend) healthy() bool { return b.session != nil && !b.failing && !b.drained }
 
 // surface returns the addresses to which one kind of caller sends requests.
 type surface func() ([]string, error)
@@ -64,7 +66,7 @@ func TestAllDiscoveryInterfacesReturnSameInstances(t *testing.T) {
 	events := []string{"register", "register", "crash", "delete", "close", "fail", "drain"}
 	for step := range 16 {
 		event, chosen := events[random.IntN(len(events))], random.Perm(5)[:3+random.IntN(3)]
-		if step < 2 { // begin with a mass loss
+		if step < 2 { // begin with the crash of all but one
 			event, chosen = []string{"register", "crash"}[step], []int{0, 1, 2, 3, 4}[step:]
 		}
 		for _, n := range chosen {
@@ -85,10 +87,10 @@ func TestAllDiscoveryInterfacesReturnSameInstances(t *testing.T) {
 							want, err)
 					}
 				}
+				lastResort := !slices.ContainsFunc(backends, (*backend).healthy)
 				for _, b := range backends {
-					healthy := b.session != nil && !b.failing && !b.drained
-					undecided := b.crashed && !b.drained && step != 1
-					if !undecided && slices.Contains(want, b.addr) != (healthy || step == 1) {
+					undecided := lastResort && b.crashed && !b.drained
+					if !undecided && slices.Contains(want, b.addr) != b.healthy() {
 						return fmt.Errorf("callers use %v, but the backend is %+v", want, b)
 					}
 				}

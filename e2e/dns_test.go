@@ -149,7 +149,7 @@ func (s *dnsSite) setAPI(t *testing.T, addrs ...string) {
 	s.register(t, "api", 1, addrs...)
 	for _, addr := range s.registered {
 		if !slices.Contains(addrs, addr) {
-			// Drain first, so that the removal is not mistaken for a mass loss.
+			// Drain first, so that the removal is not mistaken for an expiry.
 			s.request(t, http.MethodPut, "api/"+addr, `{"ttl":"10m","state":"draining"}`)
 		}
 	}

@@ -66,7 +66,7 @@ const kinds = {passing: "good", warning: "warn", starting: "warn", draining: "wa
 export const ruleTexts = {
   "kept-lost": {
     short: "unreachable instances are retained",
-    long: "Most instances became unreachable at once, so callers keep using them.",
+    long: "No instance is ready, so callers use unreachable ones as a last resort.",
   },
   "kept-cut": {
     short: "this server is partitioned from the cluster",
@@ -137,7 +137,7 @@ function drain(i, undo) {
 }
 
 const policyTexts = {
-  "fail-open": "Callers keep the last known instances after a mass loss or during a partition.",
+  "fail-open": "Callers keep the last known instances if all expire or during a partition.",
   "fail-closed": "Callers get no instance rather than a stale one.",
 };
 

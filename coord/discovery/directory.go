@@ -18,8 +18,7 @@ var ErrTooMany = ctxerr.NewResult("this process has reached its limit of watched
 
 const (
 	// unusedFor is how long a service is watched after its last use. It exceeds retainFor, so that
-	// after a mass failure, occasional clients get the last known instances just as continuous
-	// watchers do.
+	// occasional clients get the same lost instances as continuous watchers.
 	unusedFor = 15 * time.Minute
 	// emptyFor is how long a service without instances is watched after its last use. It is short
 	// because the name may be mistyped.

@@ -8,27 +8,23 @@ import (
 )
 
 const (
-	// defaultLossFraction is the fraction of a service's instances that may disappear unexpectedly
-	// before a watcher suspects the infrastructure and keeps using them. See [KeptLost].
-	defaultLossFraction = 0.5
-	// minProtectedSize is the number of instances that a service needs for a watcher to keep using
-	// instances that have disappeared. A smaller service gets this protection only if no ready
-	// instance remains.
-	minProtectedSize = 4
 	// lossWindow is the period within which unexpected disappearances of instances count as one
-	// mass failure. It exceeds the time over which the sessions of a failed member expire.
+	// failure. It exceeds the time over which the sessions of a failed member expire.
 	lossWindow = 30 * time.Second
-	// retainFor is how long a watcher keeps using instances that disappeared in a mass failure, if
-	// other instances are still registered.
-	retainFor = 10 * time.Minute
+	// minSilence is the default minimum session timeout, and thus how long an instance has normally
+	// been unchanged when its session expires.
+	minSilence = 4 * time.Second
+	// While a service has a ready instance, [KeepLost] needs it to have had minProtectedSize of
+	// them, and applies for retainFor.
+	minProtectedSize = 4
+	retainFor        = 10 * time.Minute
 	// maxLosses limits how many recently vanished instances a watcher remembers.
 	maxLosses = 1 << 15
 )
 
-// KeepLost sets the fraction of a service's instances that may disappear unexpectedly within 30
-// seconds. If more do, the watcher suspects the infrastructure and keeps using them: see
-// [KeptLost]. The default is 0.5. With 1, or with fewer than four instances, it does so only if no
-// ready instance remains.
+// KeepLost makes a watcher use lost instances even though others are ready, if a service with at
+// least four ready instances loses more than the given fraction within 30 seconds. That lasts for
+// up to ten minutes. With the default of 1, lost instances are only a last resort: see [KeptLost].
 func KeepLost(part float64) Option { return func(o *options) { o.part = part } }
 
 // loss records that an instance disappeared unexpectedly, for example because its session expired.
@@ -40,10 +36,16 @@ type loss struct {
 	siblings int       // remaining instances at the time; see tiers.Loss
 }
 
-// guard detects when most instances of a service disappear at once, so that the watcher can keep
-// using them (mass-loss protection, ADR 47). It treats every removal as unexpected until the member
-// supplies its own list, which omits the removals that clients requested. It has no clock, and
-// belongs to the watcher's goroutine.
+// wasUnready reports whether the instance is known to have been unhealthy or drained when it
+// disappeared.
+func (l *loss) wasUnready(s *settings) bool {
+	i := s.apply(l.instance)
+	return i != nil && !i.Ready() && (!l.instance.Ready() || !i.Since.After(l.at))
+}
+
+// guard decides which lost instances callers use (ADR 47). It treats every removal as a loss until
+// the member supplies its own list, which omits the removals that clients requested. It has no
+// clock, and belongs to the watcher's goroutine.
 type guard struct {
 	fraction    float64
 	losses      []*loss // oldest first
@@ -99,7 +101,10 @@ func (g *guard) confirm(reported []tiers.Loss, now time.Time) {
 		}
 		if r.Name != "" {
 			if l.instance == nil && r.Data != nil {
-				l.instance = instanceOf(r.Name, r.Data, r.Time)
+				l.instance = instanceOf(r.Name, r.Data, r.Time.Add(-minSilence))
+				if l.instance != nil {
+					l.instance.written = time.Time{} // unknown, so rely on Since
+				}
 			}
 			g.byID[r.Name] = l
 		}
@@ -115,22 +120,37 @@ func (g *guard) mayProtect(ready int) bool {
 	return n > 0 && (ready == 0 || float64(n) > g.fraction*float64(n+ready))
 }
 
-// protect returns the vanished instances that callers should keep using, because too many
-// disappeared at once. The function eligible reports whether such an instance would be ready if it
-// were registered. The argument ready counts the registered instances that are ready, and
-// unreadySince holds, in order, the time at which each of the others stopped being ready.
+// protect returns the lost instances that callers should use. The function eligible reports whether
+// such an instance would be ready if it were registered. The argument ready counts the registered
+// instances that are ready, and unreadySince holds the time of each other one's last change.
 //
-// To judge a disappearance, protect uses the highest number of instances that have been registered
-// at any time after it. A later drain or deregistration therefore cannot make an earlier
-// disappearance look like a mass failure.
+// A loss is judged by its survivors: the most instances that may have been ready at any time after
+// it. A later drain, deregistration or failed check cannot lower that number, and so never revives
+// an instance. Members record only the number of siblings, so a sibling counts as a survivor unless
+// it has been unready and unchanged since before the loss. If the loss of a ready instance has no
+// survivors, callers use the instances that were lost from lossWindow before it.
 func (g *guard) protect(
-	eligible func(*Instance) bool, ready int, unreadySince []time.Time, now time.Time,
+	s *settings, eligible func(*Instance) bool, ready int, unreadySince []time.Time, now time.Time,
 ) []*loss {
-	var candidates []*loss
-	peak := make([]int, len(g.losses)+1)
-	for n, l := range slices.Backward(g.losses) {
-		peak[n] = max(peak[n+1], l.siblings)
+	departed := 0 // entries of unreadySince that are no longer siblings at the current loss
+	for _, l := range g.losses {
+		if l.wasUnready(s) {
+			unreadySince = append(unreadySince, s.apply(l.instance).lastChange())
+			departed++
+		}
 	}
+	slices.SortFunc(unreadySince, time.Time.Compare)
+	survivors := make([]int, len(g.losses)+1)
+	survivors[len(g.losses)] = ready
+	for n, l := range slices.Backward(g.losses) {
+		byMember, _ := slices.BinarySearchFunc(unreadySince, l.at, time.Time.Compare)
+		byWatcher, _ := slices.BinarySearchFunc(unreadySince, l.seen, time.Time.Compare)
+		survivors[n] = max(survivors[n+1], l.siblings-max(min(byMember, byWatcher)-departed, 0))
+		if l.wasUnready(s) {
+			departed--
+		}
+	}
+	var candidates []*loss
 	first, start := 0, -1 // indexes of candidates: the current window, and the first to retain
 	for n, l := range g.losses {
 		if l.instance != nil && eligible(l.instance) {
@@ -140,13 +160,11 @@ func (g *guard) protect(
 			first++
 		}
 		lost := len(candidates) - first
-		if start >= 0 || lost == 0 {
+		if start >= 0 || lost == 0 || l.wasUnready(s) {
 			continue
 		}
-		unready, _ := slices.BinarySearchFunc(unreadySince, l.seen, time.Time.Compare)
-		survivors := max(ready, peak[n]-unready)
-		total := lost + survivors
-		if survivors == 0 || total >= minProtectedSize &&
+		total := lost + survivors[n]
+		if survivors[n] == 0 || total >= minProtectedSize &&
 			float64(lost) > g.fraction*float64(total) && now.Sub(l.seen) <= retainFor {
 			start = first
 		}

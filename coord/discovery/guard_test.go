@@ -148,10 +148,39 @@ func TestFailClosedServiceRetainsNoInstances(t *testing.T) {
 	})
 }
 
-func TestWatcherRetainsInstancesWhenMostExpireTogether(t *testing.T) {
+// keepLost returns a watcher with the option KeepLost.
+func (c *cluster) keepLost(t *testing.T, fraction float64) *discovery.Watcher {
+	t.Helper()
+	w, err := discovery.Follow(t.Context(), c.member(), service, discovery.KeepLost(fraction))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return w
+}
+
+func TestLargeServiceUsesExpiredInstancesOnlyAsLastResort(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		const size = 1000
+		c.put("last")
+		for n := range size {
+			c.put(fmt.Sprint("i", n))
+		}
+		w := c.watch(t)
+		defer w.Close()
+		for n := range size {
+			c.expire(fmt.Sprint("i", n))
+		}
+		wantSet(t, w, discovery.Live, "last")
+		advance(time.Minute)
+		c.expire("last")
+		wantSet(t, w, discovery.KeptLost, "last!")
+	})
+}
+
+func TestKeepLostRetainsInstancesWhenMostExpireTogether(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b", "c", "d", "e")
-		w := c.watch(t)
+		w := c.keepLost(t, 0.5)
 		defer w.Close()
 		c.expire("a")
 		wantSet(t, w, discovery.Live, "b c d e")
@@ -195,10 +224,10 @@ func pickedIDs(t *testing.T, s *discovery.Set) (ids []string) {
 	return slices.Compact(ids)
 }
 
-func TestRetainedInstancesExpireWhileOthersAreLive(t *testing.T) {
+func TestKeepLostDropsInstancesAfterTenMinutesWhileOthersAreLive(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		c.put("a", "b", "c", "d")
-		w := c.watch(t)
+		w := c.keepLost(t, 0.5)
 		defer w.Close()
 		for _, name := range []string{"a", "b", "c"} {
 			c.expire(name)
@@ -216,10 +245,7 @@ func TestKeepLostSetsMassLossThreshold(t *testing.T) {
 		c.put("a", "b", "c", "d", "e")
 		var ws []*discovery.Watcher
 		for _, fraction := range []float64{0.2, 1} {
-			w, err := discovery.Follow(t.Context(), c.member(), service, discovery.KeepLost(fraction))
-			if err != nil {
-				t.Fatal(err)
-			}
+			w := c.keepLost(t, fraction)
 			defer w.Close()
 			ws = append(ws, w)
 		}
@@ -279,8 +305,7 @@ func TestPartitionedWatcherKeepsInstances(t *testing.T) {
 		advance(10 * time.Second)
 		wantSet(t, w, discovery.Live, "a b c d e f")
 
-		// On a tier that works without a quorum, removals still apply, and so does mass-loss
-		// protection.
+		// On a tier that works without a quorum, removals still apply, and so does the last resort.
 		quorumLost.Store(true)
 		advance(10 * time.Second)
 		c.expire("a")
@@ -288,10 +313,12 @@ func TestPartitionedWatcherKeepsInstances(t *testing.T) {
 		for _, name := range []string{"b", "c", "d", "e"} {
 			c.expire(name)
 		}
-		wantSet(t, w, discovery.KeptCut, "a! b! c! d! e! f")
+		wantSet(t, w, discovery.KeptCut, "f")
+		c.expire("f")
+		wantSet(t, w, discovery.KeptCut, "a! b! c! d! e! f!")
 		quorumLost.Store(false)
 		advance(10 * time.Second)
-		wantSet(t, w, discovery.KeptLost, "a! b! c! d! e! f")
+		wantSet(t, w, discovery.KeptLost, "a! b! c! d! e! f!")
 	})
 }
 

@@ -59,20 +59,30 @@ type Instance struct {
 	// registration itself.
 	TTL time.Duration
 
-	lost   bool // no longer registered, but retained by mass-loss protection; see Rule
+	written time.Time // of the znode, by the member's or the watcher's clock; zero if unknown
+
+	lost   bool // no longer registered, but still used; see KeptLost
 	marked bool // fails this caller's own check; see Confirm
 	kept   bool // treated as ready although it is Unreachable; see KeptLost
 	noAddr bool // registered without an address, so Addr holds the ID
 }
 
-// Ready reports whether the instance receives requests. That normally depends on its state. An
-// Unreachable instance is also ready while most of the service appears to have failed at once; see
-// [KeptLost].
+// Ready reports whether the instance receives requests. That normally depends on its state, but an
+// Unreachable instance can be a last resort; see [KeptLost]. To judge a service's health, use
+// [State.TakesCalls] instead.
 func (i *Instance) Ready() bool { return i.kept || i.State.TakesCalls() }
 
-// Retained reports whether the instance is no longer registered, but is still listed because most
-// of the service disappeared at once. See [KeptLost].
+// Retained reports whether the instance is no longer registered, but still used. See [KeptLost].
 func (i *Instance) Retained() bool { return i.lost }
+
+// lastChange returns a time since which the instance has been registered in its current state.
+// Since alone can precede the registration, or come from a slow clock.
+func (i *Instance) lastChange() time.Time {
+	if i.written.After(i.Since) {
+		return i.written
+	}
+	return i.Since
+}
 
 // Host returns the host part of Addr, which may lack a port. It returns "" if the instance has no
 // address.

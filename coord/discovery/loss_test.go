@@ -102,14 +102,17 @@ func (f *lossFixture) each(action func(string), ids string) {
 	}
 }
 
-func (f *lossFixture) register(id string) {
+func (f *lossFixture) register(id string) { f.registerAs(id, "") }
+
+func (f *lossFixture) registerAs(id, state string) {
 	n := f.Node(0)
 	requireNoError(f.t, servicedir.Create(f.t.Context(), n.Tier(), f.dir))
 	s, err := n.NewSession(f.t.Context(), lossSessionTimeout)
 	requireNoError(f.t, err)
 	f.sessions[id] = s
 	f.write(id, tiers.Op{
-		Kind: tiers.OpCreate, Mode: tiers.Ephemeral, ACL: tiers.OpenACL, Data: instanceData(id, ""),
+		Kind: tiers.OpCreate, Mode: tiers.Ephemeral, ACL: tiers.OpenACL,
+		Data: instanceData(id, state),
 	})
 }
 
@@ -127,13 +130,25 @@ func (f *lossFixture) close(id string) {
 	delete(f.sessions, id)
 }
 
+// drain drains an instance as an operator does.
+func (f *lossFixture) drain(id string) {
+	f.t.Helper()
+	requireNoError(f.t, discovery.Mark(f.t.Context(), f.Node(0), f.dir, id, discovery.Draining,
+		"ops", ""))
+}
+
 // crash lets the sessions of instances expire.
 func (f *lossFixture) crash(ids string) {
+	f.abandon(ids)
+	<-time.After(2 * lossSessionTimeout)
+}
+
+// abandon stops the heartbeats of instances.
+func (f *lossFixture) abandon(ids string) {
 	f.each(func(id string) {
 		requireNoError(f.t, f.sessions[id].Abandon(f.t.Context(), tiers.ErrClosed))
 		delete(f.sessions, id)
 	}, ids)
-	<-time.After(2 * lossSessionTimeout)
 }
 
 // describeReady lists the ready instances, with "!" after retained ones.
@@ -204,25 +219,97 @@ func TestInstancesClosedDuringPartitionAreDroppedAfterHealing(t *testing.T) {
 	})
 }
 
-func TestMassSessionExpiryRetainsLostInstances(t *testing.T) {
+func TestExpiredInstancesAreLastResort(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b c d e f")
 		f.expect("a b c d e f")
 		f.crash("a b c d")
-		f.expect("a! b! c! d! e f")
-		f.delete("e")
-		f.expect("a! b! c! d! f")
+		f.expect("e f")
+		<-time.After(time.Minute)
+		f.crash("e f")
+		f.expect("e! f!")
 		f.register("a")
-		f.expect("a b! c! d! f")
-		requireNoError(t, discovery.Remove(t.Context(), f.agent, f.dir, "b"))
-		<-time.After(10 * time.Second)
-		f.expect("a f") // two of four is not a majority
+		f.expect("a")
 		if err := discovery.Remove(t.Context(), f.agent, f.dir, "a"); !errors.Is(err,
 			tiers.ErrNotEmpty) {
 			t.Errorf("Remove of a live instance = %v, want ErrNotEmpty", err)
 		}
-		f.each(f.close, "a f")
-		f.expect("") // a clean shutdown does not revive c and d
+		f.close("a")
+		f.expect("")
+	})
+}
+
+// Instance a expires while b is ready, and b then stops being ready for another reason.
+func TestOnlyExpiryRevivesExpiredInstance(t *testing.T) {
+	t.Parallel()
+	for name, then := range map[string]func(*lossFixture){
+		"failed check, then expiry": func(f *lossFixture) {
+			f.fail("b")
+			f.expect("")
+			f.crash("b")
+		},
+		"drain, then expiry": func(f *lossFixture) {
+			f.drain("b")
+			f.expect("")
+			f.crash("b")
+		},
+		"drain by a host whose clock is slow": func(f *lossFixture) {
+			f.write("b", tiers.Op{Kind: tiers.OpSetData, Data: fmt.Appendf(nil,
+				`{"addr":"b.example:80","state":"draining","since":%q}`,
+				time.Now().Add(-time.Hour).Format(time.RFC3339))})
+		},
+		"deregistration, then a starting instance": func(f *lossFixture) {
+			f.close("b")
+			f.registerAs("c", "starting")
+		},
+		"deregistration, then an instance that was drained earlier": func(f *lossFixture) {
+			f.close("b")
+			f.register("drained")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothTiers(t, func(t *testing.T, f *lossFixture) {
+				f.each(f.register, "a b drained")
+				f.expect("a b drained")
+				f.drain("drained")
+				f.close("drained")
+				f.crash("a")
+				f.expect("b")
+				then(f)
+				f.expect("")
+			})
+		})
+	}
+}
+
+// The watchers learn of the expiry and of the later drain together.
+func TestDrainDuringPartitionDoesNotReviveExpiredInstance(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		f.each(f.register, "a b")
+		f.expect("a b")
+		f.Partition([]int{lossRelay, lossAgent})
+		f.crash("a")
+		f.drain("b")
+		<-time.After(time.Minute)
+		f.Heal()
+		<-time.After(20 * time.Second)
+		f.expect("")
+	})
+}
+
+func TestInstancesThatAreNotReadyDoNotPreventLastResort(t *testing.T) {
+	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+		f.each(f.register, "a b failing drained staying")
+		f.expect("a b drained failing staying")
+		f.each(f.fail, "failing staying")
+		f.drain("drained")
+		f.expect("a b")
+		f.abandon("a b")
+		<-time.After(lossSessionTimeout / 4) // so that the others expire last
+		f.crash("failing drained")
+		f.expect("a! b!")
+		f.drain("b")
+		f.expect("a!")
 	})
 }
 
@@ -251,20 +338,46 @@ func TestRetainedInstancesSurviveMemberRestart(t *testing.T) {
 		f.register("a")
 		f.crash("a")
 		f.expect("a!")
-		for i := range 3 {
-			requireNoError(t, f.Node(i).Close())
-			f.Crash(i)
-			f.Restart(i)
-			f.WaitReady()
-		}
-		<-time.After(30 * time.Second)
-		f.readers["member"] = f.Node(2)
-		w, err := discovery.Follow(t.Context(), f.readers["member"], f.dir)
-		requireNoError(t, err)
-		defer w.Close()
-		f.watchers["member"] = w
+		defer f.restartMembers().Close()
 		f.expect("a!")
 	})
+}
+
+// restartMembers restarts the members in turn, and returns the member's new watcher.
+func (f *lossFixture) restartMembers() *discovery.Watcher {
+	for i := range 3 {
+		requireNoError(f.t, f.Node(i).Close())
+		f.Crash(i)
+		f.Restart(i)
+		f.WaitReady()
+	}
+	<-time.After(30 * time.Second)
+	f.readers["member"] = f.Node(2)
+	w, err := discovery.Follow(f.t.Context(), f.readers["member"], f.dir)
+	requireNoError(f.t, err)
+	f.watchers["member"] = w
+	return w
+}
+
+func TestMemberRestartDoesNotReviveExpiredInstance(t *testing.T) {
+	t.Parallel()
+	for _, successor := range []string{"a", "c"} {
+		t.Run(successor, func(t *testing.T) {
+			withLossFixture(t, "/services/api", func(t *testing.T, f *lossFixture) {
+				f.each(f.register, "a b")
+				_, err := f.Node(0).Put(t.Context(), f.dir, []byte("not deleted when empty"))
+				requireNoError(t, err)
+				f.crash("a b")
+				f.register(successor)
+				f.expect(successor)
+				f.close(successor)
+				<-time.After(15 * time.Minute) // the members discard tombstones
+				f.expect("")
+				defer f.restartMembers().Close()
+				f.expect("")
+			})
+		})
+	}
 }
 
 func TestWatchersAgreeOnInstancesUnderRandomChangesAndCrashes(t *testing.T) {

@@ -230,8 +230,7 @@ func (m *marking) readInstance(ctx context.Context) (*Instance, error) {
 	return i, err
 }
 
-// isRetained reports whether watchers still list the instance although its znode is gone, as they
-// do after a mass failure.
+// isRetained reports whether watchers still list the instance although its znode is gone.
 func (m *marking) isRetained(ctx context.Context) bool {
 	w, err := Follow(ctx, m.node, m.dir)
 	if err != nil {

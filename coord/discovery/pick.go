@@ -39,7 +39,7 @@ type options struct {
 }
 
 func optionsOf(opts []Option) options {
-	o := options{part: defaultLossFraction}
+	o := options{part: 1}
 	for _, set := range opts {
 		set(&o)
 	}

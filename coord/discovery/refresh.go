@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
@@ -134,6 +135,7 @@ func readInstance(ctx context.Context, t tiers.Tier, dir, name string) (*Instanc
 		return &Instance{
 			ID: name, Addr: name, Form: FormOther, Weight: 1,
 			State: Critical, Why: "the caller has no permission to read this instance's znode",
+			written: time.Now(),
 		}, nil
 	case err != nil:
 		return nil, err
@@ -146,11 +148,12 @@ func readInstance(ctx context.Context, t tiers.Tier, dir, name string) (*Instanc
 	case !i.Ready() && i.Since.Equal(created):
 		i.Since = time.UnixMilli(v.Stat.Mtime)
 	}
+	i.written = time.UnixMilli(v.Stat.Mtime)
 	return i, nil
 }
 
 // instanceOf decodes an instance from its znode, or returns nil if the data describes something
-// else. The given time is used if the data does not say when the instance entered its state.
+// else. The data was written at the given time, which is also the default for Instance.Since.
 func instanceOf(name string, data []byte, at time.Time) *Instance {
 	i, ok := decode(name, data)
 	if !ok {
@@ -159,6 +162,7 @@ func instanceOf(name string, data []byte, at time.Time) *Instance {
 	if i.Since.IsZero() {
 		i.Since = at
 	}
+	i.written = at
 	return &i
 }
 
@@ -224,6 +228,9 @@ func (w *Watcher) queryLosses(ctx context.Context) {
 	}
 	q.notBefore = now.Add(pause)
 	failed := retry.Transient(err) || errors.Is(err, context.DeadlineExceeded)
+	if failed && w.builder.ready == 0 && !w.builder.settings.failClosed {
+		w.setErr(fmt.Errorf("read the lost instances of %s: %w", w.dir, err))
+	}
 	switch {
 	case q.interval > 0 && q.interval <= lastRecheck:
 		q.timer.Reset(q.interval)

@@ -14,9 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Remove makes all callers drop a dead instance that they still use because most of the service
-// disappeared at once: see [KeptLost]. If id is empty, it removes all dead instances, the service's
-// znode and its [Settings].
+// Remove makes all callers drop a dead instance that they still use: see [KeptLost]. If id is
+// empty, it removes all dead instances, the service's znode and its [Settings].
 //
 // It returns [tiers.ErrNotEmpty] if the instance is still registered. With an empty id, it does so
 // if any instance or nested service is. It returns [tiers.ErrNoNode] if there is nothing to remove.

@@ -13,13 +13,11 @@ type Rule uint8
 const (
 	// Live means that the set consists of the registered instances.
 	Live Rule = iota
-	// KeptLost means that the set keeps instances whose registrations have disappeared (mass-loss
-	// protection). This happens if most instances, or all ready ones, vanish through session expiry
-	// or an unreachable member, which suggests a fault of the infrastructure. They are listed as
-	// Unreachable but still receive requests. The same holds for registered instances if all of
-	// them fail the check of [Confirm].
-	//
-	// A failed health check, a delete, a closed session and a drain never trigger the protection.
+	// KeptLost means that the set uses Unreachable instances as a last resort, because the service's
+	// last ready instances were lost: their sessions expired, or their member became unreachable.
+	// It keeps those lost in the final 30 seconds, until another instance registers or changes. A
+	// failed health check, a delete, a closed session and a drain never have this effect. See also
+	// [KeepLost]. Registered instances are a last resort too, if all fail the check of [Confirm].
 	KeptLost
 	// KeptCut means that the watcher may be missing changes: it cannot reach the cluster or read
 	// the service, or its member has no quorum. The set holds the last known instances, or none if
@@ -32,7 +30,7 @@ func (r Rule) String() string {
 	case Live:
 		return "live"
 	case KeptLost:
-		return "kept: mass-loss protection is active"
+		return "kept: unreachable instances are in use"
 	case KeptCut:
 		return "kept: partitioned from the cluster"
 	}
@@ -102,8 +100,7 @@ func (s *Set) Since() time.Time { return s.since }
 // nil if the set is [Live].
 func (s *Set) Err() error { return s.err }
 
-// instances returns the registered instances. It omits vanished ones that the set still keeps after
-// a mass failure.
+// instances returns the registered instances. It omits retained ones.
 func (s *Set) instances() []Instance {
 	if list := s.list.Load(); list != nil {
 		return *list

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -132,8 +131,7 @@ func (b *setBuilder) reach(id, why string, now time.Time) bool {
 	return true
 }
 
-// protected returns the vanished instances that callers should keep using, because too many
-// disappeared at once.
+// protected returns the lost instances that callers should use.
 func (b *setBuilder) protected(now time.Time) []*loss {
 	if b.settings.failClosed || !b.guard.mayProtect(b.ready) {
 		return nil
@@ -142,16 +140,13 @@ func (b *setBuilder) protected(now time.Time) []*loss {
 	registered := make(map[string]bool, len(b.known))
 	for _, i := range b.known {
 		registered[i.Addr] = true
-		if i = b.settings.apply(i); i.State == Starting {
-			unreadySince = append(unreadySince, time.Time{})
-		} else if !i.Ready() {
-			unreadySince = append(unreadySince, i.Since)
+		if i = b.settings.apply(i); !i.Ready() {
+			unreadySince = append(unreadySince, i.lastChange())
 		}
 	}
-	slices.SortFunc(unreadySince, time.Time.Compare)
 	// Do not keep a vanished instance whose address is registered again: the new registration has
 	// that endpoint's current state.
-	return b.guard.protect(func(i *Instance) bool {
+	return b.guard.protect(b.settings, func(i *Instance) bool {
 		return b.known[i.ID] == nil && !registered[i.Addr] && b.isReady(i)
 	}, b.ready, unreadySince, now)
 }
@@ -164,9 +159,9 @@ func (b *setBuilder) needsConfirmation(now time.Time) bool {
 
 var errNoneReached = errors.New("no instance passes the health check that this caller runs")
 
-// applyPolicy decides what callers see during a failure: it keeps vanished instances after a mass
-// failure, or empties a fail-closed service. The error argument is the reason why the watcher may
-// be missing changes, or nil. It reports whether the set has changed.
+// applyPolicy decides what callers see during a failure: it falls back on lost instances, or
+// empties a fail-closed service. The error argument is the reason why the watcher may be missing
+// changes, or nil. It reports whether the set has changed.
 func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool) {
 	changed = b.retain(b.protected(now))
 	if closed := b.settings.failClosed && partitioned != nil; closed != b.closed {
@@ -208,8 +203,7 @@ func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool
 	return true
 }
 
-// retain replaces the vanished instances that are kept in use after a mass failure, and reports
-// whether they have changed.
+// retain replaces the lost instances that callers use, and reports whether they have changed.
 func (b *setBuilder) retain(losses []*loss) (changed bool) {
 	if len(losses) == 0 && len(b.retained) == 0 {
 		return false

@@ -22,7 +22,7 @@ const (
 	// Critical means that the instance is failing its health check.
 	Critical
 	// Unreachable means that the instance may be healthy, but this caller cannot reach it, or its
-	// registration disappeared together with most others of the service.
+	// registration was lost; see [KeptLost].
 	Unreachable
 )
 

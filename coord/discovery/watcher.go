@@ -241,9 +241,9 @@ func (w *Watcher) Changes(ctx context.Context) iter.Seq[Change] {
 }
 
 // Instances returns the registered instances in any state, sorted by ID. Unlike [Watcher.Set], it
-// omits vanished instances that are kept after a mass failure. It is empty while a fail-closed
-// service is partitioned. The slice is shared and must not be modified. The first call after a
-// change copies all instances; Set, Pick and Changes do not.
+// omits lost instances (see [KeptLost]). It is empty while a fail-closed service is partitioned.
+// The slice is shared and must not be modified. The first call after a change copies all instances;
+// Set, Pick and Changes do not.
 func (w *Watcher) Instances() []Instance { return w.set.Load().instances() }
 
 // Err returns the reason why the instances may be out of date, or nil if the last read succeeded.

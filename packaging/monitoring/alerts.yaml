@@ -253,7 +253,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "callers of service {{ $labels.service }} are using its last known instances"
-          description: Most instances disappeared at once, or the cluster is unreachable. Check whether the instances are still running.
+          description: The last ready instances lost their sessions, or the cluster is unreachable. Check whether the instances are still running.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept
       - alert: StrataConfigurationOld
         expr: strata_config_expired == 1 or strata_config_problem == 1

@@ -225,7 +225,7 @@ tests:
           - exp_labels: {job: 'strata', instance: 'one:8080', service: 'api', severity: 'critical'}
             exp_annotations:
               summary: 'callers of service api are using its last known instances'
-              description: 'Most instances disappeared at once, or the cluster is unreachable. Check whether the instances are still running.'
+              description: 'The last ready instances lost their sessions, or the cluster is unreachable. Check whether the instances are still running.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept'
   - name: StrataConfigurationOld
     interval: 1m

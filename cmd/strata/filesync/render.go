@@ -154,7 +154,7 @@ func (r *renderer) children(path string) ([]string, error) {
 }
 
 // services returns the instances that accept requests, sorted by ID.
-func (r *renderer) services(path string) (in []*discovery.Instance, err error) {
+func (r *renderer) services(path string) ([]*discovery.Instance, error) {
 	r.used[dependency{path, tiers.ScopeRecursive}] = struct{}{}
 	// Also watch the service's settings, which record the instances that an operator is draining.
 	r.used[dependency{tiers.OwnPath + "/services", tiers.ScopeRecursive}] = struct{}{}
@@ -163,10 +163,5 @@ func (r *renderer) services(path string) (in []*discovery.Instance, err error) {
 		return nil, err
 	}
 	defer w.Close()
-	for _, i := range w.Instances() {
-		if i.State.TakesCalls() {
-			in = append(in, &i)
-		}
-	}
-	return in, w.Err()
+	return slices.Collect(w.Set().Ready()), w.Err()
 }

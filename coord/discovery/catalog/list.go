@@ -69,8 +69,7 @@ func (l *list) read(ctx context.Context, tier tiers.Tier) ([]string, error) {
 		return nil, err
 	}
 	l.c.recordAccess(l.c.cfg.Dir, denied)
-	// Include services whose znode is gone but whose last known instances are still served, because
-	// most of them disappeared at once.
+	// Include services whose znode is gone but whose lost instances are still served.
 	names := v.Children
 	for name, w := range l.c.Followed() {
 		if n, there := slices.BinarySearch(names, name); !there && w.Set().Len() > 0 {

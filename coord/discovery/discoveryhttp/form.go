@@ -18,7 +18,7 @@ type Service struct {
 	// equality.
 	Index uint64 `json:"index"`
 	// Rule is "live" if the instances are the registered ones. Otherwise they are the last known
-	// ones: it is "kept-lost" if most instances disappeared at once, and "kept-cut" if the server
+	// ones: it is "kept-lost" if the last ready instances were lost, and "kept-cut" if the server
 	// may be missing changes. See discovery.Rule.
 	Rule      string    `json:"rule"`
 	RuleSince time.Time `json:"rule_since,omitzero"`
@@ -48,8 +48,7 @@ type Instance struct {
 	Version  string            `json:"version,omitempty"`
 	Load     float64           `json:"load,omitempty"`
 	TTL      string            `json:"ttl,omitempty"` // the renewal deadline, like "30s"
-	// Retained reports that the instance is no longer registered, but is still listed because too
-	// many instances disappeared at once (mass-loss protection).
+	// Retained reports that the instance is no longer registered, but is used as a last resort.
 	Retained bool `json:"retained,omitempty"`
 }
 

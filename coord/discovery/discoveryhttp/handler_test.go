@@ -101,7 +101,7 @@ func TestInstanceExpiresWithoutRenewals(t *testing.T) {
 		if formatService(&s) != "a:1 b:1" {
 			t.Errorf("service = %+v, want only the renewed a:1 and b:1", s)
 		}
-		// A missed renewal is a failed check, and is not subject to mass-loss protection.
+		// A missed renewal is a failed check, so the instance is not a last resort.
 		advance(35 * time.Second)
 		if s = f.get(api); formatService(&s) != "" || s.Rule != "live" {
 			t.Errorf("service = %+v, want it live and empty", s)

@@ -83,8 +83,8 @@ paths:
     delete:
       summary: Remove a service that has no registered instances
       description: >-
-        When the sessions of many instances expire at once, callers suspect a network failure and
-        keep using those instances (mass-loss protection). This request makes callers drop them. It
+        When the sessions of a service's last ready instances expire, callers keep using those
+        instances as a last resort. This request makes callers drop them. It
         also deletes the service's znode, its fail-open or fail-closed policy, and the records of
         its drained instances. Requires an admin user with the role named `change`.
       operationId: removeService
@@ -145,8 +145,7 @@ paths:
     delete:
       summary: Deregister an instance that was registered over HTTP, or remove a dead instance
       description: >-
-        A dead instance has lost its registration, but callers still use it because the sessions of
-        many instances expired at once (mass-loss protection).
+        A dead instance has lost its registration, but callers still use it as a last resort.
       operationId: deleteInstance
       responses:
         "204": {description: The instance was removed.}
@@ -229,7 +228,7 @@ paths:
           required: true
           description: >-
             With fail-open, the default policy, callers keep using the last known instances when
-            many of their sessions expire at once or the cluster is unreachable. With fail-closed,
+            all of their sessions expire or the cluster is unreachable. With fail-closed,
             callers get no instance rather than one that may be stale.
           schema: {$ref: "#/components/schemas/Policy"}
       responses:
@@ -354,8 +353,8 @@ components:
           type: string
           enum: [live, kept-lost, kept-cut]
           description: >-
-            live: the instances are the registered ones. kept-lost: most instances disappeared at
-            once, and mass-loss protection retains them. kept-cut: the cluster is unreachable, and
+            live: the instances are the registered ones. kept-lost: the last ready instances are
+            unreachable, and serve as a last resort. kept-cut: the cluster is unreachable, and
             these are the last known instances.
         rule_since: {type: string, format: date-time}
         rule_why: {type: string}
@@ -390,7 +389,7 @@ components:
         zone: {type: string}
         version: {type: string}
         load: {type: number}
-        retained: {type: boolean, description: "The registration is lost, and mass-loss protection keeps the instance."}
+        retained: {type: boolean, description: "The registration is lost, and the instance is a last resort."}
         ttl: {type: string, description: The time within which the client must renew the registration.}
     Registration:
       type: object
@@ -412,7 +411,7 @@ components:
       type: string
       enum: [fail-open, fail-closed]
       description: >-
-        fail-open: callers keep the last known instances after a mass loss or during a partition.
+        fail-open: callers keep the last known instances if all expire or during a partition.
         fail-closed: callers get no instance rather than a stale one.
     Settings:
       type: object

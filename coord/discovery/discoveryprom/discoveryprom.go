@@ -73,7 +73,7 @@ func New() *Metrics {
 		age: desc("discovery_age_seconds",
 			"Upper bound on the age of this process's view of a service.",
 			"service"),
-		kept:    desc("discovery_kept", "1 if callers are using the last known instances of a service because most instances disappeared at once or the cluster is unreachable, otherwise 0.", "service"),
+		kept:    desc("discovery_kept", "1 if callers are using the last known instances of a service because the last ready ones were lost or the cluster is unreachable, otherwise 0.", "service"),
 		answers: desc("dns_answers_total", "Total DNS responses, by response code.", "code"),
 		limited: desc("dns_limited_total", "Total UDP responses that told a client to retry over TCP because it exceeded the DNS rate limit."),
 		checks: prometheus.NewHistogramVec(prometheus.HistogramOpts{

@@ -16,8 +16,8 @@ const (
 	MaxEntries = 1 << 15
 	maxBytes   = 16 << 20
 	// window limits how long an expired ephemeral znode is remembered: it is forgotten when a
-	// sibling expires more than this much later. The value exceeds the time for which service
-	// discovery keeps using expired instances while others are live.
+	// sibling expires more than this much later. The value exceeds the time for which
+	// discovery.KeepLost keeps using expired instances while others are live.
 	window = 11 * time.Minute
 )
 

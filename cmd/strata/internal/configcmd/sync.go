@@ -55,7 +55,8 @@ Templates have the deterministic functions of sprig, and these:
   value "/config/limits"     a znode's value; parse it with fromJson, fromYaml, fromToml, fromDotenv
   exists "/config/limits"    whether the znode exists
   children "/config"         sorted child names
-  services "/services/api"   available instances: .ID .Addr .Meta .Weight .Zone .Version
+  services "/services/api"   available instances: .ID .Addr .Meta .Weight .Zone .Version; if the
+                             last ones have expired, they are returned with .Retained set
   hostname, label "zone"     this host's name and labels ($STRATA_HOST, $STRATA_LABELS)
   env "PORT"                 an environment variable; only in @TEMPLATE
   fail "no instances"        abort and keep the current files

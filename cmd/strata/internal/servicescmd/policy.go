@@ -17,11 +17,10 @@ func newServicesPolicy(c *servicesCommand) *cobra.Command {
 		Use:   "policy NAME [fail-open|fail-closed]",
 		Short: "Show or set whether callers of a service may get stale instances",
 		Long: `Show or set the failure policy of a service. The policy decides whether callers keep
-using instances that may be stale, because many of their sessions expired at once (a mass loss) or
-because the cluster is unreachable.
+using instances that may be stale, because the sessions of the last ready ones expired or because
+the cluster is unreachable.
 
-  fail-open    Callers keep the last known instances after a mass loss or during a partition. This
-               is the default.
+  fail-open    Callers keep the last known instances as a last resort. This is the default.
   fail-closed  Callers get no instance rather than a stale one. Use it for a database primary.
 
 You can set the fail-open or fail-closed policy before the service exists, and it stays set while

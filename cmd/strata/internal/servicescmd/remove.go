@@ -18,9 +18,9 @@ func newServicesRemove(c *servicesCommand) *cobra.Command {
 		Aliases:    []string{"rm"},
 		SuggestFor: []string{"delete", "deregister", "unregister"},
 		Short:      "Remove a dead service or instance",
-		Long: `Make all callers stop using a dead instance. When the sessions of many instances
-expire at once, callers suspect a network failure and keep using those instances (mass-loss
-protection). Use this command if you know that one is really dead.
+		Long: `Make all callers stop using a dead instance. When the sessions of a service's last
+ready instances expire, callers keep using those instances as a last resort. Use this command if you
+know that one is really dead.
 
 Without an ID, remove the whole service: its dead instances, its znode, and the settings made with
 "strata services policy" and "strata services drain".
