@@ -220,7 +220,8 @@ func httpSurface(m *member) surface {
 			return nil, err
 		}
 		addrs, err := readyAddrs(body)
-		if len(list.Counts) != 1 || list.Counts[0].Ready != len(addrs) {
+		healthy := len(addrs) - strings.Count(body, `"retained":true`)
+		if len(list.Counts) != 1 || list.Counts[0].Ready != healthy {
 			return addrs, fmt.Errorf("the counts are %+v", list.Counts)
 		}
 		return addrs, err

@@ -21,7 +21,7 @@ const maxCounts = 500
 type Count struct {
 	Service   string `json:"service"`
 	Instances int    `json:"instances"`
-	Ready     int    `json:"ready"` // number of instances that are ready for requests
+	Ready     int    `json:"ready"` // healthy instances; excludes those of last resort
 	Rule      string `json:"rule"`  // see Service.Rule
 	Index     uint64 `json:"index"` // see Service.Index
 	Error     string `json:"error,omitempty"`
@@ -92,7 +92,7 @@ func (h *Handler) count(ctx context.Context, names []string) []Count {
 func (c *Count) read(s *discovery.Set) {
 	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], indexOf(s)
 	for i := range s.Ready() {
-		if callable(i) {
+		if i.State.TakesCalls() && callable(i) {
 			c.Ready++
 		}
 	}

@@ -41,7 +41,7 @@ paths:
                       properties:
                         service: {type: string}
                         instances: {type: integer}
-                        ready: {type: integer, description: The number of instances that are ready for requests.}
+                        ready: {type: integer, description: "The number of passing or warning instances. It excludes unreachable ones, even if callers use them as a last resort."}
                         rule: {type: string, description: See the rule property of the Service schema.}
                         index: {type: integer, format: int64, description: See the index property of the Service schema.}
                         error: {type: string, description: The error if the service could not be read.}

@@ -71,6 +71,18 @@ func TestDeleteRemovesRetainedInstance(t *testing.T) {
 	})
 }
 
+func TestCountsOmitRetainedInstancesFromReady(t *testing.T) {
+	withControlPlane(t, discoveryhttp.Config{}, func(t *testing.T, f *frontend) {
+		other, stop := f.frontend(t, discoveryhttp.Config{})
+		other.wantResponse(201, "", "PUT", api+"/a:1", "")
+		f.wantResponse(200, `"instances":1,"ready":1,`, "GET", "/v1/services?counts=true", "")
+		stop()
+		advance(time.Minute) // its session expires
+		f.wantResponse(200, `"instances":1,"ready":0,`, "GET", "/v1/services?counts=true", "")
+		f.wantResponse(200, `"state":"unreachable","ready":true`, "GET", api, "")
+	})
+}
+
 func TestOperatorIdentitiesAuthorizePolicyAndDrainChanges(t *testing.T) {
 	owner := tiers.Identity{Scheme: "digest", ID: "owner:hash"}
 	var identities []tiers.Identity

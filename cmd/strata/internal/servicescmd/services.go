@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -43,7 +42,8 @@ func New() *cobra.Command {
 		Short:      "List, register and drain service instances",
 		SuggestFor: []string{"service", "discovery", "instances", "catalog"},
 		Long: `List all services or, given NAME, the instances of one service with their state,
-zone, version and weight. NAME is a child of /services, or an absolute path.
+zone, version and weight. NAME is a child of /services, or an absolute path. The column READY
+excludes unreachable instances, even if callers use them as a last resort.
 
 With -w, print a line whenever an instance is added, changed or removed, until SIGTERM or SIGINT.
 With -o json, print the response of GET /v1/services/NAME, and one line per change.
@@ -158,7 +158,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 		}
 		row := []string{name, "?", "?"}
 		if s := sets[n]; s != nil {
-			row[1], row[2] = fmt.Sprint(s.Len()), fmt.Sprint(len(slices.Collect(s.Ready())))
+			row[1], row[2] = fmt.Sprint(s.Len()), fmt.Sprint(countHealthy(s))
 		}
 		readable, rows = append(readable, name), append(rows, row)
 	}
@@ -175,6 +175,16 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 		return nil
 	}
 	return cli.PrintTable(cmd.OutOrStdout(), rows)
+}
+
+// countHealthy counts the ready instances, except those that callers use as a last resort.
+func countHealthy(s *discovery.Set) (n int) {
+	for i := range s.Ready() {
+		if i.State.TakesCalls() {
+			n++
+		}
+	}
+	return n
 }
 
 // show prints the instances of a service. With -w, it keeps printing their changes.
