@@ -11,7 +11,9 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 	"github.com/strata-coord/strata/coord/discovery/discoverydns"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // dnsFrontend serves the service catalog over DNS and as metrics.
@@ -21,6 +23,8 @@ type dnsFrontend struct {
 	udp     net.PacketConn
 	catalog *catalog.Catalog     // nil before serveDNS
 	server  *discoverydns.Server // owns tcp and udp once it is set
+
+	protected *catalog.Catalog // ignores ACLs, so it serves only totals in metrics; nil for agents
 
 	served atomic.Pointer[catalog.Catalog] // catalog, once DNS serves it
 }
@@ -56,6 +60,14 @@ func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error)
 		return err
 	}
 	d.metrics.SetServices(d.catalog, ready != nil)
+	if ready != nil {
+		super := superReader{node, tiers.As(node.Tier(), identity.Super())}
+		d.protected, err = catalog.Open(catalog.Config{Node: super, Options: services.Options})
+		if err != nil {
+			return err
+		}
+		d.metrics.SetProtectedServices(d.protected)
+	}
 	if d.tcp == nil {
 		return nil
 	}
@@ -68,6 +80,18 @@ func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error)
 	d.served.Store(d.catalog)
 	return nil
 }
+
+// superReader reads a member's znodes regardless of their ACLs.
+type superReader struct {
+	node discovery.Reader
+	tier tiers.Tier
+}
+
+// Tier implements discovery.Reader.
+func (r superReader) Tier() tiers.Tier { return r.tier }
+
+// Alone implements tiers.QuorumReporter.
+func (r superReader) Alone() bool { return tiers.Alone(r.node) }
 
 const dnsRemedy = `it serves only world-readable services, so run "strata acl grant world:anyone:r PATH" to publish them`
 
@@ -105,6 +129,9 @@ func (d *dnsFrontend) close() (err error) {
 	}
 	if d.catalog != nil {
 		d.catalog.Close()
+	}
+	if d.protected != nil {
+		d.protected.Close()
 	}
 	return err
 }

@@ -18,7 +18,8 @@ import (
 
 // Config configures a [Catalog]. Node is required.
 type Config struct {
-	// Node is a *coord.Node or an *agent.Agent. It must stay open while the Catalog is in use.
+	// Node is a *coord.Node or an *agent.Agent. It must stay open while the Catalog is in use. If
+	// its tier is wrapped with tiers.As, the Catalog also exposes what those identities may read.
 	Node discovery.Reader
 	// Dir is the parent path of the services. The default is /services.
 	Dir string

@@ -4,6 +4,7 @@
 package discoveryprom
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -37,13 +38,16 @@ const (
 //	strata_dns_answers_total                 DNS responses by code, such as NOERROR
 //	strata_dns_limited_total                 DNS responses truncated by the per-client rate limit
 //
-// At most 100 services have their own series. The methods of Metrics may be called concurrently.
+// At most 100 services have their own series. See [Metrics.SetProtectedServices] for those that are
+// not world-readable. The methods of Metrics may be called concurrently.
 type Metrics struct {
 	services, instances, changes, age, kept, answers, limited *prometheus.Desc
 
 	checks *prometheus.HistogramVec
 	source atomic.Pointer[source]
 	dns    atomic.Pointer[Answerer]
+
+	protected atomic.Pointer[protectedSource]
 }
 
 type source struct {
@@ -63,7 +67,7 @@ func New() *Metrics {
 		return prometheus.NewDesc("strata_"+name, help, labels, nil)
 	}
 	return &Metrics{
-		services: desc("discovery_services", "Number of world-readable services."),
+		services: desc("discovery_services", "Number of services."),
 		instances: desc("discovery_instances",
 			"Number of instances of a service in each state, as seen by its callers.",
 			"service", "state"),
@@ -147,58 +151,92 @@ func (m *Metrics) Collect(to chan<- prometheus.Metric) {
 		return
 	}
 	names := s.services.Known()
+	if s.all && names != nil {
+		load(s.services, names.Names[:min(len(names.Names), maxServices)])
+	}
+	public := s.services.Followed()
+	all := make(map[string]*summary)
+	for n, name := range slices.Sorted(maps.Keys(public)) {
+		if n < maxServices {
+			w, x := public[name], summaryOf(all, strings.ToValidUTF8(name, "?"))
+			x.add(w, slices.Collect(w.Set().All()))
+			x.changes += w.Count()
+		}
+	}
+	if p := m.protected.Load(); p != nil {
+		names = cmp.Or(p.services.Known(), names)
+		p.summarize(all, public)
+	}
 	if names != nil {
 		to <- prometheus.MustNewConstMetric(m.services, prometheus.GaugeValue,
 			float64(len(names.Names)))
 	}
-	all := s.followed(names)
-	for n, name := range slices.Sorted(maps.Keys(all)) {
-		if n < maxServices {
-			m.collectService(to, name, all[name])
-		}
+	for label, x := range all {
+		m.collectService(to, label, x)
 	}
 }
 
-// followed returns the watchers of the services to export.
-func (s *source) followed(names *catalog.Listing) map[string]*discovery.Watcher {
-	if s.all && names != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), firstRead)
-		defer cancel()
-		now, end := context.WithCancel(ctx)
-		end()
-		first := names.Names[:min(len(names.Names), maxServices)]
-		// start all loads, and then wait for them
-		for _, wait := range []context.Context{now, ctx} {
-			for _, name := range first {
-				_, _ = s.services.Service(wait, name) // an unreadable service has no metrics
+// load starts watching the named services, and returns the watchers of those that are readable and
+// have been read within firstRead.
+func load(services *catalog.Catalog, names []string) map[string]*discovery.Watcher {
+	ctx, cancel := context.WithTimeout(context.Background(), firstRead)
+	defer cancel()
+	now, end := context.WithCancel(ctx)
+	end()
+	watchers := make(map[string]*discovery.Watcher, len(names))
+	// start all loads, and then wait for them
+	for _, wait := range []context.Context{now, ctx} {
+		for _, name := range names {
+			if w, err := services.Service(wait, name); err == nil {
+				watchers[name] = w
 			}
 		}
 	}
-	return s.services.Followed()
+	return watchers
 }
 
-func (m *Metrics) collectService(to chan<- prometheus.Metric, name string, w *discovery.Watcher) {
-	name = strings.ToValidUTF8(name, "?")
-	gauge := func(d *prometheus.Desc, x float64, labels ...string) {
-		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, x,
-			append([]string{name}, labels...)...)
+// summary holds the values of the series that have the same service label.
+type summary struct {
+	states  [discovery.Unreachable + 1]int
+	changes uint64
+	age     time.Duration // the maximum of the services
+	hasAge  bool
+	kept    float64
+}
+
+// summaryOf returns the summary with the given label, which it adds if necessary.
+func summaryOf(all map[string]*summary, label string) *summary {
+	if all[label] == nil {
+		all[label] = new(summary)
 	}
-	set := w.Set()
-	var states [discovery.Unreachable + 1]int
-	for i := range set.All() {
-		states[i.State]++
+	return all[label]
+}
+
+// add includes a service with the given instances.
+func (x *summary) add(w *discovery.Watcher, instances []*discovery.Instance) {
+	for _, i := range instances {
+		x.states[i.State]++
 	}
-	for state, n := range states {
+	if asOf := w.AsOf(); !asOf.IsZero() {
+		x.age, x.hasAge = max(x.age, time.Since(asOf)), true
+	}
+	if w.Set().Rule() != discovery.Live {
+		x.kept = 1
+	}
+}
+
+func (m *Metrics) collectService(to chan<- prometheus.Metric, label string, x *summary) {
+	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
+		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value,
+			append([]string{label}, labels...)...)
+	}
+	for state, n := range x.states {
 		gauge(m.instances, float64(n), discovery.State(state).String())
 	}
-	to <- prometheus.MustNewConstMetric(m.changes, prometheus.CounterValue, float64(w.Count()),
-		name)
-	if asOf := w.AsOf(); !asOf.IsZero() {
-		gauge(m.age, time.Since(asOf).Seconds())
+	to <- prometheus.MustNewConstMetric(m.changes, prometheus.CounterValue, float64(x.changes),
+		label)
+	if x.hasAge {
+		gauge(m.age, x.age.Seconds())
 	}
-	kept := 0.0
-	if set.Rule() != discovery.Live {
-		kept = 1
-	}
-	gauge(m.kept, kept)
+	gauge(m.kept, x.kept)
 }

@@ -114,3 +114,91 @@ dns_limited_total 2
 		}
 	})
 }
+
+// series returns the nonzero series of a registry, except ages.
+func series(t *testing.T, registry *prometheus.Registry) (text string) {
+	t.Helper()
+	synctest.Wait()
+	families, err := registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		for _, x := range f.Metric {
+			value := x.GetGauge().GetValue() + x.GetCounter().GetValue()
+			if value == 0 || f.GetName() == "strata_discovery_age_seconds" {
+				continue
+			}
+			text += strings.TrimPrefix(f.GetName(), "strata_discovery_")
+			for _, l := range x.Label {
+				text += " " + l.GetValue()
+			}
+			text += fmt.Sprintf(" %v\n", value)
+		}
+	}
+	return text
+}
+
+func TestCrashOfProtectedInstancesAppearsInTotals(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		tier := memtier.New(memtier.Options{Mounts: []string{"/services"}})
+		defer tier.Close()
+		owner := tiers.Identity{Scheme: "x509", ID: "CN=owner"}
+		private, privileged := []tiers.ACL{{Perms: tiers.PermAll, Who: owner}}, tiers.As(tier, owner)
+		submit := func(session tiers.SessionID, op tiers.Op) {
+			txn := tiers.Txn{Session: session, Ops: []tiers.Op{op}}
+			if _, err := tiers.Do(t.Context(), privileged, txn); err != nil {
+				t.Fatal(err)
+			}
+		}
+		register := func(session tiers.SessionID, name string, serviceACL, instanceACL []tiers.ACL) {
+			submit(0, tiers.Op{Kind: tiers.OpCreate, Path: "/services/" + name, ACL: serviceACL})
+			submit(session, tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Hour})
+			submit(session, tiers.Op{Kind: tiers.OpCreate, Path: "/services/" + name + "/a:1",
+				Mode: tiers.Ephemeral, ACL: instanceACL})
+		}
+		register(1, "open", tiers.OpenACL, tiers.OpenACL)
+		register(2, "mixed", tiers.OpenACL, private)
+		register(3, "db", private, private)
+		register(4, "web", private, private)
+		open := func(tier tiers.Tier) *catalog.Catalog {
+			services, err := catalog.Open(catalog.Config{Node: node{tier}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return services
+		}
+		public, protected := open(tier), open(privileged)
+		defer public.Close()
+		defer protected.Close()
+		m, registry := discoveryprom.New(), prometheus.NewRegistry()
+		registry.MustRegister(m)
+		m.SetServices(public, true)
+		m.SetProtectedServices(protected)
+		want := `changes_total (protected) 3
+changes_total open 1
+instances (protected) passing 3
+instances open passing 1
+services 4
+`
+		if got := series(t, registry); got != want {
+			t.Errorf("metrics of healthy services:\n%swant:\n%s", got, want)
+		}
+		for _, session := range []tiers.SessionID{1, 2, 3} {
+			submit(session, tiers.Op{Kind: tiers.OpCloseSession, Expired: true})
+		}
+		want = `changes_total (protected) 5
+changes_total open 2
+instances (protected) passing 1
+instances (protected, failing) unreachable 2
+instances open unreachable 1
+kept (protected, failing) 1
+kept open 1
+services 4
+`
+		if got := series(t, registry); got != want {
+			t.Errorf("metrics after the crashes:\n%swant:\n%s", got, want)
+		}
+	})
+}
