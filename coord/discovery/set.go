@@ -13,10 +13,10 @@ type Rule uint8
 const (
 	// Live means that the set consists of the registered instances.
 	Live Rule = iota
-	// KeptLost means that the set uses Unreachable instances as a last resort, because the service's
-	// last ready instances were lost: their sessions expired, or their member became unreachable.
-	// It keeps those lost in the final 30 seconds, until another instance registers or changes. A
-	// failed health check, a delete, a closed session and a drain never have this effect. See also
+	// KeptLost means that the set uses Unreachable instances as a last resort, because the last
+	// ready instances were lost: their sessions expired, or their member became unreachable. It
+	// keeps those lost in the final 30 seconds, until an instance registers or changes. A failed
+	// health check, a delete, a closed session and a drain never have this effect. See also
 	// [KeepLost]. Registered instances are a last resort too, if all fail the check of [Confirm].
 	KeptLost
 	// KeptCut means that the watcher may be missing changes: it cannot reach the cluster or read
