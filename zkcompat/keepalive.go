@@ -31,7 +31,7 @@ type attachment struct {
 	shown        atomic.Int64  // the highest zxid sent to the client
 	// guard stops the output to a client whose session a quorum has not confirmed in time. It is
 	// nil if the session was opened on this connection and has not tried to create an ephemeral
-	// znode in the replicated tree.
+	// znode.
 	guard atomic.Pointer[leaseGuard]
 	// heard is the connection's age at its last request, and steady its age at the end of the last
 	// unusually long gap between requests. The reader owns both.

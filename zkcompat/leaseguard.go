@@ -38,8 +38,7 @@ func pollDelay(waited, timeout time.Duration) time.Duration {
 	return max(min(waited/4, timeout/30), 2*time.Millisecond)
 }
 
-// guardOf returns the leaseGuard of c, or nil if its session cannot own ephemeral znodes in the
-// replicated tree.
+// guardOf returns the leaseGuard of c, or nil if its session cannot own ephemeral znodes.
 func guardOf(c *conn) *leaseGuard {
 	if a := c.lease.Load(); a != nil {
 		return a.guard.Load()

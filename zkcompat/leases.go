@@ -83,12 +83,13 @@ func (l *leases) newGuard(c *conn, a *attachment, deadline time.Time) *leaseGuar
 	return g
 }
 
-// guardCreates gives a connection a leaseGuard before its first ephemeral create in the replicated
-// tree. Only the connection's reader calls it.
+// guardCreates gives a connection a leaseGuard before its first ephemeral create. That includes
+// creates outside the replicated tree, because a route change can move the znode there. The guard
+// has no effect until the session table reports a deadline. Only the connection's reader calls it.
 func (l *leases) guardCreates(c *conn, ops []tiers.Op) {
 	for i := range ops {
 		if op := &ops[i]; op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() && l.table != nil &&
-			guardOf(c) == nil && l.srv.cfg.Tier.Contract(op.Path).ReplicatedZxids {
+			guardOf(c) == nil {
 			l.newGuard(c, c.lease.Load(), time.Time{})
 		}
 	}
