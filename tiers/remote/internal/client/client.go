@@ -72,6 +72,7 @@ type Client struct {
 	watches   watchTable
 	sessions  sessionTable
 	feeds     feedTable
+	liveFeeds feedSet
 	logins    loginTable
 	topology  topology
 	connector connector
@@ -345,7 +346,7 @@ func (c *Client) receive(l *protocol.Link) error {
 			}
 			c.rpc.recordQuorum(!c.Alone())
 		case protocol.KindRoutes:
-			if err := c.routes.applyUpdate(f.Body); err != nil {
+			if err := c.reroute(f.Body); err != nil {
 				return err
 			}
 		default: // ignore frame kinds from newer releases

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,9 @@ const clockInterval = 5 * time.Second
 type feedTable struct {
 	clock     *sleepclock.Clock
 	relayLink *protocol.Link // immutable; nil for the member's feeds
+	// relayRoutes holds the routes of a relay, which can learn of a change before or after this
+	// client. Only the goroutine that reads relayLink uses it.
+	relayRoutes []route
 	// noQuorum is set if the member from which the relay gets its data has no quorum.
 	noQuorum atomic.Bool
 	// otherMember is set once the relay has proved to use another member than this client.
@@ -43,6 +47,42 @@ type feedTable struct {
 }
 
 func (s *feedTable) init() { s.clock, s.open = sleepclock.System(), make(map[uint64]*feed) }
+
+// feedSet holds the feeds that have not ended, including those that no peer has accepted yet.
+type feedSet struct {
+	mu  sync.Mutex
+	all map[*feed]struct{} // guarded by mu
+}
+
+func (s *feedSet) add(f *feed) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.all == nil {
+		s.all = make(map[*feed]struct{})
+	}
+	s.all[f] = struct{}{}
+}
+
+func (s *feedSet) remove(f *feed) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.all, f)
+}
+
+var errRerouted = fmt.Errorf("%w: a route change has switched the subtree to another tier",
+	tiers.ErrUnavailable)
+
+// reroute ends the feeds whose subtrees have switched to another tree.
+func (s *feedSet) reroute(change routeChange) {
+	s.mu.Lock()
+	all := slices.Collect(maps.Keys(s.all))
+	s.mu.Unlock()
+	for _, f := range all {
+		if change.switchesSubtree(f.path) {
+			f.cancel(errRerouted)
+		}
+	}
+}
 
 // feed implements [tiers.Feed] over a connection.
 type feed struct {
@@ -69,10 +109,12 @@ var _ tiers.Feeder = (*Client)(nil)
 
 // Feed implements [tiers.Feeder]. It opens a stream of changes to a subtree, from the relay if that
 // has the whole subtree cached, and otherwise from the member. The stream ends when its connection
-// is lost. While the client is disconnected, it starts with the next connection.
+// is lost, or the subtree switches to another tree. While the client is disconnected, it starts
+// with the next connection.
 func (c *Client) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	f := &feed{c: c, path: q.Path, more: notify.NewSignal()}
 	f.barrier.update = len(q.From) > 0
+	c.liveFeeds.add(f)
 	f.request(&protocol.FeedQuery{
 		Path: q.Path, Caller: protocol.EncodeIdentities(q.Caller), From: q.From,
 		Have: protocol.EncodeDigest(q.Have),
@@ -98,6 +140,7 @@ func (f *feed) register(s *feedTable, number uint64) {
 // end terminates the feed with the given cause, unless it has already ended. It returns the feed's
 // request number if the peer may still be sending, and 0 otherwise.
 func (f *feed) end(why error) (number uint64) {
+	f.c.liveFeeds.remove(f)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err != nil {
@@ -109,8 +152,11 @@ func (f *feed) end(why error) (number uint64) {
 }
 
 // Close ends the feed.
-func (f *feed) Close() {
-	number := f.end(&tiers.OpError{Op: "feed", Path: f.path, Err: tiers.ErrClosed})
+func (f *feed) Close() { f.cancel(tiers.ErrClosed) }
+
+// cancel ends the feed here and at its peer.
+func (f *feed) cancel(cause error) {
+	number := f.end(&tiers.OpError{Op: "feed", Path: f.path, Err: cause})
 	if number == 0 {
 		return
 	}
@@ -238,6 +284,12 @@ func (c *Client) relayMayFeed(path string) bool {
 	relay := c.rpc.relay
 	c.rpc.mu.Unlock()
 	return relay == nil || !relay.otherMember.Load() || c.Contract(path).ReplicatedZxids
+}
+
+// agreesWithRelay reports whether the relay and this client store the subtree at path in the same
+// tree. It runs in the goroutine that reads the relay's connection.
+func (c *Client) agreesWithRelay(relay *feedTable, path string) bool {
+	return !routeChange{relay.relayRoutes, c.routes.known()}.switchesSubtree(path)
 }
 
 // receive waits for the next batch from the connection.
@@ -406,6 +458,12 @@ func (f *feed) request(q *protocol.FeedQuery, shared bool) {
 		}
 		if err != nil {
 			f.end(err)
+			return
+		}
+		if s.relayLink != nil && !f.c.agreesWithRelay(s, f.path) {
+			// The route update that is still due ends this feed, and the next one uses the relay.
+			f.c.rpc.sendTo(s, protocol.Message{Kind: protocol.KindFeedClose, Number: x.number})
+			f.request(q, false)
 			return
 		}
 		s.recordClock(x.sent, b.Now)

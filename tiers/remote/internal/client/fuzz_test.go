@@ -67,8 +67,8 @@ func FuzzResponses(f *testing.F) {
 				w.Paths[i].Decode()
 			}
 		}
-		var at routeTable
-		at.init(nil)
-		_ = at.applyUpdate(body) // its error ends the connection
+		if paths, err := decodeRouteUpdate(body); err == nil {
+			routeChange{to: paths}.replicates()
+		}
 	})
 }

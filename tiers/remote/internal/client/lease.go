@@ -70,6 +70,20 @@ func (t *sessionTable) claim(txn *tiers.Txn) {
 	}
 }
 
+// claimAll starts the lease of every session, because a route change may have moved its ephemeral
+// znodes to the replicated tree. It also queues a heartbeat, whose response confirms or clears the
+// lease.
+func (t *sessionTable) claimAll() {
+	now := time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, h := range t.byID {
+		h.proxy.Claim(h.lease.Timeout, now)
+		t.touched[id] = true
+	}
+	t.wakeSender()
+}
+
 // retryUnconfirmed requeues the heartbeats that no quorum has confirmed, for sessions whose lease
 // is still running. The agent must retry them itself, because a ZooKeeper client sends no further
 // ping while it awaits a response.

@@ -78,7 +78,7 @@ func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol
 
 // serveRelay uses a relay connection until it closes or ctx is done, and returns the cause.
 func (cn *connector) serveRelay(ctx context.Context, d *dialResult) error {
-	s := &feedTable{relayLink: d.link}
+	s := &feedTable{relayLink: d.link, relayRoutes: decodeRoutes(d.welcome.Paths)}
 	s.init()
 	s.noQuorum.Store(d.welcome.Cut)
 	stop := context.AfterFunc(ctx, func() { d.link.Fail(errUnused) })
@@ -126,10 +126,13 @@ func (cn *connector) receiveFromRelay(s *feedTable) error {
 				return err
 			}
 			s.noQuorum.Store(w.Cut)
-		case protocol.KindRoutes: // a relay's routes are only checked against the member's
-			if _, err := c.routes.decodeUpdate(f.Body); err != nil {
+		case protocol.KindRoutes: // a relay's routes only describe its feeds
+			paths, err := decodeRouteUpdate(f.Body)
+			if err != nil {
 				return err
 			}
+			c.liveFeeds.reroute(routeChange{s.relayRoutes, paths})
+			s.relayRoutes = paths
 		default: // ignore frame kinds from newer releases
 		}
 	}

@@ -51,19 +51,34 @@ func contractAt(paths []route, at string) tiers.Contract {
 	return tiers.Contract{}
 }
 
-// sameTrees reports whether switching from the routes a to the routes b leaves every path in the
-// same underlying store, so that cached data and watches stay valid. The route of tiers.OwnPath may
-// differ. It appears when a cluster first stores its settings, but leaves those znodes in the
-// Raft-replicated tree.
-func sameTrees(a, b []route) bool {
-	others := func(all []route) []route {
-		return slices.DeleteFunc(slices.Clone(all), func(p route) bool {
-			return p.prefix == tiers.OwnPath
-		})
-	}
-	return slices.Equal(a, b) || slices.Equal(others(a), others(b)) &&
-		contractAt(a, tiers.OwnPath).ReplicatedZxids && contractAt(b, tiers.OwnPath).ReplicatedZxids
+// sameTree reports whether two contracts describe the same store of znodes.
+func sameTree(a, b tiers.Contract) bool {
+	return a.ReplicatedZxids == b.ReplicatedZxids && (a.ReplicatedZxids || a.Tier == b.Tier)
 }
+
+// routeChange is a pair of sorted route sets.
+type routeChange struct{ from, to []route }
+
+// switches reports whether the change puts path in another tree.
+func (x routeChange) switches(path string) bool {
+	return !sameTree(contractAt(x.from, path), contractAt(x.to, path))
+}
+
+// switchesSubtree reports whether the change puts path or any path below it in another tree.
+func (x routeChange) switchesSubtree(path string) bool {
+	below := func(r route) bool { return tiers.AtOrBelow(r.prefix, path) && x.switches(r.prefix) }
+	return x.switches(path) || slices.ContainsFunc(x.from, below) || slices.ContainsFunc(x.to, below)
+}
+
+// replicates reports whether the change puts any path in the replicated tree.
+func (x routeChange) replicates() bool {
+	return slices.ContainsFunc(slices.Concat(x.from, x.to), func(r route) bool {
+		return x.switches(r.prefix) && contractAt(x.to, r.prefix).ReplicatedZxids
+	})
+}
+
+// sameTrees reports whether two sets of routes store every path in the same tree.
+func sameTrees(a, b []route) bool { return !routeChange{a, b}.switchesSubtree("/") }
 
 // routeTable holds the cluster's routes, which give the consistency guarantees of each path.
 type routeTable struct {
@@ -108,27 +123,35 @@ func (r *routeTable) replace(paths []route) {
 	r.changed = make(chan struct{})
 }
 
-// decodeUpdate decodes a route update. It returns protocol.ErrReconnect if the new routes may move
-// a path to a different underlying store.
-func (r *routeTable) decodeUpdate(body []byte) ([]route, error) {
+// decodeRouteUpdate returns the sorted routes of a protocol.KindRoutes frame.
+func decodeRouteUpdate(body []byte) ([]route, error) {
 	var all []protocol.Contract
 	if err := wire.Unmarshal(body, &all); err != nil {
 		return nil, err
 	}
-	paths := decodeRoutes(all)
-	if !sameTrees(*r.paths.Load(), paths) {
-		return nil, protocol.ErrReconnect
-	}
-	return paths, nil
+	return decodeRoutes(all), nil
 }
 
-// applyUpdate decodes and installs a route update from the member.
-func (r *routeTable) applyUpdate(body []byte) error {
-	paths, err := r.decodeUpdate(body)
-	if err == nil {
-		r.replace(paths)
+// reroute applies a route update from the member. It keeps the connection, because a failover
+// would cost every SessionWatcher its persistent watches. The member has already transferred the
+// watches of the paths that switch trees, so only these steps remain:
+//
+//   - Sessions may now own ephemeral znodes in the replicated tree, and need leases.
+//   - The feeds of those paths still stream the previous tree, and must be opened again.
+//   - Persistent watches on those paths may have missed changes.
+func (c *Client) reroute(body []byte) error {
+	paths, err := decodeRouteUpdate(body)
+	if err != nil {
+		return err
 	}
-	return err
+	change := routeChange{*c.routes.paths.Load(), paths}
+	if change.replicates() {
+		c.sessions.claimAll()
+	}
+	c.routes.replace(paths)
+	c.liveFeeds.reroute(change)
+	c.inbox.put(func() { c.watches.reroute(change) })
+	return nil
 }
 
 // Prefixes returns the route prefixes, longest first, or nil if they are not known yet.

@@ -710,6 +710,21 @@ func (ws *watchTable) abandonAll() {
 	ws.abandon(all)
 }
 
+// reroute abandons the SessionWatchers whose persistent watches cover a path that has switched to
+// another tree.
+func (ws *watchTable) reroute(change routeChange) {
+	var lost []subscriber
+	ws.mu.Lock()
+	ws.each(func(s *subscription) {
+		if s.scope == tiers.ScopePersistent && change.switches(s.path) ||
+			s.scope == tiers.ScopeRecursive && change.switchesSubtree(s.path) {
+			lost = append(lost, s.watchers...)
+		}
+	})
+	ws.mu.Unlock()
+	ws.abandon(lost)
+}
+
 // abandon removes all watches of the given SessionWatchers, and notifies those that had any.
 func (ws *watchTable) abandon(watchers []subscriber) {
 	for _, w := range watchers {

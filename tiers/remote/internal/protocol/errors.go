@@ -179,4 +179,4 @@ func (f *Failure) decodeCause() error {
 }
 
 // ErrReconnect closes a connection so that the agent selects a member again.
-var ErrReconnect = errors.New("the member's routes or quorum state changed: reconnect")
+var ErrReconnect = errors.New("the member's state has changed: reconnect")
