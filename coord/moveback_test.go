@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -130,6 +131,26 @@ func testMoveBack(t *testing.T, n *Node, change RouteChange) {
 			t.Errorf("%s was deleted = %v, want %v", name, got, want)
 		}
 	}
+}
+
+// sessionWatcher is a tiers.SessionWatcher that stores the zxid of its latest event.
+type sessionWatcher struct{ zxid atomic.Int64 }
+
+func (w *sessionWatcher) Notify(ev tiers.Event)    { w.zxid.Store(int64(ev.Zxid)) }
+func (w *sessionWatcher) Session() tiers.SessionID { return 0 }
+func (w *sessionWatcher) WatchesLost(error)        {}
+
+// A ZooKeeper server discards events whose zxids its client has seen at another member.
+func TestMoveBackFiresSessionWatchWithoutZxid(t *testing.T) {
+	withMoveCluster(t, func(t *testing.T, _ *testCluster, ns []*Node) {
+		tier, w := ns[0].Tier(), new(sessionWatcher)
+		do(t, tier, 0, create("/services/app", tiers.Persistent))
+		failOnError(t, tier.AddWatch("/services/app", tiers.ScopeData, w))
+		changeRoutes(t, ns[0], moveTo("/services/app", TierStrong))
+		if got := w.zxid.Load(); got != -1 {
+			t.Errorf("zxid of the event = %d, want -1", got)
+		}
+	})
 }
 
 func TestMoveBackCreatesMissingDirectoryAndFollowsParentACL(t *testing.T) {

@@ -132,9 +132,14 @@ func convertAll[From, To any](in []From, convert func(From) To) []To {
 	return out
 }
 
-// Rerouted returns a channel that is closed the next time that this member's routes change. If the
-// change affects where znodes are stored (see [SameTrees]), a server should disconnect its clients,
-// so that they reread their data and set their watches again.
+// Rerouted returns a channel that is closed the next time that this member's routes change.
 func (n *Node) Rerouted() <-chan struct{} { return fromMember(n, (*member).rerouted) }
 
 func (m *member) rerouted() <-chan struct{} { return m.table.Changed() }
+
+// ZnodesHidden returns a channel that is closed the next time that this member switches a prefix to
+// a tier with separate storage (see [SameTrees]) without [RouteChange.Move]. A server should then
+// disconnect its clients, so that they reread their data and set their watches again.
+func (n *Node) ZnodesHidden() <-chan struct{} {
+	return fromMember(n, func(m *member) <-chan struct{} { return m.table.Hidden() })
+}

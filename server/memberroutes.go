@@ -56,26 +56,27 @@ func (v *memberBackend) changeRoutes(
 	return a, nil
 }
 
-// followRoutes disconnects the ZooKeeper clients whenever a route change switches paths to a tier
-// with separate storage, so that they reread those paths and set their watches again.
+// followRoutes applies route changes to the ZooKeeper server. It disconnects the clients if a
+// change hides znodes, so that they reread those paths and set their watches again. A move keeps
+// the znodes and transfers the watches, so it needs no such disconnect.
 func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
-	moved, was := node.Rerouted(), node.Settings().Routes
+	rerouted, hidden := node.Rerouted(), node.ZnodesHidden()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-moved:
-		}
-		moved = node.Rerouted() // before reading the routes, so that no change is missed
-		now := node.Settings().Routes
-		if clients := v.srv.clients.Load(); clients != nil {
-			clients.SetMajorityOnly(allNeedQuorum(now))
-			if !coord.SameTrees(was, now) {
+		case <-rerouted:
+			rerouted = node.Rerouted() // before reading the routes, so that no change is missed
+			if clients := v.srv.clients.Load(); clients != nil {
+				clients.SetMajorityOnly(allNeedQuorum(node.Settings().Routes))
+			}
+		case <-hidden:
+			hidden = node.ZnodesHidden()
+			if clients := v.srv.clients.Load(); clients != nil {
 				v.srv.log.Info("routes changed: disconnecting clients so that they reread data and reset their watches", "clients",
 					clients.SendAway())
 			}
 		}
-		was = now
 	}
 }
 

@@ -152,6 +152,8 @@ func (q *eventQueue) mustWait(tree treeID, e *event, unsent []*slot) bool {
 		switch {
 		case r.watch && r.path == "":
 			return true // the reply shows no znodes, and its watches may cover any tree
+		case r.watch && r.path == e.path && r.tree != tree:
+			return true // the znode has moved to another tree, with the watch that this reply sets
 		case s.op == jute.OpRemoveWatches && s.filled && e.arrival > r.arrivalsAtResult:
 			return true
 		case s.op == jute.OpWhoAmI && s == unsent[0]:
@@ -190,10 +192,13 @@ func (q *eventQueue) maxZxid() tiers.Zxid {
 // positionIn returns the first state of the tree that includes the change. It is not positive if
 // that is unknown.
 func (e *event) positionIn(tree treeID) int64 {
-	if tree == replicatedTree {
-		return int64(e.zxid)
+	switch {
+	case tree != replicatedTree:
+		return int64(e.seq)
+	case e.seq != 0:
+		return 0 // the znode has left this tree, and an agent has yet to receive the new routes
 	}
-	return int64(e.seq)
+	return int64(e.zxid)
 }
 
 // positionIn returns the state of the tree that the result in s shows, or 0 if that is unknown. An

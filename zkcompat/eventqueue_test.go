@@ -103,6 +103,21 @@ func TestOutputOrdersRepliesAndEvents(t *testing.T) {
 			o.result(1, 4)
 			o.expect("1", "/a@5")
 		},
+		"a watch that moves to the replicated tree fires after its reply": func(o *testOutput) {
+			o.request("/a", false)
+			s := o.request("/e", true)
+			o.fill(s, func() { s.receipt.View.Zxid, s.receipt.View.Seq = 5, 9 })
+			o.events.contract = func(string) tiers.Contract { return tiers.Contract{ReplicatedZxids: true} }
+			o.notify(tiers.Event{Type: tiers.NodeDataChanged, Path: "/e", Zxid: 5})
+			o.result(1, 4)
+			o.expect("1", "2", "/e@5")
+		},
+		"a watch that moves ahead of an agent's routes fires after its reply": func(o *testOutput) {
+			o.request("/a", true)
+			o.result(1, 5)
+			o.notify(tiers.Event{Type: tiers.NodeDataChanged, Path: "/a", Zxid: 5, Seq: 1})
+			o.expect("1", "/a@6")
+		},
 		"an event precedes the reply that shows it": func(o *testOutput) {
 			o.request("/e", true)
 			o.change("/e", 5)

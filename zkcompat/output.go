@@ -138,6 +138,9 @@ func (o *output) open(s *slot) bool {
 		return false
 	}
 	s.seq, s.floor, s.subject.arrivalsAtRequest = o.lastSeq()+1, o.known, o.events.arrivals
+	if r := &s.subject; r.watch && r.path != "" {
+		r.tree = o.events.treeOf(r.path) // now, because a move can transfer the watch to another tree
+	}
 	o.metrics.received++
 	o.slots = append(o.slots, s)
 	o.pending++

@@ -1,6 +1,7 @@
 package routing
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/strata-coord/strata/tiers"
@@ -78,13 +79,24 @@ func (r *Table) transferWatches(m *Move, first bool) {
 	}
 }
 
+var errWatchMoved = fmt.Errorf("%w: znodes under a persistent watch have moved to another tier: set the watches again and reread",
+	tiers.ErrUnavailable)
+
 // adoptWatch sets a watch in the named tree, and notifies it of the znode's state there.
+//
+// The persistent watch of a SessionWatcher must report every change, but members that switched
+// earlier may already have changed the znodes. Such a watcher therefore loses its watches.
 func (r *Table) adoptWatch(
 	tree string, w tiers.Watcher, path string, scope tiers.Scope, existed bool,
 ) {
-	if tree == TierStrong {
+	session, isSession := w.(tiers.SessionWatcher)
+	switch {
+	case isSession && (scope == tiers.ScopePersistent || scope == tiers.ScopeRecursive):
+		r.Router.Unwatch(w, "", tiers.ScopeAny)
+		session.WatchesLost(errWatchMoved)
+	case tree == TierStrong:
 		strong.AdoptWatch(r.strong, w, path, scope, existed)
-	} else {
+	default:
 		r.importer.AdoptWatch(w, path, scope, existed)
 	}
 }

@@ -69,6 +69,7 @@ type Table struct {
 	// when other routes change.
 	readonly map[time.Duration]*readonly.Tier
 	changed  broadcast
+	hidden   broadcast
 
 	importer     eventual.Importer
 	transferring sync.Mutex // serializes transferWatches
@@ -102,6 +103,10 @@ func (r *Table) Trees() []*Tree { return r.trees }
 
 // Changed returns a channel that is closed at the next change of the routes.
 func (r *Table) Changed() <-chan struct{} { return r.changed.wait() }
+
+// Hidden returns a channel that is closed the next time that paths switch to another tree without
+// their znodes.
+func (r *Table) Hidden() <-chan struct{} { return r.hidden.wait() }
 
 func (r *Table) addTrees(custom map[string]CustomTier) {
 	read := func(t tiers.Tier) func(tiers.Query) (tiers.View, error) {
@@ -186,6 +191,7 @@ func (r *Table) Apply(was, now *Settings) error {
 		r.transferWatches(now.Move, true)
 	default:
 		r.moveWatches(was, now)
+		r.hidden.signal()
 	}
 	if len(differences(was.Routes, now.Routes, sameReads)) > 0 ||
 		was.hasOwnRoute() != now.hasOwnRoute() {

@@ -129,6 +129,11 @@ func (t *Tree) AdoptWatch(w tiers.Watcher, path string, scope tiers.Scope, exist
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := tiers.Event{Path: path, Zxid: t.zxid}
+	if _, ok := w.(tiers.SessionWatcher); ok {
+		// A client that has seen this zxid at another member still needs the event, which consumes
+		// its watch. Its server would discard an event with a zxid in the client's past.
+		now.Zxid = -1
+	}
 	if z := t.znode(path); z != nil {
 		now.ACL, now.Data = z.acl.Entries, z.data
 	}
