@@ -51,7 +51,9 @@ type RoutePlan struct {
 //
 // With [RouteChange.Move], the znodes are copied instead, with their ACLs and owners. Reads
 // continue, and writes fail with [tiers.ErrUnavailable] until every member has stored the copy.
-// Watchers are then notified that their znodes have changed.
+// Watchers are then notified that their znodes have changed, and a [tiers.SessionWatcher] with a
+// persistent watch on them loses its watches. A move out of the eventual tier lowers the znodes'
+// mzxids, so restart the clients that have a Curator TreeCache of them.
 //
 // After the following errors, the routes are unchanged:
 //

@@ -168,6 +168,19 @@ func TestMoveToEventualTierKeepsZnodesAndWatches(t *testing.T) {
 	})
 }
 
+// Curator's TreeCache ignores data whose mzxid does not exceed the one that it has.
+func TestMoveToEventualTierRaisesMzxid(t *testing.T) {
+	withMoveCluster(t, func(t *testing.T, _ *testCluster, ns []*Node) {
+		tier := ns[0].Tier()
+		do(t, tier, 0, create("/x", tiers.Persistent))
+		before := mustReadMoved(t, tier, "/x", tiers.WantStat).Stat.Mzxid
+		changeRoutes(t, ns[0], moveX)
+		if after := mustReadMoved(t, tier, "/x", tiers.WantStat).Stat.Mzxid; after <= before {
+			t.Errorf("mzxid after the move = %v, want more than %v", after, before)
+		}
+	})
+}
+
 func TestAutoNonVoterForwardsRouteMoveAndKeepsItsRegistration(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {

@@ -38,16 +38,24 @@ func TestRoutesCommandPreviewsAndAppliesChanges(t *testing.T) {
 		t.Errorf("set --dry-run: exit %d, %s %s, want 0 and the effects", code, out, errs)
 	}
 	if code, out, errs := routes("set", "/tasks=eventual", "--move", "--yes"); code != 0 ||
-		!strings.Contains(out, "/tasks      eventual") {
-		t.Errorf("set --move: exit %d, %s %s, want /tasks on the eventual tier", code, out, errs)
+		!strings.Contains(out, "/tasks      eventual") || strings.Contains(errs, "TreeCache") {
+		t.Errorf("set --move: exit %d, %s %s, want /tasks on the eventual tier and no warning",
+			code, out, errs)
+	}
+	for _, format := range []string{"text", "json"} {
+		if _, _, errs := routes("set", "/tasks=strong", "--dry-run", "-o", format); !strings.Contains(
+			errs, "TreeCache of znodes at or below /tasks") {
+			t.Errorf("set back --dry-run -o %s: %s, want a warning about TreeCache", format, errs)
+		}
 	}
 	if code, _, errs := routes("set", "/tasks=strong"); code != 1 ||
 		!strings.Contains(errs, "--yes --move") {
 		t.Errorf("set back: exit %d, %s, want 1 and advice to use --move", code, errs)
 	}
 	if code, out, errs := routes("set", "/tasks=strong", "--move", "--yes"); code != 0 ||
-		!strings.Contains(out, "moves 2 znodes") || strings.Contains(out, "cannot see") {
-		t.Errorf("set back --move: exit %d, %s %s, want 2 moved znodes", code, out, errs)
+		!strings.Contains(out, "moves 2 znodes") || strings.Contains(out, "cannot see") ||
+		!strings.Contains(errs, "TreeCache") {
+		t.Errorf("set back --move: exit %d, %s %s, want 2 moved znodes and a warning", code, out, errs)
 	}
 	if code, out, errs := routes("set", "/jobs=eventual", "/config=strong", "--yes"); code != 0 ||
 		!strings.Contains(out, "/jobs       eventual") {

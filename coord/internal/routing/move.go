@@ -202,6 +202,10 @@ func (r *Rerouter) move(
 	}
 	r.log.Info("moved znodes to another tier", "routes", now.Routes,
 		"znodes", result.Move.Znodes)
+	if m.Back {
+		r.log.Warn("the mzxids of the moved znodes have decreased: restart every client that has a Curator TreeCache of them, because it ignores all later updates",
+			"prefixes", m.prefixes())
+	}
 	if err := r.finishMove(ctx); err != nil {
 		r.log.Warn("failed to delete the moved znodes from their previous tier; will retry", "err", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
 )
 
 // statisticsLimits is the note that explains why the list of clients affected by a route change may
@@ -23,6 +24,21 @@ The traffic statistics cannot see:
   - the addresses of clients behind an agent, which appear under the agent's address
   - clients that rely on linearizable reads, on zxids, or on an exclusive create as a lock
 `
+
+// warnOfLowerZxids warns about each prefix that a planned move takes out of the eventual tier. The
+// mzxids there are clock values, which exceed every zxid of the replicated tree.
+func warnOfLowerZxids(w io.Writer, plan *admin.RoutesAnswer) error {
+	for _, e := range plan.Effects {
+		if plan.Move == nil || e.From != coord.TierEventual {
+			continue
+		}
+		if _, err := fmt.Fprintf(w, "warning: after the move, restart every client that has a Curator TreeCache of znodes at or below %s: their mzxids decrease, so a running TreeCache ignores all later updates\n",
+			e.Prefix); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // printMove describes a planned move of znodes to another tier, anything that prevents it, and
 // the clients that it affects.

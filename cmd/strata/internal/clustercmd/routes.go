@@ -110,6 +110,7 @@ func newRouteChange(
 			case !yes:
 				err = cli.PrintJSON(cmd.OutOrStdout(), plan)
 			}
+			err = errors.Join(err, warnOfLowerZxids(cmd.ErrOrStderr(), &plan))
 			switch {
 			case err != nil:
 				return err
