@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -22,6 +23,8 @@ import (
 const (
 	movedDirectory = "/services/shop"
 	movedZnode     = movedDirectory + "/primary"
+	// ownerTimeout ends a session before a partitioned member would disconnect all its clients.
+	ownerTimeout = 4 * time.Second
 )
 
 // moveEndpoints lists a node of each kind in the simulation of newMoveSimulation.
@@ -99,51 +102,55 @@ func TestMoveKeepsUnrelatedClientsConnected(t *testing.T) {
 	})
 }
 
-// The agents cache the directory before each move, so their feeds must switch trees.
-func TestOneShotWatchFollowsMoveOnSameConnection(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		s := newMoveSimulation(t)
-		s.put(t, 0, movedZnode, "first")
+// The agents cache the directory before the move, so their feeds must switch trees.
+func TestOneShotWatchAndCacheFollowMove(t *testing.T) {
+	for from, to := range map[string]string{
+		coord.TierEventual: coord.TierReadonly, coord.TierReadonly: coord.TierEventual,
+	} {
+		t.Run("to "+to, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) { testOneShotWatchAndCacheFollowMove(t, from, to) })
+		})
+	}
+}
+
+func testOneShotWatchAndCacheFollowMove(t *testing.T, from, to string) {
+	s := newMoveSimulation(t)
+	s.put(t, 0, movedZnode, "before")
+	s.changeRoutes(t, moveOfDirectory(from))
+	conns, events := make(map[string]*zkclient.Conn), make(map[string]*atomic.Int64)
+	for kind, node := range moveEndpoints {
+		conns[kind] = s.connect(t, node, zkclient.Session{})
+		events[kind] = countEvents(conns[kind])
+	}
+	reread := func(wantEvents int64, value string) {
+		t.Helper()
+		for kind, conn := range conns {
+			if got := events[kind].Swap(0); got != wantEvents {
+				t.Errorf("events at the %s before reading %q = %d, want %d", kind, value, got, wantEvents)
+			}
+			op := jute.NodeOp{Op: jute.OpGetData, Path: movedZnode, Watch: true}
+			if r := wantCode(t, conn, op, jute.CodeOK); !bytes.Contains(r.Body, []byte(value)) {
+				t.Errorf("getData at the %s = %.20q, want %q", kind, r.Body, value)
+			}
+		}
 		<-time.After(2 * time.Second)
-		conns, events := make(map[string]*zkclient.Conn), make(map[string]*atomic.Int64)
-		for kind, node := range moveEndpoints {
-			conns[kind] = s.connect(t, node, zkclient.Session{})
-			events[kind] = countEvents(conns[kind])
+	}
+	reread(0, "before")
+	s.changeRoutes(t, moveOfDirectory(to))
+	reread(1, "before")
+	s.put(t, 0, movedZnode, "after")
+	<-time.After(2 * time.Second)
+	reread(1, "after")
+
+	s.Partition([]int{0, 1, 2}, []int{3, 4})
+	<-time.After(5 * time.Second)
+	for _, node := range []int{3, 4} {
+		ctx, cancel := context.WithTimeout(t.Context(), outageTimeout)
+		if got, _, err := s.Agent(node).Get(ctx, movedZnode); string(got) != "after" {
+			t.Errorf("cached value at node %d = %q, %v, want the value from after the move", node, got, err)
 		}
-		reread := func(wantEvents int64, value string) {
-			t.Helper()
-			for kind, conn := range conns {
-				if got := events[kind].Swap(0); got != wantEvents {
-					t.Errorf("events at the %s before reading %q = %d, want %d", kind, value, got,
-						wantEvents)
-				}
-				op := jute.NodeOp{Op: jute.OpGetData, Path: movedZnode, Watch: true}
-				if r := wantCode(t, conn, op, jute.CodeOK); !bytes.Contains(r.Body, []byte(value)) {
-					t.Errorf("getData at the %s = %.20q, want %q", kind, r.Body, value)
-				}
-			}
-			<-time.After(2 * time.Second)
-		}
-		value := "first"
-		reread(0, value)
-		for _, tier := range []string{coord.TierReadonly, coord.TierEventual} {
-			s.changeRoutes(t, moveOfDirectory(tier))
-			reread(1, value)
-			value = tier
-			s.put(t, 0, movedZnode, value)
-			<-time.After(2 * time.Second)
-			reread(1, value)
-		}
-		for member := range 3 {
-			s.Crash(member)
-		}
-		<-time.After(5 * time.Second)
-		for _, node := range []int{3, 4} {
-			if got, _, err := s.Agent(node).Get(t.Context(), movedZnode); string(got) != value {
-				t.Errorf("cached value at node %d = %q, %v, want %q", node, got, err, value)
-			}
-		}
-	})
+		cancel()
+	}
 }
 
 // A member that switches late cannot report the changes that other members have made meanwhile.
@@ -203,10 +210,10 @@ func TestOwnerOfMovedZnodeStaysConnectedUntilItsLeaseEnds(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				s := newMoveSimulation(t)
-				owner := s.connect(t, node, zkclient.Session{})
+				owner := s.connect(t, node, zkclient.Session{Timeout: ownerTimeout})
 				wantCode(t, owner, createOp(movedZnode, true), jute.CodeOK)
 				s.changeRoutes(t, moveOfDirectory(coord.TierStrong))
-				<-time.After(2 * outageTimeout)
+				<-time.After(2 * ownerTimeout)
 				if err := owner.Lost(); err != nil {
 					t.Fatalf("the move disconnected the owner: %v", err)
 				}
@@ -223,7 +230,7 @@ func TestOwnerOfMovedZnodeIsGuardedOnceItsAgentHasNewRoutes(t *testing.T) {
 		s := newOutageSimulation(t)
 		s.put(t, 0, movedDirectory, "")
 		<-time.After(2 * time.Second)
-		owner := s.connect(t, agentIndex, zkclient.Session{})
+		owner := s.connect(t, agentIndex, zkclient.Session{Timeout: ownerTimeout})
 		wantCode(t, owner, createOp(movedZnode, true), jute.CodeOK)
 		<-time.After(1300 * time.Millisecond) // the move must not coincide with a heartbeat
 		rerouted := agentconn.Of(s.Agent(agentIndex)).Client.Rerouted()
@@ -242,8 +249,9 @@ func TestOwnerOfMovedZnodeIsGuardedAtMemberThatMissesSwitch(t *testing.T) {
 		s := newMoveSimulation(t)
 		leader := s.Leader()
 		late, other := (leader+1)%3, (leader+2)%3
-		owner := s.connect(t, late, zkclient.Session{})
+		owner := s.connect(t, late, zkclient.Session{Timeout: ownerTimeout})
 		wantCode(t, owner, createOp(movedZnode, true), jute.CodeOK)
+		<-time.After(2 * time.Second) // the znode reaches the leader
 		s.net.SetLinkDelay(s.Host(leader), s.Host(late), 50*time.Millisecond, 50*time.Millisecond)
 		rerouted := s.Node(leader).Rerouted()
 		go func() {
