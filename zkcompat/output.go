@@ -139,7 +139,7 @@ func (o *output) open(s *slot) bool {
 	}
 	s.seq, s.floor, s.subject.arrivalsAtRequest = o.lastSeq()+1, o.known, o.events.arrivals
 	if r := &s.subject; r.watch && r.path != "" {
-		r.tree = o.events.treeOf(r.path) // now, because a move can transfer the watch to another tree
+		r.tree = o.events.treeOf(r.path) // before a move can transfer the watch to another tree
 	}
 	o.metrics.received++
 	o.slots = append(o.slots, s)
