@@ -192,6 +192,24 @@ func TestHealthyInstancesReplaceVotersWithFullDisks(t *testing.T) {
 	})
 }
 
+func TestInstanceCanVoteAgainOnceItsDiskIsFreed(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 10, 0, func(t *testing.T, s *testFleet) {
+		d, order := newDeployment(s, 4, nil)
+		freed := order[1]
+		d.fullDisks.Store(freed, nil)
+		until(t, "the instance loses its vote", func() bool { return d.node(freed).member() == nil })
+		<-time.After(5 * time.Second)
+		d.fullDisks.Delete(freed)
+		d.fullDisks.Store(order[2], nil)
+		start := time.Now()
+		until(t, "the instance votes again", func() bool { return slices.Contains(d.voters(), freed) })
+		if took := time.Since(start); took > 20*time.Second {
+			t.Errorf("the instance became a voter %v after its disk was freed, want at most 20s", took)
+		}
+	})
+}
+
 func TestUnhealthyVoterStaysWithoutReplacement(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 7, 0, func(t *testing.T, s *testFleet) {

@@ -149,8 +149,8 @@ func (i *Instance) Member() Member {
 	return nil
 }
 
-// problemMemory is how long an instance keeps reporting the problem for which it has lost its vote.
-// Some problems show only while a member runs, so two such instances would otherwise replace each
+// problemMemory is how long an instance keeps reporting the problem for which it has lost its vote,
+// if that problem shows only while a member runs. Two such instances would otherwise replace each
 // other continuously.
 const problemMemory = time.Minute
 
@@ -372,6 +372,11 @@ func (i *Instance) stopVoting(ctx context.Context, v *runningMember) {
 	}
 	i.log.Info("another instance has replaced this instance as a voter", "instance", i.name)
 	i.resumeWithoutVote()
+	if i.cfg.Host.Problem() != "" { // the instance will notice when this problem ends
+		i.mu.Lock()
+		i.lastProblem = ""
+		i.mu.Unlock()
+	}
 }
 
 // resumeWithoutVote records that the instance has no vote and reopens the listener. It retries
