@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"bytes"
 	"slices"
 	"time"
 
@@ -100,7 +101,8 @@ func (g *guard) confirm(reported []tiers.Loss, now time.Time) {
 			l.instance, l.seen = old.instance, old.seen
 		}
 		if r.Name != "" {
-			if l.instance == nil && r.Data != nil {
+			// The watcher may have missed the instance's last change.
+			if r.Data != nil && (l.instance == nil || !bytes.Equal(l.instance.Data, r.Data)) {
 				l.instance = instanceOf(r.Name, r.Data, r.Time.Add(-minSilence))
 				if l.instance != nil {
 					l.instance.written = time.Time{} // unknown, so rely on Since

@@ -297,6 +297,36 @@ func TestDrainDuringPartitionDoesNotReviveExpiredInstance(t *testing.T) {
 	})
 }
 
+// A member is partitioned while an instance changes and then expires.
+func TestLastResortReflectsChangesThatMemberMissed(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ data, want string }{
+		"failed check": {`{"addr":"a.example:80","state":"critical"}`, ""},
+		"drain":        {`{"addr":"a.example:80","state":"draining"}`, ""},
+		"new address":  {`{"addr":"new.example:80"}`, "a!"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLossFixture(t, "/services/api", func(t *testing.T, f *lossFixture) {
+				f.registerAs("b", "critical") // keeps the service's znode
+				f.register("a")
+				f.expect("a")
+				f.Partition([]int{2})
+				<-time.After(5 * time.Second)
+				f.write("a", tiers.Op{Kind: tiers.OpSetData, Data: []byte(test.data)})
+				f.crash("a")
+				f.Heal()
+				<-time.After(15 * time.Second)
+				f.expect(test.want)
+				for i := range f.watchers["member"].Set().Ready() {
+					if i.Addr != "new.example:80" {
+						t.Errorf("address = %s, want new.example:80", i.Addr)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestInstancesThatAreNotReadyDoNotPreventLastResort(t *testing.T) {
 	onBothTiers(t, func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b failing drained staying")

@@ -211,7 +211,7 @@ func (b *setBuilder) retain(losses []*loss) (changed bool) {
 	previous := b.retained
 	b.retained = make(map[string]*Instance, len(losses))
 	for _, l := range losses {
-		if i := previous[l.id]; i != nil {
+		if i := previous[l.id]; i != nil && bytes.Equal(i.Data, l.instance.Data) {
 			b.retained[l.id] = i
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 )
 
 // maxTombstoneData is the maximum size of the data that is kept in the tombstone of an expired
-// ephemeral znode, so that it can still be reported after a restart.
+// ephemeral znode, so that a member can report it after a restart or after missing its last change.
 const maxTombstoneData = 2 << 10
 
 // closeReporter is an optional interface of a [Register] that distinguishes sessions that their
@@ -41,7 +41,7 @@ func setCause(tombstones []*crdt.Record, cause crdt.Cause) {
 // recordLoss adds the ephemeral znode r to the list of expired znodes that tiers.WantLosses reads,
 // unless a client deleted it or closed its session. It is called when r's path stops being visible,
 // before the znode is pruned. If news of a deliberate close arrives only later, with the tombstone,
-// put removes the entry. The caller must hold v.mu.
+// updateLoss removes the entry. The caller must hold v.mu.
 func (v *view) recordLoss(r *crdt.Record) {
 	if now := v.records.Of(r.Path, r.Session); now == nil || deliberate(now) {
 		return
@@ -58,6 +58,18 @@ func (v *view) recordLoss(r *crdt.Record) {
 		l.Data = []byte{}
 	}
 	v.losses.Add(dir, l, aclOf(r), parent.list())
+}
+
+// updateLoss applies a tombstone, which has replaced the record old, to the table of lost znodes.
+// If this member has missed the znode's last change, such as a failed health check, the table gets
+// the data from the tombstone. The caller must hold v.mu.
+func (v *view) updateLoss(old, tombstone *crdt.Record) {
+	switch {
+	case deliberate(tombstone):
+		v.losses.Deleted(tombstone.Path)
+	case v.records.Get(tombstone.Path) == tombstone && (old == nil || old.Version < tombstone.Version):
+		v.losses.Correct(tombstone.Path, tombstone.Data)
+	}
 }
 
 // restoreLosses rebuilds the table of lost ephemeral znodes from the journal's tombstones, so that

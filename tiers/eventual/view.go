@@ -150,8 +150,8 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 		v.hide(r.Host, r.Session, true)
 	}
 	v.refresh(r.Path)
-	if deliberate(r) && v.znodes[r.Path] == nil {
-		v.losses.Deleted(r.Path)
+	if r.Deleted && v.znodes[r.Path] == nil {
+		v.updateLoss(old, r)
 	}
 	v.fire()
 	return old, true

@@ -89,6 +89,17 @@ func (t *Table) Created(path string, siblings int) {
 	}
 }
 
+// Correct replaces the data of the lost znode at path, if there is one. nil means that the data is
+// unknown.
+func (t *Table) Correct(path string, data []byte) {
+	dir, name := tiers.SplitPath(path)
+	if p := t.parents[dir]; p != nil && p.byName[name] != nil {
+		e := p.byName[name]
+		t.bytes += len(data) - len(e.Data)
+		e.Data = slices.Clone(data)
+	}
+}
+
 // Deleted records that a client deleted path. Afterwards, neither path nor its children are
 // reported as lost to session expiry.
 func (t *Table) Deleted(path string) {
