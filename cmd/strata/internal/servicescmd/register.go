@@ -274,7 +274,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	defer cancel()
 	err = reg.Drain(ctx, nil)
 	if retry.Transient(err) || errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("failed to deregister %s because the cluster is unreachable: callers see the instance until its session expires, in about 10s", name)
+		return fmt.Errorf("failed to deregister %s because the cluster is unreachable: callers see the instance until its session expires, in about 10s, or as a last resort until you run \"strata services remove\"", name)
 	}
 	return err
 }
