@@ -39,7 +39,7 @@ const usage = `Usage:
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
                                      overload, relays, shards or watchers
-  bench/run availability [flags]     apply faults to each system (about 10 minutes per system)
+  bench/run availability [flags]     apply faults to each system (about 15 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
 and runs with -only but without -update, print to standard output instead.

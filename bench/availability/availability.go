@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -27,7 +28,9 @@ const Usage = `Flags of availability, which needs root and always updates its st
   -only TEXT       run only the rows whose name contains TEXT; separate alternatives with commas
   -systems LIST    systems to measure (default strata,zookeeper,etcd)
   -strata FILE     measure this binary instead of building the working tree
-  -parallel N      number of rows that run concurrently (default 4)
+  -runs N          number of trials of each row on each system (default 1)
+  -parallel N      number of trials that run concurrently (default 4)
+  -shared          record that other jobs use the machine during the run
   -out DIR         directory for AVAILABILITY.md and availability/*.jsonl (default bench/)
   -data DIR        parent of the members' data directories (default /dev/shm)
   -report          only regenerate the page from the stored results
@@ -40,25 +43,33 @@ const maxSetups = 3
 type runner struct {
 	out, data, logs string // directories
 	machine         string
-	parallel        int
+	runs, parallel  int
 	progress        io.Writer
 	header          string // the table header that progress received last
 
 	starting sync.Mutex // starts one cluster at a time, to leave CPU time for running trials
-	storing  sync.Mutex // guards the results files, progress and header
+	storing  sync.Mutex // guards the results files, progress, header and finished
+	finished map[rowKey][]result
 }
+
+type rowKey struct{ system, fault string }
 
 // Run runs the benchmark with the given command-line arguments, and prints each result to w. The
 // description of the machine is stored with the results.
 func Run(ctx context.Context, args []string, machine string, w io.Writer) error {
 	work := os.Getenv("STRATA_BENCH_WORK")
-	r := &runner{logs: filepath.Join(work, "availability"), machine: machine, progress: w}
+	r := &runner{
+		logs: filepath.Join(work, "availability"), machine: machine, progress: w,
+		finished: make(map[rowKey][]result),
+	}
 	flags := flag.NewFlagSet("availability", flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	only := flags.String("only", "", "")
 	names := flags.String("systems", strings.Join(systemNames, ","), "")
 	binary := flags.String("strata", os.Getenv(process.BinaryEnv), "")
 	reportOnly := flags.Bool("report", false, "")
+	shared := flags.Bool("shared", false, "")
+	flags.IntVar(&r.runs, "runs", 1, "")
 	flags.IntVar(&r.parallel, "parallel", 4, "")
 	flags.StringVar(&r.out, "out", os.Getenv("STRATA_BENCH_OUT"), "")
 	flags.StringVar(&r.data, "data", "/dev/shm", "")
@@ -67,12 +78,17 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) error 
 		return fmt.Errorf("%w; see bench/run help", err)
 	case flags.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q; see bench/run help", flags.Arg(0))
+	case r.runs < 1:
+		return errors.New("-runs must be at least 1")
 	case r.parallel < 1:
 		return errors.New("-parallel must be at least 1")
 	case *reportOnly:
 		return writePage(r.out, w)
 	case work == "":
 		return errors.New("this program must be started by bench/run")
+	}
+	if *shared {
+		r.machine += ", shared with other jobs"
 	}
 	rows, err := selectFaults(*only)
 	if err != nil {
@@ -89,9 +105,7 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) error 
 	if err := checkMachine(r.data); err != nil {
 		return err
 	}
-	for _, s := range systems {
-		err = errors.Join(err, r.runRows(ctx, s, rows))
-	}
+	err = r.runRows(ctx, systems, rows)
 	return errors.Join(err, context.Cause(ctx), writePage(r.out, w))
 }
 
@@ -112,16 +126,27 @@ func selectFaults(only string) ([]fault, error) {
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !selected[f.name] }), nil
 }
 
-func (r *runner) runRows(ctx context.Context, s system, rows []fault) error {
+// runRows starts the trials of a row on all systems in turn, so that they run under the same load.
+// It repeats the rows only after it has started all of them.
+func (r *runner) runRows(ctx context.Context, systems []system, rows []fault) error {
 	var group errgroup.Group
 	group.SetLimit(r.parallel)
-	errs := make([]error, len(rows))
-	for i, f := range rows {
-		if f.appliesTo(s.kind.Name) {
-			group.Go(func() error {
-				errs[i] = r.runRow(ctx, s, f)
-				return nil
-			})
+	var mu sync.Mutex
+	var errs []error
+	for run := range r.runs {
+		for _, f := range rows {
+			for _, s := range systems {
+				if !f.appliesTo(s.kind.Name) {
+					continue
+				}
+				group.Go(func() error {
+					err := r.runRow(ctx, s, f, run+1)
+					mu.Lock()
+					defer mu.Unlock()
+					errs = append(errs, err)
+					return nil
+				})
+			}
 		}
 	}
 	_ = group.Wait() // errs has every error, not only the first
@@ -129,17 +154,18 @@ func (r *runner) runRows(ctx context.Context, s system, rows []fault) error {
 }
 
 // runRow stores even a failed trial, so that an earlier result cannot hide the failure.
-func (r *runner) runRow(ctx context.Context, s system, f fault) error {
-	m, err := r.runTrial(ctx, s, f)
+func (r *runner) runRow(ctx context.Context, s system, f fault, run int) error {
+	logs := filepath.Join(r.logs, s.kind.Name, f.name, strconv.Itoa(run))
+	m, err := r.runTrial(ctx, s, f, logs)
 	for setups := 1; errors.Is(err, errLeaderMoved) && setups < maxSetups; setups++ {
 		slog.Warn("starting a new cluster", "system", s.kind.Name, "row", f.name, "reason", err)
-		m, err = r.runTrial(ctx, s, f)
+		m, err = r.runTrial(ctx, s, f, logs)
 	}
 	if ctx.Err() != nil {
 		return nil // Run reports the interruption.
 	}
 	if err != nil {
-		err = fmt.Errorf("measure %s on %s (logs are in %s): %w", f.name, s.kind.Name, r.logs, err)
+		err = fmt.Errorf("measure %s on %s (logs are in %s): %w", f.name, s.kind.Name, logs, err)
 	}
 	row := result{
 		Fault: f.name, measurement: m, Failed: err != nil, Version: s.version,
@@ -147,11 +173,16 @@ func (r *runner) runRow(ctx context.Context, s system, f fault) error {
 	}
 	r.storing.Lock()
 	defer r.storing.Unlock()
-	header, format := tableFormat(f.deploy)
-	if header != r.header {
-		r.header = header
-		fmt.Fprint(r.progress, header)
+	format := measurementTable()
+	if f.deploy != nil {
+		format = serviceTable(callerColumns)
 	}
-	fmt.Fprint(r.progress, format(s.kind.Name, row))
-	return errors.Join(err, storeResult(r.out, s.kind.Name, row))
+	if format.header != r.header {
+		r.header = format.header
+		fmt.Fprint(r.progress, format.header)
+	}
+	fmt.Fprint(r.progress, format.rowLines(f, s.kind.Name, []result{row}))
+	key := rowKey{s.kind.Name, f.name}
+	r.finished[key] = append(r.finished[key], row)
+	return errors.Join(err, storeRuns(r.out, s.kind.Name, r.finished[key]...))
 }

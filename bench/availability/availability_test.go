@@ -19,6 +19,7 @@ func TestRunRejectsInvalidFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"-only crash,typo":            `no row's name contains "typo"`,
 		"-systems typo":               `unknown system "typo"`,
+		"-runs 0":                     "-runs must be",
 		"-parallel 0":                 "-parallel must be",
 		"-strata ./missing":           `binary "./missing"`,
 		"-systems etcd -data missing": "check -data",

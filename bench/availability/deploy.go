@@ -1,11 +1,13 @@
 package availability
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,53 +16,49 @@ import (
 )
 
 const (
-	// deployOutage exceeds the longest default session, which is Curator's 40 seconds.
-	deployOutage = time.Minute
-	// minConvergence includes the expiry of abandoned sessions, which could delete registrations.
-	minConvergence = 50 * time.Second
-	maxConvergence = 2 * time.Minute
-
 	deployWarmUp = 5 * time.Second
-	cachePeriod  = 250 * ms
-	lookupPeriod = time.Second
-	callerCount  = 2 // per service
+	lookupPeriod = 2 * time.Second
+	callerCount  = 3 // per service
 
 	// The agent runs on the clients' host.
 	agentClientAddr = "127.0.0.1:2181"
 	agentRelayAddr  = "127.0.0.1:7400"
+	agentDNSAddr    = "127.0.0.1:8600"
+
+	// The name of an instance is its address, because a DNS response has nothing else. No process
+	// listens there.
+	instanceHost      = "127.0.0.1"
+	firstInstancePort = 9000
 )
 
-// Each batch of clients has one process per library. The main batch runs until the end of the
-// trial, and includes the callers and the replacements. The deploy stops the others.
-const (
-	mainBatch  = 0
-	batchCount = 4
-)
-
-// deployment is a rolling deploy of several services on one testbed.
+// deployment applies the schedule of a row to several services on one testbed.
 type deployment struct {
 	bed    *testbed
 	system system
 	dir    string // for the logs of processes
 	log    *slog.Logger
 
-	agent      *process.Process
-	drivers    [batchCount]map[string]*driver // by library
-	nextLookup time.Time
-	counting   bool // whether lookups and replacements count toward the result
-	stall      time.Duration
-	err        error // of commands to drivers
+	agent     *process.Process
+	drivers   []map[string]*driver // by batch, and then by library
+	instances int                  // the number that have started, in all services
+	err       error                // of commands to drivers
 
 	mu       sync.Mutex // guards the ledgers, which the drivers' output updates
 	services []service
 }
 
-// service has instances and callers that all use one library and one way to reach the cluster.
+// service has instances that all use one library and one way to reach the cluster. So do its
+// callers.
 type service struct {
-	name, library, hosts string
-	agent                bool
+	name               string
+	library            string // as named in the results
+	agent              bool
+	instances, callers access
 	*ledger
 }
+
+// access specifies the driver that runs a client, and the servers to which the client connects.
+type access struct{ library, hosts string }
 
 // measure runs the deploy. It holds starting while it starts processes.
 func (d *deployment) measure(
@@ -68,7 +66,7 @@ func (d *deployment) measure(
 ) (m measurement, err error) {
 	defer d.close()
 	starting.Lock()
-	err = d.start(ctx)
+	err = d.start(ctx, f.deploy.batches)
 	starting.Unlock()
 	if err != nil {
 		return m, err
@@ -76,101 +74,131 @@ func (d *deployment) measure(
 	if d.bed.leader, err = d.bed.cluster.Leader(ctx); err != nil {
 		return m, errLeaderMoved
 	}
-	origin := time.Now().Add(deployWarmUp)
-	for _, step := range []struct {
-		at  time.Duration
-		run func()
-	}{
-		{-200 * ms, func() { d.replace(1, false) }},
-		{0, func() { d.beginOutage(f) }},
-		{5 * time.Second, func() { d.kill(1) }},
-		{10 * time.Second, func() { d.replace(2, true) }},
-		{30 * time.Second, func() { d.replace(3, false) }},
-		{35 * time.Second, func() { d.kill(3) }},
-		{f.length(), d.endOutage},
-		{f.length() + recovery, func() { d.counting = false }},
-	} {
-		d.pollUntil(ctx, origin.Add(step.at))
+	steps := timeline(f)
+	origin := time.Now().Add(deployWarmUp - steps[0].at)
+	for _, step := range steps {
+		stall := watchScheduler(ctx, origin.Add(step.at))
+		m.StallMillis = max(m.StallMillis, stall.Milliseconds())
+		step.run(d)
 		if err := errors.Join(d.err, ctx.Err()); err != nil {
 			return m, err
 		}
-		step.run()
 	}
-	d.pollUntil(ctx, origin.Add(f.length()+minConvergence))
-	m.Recovered = d.awaitExact(ctx, origin.Add(f.length()+maxConvergence))
-	m.StallMillis = d.stall.Milliseconds()
 	d.eachService(func(s service) {
 		r := s.result()
 		r.Library, r.Agent = s.library, s.agent
 		m.Services = append(m.Services, r)
 	})
-	return m, errors.Join(d.err, ctx.Err())
+	return m, d.checkDrivers(mainBatch)
+}
+
+// timeline returns all steps of a row in order: the fault, phases, schedule and lookups.
+func timeline(f fault) []step {
+	steps := []step{{0, func(d *deployment) { d.beginPhase(phaseDuring) }}}
+	end, lookupsEnd := f.length(), f.length()-requestDeadline
+	if f.apply != nil {
+		end, lookupsEnd = f.length()+deployAftermath, f.length()+recovery
+		steps = append(steps,
+			step{0, func(d *deployment) {
+				d.log.Info("applying the fault", "leader", d.bed.cluster.Servers()[d.bed.leader])
+				f.apply(d.bed)
+			}},
+			step{f.length(), func(d *deployment) {
+				d.log.Info("reverting the fault")
+				d.beginPhase(phaseAfter)
+				d.bed.heal()
+			}})
+	}
+	steps = append(steps, f.deploy.steps...)
+	for at := time.Duration(0); at < lookupsEnd; at += lookupPeriod {
+		steps = append(steps, step{at, (*deployment).sendLookups})
+	}
+	steps = append(steps, step{end, func(d *deployment) { d.beginPhase(phaseUnmeasured) }})
+	slices.SortStableFunc(steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
+	return steps
 }
 
 // start starts the clients, and waits until every caller lists every instance.
-func (d *deployment) start(ctx context.Context) (err error) {
+func (d *deployment) start(ctx context.Context, batches []int) (err error) {
 	h, c := d.bed.network.Hosts[clientHost], d.bed.cluster
-	d.addService(curator, false, c.Servers()...)
-	d.addService(kazoo, false, c.Servers()...)
+	servers, peers := strings.Join(c.Servers(), ","), strings.Join(c.Members(), ",")
+	d.addService(curator, false, servers)
+	d.addService(kazoo, false, servers)
 	if d.system.kind.Name == strata {
-		d.addService(goAPI, false, c.Members()...)
+		d.addService(goAPI, false, peers)
 		d.addService(curator, true, agentClientAddr)
 		d.addService(kazoo, true, agentClientAddr)
 		d.addService(goAPI, true, agentRelayAddr)
-		cmd := h.Command(ctx, d.system.binary, "agent", "--members", strings.Join(c.Members(), ","),
-			"--zk-listen", agentClientAddr, "--listen", agentRelayAddr)
+		d.services = append(d.services, service{
+			name: "dns", library: dnsAPI, agent: true, ledger: newLedger(d.log),
+			instances: access{kazoo, servers}, callers: access{goAPI, dnsScheme + agentDNSAddr},
+		})
+		cmd := h.Command(ctx, d.system.binary, "agent", "--members", peers,
+			"--zk-listen", agentClientAddr, "--listen", agentRelayAddr, "--dns-listen", agentDNSAddr)
 		d.agent, err = process.Start(cmd, process.Options{LogFile: filepath.Join(d.dir, "agent.log")})
 		if err != nil {
 			return err
 		}
 	}
-	for batch := range batchCount {
+	for batch, size := range batches {
 		if err := d.startDrivers(ctx, batch); err != nil {
 			return err
 		}
-		d.startInstances(batch, fmt.Sprint("old", batch))
+		d.startInstances(batch, size)
 	}
 	d.eachService(func(s service) {
 		for i := range callerCount {
-			d.startClient(s, mainBatch, fmt.Sprint(i), &clientRecord{kind: kindCaller})
+			d.startClient(s, s.callers, mainBatch, kindCaller, fmt.Sprint(s.name, "-caller-", i))
 		}
 	})
-	if !d.awaitExact(ctx, time.Now().Add(2*setupLimit)) {
-		return errors.Join(errors.New("the callers did not list all instances before the fault"), d.err)
-	}
-	return nil
+	return d.awaitExact(ctx)
 }
 
-func (d *deployment) addService(library string, agent bool, hosts ...string) {
+// awaitExact waits until every caller lists exactly the running instances.
+func (d *deployment) awaitExact(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*setupLimit)
+	defer cancel()
+	for ; ctx.Err() == nil && d.err == nil; sleep(ctx, 250*ms) {
+		exact := true
+		d.eachService(func(s service) { exact = exact && s.isExact() })
+		if exact {
+			return nil
+		}
+	}
+	return errors.Join(errors.New("the callers did not list all instances before the fault"), d.err)
+}
+
+func (d *deployment) addService(library string, agent bool, hosts string) {
 	name := strings.ToLower(library)
 	if agent {
 		name += "-agent"
 	}
-	d.services = append(d.services,
-		service{name, library, strings.Join(hosts, ","), agent, newLedger(d.log)})
+	both := access{library, hosts}
+	d.services = append(d.services, service{name, library, agent, both, both, newLedger(d.log)})
 }
 
 func (d *deployment) startDrivers(ctx context.Context, batch int) error {
-	d.drivers[batch] = make(map[string]*driver)
+	d.drivers = append(d.drivers, make(map[string]*driver))
 	for _, s := range d.services {
-		if d.drivers[batch][s.library] != nil {
+		library := s.instances.library
+		if d.drivers[batch][library] != nil {
 			continue
 		}
 		name := fmt.Sprint(s.name, batch)
-		p, err := startDriver(ctx, d.bed.network.Hosts[clientHost], s.library, process.Options{
+		p, err := startDriver(ctx, d.bed.network.Hosts[clientHost], library, process.Options{
 			Name: name, LogFile: filepath.Join(d.dir, name+".log"), OnLine: d.recordLine,
 		})
 		if err != nil {
 			return err
 		}
-		d.drivers[batch][s.library] = p
+		d.drivers[batch][library] = p
 	}
 	return nil
 }
 
 func (d *deployment) close() {
 	d.eachService(func(s service) { clear(s.clients) }) // ignore the effects of the shutdown
-	for batch := range batchCount {
+	for batch := range d.drivers {
 		d.kill(batch)
 	}
 	if d.agent != nil {
@@ -192,48 +220,46 @@ func (d *deployment) recordLine(line string) {
 	}
 }
 
-func (d *deployment) send(s service, batch int, words ...string) {
+func (d *deployment) send(library string, batch int, words ...string) {
 	if d.err == nil {
-		d.err = d.drivers[batch][s.library].send(words...)
+		d.err = d.drivers[batch][library].send(words...)
 	}
 }
 
-func (d *deployment) startClient(s service, batch int, suffix string, c *clientRecord) {
-	name := s.name + "-" + c.kind + "-" + suffix
-	c.batch, s.clients[name] = batch, c
-	d.send(s, batch, c.kind, name, s.name, s.hosts)
+func (d *deployment) startClient(s service, a access, batch int, kind, name string) {
+	s.add(time.Now(), name, kind, batch)
+	d.send(a.library, batch, kind, name, s.name, a.hosts)
 }
 
-// startInstances adds two instances to each service, of which one also stands in an election.
-func (d *deployment) startInstances(batch int, suffix string) {
+// startInstances adds n instances to each service. Every second one also stands in an election.
+func (d *deployment) startInstances(batch, n int) {
 	d.eachService(func(s service) {
-		for _, kind := range []string{kindInstance, kindCandidate} {
-			d.startClient(s, batch, suffix, &clientRecord{kind: kind, inOutage: d.counting})
+		for i := range n {
+			name := instanceName(firstInstancePort + d.instances)
+			d.instances++
+			d.startClient(s, s.instances, batch, []string{kindInstance, kindCandidate}[i%2], name)
 		}
 	})
 }
 
-// replace crashes a batch or starts its graceful shutdown, and starts its replacements.
-func (d *deployment) replace(batch int, crash bool) {
-	d.log.Info("replacing instances", "batch", batch, "crash", crash)
-	d.eachService(func(s service) {
-		for _, c := range s.clients {
-			if c.batch == batch {
-				c.stopped, c.inOutage = true, d.counting
-			}
-		}
-	})
+func instanceName(port int) string { return fmt.Sprint(instanceHost, ":", port) }
+
+// shutDown starts the graceful shutdown of a batch. Call crash after drainTime.
+func (d *deployment) shutDown(batch int) {
+	d.log.Info("shutting down instances", "batch", batch)
+	d.err = errors.Join(d.err, d.checkDrivers(batch))
+	d.eachService(func(s service) { s.setState(time.Now(), batch, stateDraining) })
 	for _, p := range d.drivers[batch] {
-		switch {
-		case !p.Running():
-			d.err = errors.Join(d.err, fmt.Errorf("the driver %s exited before its replacement", p))
-		case crash:
-			p.Kill()
-		default:
-			d.err = errors.Join(d.err, p.input.Close())
-		}
+		d.err = errors.Join(d.err, p.stop())
 	}
-	d.startInstances(mainBatch, fmt.Sprint("new", batch))
+}
+
+// crash kills the instances of a batch, which leaves any remaining sessions open.
+func (d *deployment) crash(batch int) {
+	d.log.Info("killing instances", "batch", batch)
+	d.err = errors.Join(d.err, d.checkDrivers(batch))
+	d.eachService(func(s service) { s.setState(time.Now(), batch, stateDead) })
+	d.kill(batch)
 }
 
 func (d *deployment) kill(batch int) {
@@ -242,49 +268,24 @@ func (d *deployment) kill(batch int) {
 	}
 }
 
-func (d *deployment) beginOutage(f fault) {
-	d.log.Info("applying the fault", "leader", d.bed.cluster.Servers()[d.bed.leader])
-	f.apply(d.bed)
-	d.counting, d.stall = true, 0
-}
-
-func (d *deployment) endOutage() {
-	d.log.Info("reverting the fault")
-	d.eachService(func(s service) { s.endOutage(time.Now()) })
-	d.bed.heal()
-}
-
-// pollUntil requests listings from all callers until the given time.
-func (d *deployment) pollUntil(ctx context.Context, until time.Time) {
-	for now := time.Now(); now.Before(until) && ctx.Err() == nil && d.err == nil; now = time.Now() {
-		lookupDue := !now.Before(d.nextLookup)
-		if lookupDue {
-			d.nextLookup = now.Add(lookupPeriod)
+// checkDrivers fails if a driver exited on its own, because the ledgers would then be wrong.
+func (d *deployment) checkDrivers(batch int) error {
+	for _, p := range d.drivers[batch] {
+		if !p.stopping && !p.Running() {
+			return fmt.Errorf("the driver %s exited unexpectedly", p)
 		}
-		d.eachService(func(s service) {
-			for name, c := range s.clients {
-				if !c.watching {
-					continue
-				}
-				d.send(s, mainBatch, sourceCache, name)
-				if lookupDue && s.beginLookup(now, name, d.counting) {
-					d.send(s, mainBatch, sourceLookup, name)
-				}
-			}
-		})
-		d.stall = max(d.stall, watchScheduler(ctx, now.Add(min(cachePeriod, until.Sub(now)))))
 	}
+	return nil
 }
 
-// awaitExact polls until all listings are exact, and reports whether they were before the deadline.
-func (d *deployment) awaitExact(ctx context.Context, deadline time.Time) bool {
-	for time.Now().Before(deadline) && ctx.Err() == nil && d.err == nil {
-		exact := true
-		d.eachService(func(s service) { exact = exact && s.isExact() })
-		if exact {
-			return true
+func (d *deployment) beginPhase(p phase) {
+	d.eachService(func(s service) { s.beginPhase(time.Now(), p) })
+}
+
+func (d *deployment) sendLookups() {
+	d.eachService(func(s service) {
+		for _, caller := range s.beginLookups(time.Now()) {
+			d.send(s.callers.library, mainBatch, "lookup", caller)
 		}
-		d.pollUntil(ctx, time.Now().Add(cachePeriod))
-	}
-	return false
+	})
 }

@@ -1,80 +1,111 @@
 package availability
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 )
 
-const deployLegend = `
+const callersLegend = `
 ## Rolling deploy
 
-Each line is one service, whose instances and callers use the named library with its default settings.
-[Benchmarks](../docs/benchmarks.md#rolling-deploy) describes the schedule.
+Each line is one service, whose instances and callers use the named library with its default settings. The DNS line has
+kazoo instances. [Benchmarks](../docs/benchmarks.md#rolling-deploy) describes the schedules.
 
-- **Failed lookups** are requests for the list of instances that failed, took over %.0f s, or were due while the previous one
-  was in flight. They cover the fault and the following %.0f s. Reads of a caller's own cache cannot fail, and do not count.
-- **Healthy missing** counts running instances that a caller's cache or lookups listed, and then omitted for at least %.1f s.
-- **New unlisted** counts instances that started during the fault, and that a caller's cache lacked at its end.
-- **Dead listed** counts instances that stopped during the fault, and that a caller's cache still had at its end.
-- **Lost sessions** counts the clients whose library reported a lost session, separately for the candidates in an election.
-- **Complete** is the time from the end of the fault until the last listing that lacked a running instance.
-  **Converged** also waits until no listing has a stopped instance, for up to %.0f s.
+- **Reached** is the share of requests that reach a live instance, if each caller uses its cached list in turn and does not
+  retry. A caller with an empty list reaches none.
+- **Listed** is the share of the running instances that a caller's list has.
+- Both are means over the callers and over time: **during** the row's duration, and for %.0f s **after** a fault of the cluster.
 
-Strata loses a row if a library does worse than with ZooKeeper, at the members or through the agent. The margins for shares
-and times are those above.
+Strata loses a row if a library does worse than with ZooKeeper in either table, at the members or through the agent. ZooKeeper
+has no equivalent of Go and DNS, so their shares in the first table are compared with its kazoo line, which has the same
+session timeout.
 
 `
 
-const deployHeader = "| Row | System | Clients | Failed lookups | Healthy missing | New unlisted | Dead listed | Lost sessions: others | Lost sessions: candidates | Complete | Converged |\n" +
-	"|---|---|---|--:|--:|--:|--:|--:|--:|--:|--:|\n"
+const clientsLegend = `
+- **Failed lookups** are uncached requests for the list that failed, took over %.0f s, or were due while the previous one was
+  in flight. They cover the row's duration, and %.0f s after a fault of the cluster.
+- **Lost sessions** counts the clients whose library reported a lost session, separately for the candidates in an election.
+- **Convergence time** runs from the last event, such as the end of the fault, until every cached list stays exactly the
+  running instances, or until the trial ends. **Converged** means that all lists were exact at the end.
 
-// deployDeficits returns the criteria by which any of our services loses to theirs with the same
-// library.
-func deployDeficits(ours, theirs []serviceResult) []string {
-	var reasons []string
-	check := func(reason string, loses bool) {
-		if loses && !slices.Contains(reasons, reason) {
-			reasons = append(reasons, reason)
+`
+
+var callerColumns = columns[serviceResult]{
+	{"Reached during", "reached", successShare, func(s serviceResult) float64 {
+		return s.During.Reached
+	}},
+	{"Reached after", "reached", successShare, func(s serviceResult) float64 {
+		return valueIf(s.After.Seconds > 0, s.After.Reached)
+	}},
+	{"Listed during", "listed", successShare, func(s serviceResult) float64 {
+		return s.During.Listed
+	}},
+	{"Listed after", "listed", successShare, func(s serviceResult) float64 {
+		return valueIf(s.After.Seconds > 0, s.After.Listed)
+	}},
+}
+
+var clientColumns = columns[serviceResult]{
+	{"Failed lookups", "lookups", failureShare, func(s serviceResult) float64 {
+		return s.FailedLookups.percent()
+	}},
+	{"Lost sessions: others", "sessions", lossCount, func(s serviceResult) float64 {
+		return float64(s.LostSessions.N)
+	}},
+	{"Lost sessions: candidates", "sessions", lossCount, func(s serviceResult) float64 {
+		return float64(s.LostCandidates.N)
+	}},
+	{"Convergence time", "convergence", longTime, func(s serviceResult) float64 {
+		return float64(s.ExactMillis) / 1000
+	}},
+	{"Converged", "convergence", outcome, func(s serviceResult) float64 {
+		return outcomeValue(s.Converged)
+	}},
+}
+
+// byService regroups the services of several runs. Each element has the runs of one service.
+func byService(runs []result) [][]serviceResult {
+	var services [][]serviceResult
+	for _, r := range runs {
+		for i, s := range r.Services {
+			if i == len(services) {
+				services = append(services, nil)
+			}
+			services[i] = append(services[i], s)
 		}
 	}
-	for _, our := range ours {
-		for _, their := range theirs {
-			if our.Library != their.Library {
-				continue
+	return services
+}
+
+// deployDeficits returns the criteria by which any of our services loses to its counterpart.
+func deployDeficits(ours, theirs []result) []string {
+	var reasons []string
+	for _, our := range byService(ours) {
+		for _, their := range byService(theirs) {
+			switch library := our[0].Library; {
+			case library == their[0].Library:
+				reasons = slices.Concat(callerColumns, clientColumns).appendDeficits(reasons, our, their)
+			case (library == goAPI || library == dnsAPI) && their[0].Library == kazoo:
+				reasons = callerColumns.appendDeficits(reasons, our, their)
 			}
-			check("lookups", our.FailedLookups.percent()-their.FailedLookups.percent() > shareMarginPoints)
-			check("healthy missing", our.Missing.N > their.Missing.N)
-			check("new unlisted", our.Unlisted.N > their.Unlisted.N)
-			check("dead listed", our.Dead.N > their.Dead.N)
-			check("sessions", our.LostSessions.N > their.LostSessions.N ||
-				our.LostCandidates.N > their.LostCandidates.N)
-			check("convergence", isSlower(our.CompleteMillis, their.CompleteMillis) ||
-				isSlower(our.ExactMillis, their.ExactMillis))
 		}
 	}
 	return reasons
 }
 
-func deployLines(system string, r result) string {
-	if r.Failed {
-		return fmt.Sprintf("| `%s` | %s | | | | | | | | | **trial failed** |\n", r.Fault, titles[system])
+// serviceTable returns the format of a table with one line for each service of a deploy.
+func serviceTable(cs columns[serviceResult]) tableFormat {
+	lines := func(row, system string, runs []result) string {
+		var b strings.Builder
+		for _, s := range byService(completed(runs)) {
+			clients := s[0].Library
+			if s[0].Agent {
+				clients += ", agent"
+			}
+			b.WriteString(cs.line(s, row, system, clients))
+		}
+		return b.String() + cs.failureLine(len(runs)-len(completed(runs)), row, system, "")
 	}
-	var b strings.Builder
-	for _, s := range r.Services {
-		clients, converged := s.Library, "**no**"
-		if s.Agent {
-			clients += ", agent"
-		}
-		if s.Converged {
-			converged = fmt.Sprintf("%.1f s", float64(s.ExactMillis)/1000)
-		}
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %.1f%% |", r.Fault, titles[system], clients,
-			s.FailedLookups.percent())
-		for _, c := range []count{s.Missing, s.Unlisted, s.Dead, s.LostSessions, s.LostCandidates} {
-			fmt.Fprintf(&b, " %d/%d |", c.N, c.Of)
-		}
-		fmt.Fprintf(&b, " %.1f s | %s |\n", float64(s.CompleteMillis)/1000, converged)
-	}
-	return b.String()
+	return tableFormat{cs.header("Row", "System", "Clients"), lines}
 }

@@ -18,23 +18,24 @@ const (
 	curator = "Curator"
 	kazoo   = "kazoo"
 	goAPI   = "Go"
+	dnsAPI  = "DNS" // only for callers, which the driver of goAPI runs
 )
 
 // driver is a process that runs clients of one library, each with its own connection and default
 // settings. It reads one command per line, and executes them concurrently:
 //
-//	Command                       Response           Action
-//	instance NAME SERVICE HOSTS   registered NAME    keep /services/SERVICE/NAME registered
-//	candidate NAME SERVICE HOSTS  registered NAME    likewise, and campaign at /locks/SERVICE
-//	caller NAME SERVICE HOSTS     watching NAME      cache the service's instances
-//	cache NAME                    cache NAME ID...   list the caller's cache
-//	lookup NAME                   lookup NAME ID...  list the instances with a request
+//	Command                       Response          Action
+//	instance NAME SERVICE HOSTS   registered NAME   keep /services/SERVICE/NAME registered
+//	candidate NAME SERVICE HOSTS  registered NAME   likewise, and campaign at /locks/SERVICE
+//	caller NAME SERVICE HOSTS     cache NAME ID...  cache the instances, and report each change
+//	lookup NAME                   lookup NAME       list the instances with a request
 //
 // It prints "error NAME TEXT" if an attempt fails, and "lost NAME" if the library reports the loss
 // of a session. Other lines are only logged. At the end of its input, it deregisters and exits.
 type driver struct {
 	*process.Process
-	input io.WriteCloser
+	input    io.WriteCloser
+	stopping bool
 }
 
 // driverCommand returns the command line of a library's driver, which bench/run has prepared.
@@ -72,7 +73,13 @@ func startDriver(
 	if err != nil {
 		return nil, errors.Join(err, input.Close())
 	}
-	return &driver{p, input}, nil
+	return &driver{Process: p, input: input}, nil
+}
+
+// stop starts the graceful shutdown of the driver's clients.
+func (d *driver) stop() error {
+	d.stopping = true
+	return d.input.Close()
 }
 
 func (d *driver) send(words ...string) error {

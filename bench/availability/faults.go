@@ -12,7 +12,8 @@ import (
 type fault struct {
 	name, description string
 
-	// prepare, if not nil, runs before the warm-up. apply runs when the measurement starts.
+	// prepare, if not nil, runs before the warm-up. apply runs when the measurement starts. It
+	// is nil in a deploy that leaves the cluster healthy.
 	prepare, apply func(*testbed)
 
 	duration      time.Duration // the default is 20 seconds
@@ -23,7 +24,8 @@ type fault struct {
 	absent        []role        // the members that are killed before the holders register
 	largeValue    int           // if not 0, the size of the values of one writer at the leader
 	registrations int           // per holder; the default is 1
-	deploy        bool          // run a rolling deploy instead of the load and the holders
+	readonly      bool          // add readers on a readonly route, except for etcd, which has no routes
+	deploy        *schedule     // if not nil, replaces the load and the holders
 }
 
 func (f fault) length() time.Duration { return cmp.Or(f.duration, 20*time.Second) }
@@ -33,7 +35,7 @@ func (f fault) warmUpLength() time.Duration { return cmp.Or(f.warmUp, defaultWar
 // appliesTo reports whether the system can run the row. etcd's leases are whole seconds, and it
 // does not serve the clients of the rolling deploy.
 func (f fault) appliesTo(system string) bool {
-	return system != etcd || (f.session%time.Second == 0 && !f.deploy)
+	return system != etcd || (f.session%time.Second == 0 && f.deploy == nil)
 }
 
 const (
@@ -107,7 +109,7 @@ var faults = []fault{
 		duration:    75 * time.Second, registrations: 4000 / holderCount, absent: follower,
 		apply: func(b *testbed) {
 			b.between(members, members, degrade.Link{Delay: 40 * ms, Loss: 0.05})
-			b.restart()
+			b.restart(follower)
 		},
 	},
 	{
@@ -148,7 +150,8 @@ var faults = []fault{
 	},
 	{
 		name: "quorum-partition", description: "Each member reaches the clients, but no other member.",
-		apply: func(b *testbed) { b.between(members, members, down) },
+		readonly: true,
+		apply:    func(b *testbed) { b.between(members, members, down) },
 	},
 	{
 		name: "network-outage", description: "The whole network is down. Holders have 20 s sessions.",
@@ -157,27 +160,50 @@ var faults = []fault{
 	},
 	{
 		name: "deploy-control", description: "A rolling deploy without a fault.",
-		duration: deployOutage, deploy: true,
-		apply: func(*testbed) {},
+		duration: deployOutage, deploy: rollingDeploy,
 	},
 	{
 		name: "deploy-kill-two", description: "During a deploy, the leader and a follower receive SIGKILL.",
-		duration: deployOutage, deploy: true,
+		duration: deployOutage, deploy: rollingDeploy,
 		apply: func(b *testbed) { b.kill(majority) },
 	},
 	{
 		name: "deploy-kill-all", description: "During a deploy, all members receive SIGKILL.",
-		duration: deployOutage, deploy: true,
+		duration: deployOutage, deploy: rollingDeploy,
 		apply: func(b *testbed) { b.kill(members) },
 	},
 	{
 		name: "deploy-silence-two", description: "During a deploy, the leader and a follower lose all packets.",
-		duration: deployOutage, deploy: true,
+		duration: deployOutage, deploy: rollingDeploy,
 		apply: func(b *testbed) { b.between(majority, allHosts, down) },
 	},
 	{
 		name: "deploy-silence-all", description: "During a deploy, all members lose all packets.",
-		duration: deployOutage, deploy: true,
+		duration: deployOutage, deploy: rollingDeploy,
+		apply: func(b *testbed) { b.between(members, allHosts, down) },
+	},
+	{
+		name:        "deploy-stale-member",
+		description: "A follower is down during a deploy. It restarts when the other members receive SIGKILL.",
+		duration:    deployOutage, deploy: missedDeploy,
+		apply: func(b *testbed) {
+			b.kill(majority)
+			b.restart(lastFollower)
+		},
+	},
+	{
+		name: "deploy-most-crash", description: "Four of six instances crash. The cluster is healthy.",
+		duration: 2 * time.Minute, deploy: massExit(4, 6, 0),
+	},
+	{
+		name:        "deploy-scale-down",
+		description: "Seven of ten instances exit without closing their sessions. The cluster is healthy.",
+		duration:    time.Minute, deploy: massExit(7, 10, 0),
+	},
+	{
+		name:        "deploy-outage-scale-down",
+		description: "All members lose all packets. Seven of ten instances exit 10 s after the outage, without closing their sessions.",
+		duration:    deployOutage, deploy: massExit(7, 10, deployOutage+10*time.Second),
 		apply: func(b *testbed) { b.between(members, allHosts, down) },
 	},
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -19,7 +20,10 @@ import (
 // DriverCommand is the subcommand of the benchmark's binary that must call ServeDriver.
 const DriverCommand = "deploy-driver"
 
-// goDriver implements the protocol of driver with Strata's Go API.
+// cachePeriod separates the reads of a caller's own cache.
+const cachePeriod = 250 * ms
+
+// goDriver implements the protocol of driver with Strata's Go API and with DNS.
 type goDriver struct {
 	outMu sync.Mutex // serializes the lines
 	out   io.Writer
@@ -30,9 +34,8 @@ type goDriver struct {
 }
 
 type goCaller struct {
-	node    *agent.Agent
-	dir     string
-	watcher *discovery.Watcher
+	list   func() []string // returns the instances that the caller would use
+	lookup func() error    // sends a request for the instances
 }
 
 // ServeDriver runs the Go clients of a rolling deploy until the end of the commands.
@@ -46,7 +49,7 @@ func ServeDriver(ctx context.Context, commands io.Reader, w io.Writer) error {
 		words := strings.Fields(lines.Text())
 		switch len(words) {
 		case 2:
-			d.tasks.Go(func() { d.reportError(words[1], d.list(ctx, words[0], words[1])) })
+			d.tasks.Go(func() { d.reportError(words[1], d.lookup(words[1])) })
 		case 4:
 			d.tasks.Go(func() {
 				for ctx.Err() == nil {
@@ -67,28 +70,25 @@ func (d *goDriver) reportError(name string, err error) {
 	}
 }
 
-func (d *goDriver) list(ctx context.Context, source, name string) (err error) {
+func (d *goDriver) lookup(name string) error {
 	d.mu.Lock()
 	caller, ok := d.callers[name]
 	d.mu.Unlock()
-	var ids []string
-	switch {
-	case !ok:
-		err = fmt.Errorf("unknown caller %q", name)
-	case source == sourceLookup:
-		ids, err = caller.node.Children(ctx, caller.dir)
-	default:
-		for instance := range caller.watcher.Set().Ready() {
-			ids = append(ids, instance.ID)
-		}
+	if !ok {
+		return fmt.Errorf("unknown caller %q", name)
 	}
-	if err == nil {
-		d.writeLine(source, name, strings.Join(ids, " "))
+	if err := caller.lookup(); err != nil {
+		return err
 	}
-	return err
+	d.writeLine("lookup", name)
+	return nil
 }
 
 func (d *goDriver) runClient(ctx context.Context, kind, name, service, hosts string) (err error) {
+	if server, ok := strings.CutPrefix(hosts, dnsScheme); ok {
+		d.runDNSCaller(ctx, name, service, server)
+		return nil
+	}
 	node, err := agent.Open(ctx, agent.Config{
 		Members: strings.Split(hosts, ","), Logger: slog.With("client", name),
 	})
@@ -98,10 +98,9 @@ func (d *goDriver) runClient(ctx context.Context, kind, name, service, hosts str
 	defer func() { err = errors.Join(err, node.Close()) }()
 	dir := "/services/" + service
 	if kind == kindCaller {
-		return d.runCaller(ctx, node, name, dir)
+		return d.runWatcher(ctx, node, name, dir)
 	}
-	registration, err := discovery.Register(ctx, node, dir,
-		discovery.Instance{ID: name, Addr: name + ".invalid:80"})
+	registration, err := discovery.Register(ctx, node, dir, discovery.Instance{Addr: name})
 	if err != nil {
 		return err
 	}
@@ -118,18 +117,39 @@ func (d *goDriver) runClient(ctx context.Context, kind, name, service, hosts str
 	return registration.Close()
 }
 
-func (d *goDriver) runCaller(ctx context.Context, node *agent.Agent, name, dir string) error {
+func (d *goDriver) runWatcher(ctx context.Context, node *agent.Agent, name, dir string) error {
 	watcher, err := discovery.Follow(ctx, node, dir)
 	if err != nil {
 		return err
 	}
 	defer watcher.Close()
-	d.mu.Lock()
-	d.callers[name] = goCaller{node, dir, watcher}
-	d.mu.Unlock()
-	d.writeLine("watching", name)
-	<-ctx.Done()
+	d.runCaller(ctx, name, cachePeriod, goCaller{
+		list: func() (ids []string) {
+			for instance := range watcher.Set().Ready() {
+				ids = append(ids, instance.ID)
+			}
+			return ids
+		},
+		lookup: func() error {
+			_, err := node.Children(ctx, dir)
+			return err
+		},
+	})
 	return nil
+}
+
+// runCaller polls a caller's list and reports each change, until ctx is done.
+func (d *goDriver) runCaller(ctx context.Context, name string, period time.Duration, c goCaller) {
+	d.mu.Lock()
+	d.callers[name] = c
+	d.mu.Unlock()
+	var reported []string
+	for ; ctx.Err() == nil; sleep(ctx, period) {
+		if ids := slices.Sorted(slices.Values(c.list())); !slices.Equal(ids, reported) {
+			d.writeLine("cache", name, strings.Join(ids, " "))
+			reported = ids
+		}
+	}
 }
 
 // reportLostSessions returns when ctx is done.

@@ -2,202 +2,228 @@ package availability
 
 import (
 	"log/slog"
+	"math"
 	"slices"
 	"time"
 )
 
-// The kinds of clients and the sources of listings, as named in the protocol of driver.
+// The kinds of clients, as named in the protocol of driver.
 const (
 	kindInstance  = "instance"
 	kindCandidate = "candidate"
 	kindCaller    = "caller"
-
-	sourceCache  = "cache"
-	sourceLookup = "lookup"
 )
 
-// gapTolerance is the time for which listings may omit a healthy instance. Curator deletes and
-// recreates its registration after every reconnect, so each system has shorter gaps.
-const gapTolerance = 500 * ms
-
-// serviceResult is the outcome of a rolling deploy for one service. The page defines the values.
+// serviceResult is the outcome of a deploy for one service. The page defines the values.
 type serviceResult struct {
 	Library        string `json:"library"`
 	Agent          bool   `json:"agent,omitempty"`
+	During         shares `json:"during"`
+	After          shares `json:"after,omitzero"`
 	FailedLookups  count  `json:"failed_lookups"`
-	Missing        count  `json:"missing"`
-	Unlisted       count  `json:"unlisted"`
-	Dead           count  `json:"dead"`
 	LostSessions   count  `json:"lost_sessions"`
 	LostCandidates count  `json:"lost_candidate_sessions"`
-	CompleteMillis int64  `json:"complete_ms"`
 	ExactMillis    int64  `json:"exact_ms"`
 	Converged      bool   `json:"converged"`
 }
 
-// ledger compares the listings of one service with the instances that are really running. It is not
-// safe for concurrent use.
+// shares describes the callers' lists in one phase of a trial.
+type shares struct {
+	Seconds float64 `json:"seconds"`
+	Reached float64 `json:"reached_percent"`
+	Listed  float64 `json:"listed_percent"`
+}
+
+// phase is a part of a trial that has its own shares.
+type phase int
+
+const (
+	phaseUnmeasured phase = iota
+	phaseDuring
+	phaseAfter
+	phaseCount
+)
+
+// instanceState is what a caller would find at the address of an instance.
+type instanceState int
+
+const (
+	stateRunning  instanceState = iota
+	stateDraining               // serves requests, but should no longer be listed
+	stateDead
+)
+
+// ledger compares the callers' lists of one service with the instances that are really running.
+//
+// Lists and instances change only through its methods, and each method first accounts for the time
+// since the previous change. The shares are therefore means over time, without sampling. For
+// example, a list with two running and four dead instances reaches 33% for as long as it lasts.
+//
+// A ledger is not safe for concurrent use.
 type ledger struct {
 	log     *slog.Logger
 	clients map[string]*clientRecord
-	views   map[viewID]*view
 
-	lookups        count // the successful lookups, out of those that were due
-	unlisted, dead count // at the end of the outage
-	healed         time.Time
-	lastIncomplete time.Time // of a listing that lacked a running instance
-	lastStale      time.Time // of a listing that had a stopped instance
+	phase     phase
+	totals    [phaseCount]totals
+	accounted time.Time // the totals cover the time until then
+	lastEvent time.Time // when an instance or the cluster last changed
+	lastWrong time.Time // when a list last differed from the running instances
+	lookups   count     // the successful lookups, out of those that were due
+}
+
+// totals holds integrals over time, in seconds.
+type totals struct {
+	elapsed                  float64
+	callers, reached, listed float64 // sums over the callers
 }
 
 type clientRecord struct {
-	kind          string
-	batch         int
-	inOutage      bool // the deploy started or stopped the instance during the outage
-	stopped       bool
-	missing, lost bool
-	watching      bool
-	lookupSent    time.Time // zero unless a lookup is in flight
-	lookupCounts  bool
-}
+	kind  string
+	batch int
+	state instanceState
+	lost  bool // its library reported a lost session
 
-type viewID struct{ caller, source string }
-
-// view is the sequence of listings that one caller receives from one source.
-type view struct {
-	latest      []string
-	seen        map[string]bool
-	absentSince map[string]time.Time
+	// The following fields apply to callers.
+	list       []string
+	lookupSent time.Time // zero unless a lookup is in flight
 }
 
 func newLedger(log *slog.Logger) *ledger {
-	return &ledger{log: log, clients: make(map[string]*clientRecord), views: make(map[viewID]*view)}
+	return &ledger{log: log, clients: make(map[string]*clientRecord)}
 }
 
-// beginLookup records that a lookup is due, and reports whether the caller is free to send it.
-func (l *ledger) beginLookup(now time.Time, caller string, counts bool) bool {
-	if counts {
+// rate returns the share of a list that serves requests, the share of the running instances that
+// are in the list, and whether the list has exactly those.
+func (l *ledger) rate(list []string) (reached, listed float64, exact bool) {
+	var serving, found count
+	for _, name := range list {
+		c := l.clients[name]
+		serving.add(c != nil && c.state != stateDead)
+	}
+	for name, c := range l.clients {
+		if c.kind != kindCaller && c.state == stateRunning {
+			found.add(slices.Contains(list, name))
+		}
+	}
+	return serving.percent() / 100, found.percent() / 100, found.N == found.Of && found.N == len(list)
+}
+
+// account adds the time since the previous change to the totals of the current phase.
+func (l *ledger) account(now time.Time) {
+	seconds, t := now.Sub(l.accounted).Seconds(), &l.totals[l.phase]
+	l.accounted = now
+	if l.phase == phaseUnmeasured {
+		return
+	}
+	t.elapsed += seconds
+	for _, c := range l.clients {
+		if c.kind != kindCaller {
+			continue
+		}
+		reached, listed, exact := l.rate(c.list)
+		t.callers += seconds
+		t.reached += seconds * reached
+		t.listed += seconds * listed
+		if !exact {
+			l.lastWrong = now
+		}
+	}
+}
+
+// beginPhase ends the current phase.
+func (l *ledger) beginPhase(now time.Time, p phase) {
+	l.account(now)
+	l.phase = p
+	if p != phaseUnmeasured {
+		l.lastEvent = now
+	}
+}
+
+// add records the start of a client. An instance counts as running even before it has registered.
+func (l *ledger) add(now time.Time, name, kind string, batch int) {
+	l.account(now)
+	l.clients[name], l.lastEvent = &clientRecord{kind: kind, batch: batch}, now
+	l.log.Info("starting", "client", name, "kind", kind, "batch", batch)
+}
+
+// setState changes the state of the instances of a batch.
+func (l *ledger) setState(now time.Time, batch int, state instanceState) {
+	l.account(now)
+	l.lastEvent = now
+	for _, c := range l.clients {
+		if c.batch == batch {
+			c.state = state
+		}
+	}
+}
+
+// beginLookups records that a lookup is due at each caller, and returns the callers that are free
+// to send it.
+func (l *ledger) beginLookups(now time.Time) (callers []string) {
+	for name, c := range l.clients {
+		if c.kind != kindCaller {
+			continue
+		}
 		l.lookups.Of++
+		if c.lookupSent.IsZero() {
+			c.lookupSent = now
+			callers = append(callers, name)
+		}
 	}
-	c := l.clients[caller]
-	if !c.lookupSent.IsZero() {
-		return false
-	}
-	c.lookupSent, c.lookupCounts = now, counts
-	return true
+	return callers
 }
 
 // record applies a line of a driver's output. It ignores the clients of other services.
 func (l *ledger) record(now time.Time, event, name string, args []string) {
 	c := l.clients[name]
-	if c == nil || c.stopped {
+	if c == nil || c.state != stateRunning {
 		return
 	}
 	switch event {
-	case sourceCache:
-		l.observe(now, viewID{name, event}, args)
-		return
-	case sourceLookup:
+	case "lookup":
 		if now.Sub(c.lookupSent) <= requestDeadline {
-			l.observe(now, viewID{name, event}, args)
-			if c.lookupCounts {
-				l.lookups.N++
-			}
+			l.lookups.N++
 		}
 		c.lookupSent = time.Time{}
 		return
 	case "error":
 		c.lookupSent = time.Time{}
-	case "watching":
-		c.watching = true
+	case "cache":
+		l.account(now)
+		c.list = args
 	case "lost":
 		c.lost = true
 	}
 	l.log.Info(event, "client", name, "detail", args)
 }
 
-func (l *ledger) observe(now time.Time, id viewID, listing []string) {
-	v := l.views[id]
-	if v == nil {
-		v = &view{seen: make(map[string]bool), absentSince: make(map[string]time.Time)}
-		l.views[id] = v
-	}
-	for name, c := range l.clients {
-		listed := slices.Contains(listing, name)
-		if listed != slices.Contains(v.latest, name) {
-			l.log.Info("listing changed", id.source, id.caller, "instance", name, "listed", listed)
-		}
-		switch {
-		case c.kind == kindCaller:
-		case c.stopped:
-			if listed {
-				l.lastStale = now
-			}
-		case listed:
-			v.seen[name] = true
-			delete(v.absentSince, name)
-		case v.absentSince[name].IsZero():
-			v.absentSince[name] = now
-		case now.Sub(v.absentSince[name]) >= gapTolerance:
-			l.lastIncomplete = now
-			if v.seen[name] && !c.missing {
-				c.missing = true
-				l.log.Warn("healthy instance is missing", id.source, id.caller, "instance", name)
-			}
-		}
-	}
-	v.latest = listing
-}
-
-// isMisreported reports whether any caller's latest listing from source is wrong about an instance.
-func (l *ledger) isMisreported(instance, source string) bool {
-	for name, c := range l.clients {
-		if c.kind != kindCaller {
-			continue
-		}
-		v := l.views[viewID{name, source}]
-		if v == nil || slices.Contains(v.latest, instance) == l.clients[instance].stopped {
-			return true
-		}
-	}
-	return false
-}
-
-// isExact reports whether all latest listings have exactly the running instances.
+// isExact reports whether every caller lists exactly the running instances.
 func (l *ledger) isExact() bool {
-	for name, c := range l.clients {
-		if c.kind != kindCaller &&
-			(l.isMisreported(name, sourceCache) || l.isMisreported(name, sourceLookup)) {
+	for _, c := range l.clients {
+		if _, _, exact := l.rate(c.list); c.kind == kindCaller && !exact {
 			return false
 		}
 	}
 	return true
 }
 
-func (l *ledger) endOutage(now time.Time) {
-	l.healed = now
-	for name, c := range l.clients {
-		switch {
-		case !c.inOutage:
-		case c.stopped:
-			l.dead.add(l.isMisreported(name, sourceCache))
-		default:
-			l.unlisted.add(l.isMisreported(name, sourceCache))
-		}
+func (t totals) shares() shares {
+	if t.callers == 0 {
+		return shares{}
 	}
+	round := func(v float64) float64 { return math.Round(100*v) / 100 }
+	return shares{round(t.elapsed), round(100 * t.reached / t.callers), round(100 * t.listed / t.callers)}
 }
 
+// result covers the time until the last change. Begin phaseUnmeasured first.
 func (l *ledger) result() serviceResult {
-	complete := max(0, l.lastIncomplete.Sub(l.healed))
 	r := serviceResult{
+		During: l.totals[phaseDuring].shares(), After: l.totals[phaseAfter].shares(),
 		FailedLookups: count{l.lookups.Of - l.lookups.N, l.lookups.Of},
-		Unlisted:      l.unlisted, Dead: l.dead, Converged: l.isExact(),
-		CompleteMillis: complete.Milliseconds(),
-		ExactMillis:    max(complete, l.lastStale.Sub(l.healed)).Milliseconds(),
+		ExactMillis:   max(0, l.lastWrong.Sub(l.lastEvent)).Milliseconds(), Converged: l.isExact(),
 	}
 	for _, c := range l.clients {
-		if c.kind != kindCaller {
-			r.Missing.add(c.missing)
-		}
 		if c.kind == kindCandidate {
 			r.LostCandidates.add(c.lost)
 		} else {

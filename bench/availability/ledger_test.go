@@ -2,7 +2,6 @@ package availability
 
 import (
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,57 +9,71 @@ import (
 
 func atSecond(n int) time.Time { return time.Unix(int64(n), 0) }
 
-// testLedger has the caller c, the instances a and b, and the replacement n.
+// testLedger has the caller c, which lists the instance a of the main batch and the candidate b of
+// batch 1. Its first phase begins at second 0.
 func testLedger() *ledger {
 	l := newLedger(slog.New(slog.DiscardHandler))
-	l.clients = map[string]*clientRecord{
-		"c": {kind: kindCaller}, "a": {kind: kindInstance}, "b": {kind: kindCandidate},
-		"n": {kind: kindInstance, inOutage: true},
-	}
+	l.add(atSecond(-9), "c", kindCaller, mainBatch)
+	l.add(atSecond(-9), "a", kindInstance, mainBatch)
+	l.add(atSecond(-9), "b", kindCandidate, 1)
+	recordList(l, -5, "a b")
+	l.beginPhase(atSecond(0), phaseDuring)
 	return l
 }
 
-// recordListings records one listing per second from both sources.
-func recordListings(l *ledger, firstSecond int, listings ...string) {
-	for i, listing := range listings {
-		now := atSecond(firstSecond + i)
-		l.beginLookup(now, "c", true)
-		l.record(now, sourceLookup, "c", strings.Fields(listing))
-		l.record(now, sourceCache, "c", strings.Fields(listing))
-	}
+func recordList(l *ledger, second int, list string) {
+	l.record(atSecond(second), "cache", "c", strings.Fields(list))
 }
 
-func TestLedgerCountsOnlyLastingGapsOfListedInstances(t *testing.T) {
-	for listings, want := range map[string]int{
-		"a b,a b,a b":   0,
-		"a b,a,a b,a":   0,
-		"a b,a,a,a b":   1,
-		"a b n,,,a b n": 3,
+func TestLedgerWeighsListsByTime(t *testing.T) {
+	for name, test := range map[string]struct {
+		events func(*ledger)
+		want   shares
+	}{
+		"no change":        {func(*ledger) {}, shares{10, 100, 100}},
+		"empty list":       {func(l *ledger) { recordList(l, 8, "") }, shares{10, 80, 80}},
+		"missing instance": {func(l *ledger) { recordList(l, 8, "a") }, shares{10, 100, 90}},
+		"unknown instance": {func(l *ledger) { recordList(l, 0, "a b x y") }, shares{10, 50, 100}},
+		"drain": {
+			func(l *ledger) { l.setState(atSecond(2), 1, stateDraining) }, shares{10, 100, 100},
+		},
+		"crash": {
+			func(l *ledger) {
+				l.setState(atSecond(2), 1, stateDead)
+				recordList(l, 6, "a")
+			},
+			shares{10, 80, 100},
+		},
+		"unregistered instance": {
+			func(l *ledger) { l.add(atSecond(7), "n", kindInstance, mainBatch) }, shares{10, 100, 90},
+		},
+		"second caller without a list": {
+			func(l *ledger) { l.add(atSecond(0), "d", kindCaller, mainBatch) }, shares{10, 50, 50},
+		},
 	} {
 		l := testLedger()
-		recordListings(l, 0, strings.Split(listings, ",")...)
-		if got := l.result().Missing.N; got != want {
-			t.Errorf("missing instances after %q = %d, want %d", listings, got, want)
+		test.events(l)
+		l.beginPhase(atSecond(10), phaseUnmeasured)
+		if got := l.result().During; got != test.want {
+			t.Errorf("%s: shares = %+v, want %+v", name, got, test.want)
 		}
 	}
 }
 
-func TestLedgerMeasuresConvergenceFromEndOfOutage(t *testing.T) {
+func TestLedgerSeparatesPhasesAndMeasuresConvergenceFromLastEvent(t *testing.T) {
 	l := testLedger()
-	recordListings(l, 0, "a b")
-	l.clients["a"].stopped, l.clients["a"].inOutage = true, true
+	l.setState(atSecond(0), 1, stateDead)
 	l.record(atSecond(1), "lost", "a", nil)
 	l.record(atSecond(1), "lost", "b", nil)
-	l.endOutage(atSecond(10))
-	recordListings(l, 11, "a b", "a b n")
+	l.beginPhase(atSecond(10), phaseAfter)
 	if l.isExact() {
-		t.Error("isExact() = true while a stopped instance is listed")
+		t.Error("isExact() = true while a dead instance is listed")
 	}
-	recordListings(l, 13, "b n", "b n")
+	recordList(l, 14, "a")
+	l.beginPhase(atSecond(30), phaseUnmeasured)
 	want := serviceResult{
-		FailedLookups: count{0, 5}, Missing: count{0, 3}, Unlisted: count{1, 1}, Dead: count{1, 1},
-		LostSessions: count{0, 3}, LostCandidates: count{1, 1},
-		CompleteMillis: 1000, ExactMillis: 2000, Converged: true,
+		During: shares{10, 50, 100}, After: shares{20, 90, 100},
+		LostSessions: count{1, 2}, LostCandidates: count{0, 1}, ExactMillis: 4000, Converged: true,
 	}
 	if got := l.result(); got != want {
 		t.Errorf("result() = %+v, want %+v", got, want)
@@ -69,26 +82,16 @@ func TestLedgerMeasuresConvergenceFromEndOfOutage(t *testing.T) {
 
 func TestLedgerCountsLateSkippedAndRejectedLookups(t *testing.T) {
 	l := testLedger()
-	l.beginLookup(atSecond(0), "c", true)
-	if l.beginLookup(atSecond(1), "c", true) {
-		t.Error("beginLookup() = true while a lookup is in flight")
+	l.beginLookups(atSecond(0))
+	if callers := l.beginLookups(atSecond(1)); len(callers) > 0 {
+		t.Errorf("beginLookups() = %q while a lookup is in flight, want no callers", callers)
 	}
-	l.record(atSecond(6), sourceLookup, "c", nil)
-	l.beginLookup(atSecond(7), "c", true)
+	l.record(atSecond(6), "lookup", "c", nil)
+	l.beginLookups(atSecond(7))
 	l.record(atSecond(7), "error", "c", nil)
-	recordListings(l, 20, "a b")
+	l.beginLookups(atSecond(20))
+	l.record(atSecond(20), "lookup", "c", nil)
 	if got, want := l.result().FailedLookups, (count{3, 4}); got != want {
 		t.Errorf("failed lookups = %v, want %v", got, want)
-	}
-}
-
-func TestDeployIsComparedByLibrary(t *testing.T) {
-	ours := []serviceResult{
-		{Library: kazoo, Agent: true, Missing: count{1, 14}},
-		{Library: goAPI, ExactMillis: 9000},
-	}
-	theirs := []serviceResult{{Library: kazoo}, {Library: curator, Missing: count{2, 14}}}
-	if got, want := deployDeficits(ours, theirs), []string{"healthy missing"}; !slices.Equal(got, want) {
-		t.Errorf("deployDeficits() = %q, want %q", got, want)
 	}
 }

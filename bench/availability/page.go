@@ -12,20 +12,16 @@ import (
 
 const pageName = "AVAILABILITY.md"
 
-// These margins allow for variation between runs.
-const (
-	shareMarginPoints = 2
-	timeMarginMillis  = 500
-	timeMarginPercent = 25
-)
-
 const legend = `
 ## How to read the results
 
-Each trial covers the fault and the following %.0f s.
+Each trial covers the fault and the following %.0f s. A value is the mean of the row's runs, followed by their range if they
+differ.
 
 - **Writes** and **reads** are the shares of requests that succeeded within %.0f s, including retries.
   Reads are linearizable in Strata and etcd. ZooKeeper reads local state, which may be stale.
+- **Readonly reads** come from further clients that read below ` + "`/config`" + `, a readonly route. Strata serves them from local
+  state, so they are the equivalent of ZooKeeper's reads.
 - **Pause** is the longest time in which no client had a write acknowledged. A write is due every %.1f s.
 - **Elections** is the increase of the Raft term or ZooKeeper's epoch. Only the term includes failed elections.
 - **Lost** counts the expired sessions of %d live holders, and their locks and registrations that any listing omitted.
@@ -35,50 +31,50 @@ Each trial covers the fault and the following %.0f s.
 Strata **loses** a row to another system in any of these cases:
 
 - Its share of writes or of reads is more than %d percentage points lower.
-- Its pause or rejoin time is longer by more than both %d ms and %d%%.
+- Its pause or rejoin time is longer by more than both %.1f s and %d%%.
 - It loses more sessions, more locks or more registrations.
 - Only the other system recovers, or only the other system completes the trial.
 
-Elections do not count, because the other values show their effect on clients.
+A difference between two means is a tie if it is within the spread (highest minus lowest) of either system's runs. The verdict
+"ok" means a tie or better. Elections do not count, because the other values show their effect on clients.
 `
 
-// table holds results by system, and then by fault.
-type table map[string]map[string]result
-
-func isSlower(ourMillis, theirMillis int64) bool {
-	return ourMillis-theirMillis > max(timeMarginMillis, theirMillis*timeMarginPercent/100)
+var measurementColumns = columns[result]{
+	{"Writes", "writes", successShare, func(r result) float64 { return r.Writes.percent() }},
+	{"Reads", "reads", successShare, func(r result) float64 { return r.Reads.percent() }},
+	{"Readonly reads", "readonly reads", successShare, func(r result) float64 {
+		return valueIf(r.ReadonlyReads.Of > 0, r.ReadonlyReads.percent())
+	}},
+	{"Pause", "pause", shortTime, func(r result) float64 { return float64(r.PauseMillis) / 1000 }},
+	{"Rejoin", "rejoin", longTime, func(r result) float64 {
+		return valueIf(r.RejoinMillis > 0, float64(r.RejoinMillis)/1000)
+	}},
+	{"Elections", "", uncompared, func(r result) float64 { return float64(r.Elections) }},
+	{"Lost sessions", "sessions", lossCount, func(r result) float64 {
+		return float64(r.LostSessions.N)
+	}},
+	{"Lost locks", "locks", lossCount, func(r result) float64 { return float64(r.LostLocks.N) }},
+	{"Lost registrations", "registrations", lossCount, func(r result) float64 {
+		return float64(r.LostRegistrations.N)
+	}},
+	{"Recovered", "recovery", outcome, func(r result) float64 { return outcomeValue(r.Recovered) }},
 }
 
-// deficits returns the criteria by which ours loses to theirs.
-func deficits(ours, theirs result) []string {
-	if ours.Failed {
-		return []string{"trial failed"}
-	}
-	reasons := deployDeficits(ours.Services, theirs.Services)
-	check := func(reason string, loses bool) {
-		if loses {
-			reasons = append(reasons, reason)
-		}
-	}
-	check("writes", theirs.Writes.percent()-ours.Writes.percent() > shareMarginPoints)
-	check("reads", theirs.Reads.percent()-ours.Reads.percent() > shareMarginPoints)
-	check("pause", isSlower(ours.PauseMillis, theirs.PauseMillis))
-	check("rejoin", isSlower(ours.RejoinMillis, theirs.RejoinMillis))
-	check("sessions", ours.LostSessions.N > theirs.LostSessions.N)
-	check("locks", ours.LostLocks.N > theirs.LostLocks.N)
-	check("registrations", ours.LostRegistrations.N > theirs.LostRegistrations.N)
-	check("recovery", theirs.Recovered && !ours.Recovered)
-	return reasons
-}
+// table holds the runs by system, and then by fault.
+type table map[string]map[string][]result
 
 // compare returns Strata's deficits against peer. If a result is missing, ok is false.
 func (t table) compare(f fault, peer string) (reasons []string, ok bool) {
-	ours, haveOurs := t[strata][f.name]
-	theirs, haveTheirs := t[peer][f.name]
-	if !haveOurs || !haveTheirs || theirs.Failed {
+	ours, theirs := t[strata][f.name], completed(t[peer][f.name])
+	switch {
+	case len(ours) == 0 || len(theirs) == 0:
 		return nil, false
+	case len(completed(ours)) < len(ours):
+		return []string{"trial failed"}, true
+	case f.deploy != nil:
+		return deployDeficits(ours, theirs), true
 	}
-	return deficits(ours, theirs), true
+	return measurementColumns.appendDeficits(nil, ours, theirs), true
 }
 
 func (t table) verdict(f fault, peer string) string {
@@ -122,68 +118,71 @@ func (t table) page() string {
 	}
 	fmt.Fprintf(&b, legend, recovery.Seconds(), requestDeadline.Seconds(),
 		requestPeriod.Seconds()/writerCount, holderCount, settleLimit.Seconds(),
-		shareMarginPoints, timeMarginMillis, timeMarginPercent)
+		shareMarginPoints, timeMarginSeconds, timeMarginPercent)
 	b.WriteString("\n## Measurements\n\n")
-	t.writeResults(&b, false)
-	fmt.Fprintf(&b, deployLegend, requestDeadline.Seconds(), recovery.Seconds(),
-		gapTolerance.Seconds(), maxConvergence.Seconds())
-	t.writeResults(&b, true)
+	t.writeResults(&b, measurementTable(), false)
+	fmt.Fprintf(&b, callersLegend, deployAftermath.Seconds())
+	t.writeResults(&b, serviceTable(callerColumns), true)
+	fmt.Fprintf(&b, clientsLegend, requestDeadline.Seconds(), recovery.Seconds())
+	t.writeResults(&b, serviceTable(clientColumns), true)
 	b.WriteString("\n## Runs\n\nA stall is a time in which the machine did not schedule the benchmark, which forwards all packets.\n\n" +
-		"| Version | Date | Machine | Concurrent rows | Rows | Longest stall |\n|---|---|---|--:|--:|--:|\n")
+		"| Version | Date | Machine | Concurrent trials | Rows | Trials | Longest stall |\n|---|---|---|--:|---|--:|--:|\n")
 	for _, system := range systemNames {
 		writeRuns(&b, t[system])
 	}
 	return b.String()
 }
 
-// tableFormat returns the header and the formatter for the rolling deploys or for the other rows.
-func tableFormat(deploy bool) (header string, format func(system string, r result) string) {
-	if deploy {
-		return deployHeader, deployLines
-	}
-	return measurementHeader, measurementLine
+// tableFormat prints the results of the rolling deploys or of the other rows.
+type tableFormat struct {
+	header string
+	lines  func(row, system string, runs []result) string
 }
 
-func (t table) writeResults(b *strings.Builder, deploy bool) {
-	header, format := tableFormat(deploy)
-	b.WriteString(header)
+func (t tableFormat) rowLines(f fault, system string, runs []result) string {
+	return t.lines("`"+f.name+"`", titles[system], runs)
+}
+
+func measurementTable() tableFormat {
+	lines := func(row, system string, runs []result) (text string) {
+		good := completed(runs)
+		if len(good) > 0 {
+			text = measurementColumns.line(good, row, system)
+		}
+		return text + measurementColumns.failureLine(len(runs)-len(good), row, system)
+	}
+	return tableFormat{measurementColumns.header("Row", "System"), lines}
+}
+
+func (t table) writeResults(b *strings.Builder, format tableFormat, deploy bool) {
+	b.WriteString(format.header)
 	for _, f := range faults {
+		if (f.deploy != nil) != deploy {
+			continue
+		}
 		for _, system := range systemNames {
-			if r, ok := t[system][f.name]; ok && f.deploy == deploy {
-				b.WriteString(format(system, r))
-			}
+			b.WriteString(format.rowLines(f, system, t[system][f.name]))
 		}
 	}
 }
 
-const measurementHeader = "| Row | System | Writes | Reads | Pause | Elections | Lost sessions | Lost locks | Lost registrations | Recovered |\n" +
-	"|---|---|--:|--:|--:|--:|--:|--:|--:|---|\n"
-
-func measurementLine(system string, r result) string {
-	if r.Failed {
-		return fmt.Sprintf("| `%s` | %s | | | | | | | | **trial failed** |\n", r.Fault, titles[system])
-	}
-	recovered := "**no**"
-	if r.Recovered {
-		recovered = "yes"
-	}
-	if r.RejoinMillis > 0 {
-		recovered += fmt.Sprintf(" (rejoin: %.1f s)", float64(r.RejoinMillis)/1000)
-	}
-	return fmt.Sprintf("| `%s` | %s | %.1f%% | %.1f%% | %.2f s | %d | %d | %d | %d | %s |\n",
-		r.Fault, titles[system], r.Writes.percent(), r.Reads.percent(), float64(r.PauseMillis)/1000,
-		r.Elections, r.LostSessions.N, r.LostLocks.N, r.LostRegistrations.N, recovered)
-}
-
 // writeRuns writes one line for each set of conditions under which results were measured.
-func writeRuns(b *strings.Builder, results map[string]result) {
-	stalls := make(map[string][]int64)
-	for _, r := range results {
-		run := fmt.Sprintf("%s | %s | %s | %d", r.Version, r.Date, r.Machine, r.Parallel)
-		stalls[run] = append(stalls[run], r.StallMillis)
+func writeRuns(b *strings.Builder, results map[string][]result) {
+	groups := make(map[string][]result)
+	for _, f := range faults {
+		for _, r := range results[f.name] {
+			conditions := fmt.Sprintf("%s | %s | %s | %d", r.Version, r.Date, r.Machine, r.Parallel)
+			groups[conditions] = append(groups[conditions], r)
+		}
 	}
-	for _, run := range slices.Sorted(maps.Keys(stalls)) {
-		fmt.Fprintf(b, "| %s | %d | %d ms |\n", run, len(stalls[run]), slices.Max(stalls[run]))
+	for _, conditions := range slices.Sorted(maps.Keys(groups)) {
+		var rows []string
+		var stall int64
+		for _, r := range groups[conditions] {
+			rows, stall = append(rows, "`"+r.Fault+"`"), max(stall, r.StallMillis)
+		}
+		fmt.Fprintf(b, "| %s | %s | %d | %d ms |\n", conditions,
+			strings.Join(slices.Compact(rows), ", "), len(groups[conditions]), stall)
 	}
 }
 

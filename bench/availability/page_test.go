@@ -24,6 +24,8 @@ func TestDeficitsFollowStatedRule(t *testing.T) {
 		{func(r, peer *result) { r.PauseMillis, peer.PauseMillis = 5000, 4000 }, ""},
 		{func(r, peer *result) { r.PauseMillis, peer.PauseMillis = 5001, 4000 }, "pause"},
 		{func(r, peer *result) { r.RejoinMillis, peer.RejoinMillis = 5001, 4000 }, "rejoin"},
+		{func(r, peer *result) { r.ReadonlyReads, peer.ReadonlyReads = count{1, 2}, count{2, 2} }, "readonly reads"},
+		{func(_, peer *result) { peer.ReadonlyReads = count{2, 2} }, ""},
 		{func(r, _ *result) { r.LostSessions.N = 1 }, "sessions"},
 		{func(r, _ *result) { r.LostLocks.N = 1 }, "locks"},
 		{func(r, _ *result) { r.LostRegistrations.N = 1 }, "registrations"},
@@ -33,8 +35,10 @@ func TestDeficitsFollowStatedRule(t *testing.T) {
 	} {
 		ours, theirs := goodResult(""), goodResult("")
 		test.change(&ours, &theirs)
-		if got := strings.Join(deficits(ours, theirs), " "); got != test.want {
-			t.Errorf("deficits(%+v, %+v) = %q, want %q", ours, theirs, got, test.want)
+		results := table{strata: {"": {ours}}, zookeeper: {"": {theirs}}}
+		reasons, _ := results.compare(fault{}, zookeeper)
+		if got := strings.Join(reasons, " "); got != test.want {
+			t.Errorf("compare(%+v, %+v) = %q, want %q", ours, theirs, got, test.want)
 		}
 	}
 }
@@ -49,7 +53,7 @@ func TestPageCombinesLatestStoredResults(t *testing.T) {
 		etcd:      {slow, {Fault: "healthy", Failed: true}},
 	} {
 		for _, r := range results {
-			if err := storeResult(dir, system, r); err != nil {
+			if err := storeRuns(dir, system, r); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -67,10 +71,34 @@ func TestPageCombinesLatestStoredResults(t *testing.T) {
 		"The leader receives SIGKILL. | 20 s | **loses** (pause) | ok |",
 		"control. | 20 s | ok | not compared |",
 		"| not compared | not applicable |",
-		"| `crash-leader` | Strata | 100.0% | 100.0% | 9.00 s | 0 | 0 | 0 | 0 | yes |",
+		"| `crash-leader` | Strata | 1 | 100.0% | 100.0% |  | 9.00 s |  | 0 | 0 | 0 | 0 | yes |",
 		"**trial failed**",
 	} {
 		if !strings.Contains(string(page), want) {
+			t.Errorf("the page lacks %q:\n%s", want, page)
+		}
+	}
+}
+
+func TestPageSummarizesAllRunsOfRow(t *testing.T) {
+	dir := t.TempDir()
+	worse := goodResult("healthy")
+	worse.Writes.N, worse.Recovered = 90, false
+	err := storeRuns(dir, strata, goodResult("healthy"), worse, result{Fault: "healthy", Failed: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	results, err := loadResults(dir, strata)
+	if err != nil {
+		t.Fatal(err)
+	}
+	page := table{strata: results}.page()
+	for _, want := range []string{
+		"| `healthy` | Strata | 2 | 95.0% (90.0–100.0) | 100.0% |",
+		"| **1 of 2** |",
+		"| `healthy` | Strata | 1 | **trial failed** |",
+	} {
+		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q:\n%s", want, page)
 		}
 	}

@@ -17,7 +17,7 @@ func TestSummarizeCountsComparedAndLostRows(t *testing.T) {
 		etcd:      {slow},
 	} {
 		for _, r := range results {
-			if err := storeResult(dir, system, r); err != nil {
+			if err := storeRuns(dir, system, r); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -24,12 +24,13 @@ const (
 type role int
 
 var (
-	leader    = []role{0}
-	follower  = []role{1}
-	followers = []role{1, 2}
-	majority  = []role{0, 1}
-	members   = []role{0, 1, 2}
-	allHosts  = []role{0, 1, 2, clientHost}
+	leader       = []role{0}
+	follower     = []role{1}
+	lastFollower = []role{2}
+	followers    = []role{1, 2}
+	majority     = []role{0, 1}
+	members      = []role{0, 1, 2}
+	allHosts     = []role{0, 1, 2, clientHost}
 )
 
 // testbed is a cluster with its own network and disks. Methods that inject faults collect their
@@ -39,9 +40,10 @@ type testbed struct {
 	disks   []*degrade.Disk
 	cluster *cluster.Cluster
 
-	leader         int
-	killed, paused []int
-	err            error
+	leader int
+	killed [memberCount]bool
+	paused []int
+	err    error
 }
 
 // host implements cluster.Host.
@@ -122,7 +124,7 @@ func (b *testbed) slowDisks(roles []role, delay time.Duration, share float64) {
 func (b *testbed) kill(roles []role) {
 	for _, r := range roles {
 		b.cluster.Kill(b.index(r))
-		b.killed = append(b.killed, b.index(r))
+		b.killed[b.index(r)] = true
 	}
 }
 
@@ -133,12 +135,14 @@ func (b *testbed) pause(roles []role) {
 	}
 }
 
-// restart reverts kill.
-func (b *testbed) restart() {
-	for _, i := range b.killed {
-		b.err = errors.Join(b.err, b.cluster.Restart(i))
+// restart reverts kill. It skips the members that are running.
+func (b *testbed) restart(roles []role) {
+	for _, r := range roles {
+		if i := b.index(r); b.killed[i] {
+			b.err = errors.Join(b.err, b.cluster.Restart(i))
+			b.killed[i] = false
+		}
 	}
-	b.killed = nil
 }
 
 // heal reverts all faults.
@@ -149,7 +153,7 @@ func (b *testbed) heal() {
 		b.err = errors.Join(b.err, b.cluster.Resume(i))
 	}
 	b.paused = nil
-	b.restart()
+	b.restart(members)
 }
 
 // checkMachine fails if no trial could start, so that such a run does not replace stored results.

@@ -25,14 +25,20 @@ const (
 // errLeaderMoved means that the fault would have affected the wrong member.
 var errLeaderMoved = errors.New("the leader changed before the fault")
 
-// runTrial measures one row on a new cluster.
-func (r *runner) runTrial(ctx context.Context, s system, f fault) (m measurement, err error) {
+// runTrial measures one row on a new cluster, and saves the logs in dir.
+func (r *runner) runTrial(
+	ctx context.Context, s system, f fault, dir string,
+) (m measurement, err error) {
+	kind := s.kind.WithTick(f.tick)
+	if f.deploy != nil {
+		kind = kind.WithQuickStart()
+	}
 	var bed testbed
 	defer func() { err = errors.Join(err, bed.close()) }()
 	r.starting.Lock()
 	err = ctx.Err()
 	if err == nil {
-		err = bed.start(ctx, s.kind.WithTick(f.tick), r.data)
+		err = bed.start(ctx, kind, r.data)
 	}
 	r.starting.Unlock()
 	if err != nil {
@@ -40,11 +46,10 @@ func (r *runner) runTrial(ctx context.Context, s system, f fault) (m measurement
 	}
 	var events bytes.Buffer
 	log := slog.New(slog.NewTextHandler(&events, nil))
-	dir := filepath.Join(r.logs, s.kind.Name, f.name)
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)); err != nil {
 		return m, err
 	}
-	if f.deploy {
+	if f.deploy != nil {
 		d := &deployment{bed: &bed, system: s, dir: dir, log: log}
 		m, err = d.measure(ctx, f, &r.starting)
 	} else {
@@ -73,8 +78,8 @@ func measure(ctx context.Context, w *workload) (m measurement, err error) {
 		f.prepare(bed)
 	}
 	origin, window := time.Now().Add(f.warmUpLength()), f.length()+recovery
-	var writes, reads []request
-	load.Go(func() { writes, reads = w.runLoad(running, origin, window) })
+	var requests loadLog
+	load.Go(func() { requests = w.runLoad(running, origin, window) })
 
 	// Query the members slightly early, so that the fault starts on time.
 	sleep(ctx, time.Until(origin)-300*ms)
@@ -104,10 +109,12 @@ func measure(ctx context.Context, w *workload) (m measurement, err error) {
 		return m, fmt.Errorf("after the fault: %w", err)
 	}
 	return measurement{
-		Writes: successes(writes, window), Reads: successes(reads, window),
-		PauseMillis: longestPause(writes, window).Milliseconds(), Elections: lastTerm - firstTerm,
-		LostSessions: count{int(w.expired.Load()), holderCount},
-		LostLocks:    w.locks.lost(), LostRegistrations: w.registrations.lost(),
+		Writes: successes(requests.writes, window), Reads: successes(requests.reads, window),
+		ReadonlyReads: successes(requests.readonlyReads, window),
+		PauseMillis:   longestPause(requests.writes, window).Milliseconds(),
+		Elections:     lastTerm - firstTerm,
+		LostSessions:  count{int(w.expired.Load()), holderCount},
+		LostLocks:     w.locks.lost(), LostRegistrations: w.registrations.lost(),
 		RejoinMillis: w.rejoinTime(origin).Milliseconds(),
 		Recovered:    recovered, StallMillis: stall.Milliseconds(),
 	}, ctx.Err()

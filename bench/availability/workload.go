@@ -27,7 +27,9 @@ const (
 	valueSize      = 100
 	ephemeralSize  = 300 // about the size of a service registration
 
-	// Strata's default routes put serviceDir in the eventual tier, and the rest in the strong tier.
+	// Strata's default routes put serviceDir in the eventual tier, configKey in the readonly tier,
+	// and the rest in the strong tier.
+	configKey  = "/config/load"
 	loadKey    = "/load"
 	lockDir    = "/locks/held"
 	serviceDir = "/services/api"
@@ -111,7 +113,8 @@ func (w *workload) start(ctx, setup context.Context) error {
 func (w *workload) createParents(ctx context.Context, at role) error {
 	c := w.newClient(at, defaultSession)
 	defer c.disconnect()
-	for _, path := range []string{loadKey, "/locks", lockDir, "/services", serviceDir} {
+	paths := []string{loadKey, "/locks", lockDir, "/services", serviceDir, "/config", configKey}
+	for _, path := range paths {
 		if err := c.retry(ctx, func() error { return c.create(path, nil, false) }); err != nil {
 			return fmt.Errorf("create %s: %w", path, err)
 		}
@@ -200,10 +203,11 @@ func (w *workload) rejoinTime(origin time.Time) (longest time.Duration) {
 	return longest
 }
 
+// loadLog holds the requests of each kind of client.
+type loadLog struct{ writes, reads, readonlyReads []request }
+
 // runLoad runs the writers and readers from the start of the warm-up until origin+window.
-func (w *workload) runLoad(
-	ctx context.Context, origin time.Time, window time.Duration,
-) (writes, reads []request) {
+func (w *workload) runLoad(ctx context.Context, origin time.Time, window time.Duration) loadLog {
 	var group sync.WaitGroup
 	start := func(n int, op func(c *client, i int) error) [][]request {
 		logs := make([][]request, n)
@@ -225,8 +229,14 @@ func (w *workload) runLoad(
 		return c.write(loadKey, small)
 	})
 	readLogs := start(readerCount, func(c *client, _ int) error { return c.read(loadKey) })
+	var readonlyLogs [][]request
+	if w.fault.readonly && w.system.kind.Name != etcd {
+		readonlyLogs = start(readerCount, func(c *client, _ int) error { return c.read(configKey) })
+	}
 	group.Wait()
-	return slices.Concat(writeLogs...), slices.Concat(readLogs...)
+	return loadLog{
+		slices.Concat(writeLogs...), slices.Concat(readLogs...), slices.Concat(readonlyLogs...),
+	}
 }
 
 // runSchedule retries each request until its deadline. It also records the requests that it could

@@ -37,7 +37,17 @@ func (k Kind) WithTick(d time.Duration) Kind {
 // WithoutContainerCleanup returns a Kind in which ZooKeeper does not delete empty containers. It
 // deletes only 10,000 per minute, so that work would continue during later measurements.
 func (k Kind) WithoutContainerCleanup() Kind {
-	k.jvmFlags = []string{fmt.Sprintf("-Dznode.container.checkIntervalMs=%d", math.MaxInt32)}
+	return k.withJVMFlags(fmt.Sprintf("-Dznode.container.checkIntervalMs=%d", math.MaxInt32))
+}
+
+// WithQuickStart returns a Kind in which ZooKeeper's JVM needs less CPU time to start, at the cost
+// of its peak throughput.
+func (k Kind) WithQuickStart() Kind {
+	return k.withJVMFlags("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
+}
+
+func (k Kind) withJVMFlags(flags ...string) Kind {
+	k.jvmFlags = slices.Concat(k.jvmFlags, flags)
 	return k
 }
 

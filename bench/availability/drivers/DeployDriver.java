@@ -25,7 +25,7 @@ import org.apache.zookeeper.KeeperException;
 
 /** The rolling deploy's driver for Curator. See ../driver.go for the protocol. */
 public final class DeployDriver {
-  private record Caller(String service, ServiceDiscovery<Void> discovery, ServiceCache<Void> cache) {}
+  private record Caller(String service, ServiceDiscovery<Void> discovery) {}
 
   private final Map<String, Caller> callers = new ConcurrentHashMap<>();
   private final List<Callable<Void>> shutdowns = new CopyOnWriteArrayList<>();
@@ -35,7 +35,7 @@ public final class DeployDriver {
   }
 
   private static String joinIds(Collection<ServiceInstance<Void>> instances) {
-    return instances.stream().map(ServiceInstance::getId).collect(Collectors.joining(" "));
+    return instances.stream().map(ServiceInstance::getId).sorted().collect(Collectors.joining(" "));
   }
 
   private static CuratorFramework connect(String name, String hosts) throws InterruptedException {
@@ -82,12 +82,18 @@ public final class DeployDriver {
     }
   }
 
-  private void startCaller(String name, String service, String hosts) throws Exception {
+  private void runCaller(String name, String service, String hosts) throws Exception {
     ServiceDiscovery<Void> discovery = startDiscovery(connect(name, hosts));
     ServiceCache<Void> cache = discovery.serviceCacheBuilder().name(service).build();
     cache.start();
-    callers.put(name, new Caller(service, discovery, cache));
-    report("watching", name);
+    callers.put(name, new Caller(service, discovery));
+    for (String reported = ""; ; Thread.sleep(250)) {
+      String ids = joinIds(cache.getInstances());
+      if (!ids.equals(reported)) {
+        report("cache", name, ids);
+        reported = ids;
+      }
+    }
   }
 
   private void execute(String[] command) {
@@ -97,10 +103,11 @@ public final class DeployDriver {
       switch (command[0]) {
         case "instance" -> startInstance(name, command[2], command[3], false);
         case "candidate" -> startInstance(name, command[2], command[3], true);
-        case "caller" -> startCaller(name, command[2], command[3]);
-        case "cache" -> report("cache", name, joinIds(caller.cache.getInstances()));
-        case "lookup" ->
-            report("lookup", name, joinIds(caller.discovery.queryForInstances(caller.service)));
+        case "caller" -> runCaller(name, command[2], command[3]);
+        case "lookup" -> {
+          caller.discovery.queryForInstances(caller.service);
+          report("lookup", name);
+        }
         default -> throw new IllegalArgumentException("unknown command " + command[0]);
       }
     } catch (Exception e) {

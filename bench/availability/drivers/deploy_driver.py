@@ -31,7 +31,6 @@ class Client:
         self.name = name
         self.service = service
         self.path = f"/services/{service}"
-        self.cached: list[str] = []
         self.expired = False
         self.new_session = threading.Event()
         self.interrupted = threading.Event()
@@ -93,10 +92,9 @@ class Client:
     def watch(self) -> None:
         self.zk.ensure_path(self.path)
         self.zk.ChildrenWatch(self.path, self.on_children)
-        report("watching", self.name)
 
     def on_children(self, names: list[str]) -> None:
-        self.cached = names
+        report("cache", self.name, *names)
 
 
 def execute(clients: dict[str, Client], command: str, name: str, *args: str) -> None:
@@ -109,10 +107,9 @@ def execute(clients: dict[str, Client], command: str, name: str, *args: str) -> 
                 client.run_instance(command == "candidate")
             case "caller":
                 client.watch()
-            case "cache":
-                report("cache", name, *client.cached)
             case "lookup":
-                report("lookup", name, *client.zk.get_children(client.path))
+                client.zk.get_children(client.path)
+                report("lookup", name)
             case _:
                 raise ValueError(f"unknown command {command}")
     except KazooException as error:
