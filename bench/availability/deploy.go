@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -64,6 +65,10 @@ type access struct{ library, hosts string }
 func (d *deployment) measure(
 	ctx context.Context, f fault, starting sync.Locker,
 ) (m measurement, err error) {
+	// The clients die with the thread that started them. Without the lock, the disk of another trial
+	// could take over that thread, and end it when it closes.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	defer d.close()
 	starting.Lock()
 	err = d.start(ctx, f.deploy.batches)
@@ -89,6 +94,9 @@ func (d *deployment) measure(
 		r.Library, r.Agent = s.library, s.agent
 		m.Services = append(m.Services, r)
 	})
+	if d.agent != nil && !d.agent.Running() {
+		return m, errors.New("the agent exited unexpectedly")
+	}
 	return m, d.checkDrivers(mainBatch)
 }
 
