@@ -63,6 +63,9 @@ func (c *rawConn) next() (jute.ReplyHeader, []byte) {
 		if err != nil {
 			c.t.Fatalf("read message: %v", err)
 		}
+		if h.Xid == jute.XidPing { // a keepalive during a slow request
+			continue
+		}
 		var e jute.WatcherEvent
 		if h.Xid != jute.XidEvent || e.Decode(jute.NewDecoder(record)) != nil || e.Type != -1 {
 			return h, record

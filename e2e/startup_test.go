@@ -133,9 +133,10 @@ func TestStartRejectsCorruptDataDirectory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Overwrite each file in turn with garbage of the same length. The flush mark and the
-		// ownership checkpoint are not synced, so their corruption is tolerated.
-		if name := filepath.Base(path); len(b) == 0 || name == "flushed" || name == "ownership" {
+		// Overwrite each file in turn with garbage of the same length. Some files are not synced, so
+		// their corruption is tolerated.
+		unsynced := []string{"flushed", "ownership", "last-sync"}
+		if len(b) == 0 || slices.Contains(unsynced, filepath.Base(path)) {
 			continue
 		}
 		corrupt := make([]byte, len(b))
