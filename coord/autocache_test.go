@@ -23,10 +23,11 @@ func TestAutoInstanceServesDiskCacheWithoutPeers(t *testing.T) {
 		if _, err := s.node(agent).Put(t.Context(), "/config/a", []byte("1")); err != nil {
 			t.Fatal(err)
 		}
-		for _, i := range isolated {
-			if v, _, err := s.node(i).Get(t.Context(), "/config/a"); err != nil || string(v) != "1" {
-				t.Fatalf("Get at instance %d = %q, %v, want 1", i, v, err)
-			}
+		for _, i := range isolated { // a readonly route shows other instances' writes with a delay
+			until(t, "the instance reads the value", func() bool {
+				v, _, err := s.node(i).Get(t.Context(), "/config/a")
+				return err == nil && string(v) == "1"
+			})
 		}
 		<-time.After(10 * time.Second)
 		s.each(upTo(4), s.kill)
