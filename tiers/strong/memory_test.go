@@ -123,7 +123,12 @@ func TestFullMemoryBudgetSurvivesRestart(t *testing.T) {
 	runWithSimDisks(t, 1, derivedLimits(equalLimits), func(t *testing.T, c *faultCluster) {
 		m := c.members[0]
 		m.awaitCap(t)
-		m.fill(t)
+		// The budget can count a pipelined write twice while it is applied, so fill may leave space.
+		for i := m.fill(t); m.try(t, createValue(fmt.Sprint("/rest", i))) == nil; i++ {
+			if i*valueSize > testCap {
+				t.Fatalf("%d values fit, want at most %d", i, testCap/valueSize)
+			}
+		}
 		c.restartAll(t)
 		m.wantFull(t, m.name)
 	})
