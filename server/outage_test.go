@@ -148,6 +148,13 @@ func TestGoInstanceWithLockStaysListedThroughOutage(t *testing.T) {
 				}
 				s.wantListed(t, 40*time.Second, "0", "1")
 				s.Heal()
+				// Poll often enough to notice a gap of one round trip while the sessions are replaced.
+				for range 20_000 {
+					if got, err := s.Node(0).Children(ctx, outageService); len(got) != 2 {
+						t.Fatalf("instances = %v, %v, want two", got, err)
+					}
+					<-time.After(200 * time.Microsecond)
+				}
 				s.wantListed(t, 30*time.Second, "0", "1")
 			})
 		})

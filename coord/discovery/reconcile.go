@@ -256,19 +256,19 @@ func (r *Registration) create(
 	return done, err
 }
 
-// takeOver replaces the existing znode with one owned by s. If the tier supports transactions, it
-// does so atomically, so that watchers never see the instance missing.
+// takeOver replaces the existing znode with one owned by s. It uses one transaction, so that
+// watchers never see the instance missing. The eventual tier accepts that although its contract has
+// no Multi. If the tier refuses, takeOver only deletes the znode.
 func (r *Registration) takeOver(ctx context.Context, s *session.Session, want *wanted) error {
-	ops := []tiers.Op{{Kind: tiers.OpDelete, Path: r.path, Version: tiers.AnyVersion}}
-	whole := r.tier.Contract(r.path).Multi
-	if whole {
-		ops = append(ops, r.createOp(want))
-	}
-	_, err := r.do(ctx, s, ops...)
+	remove := tiers.Op{Kind: tiers.OpDelete, Path: r.path, Version: tiers.AnyVersion}
+	_, err := r.do(ctx, s, remove, r.createOp(want))
 	switch {
-	case err == nil && whole:
+	case err == nil:
 		r.markWritten(want)
-	case errors.Is(err, tiers.ErrNoNode):
+	case errors.Is(err, tiers.ErrContract):
+		_, err = r.do(ctx, s, remove)
+	}
+	if errors.Is(err, tiers.ErrNoNode) {
 		return nil
 	}
 	return err
