@@ -3,6 +3,7 @@ package strong
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -52,7 +53,8 @@ func TestExpensiveReplayTriggersSnapshot(t *testing.T) {
 		m := c.members[0]
 		m.write(t, "/x")
 		const each = 5000
-		for range minReplayWork/each + 1 {
+		// Stop at the threshold, because the snapshot may miss any later write.
+		for m.currentTier().snapshotter.unsaved.total().work <= minReplayWork {
 			if n := m.currentTier().Figures().Snapshot.Count; n != 0 {
 				t.Fatalf("%d snapshots below the replay threshold, want 0", n)
 			}
@@ -66,6 +68,7 @@ func TestExpensiveReplayTriggersSnapshot(t *testing.T) {
 			if _, err := m.currentTier().Submit(t.Context(), txn).Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+			synctest.Wait() // the entry's cost is recorded after its response
 		}
 		until(
 			t, "a snapshot is taken", time.Second,
