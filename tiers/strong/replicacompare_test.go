@@ -77,6 +77,7 @@ func TestCompareListsPathsOfQuarantinedMember(t *testing.T) {
 func TestCompareReportsOldAndUnreachableMembers(t *testing.T) {
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, _ *member) {
 		c.members[1].disableChecksums(t)
+		<-time.After(time.Second) // that has closed its connections, which the others must replace
 		c.stop(c.members[2])
 		report := compareAt(t, c.members[0], 1)
 		for i, want := range []string{"", "0.3.0", "unreachable"} {
