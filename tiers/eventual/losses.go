@@ -60,16 +60,46 @@ func (v *view) recordLoss(r *crdt.Record) {
 	v.losses.Add(dir, l, aclOf(r), parent.list())
 }
 
-// updateLoss applies a tombstone, which has replaced the record old, to the table of lost znodes.
-// If this member has missed the znode's last change, such as a failed health check, the table gets
-// the data from the tombstone. The caller must hold v.mu.
-func (v *view) updateLoss(old, tombstone *crdt.Record) {
+// updateLoss applies the record r of an invisible znode, which has replaced the record old, to the
+// table of lost znodes. The znode's last change, such as a failed health check, can arrive after
+// its expiry, in a hidden record or in the tombstone. The caller must hold v.mu.
+func (v *view) updateLoss(old, r *crdt.Record) {
 	switch {
-	case deliberate(tombstone):
-		v.losses.Deleted(tombstone.Path)
-	case v.records.Get(tombstone.Path) == tombstone && (old == nil || old.Version < tombstone.Version):
-		v.losses.Correct(tombstone.Path, tombstone.Data)
+	case deliberate(r):
+		v.losses.Deleted(r.Path)
+	case v.records.Get(r.Path) == r && (old == nil || old.Changed < r.Changed):
+		v.losses.Correct(r.Path, r.Data)
 	}
+}
+
+// repairExpiry handles a tombstone r for an expired znode, which has replaced the record old. Any
+// member can write such a tombstone, and one that has just been partitioned writes it from an
+// outdated record. If old holds a later change, repairExpiry returns a tombstone that restores that
+// change, and otherwise nil. The caller must hold view.mu and commit the returned record.
+func (w *writer) repairExpiry(old, r *crdt.Record, now time.Time) *crdt.Record {
+	if old == nil || !old.Whole || !r.Whole || r.Session == 0 || deliberate(r) {
+		return nil
+	}
+	// A stripped record resembles a client's delete, but has no attachment.
+	if old.Deleted && old.Ended != 0 && old.Attached != 0 && r.Changed < old.Clock {
+		return w.deletion(r, now)
+	}
+	if old.Session == 0 || old.Changed <= r.Changed {
+		return nil
+	}
+	x := w.tombstone(r, now)
+	x.Cause, x.Data = old.Cause, tombstoneData(old)
+	x.Version, x.Created, x.Changed = old.Version, old.Created, old.Changed
+	x.Clock = max(x.Clock, x.Changed)
+	return x
+}
+
+// tombstoneData returns the data that the tombstone of r keeps.
+func tombstoneData(r *crdt.Record) []byte {
+	if len(r.Data) > maxTombstoneData {
+		return nil
+	}
+	return r.Data
 }
 
 // restoreLosses rebuilds the table of lost ephemeral znodes from the journal's tombstones, so that

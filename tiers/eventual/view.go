@@ -150,7 +150,7 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 		v.hide(r.Host, r.Session, true)
 	}
 	v.refresh(r.Path)
-	if r.Deleted && v.znodes[r.Path] == nil {
+	if v.znodes[r.Path] == nil {
 		v.updateLoss(old, r)
 	}
 	v.fire()

@@ -178,10 +178,7 @@ func (w *writer) replace(old *crdt.Record, now time.Time) *crdt.Record {
 // ephemeral znode can still be reported after a restart. The caller must hold view.mu.
 func (w *writer) tombstone(old *crdt.Record, now time.Time) *crdt.Record {
 	r := w.replace(old, now)
-	r.Deleted = true
-	if len(old.Data) <= maxTombstoneData {
-		r.Data = old.Data
-	}
+	r.Deleted, r.Data = true, tombstoneData(old)
 	return r
 }
 
