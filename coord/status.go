@@ -28,6 +28,11 @@ type Status struct {
 	Slow []string `json:"slow,omitempty"`
 	// LeaderRoundTrip is the longest round trip to the leader in the last 30 seconds.
 	LeaderRoundTrip time.Duration `json:"leader_round_trip_ns"`
+	// RoundTrips holds the shortest round trip of about the last 10 seconds to each reachable
+	// member, by name. A non-voter measures only the voters. QuorumRoundTrip is the resulting round
+	// trip to the nearest quorum, or 0 if this member reaches none or is the only voter.
+	RoundTrips      map[string]time.Duration `json:"round_trips_ns,omitempty"`
+	QuorumRoundTrip time.Duration            `json:"quorum_round_trip_ns,omitempty"`
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
 	// on an agent.
 	Checksum *strong.ChecksumStatus `json:"checksum,omitempty"`
@@ -179,6 +184,7 @@ func (m *member) status() Status {
 			DataBytes: gossip.DataBytes, Tombstones: gossip.Tombstones},
 	}
 	s.Slow, s.LeaderRoundTrip = r.Slow, r.RoundTrip
+	s.RoundTrips, s.QuorumRoundTrip = r.RoundTrips, r.QuorumRoundTrip
 	s.Refusals, s.RefusalsTotal = m.reportRefusals()
 	s.Migration = string(m.agreement.Migration().Phase)
 	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()

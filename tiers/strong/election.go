@@ -40,6 +40,7 @@ type elections struct {
 	*engine
 	space     *spaceMonitor
 	memory    *memoryMonitor
+	placement *placement
 	transport *transport.Transport // set before Raft starts
 	opened    time.Time            // when Raft started
 
@@ -50,7 +51,7 @@ type elections struct {
 }
 
 func newElections(e *engine, s *spaceMonitor, m *memoryMonitor) *elections {
-	return &elections{engine: e, space: s, memory: m}
+	return &elections{engine: e, space: s, memory: m, placement: newPlacement(e, s)}
 }
 
 // preVote is a voter's response to a pre-vote request.
@@ -92,6 +93,7 @@ func (el *elections) run(ctx context.Context) {
 	defer tick.Stop()
 	failed := notify.NewSignal()
 	el.work.Go(func() { el.replaceLeaders(ctx, failed) })
+	el.work.Go(func() { el.placement.run(ctx) })
 	broken := notify.NewSignal() // set when the long poll to the leader returns
 	var held epoch               // the leader to which a long poll is pending
 	var prepared time.Time

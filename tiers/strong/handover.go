@@ -26,15 +26,31 @@ func (t *Tier) Handover(ctx context.Context) error {
 
 // HandoverTo is like Handover but chooses the new leader from the given voters.
 func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
-	term := t.raft.CurrentTerm()
-	if t.raft.State() != raft.Leader {
+	return t.handOver(ctx, voters)
+}
+
+// SetStopping registers a function that reports whether this member is about to stop. While it
+// returns true, no leader hands over to this member merely because it is nearer to a quorum. It is
+// called every few seconds, and must not block.
+func (t *Tier) SetStopping(stopping func() bool) {
+	if stopping == nil {
+		t.elections.placement.stopping.Store(nil)
+		return
+	}
+	t.elections.placement.stopping.Store(&stopping)
+}
+
+// handOver implements HandoverTo.
+func (e *engine) handOver(ctx context.Context, voters []string) error {
+	term := e.raft.CurrentTerm()
+	if e.raft.State() != raft.Leader {
 		return nil
 	}
 	var best string
 	var bestIndex uint64
 	for _, v := range voters {
-		callCtx, cancel := context.WithTimeout(ctx, t.extended(5*t.cfg.Heartbeat))
-		s, err := t.members.statusOf(callCtx, v)
+		callCtx, cancel := context.WithTimeout(ctx, e.extended(5*e.cfg.Heartbeat))
+		s, err := e.statusOf(callCtx, v)
 		cancel()
 		if err == nil && s.Disk == "" && (best == "" || s.LastIndex > bestIndex) {
 			best, bestIndex = v, s.LastIndex
@@ -43,7 +59,7 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 	if best == "" {
 		return errors.New("strong: cannot transfer leadership: no other healthy voter is reachable")
 	}
-	if err := t.transferLeadership(ctx, term, best, bestIndex); err != nil {
+	if err := e.transferLeadership(ctx, term, best, bestIndex); err != nil {
 		return fmt.Errorf("strong: transfer leadership to %s: %w", best, err)
 	}
 	return nil
@@ -54,30 +70,30 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 //
 // It replaces Raft's own transfer, which blocks permanently if replication to the target stalls,
 // and then rejects all writes (hashicorp/raft 696).
-func (t *Tier) transferLeadership(ctx context.Context, term uint64, target string, has uint64) error {
+func (e *engine) transferLeadership(ctx context.Context, term uint64, target string, has uint64) error {
 	// Let the target catch up first, so that a lagging target does not delay writes.
-	has, err := t.awaitLogIndex(ctx, t.extended(5*t.cfg.Heartbeat), target, has, t.raft.LastIndex())
+	has, err := e.awaitLogIndex(ctx, e.extended(5*e.cfg.Heartbeat), target, has, e.raft.LastIndex())
 	if err != nil {
 		return err
 	}
-	resume, ok := t.pauseAppends()
+	resume, ok := e.pauseAppends()
 	if !ok {
 		return raft.ErrLeadershipTransferInProgress
 	}
 	defer resume()
-	timeout := t.extended(t.cfg.Heartbeat*5/2) + 2*min(t.disk.Activity().Slowest, 2*t.cfg.DiskDeadline)
+	timeout := e.extended(e.cfg.Heartbeat*5/2) + 2*min(e.disk.Activity().Slowest, 2*e.cfg.DiskDeadline)
 	ctx, cancel := context.WithTimeout(ctx, 2*timeout)
 	defer cancel()
-	if err = t.flushAppends(ctx); err == nil {
-		_, err = t.awaitLogIndex(ctx, timeout, target, has, t.raft.LastIndex())
+	if err = e.flushAppends(ctx); err == nil {
+		_, err = e.awaitLogIndex(ctx, timeout, target, has, e.raft.LastIndex())
 	}
 	if err == nil {
 		body := binary.BigEndian.AppendUint64(nil, term)
-		_, err = t.peers.Get(target).Call(ctx, methodCampaign, body)
+		_, err = e.peers.Get(target).Call(ctx, methodCampaign, body)
 	}
 	for {
-		changed := t.lead.changed()
-		if t.raft.State() != raft.Leader || t.raft.CurrentTerm() != term {
+		changed := e.lead.changed()
+		if e.raft.State() != raft.Leader || e.raft.CurrentTerm() != term {
 			return nil
 		}
 		if err != nil {
@@ -93,16 +109,16 @@ func (t *Tier) transferLeadership(ctx context.Context, term uint64, target strin
 
 // flushAppends waits for the entries that Raft may still add to the log, because the target would
 // lose its election without them. Unless the leader is idle, it commits an empty entry behind them.
-func (t *Tier) flushAppends(ctx context.Context) error {
-	if at := t.lastAppend.Load(); at == nil || time.Since(*at) > t.cfg.Heartbeat {
+func (e *engine) flushAppends(ctx context.Context) error {
+	if at := e.lastAppend.Load(); at == nil || time.Since(*at) > e.cfg.Heartbeat {
 		return nil
 	}
-	b, err := encode(&tree.Entry{At: t.cfg.Clock().UnixMilli()}, 0)
+	b, err := encode(&tree.Entry{At: e.cfg.Clock().UnixMilli()}, 0)
 	if err != nil {
 		return err
 	}
 	committed := make(chan error, 1)
-	t.work.Go(func() { committed <- t.await(t.raft.Apply(b, t.cfg.Patience)) })
+	e.work.Go(func() { committed <- e.await(e.raft.Apply(b, e.cfg.Patience)) })
 	select {
 	case err := <-committed:
 		return err
@@ -113,18 +129,18 @@ func (t *Tier) flushAppends(ctx context.Context) error {
 
 // awaitLogIndex waits until the named member's log, which ended at index has, reaches index want.
 // It returns the last index that the member reported.
-func (t *Tier) awaitLogIndex(
+func (e *engine) awaitLogIndex(
 	ctx context.Context, timeout time.Duration, name string, has, want uint64,
 ) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for delay := time.Duration(0); has < want; delay = t.cfg.Heartbeat / 20 {
+	for delay := time.Duration(0); has < want; delay = e.cfg.Heartbeat / 20 {
 		select {
 		case <-ctx.Done():
 			return has, fmt.Errorf("its log is %d entries behind", want-has)
 		case <-time.After(delay):
 		}
-		if s, err := t.members.statusOf(ctx, name); err == nil {
+		if s, err := e.statusOf(ctx, name); err == nil {
 			has = s.LastIndex
 		}
 	}

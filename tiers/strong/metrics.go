@@ -2,6 +2,7 @@ package strong
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -34,6 +35,8 @@ type metrics struct {
 	mu     sync.Mutex
 	now    Metrics      // guarded by mu
 	fsyncs fsyncLatency // guarded by mu
+
+	proposedBytes atomic.Int64 // total size of the entries that this member has proposed
 }
 
 func newMetrics() *metrics {
@@ -54,6 +57,13 @@ func (m *metrics) fsynced(took time.Duration) {
 	m.mu.Unlock()
 }
 
+// recentFsync returns a moving average of the time taken to write and sync a batch of log entries.
+func (m *metrics) recentFsync() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.fsyncs.recent
+}
+
 // leads records that this member has become the leader.
 func (m *metrics) leads() {
 	m.mu.Lock()
@@ -72,6 +82,7 @@ func (m *metrics) snapshotted(z tiers.Zxid, took time.Duration) {
 // proposed records the size in bytes of a proposed log entry.
 func (m *metrics) proposed(size int) {
 	n := int64(size)
+	m.proposedBytes.Add(n)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.now.LastProposal < 0 || n < m.now.MinProposal {

@@ -49,14 +49,19 @@ func (t *Tier) handleStatus([]byte) ([]byte, error) {
 }
 
 func (t *Tier) peerStatus() *PeerStatus {
-	cert, ca := t.cfg.Port.Certificates().Expiry()
-	expired := func(at time.Time) bool { return !at.IsZero() && time.Now().After(at) }
 	s := &PeerStatus{
 		Term: t.raft.CurrentTerm(), LastIndex: t.raft.LastIndex(), Applied: t.applied.load(),
-		Disk: t.space.diskStatus(), CertificateExpired: expired(cert) || expired(ca),
+		Disk: t.space.diskStatus(), CertificateExpired: t.certificateExpired(),
 	}
 	if t.diverged() != nil {
 		s.Diverged, s.Disk = true, "the replica has diverged"
 	}
 	return s
+}
+
+// certificateExpired reports whether this member's certificate or its CA has expired.
+func (e *engine) certificateExpired() bool {
+	cert, ca := e.cfg.Port.Certificates().Expiry()
+	expired := func(at time.Time) bool { return !at.IsZero() && time.Now().After(at) }
+	return expired(cert) || expired(ca)
 }

@@ -11,7 +11,8 @@ import (
 )
 
 // A leader probe carries the follower's diskSpace, the value true, its memory cap in bytes and a
-// followerReport. The response starts with the term in which the receiver leads, or 0, in 8 bytes.
+// followerReport. One probe per pingInterval ends with a survey, which releases up to 0.5.0 neither
+// send nor read. The response starts with the term in which the receiver leads, or 0, in 8 bytes.
 // It continues with resourcesMarker, the reason why writes are rejected for lack of disk space, and
 // the member and size of the lowest memory cap. compatprobe.go describes the format of release
 // 0.3.0.
@@ -21,6 +22,9 @@ const resourcesMarker = 0
 func (el *elections) encodeProbe() []byte {
 	b, err := wire.Marshal(new(el.space.report()), true, el.memory.budget.Own().Bytes,
 		new(el.ownReport()))
+	if s := el.placement.unsent.Swap(nil); s != nil && err == nil {
+		b, err = wire.Append(b, s)
+	}
 	if err != nil { // encoding these values cannot fail
 		return nil
 	}
@@ -34,13 +38,15 @@ func (el *elections) handleProbe(body []byte) ([]byte, error) {
 		knowsCap bool
 		capBytes int64
 		report   followerReport
+		measured survey
 	)
 	if len(body) > 0 {
-		if err := wire.Unmarshal(body, &space, &knowsCap, &capBytes, &report); err != nil {
+		if err := wire.Unmarshal(body, &space, &knowsCap, &capBytes, &report, &measured); err != nil {
 			return nil, fmt.Errorf("malformed disk space report: %w", err)
 		}
 		el.space.handleReport(space)
 		el.followers.record(space.Member, report)
+		el.placement.record(space.Member, &measured)
 		el.memory.handleReport(membudget.Cap{Member: space.Member, Bytes: capBytes})
 	}
 	var term uint64

@@ -31,6 +31,11 @@ type Status struct {
 	// RoundTrip is the longest round trip to the leader in the last 30 seconds.
 	Patience  time.Duration `json:"leader_patience_ns"`
 	RoundTrip time.Duration `json:"leader_round_trip_ns"`
+	// RoundTrips holds the shortest round trip of about the last 10 seconds to each reachable
+	// member, by name. A non-voter measures only the voters. QuorumRoundTrip is the resulting round
+	// trip to the nearest quorum, or 0 if this member reaches none or is the only voter.
+	RoundTrips      map[string]time.Duration `json:"round_trips_ns,omitempty"`
+	QuorumRoundTrip time.Duration            `json:"quorum_round_trip_ns,omitempty"`
 	// Slow names this member's slow disk or link. On the leader, it also names those of the
 	// followers, and the followers that lag.
 	Slow []string `json:"slow,omitempty"`
@@ -66,6 +71,9 @@ func (t *Tier) Status() Status {
 		s.LastContact = t.raft.LastContact()
 	}
 	s.Patience, s.RoundTrip = t.detector.timings()
+	distances := t.elections.placement.distances.get((*link).shortest)
+	s.RoundTrips = distances
+	s.QuorumRoundTrip, _ = distances.toQuorum(t.cfg.Name, votersOf(t.configuration()))
 	s.Slow = t.elections.slowness()
 	ts := t.tree.Stats()
 	s.Tree = treeStatus(ts)
