@@ -37,6 +37,9 @@ voters may fail, replication lag, free disk space, fsync latency, certificate ex
 znodes. A stalled member still responds within a second, and reports the operation that is blocked.
 Warnings name what is open to clients without credentials, and how to close it.
 
+The status also shows the round trips to the other members. If one takes 10 ms or more, it advises
+readonly routes for local reads. Warnings and advice do not affect the exit code.
+
 --debug adds process diagnostics: goroutines, contended mutexes and their likely holders, disk and
 memory usage, and recent log messages.
 
@@ -209,11 +212,11 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		since = "since " + s.RoutesSince.Local().Format(time.DateTime)
 	}
 	_, err := fmt.Fprintf(w, "member    %s, %s\nversion   %s\n%sservice   %s\n%s"+
-		"leader    %s, term %d\nzxid      %s\ndisk      %s\n"+
+		"leader    %s, term %d\n%szxid      %s\ndisk      %s\n"+
 		"local     %d connections, %d sessions, %d watches, %d agents\n%s"+
 		"tree      %d znodes (%d ephemeral); %s of data\nroutes    %s\n          %s\n%s",
 		s.Member, s.Role, s.Version, levelLine(s), ready, stallLines(s)+healthLines(s),
-		leader, s.Term, s.Zxid, diskState(s),
+		leader, s.Term, roundTripLine(s), s.Zxid, diskState(s),
 		s.Connections, s.Sessions, s.Watches, s.Agents, backlogLine(s.Writes),
 		s.Znodes, s.Ephemerals, cli.FormatSize(s.DataBytes),
 		strings.Join(routes, " "), since, tlsLine(s.Members))
@@ -226,7 +229,7 @@ func printStatus(w io.Writer, s *admin.Status) error {
 		_, more := fmt.Fprintf(w, "notice    %s\n", x)
 		err = errors.Join(err, more)
 	}
-	_, more := fmt.Fprintln(w, filesText(s.Files))
+	_, more := fmt.Fprintln(w, distanceAdvice(s)+filesText(s.Files))
 	return errors.Join(err, more)
 }
 

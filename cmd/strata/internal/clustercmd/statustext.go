@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api"
 )
 
 // healthLines formats the warnings, the quorum, the disk and the certificates. It omits whatever
@@ -66,6 +70,47 @@ func toleranceText(s *admin.Status) string {
 		return "tolerates 1 more failure"
 	}
 	return fmt.Sprintf("tolerates %d more failures", q.FailureTolerance)
+}
+
+// roundTripLine formats the round trips to a quorum and to the other members. It is empty if the
+// member reports none.
+func roundTripLine(s *admin.Status) string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(s.RoundTripsMS)) {
+		parts = append(parts, fmt.Sprintf("%.1f ms to %s", s.RoundTripsMS[name], name))
+	}
+	if len(parts) == 0 {
+		return ""
+	}
+	text := "network   round trips of " + strings.Join(parts, ", ")
+	if s.QuorumRoundTripMS > 0 {
+		text += fmt.Sprintf("; %.1f ms to a quorum", s.QuorumRoundTripMS)
+	}
+	return text + "\n"
+}
+
+// farApartMS is the round trip in milliseconds from which members count as far apart.
+const farApartMS = 10
+
+// distanceAdvice recommends readonly routes if members are far apart and a route is strong.
+func distanceAdvice(s *admin.Status) string {
+	var longest float64
+	for _, ms := range s.RoundTripsMS {
+		longest = max(longest, ms)
+	}
+	var strong []string
+	for _, r := range s.Routes {
+		if r.Tier == coord.TierStrong {
+			strong = append(strong, r.Prefix)
+		}
+	}
+	if longest < farApartMS || len(strong) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("advice    members are up to %.0f ms apart, and each read on a strong route takes a round trip between members\n"+
+		"          for local reads, use a readonly route for this or a longer prefix: strata routes set %s=readonly --yes\n"+
+		"          reads there become stale (they can miss other clients' latest writes), and Go programs built with 0.5.0 refuse locks there\n",
+		longest, api.ShellWord(slices.Min(strong)))
 }
 
 func printAgentStatus(w io.Writer, s *admin.Status) error {

@@ -1,0 +1,43 @@
+package clustercmd
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/admin"
+)
+
+func TestStatusAdvisesReadonlyRoutesOnlyForDistantMembers(t *testing.T) {
+	for name, test := range map[string]struct {
+		roundTrips map[string]float64
+		tier       string
+		line       string
+		advice     bool
+	}{
+		"far": {map[string]float64{"c": 80, "b": 0.42}, "strong",
+			"network   round trips of 0.4 ms to b, 80.0 ms to c; 0.4 ms to a quorum\n", true},
+		"near":             {map[string]float64{"b": 0.42, "c": 2}, "strong", "2.0 ms to c", false},
+		"already readonly": {map[string]float64{"c": 80}, "readonly", "80.0 ms to c", false},
+		"release 0.5.0":    {nil, "strong", "term 0\nzxid", false},
+	} {
+		s := &admin.Status{
+			Ready: true, Leader: "a", RoundTripsMS: test.roundTrips, QuorumRoundTripMS: 0.42,
+			Routes: []admin.Route{{Prefix: "/", Tier: test.tier}},
+		}
+		var b strings.Builder
+		if err := printStatus(&b, s); err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(b.String(), test.line) {
+			t.Errorf("%s: status = %q, want %q in it", name, b.String(), test.line)
+		}
+		for _, text := range []string{"strata routes set /=readonly --yes", "become stale", "0.5.0 refuse locks"} {
+			if got := strings.Contains(b.String(), text); got != test.advice {
+				t.Errorf("%s: status contains %q = %v, want %v", name, text, got, test.advice)
+			}
+		}
+		if text, healthy := serviceState(s); !healthy {
+			t.Errorf("%s: service state = %q, want a healthy member", name, text)
+		}
+	}
+}
