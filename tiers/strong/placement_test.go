@@ -41,8 +41,8 @@ func (c *faultCluster) keepsLeader(t *testing.T, period time.Duration) {
 	leader := c.awaitLeader(t)
 	term := leader.currentTier().currentTerm()
 	time.Sleep(period)
-	if got := leader.currentTier().currentTerm(); got != term {
-		t.Fatalf("after %v, %s leads term %d, want %s in term %d", period, c.Leader(), got, leader.name, term)
+	if leader.currentTier().currentTerm() != term || c.Leader() != leader.name {
+		t.Fatalf("leader after %v = %q, want %s to stay in term %d", period, c.Leader(), leader.name, term)
 	}
 }
 
