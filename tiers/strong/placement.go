@@ -57,10 +57,10 @@ const (
 // back off; see relocation.
 type placement struct {
 	*engine
-	space     *spaceMonitor
-	distances distances
-	unsent    atomic.Pointer[survey]      // this member's latest survey, until a probe carries it
-	stopping  atomic.Pointer[func() bool] // see Tier.SetStopping
+	space    *spaceMonitor
+	pinger   pinger
+	unsent   atomic.Pointer[survey]      // this member's latest survey, until a probe carries it
+	stopping atomic.Pointer[func() bool] // see Tier.SetStopping
 
 	mu      sync.Mutex
 	surveys map[string]receivedSurvey // by member; guarded by mu
@@ -101,7 +101,7 @@ type receivedSurvey struct {
 
 func newPlacement(e *engine, s *spaceMonitor) *placement {
 	return &placement{
-		engine: e, space: s, distances: distances{engine: e, links: make(map[string]*link)},
+		engine: e, space: s, pinger: pinger{engine: e, links: make(map[string]*link)},
 		surveys: make(map[string]receivedSurvey),
 	}
 }
@@ -118,7 +118,7 @@ func (p *placement) run(ctx context.Context) {
 		}
 		p.unsent.Store(p.ownSurvey())
 		target := p.chooseSuccessor()
-		p.distances.measure(p.loaded())
+		p.pinger.measure(p.loaded())
 		if target != "" {
 			p.relocate(ctx, target)
 		}
@@ -137,7 +137,7 @@ func (p *placement) loaded() bool {
 
 func (p *placement) ownSurvey() *survey {
 	s := &survey{Healthy: p.healthy(), Fsync: p.space.metrics.recentFsync()}
-	for name, rtt := range p.distances.get((*link).median) {
+	for name, rtt := range p.pinger.get((*link).median) {
 		s.Reached = append(s.Reached, distance{Member: name, RoundTrip: rtt})
 	}
 	if r := p.latestRelocation(); r.count > 0 {
@@ -193,7 +193,7 @@ func (p *placement) latestRelocation() relocation {
 	return p.latest
 }
 
-// chooseSuccessor evaluates one round. It returns the nearest voter that is due to take over, or "".
+// chooseSuccessor evaluates one round, and returns the nearest voter that is due to lead, or "".
 func (p *placement) chooseSuccessor() (target string) {
 	surveys, term, previous := p.recentSurveys(), p.leaderTerm(), p.rounds
 	if term != p.term {
@@ -226,13 +226,13 @@ func (p *placement) chooseSuccessor() (target string) {
 }
 
 // nearerVoters returns the voters that currently meet the conditions on distance, health and
-// reachability, with their round trips to a quorum. reports names the members that reach the leader.
+// reachability, with their round trips to a quorum. reports has the members that reach the leader.
 func (p *placement) nearerVoters(
 	surveys map[string]receivedSurvey, reports map[string]receivedReport,
 ) roundTrips {
 	configuration := p.configuration()
 	voters, members := votersOf(configuration), []string{p.cfg.Name}
-	own := p.distances.get((*link).withoutLoad)
+	own := p.pinger.get((*link).withoutLoad)
 	current, ok := own.toQuorum(p.cfg.Name, voters)
 	if !ok || current < nearerMargin {
 		return nil
@@ -283,7 +283,7 @@ func (p *placement) relocate(ctx context.Context, target string) {
 	p.latest = relocation{term: p.term, count: p.latest.count + 1, at: time.Now()}
 	p.mu.Unlock()
 	p.log.Info("transferring leadership to a voter that is nearer to a quorum", "to", target,
-		"round_trips", p.distances.get((*link).shortest))
+		"round_trips", p.pinger.get((*link).shortest))
 	if err := p.handOver(ctx, []string{target}); err != nil && ctx.Err() == nil {
 		p.log.Warn("failed to transfer leadership to a nearer voter", "to", target, "err", err)
 	}

@@ -71,9 +71,9 @@ func (t *Tier) Status() Status {
 		s.LastContact = t.raft.LastContact()
 	}
 	s.Patience, s.RoundTrip = t.detector.timings()
-	distances := t.elections.placement.distances.get((*link).shortest)
-	s.RoundTrips = distances
-	s.QuorumRoundTrip, _ = distances.toQuorum(t.cfg.Name, votersOf(t.configuration()))
+	measured := t.elections.placement.pinger.get((*link).shortest)
+	s.RoundTrips = measured
+	s.QuorumRoundTrip, _ = measured.toQuorum(t.cfg.Name, votersOf(t.configuration()))
 	s.Slow = t.elections.slowness()
 	ts := t.tree.Stats()
 	s.Tree = treeStatus(ts)

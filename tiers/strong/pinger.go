@@ -34,10 +34,10 @@ func (r roundTrips) toQuorum(from string, voters []string) (rtt time.Duration, o
 	return times[len(voters)/2], true
 }
 
-// distances measures the round trips from this member to the others, for placement and the status.
+// pinger measures the round trips from this member to the others, for placement and the status.
 // A voter pings all members, and a non-voter pings the voters. All releases answer these pings. It
 // is safe for concurrent use.
-type distances struct {
+type pinger struct {
 	*engine
 
 	mu    sync.Mutex
@@ -77,36 +77,36 @@ func (l *link) observe(rtt time.Duration, loaded bool) {
 
 // measure pings each member that has no ping in flight, and does not wait for the responses. loaded
 // reports whether replication may be delaying the pings.
-func (d *distances) measure(loaded bool) {
-	_, votes := d.voters()
+func (p *pinger) measure(loaded bool) {
+	_, votes := p.voters()
 	var names []string
-	for _, s := range serversOf(d.configuration()) {
-		if s.Name != d.cfg.Name && (votes || s.Voter) && !d.removed.Load() {
+	for _, s := range serversOf(p.configuration()) {
+		if s.Name != p.cfg.Name && (votes || s.Voter) && !p.removed.Load() {
 			names = append(names, s.Name)
 		}
 	}
 	due := make(map[string]*link, len(names))
-	d.mu.Lock()
-	maps.DeleteFunc(d.links, func(name string, _ *link) bool { return !slices.Contains(names, name) })
+	p.mu.Lock()
+	maps.DeleteFunc(p.links, func(name string, _ *link) bool { return !slices.Contains(names, name) })
 	for _, name := range names {
-		if d.links[name] == nil {
-			d.links[name] = new(link)
+		if p.links[name] == nil {
+			p.links[name] = new(link)
 		}
-		if l := d.links[name]; l.sent.IsZero() {
+		if l := p.links[name]; l.sent.IsZero() {
 			l.sent, due[name] = time.Now(), l
 		}
 	}
-	d.mu.Unlock()
+	p.mu.Unlock()
 	for name, l := range due {
-		d.ping(name, l, loaded)
+		p.ping(name, l, loaded)
 	}
 }
 
 // ping sends the ping that l.sent records. The first ping on a connection includes the dial, so it
 // is repeated instead of being counted.
-func (d *distances) ping(name string, l *link, loaded bool) {
-	d.peers.Get(name).Go(methodTerm, nil, func(_ []byte, err error) {
-		d.mu.Lock()
+func (p *pinger) ping(name string, l *link, loaded bool) {
+	p.peers.Get(name).Go(methodTerm, nil, func(_ []byte, err error) {
+		p.mu.Lock()
 		repeat := err == nil && !l.connected
 		switch {
 		case err != nil:
@@ -117,19 +117,19 @@ func (d *distances) ping(name string, l *link, loaded bool) {
 			l.observe(time.Since(l.sent), loaded)
 			l.sent = time.Time{}
 		}
-		d.mu.Unlock()
+		p.mu.Unlock()
 		if repeat { // on another goroutine, because a call can block the connection's reader
-			d.work.Go(func() { d.ping(name, l, loaded) })
+			p.work.Go(func() { p.ping(name, l, loaded) })
 		}
 	})
 }
 
 // get returns the given statistic for each reachable member.
-func (d *distances) get(statistic func(*link) time.Duration) roundTrips {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	r := make(roundTrips, len(d.links))
-	for name, l := range d.links {
+func (p *pinger) get(statistic func(*link) time.Duration) roundTrips {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := make(roundTrips, len(p.links))
+	for name, l := range p.links {
 		overdue := !l.sent.IsZero() && time.Since(l.sent) > pingInterval*9/10 // ticks have jitter
 		if l.connected && len(l.samples) > 0 && !overdue {
 			r[name] = statistic(l)
