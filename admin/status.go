@@ -32,6 +32,11 @@ type Status struct {
 	Slow []string `json:"-"`
 	// LeaderRoundTripMS is the longest round trip to the leader in the last 30 seconds.
 	LeaderRoundTripMS int64 `json:"leader_round_trip_ms,omitempty"`
+	// RoundTripsMS holds the shortest round trip of about the last 10 seconds to each reachable
+	// member, by name. A non-voter measures only the voters. QuorumRoundTripMS is the resulting
+	// round trip to the nearest quorum, or 0 if this member reaches none or is the only voter.
+	RoundTripsMS      map[string]float64 `json:"round_trips_ms,omitempty"`
+	QuorumRoundTripMS float64            `json:"quorum_round_trip_ms,omitempty"`
 	// Disk describes the current problem with the member's disk, if any.
 	Disk string `json:"disk,omitempty"`
 	// Notices describe problems that keep this member from reaching others and that need an

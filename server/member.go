@@ -115,6 +115,11 @@ func (v *memberBackend) status() admin.Status {
 		n.LeaderAddress
 	s.ReadOnly, s.Disk, s.Notices = n.ReadOnly, n.Disk, n.Notices
 	s.Lagging, s.Slow, s.LeaderRoundTripMS = n.Lagging, n.Slow, n.LeaderRoundTrip.Milliseconds()
+	s.QuorumRoundTripMS = float64(n.QuorumRoundTrip.Microseconds()) / 1000
+	s.RoundTripsMS = make(map[string]float64, len(n.RoundTrips))
+	for name, rtt := range n.RoundTrips {
+		s.RoundTripsMS[name] = float64(rtt.Microseconds()) / 1000
+	}
 	s.Term, s.CommitIndex, s.AppliedIndex, s.Zxid = n.Term, n.CommitIndex, n.AppliedIndex,
 		tiers.Zxid(n.Zxid).String()
 	s.Quorum, s.Migration, s.Checksum = v.quorum(), n.Migration, n.Checksum

@@ -30,7 +30,8 @@
 //  3. Follow a read through read.go, readrounds.go and readindex.go. readplacer.go and
 //     placedreads.go order a pipelined read between its session's writes.
 //  4. See how a leader is replaced: detector.go suspects it, election.go starts the election, and
-//     terms.go begins the new term. slowness.go decides whether a slow leader is replaced.
+//     terms.go begins the new term. slowness.go decides whether a slow leader is replaced, and
+//     placement.go whether a distant one is.
 //  5. See how a member behaves without a quorum, in freshness.go, readonlymode.go and lag.go.
 //  6. Read heartbeats.go, sessiontimes.go and expiry.go for the renewal and expiry of sessions.
 //     outages.go keeps an outage of the cluster from expiring them.

@@ -75,6 +75,8 @@ type MemberConfig struct {
 	Methods map[byte]peernet.Method
 	// UpgradeWaits implements membership.Config.InstanceWaits.
 	UpgradeWaits func(to strong.Level) (waits []string, complete bool)
+	// Stopping reports whether the instance has begun to hand over its vote.
+	Stopping func() bool
 }
 
 // Member is the cluster member that runs in an instance while it has a vote.

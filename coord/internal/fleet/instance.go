@@ -202,7 +202,7 @@ func (i *Instance) methods() map[byte]peernet.Method {
 func (i *Instance) startMember(ctx context.Context, t assignment) error {
 	c := &MemberConfig{
 		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
-		Methods: i.methods(), UpgradeWaits: i.upgradeWaits,
+		Methods: i.methods(), UpgradeWaits: i.upgradeWaits, Stopping: i.handover.stopping,
 	}
 	for _, f := range t.founders {
 		c.Join = append(c.Join, f.Address)

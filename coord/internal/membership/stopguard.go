@@ -200,6 +200,13 @@ func (g *StopGuard) stateOf(ctx context.Context, s *Seat, q *stopQuery, start ti
 	return state
 }
 
+// Planned reports whether this member is waiting to stop, or has been released to do so.
+func (g *StopGuard) Planned() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.waiters > 0 || time.Since(g.releasedAt) < releaseLifetime
+}
+
 // HandleQuery serves peerrpc.MethodStopState.
 func (g *StopGuard) HandleQuery(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
 	var q stopQuery
