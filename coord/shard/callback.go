@@ -43,8 +43,12 @@ func (c *callback) failure() error {
 }
 
 // runReplica calls Config.Replica, and returns the reason if it ended early.
-func (i *Instance) runReplica(ctx context.Context, shard int, ready func()) error {
+func (i *Instance) runReplica(
+	ctx context.Context, shard int, ready func(), cancel context.CancelCauseFunc,
+) error {
 	ctx, call := i.newCallback(ctx, shard)
+	// After Fail, the copy must no longer count as ready, even if the callback is slow to return.
+	call.cancel = cancel
 	i.cfg.Replica(ctx, shard, ready)
 	if ctx.Err() == nil {
 		call.fail(errReplicaReturned)

@@ -50,9 +50,14 @@ func (i *Instance) Drain(ctx context.Context) error {
 func (i *Instance) explainDrain(ctx context.Context, remaining []int) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
 	defer cancel()
-	s, err := i.status(ctx)
+	const unavailable = "the group's status is unavailable"
+	state, err := i.readState(ctx)
 	if err != nil {
-		return "the group's status is unavailable"
+		return unavailable
+	}
+	s, err := statusOf(state)
+	if err != nil {
+		return unavailable
 	}
 	for _, m := range s.Moves {
 		if _, found := slices.BinarySearch(remaining, m.Shard); found &&
@@ -60,7 +65,9 @@ func (i *Instance) explainDrain(ctx context.Context, remaining []int) string {
 			return fmt.Sprintf("the move of shard %d to %q is in the step %q", m.Shard, m.To, m.Step)
 		}
 	}
-	switch {
+	switch silent := state.Unresponsive(); {
+	case len(silent) > 0:
+		return fmt.Sprintf("the instance %q has not confirmed that its copies are ready, and may have crashed", silent[0])
 	case !slices.ContainsFunc(s.Instances, func(in InstanceStatus) bool {
 		return in.State == "active"
 	}):
@@ -73,13 +80,13 @@ func (i *Instance) explainDrain(ctx context.Context, remaining []int) string {
 	return "no move has started, because the other instances are busy or have missed a deadline"
 }
 
-// status inspects the instance's group.
-func (i *Instance) status(ctx context.Context) (*Status, error) {
+// readState reads the state of the instance's group.
+func (i *Instance) readState(ctx context.Context) (*sharding.State, error) {
 	s, err := i.node.Session(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return inspect(ctx, s.Tier(), i.path)
+	return readState(ctx, s.Tier(), i.path)
 }
 
 // SetDrained drains the instance with the given name from outside, or ends that drain. It returns

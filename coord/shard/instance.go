@@ -47,7 +47,7 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 	}
 	i := &Instance{node: node, path: path, cfg: cfg, endpoint: layout.Self.Endpoint,
 		done: make(chan struct{}), serving: make(map[int]*tenure)}
-	var replica func(context.Context, int, func()) error
+	var replica func(context.Context, int, func(), context.CancelCauseFunc) error
 	if cfg.Replica != nil {
 		replica = i.runReplica
 	}

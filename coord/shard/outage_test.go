@@ -72,7 +72,7 @@ func withAgents(t *testing.T, test func(*testing.T, *agentGroup)) {
 	})
 }
 
-func (g *agentGroup) join(name string, cfg shard.Config) {
+func (g *agentGroup) join(name string, cfg shard.Config) *shard.Instance {
 	g.t.Helper()
 	g.agents[name] = g.AddAgent()
 	cfg.Name, cfg.Addr, cfg.Replica, cfg.Primary = name, name+":1", g.replica(name), g.primary(name)
@@ -81,6 +81,7 @@ func (g *agentGroup) join(name string, cfg shard.Config) {
 		g.t.Fatal(err)
 	}
 	g.t.Cleanup(func() { instance.Close() })
+	return instance
 }
 
 func TestOutageUnloadsNoCopy(t *testing.T) {

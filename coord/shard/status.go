@@ -97,6 +97,10 @@ func inspect(ctx context.Context, t tiers.Tier, path string) (*Status, error) {
 	if err != nil {
 		return nil, err
 	}
+	return statusOf(state)
+}
+
+func statusOf(state *sharding.State) (*Status, error) {
 	spec, err := sharding.DecodeSpec(state.SpecData)
 	if err != nil {
 		return nil, err

@@ -163,6 +163,7 @@ func (c *coordinator) write(ctx context.Context) error {
 	lineup := c.roster.resolve(c.state, now)
 	lineup.apply(c.planner)
 	c.planner.plan(now)
+	lineup.addProbes(c.planner)
 	checks := c.checkTxns()
 	changes, cleanup, seats := c.changeTxns(), c.cleanupTxns(), c.seatTxns(lineup.seats)
 	c.mu.Unlock()

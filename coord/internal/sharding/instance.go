@@ -28,8 +28,12 @@ type participant struct {
 	absent                            bool      // it has no session, but its copies are reserved
 	suspect                           bool      // it has a session, but has probably crashed
 	legacy                            bool      // it runs release 0.3.0
+
+	modified tiers.Zxid // the latest write of its registration
+	probed   string     // the latest probe to which it has responded
 }
 
+// equal reports whether a and b lead to the same placement. It ignores modified and probed.
 func (a *participant) equal(b *participant) bool {
 	return a.weight == b.weight && a.maxMoves == b.maxMoves && a.prepare == b.prepare &&
 		a.unhealthy == b.unhealthy && a.absent == b.absent && a.suspect == b.suspect &&
@@ -43,6 +47,7 @@ func (a *participant) equal(b *participant) bool {
 // instance is the planner's state for a participant.
 type instance struct {
 	participant
+	confirmation
 	id, zone string
 	seed     uint64 // breaks ties
 	held     shardSet

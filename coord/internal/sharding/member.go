@@ -54,8 +54,9 @@ type Config struct {
 	Campaign func(ctx context.Context, path string) (Lock, error)
 	// Replica, if not nil, runs while the member has any role for a shard, and continues when the
 	// session is lost. It calls ready once the member could become the primary. It must
-	// return an error if it returns before ctx is done.
-	Replica func(ctx context.Context, shard int, ready func()) error
+	// return an error if it returns before ctx is done. To withdraw a failed copy before it
+	// returns, it calls cancel, which cancels ctx.
+	Replica func(ctx context.Context, shard int, ready func(), cancel context.CancelCauseFunc) error
 	// Own acquires the mutex at LockPath, acts as the primary until ctx is done, and releases the
 	// mutex. It is called again with the same task if it returns early.
 	Own func(ctx context.Context, task *Task) error

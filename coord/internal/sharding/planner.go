@@ -50,14 +50,16 @@ type observer interface {
 //   - A surplus copy with data is dropped only once the shard has a ready primary and the remaining
 //     copies have their data. A stateful copy also waits for stableTime. The exception is
 //     ensureCapacity, which limits the copies of a shard that fails everywhere.
+//   - A loaded stateful copy is dropped only when another one has just confirmed that it is ready;
+//     see [confirmation]. This also holds for ensureCapacity.
 //   - Every change of a placement goes through edit. The instances' counts anticipate the
 //     completion of all moves, so balance does not correct the same imbalance twice.
 //
 // For example, a shard has its primary on A and its secondary on B. A drains, and balance chooses C
 // as the target. C is assigned a secondary, and A's copy becomes surplus. When C has loaded the
-// shard, it becomes the primary, and A a secondary. About three seconds after C is ready, A's copy
-// is dropped. Had C missed its deadline to load the shard, A would have remained the primary until
-// another target had loaded it.
+// shard, it becomes the primary, and A a secondary. About three seconds after C is ready, B and C
+// are probed, and A's copy is dropped when one of them responds. Had C missed its deadline to load
+// the shard, A would have remained the primary until another target had loaded it.
 type planner struct {
 	spec      Spec
 	observed  observer
@@ -99,6 +101,7 @@ func (p *planner) setInstance(id string, to participant) {
 			func(x *instance, id string) int { return strings.Compare(x.id, id) })
 		p.sorted = slices.Insert(p.sorted, at, in)
 	} else if in.participant.equal(&to) {
+		in.modified, in.probed = to.modified, to.probed
 		return
 	}
 	in.resized = in.resized || in.weight != to.weight
@@ -167,6 +170,7 @@ func (p *planner) restore(id string, stored map[int]Assignment) {
 // since the previous call.
 func (p *planner) plan(now time.Time) {
 	p.now = now
+	p.receiveResponses()
 	if !p.reviewAt.IsZero() && !now.Before(p.reviewAt) {
 		p.reviewAll = true
 	}

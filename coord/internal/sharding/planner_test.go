@@ -182,6 +182,7 @@ func TestCrashLoopCountsAsOneInstance(t *testing.T) {
 		stable, crashed := slices.Clone(s.processes[:2]), []*process{s.processes[2]}
 		for range 12 {
 			// A crashed process keeps its session for three more restarts.
+			crashed[len(crashed)-1].silent = true
 			if crashed = append(crashed, s.start(crashed[0].Name, "", 1)); len(crashed) > 4 {
 				s.kill(crashed[0])
 				crashed = crashed[1:]

@@ -209,7 +209,11 @@ func (p *planner) ensureCapacity(n int) bool {
 	for i, c := range slices.Backward(s.copies) {
 		busy := c.instance == s.primary || s.move != nil && s.move.to == c.instance
 		failed := p.cannotLoad(n, c.instance) || i > p.spec.Secondaries && c.failed(n, Primary)
-		if !busy && failed && (i > p.spec.Secondaries || !p.hasData(n, c.instance)) {
+		if busy || !failed || i <= p.spec.Secondaries && p.hasData(n, c.instance) {
+			continue
+		}
+		if !p.loaded(n, c.instance) ||
+			p.confirmedElsewhere(n, c.instance, func(*shardCopy) bool { return true }) {
 			p.dropCopy(n, c.instance)
 			return true
 		}
@@ -295,9 +299,11 @@ func (p *planner) trackStability(n int) {
 }
 
 // dispensable reports whether shard n may lose the loaded copy on the instance. Without a Replica
-// callback, the copy has no data that would be worth waiting for.
+// callback, the copy has no data that would be worth waiting for. It may probe other instances, so
+// callers must check their other conditions first.
 func (p *planner) dispensable(n int, in *instance) bool {
-	return p.secure(n) && (!in.stateful || !p.awaitsTime(p.shards[n].stableAt))
+	return p.secure(n) && (!in.stateful || !p.awaitsTime(p.shards[n].stableAt)) &&
+		p.confirmedElsewhere(n, in, func(c *shardCopy) bool { return !c.surplus })
 }
 
 // dropSurplus drops the surplus copies of shard n whose replacements are ready. A copy that has

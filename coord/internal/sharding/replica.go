@@ -40,7 +40,7 @@ func (m *Member) startReplica(ctx context.Context, shard int) *replica {
 	}
 	go func() {
 		defer close(r.done)
-		r.err = m.cfg.Replica(r.ctx, shard, sync.OnceFunc(func() { close(r.loaded) }))
+		r.err = m.cfg.Replica(r.ctx, shard, sync.OnceFunc(func() { close(r.loaded) }), r.stop)
 		if r.err != nil {
 			r.stop(m.cfg.Lost(r.err))
 		}

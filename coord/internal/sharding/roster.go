@@ -16,8 +16,9 @@ const Unnamed = "unnamed"
 // so that any coordinator can recognize the instance when it returns.
 type Seat struct {
 	Record
-	// Probe is the ID of a newer registration with the same name. An instance that is still running
-	// responds by copying it into its own registration.
+	// Probe tests whether the instance is still running, in which case it responds by copying the
+	// value into its own registration. The value is the ID of a newer registration with the same
+	// name, or the planner's request for a confirmation.
 	Probe   string  `json:"probe,omitempty"`
 	Excused Excuses `json:"excused,omitzero"`
 	// Closed is written by an instance that will not return.
@@ -145,7 +146,8 @@ func (s *State) participant(r *Record) participant {
 	in := participant{zone: r.Zone, joined: r.created, weight: r.Weight, maxMoves: r.MaxMoves,
 		prepare: r.Prepare, stalled: r.Stalled, unloadable: r.Unloadable, unhealthy: r.Unhealthy,
 		unstablePrimaries: r.UnstablePrimaries, unstableCopies: r.UnstableCopies,
-		stateful: r.Stateful, retiring: r.Weight == 0 || s.Drained[r.Name], legacy: r.Process == ""}
+		stateful: r.Stateful, retiring: r.Weight == 0 || s.Drained[r.Name], legacy: r.Process == "",
+		modified: r.modified, probed: r.Probed}
 	if r.Unhealthy || in.retiring {
 		in.weight = 0
 	}

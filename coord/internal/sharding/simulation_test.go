@@ -18,6 +18,7 @@ type process struct {
 	Record
 	id           string // its registration; empty without a session
 	loaded       []bool // by shard
+	silent       bool   // it does not respond to probes, as after a crash
 	cannotLoad   bool
 	cannotLead   bool
 	sessionCount int
@@ -158,6 +159,7 @@ func (s *simulation) step() (busy bool) {
 	l := s.roster.resolve(s.state, s.clock)
 	l.apply(s.planner)
 	s.plan(s.clock)
+	l.addProbes(s.planner)
 	for _, at := range s.takeChanges() {
 		busy = s.store(at) || busy
 	}
@@ -223,6 +225,10 @@ func (s *simulation) store(at slot) (changed bool) {
 
 // work carries out some of a process's assignments, and reports whether it had any left to do.
 func (s *simulation) work(p *process) (busy bool) {
+	if probe := s.state.Seats[p.id].Probe; probe != "" && probe != p.Probed && !p.silent {
+		p.Probed, busy = probe, true
+		s.publish(p)
+	}
 	assigned := s.state.Assignments[p.id]
 	for n := range s.shards {
 		role := assigned[n].Role
