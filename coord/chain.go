@@ -14,7 +14,7 @@ import (
 // assembleChain builds the tiers that a request crosses on a member, from the router outward. In
 // the order of the request, they are:
 //
-//	rate limits     for each agent connection, if Config.Limits is set
+//	rate limits     for each agent connection
 //	traffic         for each agent connection, if Config.Traffic or Config.Tracer is set
 //	validation      writes only
 //	session table   writes only
@@ -38,6 +38,6 @@ func (m *member) assembleChain() {
 				Kind: traffic.Serves,
 			}).Over(t)
 		}
-		return limits.Over(t, cfg.Limits, client.Addr(), who.Name, who.Identities...)
+		return limits.Over(t, m.gate(), client.Addr(), who.Name, who.Identities...)
 	}
 }

@@ -240,8 +240,9 @@ type Config struct {
 	// Package trafficotel provides an OpenTelemetry implementation. If nil, tracing is disabled and
 	// has no overhead.
 	Tracer traffic.Tracer
-	// Limits applies rate limits to the requests that agents send to this member; see
-	// limits.Follow. If nil, agents are not throttled.
+	// Limits replaces the gate that applies rate limits to the requests that agents send to this
+	// member. The application must keep it up to date, for example with limits.Follow. If nil, the
+	// member enforces the cluster's rate limits by itself. Role Agent ignores it.
 	Limits *limits.Gate
 
 	Logger *slog.Logger

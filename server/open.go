@@ -14,7 +14,9 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
@@ -96,7 +98,7 @@ func (s *Server) OpenAgent(ctx context.Context, cfg agent.Config) (*agent.Agent,
 		return nil, err
 	}
 	s.closeNode = a.Close
-	if err := s.attachAgent(a, cmp.Or(s.cfg.Dir, cfg.Dir)); err != nil {
+	if err := s.attachAgent(a); err != nil {
 		return nil, err
 	}
 	return a, nil
@@ -129,6 +131,9 @@ func (s *Server) adopt(node Node) error {
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
 	if n, ok := node.(*coord.Node); ok && n != nil {
+		if g := defaultGateOf(n); g != nil {
+			s.api.limits.Share(g)
+		}
 		status := n.Status()
 		self := admin.Status{Member: n.Name(), Role: string(status.Role), Address: status.Address}
 		if err := s.startAdmin(&self, agentconn.Of(n) != nil, nil); err != nil {
@@ -140,15 +145,25 @@ func (s *Server) adopt(node Node) error {
 		if err := s.startAdmin(nil, true, nil); err != nil {
 			return err
 		}
-		return s.attachAgent(a, s.cfg.Dir)
+		return s.attachAgent(a)
 	}
 	return fmt.Errorf("start server: %w: the node must be a non-nil *coord.Node or *agent.Agent, got %T", tiers.ErrBadArguments, node)
+}
+
+// defaultGateOf returns the gate with which a voter or replica enforces the cluster's rate limits.
+// It returns nil for other roles, and if the application has set coord.Config.Limits.
+func defaultGateOf(n *coord.Node) *limits.Gate {
+	backend := apptier.EntryOf(tally.Below(n.Tier())).Startup
+	if m, ok := backend.(interface{ DefaultGate() *limits.Gate }); ok {
+		return m.DefaultGate()
+	}
+	return nil
 }
 
 func (s *Server) attachNode(node *coord.Node) error {
 	s.member.node.Store(node)
 	if s.agent != nil {
-		return s.attachAgent(node, s.cfg.Dir)
+		return s.attachAgent(node)
 	}
 	s.watchNode(node.Done())
 	own := ownNode{node, &s.member.ownWatches}
@@ -164,8 +179,9 @@ func (s *Server) attachNode(node *coord.Node) error {
 	return err
 }
 
-func (s *Server) attachAgent(owner agentOwner, dir string) error {
+func (s *Server) attachAgent(owner agentOwner) error {
 	a := &agentNode{owner, agentconn.Of(owner)}
+	dir := cmp.Or(s.cfg.Dir, a.conn.Dir())
 	s.agent.open(a)
 	s.watchNode(a.Done())
 	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))

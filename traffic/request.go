@@ -31,6 +31,13 @@ type Request struct {
 	Conditional bool
 	// Whole is true if every request of this connection is currently reported, not just a sample.
 	Whole bool
+	// Multi describes the operations of a multi. It may be nil if they all have the same Path.
+	Multi *Multi
+}
+
+// Multi describes a request that has several operations. It must not be modified once it is shared.
+type Multi struct {
+	Paths []string // the path of each operation
 }
 
 // These values of Request.Op represent connection handshakes.

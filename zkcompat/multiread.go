@@ -19,6 +19,7 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	case len(ops) > tiers.MaxParts:
 		return c.reply(s, jute.CodeBadArguments)
 	}
+	s.samplePaths(ops)
 	c.weigh(s, len(ops), readWeight)
 	s.parts = make([]part, len(ops))
 	parts := make([]tiers.Part, len(ops))

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -82,11 +83,40 @@ func (c *conn) ticketOf(body []byte) *gate.Ticket {
 	if h.Decode(d) != nil || !gate.Limited(h.Op) {
 		return nil
 	}
+	multi := decodeMultiPaths(h.Op, *d)
 	now, f := time.Now(), d.Describe(h.Op)
-	r := gate.Request{Op: h.Op, Path: rooted(f.Path), Bytes: 4 + len(body),
+	r := gate.Request{Op: h.Op, Path: rooted(f.Path), Multi: multi, Bytes: 4 + len(body),
 		Arms: f.Watch && !hasWatch(c, h.Op, rooted(f.Path), d)}
 	l.ticket = l.pass.Ask(g, &r, now, c.lease.Load().Timeout/maxDelayDivisor)
 	return l.ticket
+}
+
+// decodeMultiPaths returns the paths of a multi or multiRead. It returns nil for any other request,
+// and for a malformed one. d is positioned at the request body.
+func decodeMultiPaths(op jute.Opcode, d jute.Decoder) *traffic.Multi {
+	allowed := jute.MultiWrites
+	if op == jute.OpMultiRead {
+		allowed = jute.MultiReads
+	} else if op != jute.OpMulti {
+		return nil
+	}
+	ops, err := d.Multi(allowed)
+	if err != nil {
+		return nil // the request fails when it is dispatched
+	}
+	return multiPaths(ops)
+}
+
+// multiPaths returns the paths of a multi's operations, or nil if it has fewer than two.
+func multiPaths(ops []jute.NodeOp) *traffic.Multi {
+	if len(ops) < 2 {
+		return nil
+	}
+	m := &traffic.Multi{Paths: make([]string, len(ops))}
+	for i := range ops {
+		m.Paths[i] = ops[i].Path
+	}
+	return m
 }
 
 // hasWatch reports whether the client already has the watch that a request would set. For addWatch,

@@ -34,6 +34,13 @@ func (s *slot) sample(d jute.Decoder) {
 	}
 }
 
+// samplePaths adds the paths of a multi to the request's traffic record, if it has one.
+func (s *slot) samplePaths(ops []jute.NodeOp) {
+	if s.trafficRecord != nil {
+		s.trafficRecord.Multi = multiPaths(ops)
+	}
+}
+
 // reportTraffic completes the request's traffic record and sends it to Config.Traffic. out is the
 // size of the reply in bytes.
 func (s *slot) reportTraffic(out int) {

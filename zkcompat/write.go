@@ -69,6 +69,7 @@ func (c *conn) multi(s *slot, d *jute.Decoder) error {
 	if err != nil {
 		return c.replyMalformed(s)
 	}
+	s.samplePaths(qs)
 	if c.refusesMulti(qs) {
 		return c.dropWrite(s)
 	}

@@ -6,7 +6,7 @@
 //
 // [Set], [Remove] and [List] correspond to the "strata limit" commands. [Follow], [Over] and
 // [Count] are low-level functions for custom servers, such as one that uses package zkcompat
-// directly. Package server calls them as needed.
+// directly. Packages coord and server call them as needed.
 package limits
 
 import (

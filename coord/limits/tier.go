@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -167,10 +168,20 @@ func (p *limitedTier) send(ctx context.Context, txn tiers.Txn, t *gate.Ticket) *
 	return answer
 }
 
+// requestOf describes a transaction to the gate. It omits the paths of Strata's internal znodes, so
+// the result's Path is internal, and the request exempt, only if all paths are.
 func requestOf(txn *tiers.Txn) gate.Request {
 	r := gate.Request{Op: writeOp(txn), Path: txn.Ops[0].Path}
+	var paths []string
 	for i := range txn.Ops {
-		r.Bytes += headerSize + len(txn.Ops[i].Path) + len(txn.Ops[i].Data)
+		op := &txn.Ops[i]
+		r.Bytes += headerSize + len(op.Path) + len(op.Data)
+		if len(txn.Ops) > 1 && !tiers.AtOrBelow(op.Path, tiers.OwnPath) {
+			paths = append(paths, op.Path)
+		}
+	}
+	if len(paths) > 0 {
+		r.Path, r.Multi = paths[0], &traffic.Multi{Paths: paths}
 	}
 	return r
 }
@@ -191,7 +202,7 @@ func refused(txn *tiers.Txn, no *tiers.LimitedError) *tiers.Pending {
 func (p *limitedTier) admit(
 	caller []tiers.Identity, session tiers.SessionID, r *gate.Request,
 ) (*gate.Ticket, *tiers.LimitedError) {
-	if tiers.AtOrBelow(r.Path, tiers.OwnPath) {
+	if !p.gate.Any() || tiers.AtOrBelow(r.Path, tiers.OwnPath) {
 		return nil, nil
 	}
 	client := p.clientOf(p.self.Address, session, caller)

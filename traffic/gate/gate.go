@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/traffic"
 )
 
 // MostLimits is the maximum number of limits. Each limit adds to the cost of the requests that it
@@ -153,6 +154,9 @@ type Request struct {
 	Path  string
 	Bytes int
 	Arms  bool // whether the request sets a watch that the client does not have yet
+	// Multi, if not nil, has the paths that limits match instead of Path. A limit counts the request
+	// once, however many of them it matches.
+	Multi *traffic.Multi
 }
 
 // Pass checks one client's requests against the rate limits, and caches the limits that may apply

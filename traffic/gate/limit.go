@@ -20,7 +20,7 @@ type Limit struct {
 	Session  string `json:"session,omitempty"`  // a session ID like 0x1000010000001
 	Identity string `json:"identity,omitempty"` // an identity like digest:alice
 	Tag      string `json:"tag,omitempty"`
-	// Path selects a znode and its descendants. A multi matches by the path of its first operation.
+	// Path selects a znode and its descendants. A multi matches if any of its paths does.
 	Path string `json:"path,omitempty"`
 	Op   string `json:"op,omitempty"` // an operation like getData, or "read" or "write"
 

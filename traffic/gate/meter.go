@@ -120,13 +120,24 @@ func (m *meter) appliesTo(r *Request, now time.Time) bool {
 		return m.sessions != nil
 	case m.rate == nil && m.inFlight == nil && (m.watches == nil || !r.Arms):
 		return false
-	case l.Path != "" && l.Path != "/" && r.Path != l.Path &&
-		!(strings.HasPrefix(r.Path, l.Path) && r.Path[len(l.Path)] == '/'):
+	case l.Path != "" && l.Path != "/" && !r.touches(l.Path):
 		return false
 	case l.Op == "", l.Op == ReadOps && !r.Op.Writes(), l.Op == WriteOps && r.Op.Writes():
 		return true
 	}
 	return m.op == r.Op
+}
+
+// touches reports whether any path of the request is top or a descendant of top.
+func (r *Request) touches(top string) bool {
+	matches := func(path string) bool {
+		rest, ok := strings.CutPrefix(path, top)
+		return ok && (rest == "" || rest[0] == '/')
+	}
+	if r.Multi != nil {
+		return slices.ContainsFunc(r.Multi.Paths, matches)
+	}
+	return matches(r.Path)
 }
 
 // delay reserves tokens for a request and returns how long it must wait. If the wait exceeds

@@ -51,7 +51,7 @@ func (t *Trial) Add(x *traffic.Request) {
 	op, _ := jute.OpcodeOf(x.Op)
 	client := Client{Address: x.Client.Addr(), Session: x.Session, Tag: x.Tag,
 		Identities: []string{x.Identity}}
-	r := Request{Op: op, Path: x.Path, Bytes: x.In, Arms: x.Watch}
+	r := Request{Op: op, Path: x.Path, Bytes: x.In, Arms: x.Watch, Multi: x.Multi}
 	isConnect := x.Op == traffic.OpConnect
 	if isConnect {
 		r.Op = jute.OpCreateSession

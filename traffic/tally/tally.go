@@ -280,6 +280,12 @@ func (m *Meter) wrote(
 	if k := first.Kind; k == tiers.OpSetData || k == tiers.OpSetACL || k == tiers.OpDelete {
 		r.Conditional = first.Version != tiers.AnyVersion || first != &txn.Ops[0]
 	}
+	if x.toSink && txn.SingleOp() == nil {
+		r.Multi = &traffic.Multi{Paths: make([]string, len(txn.Ops))}
+		for i := range txn.Ops {
+			r.Multi.Paths[i] = txn.Ops[i].Path
+		}
+	}
 	if x.whole {
 		r.Value = traffic.ValueOf(first.Data)
 	}

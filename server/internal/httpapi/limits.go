@@ -35,9 +35,10 @@ type Limits struct {
 	Requests *Traffic
 	log      *slog.Logger
 	held     chan struct{} // semaphore for throttled HTTP requests
+	shared   bool          // see Share
 
 	tree atomic.Pointer[limits.Tree] // nil before Start
-	stop context.CancelFunc          // nil before Start
+	stop context.CancelFunc          // nil unless Start is watching the limits
 	work sync.WaitGroup
 }
 
@@ -48,11 +49,18 @@ func (c *Limits) Init(r *Traffic, maxHeld int, log *slog.Logger) {
 	c.held = make(chan struct{}, maxHeld)
 }
 
-// Start watches the cluster's limits until Stop.
+// Share replaces the gate with one that its owner keeps in sync with the cluster. It must be called
+// before c serves requests or metrics.
+func (c *Limits) Share(g *gate.Gate) { c.Gate, c.shared = g, true }
+
+// Start watches the cluster's limits until Stop, unless the gate is shared.
 func (c *Limits) Start(t limits.Tree) {
+	c.tree.Store(&t)
+	if c.shared {
+		return
+	}
 	var ctx context.Context
 	ctx, c.stop = context.WithCancel(context.Background())
-	c.tree.Store(&t)
 	c.work.Go(func() {
 		err := limits.Follow(ctx, t, c.Gate, func(all []limits.Limit) {
 			names := make([]string, len(all))

@@ -1,0 +1,85 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// gate returns the gate that throttles the member's agents.
+func (m *member) gate() *limits.Gate {
+	if m.cfg.Limits != nil {
+		return m.cfg.Limits
+	}
+	return &m.defaultGate
+}
+
+// DefaultGate returns the gate that the member keeps in sync with the cluster, or nil if the
+// application has set Config.Limits. Package server throttles its own clients with the same gate,
+// so that a limit applies to the member as a whole.
+func (m *member) DefaultGate() *limits.Gate {
+	if m.cfg.Limits != nil {
+		return nil
+	}
+	return &m.defaultGate
+}
+
+// followLimits keeps the default gate in sync with the cluster, if the member uses that gate.
+func (m *member) followLimits(ctx context.Context) {
+	g := m.DefaultGate()
+	if g == nil {
+		return
+	}
+	err := limits.Follow(ctx, limitsReader{m.tier, &m.limitsWatcher}, g, func(all []limits.Limit) {
+		names := make([]string, len(all))
+		for i := range all {
+			names[i] = all[i].Name()
+		}
+		m.log.Info("client rate limits changed", "limits", names)
+	})
+	if err != nil && !errors.Is(err, tiers.ErrClosed) {
+		m.log.Warn("stopped receiving rate limit updates: restart this process", "err", err)
+	}
+}
+
+// clientWatches returns a total number of watches without the member's own watch on the limits.
+func (m *member) clientWatches(total int) int {
+	if w := m.limitsWatcher.Load(); w != nil {
+		for _, t := range m.table.Trees() {
+			total -= t.WatchesOf(*w)
+		}
+	}
+	return max(total, 0) // the watch may have been set after the total was counted
+}
+
+// limitsReader is the tree from which followLimits reads.
+type limitsReader struct {
+	tier    tiers.Tier
+	watcher *atomic.Pointer[tiers.Watcher]
+}
+
+func (r limitsReader) Tier() tiers.Tier { return watcherRecorder{r.tier, r.watcher} }
+
+// watcherRecorder records the watcher of the latest call to AddWatch.
+type watcherRecorder struct {
+	tiers.Tier
+	watcher *atomic.Pointer[tiers.Watcher]
+}
+
+func (t watcherRecorder) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	t.watcher.Store(&w)
+	return t.Tier.AddWatch(path, scope, w)
+}
+
+// Uncopied implements tiers.CacheBypasser.
+func (t watcherRecorder) Uncopied() tiers.Tier {
+	return watcherRecorder{tiers.Uncached(t.Tier), t.watcher}
+}
+
+// Feed implements tiers.Feeder.
+func (t watcherRecorder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	return tiers.FeedOf(t.Tier, q)
+}
