@@ -62,8 +62,8 @@ type Config struct {
 
 	// Replica runs in its own goroutine for as long as the instance is the primary or a secondary
 	// of a shard, across promotions, demotions and lost sessions. It loads the shard, calls ready,
-	// and keeps the data current until ctx is done. Unless the instance is closed, that happens only
-	// after another copy has confirmed that it is ready. If Replica returns early, the shard's
+	// and keeps the data current until ctx is done. Unless the instance is closed, that happens
+	// only after another copy has confirmed that it is ready. If Replica returns early, the shard's
 	// Primary is stopped and Replica is called again within a second. If nil, replicas are ready
 	// immediately. See also [ReadPeers] and [Fail].
 	Replica func(ctx context.Context, shard int, ready func())

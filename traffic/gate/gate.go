@@ -154,8 +154,8 @@ type Request struct {
 	Path  string
 	Bytes int
 	Arms  bool // whether the request sets a watch that the client does not have yet
-	// Multi, if not nil, has the paths that limits match instead of Path. A limit counts the request
-	// once, however many of them it matches.
+	// Multi, if not nil, has the paths that limits match instead of Path. A limit counts the
+	// request once, however many of them it matches.
 	Multi *traffic.Multi
 }
 
