@@ -144,7 +144,7 @@ type TreeStatus struct {
 func (m *member) addStats(s *Stats) {
 	s.Retries = strong.Restarts(m.strong)
 	s.Staleness, s.StalenessKnown = m.strong.Freshness()
-	s.Watches = m.strong.Status().Watches.Watches + m.eventual.Stats().Watches
+	s.Watches = m.clientWatches(m.strong.Status().Watches.Watches + m.eventual.Stats().Watches)
 }
 
 func (m *member) status() Status {
@@ -169,7 +169,7 @@ func (m *member) status() Status {
 		Upgrade:        m.outlook(), Routes: m.settings().Routes, Sessions: SessionsStatus{Hosted: hosted,
 			Local: hosted - opened, Opened: opened},
 		Agents:  m.agents.Agents(),
-		Watches: r.Watches.Watches + gossip.Watches,
+		Watches: m.clientWatches(r.Watches.Watches + gossip.Watches),
 		Tree: TreeStatus{Znodes: r.Tree.Znodes, Ephemerals: r.Tree.Ephemerals,
 			Sessions: r.Tree.Sessions, DataBytes: r.Tree.DataBytes,
 			VersionBytes: r.Tree.VersionBytes},
