@@ -37,6 +37,11 @@ type Use struct {
 	Last      time.Time `json:"last"`
 }
 
+type entry struct {
+	Use
+	request uint64 // the last request that was counted, so that a multi counts once
+}
+
 type key struct {
 	client                         netip.Addr
 	identity, tag, operation, area string
@@ -48,16 +53,17 @@ type Recorder struct {
 	traffic.Sink
 	started time.Time
 
-	mu      sync.Mutex // guards the fields below
-	uses    map[key]*Use
-	pruned  time.Time // when old uses were last removed
-	dropped time.Time // when a use was last omitted because of maxUses
+	mu       sync.Mutex // guards the fields below
+	uses     map[key]*entry
+	requests uint64    // numbers the recorded requests
+	pruned   time.Time // when old uses were last removed
+	dropped  time.Time // when a use was last omitted because of maxUses
 }
 
 // Beside returns a Recorder that passes every request on to the given sink. That sink also decides
 // which requests are sampled.
 func Beside(next traffic.Sink) *Recorder {
-	return &Recorder{Sink: next, started: time.Now(), uses: make(map[key]*Use)}
+	return &Recorder{Sink: next, started: time.Now(), uses: make(map[key]*entry)}
 }
 
 // operationOf names the feature of the strong tier that x needs, or returns "".
@@ -77,20 +83,35 @@ func operationOf(x *traffic.Request) string {
 func (r *Recorder) Record(x *traffic.Request) {
 	r.Sink.Record(x)
 	operation := operationOf(x)
-	if operation == "" || !strings.HasPrefix(x.Path, "/") {
+	if operation == "" {
 		return
 	}
-	path := x.Path
-	if len(path) > maxText {
-		path = tiers.ParentPath(path[:maxText])
+	paths := []string{x.Path}
+	if x.Multi != nil {
+		paths = x.Multi.Paths
 	}
-	k := key{x.Client.Addr(), clip(x.Identity), clip(x.Tag), operation, ancestor(path, 2)}
+	k := key{client: x.Client.Addr(), identity: clip(x.Identity), tag: clip(x.Tag), operation: operation}
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if now.Sub(r.pruned) > time.Minute {
 		r.prune(now)
 	}
+	r.requests++
+	for _, path := range paths {
+		if strings.HasPrefix(path, "/") {
+			r.add(k, path, int64(x.For), now)
+		}
+	}
+}
+
+// add records one path of the current request, which stands for weight requests. The caller holds
+// mu.
+func (r *Recorder) add(k key, path string, weight int64, now time.Time) {
+	if len(path) > maxText {
+		path = tiers.ParentPath(path[:maxText])
+	}
+	k.area = ancestor(path, 2)
 	if r.uses[k] == nil && len(r.uses) >= maxUses/2 {
 		k.area = ancestor(path, 1)
 	}
@@ -101,17 +122,19 @@ func (r *Recorder) Record(x *traffic.Request) {
 			return
 		}
 		// Clone the strings, which may point into a larger request.
-		u = &Use{Identity: strings.Clone(k.identity), Tag: strings.Clone(k.tag),
-			Operation: operation, Path: strings.Clone(path)}
+		u = &entry{Use: Use{Identity: strings.Clone(k.identity), Tag: strings.Clone(k.tag),
+			Operation: k.operation, Path: strings.Clone(path)}}
 		if k.client.IsValid() {
 			u.Client = k.client.String()
 		}
-		r.uses[key{k.client, u.Identity, u.Tag, operation, strings.Clone(k.area)}] = u
+		r.uses[key{k.client, u.Identity, u.Tag, k.operation, strings.Clone(k.area)}] = u
 	}
 	for u.Path != "/" && !tiers.AtOrBelow(path, u.Path) {
 		u.Path = tiers.ParentPath(u.Path)
 	}
-	u.Requests, u.Last = u.Requests+int64(x.For), now
+	if u.request != r.requests {
+		u.Requests, u.Last, u.request = u.Requests+weight, now, r.requests
+	}
 }
 
 func clip(text string) string { return text[:min(len(text), maxText)] }
@@ -132,7 +155,7 @@ func ancestor(path string, depth int) string {
 // prune removes the entries that have had no request for longer than Window. The caller holds mu.
 func (r *Recorder) prune(now time.Time) {
 	r.pruned = now
-	maps.DeleteFunc(r.uses, func(_ key, u *Use) bool { return now.Sub(u.Last) > Window })
+	maps.DeleteFunc(r.uses, func(_ key, u *entry) bool { return now.Sub(u.Last) > Window })
 }
 
 // Report lists the clients that have recently sent requests that need the strong tier.
@@ -156,7 +179,7 @@ func (r *Recorder) Report(wanted func(path string) bool) *Report {
 	}
 	for _, u := range r.uses {
 		if wanted(u.Path) {
-			x := *u
+			x := u.Use
 			x.Requests = max(x.Requests, 1) // a request outside the sample has no weight
 			report.Uses = append(report.Uses, x)
 		}

@@ -48,3 +48,13 @@ func TestRecorderIsBounded(t *testing.T) {
 			got.Truncated, maxUses)
 	}
 }
+
+func TestRecorderCountsMultiOnceInEachPartOfTree(t *testing.T) {
+	r := Beside(book.NewRecorder())
+	paths := []string{"/a/b/1", "/jobs/queue/1", "/jobs/queue/2"}
+	r.Record(&traffic.Request{For: 1, Op: "multi", Path: paths[0], Multi: &traffic.Multi{Paths: paths}})
+	uses := r.Report(func(path string) bool { return path != paths[0] }).Uses
+	if len(uses) != 1 || uses[0].Path != "/jobs/queue" || uses[0].Requests != 1 {
+		t.Errorf("uses = %+v, want one multi under /jobs/queue", uses)
+	}
+}
