@@ -168,7 +168,13 @@ type Source struct {
 // Follow loads the files and returns a Source that reloads them when they change. It checks for
 // changes at most once per second.
 func Follow(f Files, member bool, log *slog.Logger) (*Source, error) {
-	v, err := reload.New(f.names(), func() (*Pair, error) { return f.Read(member) }, log)
+	v, err := reload.New(f.names(), func() (*Pair, error) {
+		p, err := f.Read(member)
+		if err == nil {
+			p.Revoked.LogProblems(log, f.CA)
+		}
+		return p, err
+	}, log)
 	if err != nil {
 		return nil, err
 	}

@@ -28,11 +28,10 @@ type Revocations struct {
 	blocks   []*pem.Block             // all revocations, in the order of the file
 	keys     map[string]bool          // by DER-encoded SubjectPublicKeyInfo
 	subjects map[subjectKey]time.Time // the latest revoked NotBefore
-	serials  map[string][]signedBy    // the CRLs that list a serial number, which is in decimal
+	serials  map[string][]*crl        // the CRLs that list a serial number, which is in decimal
+	crls     []*crl
+	problems []string // see LogProblems
 }
-
-// signedBy reports whether a CA has signed a particular CRL.
-type signedBy func(ca *x509.Certificate) bool
 
 // revokedSubject is the ASN.1 content of a subjectBlock.
 type revokedSubject struct {
@@ -47,15 +46,20 @@ func subjectKeyOf(c *x509.Certificate) subjectKey {
 	return subjectKey{string(c.AuthorityKeyId), string(c.RawSubject)}
 }
 
-// ParseRevocations returns the revocations in a PEM file, ignoring other blocks.
+// ParseRevocations returns the revocations in a PEM file, which may also contain CRLs in DER. It
+// fails on a malformed PEM revocation. Other faults are left to [Revocations.LogProblems], because
+// earlier releases started with such files.
 func ParseRevocations(file []byte) (r Revocations, err error) {
 	// Fail on a malformed block. pem.Decode skips those, which would silently drop a revocation.
 	remaining := make(map[string]int)
 	for _, kind := range []string{revokedBlock, subjectBlock, crlBlock} {
 		remaining[kind] = bytes.Count(file, []byte("BEGIN "+kind))
 	}
-	block, rest := pem.Decode(file)
-	for ; block != nil; block, rest = pem.Decode(rest) {
+	var authorities []*pem.Block
+	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			authorities = append(authorities, block)
+		}
 		if remaining[block.Type] == 0 {
 			continue
 		}
@@ -64,19 +68,13 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 		}
 		remaining[block.Type]--
 	}
-	// CAs publish their CRLs in DER, which operators append as it is.
-	for rest = bytes.TrimLeft(rest, "\r\n"); len(rest) > 0; {
-		var crl asn1.RawValue
-		rest, err = asn1.Unmarshal(rest, &crl)
-		if err != nil || r.add(&pem.Block{Type: crlBlock, Bytes: crl.FullBytes}) != nil {
-			break // PEM permits other content
-		}
-	}
 	for kind, n := range remaining {
 		if n != 0 {
-			return Revocations{}, fmt.Errorf("invalid %s block: truncated or not base64", kind)
+			return Revocations{}, fmt.Errorf("invalid %s block: truncated, not base64, or not at the start of a line", kind)
 		}
 	}
+	r.addDER(file)
+	r.checkSigners(authorities)
 	return r, nil
 }
 
@@ -84,7 +82,7 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 func (r *Revocations) add(block *pem.Block) error {
 	if r.keys == nil {
 		r.keys, r.subjects = make(map[string]bool), make(map[subjectKey]time.Time)
-		r.serials = make(map[string][]signedBy)
+		r.serials = make(map[string][]*crl)
 	}
 	switch block.Type {
 	case revokedBlock:
@@ -105,23 +103,6 @@ func (r *Revocations) add(block *pem.Block) error {
 		}
 	}
 	r.blocks = append(r.blocks, block)
-	return nil
-}
-
-// addCRL indexes a CRL. Its signature is checked later, because the signer may be an intermediate
-// CA that only the peer presents.
-//
-//nolint:staticcheck // x509.ParseRevocationList rejects version 1, which "openssl ca" can produce
-func (r *Revocations) addCRL(der []byte) error {
-	list, err := x509.ParseDERCRL(der)
-	if err != nil {
-		return err
-	}
-	signed := func(ca *x509.Certificate) bool { return ca.CheckCRLSignature(list) == nil }
-	for _, entry := range list.TBSCertList.RevokedCertificates {
-		serial := entry.SerialNumber.String()
-		r.serials[serial] = append(r.serials[serial], signed)
-	}
 	return nil
 }
 
@@ -160,7 +141,7 @@ func (r *Revocations) earliestValid() (t time.Time) {
 func (r *Revocations) contains(c, issuer *x509.Certificate) bool {
 	return r.keys[string(c.RawSubjectPublicKeyInfo)] || r.coversSubject(c) ||
 		slices.ContainsFunc(r.serials[c.SerialNumber.String()],
-			func(signed signedBy) bool { return signed(issuer) })
+			func(list *crl) bool { return list.signedBy(issuer) })
 }
 
 // Verify returns ErrRefused if a certificate in the peer's chain is revoked.
@@ -177,8 +158,10 @@ func (r *Revocations) Verify(state tls.ConnectionState) error {
 
 // appendTo returns a PEM file with the revocations added that it lacks.
 func (r *Revocations) appendTo(file []byte) []byte {
-	if len(file) > 0 {
-		file = slices.Concat(bytes.TrimSpace(file), []byte("\n"))
+	// Do not trim the file, because the last byte of a DER list may look like white space.
+	file = slices.Clone(file)
+	if len(file) > 0 && !bytes.HasSuffix(file, []byte("\n")) {
+		file = append(file, '\n')
 	}
 	for _, block := range r.blocks {
 		if text := encode(block.Type, block.Bytes); !bytes.Contains(file, text) {

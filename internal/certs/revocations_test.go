@@ -110,6 +110,7 @@ func TestCRLRevokesOnlyItsSignersCertificatesAndSurvivesRenewal(t *testing.T) {
 func FuzzParseRevocations(f *testing.F) {
 	f.Add([]byte("0\x15\x04\x00\x04\x00\x18\x0f20260101000000Z"))
 	f.Fuzz(func(t *testing.T, der []byte) {
+		_, _ = ParseRevocations(der) // must not panic
 		for _, kind := range []string{revokedBlock, subjectBlock, crlBlock} {
 			file := encode(kind, der)
 			if r, err := ParseRevocations(file); err == nil && string(r.appendTo(nil)) != string(file) {
