@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -136,6 +137,9 @@ func (p *process) openMember(
 		return nil, err
 	}
 	if node, err = p.srv.OpenNode(ctx, cfg); err != nil {
+		if errors.Is(err, coord.ErrZooKeeperData) {
+			_ = s.DiscardDefaults() // a leftover marker is harmless
+		}
 		return nil, settings.ExplainMemberError(err, s)
 	}
 	return node, nil

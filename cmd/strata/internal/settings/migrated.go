@@ -8,19 +8,23 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/migration"
 )
 
-// applyMigratedDefaults changes the defaults of a member whose data comes from ZooKeeper, where
+// applyMigratedDefaults changes the defaults of a member that replaces a ZooKeeper server, where
 // local users cannot bypass ACLs. Members that releases up to 0.4.0 migrated keep their defaults.
 func (s *Member) applyMigratedDefaults(flags *pflag.FlagSet) {
+	isNew := coord.StoredName(s.DataDir) == ""
+	if s.zoo != nil || s.Migrating || localtoken.IsRequired(s.DataDir) {
+		s.distrustLoopbackByDefault(flags, s.DataDir, isNew)
+	}
 	_, err := os.Stat(filepath.Join(s.DataDir, migration.MarkerFile))
-	awaitsCutover := s.Migrating && coord.StoredName(s.DataDir) == ""
-	if err != nil && !awaitsCutover {
+	if awaitsCutover := s.Migrating && isNew; err != nil && !awaitsCutover {
 		return
 	}
 	if !cli.FlagGiven(flags.Lookup("trust-loopback")) {
-		s.security.trustLoopback = false
+		s.security.trustLoopback, s.security.adminOnly = false, false
 	}
 	// Unlike ZooKeeper, a member needs its admin API for the status and for backups. The
 	// AdminServer is often disabled because another application needs its port, so take a free one.

@@ -24,6 +24,7 @@ func TestMigratedMemberHasAdminAPIThatNeedsToken(t *testing.T) {
 		"earlier release":     {false, "", nil, "127.0.0.1:8080", false},
 	} {
 		dir := t.TempDir()
+		storeMember(t, dir)
 		if x.migrated {
 			if err := os.WriteFile(filepath.Join(dir, migration.MarkerFile), nil, 0o600); err != nil {
 				t.Fatal(err)

@@ -26,11 +26,18 @@ type securitySettings struct {
 
 	// trustsByDefault is set for an installation that trusts loopback without having chosen to.
 	trustsByDefault bool
+	// adminOnly is set if trustLoopback is false only because the installation is new. That default
+	// does not close the peer port, which would lock out agents and joining members.
+	adminOnly bool
+	// dirToMark is the new directory in which RecordDefaults must store the default, if any.
+	dirToMark string
+	// needsDir is set for an agent that has credentials, but no directory for a local admin token.
+	needsDir bool
 }
 
 func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
 	f.BoolVar(&s.trustLoopback, "trust-loopback", true,
-		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically. A member that was migrated from ZooKeeper defaults to false")
+		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically. The default is false for a migrated member, and with --tls-dir or a zoo.cfg if the data directory was new")
 }
 
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {
@@ -45,7 +52,8 @@ func (s *securitySettings) registerMember(f *pflag.FlagSet) {
 }
 
 // completeTrust applies --trust-loopback. dir is the directory for the local admin token.
-func (s *Common) completeTrust(flags *pflag.FlagSet, dir string) error {
+// secured is set for an agent with credentials, whose permissions local users would share.
+func (s *Common) completeTrust(flags *pflag.FlagSet, dir string, secured bool) error {
 	a := &s.listeners.Admin
 	if s.listeners.AdminListen == "" {
 		return nil
@@ -54,7 +62,7 @@ func (s *Common) completeTrust(flags *pflag.FlagSet, dir string) error {
 		// A process without a configuration file that listens only on loopback is a developer's.
 		installed := flags.Lookup("config").Value.String() != "" ||
 			isPublicIP(s.listeners.AdminListen)
-		s.security.trustsByDefault = installed && a.UsersFile == "" &&
+		s.security.trustsByDefault = (installed || secured) && a.UsersFile == "" &&
 			!cli.FlagGiven(flags.Lookup("trust-loopback"))
 		return nil
 	}
@@ -65,9 +73,13 @@ func (s *Common) completeTrust(flags *pflag.FlagSet, dir string) error {
 	return errs.Err()
 }
 
-// WarnIfLoopbackTrusted logs a warning for an installation that predates --trust-loopback.
+// WarnIfLoopbackTrusted logs a warning for an installation that trusts local users by default.
 func (s *Common) WarnIfLoopbackTrusted(log *slog.Logger) {
-	if s.security.trustsByDefault {
+	switch {
+	case !s.security.trustsByDefault:
+	case s.security.needsDir:
+		log.Warn("every user and proxy on this host has full access to the admin API: set --dir, and set trust-loopback to false; root then needs no extra steps")
+	default:
 		log.Warn("every user and proxy on this host has full access to the admin API: set trust-loopback to false; root then needs no extra steps")
 	}
 }
@@ -89,9 +101,9 @@ func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	if s.security.tlsDir != "" || len(s.security.superUsers) > 0 {
 		errs.AddIf(s.security.trustLoopback && cli.FlagGiven(flags.Lookup("trust-loopback")),
 			"--trust-loopback cannot be combined with --tls-dir or --super-user: remove it")
-		s.security.trustLoopback = false
+		s.security.trustLoopback, s.security.adminOnly = false, false
 	}
-	errs.Add(s.completeTrust(flags, s.DataDir))
+	errs.Add(s.completeTrust(flags, s.DataDir, false))
 	return errs.Err()
 }
 
@@ -116,8 +128,8 @@ func (s *Member) useTLSDir() {
 // protectPeerPort extends --trust-loopback=false to the peer port of a single member that has no
 // cluster key.
 func (s *Member) protectPeerPort(c *coord.Config) {
-	if !s.security.trustLoopback && c.KeyFile == "" && c.TLS == (coord.TLS{}) &&
-		!c.InsecureMembers && len(s.peerAddresses()) == 0 {
+	if !s.security.trustLoopback && !s.security.adminOnly && c.KeyFile == "" &&
+		c.TLS == (coord.TLS{}) && !c.InsecureMembers && len(s.peerAddresses()) == 0 {
 		c.Standalone, c.Join = true, nil
 	}
 }
