@@ -18,9 +18,11 @@ import (
 // ZooKeeper can be rolled back. It may be called on any member, and does nothing if the cluster has
 // no such migration.
 //
-// Members then disconnect their ZooKeeper clients once, which gives the sessions new passwords.
+// The leader then raises the feature level to the highest that all members are known to support,
+// after which they cannot be downgraded; see [Node.Outlook]. ACL inheritance stays as it is.
+// Members disconnect their ZooKeeper clients once, which gives the sessions new passwords.
 // ZooKeeper's passwords are rejected after the longest session timeout, when [Status.Migration]
-// becomes empty. FinalizeMigration does not wait for that. Its errors are those of
+// becomes empty. FinalizeMigration does not wait for these steps. Its errors are those of
 // [Node.ChangeRoutes], and it is safe to retry.
 func (n *Node) FinalizeMigration(ctx context.Context) error {
 	m, err := n.asMember(ctx, "finalize the migration")
@@ -53,8 +55,9 @@ func startsFromImport(m *member) bool {
 const finalizeInterval = 500 * time.Millisecond
 
 // finishMigration runs until no migration from ZooKeeper is in progress, or ctx is canceled. After
-// FinalizeMigration, the leader waits here until every client has either reconnected or lost its
-// session, and then marks the migration as complete.
+// FinalizeMigration, the leader raises the feature level here, waits until every client has either
+// reconnected or lost its session, and then marks the migration as complete. A level that cannot be
+// raised does not delay that, because ZooKeeper's passwords must expire.
 func finishMigration(ctx context.Context, m *member) {
 	if m.agreement.Migration().Phase == migration.None && m.agreement.Current().Revision > 0 {
 		return
@@ -63,7 +66,12 @@ func finishMigration(ctx context.Context, m *member) {
 	defer done()
 	var deadline time.Time
 	m.whileLeading(ctx, finalizeInterval, func(ctx context.Context) {
-		switch phase := m.agreement.Migration().Phase; {
+		phase := m.agreement.Migration().Phase
+		var raiseErr error
+		if phase == migration.Finalizing {
+			raiseErr = m.upgrader.RaiseToCommonLevel(ctx)
+		}
+		switch {
 		case phase == migration.None:
 			done()
 		case phase == migration.Reversible:
@@ -75,6 +83,10 @@ func finishMigration(ctx context.Context, m *member) {
 			// Add one tick, because members may take that long to disconnect their clients.
 			deadline = time.Now().Add(longest + m.settings().Tick)
 		case time.Now().After(deadline):
+			if raiseErr != nil {
+				m.log.Warn(`failed to raise the feature level during the finalization: run "strata upgrade --yes"`,
+					"err", raiseErr)
+			}
 			if err := m.committer.EndMigration(ctx); err != nil {
 				m.log.Warn("failed to complete the migration; will retry", "err", err)
 			}

@@ -20,6 +20,7 @@ import (
 
 // importLevel is the feature level of a cluster imported from ZooKeeper. It excludes older Strata
 // releases, which would ignore the restrictions that keep a rollback to ZooKeeper possible.
+// Finalization raises it.
 const importLevel strong.Level = 2
 
 // NewImporter returns a builder for the data directory of an imported cluster, which routes all

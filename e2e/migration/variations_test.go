@@ -248,7 +248,9 @@ func TestFinalizeSucceedsWithoutAdminAPI(t *testing.T) {
 	e.awaitAll(t)
 	e.migrate(t, "", "cutover")
 	before := e.migrate(t, "", "status")
-	e.migrate(t, "", "finalize", "--yes")
+	if out := e.migrate(t, "", "finalize", "--yes"); !strings.Contains(out, "raised the feature level from 2 to") {
+		t.Errorf("finalize printed %q, want the raised feature level", out)
+	}
 	if after := e.migrate(t, "", "status"); !strings.Contains(before, "reversible") ||
 		!strings.Contains(after, "finalized") {
 		t.Errorf("status before and after the finalization:\n%s%s", before, after)

@@ -76,33 +76,55 @@ func (u *Upgrader) outlook(greetings map[string]Greeting) (up Upgrade, complete 
 	return up, complete
 }
 
-// planUpgrade determines the newest feature level of any member, and the members that lack it.
-// Members outside the Raft configuration count only if they are about to be added.
-func planUpgrade(
-	level strong.Level, self *Peer, members []Peer, registered []strong.Registered,
-	greetings map[string]Greeting,
-) Upgrade {
-	type known struct {
-		name string
-		Release
-		heard, alive bool
-	}
-	newest := max(self.release.Newest, level)
-	var all []known
+// levelSupport is what is known about the release of one member.
+type levelSupport struct {
+	name string
+	Release
+	heard, alive bool
+}
+
+// surveyReleases returns the releases of the members that must support the feature level. Members
+// outside the Raft configuration count only if they are about to be added.
+func surveyReleases(
+	self *Peer, members []Peer, registered []strong.Registered, greetings map[string]Greeting,
+) (all []levelSupport) {
 	for _, m := range members {
 		alive := m.State == StateAlive
 		if m.Name == self.Name ||
 			m.Role == "" && (!alive || RankOf(registered, m) == strong.RankRemoved) {
 			continue
 		}
-		k := known{name: m.Name, Release: m.release, heard: m.WantedRole != "", alive: alive}
+		k := levelSupport{name: m.Name, Release: m.release, heard: m.WantedRole != "", alive: alive}
 		if x, answered := greetings[m.Address]; answered && x.Name == m.Name {
 			k.Release, k.heard = x.release, true
 		}
-		newest = max(newest, k.Newest)
 		all = append(all, k)
 	}
-	all = append(all, known{name: self.Name, Release: self.release, heard: true, alive: true})
+	return append(all,
+		levelSupport{name: self.Name, Release: self.release, heard: true, alive: true})
+}
+
+// commonLevel returns the highest feature level that all members are known to support.
+func commonLevel(all []levelSupport) strong.Level {
+	common := strong.NewestLevel
+	for _, k := range all {
+		if !k.heard {
+			return 0
+		}
+		common = min(common, k.Newest)
+	}
+	return common
+}
+
+// planUpgrade determines the newest feature level of any member, and the members that lack it.
+func planUpgrade(
+	level strong.Level, self *Peer, members []Peer, registered []strong.Registered,
+	greetings map[string]Greeting,
+) Upgrade {
+	all, newest := surveyReleases(self, members, registered, greetings), level
+	for _, k := range all {
+		newest = max(newest, k.Newest)
+	}
 	up := Upgrade{Level: int(level), Newest: int(newest)}
 	for _, k := range all {
 		switch {
@@ -136,28 +158,66 @@ func (u *Upgrader) Raise(ctx context.Context, _ *UpgradeRequest) *peerrpc.Reply 
 		return peerrpc.Reject(err)
 	}
 	defer release()
-	var addrs []string
-	for _, m := range u.roster.Members() {
-		if m.State == StateAlive && m.Name != u.roster.self {
-			addrs = append(addrs, m.Address)
-		}
-	}
-	up, complete := u.outlook(u.greeter.greetAll(ctx, addrs, u.greeter.introduction()))
+	up, complete := u.outlook(u.greetLiveMembers(ctx))
 	switch {
 	case len(up.Waits) > 0:
 		return peerrpc.Reject(BlockedError(up))
 	case !complete:
 		return &peerrpc.Reply{Again: true}
 	case up.Newest > up.Level:
-		if err := u.check(ctx); err != nil {
-			return peerrpc.Reject(fmt.Errorf("%w: %w", tiers.ErrBadArguments, err))
-		}
-		if err := u.raft.RaiseLevel(strong.Level(up.Newest)); err != nil {
+		if err := u.commit(ctx, strong.Level(up.Newest)); err != nil {
 			return peerrpc.Reject(err)
 		}
-		u.log.Info("raised the cluster's feature level; members of earlier releases can no longer join", "from", up.Level, "to", up.Newest)
 	}
 	return &peerrpc.Reply{Zxid: u.raft.Status().Zxid}
+}
+
+// RaiseToCommonLevel raises the feature level to the highest that all members support, even if some
+// of them support a higher one. It must be called on the leader.
+func (u *Upgrader) RaiseToCommonLevel(ctx context.Context) error {
+	self := Peer{Member: Member{Name: u.roster.self}, release: u.greeter.release}
+	common := func(greetings map[string]Greeting) strong.Level {
+		return commonLevel(surveyReleases(&self, u.roster.Members(), u.raft.Registered(), greetings))
+	}
+	switch {
+	case common(nil) <= u.raft.Level():
+		return nil
+	case u.instanceWaits != nil: // a fleet's instances without a vote must support the level too
+		return u.Raise(ctx, nil).Err()
+	}
+	release, err := u.lock.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	if to := common(u.greetLiveMembers(ctx)); to > u.raft.Level() {
+		return u.commit(ctx, to)
+	}
+	return nil
+}
+
+// greetLiveMembers returns the responses of the other live members, by address.
+func (u *Upgrader) greetLiveMembers(ctx context.Context) map[string]Greeting {
+	var addrs []string
+	for _, m := range u.roster.Members() {
+		if m.State == StateAlive && m.Name != u.roster.self {
+			addrs = append(addrs, m.Address)
+		}
+	}
+	return u.greeter.greetAll(ctx, addrs, u.greeter.introduction())
+}
+
+// commit raises the level to one that all members support. The caller holds the ChangeLock.
+func (u *Upgrader) commit(ctx context.Context, to strong.Level) error {
+	if err := u.check(ctx); err != nil {
+		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
+	}
+	from := u.raft.Level()
+	if err := u.raft.RaiseLevel(to); err != nil {
+		return err
+	}
+	u.log.Info("raised the cluster's feature level; members of earlier releases can no longer join", "from", int(from), "to", int(to))
+	return nil
 }
 
 // Run raises the level on the leader whenever all members support a higher one, until ctx is

@@ -51,6 +51,8 @@ type Observation struct {
 	StartError string `json:",omitempty"`
 	// Phase is the migration.Phase of a serving Strata member.
 	Phase string
+	// Level is the feature level of a serving Strata member. Releases up to 0.5.0 omit it.
+	Level int `json:",omitempty"`
 }
 
 // Serves reports whether the server counts as serving clients.
