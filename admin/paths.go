@@ -99,7 +99,7 @@ func (h handler) paths(metrics http.Handler) []path {
 			effect:  "this member may give up its vote",
 			enabled: h.cfg.PrepareStop != nil, done: "ready to stop",
 			lacking: "planned stops are not supported by this server",
-			run:     func(r *http.Request) error { return h.cfg.PrepareStop(r.Context()) },
+			run:     h.prepareStop,
 		}),
 		h.operation("POST /v1/leave", operation{
 			confirm: "leave", confirmMember: true,

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/plannedstop"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,12 +27,17 @@ func withPods(t *testing.T, size int, f func(*testing.T, *podCluster)) {
 
 // terminate stops members concurrently, as kubelets with the chart's preStop hook do.
 func (c *podCluster) terminate(names ...string) (wait func()) {
+	return c.stopAll(membership.InferScaleDown, names...)
+}
+
+// stopAll prepares and stops members concurrently.
+func (c *podCluster) stopAll(mode membership.StopMode, names ...string) (wait func()) {
 	var work sync.WaitGroup
 	for _, name := range names {
 		work.Go(func() {
 			ctx, cancel := context.WithTimeout(c.t.Context(), 3*time.Minute)
 			defer cancel()
-			if err := c.node(name).PrepareStop(ctx); err != nil {
+			if err := c.node(name).prepareStop(ctx, mode); err != nil {
 				c.t.Error(err)
 			}
 			c.Stop(name)
@@ -130,7 +138,7 @@ func TestAbandonedPrepareStopRestoresVote(t *testing.T) {
 		if err := c.node("m0").PrepareStop(ctx); !errors.Is(err, context.Canceled) {
 			t.Errorf("PrepareStop with a canceled context = %v, want Canceled", err)
 		}
-		if err := c.node("m1").PrepareStop(t.Context()); err != nil {
+		if err := c.node("m1").PrepareStop(plannedstop.WithDemotion(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
@@ -173,5 +181,77 @@ func TestPrepareStopScalesDownOnlyAfterSurvivorReturns(t *testing.T) {
 		c.start("m0")
 		wait()
 		c.expectVoters("m0", 1)
+	})
+}
+
+func TestPrepareStopInfersScaleDownOnlyInPod(t *testing.T) {
+	for host, wantVoters := range map[string]int{"": 3, "10.96.0.1": 1} {
+		t.Setenv("KUBERNETES_SERVICE_HOST", host)
+		withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+			c := newPodCluster(w, 3, "plain")
+			c.awaitRecovery()
+			c.kill("m2")
+			ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+			defer cancel()
+			if err := c.node("m1").PrepareStop(ctx); (err == nil) != (host != "") {
+				t.Errorf("PrepareStop with the API server %q = %v, want success only in a pod", host, err)
+			}
+			c.expectVoters("m0", wantVoters)
+		})
+	}
+}
+
+func TestPrepareStopOfLastVotersTakesTurnsAndReportsDelay(t *testing.T) {
+	withPods(t, 3, func(t *testing.T, c *podCluster) {
+		wait := c.stopAll(membership.KeepVotes, "m1", "m2")
+		time.Sleep(30 * time.Second)
+		if c.Running("m1") || !c.Running("m2") {
+			t.Fatalf("m1 runs: %v, m2 runs: %v, want only m2", c.Running("m1"), c.Running("m2"))
+		}
+		if got := c.node("m2").Status().StopDelay; !strings.Contains(got, "m1") {
+			t.Errorf("StopDelay = %q, want it to name m1", got)
+		}
+		c.expectVoters("m0", 3)
+		c.start("m1")
+		wait()
+		c.expectVoters("m0", 3)
+	})
+}
+
+func TestRequestedDemotionsAreReportedWhileTheyLast(t *testing.T) {
+	withPods(t, 3, func(t *testing.T, c *podCluster) {
+		c.stopAll(membership.DemoteSelf, "m0", "m1")()
+		c.expectVoters("m2", 1)
+		want := []string{"m0", "m1"}
+		if got := c.node("m2").Status().Demoted; !slices.Equal(got, want) {
+			t.Errorf("Demoted = %v, want %v", got, want)
+		}
+		c.Stop("m2")
+		c.start("m2")
+		ready(t, c.node("m2"))
+		if got := c.node("m2").Status().Demoted; !slices.Equal(got, want) {
+			t.Errorf("Demoted after a restart = %v, want %v", got, want)
+		}
+		c.awaitRecovery()
+		c.expectVoters("m2", 3)
+		if got := c.node("m2").Status().Demoted; len(got) != 0 {
+			t.Errorf("Demoted after the members have returned = %v, want none", got)
+		}
+	})
+}
+
+func TestRequestedDemotionWaitsForQuorumOfOtherVoters(t *testing.T) {
+	withPods(t, 3, func(t *testing.T, c *podCluster) {
+		c.kill("m2")
+		n := c.node("m1")
+		ctx, cancel := context.WithTimeout(plannedstop.WithDemotion(t.Context()), 20*time.Second)
+		defer cancel()
+		if err := n.PrepareStop(ctx); err == nil || !strings.Contains(err.Error(), "m2") {
+			t.Errorf("PrepareStop = %v, want a timeout that names m2", err)
+		}
+		if got := n.Status().StopDelay; got != "" {
+			t.Errorf("StopDelay after the timeout = %q, want none", got)
+		}
+		c.expectVoters("m0", 3)
 	})
 }

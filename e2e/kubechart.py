@@ -84,6 +84,8 @@ def update_waits_for_a_member_that_is_down() -> None:
     upgrade("--set=members.podAnnotations.release=next")
     until("strata-2 delays its stop",
           lambda: "delaying this member's stop" in kubectl("logs", "strata-2"), TIMEOUT)
+    until("the status of strata-2 names the member that it waits for",
+          lambda: "keep the quorum: member strata-0" in on("strata-2", "status"), TIMEOUT)
     assert not works("kubectl", "wait", "--for=delete", "pod/strata-2", "--timeout=10s")
     on("strata-1", "set", "/during", "update")
     kubectl("uncordon", host)
@@ -101,6 +103,7 @@ def gitops_scales_in_both_directions() -> None:
         apply_template(replicas)
         expect_cluster(replicas)
     for name in "strata-1", "strata-2":
+        assert f"member {name} is demoted" in on("strata-0", "status")
         on("strata-0", "members", "remove", name)
         kubectl("delete", "pvc", "data-" + name)
     expect_cluster(1)

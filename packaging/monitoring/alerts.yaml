@@ -60,6 +60,15 @@ groups:
           summary: "{{ $labels.job }} has two voters and tolerates no failure"
           description: The cluster loses its quorum if either voter fails. Add a third voter, or check why a replacement has not been promoted.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratatwovoters
+      # The chart's pods are killed after ten minutes. An uninstall delays the stop for one minute.
+      - alert: StrataStopDelayed
+        expr: strata_stop_delayed == 1
+        for: 90s
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is waiting to stop: {{ $labels.reason }}"
+          description: The quorum needs this member. Repair the other member before this one is killed, which the Helm chart allows after ten minutes.
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratastopdelayed
       - alert: StrataVotersWiped
         expr: max by (job) (strata_voters_wiped and 2 * strata_voters_wiped >= strata_voters)
         for: 1m

@@ -15,6 +15,20 @@ tests:
               summary: 'one:8080 has no leader: writes to strong paths fail'
               description: 'The member cannot reach a quorum. Start the other members, or repair the network between them.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratanomajority'
+  - name: StrataStopDelayed
+    interval: 1m
+    input_series:
+      - {series: 'strata_stop_delayed{job="strata", instance="two:8080", reason="member one is unavailable"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: StrataStopDelayed, exp_alerts: []}
+      - eval_time: 2m
+        alertname: StrataStopDelayed
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'two:8080', reason: 'member one is unavailable', severity: 'warning'}
+            exp_annotations:
+              summary: 'two:8080 is waiting to stop: member one is unavailable'
+              description: 'The quorum needs this member. Repair the other member before this one is killed, which the Helm chart allows after ten minutes.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratastopdelayed'
   - name: StrataDiverged
     interval: 1m
     input_series:

@@ -179,6 +179,20 @@ func (r *Roster) Seats() (ss []Seat) {
 	return ss
 }
 
+// Demoted returns the non-voters that the leader will promote once they run, have caught up and
+// have no planned stop. The registry does not record such a demotion, so the result also includes a
+// new voter that is catching up, and a replica that has been down since this member started.
+func (r *Roster) Demoted() (names []string) {
+	registered := r.raft.Registered()
+	for _, m := range r.Members() {
+		if m.Role == string(Replica) && m.WantedRole != Replica &&
+			RankOf(registered, m) == strong.RankOwn {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}
+
 // seatOf returns a member's entry in the Raft configuration, or builds one from gossip.
 func (r *Roster) seatOf(name string) Seat {
 	for _, x := range r.Seats() {

@@ -31,23 +31,29 @@ const (
 
 // StopGuard delays a planned stop until the cluster keeps its quorum without this member.
 //
-// An orchestrator such as the StatefulSet controller stops members regardless of the quorum, and
-// does not tell a member whether it will return. It does remove the highest ordinals when it scales
-// down. The members that are about to stop therefore poll each other's stopState, and apply these
-// rules in the order of their names:
+// The members that are about to stop poll each other's stopState, and apply these rules in the
+// order of their names:
 //
-//  1. The tail consists of the voters after the last one that is staying. A member waits while an
-//     earlier member is unavailable, or is stopping and not in the tail.
-//  2. The tail may never return, so its voters are demoted one at a time. A single voter of an odd
-//     number keeps its vote, because its demotion would not increase the failure tolerance. A
-//     rolling update of three or five voters therefore never changes the Raft configuration.
-//  3. Any other voter stops once a majority remains without it.
-//  4. If no voter is staying for clusterStopDelay, the whole cluster is stopping or has no quorum
+//  1. A member waits while an earlier member is unavailable or stopping.
+//  2. A voter stops once a majority remains without it.
+//  3. If no voter is staying for clusterStopDelay, the whole cluster is stopping or has no quorum
 //     to protect. The member then stops, and keeps its vote. While there is a quorum, a first voter
 //     that is down counts as staying, because every scale-down keeps it.
 //
-// For example, if b and c of three voters stop, both are demoted and a serves as the only voter. If
-// a and b stop, b waits until a has returned.
+// For example, if a and b of three voters stop, b waits until a has returned. These rules never
+// change the Raft configuration, because a demotion leaves fewer replicas of each new write. Two
+// values of StopMode add demotions.
+//
+// With DemoteSelf, the member gives up its own vote as soon as the other voters have a quorum among
+// themselves, and then stops.
+//
+// InferScaleDown is for pods. The StatefulSet controller stops members regardless of the quorum,
+// and does not notify a member whether it will return. It does remove the highest ordinals when it
+// scales down. The tail, which consists of the voters after the last one that is staying, may
+// therefore never return. Its voters do not wait for each other to restart, and are demoted one at
+// a time: if b and c stop, a serves as the only voter. A single voter of an odd number keeps its
+// vote, because its demotion would not increase the failure tolerance. A rolling update of three or
+// five voters therefore never changes the Raft configuration.
 //
 // A member publishes stateReleased before its final poll. Of two members that decide concurrently,
 // at least one therefore sees the other's release, and does not count on it. A demotion is not
@@ -60,6 +66,7 @@ type StopGuard struct {
 
 	mu         sync.Mutex           // guards the fields below
 	waiters    int                  // calls of Wait in flight
+	delay      string               // why they are waiting; empty if there are none
 	claims     int                  // those of them that are in their final poll
 	releasedAt time.Time            // when Wait last succeeded
 	released   map[string]time.Time // when other members last published stateReleased
@@ -83,7 +90,7 @@ func NewStopGuard(
 }
 
 // Wait returns nil once the member may stop. If ctx is done first, the planned stop is canceled.
-func (g *StopGuard) Wait(ctx context.Context) error {
+func (g *StopGuard) Wait(ctx context.Context, mode StopMode) error {
 	defer g.count(&g.waiters)()
 	start := time.Now()
 	lastStaying, reason := start, "the other members have not been polled yet"
@@ -97,11 +104,11 @@ func (g *StopGuard) Wait(ctx context.Context) error {
 		if awaitsFirst || slices.ContainsFunc(peers, stopPeer.serves) {
 			lastStaying = time.Now()
 		}
-		step := planStop(g.cfg.Name, peers)
+		step := planStop(g.cfg.Name, mode, peers)
 		switch {
 		case ctx.Err() != nil:
 			continue // the poll was interrupted
-		case step == stopStep{} && g.claim(ctx, start):
+		case step == stopStep{} && g.claim(ctx, mode, start):
 			return nil
 		case time.Since(lastStaying) > clusterStopDelay:
 			g.cfg.Logger.Warn("no other voter is staying in service, so this member stops too")
@@ -114,6 +121,7 @@ func (g *StopGuard) Wait(ctx context.Context) error {
 			}
 			cancel()
 		}
+		g.setDelay(step.wait)
 		if step.wait != "" && step.wait != reason {
 			reason = step.wait
 			g.cfg.Logger.Warn("delaying this member's stop to keep the quorum", "reason", reason)
@@ -121,10 +129,23 @@ func (g *StopGuard) Wait(ctx context.Context) error {
 	}
 }
 
+// Delay returns why a planned stop of this member is waiting, or "" if none is.
+func (g *StopGuard) Delay() string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.delay
+}
+
+func (g *StopGuard) setDelay(reason string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.delay = reason
+}
+
 // claim publishes stateReleased, and keeps it if another poll confirms that the member may stop.
-func (g *StopGuard) claim(ctx context.Context, start time.Time) bool {
+func (g *StopGuard) claim(ctx context.Context, mode StopMode, start time.Time) bool {
 	defer g.count(&g.claims)()
-	if planStop(g.cfg.Name, g.poll(ctx, start)) != (stopStep{}) {
+	if planStop(g.cfg.Name, mode, g.poll(ctx, start)) != (stopStep{}) {
 		return false
 	}
 	g.release()
@@ -143,6 +164,9 @@ func (g *StopGuard) count(n *int) (done func()) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		*n += delta
+		if g.waiters == 0 {
+			g.delay = ""
+		}
 	}
 	add(1)
 	return func() { add(-1) }
@@ -252,6 +276,6 @@ func (ms *Manager) suspendVote(ctx context.Context, s *Seat) error {
 	if err := ms.raft.Demote(s.Name); err != nil {
 		return err
 	}
-	ms.log.Info("demoted a stopping member to non-voter until it returns", "member", s.Name)
+	ms.log.Warn("demoted a stopping member to non-voter until it returns", "member", s.Name)
 	return nil
 }

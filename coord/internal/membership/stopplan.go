@@ -4,6 +4,19 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
+)
+
+// StopMode determines which voters a planned stop may demote.
+type StopMode int
+
+const (
+	// KeepVotes demotes no voter. The member is expected to return.
+	KeepVotes StopMode = iota
+	// DemoteSelf demotes the stopping member, because the operator has requested that.
+	DemoteSelf
+	// InferScaleDown demotes the last voters by name, which a StatefulSet may be removing.
+	InferScaleDown
 )
 
 // stopState is a member's progress toward a planned stop. The values are part of the wire format.
@@ -38,12 +51,13 @@ func compareOrdinals(a, b string) int {
 
 // planStop returns the next step for the member self. peers is sorted by compareOrdinals. See
 // StopGuard for the rules.
-func planStop(self string, peers []stopPeer) stopStep {
+func planStop(self string, mode StopMode, peers []stopPeer) stopStep {
 	own := slices.IndexFunc(peers, func(p stopPeer) bool { return p.name == self })
 	if own < 0 || !peers[own].votes {
 		return stopStep{}
 	}
-	voters, remaining, lastServing := 0, 0, -1
+	voters, lastServing := 0, -1
+	var absent []string // the other voters that are down or may exit
 	for i, p := range peers {
 		if p.votes {
 			voters++
@@ -51,11 +65,16 @@ func planStop(self string, peers []stopPeer) stopStep {
 		if p.serves() {
 			lastServing = i
 		}
-		if p.votes && i != own && (p.state == stateServing || p.state == stateWaiting) {
-			remaining++
+		if p.votes && i != own && (p.state == stateDown || p.state == stateReleased) {
+			absent = append(absent, p.name)
 		}
 	}
-	inTail := func(i int) bool { return lastServing >= 0 && i > lastServing }
+	if mode == DemoteSelf && voters > 1 {
+		return planOwnDemotion(self, peers[:own], voters, absent)
+	}
+	inTail := func(i int) bool {
+		return mode == InferScaleDown && lastServing >= 0 && i > lastServing
+	}
 	for i, p := range peers[:own] {
 		switch {
 		case p.serves():
@@ -73,10 +92,29 @@ func planStop(self string, peers []stopPeer) stopStep {
 		}
 	}
 	// One or two voters cannot keep a quorum through a restart, however long the member waits.
-	if 2*remaining > voters || remaining == voters-1 {
+	if remaining := voters - 1 - len(absent); 2*remaining > voters || len(absent) == 0 {
 		return stopStep{}
 	}
-	return stopStep{wait: fmt.Sprintf("only %d of %d voters would remain", remaining, voters)}
+	return waitForVoters(voters, absent)
+}
+
+// planOwnDemotion returns the next step of a voter in the mode DemoteSelf. A waiting voter with an
+// earlier name goes first, because it may be counting on this member's vote.
+func planOwnDemotion(self string, earlier []stopPeer, voters int, absent []string) stopStep {
+	for _, p := range earlier {
+		if p.votes && p.state == stateWaiting {
+			return stopStep{wait: fmt.Sprintf("member %s is stopping first", p.name)}
+		}
+	}
+	if others := voters - 1; 2*(others-len(absent)) <= others {
+		return waitForVoters(voters, absent)
+	}
+	return stopStep{demote: self}
+}
+
+func waitForVoters(voters int, absent []string) stopStep {
+	return stopStep{wait: fmt.Sprintf("only %d of %d voters would remain until %s returns",
+		voters-1-len(absent), voters, strings.Join(absent, " or "))}
 }
 
 // nextDemotion prefers a voter that is absent or may exit, because the others must commit the

@@ -35,8 +35,9 @@ tls:
 members:
   # To scale in either direction, change this number; see docs/kubernetes.md.
   replicas: 3
-  # The longest time for which a deleted member keeps serving because the quorum needs it.
-  terminationGracePeriodSeconds: 3600
+  # The longest time for which a deleted member keeps serving because the quorum needs it. This is
+  # the time for repairing another member. Cluster autoscalers allow at most ten minutes by default.
+  terminationGracePeriodSeconds: 600
   # Kubernetes cannot change the storage of an existing StatefulSet.
   storage: {size: 10Gi, className: ""}
   # If false, several members may run on one node, which is only suitable for a trial.

@@ -60,7 +60,7 @@ spec:
       labels: {{- include "strata.podLabels" (list . "member" $members) | nindent 8 }}
       annotations: {{- include "strata.annotations" $members | nindent 8 }}
     spec:
-      terminationGracePeriodSeconds: {{ int ($members.terminationGracePeriodSeconds | default 3600) }}
+      terminationGracePeriodSeconds: {{ int ($members.terminationGracePeriodSeconds | default 600) }}
       {{- include "strata.pod" (list . $members) | nindent 6 }}
       # Spread the members so that a quorum survives the loss of a node or, with three zones, a zone.
       {{- if $members.onePerNode }}

@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+
+	"github.com/strata-coord/strata/internal/plannedstop"
+)
+
+// prepareStop implements POST /v1/prepare-stop.
+func (h handler) prepareStop(r *http.Request) error {
+	ctx := r.Context()
+	if r.URL.Query().Get("demote") == "true" {
+		ctx = plannedstop.WithDemotion(ctx)
+	}
+	return h.cfg.PrepareStop(ctx)
+}
+
+// stopWarnings returns the entries of Status.Warnings for planned stops.
+func (s *Status) stopWarnings() (lines []string) {
+	if s.StopDelay != "" {
+		lines = append(lines,
+			"this member's planned stop is waiting to keep the quorum: "+s.StopDelay)
+	}
+	for _, name := range s.Demoted {
+		lines = append(lines, fmt.Sprintf(`member %s is demoted to non-voter until it runs and has caught up, so writes need fewer replicas: start it, or run "strata members remove %[1]s"`, name))
+	}
+	return lines
+}
