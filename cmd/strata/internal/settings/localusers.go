@@ -11,8 +11,10 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
-	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
+
+// agentCacheFolder is the subdirectory of --dir that an agent creates at its first start.
+const agentCacheFolder = "mirror"
 
 // distrustLoopbackByDefault makes --trust-loopback default to false for a new installation. The
 // caller has found that the process handles protected data: it has --tls-dir or a zoo.cfg.
@@ -56,7 +58,7 @@ func (s *Common) DiscardDefaults() error {
 func (s *Agent) completeAgentTrust(flags *pflag.FlagSet) error {
 	hasTLSDir := flags.Lookup("tls-dir").Value.String() != "" || os.Getenv("STRATA_TLS_DIR") != ""
 	if hasTLSDir || localtoken.IsRequired(s.Dir) {
-		_, err := os.Stat(filepath.Join(s.Dir, disk.Folder))
+		_, err := os.Stat(filepath.Join(s.Dir, agentCacheFolder))
 		s.distrustLoopbackByDefault(flags, s.Dir, errors.Is(err, fs.ErrNotExist))
 	}
 	secured := hasTLSDir || s.Cluster.TLS != agent.TLS{}
