@@ -113,6 +113,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 	if s.Quorum != nil {
 		lines = append(lines, s.Quorum.warnings()...)
 	}
+	lines = append(lines, s.stopWarnings()...)
 	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
 		lines = append(lines,
 			fmt.Sprintf("member %s has no quorum: requests to strong paths fail", s.Member))

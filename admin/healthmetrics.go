@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,6 +19,7 @@ type healthMetrics struct {
 	memoryData, memoryBudget, memoryExempt *prometheus.Desc
 	diverged, conflict, verified           *prometheus.Desc
 	refusals, recentRefusals               *prometheus.Desc
+	stopDelayed                            *prometheus.Desc
 }
 
 func newHealthMetrics() *healthMetrics {
@@ -29,6 +31,9 @@ func newHealthMetrics() *healthMetrics {
 			"Number of voters that run with an empty data directory and cannot vote."),
 		tolerance: desc("failure_tolerance",
 			"Number of additional voters that can fail without losing the quorum."),
+		stopDelayed: desc("stop_delayed",
+			"1 while a planned stop of this member waits to keep the quorum. Absent otherwise.",
+			"reason"),
 		expiry: desc("certificate_expiry_timestamp_seconds",
 			"Unix time at which a loaded certificate expires.", "use"),
 		free: desc("disk_free_bytes", "Free space in the file system of the data directory."),
@@ -59,7 +64,7 @@ func (m *healthMetrics) describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.voters, m.available, m.wiped, m.tolerance, m.expiry, m.free, m.reserve, m.fsync,
 		m.memoryData, m.memoryBudget, m.memoryExempt, m.diverged, m.conflict, m.verified,
-		m.refusals, m.recentRefusals,
+		m.refusals, m.recentRefusals, m.stopDelayed,
 	} {
 		ch <- d
 	}
@@ -74,6 +79,9 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 		gauge(m.available, float64(q.Available))
 		gauge(m.wiped, float64(q.wiped()))
 		gauge(m.tolerance, float64(q.FailureTolerance))
+	}
+	if s.StopDelay != "" {
+		gauge(m.stopDelayed, 1, strings.ToValidUTF8(s.StopDelay, "?"))
 	}
 	if c := s.Checksum; c != nil {
 		gauge(m.diverged, boolToFloat(c.State == divergence.Diverged))

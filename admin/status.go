@@ -39,6 +39,11 @@ type Status struct {
 	Notices []string `json:"notices,omitempty"`
 	// UDPBlocked names the members that respond over TCP, but whose UDP packets do not arrive.
 	UDPBlocked []string `json:"udp_blocked,omitempty"`
+	// StopDelay is the reason why a planned stop of this member is waiting, if there is one.
+	StopDelay string `json:"stop_delay,omitempty"`
+	// Demoted names the members that have no vote until they run and have caught up, usually
+	// because of a planned stop.
+	Demoted []string `json:"demoted,omitempty"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,
 	// which are guessable, are accepted unless it is empty.

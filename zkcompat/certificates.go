@@ -68,7 +68,7 @@ func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, erro
 	if f.CA != "" {
 		names = append(names, f.CA)
 	}
-	v, err := reload.New(names, f.load, log)
+	v, err := reload.New(names, func() (*loadedTLS, error) { return f.load(log) }, log)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +101,7 @@ func (c *Certificates) Expiry() (cert, ca time.Time) {
 	return v.certExpiry, v.caExpiry
 }
 
-func (f *CertificateFiles) load() (*loadedTLS, error) {
+func (f *CertificateFiles) load(log *slog.Logger) (*loadedTLS, error) {
 	readKeys, readCA := os.ReadFile, os.ReadFile
 	if f.Reader != nil {
 		readKeys, readCA = f.Reader.ReadKeyStore, f.Reader.ReadTrustStore
@@ -129,6 +129,7 @@ func (f *CertificateFiles) load() (*loadedTLS, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client CA file %s: %w", f.CA, err)
 	}
+	revoked.LogProblems(log, f.CA)
 	_, config.caExpiry = certs.Expiry(nil, pem)
 	config.VerifyConnection = revoked.Verify
 	config.ClientAuth = tls.RequireAndVerifyClientCert

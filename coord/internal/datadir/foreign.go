@@ -23,10 +23,12 @@ var volumeFiles = []string{
 }
 
 // IsEmpty reports whether a directory has no member data. It may contain the lock file, an agent's
-// disk cache, local admin tokens, and entries that file systems create, such as lost+found.
+// disk cache, the files of package localtoken, and entries that file systems create, such as
+// lost+found.
 func IsEmpty(entries []fs.DirEntry) bool {
 	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
 		return e.Name() != lockFile && e.Name() != disk.Folder &&
+			e.Name() != localtoken.RequiredFile &&
 			!localtoken.IsFile(e.Name()) && !slices.Contains(volumeFiles, e.Name())
 	})
 }

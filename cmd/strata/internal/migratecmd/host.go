@@ -132,7 +132,10 @@ func (h *host) Observe(ctx context.Context, s cutover.System) cutover.Observatio
 	if err := node.ReadyErr(); err != nil {
 		return cutover.Observation{State: cutover.NotServing, Detail: err.Error()}
 	}
-	return cutover.Observation{State: cutover.Serving, Phase: node.Status().Migration}
+	status := node.Status()
+	return cutover.Observation{
+		State: cutover.Serving, Phase: status.Migration, Level: node.Outlook().Level,
+	}
 }
 
 func (h *host) Finalize(ctx context.Context) error {
