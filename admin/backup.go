@@ -8,7 +8,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/restorewait"
 )
 
 // A client must read each chunk of a backup within a timeout, because a stalled download can block
@@ -123,10 +125,33 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	case !confirmed(w, r, "restore", "a restore replaces the data of the entire cluster"):
 		return
 	}
-	done, err := h.cfg.Restore(r.Context(), r.Body)
+	done, err := h.cfg.Restore(restoreContext(r), r.Body)
 	if err != nil {
 		httpjson.Error(w, err, invalidRequest)
 		return
 	}
 	httpjson.WriteIndented(w, done)
+}
+
+// restoreContext returns the context of a restore. With no-wait=true, the restore does not wait for
+// lock holders.
+func restoreContext(r *http.Request) context.Context {
+	if r.URL.Query().Get("no-wait") == "true" {
+		return restorewait.Skip(r.Context())
+	}
+	return r.Context()
+}
+
+// restorePlan serves GET /v1/restore, which lists the sessions that a restore would wait for.
+func (h handler) restorePlan(w http.ResponseWriter, r *http.Request) {
+	if h.cfg.Restore == nil || h.cfg.LockHolders == nil {
+		h.notImplemented(w, "this member does not allow restores through the admin API")
+		return
+	}
+	holders, err := h.cfg.LockHolders(r.Context())
+	if err != nil {
+		httpjson.Error(w, err)
+		return
+	}
+	httpjson.WriteIndented(w, api.NewRestorePlan(holders))
 }

@@ -27,7 +27,7 @@ type MovePlan struct {
 	Ephemerals int `json:"ephemerals"` // how many of the znodes are ephemeral
 	Sessions   int `json:"sessions"`   // the number of sessions that own them
 	Bytes      int `json:"bytes"`      // the size of the znodes' paths, data and ACLs
-	Discarded  int `json:"discarded"`  // hidden znodes in the destination that are deleted
+	Discarded  int `json:"discarded"`  // hidden znodes in the destination; see RouteChange
 	// Obstacles lists the reasons why the move would be refused.
 	Obstacles []string `json:"obstacles"`
 	// Clients lists the clients that recently sent requests to these paths that depend on the
@@ -70,6 +70,8 @@ type RouteChange struct {
 	Hide   bool     // allow the change even if it hides existing znodes
 	Move   bool     // carry znodes to or from the eventual tier
 	Dry    bool     // report the effects without applying the change
+	// DiscardHidden allows a move to delete the hidden znodes in its destination.
+	DiscardHidden bool
 }
 
 // routes serves GET /v1/routes.
@@ -88,7 +90,8 @@ func (h handler) routes(w http.ResponseWriter, _ *http.Request) {
 func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: q.Get("hide") == "true",
-		Move: q.Get("move") == "true", Dry: q.Get("dry") == "true"}
+		Move: q.Get("move") == "true", Dry: q.Get("dry") == "true",
+		DiscardHidden: q.Get("discard-hidden") == "true"}
 	switch {
 	case h.cfg.ChangeRoutes == nil:
 		h.notImplemented(w, "route changes are not supported by this server")

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -139,9 +141,10 @@ var (
 // nothing. A restore has these effects:
 //
 //   - Sessions that own an ephemeral znode on a strong or readonly route end. So that lock holders
-//     stop first, Restore waits up to one minute for their leases to expire. Writes may stall
-//     during the wait. Below feature level 4, every session ends that has owned an ephemeral znode
-//     on any route, or has written after a reconnect.
+//     stop first, Restore waits for the longest timeout of [Node.LockHolders], and the leader logs
+//     those sessions. Writes may stall during the wait, which [Node.RestoreNow] skips. Below
+//     feature level 4, every session ends that has owned an ephemeral znode on any route, or has
+//     written after a reconnect.
 //   - Zxids, and therefore fencing tokens, as well as versions and sequence numbers, continue above
 //     the highest values in either tree. Watches fire for the znodes that differ.
 //   - The membership, the member numbers and the cluster's secret do not change.
@@ -153,7 +156,8 @@ var (
 // [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
 func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
 	if n.forwards() {
-		result, err := n.forward(ctx, forwardRequest{Op: forwardRestore},
+		q := forwardRequest{Op: forwardRestore, Force: restorewait.Skipped(ctx)}
+		result, err := n.forward(ctx, q,
 			func(ctx context.Context, v *voterConn) error { return v.upload(ctx, r) })
 		return result.Restored, err
 	}
@@ -188,4 +192,30 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 	}
 	saved.describe(&done.Backup)
 	return done, nil
+}
+
+// RestoreNow is like [Node.Restore], but does not wait for lock holders. Until its session timeout
+// has passed, a holder may keep using a lock that another client has acquired. RestoreNow replaces
+// a restore that is still waiting. Members of release 0.5.0 or earlier wait up to a minute anyway.
+func (n *Node) RestoreNow(ctx context.Context, r io.Reader) (Restored, error) {
+	return n.Restore(restorewait.Skip(ctx), r)
+}
+
+// LockHolders returns the timeout of each session that [Node.Restore] would wait for: the owners of
+// ephemeral znodes on strong and readonly routes. It requires a member and a quorum.
+func (n *Node) LockHolders(ctx context.Context) (map[tiers.SessionID]time.Duration, error) {
+	m, err := n.asMember(ctx, "list the lock holders")
+	if err != nil {
+		return nil, err
+	}
+	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
+		return nil, fmt.Errorf("coord: list the lock holders: %w", err)
+	}
+	holders := make(map[tiers.SessionID]time.Duration)
+	m.strong.EachSession(func(s strong.Session, _ time.Time) {
+		if s.Ephemerals > 0 {
+			holders[s.ID] = s.Timeout
+		}
+	})
+	return holders, nil
 }

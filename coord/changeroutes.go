@@ -24,6 +24,9 @@ type RouteChange struct {
 	// no client uses the znodes for mutual exclusion: only the well-known lock recipes are
 	// detected.
 	Move bool `json:"move,omitempty"`
+	// DiscardHidden allows a move to delete the znodes that an earlier change with Hide has left in
+	// the destination; see [MovePlan.Discarded]. They are deleted even if the move is abandoned.
+	DiscardHidden bool `json:"discard_hidden,omitempty"`
 	// Dry requests a dry run, which returns the plan without changing anything.
 	Dry bool `json:"dry,omitempty"`
 }
@@ -66,6 +69,30 @@ type RoutePlan struct {
 // [tiers.ErrUnknownOutcome] means that the leader failed during the change. Check the current
 // routes, and retry if necessary.
 func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, error) {
+	if c.Move && !c.Dry && !c.DiscardHidden && n.mayHaveOlderLeader() {
+		preview := c
+		preview.Dry = true
+		plan, err := n.changeRoutes(ctx, preview)
+		if err != nil {
+			return RoutePlan{}, err
+		}
+		if plan.Move != nil && plan.Move.Discarded > 0 {
+			return RoutePlan{}, fmt.Errorf("coord: change the routes: %w: %s", tiers.ErrBadArguments,
+				routing.HiddenObstacle(plan.Move.Discarded))
+		}
+	}
+	return n.changeRoutes(ctx, c)
+}
+
+// mayHaveOlderLeader reports whether the leader could run a release up to 0.5.0, whose moves delete
+// hidden znodes without consent.
+func (n *Node) mayHaveOlderLeader() bool {
+	const firstLevelWithConsent = 5
+	m := n.member()
+	return m == nil || m.strong.Level() < firstLevelWithConsent
+}
+
+func (n *Node) changeRoutes(ctx context.Context, c RouteChange) (RoutePlan, error) {
 	if n.forwards() {
 		r, err := n.forward(ctx, forwardRequest{Op: forwardRoutes, Routes: c}, nil)
 		return r.Plan, err
@@ -79,6 +106,7 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	}
 	b, err := json.Marshal(routing.Change{
 		Set: internalRoutes(c.Set), Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry,
+		DiscardHidden: c.DiscardHidden,
 	})
 	if err != nil {
 		return fail(err)

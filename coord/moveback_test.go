@@ -198,13 +198,18 @@ func TestStrongRouteBelowEventualRouteWorksWithoutMove(t *testing.T) {
 	})
 }
 
-func TestMoveBackDiscardsHiddenZnodes(t *testing.T) {
+func TestMoveBackDiscardsHiddenZnodesOnlyOnRequest(t *testing.T) {
 	withMoveCluster(t, func(t *testing.T, _ *testCluster, ns []*Node) {
 		n := ns[1]
 		do(t, n.Tier(), 0, create("/x", tiers.Persistent))
 		do(t, n.Tier(), 0, create("/x/stale", tiers.Persistent))
 		changeRoutes(t, n, RouteChange{Set: moveX.Set, Hide: true})
-		if plan := changeRoutes(t, n, moveTo("/x", TierStrong)).Move; plan.Discarded != 2 {
+		back := moveTo("/x", TierStrong)
+		if _, err := n.ChangeRoutes(t.Context(), back); !errors.Is(err, tiers.ErrBadArguments) {
+			t.Fatalf("move without DiscardHidden = %v, want ErrBadArguments", err)
+		}
+		back.DiscardHidden = true
+		if plan := changeRoutes(t, n, back).Move; plan.Discarded != 2 {
 			t.Errorf("plan = %+v, want 2 discarded znodes", plan)
 		}
 		if got := mustReadMoved(t, n.Tier(), "/x", tiers.WantChildren).Children; len(got) > 0 {

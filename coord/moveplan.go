@@ -15,7 +15,7 @@ type MovePlan struct {
 	Sessions   int `json:"sessions"`   // the number of sessions that own them
 	Bytes      int `json:"bytes"`      // the size of the znodes' paths, data and ACLs
 	// Discarded is the number of znodes that an earlier route change left hidden at these paths in
-	// the destination. The move deletes them.
+	// the destination. They are an obstacle unless [RouteChange.DiscardHidden] is set.
 	Discarded int `json:"discarded"`
 	// Obstacles lists the reasons why the znodes cannot be moved to their new tier. Only a dry
 	// run returns any; a real change fails instead.

@@ -105,7 +105,7 @@ func TestMoveToEventualTierKeepsZnodesAndWatches(t *testing.T) {
 		instance := watchMove(t, n.Tier(), "/x/box/e", tiers.ScopePersistent)
 		missing := watchMove(t, n.Tier(), "/x/later", tiers.ScopeData)
 
-		plan := changeRoutes(t, n, moveX).Move
+		plan := changeRoutes(t, n, RouteChange{Set: moveX.Set, Move: true, DiscardHidden: true}).Move
 		if plan.Znodes != 5 || plan.Ephemerals != 1 || plan.Sessions != 1 || plan.Discarded != 1 {
 			t.Errorf("plan = %+v, want 5 znodes, 1 ephemeral, 1 session and 1 discarded znode",
 				plan)

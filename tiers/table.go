@@ -108,31 +108,68 @@ func (r *table) route(path string) (prefix string, t Tier) {
 	return "/", r.root
 }
 
-// addMounts makes the routes that are mounted directly below q.Path appear as its children, by
-// adding them to the child list and child count in v.
-func (r *table) addMounts(q *Query, v *View) {
+// mountMerger returns a function that makes the routes that are mounted directly below q.Path
+// appear as its children, by adding them to the child list and child count of q's result. It
+// returns nil if there are none. The function reads no tier, so it may run in any callback.
+func (r *table) mountMerger(q *Query) func(*View) {
 	if q.Want == WantParts {
-		for i := range min(len(q.Parts), len(v.Parts)) {
-			if p := q.Parts[i]; v.Parts[i].Err == nil {
-				r.addMounts(&Query{Path: p.Path, Want: p.Want}, &v.Parts[i].View)
-			}
-		}
-		return
+		return r.partsMerger(q.Parts)
 	}
 	names := r.mounts(q.Path)
 	if len(names) == 0 || q.Want == WantNothing || q.Want == WantEphemerals ||
 		q.Want == WantLosses {
-		return
+		return nil
 	}
 	if q.Want != WantChildren {
-		v.Stat.NumChildren += int32(len(names))
-		return
+		added := r.uncountedMounts(q.Path, names)
+		return func(v *View) { v.Stat.NumChildren += added }
 	}
-	all := make([]string, 0, len(v.Children)+len(names))
-	all = append(append(all, v.Children...), names...)
-	slices.Sort(all)
-	v.Children = slices.Compact(all)
-	v.Stat.NumChildren = int32(len(v.Children))
+	return func(v *View) {
+		all := slices.Concat(v.Children, names)
+		slices.Sort(all)
+		v.Children = slices.Compact(all)
+		v.Stat.NumChildren = int32(len(v.Children))
+	}
+}
+
+func (r *table) partsMerger(parts []Part) func(*View) {
+	mergers := make([]func(*View), len(parts))
+	for i, p := range parts {
+		mergers[i] = r.mountMerger(&Query{Path: p.Path, Want: p.Want})
+	}
+	return func(v *View) {
+		for i := range min(len(mergers), len(v.Parts)) {
+			if mergers[i] != nil && v.Parts[i].Err == nil {
+				mergers[i](&v.Parts[i].View)
+			}
+		}
+	}
+}
+
+// localTree is a tier that can read its own state without blocking, as the strong tier can.
+type localTree interface {
+	ReadLocal(Query) (View, error)
+}
+
+// uncountedMounts returns how many of the named mount points below parent are missing from the
+// child count of parent's tree. That tree counts a name under which it has a hidden znode, such as
+// the placeholder above a route that leads back to it. Clients cannot create or delete those
+// znodes, so this read need not be atomic with theirs.
+func (r *table) uncountedMounts(parent string, names []string) int32 {
+	n := int32(len(names))
+	_, t := r.route(parent)
+	tree, ok := treeOf(t).(localTree)
+	if !ok {
+		return n
+	}
+	for _, name := range names {
+		path := strings.TrimSuffix(parent, "/") + "/" + name
+		_, err := tree.ReadLocal(Query{Path: path, Want: WantStat, Caller: []Identity{{Scheme: "super"}}})
+		if err == nil {
+			n--
+		}
+	}
+	return n
 }
 
 // mounts returns the names of the mount points directly below path.

@@ -91,6 +91,7 @@ Start one member with "strata serve" and connect any ZooKeeper client to 127.0.0
 	root.SetCompletionCommandGroupID("Other")
 	root.SetHelpFunc(cli.PrintHelp)
 	cli.AddAliases(root)
+	cli.SetEffects(root, commandEffects())
 	cli.AddTimeouts(root)
 	return root
 }

@@ -54,4 +54,7 @@ func TestMembersAndStatusCommandsShowAndChangeMembership(t *testing.T) {
 		m.addrs["admin"]); code != 0 || stdout != "two: removed\n" {
 		t.Fatalf("members remove: exit %d, %s%s, want 0", code, stdout, stderr)
 	}
+	if !strings.Contains(stderr, "cluster of member one") {
+		t.Errorf("members remove: stderr = %q, want it to name the cluster", stderr)
+	}
 }

@@ -3,7 +3,7 @@ package confparse
 import (
 	"errors"
 	"fmt"
-	"math"
+	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
@@ -36,35 +36,39 @@ func (b BytesFlag) Set(text string) error {
 }
 
 var (
-	sized = regexp.MustCompile(`(?i)^(-?\d+)\s*(?:b|([kmgt])(i?b?))?$`)
+	sized = regexp.MustCompile(`(?i)^(-?\d{1,32}(?:\.\d{1,32})?)\s*(?:b|([kmgt])(i?b?))?$`)
 	// errSize describes the accepted syntax.
-	errSize = errors.New("want a size in bytes with an optional unit, such as 1048576, 64MiB or 1GB")
+	errSize = errors.New("want a size in bytes with an optional unit, such as 1048576, 64MiB or 1.5GB")
 )
 
 // ParseBytes parses a number of bytes. K, M, G and T are powers of 1024, as are Ki, KiB and so on;
-// KB is 1000.
+// KB is 1000. A number with one of these units may have a fraction, and is rounded up to whole
+// bytes, so that a small size never becomes 0, which often means "unlimited".
 func ParseBytes(text string) (int64, error) {
 	m := sized.FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {
 		return 0, errSize
 	}
-	n, err := strconv.ParseInt(m[1], 10, 64)
-	if err != nil {
+	number, prefix, suffix := m[1], strings.ToLower(m[2]), m[3]
+	size, ok := new(big.Rat).SetString(number)
+	if !ok || prefix == "" && !size.IsInt() {
 		return 0, errSize
 	}
-	base := int64(1024)
-	if strings.EqualFold(m[3], "b") {
-		base = 1000
+	base := big.NewRat(1024, 1)
+	if strings.EqualFold(suffix, "b") {
+		base.SetInt64(1000)
 	}
-	powers := 0
-	if m[2] != "" {
-		powers = 1 + strings.Index("kmgt", strings.ToLower(m[2]))
-	}
-	for range powers {
-		if n > math.MaxInt64/base || n < math.MinInt64/base {
-			return 0, errSize
+	if prefix != "" {
+		for range 1 + strings.Index("kmgt", prefix) {
+			size.Mul(size, base)
 		}
-		n *= base
 	}
-	return n, nil
+	n := new(big.Int).Quo(size.Num(), size.Denom())
+	if !size.IsInt() {
+		n.Add(n, big.NewInt(int64(size.Sign())))
+	}
+	if !n.IsInt64() {
+		return 0, errSize
+	}
+	return n.Int64(), nil
 }

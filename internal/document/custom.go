@@ -14,6 +14,8 @@ import (
 	goccy "github.com/goccy/go-yaml"
 	"github.com/pelletier/go-toml/v2"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // decodeCustom decodes n if the type of v has an unmarshaler or a special representation.
@@ -37,8 +39,8 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 		if n.Kind == Number && d.format != YAML {
 			return false, nil // nanoseconds
 		}
-		if *p, err = time.ParseDuration(n.Text); err != nil {
-			return true, fmt.Errorf("%w: use a number with a unit of ms, s, m or h, such as 30s", d.mismatch(n, v))
+		if *p, err = confparse.ParseDuration(n.Text); err != nil {
+			return true, fmt.Errorf("%w: use a number with a unit of ms, s, m, h or d, such as 30s", d.mismatch(n, v))
 		}
 		return true, nil
 	case *time.Time:

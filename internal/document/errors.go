@@ -13,10 +13,11 @@ var (
 	// ErrUnknownField indicates a key without a struct field during strict decoding.
 	ErrUnknownField = errors.New("unknown field")
 
-	errDepth     = fmt.Errorf("more than %d levels of nesting", maxDepth)
-	errBareTag   = errors.New("a YAML tag has no value: quote strings that start with !")
-	errDuplicate = errors.New("duplicate key")
-	errExpansion = errors.New("YAML aliases or dotenv references expand to too much data")
+	errDepth      = fmt.Errorf("more than %d levels of nesting", maxDepth)
+	errBareTag    = errors.New("a YAML tag has no value: quote strings that start with !")
+	errUnknownTag = errors.New("unknown YAML tag: quote strings that start with !")
+	errDuplicate  = errors.New("duplicate key")
+	errExpansion  = errors.New("YAML aliases or dotenv references expand to too much data")
 )
 
 // Error describes an invalid document. Key and Err may quote its content; see [Redact].

@@ -116,9 +116,11 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 			return err
 		}
 		item.Line, item.yamlKey = pair[0].Line, pair[0]
-		switch {
+		switch tagErr := checkTag(key); {
 		case key.Kind != yaml.ScalarNode:
 			return &Error{Line: item.Line, Err: errors.New("a YAML mapping key must be a scalar")}
+		case tagErr != nil:
+			return &Error{Line: item.Line, Err: tagErr}
 		case isMergeKey(key) && item.Kind == List:
 			bases = append(bases, item.Items...)
 		case isMergeKey(key):
@@ -147,11 +149,29 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 	return nil
 }
 
+// checkTag rejects a scalar whose tag Strata would ignore. Such a tag is usually the first word of
+// an unquoted string, as in !Passw0rd or !foo bar.
+func checkTag(y *yaml.Node) error {
+	if y.Style&yaml.TaggedStyle == 0 {
+		return nil
+	}
+	switch y.Tag {
+	case "!!str", "!!null", "!!binary":
+		return nil
+	case "!!int", "!!float", "!!bool", "!!timestamp", "!!merge":
+		if y.Value != "" {
+			return nil
+		}
+	}
+	if y.Style == yaml.TaggedStyle && y.Value == "" {
+		return errBareTag
+	}
+	return errUnknownTag
+}
+
 func resolveYAMLScalar(n *Node, y *yaml.Node) error {
-	// Detect an unquoted string such as !Passw0rd, which YAML parses as a tag on an empty value.
-	if y.Style == yaml.TaggedStyle && y.Value == "" &&
-		y.Tag != "!!str" && y.Tag != "!!null" && y.Tag != "!!binary" {
-		return &Error{Line: n.Line, Err: errBareTag}
+	if err := checkTag(y); err != nil {
+		return &Error{Line: n.Line, Err: err}
 	}
 	n.Text = y.Value
 	if y.Tag == "!!str" || y.Tag == "!!timestamp" {

@@ -1,10 +1,14 @@
 package strong
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -13,10 +17,17 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// maxLeaseWait limits how long a backup restore waits for lock holders' sessions to time out.
-// Writes can stall during the wait, so one session with a timeout of hours must not be able to
-// block the cluster.
-const maxLeaseWait = time.Minute
+// A restore waits for the lock holders whose session timeout is at most one of these limits.
+const (
+	allLeases time.Duration = math.MaxInt64
+	noLeases  time.Duration = 0
+	// shortLeases applies to a restore that a member of release 0.5.0 or earlier has started. That
+	// member would give up on a longer wait, and cannot request to skip it.
+	shortLeases = time.Minute
+)
+
+// maxNamedHolders limits the number of sessions that a log message or an error names.
+const maxNamedHolders = 20
 
 // leaseGate lets a backup restore end sessions without taking a lock from a client that still
 // believes it holds it (ADR 13). A client believes that during its lease: the period for which a
@@ -35,6 +46,8 @@ type leaseGate struct {
 	// waits for sessions to time out, and while an entry that opens or moves a session or creates
 	// an ephemeral znode is proposed.
 	turn chan struct{}
+	// latest identifies the last restore that has begun in the log. It has replaced earlier ones.
+	latest atomic.Pointer[[16]byte]
 }
 
 // admit delays a log entry that opens a session or creates an ephemeral znode while a backup
@@ -71,8 +84,9 @@ func grantsLease(x *tree.Entry) bool {
 }
 
 // commitRestore stops renewing sessions, waits until no client can still believe that it holds a
-// lock, and then commits the last step of a backup restore. It must be called on the leader.
-func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
+// lock, and then commits the last step of a backup restore. It ignores sessions whose timeout
+// exceeds limit. It must be called on the leader.
+func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage, limit time.Duration) error {
 	e := g.engine
 	release, err := g.acquire(ctx)
 	if err != nil {
@@ -85,8 +99,8 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	}
 	g.times.suspendRenewals(true)
 	defer g.times.suspendRenewals(false)
-	if err := g.awaitLeases(ctx, term); err != nil {
-		if e.leaderTerm() == term {
+	if err := g.awaitLeases(ctx, term, last.ID, limit); err != nil {
+		if e.leaderTerm() == term && g.isStaged(last.ID) {
 			// Abort the restore here, because the member that started it may be down, and an
 			// unfinished restore prevents snapshots.
 			drop := &tree.Stage{ID: last.ID, Drop: true}
@@ -104,29 +118,36 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage) error {
 	return err
 }
 
+// isStaged reports whether the given restore has been neither aborted nor replaced by another.
+func (g *leaseGate) isStaged(id [16]byte) bool {
+	latest := g.latest.Load()
+	return g.tree.Staging() && (latest == nil || *latest == id)
+}
+
 // awaitLeases waits until every session that owns ephemeral znodes has given them up or gone a full
-// timeout without renewal. It ignores sessions whose timeout exceeds maxLeaseWait. It returns early
-// if the backup restore that needs this was aborted.
-func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
+// timeout without renewal. It ignores sessions whose timeout exceeds limit. It returns early if the
+// restore with the given ID can no longer be committed.
+func (g *leaseGate) awaitLeases(
+	ctx context.Context, term uint64, id [16]byte, limit time.Duration,
+) error {
 	e, closed := g.engine, time.Now()
 	// Commit an empty entry as a barrier. Once it is applied, the tree contains every session and
 	// ephemeral znode that was proposed before the restore blocked new ones.
 	if err := e.commit(&tree.Entry{}); err != nil {
 		return fmt.Errorf("wait for pending writes before restoring a backup: %w", err)
 	}
-	wait, skipped := g.longestLease()
-	if skipped > 0 {
-		e.log.Warn("the restore will not wait for lock holders whose session timeout is too long",
-			"sessions", skipped, "limit", maxLeaseWait)
+	if skipped := g.holders(limit, allLeases); len(skipped) > 0 {
+		e.log.Warn("the restore does not wait for these lock holders, which may keep using their locks",
+			"sessions", describeHolders(skipped))
 	}
-	if wait > 0 {
+	if awaited := g.holders(0, limit); len(awaited) > 0 {
 		e.log.Warn("the restore is waiting until sessions that own ephemeral znodes know they have expired",
-			"max_wait", wait)
+			"max_wait", awaited[0].Timeout, "sessions", describeHolders(awaited))
 	}
 	tick := time.NewTicker(e.cfg.TouchInterval)
 	defer tick.Stop()
 	for e.leaderTerm() == term {
-		if wait, _ := g.longestLease(); !g.tree.Staging() || time.Since(closed) >= wait {
+		if !g.isStaged(id) || time.Since(closed) >= g.longestLease(limit) {
 			return nil
 		}
 		select {
@@ -138,18 +159,39 @@ func (g *leaseGate) awaitLeases(ctx context.Context, term uint64) error {
 	return errNoLeader
 }
 
-// longestLease returns the longest timeout, up to maxLeaseWait, of a session that owns ephemeral
-// znodes, and the number of such sessions above that limit.
-func (g *leaseGate) longestLease() (longest time.Duration, skipped int) {
+// longestLease returns the longest timeout, up to limit, of a session that owns ephemeral znodes.
+func (g *leaseGate) longestLease(limit time.Duration) (longest time.Duration) {
 	g.tree.EachSession(func(s tree.SessionInfo) bool {
-		switch {
-		case s.Ephemerals == 0:
-		case s.Timeout > maxLeaseWait:
-			skipped++
-		default:
+		if s.Ephemerals > 0 && s.Timeout <= limit {
 			longest = max(longest, s.Timeout)
 		}
 		return true
 	})
-	return longest, skipped
+	return longest
+}
+
+// holders returns the sessions that own ephemeral znodes and have a timeout in (above, limit],
+// longest first.
+func (g *leaseGate) holders(above, limit time.Duration) (all []tree.SessionInfo) {
+	g.tree.EachSession(func(s tree.SessionInfo) bool {
+		if s.Ephemerals > 0 && s.Timeout > above && s.Timeout <= limit {
+			all = append(all, s)
+		}
+		return true
+	})
+	slices.SortFunc(all, func(a, b tree.SessionInfo) int {
+		return cmp.Or(cmp.Compare(b.Timeout, a.Timeout), cmp.Compare(a.ID, b.ID))
+	})
+	return all
+}
+
+func describeHolders(holders []tree.SessionInfo) string {
+	var names []string
+	for _, s := range holders[:min(len(holders), maxNamedHolders)] {
+		names = append(names, fmt.Sprintf("%v (timeout %v)", s.ID, s.Timeout))
+	}
+	if more := len(holders) - len(names); more > 0 {
+		names = append(names, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(names, ", ")
 }

@@ -80,7 +80,7 @@ func closeLeaseGate(
 		engine: e, tree: leader.tier.tree, times: newSessionTimes(), turn: make(chan struct{}, 1),
 	}
 	result := make(chan error, 1)
-	go func() { result <- g.commitRestore(t.Context(), &stage) }()
+	go func() { result <- g.commitRestore(t.Context(), &stage, shortLeases) }()
 	synctest.Wait()
 	return g, result
 }
@@ -88,9 +88,9 @@ func closeLeaseGate(
 func TestLeaseGateStaysClosedUntilLongestLeaseEnds(t *testing.T) {
 	runSettled(t, 1, func(t *testing.T, _ *cluster, leader *member) {
 		const longest = 4 * time.Second
-		leader.hostSession(t, 9, maxLeaseWait) // owns no ephemeral znode, so it has no lease
+		leader.hostSession(t, 9, shortLeases) // owns no ephemeral znode, so it has no lease
 		g, result := closeLeaseGate(t, leader, leader.secondEngine(),
-			longest-time.Second, longest, longest-time.Second, maxLeaseWait+time.Second)
+			longest-time.Second, longest, longest-time.Second, shortLeases+time.Second)
 		time.Sleep(longest - 10*time.Millisecond)
 		g.expectClosed(t, "during the lease", true)
 		if _, state := leader.tier.Lookup(2); state != SessionLive {
@@ -129,14 +129,15 @@ func TestLeaseGateStaysClosedWhileOutcomeOfRestoreIsUnknown(t *testing.T) {
 // The next leader renews leases, so the time that this one has waited proves nothing.
 func TestLeaseGateAbortsRestoreWhenTermEnds(t *testing.T) {
 	runSettled(t, 3, func(t *testing.T, c *cluster, leader *member) {
-		g, result := closeLeaseGate(t, leader, leader.secondEngine(), maxLeaseWait)
+		g, result := closeLeaseGate(t, leader, leader.secondEngine(), shortLeases)
 		c.isolate(leader)
 		leader.tell(t, c.others(leader)[0].voteRequest(leader.tier.currentTerm()+1))
 		until(t, "commitRestore returns", time.Second, func() bool { return len(result) > 0 })
 		if err := <-result; !errors.Is(err, errNoLeader) {
 			t.Errorf("commitRestore = %v, want %v", err, errNoLeader)
 		}
-		if err := g.commitRestore(t.Context(), &tree.Stage{Last: true}); !errors.Is(err, errNoLeader) {
+		err := g.commitRestore(t.Context(), &tree.Stage{Last: true}, allLeases)
+		if !errors.Is(err, errNoLeader) {
 			t.Errorf("commitRestore at a follower = %v, want %v", err, errNoLeader)
 		}
 	})

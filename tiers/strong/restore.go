@@ -15,15 +15,14 @@ import (
 // twice, and verifies the whole backup in the first pass.
 //
 // The restore closes the sessions that own ephemeral znodes, after waiting for their leases to run
-// out. Below feature level 4, it closes all other sessions too. It does not wait for sessions whose
-// timeout exceeds one minute. Zxids, versions and sequence numbers continue above the values in
-// both the old and the restored tree.
+// out. Below feature level 4, it closes all other sessions too. Zxids, versions and sequence
+// numbers continue above the values in both the old and the restored tree.
 //
 // RestoreBackup returns ErrBackup, ErrRestoring, ErrNotRestored or an error from r if the tree is
 // unchanged, for example because the backup exceeds the memory budget. It returns a
 // *tiers.UnknownOutcomeError if the leader was lost or ctx was canceled during the final step.
 func (t *Tier) RestoreBackup(ctx context.Context, r io.ReadSeeker) (Restored, error) {
-	steps, err := t.restores.begin()
+	steps, err := t.restores.start(ctx)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -49,7 +48,7 @@ func RestoreWith(
 	ctx context.Context, t *Tier, r io.Reader, spool io.ReadWriteSeeker,
 	check func(attachment []byte) error,
 ) (Restored, error) {
-	steps, err := t.restores.begin()
+	steps, err := t.restores.start(ctx)
 	if err != nil {
 		return Restored{}, err
 	}

@@ -9,11 +9,15 @@ import (
 	"io"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/restorewait"
+	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -25,6 +29,10 @@ var (
 	// unchanged.
 	ErrNotRestored = ctxerr.NewResult("nothing was changed")
 )
+
+// errLeaderCannotWait indicates that a restore was refused, because the leader would end long leases
+// early.
+var errLeaderCannotWait = errors.New("the leader runs an older release, which does not wait for lock holders whose session timeout exceeds a minute")
 
 // Restored describes a completed restore.
 type Restored struct {
@@ -120,8 +128,9 @@ func (rs *restores) step(
 ) (stepResult, error) {
 	timeout := 2 * rs.cfg.Patience
 	if s.Last {
-		lease, _ := rs.leases.longestLease()
-		timeout += lease
+		steps.waiting.Store(true)
+		// An older leader waits for the short leases even if the restore skips the wait.
+		timeout += rs.leases.longestLease(max(leaseLimit(ctx), shortLeases))
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -144,11 +153,18 @@ func (rs *restores) step(
 			case d.step != s.Step:
 				continue
 			}
+			if s.Last && errors.Is(d.err, tree.ErrNotStaged) {
+				return d, fmt.Errorf("another restore has replaced this one: %w", ErrNotRestored)
+			}
 			if d.err != nil {
 				return d, fmt.Errorf("%w: %w", d.err, ErrNotRestored)
 			}
 			return d, nil
 		case cause = <-failed:
+			if errors.Is(cause, errLeaderCannotWait) {
+				return stepResult{}, errors.Join(fmt.Errorf("%w: %w", cause, ErrNotRestored),
+					rs.abort(steps))
+			}
 			if errors.Is(cause, errNoLeader) {
 				return stepResult{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
 			}
@@ -165,7 +181,63 @@ func (rs *restores) step(
 // sendStep has the leader commit a step of a restore. If it returns errNoLeader, the step was not
 // appended to any log.
 func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
+	if s.Last {
+		return rs.sendLastStep(ctx, s)
+	}
 	return rs.send(ctx, &tree.Entry{Stage: s})
+}
+
+// leaseLimit returns the longest session timeout that the restore with the given context waits for.
+func leaseLimit(ctx context.Context) time.Duration {
+	if restorewait.Skipped(ctx) {
+		return noLeases
+	}
+	return allLeases
+}
+
+// lastStepRequest is the request of methodLastStage.
+type lastStepRequest struct {
+	ID    [16]byte
+	Step  uint64
+	Limit time.Duration // see leaseGate.commitRestore
+}
+
+// sendLastStep has the leader wait for leases and then commit s, which replaces the tree.
+func (rs *restores) sendLastStep(ctx context.Context, s *tree.Stage) error {
+	leader, limit := rs.epoch().leader, leaseLimit(ctx)
+	switch {
+	case rs.leaderTerm() != 0:
+		return rs.leases.commitRestore(ctx, s, limit)
+	case leader == "" || leader == rs.cfg.Name:
+		return errNoLeader
+	}
+	body, err := wire.Marshal(&lastStepRequest{ID: s.ID, Step: s.Step, Limit: limit})
+	if err != nil {
+		return err
+	}
+	_, err = rs.peers.Bulk(leader).Call(ctx, methodLastStage, body)
+	remote, ok := errors.AsType[*peernet.RemoteError](err)
+	if !ok || remote.Code != peernet.CodeUnknownMethod {
+		return err
+	}
+	// A leader of release 0.5.0 or earlier always waits for exactly the short leases.
+	if missed := rs.leases.holders(shortLeases, limit); len(missed) > 0 {
+		return fmt.Errorf("%w: upgrade %s, stop the clients of the sessions %s, or skip the wait (--no-wait)",
+			errLeaderCannotWait, leader, describeHolders(missed))
+	}
+	if limit == noLeases {
+		rs.log.Warn("the leader runs an older release, so the restore waits up to a minute for lock holders", "leader", leader)
+	}
+	return rs.send(ctx, &tree.Entry{Stage: s})
+}
+
+// handleLastStep serves methodLastStage. It fails unless this member is the leader.
+func (rs *restores) handleLastStep(ctx context.Context, body []byte) ([]byte, error) {
+	var q lastStepRequest
+	if err := wire.Unmarshal(body, &q); err != nil {
+		return nil, fmt.Errorf("malformed request to complete a restore: %w", err)
+	}
+	return nil, rs.leases.commitRestore(ctx, &tree.Stage{ID: q.ID, Step: q.Step, Last: true}, q.Limit)
 }
 
 // send is like sendStep for any log entry of a restore.
@@ -196,11 +268,11 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 	return nil, rs.commitStep(ctx, e)
 }
 
-// commitStep commits one log entry of a backup restore on the leader. Before the last one, which
-// ends sessions, it waits until no client can still believe that it holds a lock.
+// commitStep commits one log entry of a backup restore on the leader. Only members of release 0.5.0
+// or earlier send the last step this way.
 func (rs *restores) commitStep(ctx context.Context, e *tree.Entry) error {
 	if e.Stage != nil && e.Stage.Last {
-		return rs.leases.commitRestore(ctx, e.Stage)
+		return rs.leases.commitRestore(ctx, e.Stage, shortLeases)
 	}
 	return rs.commit(&tree.Entry{Stage: e.Stage, Graft: e.Graft})
 }
@@ -223,8 +295,10 @@ func (rs *restores) abort(steps *restoreSteps) error {
 // restoreSteps identifies a restore and receives the results of its steps as this member applies
 // them.
 type restoreSteps struct {
-	id   [16]byte
-	done chan stepResult
+	id      [16]byte
+	done    chan stepResult
+	waiting atomic.Bool   // the last step has begun
+	ended   chan struct{} // closed by restores.end
 }
 
 // stepResult is the result of applying one step of a restore.
@@ -237,19 +311,39 @@ type stepResult struct {
 	kept  int // sessions that survived the restore
 }
 
+// start is like begin, but a restore that skips the wait for leases replaces one of this member's
+// that is in that wait. A restore at another member is replaced by the first step of the new one.
+func (rs *restores) start(ctx context.Context) (*restoreSteps, error) {
+	rs.mu.Lock()
+	active := rs.active
+	rs.mu.Unlock()
+	if active != nil && active.waiting.Load() && restorewait.Skipped(ctx) {
+		if err := rs.abort(active); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrRestoring, err)
+		}
+		select {
+		case <-active.ended:
+		case <-time.After(rs.cfg.Patience):
+		case <-ctx.Done():
+		}
+	}
+	return rs.begin()
+}
+
 func (rs *restores) begin() (*restoreSteps, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.active != nil {
 		return nil, ErrRestoring
 	}
-	rs.active = &restoreSteps{done: make(chan stepResult, 16)}
+	rs.active = &restoreSteps{done: make(chan stepResult, 16), ended: make(chan struct{})}
 	rand.Read(rs.active.id[:])
 	return rs.active, nil
 }
 
 func (rs *restores) end() {
 	rs.mu.Lock()
+	close(rs.active.ended)
 	rs.active = nil
 	rs.mu.Unlock()
 }
@@ -273,6 +367,9 @@ func (rs *restores) notifyStep(id *[16]byte, d stepResult) {
 func (rs *restores) apply(at int64, s *tree.Stage) {
 	live := rs.tree.Stats().Sessions
 	err := rs.tree.Stage(at, s)
+	if s.Step == 0 {
+		rs.leases.latest.Store(new(s.ID))
+	}
 	d := stepResult{step: s.Step, err: err, zxid: rs.tree.Zxid()}
 	if err == nil && s.Last {
 		d.kept = rs.tree.Stats().Sessions

@@ -20,6 +20,7 @@ const (
 	absentSidecar = "none"   // marks that there was no previous file
 	reloadSidecar = "reload" // marks that the service may not have loaded the current file
 	checkSidecar  = "check"  // the root of a shadowTree
+	lockSidecar   = "lock"   // held by the process that uses the other sidecars; see lock
 )
 
 func sidecarPath(file, kind string) string {

@@ -39,7 +39,8 @@ type managedFile struct {
 	// The last known attributes of the file and its directory, for recreating them; nil if unknown.
 	attrs, dirAttrs *attributes
 	verified        verification
-	warned          bool // the warning about a world-readable file has been logged
+	warned          bool     // the warning about a world-readable file has been logged
+	lock            *os.File // the locked lockSidecar, or nil
 }
 
 // change is a difference between a file and its desired state.

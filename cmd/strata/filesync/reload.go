@@ -24,7 +24,7 @@ func (s *Syncer) reload(ctx context.Context, changed []string) (err error) {
 	}
 	var files []string
 	for _, f := range s.files {
-		if include[f.File] || fileExists(sidecarPath(f.File, reloadSidecar)) {
+		if include[f.File] || s.locked && fileExists(sidecarPath(f.File, reloadSidecar)) {
 			files = append(files, f.File)
 		}
 	}

@@ -83,6 +83,7 @@ type Syncer struct {
 	protected bool                // a value that is not world-readable has been read
 	lastGood  []content           // content from the last successful pass, or nil
 	reloaded  bool                // the current pass has attempted a reload
+	locked    bool                // the current pass has locked the files
 	// unsignaled is the state of the PID file when the reload signal last could not be sent because
 	// the service was not running. It is nil if no signal remains to be sent.
 	unsignaled *pidState
@@ -176,11 +177,17 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 // reconcile runs one pass: it renders the desired content and updates the files to match.
 func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	s.reloaded = false
+	defer s.unlock()
 	desired, err := s.render(ctx)
+	if s.hasUnfinishedUpdate() {
+		if err := s.lock(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err == nil {
 		changed, err = s.converge(ctx, desired)
 	}
-	if ctx.Err() != nil {
+	if ctx.Err() != nil || errors.Is(err, errLocked) {
 		return changed, err
 	}
 	// If the update failed, still recreate the files that were deleted locally. In either case,
@@ -198,12 +205,20 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 
 // converge updates the files that differ from their desired content.
 func (s *Syncer) converge(ctx context.Context, desired []content) (changed []string, err error) {
-	if err := s.recoverInterrupted(); err != nil {
-		return nil, err
+	if s.locked {
+		if err := s.recoverInterrupted(); err != nil {
+			return nil, err
+		}
 	}
 	changes, err := s.plan(ctx, desired)
 	if err != nil {
 		return nil, err
+	}
+	if len(changes) > 0 && !s.locked {
+		if err := s.lock(ctx); err != nil {
+			return nil, err
+		}
+		return s.converge(ctx, desired) // another process may have changed the files meanwhile
 	}
 	if err := s.apply(ctx, changes, s.lastGood != nil); err != nil {
 		return nil, err
@@ -219,6 +234,9 @@ func (s *Syncer) restoreDeleted(ctx context.Context) error {
 	for i, good := range s.lastGood {
 		if fileExists(s.files[i].File) {
 			continue
+		}
+		if err := s.lock(ctx); err != nil {
+			return err
 		}
 		c, err := s.planFile(ctx, s.files[i], good)
 		if err != nil {

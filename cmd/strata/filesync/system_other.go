@@ -22,3 +22,5 @@ func processAlive(int) bool { return false }
 func killGroupOnCancel(*exec.Cmd) {}
 
 func isMountPointError(error) bool { return false }
+
+func tryLock(string) (*os.File, error) { return nil, errSystem }

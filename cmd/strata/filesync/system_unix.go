@@ -92,3 +92,34 @@ func killGroupOnCancel(c *exec.Cmd) {
 
 // isMountPointError reports whether a rename failed because its destination is a mount point.
 func isMountPointError(err error) bool { return errors.Is(err, syscall.EBUSY) }
+
+// tryLock creates and locks the file at path, or returns errLocked. It does not follow a symbolic
+// link. The holder must remove the file before closing it.
+func tryLock(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|syscall.O_NOFOLLOW, 0o600)
+	if errors.Is(err, fs.ErrPermission) && fileExists(path) { // it belongs to another user
+		return nil, errLocked
+	} else if err != nil {
+		return nil, err
+	}
+	switch err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); {
+	case errors.Is(err, unix.EWOULDBLOCK):
+		err = errLocked
+	case err != nil: // the file system has no locks
+		err = errors.Join(err, os.Remove(path))
+	case !isFileAt(f, path): // the previous holder has removed it in the meantime
+		err = errLocked
+	default:
+		return f, nil
+	}
+	return nil, errors.Join(err, f.Close())
+}
+
+func isFileAt(f *os.File, path string) bool {
+	opened, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	current, err := os.Lstat(path)
+	return err == nil && os.SameFile(opened, current)
+}

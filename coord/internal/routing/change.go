@@ -16,6 +16,8 @@ type Change struct {
 	Hide   bool     `json:"hide,omitempty"`
 	Move   bool     `json:"move,omitempty"`
 	Dry    bool     `json:"dry,omitempty"`
+	// DiscardHidden is ignored by a leader that runs release 0.5.0 or earlier.
+	DiscardHidden bool `json:"discard_hidden,omitempty"`
 	// Finalize requests the finalization of a migration from ZooKeeper instead of a route change.
 	Finalize bool `json:"finalize,omitempty"`
 }

@@ -176,6 +176,9 @@ func (r *Rerouter) move(
 	if err != nil {
 		return nil, err
 	}
+	if n := result.Move.Discarded; n > 0 && !c.DiscardHidden {
+		result.Move.addObstacle("%s", HiddenObstacle(n))
+	}
 	result.Settings = *now
 	if c.Dry {
 		return result, nil

@@ -61,6 +61,11 @@ func (p *MovePlan) refusal() error {
 		strings.Join(p.Obstacles, "; "))
 }
 
+// HiddenObstacle returns the obstacle to a move that would delete n hidden znodes without consent.
+func HiddenObstacle(n int) string {
+	return fmt.Sprintf("the move would delete %d znodes that an earlier route change has hidden in the new tier: reveal them with --hide instead of --move, or delete them with --discard-hidden (discard-hidden=true in HTTP, RouteChange.DiscardHidden in Go)", n)
+}
+
 // draft returns the affected prefixes, and the obstacles that follow from only the routes.
 func (m *Move) draft() *ChangeResult {
 	plan := new(MovePlan)
@@ -100,7 +105,10 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	}
 	slices.SortFunc(replies, func(a, b moveReply) int { return cmp.Compare(a.Member, b.Member) })
 	for _, x := range replies {
-		plan.Discarded = max(plan.Discarded, x.Live)
+		// A follower's replicated tree may still have znodes that the leader has deleted.
+		if !m.Back || x.Member == r.self {
+			plan.Discarded = max(plan.Discarded, x.Live)
+		}
 		if x.Obstacle != "" {
 			plan.addObstacle("%s", x.Obstacle)
 		}

@@ -28,6 +28,9 @@ const (
 	defaultAdmin     = "http://" + defaultAdminHost
 )
 
+// ErrNoEndpoint indicates that a server does not implement a request.
+var ErrNoEndpoint = errors.New("has no endpoint")
+
 // AdminClient calls the admin API of a member or agent. Unset flags fall back to the environment.
 // Its first request must not be concurrent with others.
 type AdminClient struct {
@@ -38,9 +41,10 @@ type AdminClient struct {
 	key       string
 	members   []string
 
-	pinned     bool     // see PinMember
-	viaMembers bool     // the listener is chosen from the list of members
-	chosen     *url.URL // the result of URL; nil until it succeeds
+	defaultHost string   // defaultAdminHost, except in tests
+	pinned      bool     // see PinMember
+	viaMembers  bool     // the listener is chosen from the list of members
+	chosen      *url.URL // the result of URL; nil until it succeeds
 
 	Flags *pflag.FlagSet
 }
@@ -52,7 +56,7 @@ func (c *AdminClient) Register(f *pflag.FlagSet) {
 
 // RegisterFor is like Register, with a custom description of --admin.
 func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
-	c.Flags = f
+	c.Flags, c.defaultHost = f, defaultAdminHost
 	f.StringSliceVar(&c.members, "members", nil, "`HOST:PORT,...` of one or more members (their --bind); without --admin, the command uses the admin API of the first that is ready (env STRATA_MEMBERS)")
 	registerTLSDir(f)
 	f.StringVar(&c.base, "admin", defaultAdmin, usage+" (env STRATA_ADMIN)")
@@ -70,7 +74,7 @@ func (c *AdminClient) configuredURL() (*url.URL, error) {
 	if env := os.Getenv("STRATA_ADMIN"); env != "" && !c.Flags.Changed("admin") {
 		base, from = env, "STRATA_ADMIN"
 	} else if !c.Flags.Changed("admin") {
-		base = defaultAdminHost
+		base = c.defaultHost
 	}
 	whole := base
 	if !strings.Contains(base, "://") {
@@ -146,8 +150,8 @@ func (c *AdminClient) Do(
 	}
 	message := strings.TrimSpace(string(text))
 	switch a.StatusCode {
-	case http.StatusNotFound:
-		return nil, fmt.Errorf("the server at %s has no endpoint %s: it runs an older version, or is not a Strata admin API", host, path)
+	case http.StatusNotFound, http.StatusMethodNotAllowed:
+		return nil, fmt.Errorf("the server at %s %w %s: it runs an older version, or is not a Strata admin API", host, ErrNoEndpoint, path)
 	case http.StatusUnauthorized:
 		return nil, fmt.Errorf("the member at %s: %s: see --admin-token-file and --admin-cert",
 			host, message)

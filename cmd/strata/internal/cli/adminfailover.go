@@ -5,9 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/url"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
@@ -39,7 +41,27 @@ func (c *AdminClient) URL(ctx context.Context) (_ *url.URL, err error) {
 	} else {
 		c.chosen, err = c.configuredURL()
 	}
+	if cmd := commandOf(ctx); err == nil && cmd.effect == Destroys {
+		c.NameCluster(ctx, cmd.stderr)
+	}
 	return c.chosen, err
+}
+
+// NameCluster prints the chosen admin API and, if that responds in time, the member behind it. URL
+// must have succeeded.
+func (c *AdminClient) NameCluster(ctx context.Context, stderr io.Writer) {
+	if !anyListens(ctx, []string{c.chosen.Host}) {
+		return // the command is about to fail with this address
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	var s admin.Status
+	_ = c.Get(ctx, "/v1/status", &s) // the command's own request reports any failure
+	address := c.chosen.Redacted()
+	if s.Address != "" {
+		address = fmt.Sprintf("%s (admin API %s)", Quote(s.Address), address)
+	}
+	NameCluster(stderr, s.Member, address)
 }
 
 // prefersMembers reports whether to use the list of members instead of configuredURL.
@@ -52,9 +74,21 @@ func (c *AdminClient) prefersMembers(ctx context.Context) bool {
 	case c.pinned, os.Getenv("STRATA_ADMIN") != "", os.Getenv("STRATA_MEMBERS") == "":
 		return false
 	}
-	// Containers set STRATA_MEMBERS for data commands, and expect admin commands to reach their own
-	// member or agent.
-	return c.hasTLSDir() || !anyListens(ctx, []string{defaultAdminHost})
+	if c.hasTLSDir() || !anyListens(ctx, []string{c.defaultHost}) {
+		return true
+	}
+	return commandOf(ctx).effect != Reads && !c.listedMemberHasDefaultAdmin(ctx)
+}
+
+// listedMemberHasDefaultAdmin reports whether the default admin address belongs to a member in
+// STRATA_MEMBERS, as in a member's container. The command then uses that address, where the local
+// admin token is valid, even if the environment has a certificate for data commands.
+func (c *AdminClient) listedMemberHasDefaultAdmin(ctx context.Context) bool {
+	members, _ := memberAddresses(c.Flags, c.members) // chooseMember reports an invalid list
+	return slices.ContainsFunc(members, func(addr string) bool {
+		u, healthy, err := c.probe(ctx, addr)
+		return err == nil && (healthy || len(members) == 1) && u.Host == c.defaultHost
+	})
 }
 
 // chooseMember returns the admin API of the first member that is ready and has a quorum, or else of

@@ -55,6 +55,12 @@ func (c *ClusterClient) Config() (agent.Config, error) {
 	return agent.Config{Members: members, TLS: tls}, err
 }
 
+// Addresses returns the members' addresses for a message, or "" if they are invalid.
+func (c *ClusterClient) Addresses() string {
+	members, _ := memberAddresses(c.flags, c.Members) // Connect reports the error
+	return strings.Join(members, ", ")
+}
+
 // memberAddresses validates and returns list, which is the value of --members, or STRATA_MEMBERS
 // if that flag is not given.
 func memberAddresses(flags *pflag.FlagSet, list []string) (members []string, err error) {

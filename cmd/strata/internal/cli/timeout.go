@@ -31,7 +31,7 @@ func AddTimeouts(cmd *cobra.Command) {
 		return
 	}
 	var limit time.Duration
-	cmd.Flags().DurationVar(&limit, "timeout", 0,
+	DurationVar(cmd.Flags(), &limit, "timeout", 0,
 		"stop the command after this `DURATION`, such as 10s (default: no overall limit)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if limit < 0 {

@@ -204,8 +204,6 @@ func ExpectedValue(kind string, err error) error {
 		return errors.New("want an integer")
 	case "float64":
 		return errors.New("want a number")
-	case "duration":
-		return errors.New("want a duration with a unit of ms, s, m or h, such as 2s or 24h")
 	case "stringToInt":
 		return errors.New("want NAME=NUMBER")
 	}

@@ -28,6 +28,7 @@ type ZnodeCommand struct {
 	Output  string
 	login   string           // the file name given by --login
 	Who     []tiers.Identity // the identity of --login; set by Run
+	Member  string           // the member that accepted the connection; set by Run
 }
 
 // Register adds the common flags and help text to cmd, and returns it.
@@ -60,7 +61,7 @@ func (c *ZnodeCommand) Run(
 		if err != nil {
 			return err
 		}
-		c.Who = who
+		c.Who, c.Member = who, a.Member()
 		err = do(ShowProgress(ctx, cmd.ErrOrStderr(), cmd.Name()), t, cmd, args)
 		if errors.Is(err, tiers.ErrNoNode) {
 			PrintError(cmd.ErrOrStderr(), err)

@@ -78,6 +78,7 @@ To add a member, start it with --join. To replace a member that has lost its dis
 				if err != nil {
 					return err
 				}
+				c.NameCluster(cmd.Context(), cmd.ErrOrStderr()) // a refusal names it in its one line
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", args[0], x.done)
 				return errors.Join(err, body.Close())
 			},

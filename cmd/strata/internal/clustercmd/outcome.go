@@ -98,7 +98,8 @@ gives the result "ambiguous", instead of being mistaken for yours.`,
 		"hexadecimal `ID` of the ZooKeeper session that sent the write")
 	cmd.Flags().Int32Var(&xid, "xid", 0,
 		"request `NUMBER` (xid) that the ZooKeeper client assigned to the write")
-	cmd.Flags().DurationVar(&within, "within", 0, "consider only writes sent within this `DURATION`, which also distinguishes \"never\" from \"forgotten\"")
+	cli.DurationVar(cmd.Flags(), &within, "within", 0,
+		"consider only writes sent within this `DURATION`, which also distinguishes \"never\" from \"forgotten\"")
 	cmd.Flags().BoolVar(&look, "look", false,
 		"do not seal a pending write against being applied later; the result may be \"open\"")
 	cli.OutputFlag(cmd.Flags(), &output)

@@ -1,11 +1,13 @@
 package clustercmd
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"os/signal"
 	"syscall"
@@ -16,12 +18,14 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // restoreSettings holds the flags of "strata restore".
 type restoreSettings struct {
 	yes     bool
+	noWait  bool
 	dataDir string
 	name    string
 	bind    string
@@ -48,9 +52,10 @@ connections and registrations, and their watches fire for every znode that the r
 Below feature level 4, every session that has ever owned an ephemeral znode expires. If the cluster
 was migrated from ZooKeeper and is not finalized yet, all sessions of ZooKeeper clients expire.
 
-If locks are held, the restore first waits until their holders must consider them lost, which takes
-up to the longest session timeout of a holder. It does not wait for a holder whose timeout exceeds
-one minute. Writes may time out meanwhile.
+If locks are held, the command names their sessions, and waits until the holders must consider them
+lost. That takes up to the longest session timeout of a holder, and writes may time out meanwhile.
+--no-wait skips the wait, and replaces a restore that is still waiting. A holder may then keep using
+a lock that another client has acquired.
 
 With --data-dir, the command initializes an empty directory for the first member of a new cluster.
 Start that member with "strata serve" and the same --name, or open the directory with Role Auto.
@@ -76,6 +81,8 @@ in the backup and, assuming correct clocks, above all that were issued after it.
 	c.Register(f)
 	cli.OutputFlag(f, &s.output)
 	f.BoolVar(&s.yes, "yes", false, "confirm replacing the tree of the running cluster")
+	f.BoolVar(&s.noWait, "no-wait", false,
+		"do not wait for lock holders, so that a lock can briefly have two holders")
 	f.StringVar(&s.dataDir, "data-dir", "",
 		"restore offline into this empty `DIR`, for the first member of a new cluster")
 	f.StringVar(&s.name, "name", "",
@@ -101,11 +108,12 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 			warnOmitted(cmd, "the backup", info.Omitted)
 		}
 	}
+	u, err := c.URL(cmd.Context())
+	if err != nil {
+		return err
+	}
+	s.nameLockHolders(cmd.Context(), c, cmd.ErrOrStderr())
 	if !s.yes {
-		u, err := c.URL(cmd.Context())
-		if err != nil {
-			return err
-		}
 		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires the sessions that own znodes: pass --yes to confirm", u)
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
@@ -116,10 +124,14 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	}
 	defer in.Close()
 	p := &progress{w: cmd.ErrOrStderr(), what: "restore", next: time.Now().Add(cli.ProgressEvery)}
-	body, err := c.Do(ctx, http.MethodPost, "/v1/restore", nil,
+	query := url.Values{}
+	if s.noWait {
+		query.Set("no-wait", "true")
+	}
+	body, err := c.Do(ctx, http.MethodPost, "/v1/restore", query,
 		http.Header{"Strata-Confirm": {"restore"}}, io.TeeReader(in, p))
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("restore interrupted: %w: check the data, or restore again",
+		return fmt.Errorf("restore interrupted: %w: check the data, or restore again; --no-wait skips the wait for lock holders",
 			tiers.ErrUnknownOutcome)
 	} else if err != nil {
 		return err
@@ -133,6 +145,47 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	return cli.PrintAs(cmd.OutOrStdout(), s.output, done, fmt.Sprintf("restored %d znodes as of zxid %s, and %d of eventual routes; new writes continue from zxid %s; %d sessions expired\n",
 		done.Znodes, done.BackupZxid, done.EventualZnodes,
 		done.Zxid, done.EndedSessions))
+}
+
+const (
+	// holdersTimeout limits the request for the lock holders, which must not delay an emergency.
+	holdersTimeout = 2 * time.Second
+	// maxNamedHolders limits the number of sessions that the command prints.
+	maxNamedHolders = 100
+)
+
+// nameLockHolders prints the sessions that lose their locks, and how long the restore waits for
+// them. A failure to list them never prevents the restore.
+func (s *restoreSettings) nameLockHolders(ctx context.Context, c *cli.AdminClient, w io.Writer) {
+	ctx, cancel := context.WithTimeout(ctx, holdersTimeout)
+	defer cancel()
+	var plan api.RestorePlan
+	switch err := c.Get(ctx, "/v1/restore", &plan); {
+	case errors.Is(err, cli.ErrNoEndpoint):
+		fmt.Fprintln(w, "warning: the member runs an older release: it waits only for lock holders whose session timeout is at most a minute, and does so even with --no-wait")
+		return
+	case err != nil:
+		fmt.Fprintf(w, "warning: the lock holders are unknown; the leader's log will name them: %v\n", err)
+		return
+	case len(plan.Holders) == 0:
+		return
+	}
+	timeoutOf := func(h api.RestoreHolder) time.Duration {
+		return time.Duration(h.TimeoutMS) * time.Millisecond
+	}
+	longest := timeoutOf(plan.Holders[0])
+	if s.noWait {
+		fmt.Fprintf(w, "warning: with --no-wait, these sessions may keep using their locks for up to %v:\n", longest)
+	} else {
+		fmt.Fprintf(w, "restore: waits up to %v for these lock holders, and writes may time out meanwhile (--no-wait skips the wait):\n", longest)
+	}
+	named := plan.Holders[:min(len(plan.Holders), maxNamedHolders)]
+	for _, h := range named {
+		fmt.Fprintf(w, "  session %s, timeout %v\n", cli.Quote(h.Session), timeoutOf(h))
+	}
+	if more := plan.Count - len(named); more > 0 {
+		fmt.Fprintf(w, "  and %d more\n", more)
+	}
 }
 
 func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {

@@ -33,8 +33,9 @@ Any other change of tier hides the prefix's existing znodes. They are not delete
 old tier, where clients cannot see them, and reappear if you undo the change.
 
 "strata routes set" and "strata routes remove" preview the znodes that a change affects. They change
-nothing without --yes, and hide no znodes without --hide. They always refuse to hide an ephemeral
-znode on a strong or readonly route, because it may be a lock. All members must be running.`,
+nothing without --yes, hide no znodes without --hide, and delete none without --discard-hidden. They
+name each route option that the change removes. They always refuse to hide an ephemeral znode on a
+strong or readonly route, because it may be a lock. All members must be running.`,
 		Example: `  strata routes
   strata routes set /jobs=eventual --dry-run  # preview the change and the affected clients
   strata routes set /jobs=eventual --move --yes
@@ -79,7 +80,7 @@ znode on a strong or readonly route, because it may be a lock. All members must 
 func newRouteChange(
 	c *cli.AdminClient, use, short, key string, check func(string) error,
 ) *cobra.Command {
-	var hide, move, dryRun, yes bool
+	var hide, move, discardHidden, dryRun, yes bool
 	output := ""
 	cmd := &cobra.Command{
 		Use: use, Short: short, Long: short + ".\n\nWithout --yes, the command only previews the change.", Args: cli.Args(1, math.MaxInt),
@@ -98,8 +99,15 @@ func newRouteChange(
 			} else if move || dryRun {
 				query.Set("move", "true")
 			}
+			if discardHidden {
+				query.Set("discard-hidden", "true")
+			}
 			plan, err := c.ChangeRoutes(cmd.Context(), query)
 			if err != nil {
+				return err
+			}
+			var current admin.RoutesAnswer
+			if err := c.Get(cmd.Context(), "/v1/routes", &current); err != nil {
 				return err
 			}
 			switch {
@@ -110,10 +118,15 @@ func newRouteChange(
 			case !yes:
 				err = cli.PrintJSON(cmd.OutOrStdout(), plan)
 			}
-			err = errors.Join(err, warnOfLowerZxids(cmd.ErrOrStderr(), &plan))
+			err = errors.Join(err, warnOfLowerZxids(cmd.ErrOrStderr(), &plan),
+				warnOfRemovedOptions(cmd.ErrOrStderr(), current.Routes, plan.Routes))
 			switch {
 			case err != nil:
 				return err
+			case plan.Move != nil && plan.Move.Discarded > 0 && !discardHidden:
+				// Members up to release 0.5.0 would delete them.
+				return fmt.Errorf("no routes were changed: the move would delete %d hidden znodes: reveal them with --hide instead of --move, or pass --discard-hidden",
+					plan.Move.Discarded)
 			case !yes && plan.Move != nil && len(plan.Move.Obstacles) > 0:
 				return errors.New("no routes were changed: the znodes cannot be moved")
 			case dryRun && plan.Move != nil:
@@ -144,10 +157,13 @@ func newRouteChange(
 	cmd.Flags().BoolVar(&hide, "hide", false, "allow the change even if it hides existing znodes")
 	cmd.Flags().BoolVar(&move, "move", false,
 		"carry the znodes along when a prefix changes to or from the eventual tier")
+	cmd.Flags().BoolVar(&discardHidden, "discard-hidden", false,
+		"allow a move to delete the znodes that an earlier --hide has left in the new tier")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false,
 		"only report what would move and which clients it would affect")
 	cmd.Flags().BoolVar(&yes, "yes", false, "confirm the change")
 	cmd.MarkFlagsMutuallyExclusive("hide", "move")
+	cmd.MarkFlagsMutuallyExclusive("hide", "discard-hidden")
 	cmd.MarkFlagsMutuallyExclusive("dry-run", "yes")
 	return cmd
 }

@@ -116,39 +116,6 @@ func NewStat() *cobra.Command {
 	})
 }
 
-func NewRemove() *cobra.Command {
-	c := &cli.ZnodeCommand{}
-	recursive := false
-	cmd := c.Register(&cobra.Command{
-		Use:        "rm PATH",
-		Short:      "Delete a znode",
-		SuggestFor: []string{"delete", "del", "unset"},
-		Long: `Delete a znode. With -r, delete its descendants first. A recursive delete is not
-atomic, so other clients may see a partially deleted subtree.`,
-		Example: "  strata rm /config/limits\n  strata rm -r /config/old",
-		Args:    cli.Args(1, 1),
-		RunE: c.Run(func(
-			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
-		) error {
-			var opts []data.Option
-			if recursive {
-				opts = append(opts, data.Recursive())
-			}
-			err := data.Delete(ctx, t, args[0], opts...)
-			switch {
-			case errors.Is(err, tiers.ErrNotEmpty) && !recursive:
-				return fmt.Errorf("%w: use -r to delete its descendants too", err)
-			case err == nil && c.Output == "json":
-				return cli.PrintJSONLine(cmd.OutOrStdout(),
-					&cli.ZnodeRecord{Event: data.Deleted.String(), Path: args[0]})
-			}
-			return err
-		}),
-	})
-	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false, "delete the znode's descendants too")
-	return cmd
-}
-
 func NewWatch() *cobra.Command {
 	c := &cli.ZnodeCommand{}
 	recursive := false

@@ -94,10 +94,10 @@ COMMAND was not found, and 1 on any other failure.`,
 	o.cluster.Register(f)
 	o.cluster.CompletePaths(cmd)
 	cli.LoginFlag(f, &o.login)
-	f.DurationVar(&o.wait, "wait", 0,
+	cli.DurationVar(f, &o.wait, "wait", 0,
 		"exit with 75 if the lock is not acquired within this `DURATION`; unlimited if omitted")
 	f.BoolVar(&o.noWait, "no-wait", false, "exit with 75 if the lock is held")
-	f.DurationVar(&o.sessionTimeout, "session-timeout", 10*time.Second,
+	cli.DurationVar(f, &o.sessionTimeout, "session-timeout", 10*time.Second,
 		"`DURATION` for which the lock outlives a crashed holder, within the cluster's limits")
 	f.BoolVar(&o.watchdog, "watchdog", false, "internal: run as the process that kills the command if \"strata lock\" dies")
 	f.Lookup("watchdog").Hidden = true

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
@@ -56,13 +58,13 @@ func isUnusedExport(dir string, s *zkdata.Server) bool {
 type exportSettings struct {
 	admin       cli.AdminClient
 	to, dataDir string
-	maxBuffer   int
+	maxBuffer   int64
 	force       bool
 }
 
 // NewExport returns "strata export".
 func NewExport() *cobra.Command {
-	s := new(exportSettings)
+	s := &exportSettings{maxBuffer: defaultMaxBuffer}
 	cmd := &cobra.Command{
 		Use:   "export",
 		Short: "Write the replicated tree as a ZooKeeper data directory",
@@ -87,7 +89,7 @@ instead.`,
 	f.SortFlags = false
 	f.StringVar(&s.to, "to", "", "ZooKeeper dataDir to write; the `DIR` must not contain data")
 	f.StringVar(&s.dataDir, "data-dir", "", "read the stopped member that owns this `DIR`")
-	f.IntVar(&s.maxBuffer, "max-buffer", defaultMaxBuffer,
+	f.Var(confparse.BytesFlag{Value: &s.maxBuffer, Max: math.MaxInt}, "max-buffer",
 		"jute.maxbuffer of the ZooKeeper servers, in `BYTES`")
 	f.BoolVar(&s.force, "force", false, "export even if ZooKeeper cannot represent some data")
 	s.admin.Register(f)
@@ -138,7 +140,7 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	losses := zkdata.Losses(x, s.maxBuffer)
+	losses := zkdata.Losses(x, int(s.maxBuffer))
 	for _, loss := range losses {
 		fmt.Fprintf(cmd.ErrOrStderr(), "export: cannot represent %s\n", loss)
 	}

@@ -90,7 +90,7 @@ func (h *host) loadLive(ctx context.Context, r *cutover.Report) error {
 	d := h.liveZooKeeper()
 	h.preload.Store(nil) // the operator may have replaced the files since the last rehearsal
 	debug.FreeOSMemory()
-	if err := checkMemory(2 * snapshotSize(d.Snapshots)); err != nil { // the tree and its conversion
+	if err := checkMemory(2 * zkdata.EstimateSize(d)); err != nil { // the tree and its conversion
 		return err
 	}
 	p, invalid, err := h.followLog(ctx, d, func(p *preload) error { return p.server.Verify(d) })

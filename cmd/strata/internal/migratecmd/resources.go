@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/internal/membudget"
@@ -80,17 +79,4 @@ func availableMemory(root fs.FS) (available uint64, ok bool) {
 		available = min(available, uint64(max(0, g.Limit-g.Used)))
 	}
 	return available, true
-}
-
-// snapshotSize returns the size of the most recently written ZooKeeper snapshot in dir, or 0.
-func snapshotSize(dir string) (size uint64) {
-	entries, _ := os.ReadDir(dir) // zkdata.Load reports an unreadable directory
-	var newest time.Time
-	for _, e := range entries {
-		info, err := e.Info()
-		if err == nil && strings.HasPrefix(e.Name(), "snapshot.") && info.ModTime().After(newest) {
-			newest, size = info.ModTime(), uint64(info.Size())
-		}
-	}
-	return size
 }

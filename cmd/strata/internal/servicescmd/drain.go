@@ -94,7 +94,7 @@ instances. If the drained instance is not registered, it lists the hash instead,
 			if err := cli.CheckOutput(output); err != nil {
 				return err
 			}
-			name := args[0]
+			name := cli.TrimSlash(args[0])
 			return c.request(cmd, name, func(ctx context.Context, a discovery.Reader,
 				dir string) error {
 				s, err := discovery.GetSettings(ctx, a, dir)

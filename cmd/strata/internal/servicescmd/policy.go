@@ -36,6 +36,9 @@ raises it.`,
 				return err
 			}
 			name, set := args[0], len(args) == 2
+			if !set {
+				name = cli.TrimSlash(name)
+			}
 			if set && args[1] != "fail-open" && args[1] != "fail-closed" {
 				return fmt.Errorf("invalid policy %q: want fail-open or fail-closed", args[1])
 			}

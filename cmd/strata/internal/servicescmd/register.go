@@ -107,9 +107,9 @@ func (r *registration) register(f *pflag.FlagSet) {
 	f.StringVar(&x.serverName, "check-server-name", "", "TLS server `NAME` to send and verify (default: the Host header, or else HOST)")
 	f.StringArrayVar(&x.headers, "check-header", nil,
 		"`HEADER` for --check-http or --check-https, as 'Name: value'; repeatable")
-	f.DurationVar(&x.check.Every, "check-every", 5*time.Second,
+	cli.DurationVar(f, &x.check.Every, "check-every", 5*time.Second,
 		"`DURATION` between checks")
-	f.DurationVar(&x.check.Timeout, "check-timeout", 0,
+	cli.DurationVar(f, &x.check.Timeout, "check-timeout", 0,
 		"`DURATION` after which a check times out (default: --check-every, at least 1s)")
 	f.IntVar(&x.check.Failures, "check-failures", 1,
 		"consider the instance unhealthy after `N` consecutive failed checks")

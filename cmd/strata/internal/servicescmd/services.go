@@ -73,12 +73,13 @@ success, 3 if the service has no instances, and 1 on any other failure.`,
 					return c.list(ctx, cmd, a)
 				})
 			}
-			dir, err := serviceDir(args[0])
+			name := cli.TrimSlash(args[0])
+			dir, err := serviceDir(name)
 			if err != nil {
 				return err
 			}
 			return c.run(cmd, func(ctx context.Context, a discovery.Reader) error {
-				return c.show(ctx, cmd, a, args[0], dir)
+				return c.show(ctx, cmd, a, name, dir)
 			})
 		},
 	}

@@ -48,8 +48,9 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 	s.mirrorBytes = 64 << 20
 	f.Var(confparse.BytesFlag{Value: &s.mirrorBytes, Max: math.MaxInt64}, "mirror-bytes",
 		"memory in `BYTES` for subtrees that are cached on demand; 0 caches only --mirror; the default is at most a quarter of --memory-limit")
-	f.DurationVar(&s.sessionTimeout, "session-timeout", 10*time.Second, "timeout of the agent's own session, which holds its HTTP service registrations, as a `DURATION`")
-	f.DurationVar(&s.failoverTimeout, "failover-timeout", 10*time.Second,
+	cli.DurationVar(f, &s.sessionTimeout, "session-timeout", 10*time.Second,
+		"timeout of the agent's own session, which holds its HTTP service registrations, as a `DURATION`")
+	cli.DurationVar(f, &s.failoverTimeout, "failover-timeout", 10*time.Second,
 		"fail requests after no member has been reachable for `DURATION`")
 	s.registerListeners(f)
 	s.registerSync(f)

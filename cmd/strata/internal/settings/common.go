@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/server"
 )
@@ -45,7 +46,7 @@ func (s *Common) registerListeners(f *pflag.FlagSet) {
 	s.security.registerTrust(f)
 	s.registerAdmin(f)
 	s.registerDNS(f)
-	f.DurationVar(&s.listeners.ConfirmInstances, "confirm-instances", 0,
+	cli.DurationVar(f, &s.listeners.ConfirmInstances, "confirm-instances", 0,
 		"probe the instances of queried services by TCP every `DURATION`, and omit unreachable ones from DNS and HTTP responses (default: disabled)")
 }
 
@@ -70,7 +71,7 @@ func (s *Common) registerLog(f *pflag.FlagSet) {
 	f.TextVar(&s.logLevel, "log-level", slog.LevelInfo, "log `LEVEL`: debug, info, warn or error; logs go to stderr")
 	f.StringVar(&s.logFormat, "log-format", "text",
 		"log `FORMAT`: text, or json for one object per line")
-	f.DurationVar(&s.listeners.LogSlower, "log-slower", 0,
+	cli.DurationVar(f, &s.listeners.LogSlower, "log-slower", 0,
 		"log requests that take at least `DURATION`, with the client's identity (default: disabled)")
 	f.StringVar(&s.TraceTo, "trace-to", "", "export spans of traced requests to the OpenTelemetry collector at `URL`, using OTLP over HTTP")
 }
@@ -127,7 +128,8 @@ func (s *Common) registerDNS(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.DNSListen, "dns-listen", "",
 		"serve DNS for the services below /services at `HOST:PORT`, over UDP and TCP; empty disables DNS")
 	f.StringVar(&d.Domain, "dns-domain", "services.strata", "the DNS `DOMAIN` of services: /services/api is api.DOMAIN")
-	f.DurationVar(&d.TTL, "dns-ttl", 5*time.Second, "the TTL of DNS records, a `DURATION` in whole seconds")
+	cli.DurationVar(f, &d.TTL, "dns-ttl", 5*time.Second,
+		"the TTL of DNS records, a `DURATION` in whole seconds")
 	f.StringVar(&d.Zone, "dns-zone", "", "the `ZONE` of DNS clients; responses prefer instances in this zone")
 	f.StringSliceVar(&d.NameServers, "dns-nameservers", nil, "the `NAMES` of the servers to which --dns-domain is delegated\n(default: ns.DOMAIN)")
 	f.IntVar(&d.Rate, "dns-rate", 1000, "limit each remote address to `N` UDP responses per second; further queries must use TCP. 0 disables the limit")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/zkcompat/kerberos"
 )
 
@@ -26,7 +27,7 @@ func (s *kerberosSettings) register(f *pflag.FlagSet) {
 		"omit the host from Kerberos identities (kerberos.removeHostFromPrincipal)")
 	f.BoolVar(&c.RemoveRealm, "kerberos-remove-realm", false,
 		"omit the realm from Kerberos identities (kerberos.removeRealmFromPrincipal)")
-	f.DurationVar(&c.MaxSkew, "kerberos-max-skew", kerberos.DefaultMaxSkew,
+	cli.DurationVar(f, &c.MaxSkew, "kerberos-max-skew", kerberos.DefaultMaxSkew,
 		"reject Kerberos clients whose clock differs by more than `DURATION`, from 1s to 1h")
 	f.StringVar(&s.jaasFile, "jaas-config", "", "ZooKeeper's JAAS `FILE`, which supplies the defaults of --kerberos-keytab and --kerberos-principal (java.security.auth.login.config)")
 	f.StringVar(&s.jaasSection, "jaas-section", "Server",

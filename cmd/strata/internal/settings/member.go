@@ -94,19 +94,23 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	f.StringVar(&s.zkServerSpec, "zk-server-spec", "",
 		"publish `SPEC` for this member in /zookeeper/config, in the form of a server.N value: HOST:PORT:PORT, optionally followed by ;HOST:PORT for clients (default: the member's line in zoo.cfg)")
 	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as `PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual[,allow-locks] or readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version history, as in /config=readonly,history=100,history-age=90d. Setting this flag replaces all default routes; / is strong unless specified")
-	f.DurationVar(&s.tick, "tick", 2*time.Second, "`DURATION` of a tick (tickTime); by default, session timeouts are clamped to between 2 and 20 ticks")
-	f.DurationVar(&s.minSession, "min-session-timeout", 0,
+	cli.DurationVar(f, &s.tick, "tick", 2*time.Second,
+		"`DURATION` of a tick (tickTime); by default, session timeouts are clamped to between 2 and 20 ticks")
+	cli.DurationVar(f, &s.minSession, "min-session-timeout", 0,
 		"minimum session timeout that a client may negotiate, as a `DURATION` (default: 2 ticks)")
-	f.DurationVar(&s.maxSession, "max-session-timeout", 0,
+	cli.DurationVar(f, &s.maxSession, "max-session-timeout", 0,
 		"maximum session timeout that a client may negotiate, as a `DURATION` (default: 20 ticks)")
-	f.DurationVar(&s.sessionTimeout, "session-timeout", 0, "timeout of the member's own session, which holds its HTTP service registrations, as a `DURATION` (default: 5 ticks)")
-	f.DurationVar(&s.heartbeat, "heartbeat", 200*time.Millisecond,
+	cli.DurationVar(f, &s.sessionTimeout, "session-timeout", 0,
+		"timeout of the member's own session, which holds its HTTP service registrations, as a `DURATION` (default: 5 ticks)")
+	cli.DurationVar(f, &s.heartbeat, "heartbeat", 200*time.Millisecond,
 		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, and one whose process has exited is replaced immediately")
-	f.DurationVar(&s.maxHeartbeat, "max-heartbeat", 0, "on a slow network, the heartbeat timeout grows to 4 times the longest round trip of the last 30s, up to this `DURATION` (default: 10 heartbeats)")
-	f.DurationVar(&s.diskDeadline, "disk-deadline", 0, "transfer leadership if a write to the leader's log takes longer than `DURATION` while the other voters' disks are fast (default: 2.5 heartbeats)")
+	cli.DurationVar(f, &s.maxHeartbeat, "max-heartbeat", 0,
+		"on a slow network, the heartbeat timeout grows to 4 times the longest round trip of the last 30s, up to this `DURATION` (default: 10 heartbeats)")
+	cli.DurationVar(f, &s.diskDeadline, "disk-deadline", 0,
+		"transfer leadership if a write to the leader's log takes longer than `DURATION` while the other voters' disks are fast (default: 2.5 heartbeats)")
 	f.Var(confparse.BytesFlag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
 		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
-	f.DurationVar(&s.containerCheck, "container-check-interval", time.Minute,
+	cli.DurationVar(f, &s.containerCheck, "container-check-interval", time.Minute,
 		"delete empty container znodes and expired TTL znodes every `DURATION`, at most 10,000 per minute")
 	f.BoolVar(&s.enforceQuota, "enforce-quota", false,
 		"reject writes that exceed a hard quota, instead of only logging them")

@@ -35,7 +35,7 @@ func (l *memoryLimit) Set(text string) error {
 	case err == nil && n >= membudget.MinLimit:
 		*l = memoryLimit(n)
 	default:
-		return errors.New("want auto, off, or a size of at least 64MiB, as a whole number with a unit such as MiB or GiB")
+		return errors.New("want auto, off, or a size of at least 64MiB, such as 512MiB or 1.5GiB")
 	}
 	return nil
 }

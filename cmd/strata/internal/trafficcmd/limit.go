@@ -73,9 +73,10 @@ Clients beyond --sessions wait to connect. A new limit replaces one with the sam
 	f.Int("concurrent", 0, "allow `N` in-flight requests")
 	f.Int("watches", 0, "allow `N` active watches")
 	f.Int("sessions", 0, "allow `N` connected sessions")
-	f.Duration("for", 0, "remove the limit after `DURATION` (default: never)")
+	cli.DurationVar(f, new(time.Duration), "for", 0,
+		"remove the limit after `DURATION` (default: never)")
 	f.BoolVar(&c.dry, "dry-run", false, "sample this member's requests and report which clients the limit would throttle, without setting it")
-	f.DurationVar(&c.during, "during", 10*time.Second,
+	cli.DurationVar(f, &c.during, "during", 10*time.Second,
 		"with --dry-run, sample requests for this `DURATION`")
 	cmd.AddCommand(newLimitList(admin), newLimitRemove(admin))
 	return cmd

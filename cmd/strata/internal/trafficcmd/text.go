@@ -24,7 +24,8 @@ func registerFilter(f *api.TrafficFilter, flags *pflag.FlagSet) {
 	flags.StringVar(&f.Identity, "identity", "",
 		"include only clients authenticated as `SCHEME:ID`, such as digest:alice")
 	flags.StringVar(&f.Op, "op", "", "include only this `OPERATION`, such as getData")
-	flags.DurationVar(&f.Slower, "slower", 0, "include only requests that took at least `DURATION`")
+	cli.DurationVar(flags, &f.Slower, "slower", 0,
+		"include only requests that took at least `DURATION`")
 }
 
 func printRequest(w io.Writer, x *api.RequestRecord, output string) error {

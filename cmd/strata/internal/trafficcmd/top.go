@@ -45,8 +45,8 @@ On a terminal, the display refreshes until SIGINT. Otherwise, the report is prin
 	f := cmd.Flags()
 	f.SortFlags = false
 	c.admin.Register(f)
-	f.DurationVar(&c.last, "last", time.Minute, "report on the last `DURATION`, up to 1h")
-	f.DurationVar(&c.every, "every", 2*time.Second, "refresh the display every `DURATION`")
+	cli.DurationVar(f, &c.last, "last", time.Minute, "report on the last `DURATION`, up to 1h")
+	cli.DurationVar(f, &c.every, "every", 2*time.Second, "refresh the display every `DURATION`")
 	f.IntVar(&c.rows, "rows", 5, "show `N` rows per table, at most 128")
 	cli.OutputFlag(f, &c.output)
 	return cmd

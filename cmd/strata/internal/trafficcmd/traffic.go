@@ -66,7 +66,7 @@ on the server, it excludes network delay.`,
 	f.StringVar(&c.file, "pcap", "", "analyze this packet capture `FILE`, or - for stdin")
 	f.StringVar(&c.device, "interface", "",
 		"capture packets on the network interface `NAME`, such as eth0 or lo")
-	f.DurationVar(&c.length, "for", 0, "stop after `DURATION` (default: run until SIGINT)")
+	cli.DurationVar(f, &c.length, "for", 0, "stop after `DURATION` (default: run until SIGINT)")
 	f.UintSliceVar(&c.ports, "port", []uint{capture.DefaultPort},
 		"ZooKeeper client ports, as `PORT,...`; needed to recognize connections that were opened before the capture started")
 	f.BoolVar(&c.each, "each", false, "print each captured request instead of a report")
@@ -156,6 +156,7 @@ func (c *trafficCommand) check() error {
 		}
 	}
 	c.filter.Identity = normalizeIdentity(c.filter.Identity)
+	c.filter.Path = cli.TrimSlash(c.filter.Path)
 	return c.filter.Check()
 }
 

@@ -40,18 +40,28 @@ func readSnapshotFile(f file) (_ *Tree, latest tiers.Zxid, err error) {
 		return nil, 0, err
 	}
 	defer in.Close()
-	var r io.Reader = in
-	switch filepath.Ext(f.path) {
-	case ".gz":
-		if r, err = gzip.NewReader(in); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-			return nil, 0, errTruncated
-		} else if err != nil {
-			return nil, 0, corruptf("%v", err)
-		}
-	case ".snappy":
-		r = &snappyReader{d: decoder{r: bufio.NewReader(in)}}
+	r, err := decompress(in)
+	if err != nil {
+		return nil, 0, err
 	}
 	return readSnapshot(r, f.zxid)
+}
+
+// decompress returns the content of a snapshot file, whose name indicates the compression.
+func decompress(in *os.File) (io.Reader, error) {
+	switch filepath.Ext(in.Name()) {
+	case ".gz":
+		r, err := gzip.NewReader(in)
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			return nil, errTruncated
+		} else if err != nil {
+			return nil, corruptf("%v", err)
+		}
+		return r, nil
+	case ".snappy":
+		return &snappyReader{d: decoder{r: bufio.NewReader(in)}}, nil
+	}
+	return in, nil
 }
 
 // readSnapshot reads the snapshot that was started after transaction zxid. Snapshots are fuzzy:

@@ -1,0 +1,78 @@
+package main
+
+import "github.com/strata-coord/strata/cmd/strata/internal/cli"
+
+// commandEffects classifies every command that connects to a cluster as a client. A command about
+// one process also calls [cli.AdminClient.PinMember], which overrides the choice of its target.
+func commandEffects() map[string]cli.Effect {
+	return map[string]cli.Effect{
+		"strata acl get":               cli.Reads,
+		"strata config diff":           cli.Reads,
+		"strata config get":            cli.Reads,
+		"strata config log":            cli.Reads,
+		"strata config release diff":   cli.Reads,
+		"strata config release draft":  cli.Reads,
+		"strata config release log":    cli.Reads,
+		"strata config release status": cli.Reads,
+		"strata config rule get":       cli.Reads,
+		"strata config rule ls":        cli.Reads,
+		"strata config rule test":      cli.Reads,
+		"strata config show":           cli.Reads,
+		"strata get":                   cli.Reads,
+		"strata limit list":            cli.Reads,
+		"strata locks":                 cli.Reads,
+		"strata ls":                    cli.Reads,
+		"strata members":               cli.Reads,
+		"strata members list":          cli.Reads,
+		"strata routes":                cli.Reads,
+		"strata services":              cli.Reads,
+		"strata services drains":       cli.Reads,
+		"strata shards":                cli.Reads,
+		"strata stat":                  cli.Reads,
+		"strata status":                cli.Reads,
+		"strata top":                   cli.Reads,
+		"strata traffic":               cli.Reads,
+		"strata verify":                cli.Reads,
+		"strata watch":                 cli.Reads,
+
+		// "rm -r" and the changes of members name their cluster themselves, unless they are refused.
+		// "config sync" changes local files.
+		"strata acl grant":               cli.Changes,
+		"strata acl inherit":             cli.Changes,
+		"strata acl revoke":              cli.Changes,
+		"strata acl set":                 cli.Changes,
+		"strata backup":                  cli.Changes,
+		"strata config release apply":    cli.Changes,
+		"strata config release pause":    cli.Changes,
+		"strata config release resume":   cli.Changes,
+		"strata config release rollback": cli.Changes,
+		"strata config rollback":         cli.Changes,
+		"strata config rule rm":          cli.Changes,
+		"strata config rule set":         cli.Changes,
+		"strata config set":              cli.Changes,
+		"strata config sync":             cli.Changes,
+		"strata export":                  cli.Changes,
+		"strata limit":                   cli.Changes,
+		"strata limit rm":                cli.Changes,
+		"strata lock":                    cli.Changes,
+		"strata members demote":          cli.Changes,
+		"strata members remove":          cli.Changes,
+		"strata members promote":         cli.Changes,
+		"strata outcome":                 cli.Changes,
+		"strata prepare-stop":            cli.Changes,
+		"strata rm":                      cli.Changes,
+		"strata services drain":          cli.Changes,
+		"strata services policy":         cli.Changes,
+		"strata services register":       cli.Changes,
+		"strata services remove":         cli.Changes,
+		"strata set":                     cli.Changes,
+		"strata shards drain":            cli.Changes,
+
+		"strata leave":            cli.Destroys,
+		"strata migrate finalize": cli.Destroys,
+		"strata restore":          cli.Destroys,
+		"strata routes remove":    cli.Destroys,
+		"strata routes set":       cli.Destroys,
+		"strata upgrade":          cli.Destroys,
+	}
+}

@@ -1,0 +1,77 @@
+package filesync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/strata-coord/strata/internal/retry"
+)
+
+const (
+	// lockTimeout limits the wait for another process's update, which can run a check, a reload
+	// and another reload after a rollback.
+	lockTimeout      = 3 * commandTimeout
+	lockPollInterval = 50 * time.Millisecond
+)
+
+var errLocked = errors.New("another process is syncing this file")
+
+// hasUnfinishedUpdate reports whether a sidecar records an update that is in progress in another
+// process, or that was interrupted.
+func (s *Syncer) hasUnfinishedUpdate() bool {
+	for _, f := range s.files {
+		for _, kind := range []string{backupSidecar, absentSidecar, reloadSidecar} {
+			if fileExists(sidecarPath(f.File, kind)) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// lock keeps other processes from updating the files until unlock is called. Otherwise they would
+// mistake this process's sidecars for those of a crash, and roll its update back. A pass locks only
+// once it has work to do, so that an idle Syncer writes nothing.
+func (s *Syncer) lock(ctx context.Context) error {
+	if s.locked {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+	byName := func(a, b *managedFile) int { return strings.Compare(a.File, b.File) }
+	for _, f := range slices.SortedFunc(slices.Values(s.files), byName) { // prevents deadlocks
+		path := sidecarPath(f.File, lockSidecar)
+		err := f.ensureDir()
+		if err == nil {
+			f.lock, err = tryLock(path)
+		}
+		for errors.Is(err, errLocked) && retry.Sleep(ctx, lockPollInterval) == nil {
+			f.lock, err = tryLock(path)
+		}
+		// After other errors, such as a read-only directory, the file's update fails too. The other
+		// files can still be updated if this one needs no change.
+		if errors.Is(err, errLocked) {
+			s.unlock()
+			return updateError(f.File, fmt.Errorf("%w, and holds %s: sync each file from only one process", err, path))
+		}
+	}
+	s.locked = true
+	return nil
+}
+
+// unlock releases the locks, if they are held.
+func (s *Syncer) unlock() {
+	s.locked = false
+	for _, f := range s.files {
+		if f.lock != nil {
+			_ = os.Remove(f.lock.Name()) // a leftover lock file is harmless
+			f.lock.Close()
+			f.lock = nil
+		}
+	}
+}
