@@ -35,8 +35,8 @@ func commandEffects() map[string]cli.Effect {
 		"strata verify":                cli.Reads,
 		"strata watch":                 cli.Reads,
 
-		// "rm -r" and the changes of members name their cluster themselves, unless they are refused.
-		// "config sync" changes local files.
+		// "rm -r", "upgrade" and the changes of members name their cluster themselves, unless they
+		// are refused. "config sync" changes local files.
 		"strata acl grant":               cli.Changes,
 		"strata acl inherit":             cli.Changes,
 		"strata acl revoke":              cli.Changes,
@@ -67,12 +67,12 @@ func commandEffects() map[string]cli.Effect {
 		"strata services remove":         cli.Changes,
 		"strata set":                     cli.Changes,
 		"strata shards drain":            cli.Changes,
+		"strata upgrade":                 cli.Changes,
 
 		"strata leave":            cli.Destroys,
 		"strata migrate finalize": cli.Destroys,
 		"strata restore":          cli.Destroys,
 		"strata routes remove":    cli.Destroys,
 		"strata routes set":       cli.Destroys,
-		"strata upgrade":          cli.Destroys,
 	}
 }

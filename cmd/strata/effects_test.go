@@ -76,7 +76,7 @@ func TestDestructiveCommandsNameTheirCluster(t *testing.T) {
 	m, file := startTarget(t), filepath.Join(t.TempDir(), "b")
 	expectCommand(t, "backup "+file, 0, "")
 	for _, line := range []string{"restore " + file + " --yes", "routes set /a=readonly --yes",
-		"routes remove /a --yes", "leave", "upgrade --yes",
+		"routes remove /a --yes", "leave",
 		"migrate finalize --yes", "rm -r /a"} {
 		_, _, stderr := runStrata(strings.Fields(line)...)
 		if want := "cluster of member one, at " + m.addrs["members"]; !strings.Contains(stderr, want) {

@@ -51,6 +51,7 @@ are down.`,
 			case !yes:
 				return errors.New("raising the feature level prevents downgrades to the previous version: pass --yes to confirm")
 			}
+			c.NameCluster(cmd.Context(), cmd.ErrOrStderr())
 			body, err := c.Do(cmd.Context(), http.MethodPost, "/v1/upgrade", nil,
 				http.Header{"Strata-Confirm": {"upgrade"}}, nil)
 			if err != nil {
