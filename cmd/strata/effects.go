@@ -35,8 +35,8 @@ func commandEffects() map[string]cli.Effect {
 		"strata verify":                cli.Reads,
 		"strata watch":                 cli.Reads,
 
-		// "rm -r", "upgrade" and the changes of members name their cluster themselves, unless they
-		// are refused. "config sync" changes local files.
+		// "upgrade" and the changes of members name their cluster themselves, unless they are
+		// refused. Data commands are silent on success. "config sync" changes local files.
 		"strata acl grant":               cli.Changes,
 		"strata acl inherit":             cli.Changes,
 		"strata acl revoke":              cli.Changes,

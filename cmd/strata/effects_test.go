@@ -74,10 +74,11 @@ func startTarget(t *testing.T, args ...string) *member {
 
 func TestDestructiveCommandsNameTheirCluster(t *testing.T) {
 	m, file := startTarget(t), filepath.Join(t.TempDir(), "b")
+	expectCommand(t, "set /x 1", 0, "")
 	expectCommand(t, "backup "+file, 0, "")
 	for _, line := range []string{"restore " + file + " --yes", "routes set /a=readonly --yes",
 		"routes remove /a --yes", "leave",
-		"migrate finalize --yes", "rm -r /a"} {
+		"migrate finalize --yes", "rm -r /x --dry-run"} {
 		_, _, stderr := runStrata(strings.Fields(line)...)
 		if want := "cluster of member one, at " + m.addrs["members"]; !strings.Contains(stderr, want) {
 			t.Errorf("%s: stderr = %q, want %q", line, stderr, want)
