@@ -141,7 +141,7 @@ func TestRestoreAbortedWhileWaitingForLeasesChangesNothing(t *testing.T) {
 	}
 }
 
-func TestRestoreDoesNotWaitForVeryLongLeases(t *testing.T) {
+func TestRestoreNowDoesNotWaitForVeryLongLeases(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 1, func(cfg *Config) { cfg.MaxSessionTimeout = time.Hour })
@@ -155,8 +155,8 @@ func TestRestoreDoesNotWaitForVeryLongLeases(t *testing.T) {
 		failOnError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		if done, err := n.Restore(ctx, bytes.NewReader(raw)); err != nil || done.Ended != 1 {
-			t.Errorf("Restore = %+v, %v; want 1 ended session", done, err)
+		if done, err := n.RestoreNow(ctx, bytes.NewReader(raw)); err != nil || done.Ended != 1 {
+			t.Errorf("RestoreNow = %+v, %v; want 1 ended session", done, err)
 		}
 	})
 }
