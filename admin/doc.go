@@ -14,6 +14,7 @@
 //	GET  /v1/status        member and cluster status; see [Status]
 //	GET  /v1/debug         goroutines, memory and recent log messages; see [Debug]
 //	GET  /v1/backup        a backup of the replicated tree
+//	GET  /v1/restore       the lock holders that a restore would wait for
 //	POST /v1/restore       replace the replicated tree with a backup; see [Restored]
 //	GET  /v1/members       members and their replication lag; see [MemberStatus]
 //	POST /v1/members/NAME  remove, promote or demote a member

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Config supplies the data and operations that [Handler] serves. Only Status is required. An
@@ -83,6 +84,9 @@ type Config struct {
 	ChangeRoutes func(context.Context, RouteChange) (RoutesAnswer, error)
 	// Restore implements POST /v1/restore.
 	Restore Restore
+	// LockHolders implements GET /v1/restore. It returns the timeout of each session that a restore
+	// would wait for.
+	LockHolders func(context.Context) (map[tiers.SessionID]time.Duration, error)
 	// Services serves /v1/services and its subpaths, /v1/http_sd and /v1/openapi.yaml. Registering
 	// an instance requires the role [Registers]. Draining an instance, changing a service's policy
 	// and removing a service require the role [Changes].

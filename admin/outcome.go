@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // ErrBadRequest indicates invalid input. If an [OutcomeFunc] or [Restore] returns an error that
@@ -84,7 +85,7 @@ func outcomeQuery(r *http.Request) (q OutcomeQuery, err error) {
 	v := r.URL.Query()
 	q = OutcomeQuery{Write: v.Get("write"), Settle: r.Method == http.MethodPost}
 	if s := v.Get("within"); s != "" {
-		if q.Within, err = time.ParseDuration(s); err != nil || q.Within <= 0 {
+		if q.Within, err = confparse.ParseDuration(s); err != nil || q.Within <= 0 {
 			return q, errors.New("invalid within parameter: want a positive duration, like 10m")
 		}
 	}

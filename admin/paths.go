@@ -81,6 +81,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		operators("GET /v1/verify", always(BacksUp), h.verify),
 		operators("GET /v1/outcome", always(Reads), h.outcome),
 		operators("POST /v1/outcome", always(Changes), h.outcome),
+		operators("GET /v1/restore", always(Reads), h.restorePlan),
 		operators("POST /v1/restore", always(Changes), h.restore),
 		operators("GET /v1/routes", always(Reads), h.routes),
 		operators("POST /v1/routes", always(Changes), h.changeRoutes),

@@ -63,10 +63,11 @@ var endpoints = [][2]string{
 	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header `Strata-Confirm: finalize`."},
 	{"POST /v1/upgrade", "Raises the cluster's feature level. Requires the header 'Strata-Confirm: upgrade'."},
 	{"GET /v1/routes", "Lists the routes from path prefixes to tiers."},
-	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' moves them to or from the eventual tier instead. Requires the header 'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
+	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' moves them to or from the eventual tier instead. 'discard-hidden=true' permits a move that deletes hidden znodes in its destination. Requires the header 'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},
 	{"GET /v1/backup", "Streams a backup of the replicated tree and the persistent znodes of eventual routes. 'stale=true' uses the local replica without contacting a quorum."},
 	{"POST /v1/backup/stored", "Records that the caller has verified and stored a backup, in the metric 'strata_last_backup_timestamp_seconds'."},
-	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body. Requires the header 'Strata-Confirm: restore'."},
+	{"GET /v1/restore", "Returns the number of lock holders that a restore would wait for, and the 1,000 with the longest session timeouts."},
+	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body, after waiting for the leases of lock holders. 'no-wait=true' skips that wait. Requires the header 'Strata-Confirm: restore'."},
 	{"GET /v1/outcome", "Reports whether a write was applied. Identify it with 'write=ID', or with 'session=0x...' and 'xid=N'. 'within=10m' states how recently it was sent."},
 	{"POST /v1/outcome", "Reports the outcome like GET, and also guarantees that a write that has not been applied never will be."},
 

@@ -109,7 +109,11 @@ func (s *forwardServer) execute(
 	case forwardRestore:
 		in := s.pipe(ctx).r
 		defer in.Close()
-		r.Restored, err = n.Restore(ctx, in)
+		restore := n.Restore
+		if q.Force {
+			restore = n.RestoreNow
+		}
+		r.Restored, err = restore(ctx, in)
 	case forwardRoutes:
 		r.Plan, err = n.ChangeRoutes(ctx, q.Routes)
 	case forwardUpgrade:

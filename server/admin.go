@@ -146,7 +146,7 @@ func (s *Server) adminConfig() admin.Config {
 			c.Backup = m.backup
 		}
 		if !s.cfg.Admin.DisableRestore {
-			c.Restore = m.restore
+			c.Restore, c.LockHolders = m.restore, m.lockHolders
 		}
 	}
 	return c

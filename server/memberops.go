@@ -56,6 +56,15 @@ func (v *memberBackend) restore(ctx context.Context, backup io.Reader) (admin.Re
 		EventualZnodes: done.Backup.EventualZnodes, Omitted: done.Backup.Omitted}, nil
 }
 
+// lockHolders implements GET /v1/restore.
+func (v *memberBackend) lockHolders(ctx context.Context) (map[tiers.SessionID]time.Duration, error) {
+	node, err := v.opened()
+	if err != nil {
+		return nil, err
+	}
+	return node.LockHolders(ctx)
+}
+
 // members implements GET /v1/members.
 func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus, err error) {
 	node, err := v.opened()

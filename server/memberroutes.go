@@ -18,7 +18,8 @@ func (v *memberBackend) changeRoutes(
 	if err != nil {
 		return a, err
 	}
-	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry}
+	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry,
+		DiscardHidden: c.DiscardHidden}
 	for _, spec := range c.Set {
 		r, err := api.ParseRoute(spec)
 		if err != nil {

@@ -139,8 +139,10 @@ func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 		return View{}, err
 	}
 	v, err := t.Read(ctx, q)
-	if err == nil {
-		at.addMounts(&q, &v)
+	if merge := at.mountMerger(&q); merge != nil && err == nil {
+		merged := v // keeps v itself on the stack
+		merge(&merged)
+		return merged, nil
 	}
 	return v, err
 }
@@ -201,11 +203,7 @@ func (r *Router) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 	if err := at.checkQuery(t, &q); err != nil {
 		return Completed(Receipt{}, err)
 	}
-	if len(at.mounts(q.Path)) == 0 {
-		return r.order.follow(ctx, t, q, after, nil)
-	}
-	captured := q // keeps q itself on the stack
-	return r.order.follow(ctx, t, q, after, func(v *View) { at.addMounts(&captured, v) })
+	return r.order.follow(ctx, t, q, after, at.mountMerger(&q))
 }
 
 // AddWatch sets a watch in the tier that serves path. A recursive watch is also set in the tiers

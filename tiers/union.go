@@ -220,8 +220,8 @@ func (r *table) readParts(ctx context.Context, q Query) (View, error) {
 	results := collectParts(len(q.Parts))
 	for _, g := range groupParts(&q, r.partRoute) {
 		v, err := g.tier.Read(ctx, g.q)
-		if err == nil {
-			r.addMounts(&g.q, &v)
+		if merge := r.mountMerger(&g.q); merge != nil && err == nil {
+			merge(&v)
 		}
 		results.add(&g, &v, err)
 	}
@@ -234,7 +234,7 @@ func (o *order) followParts(ctx context.Context, at *table, q Query, after *Pend
 		return Completed(Receipt{}, err)
 	}
 	follow := func(g *partGroup, after *Pending) *Pending {
-		return o.follow(ctx, g.tier, g.q, after, func(v *View) { at.addMounts(&g.q, v) })
+		return o.follow(ctx, g.tier, g.q, after, at.mountMerger(&g.q))
 	}
 	return followGroups(groupParts(&q, at.partRoute), after, follow, collectParts(len(q.Parts)))
 }

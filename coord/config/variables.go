@@ -10,9 +10,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/caarlos0/env/v11"
 	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // variables holds environment variables or flags that override fields of a document, and the name
@@ -89,10 +92,13 @@ func setVariables(
 		// disable envDefault tags, which would override the document
 		DefaultValueTagName: "envNoDefault",
 		OnSet:               func(name string, _ any, _ bool) { used[name] = true },
-		// Parse int and uint here, because the env library limits them to 32 bits.
+		// The env library limits int and uint to 32 bits, and accepts no days in a duration.
 		FuncMap: map[reflect.Type]env.ParserFunc{
 			reflect.TypeFor[int]():  func(s string) (any, error) { return strconv.Atoi(s) },
 			reflect.TypeFor[uint](): parseUint,
+			reflect.TypeFor[time.Duration](): func(s string) (any, error) {
+				return confparse.ParseDuration(s)
+			},
 		},
 	}
 	if err = env.ParseWithOptions(into, opts); err == nil {

@@ -47,7 +47,7 @@ func ParseLimit(q url.Values, now time.Time) (l Limit, err error) {
 		}
 	}
 	if text := q.Get("for"); text != "" {
-		d, err := time.ParseDuration(text)
+		d, err := confparse.ParseDuration(text)
 		if err != nil || d <= 0 {
 			return l, bad("for", "a duration like 1h")
 		}

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // The names of the built-in tiers, and the largest value of a route's history option. Package
@@ -66,7 +68,7 @@ func (r *Route) setOption(option string) error {
 	hasHistory := r.Tier == tierStrong || r.Tier == tierReadonly
 	switch {
 	case key == "max-staleness" && r.Tier == tierReadonly:
-		d, err := time.ParseDuration(value)
+		d, err := confparse.ParseDuration(value)
 		if err != nil || d <= 0 {
 			return fmt.Errorf("max-staleness=%s: want a positive duration like 30s", value)
 		}
@@ -97,16 +99,10 @@ func (r *Route) setOption(option string) error {
 	return nil
 }
 
-// parseAge parses a Go duration, or a whole number of days such as "90d".
+// parseAge parses the value of the option history-age.
 func parseAge(text string) (time.Duration, error) {
 	const day, maxDays = 24 * time.Hour, 100 * 365
-	d, err := time.ParseDuration(text)
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		var n int
-		if n, err = strconv.Atoi(days); n <= maxDays {
-			d = time.Duration(n) * day
-		}
-	}
+	d, err := confparse.ParseDuration(text)
 	if err != nil || d < time.Millisecond || d%time.Millisecond != 0 || d > maxDays*day {
 		return 0, fmt.Errorf("history-age=%s: want a duration like 90d or 12h", text)
 	}

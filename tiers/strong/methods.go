@@ -30,6 +30,7 @@ const (
 	methodChecksum                       // checksumRequest → checksumReply
 	methodListing                        // listingRequest → listingReply
 	methodRelay                          // relayedBatch → the leader's heartbeatReply
+	methodLastStage                      // lastStepRequest → empty, once committed
 )
 
 // PeerStatus is the Raft and health status that a member reports to other members.

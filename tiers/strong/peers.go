@@ -28,6 +28,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodCampaign:       {Handle: blockingHandler(t.elections.handleCampaign)},
 		methodVerifyIdentity: {Handle: ackHandler(t.self.handleVerifyIdentity)},
 		methodStage:          {Handle: blockingHandler(t.restores.handle)},
+		methodLastStage:      {Handle: blockingHandler(t.restores.handleLastStep)},
 		methodTrace:          {Handle: ackHandler(t.traces.handle)},
 		methodChecksum:       {Handle: blockingHandler(t.checksums.handle)},
 		methodListing:        {Handle: blockingHandler(t.listings.handle)},

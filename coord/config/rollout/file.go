@@ -3,8 +3,8 @@ package rollout
 import (
 	"errors"
 	"fmt"
-	"time"
 
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
 )
 
@@ -42,7 +42,7 @@ func ParseHow(text []byte) (h How, err error) {
 		h.Stages = append(h.Stages, s)
 	}
 	if d.For != "" {
-		if h.For, err = time.ParseDuration(d.For); err != nil {
+		if h.For, err = confparse.ParseDuration(d.For); err != nil {
 			return h, fmt.Errorf("for: %w", err)
 		}
 	}

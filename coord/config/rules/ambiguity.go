@@ -11,13 +11,13 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"time"
 
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/common/types/traits"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/document"
 )
 
@@ -115,7 +115,7 @@ func (g *schemaGuard) check(v any, in input, spend func(steps int)) error {
 
 func isNumeric(s string) bool {
 	_, notFloat := strconv.ParseFloat(s, 64)
-	_, notDuration := time.ParseDuration(s)
+	_, notDuration := confparse.ParseDuration(s)
 	return notFloat == nil || notDuration == nil
 }
 

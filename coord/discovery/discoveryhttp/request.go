@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 const (
@@ -158,7 +159,7 @@ func (q *request) complete(id string) error {
 	q.ttl = defaultTTL
 	if q.TTL != "" {
 		var err error
-		if q.ttl, err = time.ParseDuration(q.TTL); err != nil || q.ttl < minTTL || q.ttl > maxTTL {
+		if q.ttl, err = confparse.ParseDuration(q.TTL); err != nil || q.ttl < minTTL || q.ttl > maxTTL {
 			return bad("invalid ttl %q: want a duration from 1s to 24h, like 30s", q.TTL)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 const (
@@ -59,7 +60,7 @@ func parseWaitOptions(r *http.Request) (waitOptions, error) {
 	if wait == "" {
 		return x, nil
 	}
-	if x.wait, err = time.ParseDuration(wait); err != nil || x.wait <= 0 || x.wait > maxWait {
+	if x.wait, err = confparse.ParseDuration(wait); err != nil || x.wait <= 0 || x.wait > maxWait {
 		return x, refuse(http.StatusBadRequest, fmt.Sprintf("wait=%q: want a duration with its unit, like 30s, and at most 10m", wait))
 	}
 	return x, nil

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/gate"
@@ -163,7 +164,7 @@ type trialRecord struct {
 func (c *Limits) try(r *http.Request) (a trialRecord, err error) {
 	q, length := r.URL.Query(), 10*time.Second
 	if text := q.Get("during"); text != "" {
-		if length, err = time.ParseDuration(text); err != nil || length <= 0 ||
+		if length, err = confparse.ParseDuration(text); err != nil || length <= 0 ||
 			length > maxTrialDuration {
 			return a, fmt.Errorf("%w: during=%s: want a duration like 10s, up to %v",
 				tiers.ErrBadArguments, text, maxTrialDuration)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/strongops"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
@@ -82,7 +83,7 @@ func (s *Traffic) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Traffic) report(w http.ResponseWriter, r *http.Request) (err error) {
 	last, rows, q := time.Minute, 10, r.URL.Query()
 	if text := q.Get("last"); text != "" {
-		if last, err = time.ParseDuration(text); err != nil || last <= 0 || last > book.Longest {
+		if last, err = confparse.ParseDuration(text); err != nil || last <= 0 || last > book.Longest {
 			return fmt.Errorf("last=%s: want a duration like 1m, up to %v", text, book.Longest)
 		}
 	}
@@ -102,7 +103,7 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 		Tag: q.Get("tag"), Identity: q.Get("identity")}
 	if text := q.Get("slower"); text != "" {
 		var err error
-		if filter.Slower, err = time.ParseDuration(text); err != nil || filter.Slower < 0 {
+		if filter.Slower, err = confparse.ParseDuration(text); err != nil || filter.Slower < 0 {
 			return fmt.Errorf("slower=%s: want a duration like 10ms", text)
 		}
 	}

@@ -34,7 +34,7 @@ func (f *stageFlags) register(fs *pflag.FlagSet) {
 	fs.StringArrayVar(&f.services, "watch-service", nil,
 		"roll back if instances of the service at `PATH` become unhealthy on a stage's hosts; repeatable")
 	fs.StringArrayVar(&f.while, "while", nil, "roll back if an application in a stage reports a metric that violates `METRIC<LIMIT` or METRIC>LIMIT, such as errors<0.01; repeatable")
-	fs.DurationVar(&f.stageDuration, "for", 0,
+	cli.DurationVar(fs, &f.stageDuration, "for", 0,
 		"`DURATION` for which each stage must stay healthy (default 5m0s)")
 	fs.BoolVar(&f.detach, "detach", false,
 		"start the rollout and exit without waiting for it to finish")
