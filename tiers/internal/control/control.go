@@ -51,6 +51,9 @@ type State interface {
 	// Ordered reports whether the state includes every earlier transaction. It is false when a
 	// member checks a transaction against its local replica, below feature level 2.
 	Ordered() bool
+	// GuardsCreations reports whether ACLs restrict the health reports on a rollout that creates a
+	// znode. It is true from feature level 5.
+	GuardsCreations() bool
 }
 
 // Applies reports whether txn must be checked with Authorize, because it changes Strata's own

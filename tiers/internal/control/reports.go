@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -132,16 +133,26 @@ func (r *request) requireReporter(from sender, release string) error {
 	if rec == nil {
 		return errMalformed
 	}
-	if !slices.ContainsFunc(rec.Changes, r.mayRead) {
+	if !slices.ContainsFunc(rec.Changes, func(c change) bool { return r.mayRead(release, c) }) {
 		return fmt.Errorf("reporting health for staged release %s requires read permission on one of its values", release)
 	}
 	return nil
 }
 
-// mayRead reports whether the caller can read a value. Any caller can observe a missing znode.
-func (r *request) mayRead(c change) bool {
-	z, exists := r.state.Lookup(c.Path)
-	return !exists || z.ACL.Allows(tiers.PermRead, r.caller)
+// mayRead reports whether the caller can read a value that the named rollout changes. For a missing
+// znode, the caller must be able to read its nearest ancestor or the staged value.
+func (r *request) mayRead(release string, c change) bool {
+	found, z := r.nearest(c.Path)
+	switch {
+	case z.ACL.Allows(tiers.PermRead, r.caller):
+		return true
+	case found == c.Path:
+		return false
+	case !r.state.GuardsCreations():
+		return true
+	}
+	staged, exists := r.state.Lookup(stagedPath + "/" + release + "/" + url.PathEscape(c.Path))
+	return exists && staged.ACL.Allows(tiers.PermRead, r.caller)
 }
 
 // requireHost checks that no other client already reports rollout health under the same host name.
@@ -187,7 +198,7 @@ func (r *request) requireUsedValues(release string, previous, next []byte) error
 	}
 	slices.Sort(used)
 	for _, i := range slices.Compact(used) {
-		if i >= 0 && i < int64(len(rec.Changes)) && !r.mayRead(rec.Changes[i]) {
+		if i >= 0 && i < int64(len(rec.Changes)) && !r.mayRead(release, rec.Changes[i]) {
 			return fmt.Errorf("read permission on %s is required", rec.Changes[i].Path)
 		}
 	}

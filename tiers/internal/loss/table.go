@@ -135,6 +135,18 @@ func (t *Table) List(
 	return losses, true
 }
 
+// ListDeleted is like List for a dir that no longer exists. A revocation cannot reach the ACL that
+// dir had, so caller must also be allowed to read its nearest existing ancestor, whose ACL
+// ancestorACL returns.
+func (t *Table) ListDeleted(
+	dir string, ancestorACL func(path string) *access.List, caller []tiers.Identity,
+) (losses []tiers.Loss, ok bool) {
+	if t.parents[dir] != nil && !ancestorACL(dir).Allows(tiers.PermRead, caller) {
+		return nil, false
+	}
+	return t.List(dir, nil, caller)
+}
+
 // clear forgets the name and data of an expired znode. It keeps the time and sibling count, which
 // readers need to judge how many siblings expired together. e may be nil.
 func (t *Table) clear(e *entry) {

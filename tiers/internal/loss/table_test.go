@@ -87,3 +87,18 @@ func TestTableIsBounded(t *testing.T) {
 			len(losses), table.bytes, maxBytes)
 	}
 }
+
+func TestLossesOfDeletedParentFollowNearestAncestor(t *testing.T) {
+	var table Table
+	table.Add("/s", tiers.Loss{Name: "a", Time: epoch}, open, open)
+	ancestor := func(string) *access.List { return private }
+	if losses, ok := table.ListDeleted("/s", ancestor, nil); ok {
+		t.Errorf("anonymous ListDeleted = %v, want a denial", losses)
+	}
+	if losses, _ := table.ListDeleted("/s", ancestor, []tiers.Identity{owner}); len(losses) != 1 {
+		t.Errorf("ListDeleted as the owner = %v, want 1 loss", losses)
+	}
+	if _, ok := table.ListDeleted("/never", ancestor, nil); !ok {
+		t.Error("ListDeleted of a path without losses is denied, want an empty list")
+	}
+}

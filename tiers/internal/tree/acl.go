@@ -89,3 +89,14 @@ func (s *acls) release(a *acl) {
 		s.bytes -= a.footprint()
 	}
 }
+
+// ancestorACL returns the ACL of the nearest existing ancestor of path, which must be valid. The
+// caller must hold Tree.mu at least for reading.
+func (c *content) ancestorACL(path string) *access.List {
+	for {
+		path = tiers.ParentPath(path)
+		if z := c.znode(path); z != nil {
+			return z.acl.List
+		}
+	}
+}

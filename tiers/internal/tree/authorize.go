@@ -63,3 +63,5 @@ func (s controlState) Children(path string) iter.Seq[string] {
 }
 
 func (s controlState) Ordered() bool { return s.tree.level >= Level2 }
+
+func (s controlState) GuardsCreations() bool { return s.tree.level >= Level5 }

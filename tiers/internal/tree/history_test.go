@@ -182,13 +182,17 @@ func TestRevisionsKeepTheirACLAndHideCredentials(t *testing.T) {
 	}
 	txn(tiers.Op{Kind: tiers.OpSetACL, Path: "/c/x", ACL: grantTo(tiers.PermAll, alice),
 		Version: -1}, overwrite("/c/x", "hidden"))
-	if list = d.revisions("/c/x"); fmt.Sprint(d.numbers("/c/x")) != "[1 0]" {
-		t.Errorf("history for an anonymous caller = %+v, want revisions 1 and 0", list)
+	q := tiers.Query{Path: "/c/x", Want: tiers.WantHistory}
+	if v, err := d.Read(q); !errors.Is(err, tiers.ErrNoAuth) {
+		t.Errorf("history for an anonymous caller = %+v, %v, want ErrNoAuth", v.History, err)
 	}
 	txn(tiers.Op{Kind: tiers.OpDelete, Path: "/c/x", Version: -1})
-	if fmt.Sprint(d.reloaded().numbers("/c/x")) != "[1 0]" {
-		t.Errorf("anonymous history after the delete = %+v, want revisions 1 and 0",
-			d.revisions("/c/x"))
+	if v, err := d.reloaded().Read(q); !errors.Is(err, tiers.ErrNoAuth) {
+		t.Errorf("anonymous history after the delete = %+v, %v, want ErrNoAuth", v.History, err)
+	}
+	q.Caller = []tiers.Identity{alice}
+	if v, err := d.reloaded().Read(q); err != nil || len(v.History) != 5 {
+		t.Errorf("the owner's history after the delete = %+v, %v, want 5 revisions", v.History, err)
 	}
 }
 

@@ -117,16 +117,26 @@ func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []
 		return
 	}
 	got := v.History
+	reads := func(acl []tiers.ACL) bool {
+		return acl == nil || tiers.IsSuper(caller) || slices.ContainsFunc(acl, func(a tiers.ACL) bool {
+			return a.Perms&tiers.PermRead != 0 && (a.Who.Scheme == "world" || slices.Contains(caller, a.Who))
+		})
+	}
+	current, readable, creatable := z.acl, true, false
+	if !exists || z.stat.EphemeralOwner != 0 {
+		ancestor := tiers.ParentPath(path)
+		for m.znodes[ancestor].acl == nil {
+			ancestor = tiers.ParentPath(ancestor)
+		}
+		current = all[len(all)-1].acl
+		readable = m.may(ancestor, tiers.PermRead, caller)
+		creatable = m.may(ancestor, tiers.PermCreate, caller)
+	}
 	for i := len(all) - 1; i >= 0; i-- {
 		r := all[i]
-		acl := r.acl
-		if i == len(all)-1 && exists && z.stat.EphemeralOwner == 0 {
-			acl = z.acl
-		}
-		may := slices.Contains(caller, tiers.Identity{Scheme: "super"}) || acl == nil
-		for _, a := range acl {
-			may = may || a.Perms&tiers.PermRead != 0 &&
-				(a.Who.Scheme == "world" || slices.Contains(caller, a.Who))
+		may := reads(current) && (readable || creatable)
+		if i < len(all)-1 {
+			may = reads(current) && readable && reads(r.acl)
 		}
 		one, err := tr.Read(tiers.Query{Path: path, Want: tiers.WantRevision, Revision: r.number,
 			Caller: caller})

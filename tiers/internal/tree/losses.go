@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/loss"
 )
 
@@ -21,11 +20,13 @@ func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	path := readPath(q.Path)
-	var acl *access.List
+	var losses []tiers.Loss
+	var ok bool
 	if z := t.znode(path); z != nil {
-		acl = z.acl.List
+		losses, ok = t.losses.table.List(path, z.acl.List, q.Caller)
+	} else {
+		losses, ok = t.losses.table.ListDeleted(path, t.ancestorACL, q.Caller)
 	}
-	losses, ok := t.losses.table.List(path, acl, q.Caller)
 	if !ok {
 		return tiers.View{Zxid: t.zxid},
 			&tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
 // Reaping is a command that deletes an empty container or implicit parent or an expired TTL znode,
@@ -71,13 +72,22 @@ func (z *state) due(expired func(Lifetime) bool) bool {
 	return z.implicit
 }
 
+// holdsGrant reports whether the znode z at path is a directory that must be kept for its ACL; see
+// [access.HoldsGrant]. A TTL znode that never had children is a value, and always expires. The
+// caller must hold Tree.mu at least for reading.
+func (c *content) holdsGrant(path string, z *state) bool {
+	return z.creates != 0 &&
+		access.HoldsGrant(z.aversion, z.acl.List, c.znode(tiers.ParentPath(path)).acl.List)
+}
+
 // reapScan is the number of znodes that one call to Due examines, which blocks writes for only a
 // fraction of a millisecond.
 const reapScan = 4096
 
-// Due returns some of the empty containers and expired TTL znodes that should be deleted. The
-// callback must not lock the tree. It is a paginated scan: start with cursor 0, and pass each
-// returned cursor until that is 0. Concurrent changes may hide a znode until the next scan.
+// Due returns some of the empty containers and expired TTL znodes that should be deleted. At
+// every feature level, it omits the directories that hold a grant. The callback must not lock the
+// tree. It is a paginated scan: start with cursor 0, and pass each returned cursor until that is 0.
+// Concurrent changes may hide a znode until the next scan.
 func (t *Tree) Due(expired func(Lifetime) bool, from int) (due []Reaping, next int) {
 	return t.scanDue(&t.reapable, expired, from)
 }
@@ -91,7 +101,7 @@ func (t *Tree) scanDue(
 	from = min(from, len(all))
 	next = min(from+reapScan, len(all))
 	for _, path := range all[from:next] {
-		if z := t.znode(path); z.due(expired) {
+		if z := t.znode(path); z.due(expired) && !t.holdsGrant(path, z) {
 			due = append(due, Reaping{path, z.czxid})
 		}
 	}
@@ -120,6 +130,9 @@ func (t *Tree) Reap(at int64, asOf tiers.Zxid, rs []Reaping) {
 		}
 		z := t.znode(r.Path)
 		if z == nil || z.czxid != r.Czxid || !z.due(expired) {
+			continue
+		}
+		if t.level >= Level5 && t.holdsGrant(r.Path, z) { // the grant followed the scan
 			continue
 		}
 		t.changes.deleteZnode(r.Path, z, t.zxid+1)

@@ -133,6 +133,12 @@ func (z *modelZnode) due(at int64) bool {
 	return false
 }
 
+func (m *model) holdsGrant(path string) bool {
+	z := m.znodes[path]
+	return z.created > 0 && z.stat.Aversion > 0 &&
+		!slices.Equal(z.acl, m.znodes[tiers.ParentPath(path)].acl)
+}
+
 // reap proposes every znode for deletion, in the tree and in the model. Only those that are due
 // must be deleted, in the proposed order.
 func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
@@ -142,7 +148,7 @@ func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
 	for _, path := range slices.Sorted(maps.Keys(m.znodes)) {
 		z := m.znodes[path]
 		all = append(all, Reaping{path, z.stat.Czxid + 1}, Reaping{path, z.stat.Czxid})
-		if z.due(m.at) {
+		if z.due(m.at) && !m.holdsGrant(path) {
 			candidates[Reaping{path, z.stat.Czxid}] = true
 		}
 	}
@@ -160,7 +166,8 @@ func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
 	tr.Reap(at, 0, append(all, all...))
 	tr.Hub().Remove("", tiers.ScopeAny, watcher)
 	for _, r := range append(all, all...) {
-		if z, ok := m.znodes[r.Path]; ok && z.stat.Czxid == r.Czxid && z.due(m.at) {
+		if z, ok := m.znodes[r.Path]; ok && z.stat.Czxid == r.Czxid && z.due(m.at) &&
+			(tr.Level() < Level5 || !m.holdsGrant(r.Path)) {
 			m.zxid++
 			m.author, m.note = callerNames(&tiers.Txn{}), ""
 			m.remove(r.Path)

@@ -6,12 +6,20 @@ import (
 )
 
 // historyView is an immutable view of one path's history, used to serve a single read.
+//
+// A caller may read a version only if both its stored ACL and the current rules allow that. The
+// stored ACL keeps a later grant from exposing an earlier secret, and the current rules make a
+// revocation cover all versions. They consist of the znode's ACL. A deleted znode's last ACL can no
+// longer be changed, so the ACL of its nearest existing ancestor applies in addition.
 type historyView struct {
 	now    revision
 	data   []byte       // data of the current version
 	acl    *access.List // the znode's ACL; nil if the znode is deleted
 	old    []packedRevision
 	caller []tiers.Identity
+
+	readable  bool // the current rules let the caller read the path
+	creatable bool // the znode is deleted, and the caller may create it again
 
 	list string       // the most recently decoded ACL, in encoded form
 	of   *access.List // the decoded form of list
@@ -63,6 +71,12 @@ func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err er
 		}
 		v.Armed = arm(t.hub, path, z, q.Watch)
 	}
+	s.readable = s.listOf(&s.now, true).Allows(tiers.PermRead, q.Caller)
+	if s.now.deleted {
+		ancestor := t.ancestorACL(path)
+		s.readable = s.readable && ancestor.Allows(tiers.PermRead, q.Caller)
+		s.creatable = ancestor.Allows(tiers.PermCreate, q.Caller)
+	}
 	return s, v, nil
 }
 
@@ -82,9 +96,11 @@ func (s *historyView) listOf(r *revision, present bool) *access.List {
 
 var openList = access.New(tiers.OpenACL)
 
-// mayRead reports whether the caller may read version r.
+// mayRead reports whether the caller may read version r. Permission to create a deleted znode
+// reveals only the deletion, which has no data, and whose number a release or a conditional write
+// needs.
 func (s *historyView) mayRead(r *revision, present bool) bool {
-	return s.listOf(r, present).Allows(tiers.PermRead, s.caller)
+	return (s.readable || present && s.creatable) && s.listOf(r, present).Allows(tiers.PermRead, s.caller)
 }
 
 // listVersions fills v.History with the versions that the caller may read, newest first.
