@@ -15,8 +15,10 @@ import (
 )
 
 // Log returns the retained versions of path, newest first. The first entry is the current version
-// or the deletion of the znode. A version is listed only if its ACL at the time allows the given
-// identities to read it. Large versions whose chunks were garbage-collected are omitted.
+// or the deletion of the znode. A version is listed only if both its ACL at the time and the
+// znode's current ACL allow the given identities to read it. If the znode is deleted, the ACL of
+// its nearest ancestor must allow that too. Large versions whose chunks were garbage-collected are
+// omitted.
 //
 // Log fails with tiers.ErrNoHistory if the route keeps no history, tiers.ErrContract on an eventual
 // route, and tiers.ErrNoNode if the path is unknown.
@@ -154,7 +156,8 @@ func Put(
 
 // Rollback writes the data of an earlier version as a new version, and returns the new number. An
 // existing znode keeps its ACL. A deleted znode and its parents are recreated with the ACLs that
-// they had. Rollback overwrites concurrent changes; [RollbackIf] does not.
+// they had, without the permissions that their nearest existing ancestor does not grant. Rollback
+// overwrites concurrent changes; [RollbackIf] does not.
 //
 // Errors: those of At; tiers.ErrBadArguments for the current version or a deletion;
 // tiers.ErrNoAuth if the caller may not restore an ACL, or if the current ACL would disclose a
@@ -271,7 +274,7 @@ func (w *writer) create(
 // recreate restores a deleted znode from an earlier version, along with its missing parents.
 func (w *writer) recreate(ctx context.Context, path string, old *tiers.View) error {
 	t := w.asCaller()
-	acl, err := revert.RecreateACL(ctx, t, path, old)
+	acl, err := revert.RecreateACL(ctx, t, w.as, path, old)
 	if err != nil {
 		return err
 	}
@@ -280,7 +283,7 @@ func (w *writer) recreate(ctx context.Context, path string, old *tiers.View) err
 		return err
 	}
 	for _, parent := range parents {
-		parentACL, err := revert.ParentACL(ctx, t, parent)
+		parentACL, err := revert.ParentACL(ctx, t, w.as, parent)
 		if err != nil {
 			return err
 		}

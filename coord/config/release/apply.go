@@ -193,7 +193,7 @@ func (p *Plan) parents(
 	for _, parent := range missing {
 		var acl []tiers.ACL
 		if p.undid != "" {
-			if acl, err = revert.ParentACL(ctx, p.asCaller(), parent); err != nil {
+			if acl, err = revert.ParentACL(ctx, p.asCaller(), p.As, parent); err != nil {
 				return nil, err
 			}
 		}

@@ -36,7 +36,7 @@ type Step struct {
 	// ACL is the ACL that the znode gets if the step creates it. Prepare sets it: the znode is
 	// private to the caller if Release.As has digest credentials. Otherwise ACL is nil, and the
 	// znode's ACL is derived from its parent's. When Undo recreates a deleted znode, it restores
-	// that znode's former ACL.
+	// that znode's previous ACL, as far as the nearest existing ancestor grants it.
 	ACL     []tiers.ACL
 	version int32      // the znode version that the transaction expects
 	mzxid   tiers.Zxid // the znode's Stat.Mzxid, which tells it from a recreated znode
@@ -138,8 +138,8 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 			s.Before = log.History[0]
 			return s, checkDeletionVisible(ctx, t, path, &s.Before)
 		}
-		// The history omits versions that the caller may not read, so its first entry is the
-		// current version only if the znode itself is readable.
+		// A member of release 0.5.0 lists the readable versions of an unreadable znode, so the first
+		// entry is the current version only if the znode itself is readable.
 		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
 		switch missing := errors.Is(err, tiers.ErrNoNode); {
 		case missing && s.Forgets:

@@ -16,8 +16,8 @@ import (
 // Every path must hold the content that the release wrote, whatever its version number, so
 // several releases can be rolled back in reverse order.
 //
-// Existing znodes keep their ACLs, and deleted znodes are recreated with theirs. Parents that the
-// release created remain.
+// Existing znodes keep their ACLs. Deleted znodes are recreated with theirs, without the permissions
+// that their nearest existing ancestor does not grant. Parents that the release created remain.
 //
 // Errors: ErrNoRelease; a *ChangedError if a value differs; tiers.ErrNoHistory or
 // tiers.ErrNoRevision if a version is no longer retained; tiers.ErrNoAuth if the caller may not
@@ -40,7 +40,7 @@ func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan
 	}
 	if err == nil {
 		err = steps.Each(len(p.Steps), func(i int) error {
-			return r.invert(ctx, tier, &r.Changes[i], &p.Steps[i])
+			return r.invert(ctx, tier, as, &r.Changes[i], &p.Steps[i])
 		})
 	}
 	if err != nil {
@@ -108,7 +108,9 @@ func (c *Changed) inEffect(ctx context.Context, t tiers.Tier, current *Step) (bo
 
 // invert fills in step s so that it undoes the change c. On entry, s holds the current state of the
 // path.
-func (r *Record) invert(ctx context.Context, t tiers.Tier, c *Changed, s *Step) error {
+func (r *Record) invert(
+	ctx context.Context, t tiers.Tier, as []tiers.Identity, c *Changed, s *Step,
+) error {
 	if c.Forgets && !c.Created {
 		return fmt.Errorf("%s: %w", c.Path, tiers.ErrNoHistory)
 	}
@@ -136,7 +138,7 @@ func (r *Record) invert(ctx context.Context, t tiers.Tier, c *Changed, s *Step) 
 	if s.Exists {
 		return revert.CheckOverwrite(ctx, t, c.Path, &previous)
 	}
-	s.ACL, err = revert.RecreateACL(ctx, t, c.Path, &previous)
+	s.ACL, err = revert.RecreateACL(ctx, t, as, c.Path, &previous)
 	return err
 }
 

@@ -137,7 +137,7 @@ func TestRollbackPreservesACLs(t *testing.T) {
 		want     []tiers.ACL // nil if the rollback must fail
 	}{
 		{"deleted", sharedACL, "", func(*fixture) {}, sharedACL},
-		{"deleted open value", tiers.OpenACL, "", func(*fixture) {}, tiers.OpenACL},
+		{"deleted open value", tiers.OpenACL, "", func(*fixture) {}, sharedACL},
 		{"deleted without admin", noAdmin, "", func(*fixture) {}, nil},
 		{"deleted parent", privateACL, "",
 			func(f *fixture) { f.do(tiers.OpDelete, "/team", "", nil) }, privateACL},

@@ -2,7 +2,8 @@
 // rollbacks and release rollbacks share one policy:
 //
 //   - An existing znode keeps its ACL.
-//   - A deleted znode or parent is recreated with the ACL that it had when it was deleted.
+//   - A deleted znode or parent is recreated with the permissions that both its ACL at the time of
+//     the deletion and the ACL of its nearest existing ancestor grant.
 //   - A protected version is never made world-readable, and is never written to a recreated znode
 //     that has additional readers.
 //
@@ -65,9 +66,10 @@ func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tie
 }
 
 // RecreateACL returns the ACL with which to recreate a deleted znode from one of its earlier
-// versions. It returns [tiers.ErrNoAuth] if the caller may not see that ACL's password digests.
+// versions. caller holds the identities of t, as far as they are known. It returns
+// [tiers.ErrNoAuth] if the caller may not see the password digests that determine the result.
 func RecreateACL(
-	ctx context.Context, t tiers.Tier, path string, version *tiers.View,
+	ctx context.Context, t tiers.Tier, caller []tiers.Identity, path string, version *tiers.View,
 ) ([]tiers.ACL, error) {
 	log, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
 	if err != nil {
@@ -83,17 +85,23 @@ func RecreateACL(
 		if err != nil {
 			return nil, err
 		}
-		if worldReadable(deletion.ACL) && !worldReadable(version.ACL) {
-			return requireUnredacted(path, version.ACL)
+		stored := deletion.ACL
+		if worldReadable(stored) && !worldReadable(version.ACL) {
+			stored = version.ACL
 		}
-		return requireUnredacted(path, deletion.ACL)
+		if stored, err = requireUnredacted(path, stored); err != nil {
+			return nil, err
+		}
+		return limitToAncestor(ctx, t, caller, path, stored)
 	}
 	return nil, recreateDenied(path) // The deletion is hidden from the caller.
 }
 
 // ParentACL returns the ACL with which to recreate the missing parent at path. If that has no
 // history, the ACL is nil, which means derived from the next ancestor.
-func ParentACL(ctx context.Context, t tiers.Tier, path string) ([]tiers.ACL, error) {
+func ParentACL(
+	ctx context.Context, t tiers.Tier, caller []tiers.Identity, path string,
+) ([]tiers.ACL, error) {
 	log, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantHistory, Fresh: true})
 	switch {
 	case errors.Is(err, tiers.ErrNoNode), errors.Is(err, tiers.ErrNoHistory),
@@ -108,7 +116,11 @@ func ParentACL(ctx context.Context, t tiers.Tier, path string) ([]tiers.ACL, err
 	if err != nil {
 		return nil, err
 	}
-	return requireUnredacted(path, deletion.ACL)
+	stored, err := requireUnredacted(path, deletion.ACL)
+	if err != nil {
+		return nil, err
+	}
+	return limitToAncestor(ctx, t, caller, path, stored)
 }
 
 // MissingParents returns the ancestors of path that do not exist, outermost first. The known set
@@ -174,9 +186,11 @@ func redact(id tiers.Identity) tiers.Identity {
 	return id
 }
 
+func isRedacted(id tiers.Identity) bool { return id.Scheme == "digest" && id == redact(id) }
+
 func requireUnredacted(path string, acl []tiers.ACL) ([]tiers.ACL, error) {
 	for _, e := range acl {
-		if e.Who.Scheme == "digest" && e.Who == redact(e.Who) {
+		if isRedacted(e.Who) {
 			return nil, recreateDenied(path)
 		}
 	}

@@ -21,6 +21,10 @@ func newGrant() *cobra.Command {
 		Long: `Add ENTRY to the ACL of each PATH and of its descendants, and keep their other entries. A missing
 PATH is created with its parent's ACL first. See "strata acl set --help" for the form of ENTRY.
 
+If PATH is a container, or a TTL znode that has had children, the cluster no longer deletes it while
+its ACL differs from its parent's. Other TTL znodes and ephemeral znodes take the grant with them
+when they expire, so name their parent instead.
+
 This requires admin permission. The change is not atomic, and can be repeated.`,
 		Example: "  strata acl grant x509:CN=web:cdrw /locks/web /services/web /config/web",
 		Args:    cli.Args(2, 1+maxGrantPaths),

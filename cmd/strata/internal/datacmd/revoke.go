@@ -26,6 +26,8 @@ descendants, and keep their other entries. IDENTITY is SCHEME:ID, as in "strata 
 digest:USER covers every password of that user. If an ACL would become empty, you become the znode's
 owner, as with auth::cdrwa.
 
+A revocation also covers the version history. A deleted znode follows its nearest existing ancestor.
+
 This requires admin permission. The change is not atomic, and can be repeated. If a znode denies
 access, the command continues with the others, and then exits with 1.`,
 		Example: `  strata acl revoke x509:CN=api /
