@@ -63,6 +63,7 @@ type canary struct {
 	applied  bool                          // a staged value has been in use
 	failure  string                        // the first failure, safe to publish
 	breaches map[stage.Condition]time.Time // the start of each ongoing violation
+	stopped  stage.Mark                    // the heartbeat that close has stopped; see reportExit
 
 	mu   sync.Mutex
 	sent map[stage.Mark]bool // includes reports in flight; guarded by mu
@@ -129,7 +130,16 @@ func (c *canary) reject(ctx context.Context, cause error, inputs ...string) {
 }
 
 // close stops the heartbeat.
-func (c *canary) close() { c.beats.remove(c) }
+func (c *canary) close() { c.stopped = cmp.Or(c.beats.remove(c), c.stopped) }
+
+// reportExit declares that the heartbeat was stopped as planned. It must follow close. A nil canary
+// has nothing to report.
+func (c *canary) reportExit(ctx context.Context) error {
+	if c == nil || c.stopped == "" {
+		return nil
+	}
+	return stage.ReportExit(ctx, c.tier, c.key.release, c.host.Name, c.stopped)
+}
 
 // publish sends this host's current usage and health to the rollout controller, and resends earlier
 // reports that were lost. The first call on a canary waits for the heartbeat to be stored, so that

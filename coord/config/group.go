@@ -37,6 +37,7 @@ type Group struct {
 // reporter is the part of Value[T] that a Group uses, independent of T.
 type reporter interface {
 	Status() Status
+	Leave(ctx context.Context) error
 	confirm(c *tiers.Contract, asOf time.Time)
 	loadPointer() any
 	capture() capture

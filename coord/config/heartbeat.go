@@ -47,6 +47,7 @@ type heartbeats struct {
 // crash.
 type heartbeat struct {
 	tier    tiers.Tier
+	mark    stage.Mark // the suffix of path
 	path    string
 	labels  map[string]string
 	changed notify.Signal
@@ -59,6 +60,7 @@ type heartbeat struct {
 	mu       sync.Mutex        // acquired after heartbeats.mu
 	users    map[*canary]usage // guarded by mu
 	interval time.Duration     // if 0, only changes are written; guarded by mu
+	failed   bool              // a removed user had recorded a failure; guarded by mu
 }
 
 // update records what one Value or Reader reports in its rollout heartbeat, and starts that
@@ -70,9 +72,10 @@ func (hs *heartbeats) update(user *canary, u usage, interval time.Duration) *hea
 	if h == nil {
 		ctx, stop := context.WithCancel(context.Background())
 		registering, registered := context.WithTimeout(ctx, registerTimeout)
+		mark := stage.Live(rand.Text())
 		h = &heartbeat{
 			tier: user.tier, labels: user.host.Labels,
-			path:    stage.ReportPath(user.key.release, user.host.Name, stage.Live(rand.Text())),
+			mark: mark, path: stage.ReportPath(user.key.release, user.host.Name, mark),
 			changed: notify.NewSignal(), stop: stop, done: make(chan struct{}),
 			registered: registering.Done(), users: map[*canary]usage{user: u}, interval: interval,
 		}
@@ -95,23 +98,31 @@ func (hs *heartbeats) update(user *canary, u usage, interval time.Duration) *hea
 
 // remove unregisters a Value or Reader, and stops the heartbeat if it has no other users. The
 // heartbeat's znode is not deleted: a deferred Close also runs during a panic, so it does not
-// indicate a clean exit.
-func (hs *heartbeats) remove(user *canary) {
+// indicate a clean exit. remove returns the suffix of the heartbeat that it has stopped, if its
+// exit may be reported as planned, and otherwise "".
+func (hs *heartbeats) remove(user *canary) stage.Mark {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	h := hs.running[user.key]
 	if h == nil {
-		return
+		return ""
 	}
 	h.mu.Lock()
 	delete(h.users, user)
-	last := len(h.users) == 0
+	h.failed = h.failed || user.failure != ""
+	last, failed := len(h.users) == 0, h.failed
 	h.mu.Unlock()
-	if last {
-		delete(hs.running, user.key)
-		h.stop()
-		<-h.done
+	if !last {
+		return ""
 	}
+	delete(hs.running, user.key)
+	h.stop()
+	<-h.done
+	// The report of a failure may have been lost, in which case only the silence reveals it.
+	if failed || h.denied.Load() {
+		return ""
+	}
+	return h.mark
 }
 
 func (h *heartbeat) run(ctx context.Context, registered func()) {

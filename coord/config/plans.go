@@ -143,7 +143,7 @@ func (p *plans) value(
 	t = tiers.Uncached(t)
 	may, err := steps.IsOpen(ctx, p.tier, c.Path, at)
 	if err == nil && !may && !c.Deleted {
-		may, err = stage.WriteAuthorized(ctx, t, r.Name, c.Path, at)
+		may, err = stage.WriteAuthorized(ctx, t, r.Name, *c, at)
 	}
 	switch {
 	// the leader has not yet copied the path's ACL to the staged value

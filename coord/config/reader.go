@@ -51,7 +51,7 @@ func NewReader(node Node, wake tiers.Watcher) *Reader {
 }
 
 // Close stops the Reader's notifications and rollout heartbeats. If this host is a canary, the
-// missing heartbeats cause the release to be rolled back.
+// missing heartbeats cause the release to be rolled back; see [Reader.Leave].
 func (r *Reader) Close() {
 	for _, u := range r.uses {
 		u.close()

@@ -56,6 +56,9 @@ func (n *round) verifyRelease(ctx context.Context, r *stage.Release) error {
 				return nil
 			}
 		}
+		if c.Created && !c.Deleted && stage.CreationsAuthorized(t, c.Path) {
+			return nil
+		}
 		open, err := steps.IsOpen(ctx, t, c.Path, n.at)
 		if err != nil || open {
 			return err

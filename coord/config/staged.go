@@ -28,6 +28,7 @@ type stagedTier struct {
 
 	at     tiers.Zxid   // zxid of the loaded plan
 	canary *canary      // tracks the release that changes path; nil if there is none
+	closed *canary      // the canary that Unwatch has closed, or nil
 	change int          // index of path in the changes of that release
 	shown  *stagedValue // the staged value in use, or nil
 	since  tiers.Zxid   // zxid of the plan that last changed shown
@@ -71,6 +72,9 @@ func (s *stagedTier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) e
 
 // Unwatch removes the watch on path and unsubscribes from the rollout plan.
 func (s *stagedTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	if s.canary.state() != canaryEnded {
+		s.closed = s.canary
+	}
 	s.setRelease(nil, 0)
 	s.plans.leave(s)
 	return s.Tier.Unwatch(w, path, scope)

@@ -144,6 +144,8 @@ const closeTimeout = time.Second
 
 // Close stops updating the value. Load continues to return the last valid value. Close waits up to
 // one second for running OnChange callbacks; use [Value.Wait] to wait longer. Close is idempotent.
+//
+// If this host is a canary, Close makes the rollout roll back; see [Value.Leave].
 func (v *Value[T]) Close() {
 	v.leave()
 	v.subscribers.close()

@@ -42,7 +42,8 @@ func (s *Steerer) observe(ctx context.Context, t *stepState) error {
 		if err != nil {
 			return err
 		}
-		t.watch[path] = &watch{Watcher: w, unhealthy: make(map[string]*instanceFailures)}
+		t.watch[path] = &watch{Watcher: w, unhealthy: make(map[string]*instanceFailures),
+			hosts: make(map[string]string)}
 	}
 	hosts, scan, err := readReports(ctx, s.root.Tier(), t.entry)
 	if err != nil {
@@ -56,10 +57,15 @@ func (s *Steerer) observe(ctx context.Context, t *stepState) error {
 	}
 	for _, p := range t.reporters {
 		h := hosts.ensure(p.host)
-		h.reporters = append(h.reporters, p)
+		h.reporters, h.Left = append(h.reporters, p), false
+	}
+	t.exited = maps.Clone(hosts)
+	maps.DeleteFunc(t.exited, func(_ string, h *Host) bool { return !h.exited })
+	for _, w := range t.watch {
+		w.locate(hosts)
 	}
 	maps.DeleteFunc(hosts, func(_ string, h *Host) bool { // hosts that have left the fleet
-		return h.reporters == nil && !h.legacy && !h.New && h.Wrong == ""
+		return h.reporters == nil && !h.legacy && (!h.New || h.Left) && h.Wrong == ""
 	})
 	t.hosts = hosts
 	return nil
@@ -145,6 +151,7 @@ func (t *stepState) setAudience(has stage.Audience) error {
 		if err != nil {
 			return fmt.Errorf("staged release %s: %s: %w", r.Name, path, err)
 		}
+		b.New = slices.DeleteFunc(b.New, func(id string) bool { return t.hasExited(w, id) })
 		b.New = append(b.New, r.Before[path].New...)
 		slices.Sort(b.New)
 		b.New = slices.Compact(b.New)
@@ -158,10 +165,14 @@ func (t *stepState) setAudience(has stage.Audience) error {
 // the next stage, pauses the rollout, rolls it back or keeps waiting.
 func (s *Steerer) judge(ctx context.Context, t *stepState) error {
 	r, in := &t.record, t.entry
+	replaced := t.replaceExitedInstances()
 	e := t.collectEvidence()
 	verdict, reason := t.bake.judge(e, r.For)
 	if verdict == rollBack {
 		return s.rollBack(ctx, t, reason)
+	}
+	if replaced {
+		return s.commit(ctx, t)
 	}
 	var added []string // consumers that reported after the stage started
 	if r.Stages[r.Stage].Percent > 0 {
@@ -207,7 +218,7 @@ func (t *stepState) collectEvidence() *evidence {
 	}
 	for _, s := range r.Stages[:r.Stage+1] {
 		for _, name := range s.Hosts {
-			if t.hosts[name] == nil {
+			if t.hosts[name] == nil && t.exited[name] == nil {
 				e.absent = append(e.absent, name)
 			}
 		}

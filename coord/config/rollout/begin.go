@@ -109,10 +109,17 @@ func Begin(ctx context.Context, t Tree, r release.Release, how How) (Record, err
 		return Record{}, err
 	}
 	record := recordOf(p, how, own)
-	err = record.begin(ctx, t, p)
+	begin := func() error {
+		err := record.begin(ctx, t, p, tiers.Identity{Scheme: "auth"})
+		if errors.Is(err, tiers.ErrInvalidACL) { // the caller has no authenticated identity
+			err = record.begin(ctx, t, p)
+		}
+		return err
+	}
+	err = begin()
 	if errors.Is(err, tiers.ErrTooLarge) {
 		if err = p.Pack(ctx, err); err == nil {
-			err = record.begin(ctx, t, p)
+			err = begin()
 		}
 	}
 	if err != nil {
@@ -204,7 +211,7 @@ func recordOf(p *release.Plan, how How, own []bool) *Record {
 			continue
 		}
 		c := Change{s.Path, s.Delete, own[i], s.Before.Number}
-		if c.Protected {
+		if c.Protected && s.Exists {
 			c.Base++ // begin rewrites the current value, which adds a version
 		}
 		r.Changes = append(r.Changes, c)
@@ -218,8 +225,11 @@ func recordOf(p *release.Plan, how How, own []bool) *Record {
 }
 
 // begin starts a rollout in one transaction. It writes the rollout's Record, the new values for the
-// canaries, and an entry in the plan, which lists the active rollouts.
-func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
+// canaries, and an entry in the plan, which lists the active rollouts. author is recorded as the
+// creator of new protected znodes.
+func (r *Record) begin(
+	ctx context.Context, t Tree, p *release.Plan, author ...tiers.Identity,
+) error {
 	tier := t.Tier()
 	for _, path := range []string{recordsPath, stage.ValuesPath, stage.ReportsPath,
 		stage.PlanPath} {
@@ -247,11 +257,13 @@ func (r *Record) begin(ctx context.Context, t Tree, p *release.Plan) error {
 		})]
 		all = append(all, large.Needs(c.Path, s.Value)...)
 		switch to := stage.ValuePath(r.Name, c.Path); {
+		case !s.Exists && s.ACL != nil:
+			create(to, s.Value, s.ACL) // promotion copies this ACL to the new znode
+		case !s.Exists && c.Protected:
+			create(to, s.Value, deriveRequest(author...))
 		case c.Protected:
 			create(to, s.Value, denyAllACL())
 			all, protected = append(all, s.Again()), append(protected, s.Unchanged())
-		case !s.Exists && s.ACL != nil:
-			create(to, s.Value, s.ACL) // promotion copies this ACL to the new znode
 		case !c.Deleted:
 			create(to, s.Value, tiers.OpenACL)
 		}

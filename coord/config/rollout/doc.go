@@ -12,7 +12,8 @@
 // The cluster's leader runs the rollout, so the caller need not stay connected. It promotes a stage
 // only after canaries have sent healthy heartbeats for the whole bake time. It rolls the release
 // back if a canary fails or disappears, or if another client writes one of the values. [Pause],
-// [Resume] and [Withdraw] control a rollout manually.
+// [Resume] and [Withdraw] control a rollout manually. Before a canary exits as planned, call
+// [Leave] or config.Value.Leave.
 //
 // Applications take part by reading their values with config.Bind or a config.Reader, and are
 // selected by their config.Host. All other clients, including ZooKeeper clients, see the previous
@@ -20,6 +21,6 @@
 // write.
 //
 // Staging, pausing, resuming and withdrawing a release require permission to change all of its
-// paths. A staged value has the same readers as the current one. Staged releases require feature
-// level 1.
+// paths. A staged value has the same readers as the current one. A new znode gets the same ACL as
+// in a release without stages. Staged releases require feature level 1.
 package rollout

@@ -28,6 +28,7 @@ const (
 type watch struct {
 	*discovery.Watcher
 	unhealthy map[string]*instanceFailures // failures since the stage began, by instance ID
+	hosts     map[string]string            // the host of each instance seen so far, by instance ID
 }
 
 // instanceFailures records the failed checks of one service instance.

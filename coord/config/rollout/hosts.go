@@ -30,10 +30,13 @@ type Host struct {
 	// Wrong is the failure that the host reported with the release's new values, or empty if there
 	// is none.
 	Wrong string `json:"wrong,omitempty"`
+	// Left is true if all of the host's processes have declared a planned exit; see [Leave].
+	Left bool `json:"left,omitempty"`
 
 	report    stage.Report
 	metrics   []string    // the monitored metrics that the host's applications provide
 	legacy    bool        // the host runs an application that sends no heartbeats
+	exited    bool        // a process on the host has declared a planned exit
 	reporters []*reporter // set by the controller
 }
 
@@ -94,6 +97,10 @@ func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, [
 		return nil, nil, fmt.Errorf("read the reports of release %s: %w", in.Name, err)
 	}
 	all, beats := make(hosts), []*reporter(nil)
+	exists := make(map[string]bool, len(names))
+	for _, name := range names {
+		exists[dir+"/"+name] = true
+	}
 	public := sync.OnceValue(func() bool { return in.IsPublic(ctx, t) })
 	outOfRange := func(i int) bool { return i < 0 || i >= len(in.Changes) }
 	for i, name := range names {
@@ -101,6 +108,7 @@ func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, [
 		case !ok || len(host) > maxHostName || !utf8.ValidString(host):
 		case mark.IsLive():
 			p := &reporter{host: host, path: dir + "/" + name, zxid: zxids[i]}
+			p.left = exists[stage.ReportPath(in.Name, host, mark.Left())]
 			err := json.Unmarshal(texts[i], &p.Heartbeat)
 			if err == nil && !slices.ContainsFunc(p.Uses, outOfRange) {
 				beats = append(beats, p)
@@ -116,7 +124,12 @@ func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, [
 		}
 	}
 	for _, h := range all {
-		h.New = h.New && !h.Back
+		h.New, h.Left = h.New && !h.Back, h.exited && !h.legacy
+	}
+	for _, p := range beats {
+		if h := all[p.host]; h != nil && !p.left {
+			h.Left = false
+		}
 	}
 	return all, beats, nil
 }
@@ -133,6 +146,8 @@ func (hs hosts) addReport(host string, mark stage.Mark, data []byte) {
 		h.metrics = append(h.metrics, metric)
 	case mark == stage.HasNew:
 		hs.ensure(host).New = true
+	case mark.IsLeft():
+		hs.ensure(host).exited = true
 	case mark == stage.WentBack:
 		hs.ensure(host).Back = true
 	case mark == stage.Uses && json.Unmarshal(data, &report) == nil:

@@ -39,6 +39,7 @@ type reporter struct {
 	host string
 	path string     // path of the heartbeat's znode
 	zxid tiers.Zxid // zxid of the last write
+	left bool       // the sender has declared a planned exit
 
 	seen time.Duration // when the controller first read that write, in course.now time
 	// unverified is true if the heartbeat already existed when this controller first read the
@@ -52,14 +53,16 @@ func (p *reporter) isIn(release string, a *stage.Audience) bool {
 
 // trackReporters updates the controller's list of heartbeat senders from the heartbeats that it has
 // just read. A sender whose znode was deleted or corrupted stays in the list, and therefore times
-// out.
+// out. Only a planned exit removes it.
 func (c *releaseState) trackReporters(scan []*reporter) {
 	first := c.reporters == nil
 	if first {
 		c.reporters = make(map[string]*reporter)
 	}
 	for _, p := range scan {
-		if old := c.reporters[p.path]; old == nil || old.zxid != p.zxid {
+		if p.left {
+			delete(c.reporters, p.path)
+		} else if old := c.reporters[p.path]; old == nil || old.zxid != p.zxid {
 			p.seen, p.unverified = c.now, first
 			c.reporters[p.path] = p
 		}

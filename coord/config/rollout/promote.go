@@ -122,18 +122,11 @@ func (s *Steerer) prepare(ctx context.Context, r *Record) (*release.Plan, error)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.verifyAuthorized(ctx, r); err != nil {
+	if err := s.verifyAuthorized(ctx, r, p); err != nil {
 		return nil, err
 	}
-	for i := range p.Steps {
-		if step := &p.Steps[i]; !step.Exists && !step.Delete {
-			v, err := s.root.Tier().Read(ctx,
-				tiers.Query{Path: stage.ValuePath(r.Name, step.Path), Want: tiers.WantACL})
-			if err != nil {
-				return nil, err
-			}
-			step.ACL = v.ACL
-		}
+	if err := setCreationACLs(ctx, s.root.Tier(), p); err != nil {
+		return nil, err
 	}
 	return p, checkDeletions(ctx, s.root.Tier(), p)
 }
@@ -158,14 +151,15 @@ func (s *Steerer) apply(ctx context.Context, t *stepState) error {
 	}
 	r.setState(Released, "released to all hosts")
 	r.Before, t.entry.State, t.entry.Has = nil, stage.Done, stage.Audience{}
-	if p.Also, err = ops(r, &t.plan); err != nil {
+	updates, err := ops(r, &t.plan)
+	if err != nil {
 		return err
 	}
 	deletions, err := r.dropValues(ctx, s.root.Tier())
 	if err != nil {
 		return err
 	}
-	p.Also = append(p.Also, deletions...)
+	p.Also = slices.Concat(p.Also, updates, deletions)
 	_, err = p.Apply(ctx)
 	return err
 }

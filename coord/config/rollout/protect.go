@@ -19,7 +19,7 @@ import (
 // can change during a rollout. The controller and the hosts therefore require separate proof: the
 // commit that stages a protected value also rewrites the current value, which needs write
 // permission. The proof holds while that commit is the path's latest. A staged value is unreadable
-// until the controller copies the readers from the path's ACL.
+// until the controller copies the readers from the path's ACL. For new znodes, see create.go.
 
 // super is the superuser identity, which bypasses ACL checks.
 var super = []tiers.Identity{{Scheme: "super"}}
@@ -42,12 +42,8 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 		if s.Same() {
 			return nil
 		}
-		open, err := isOpenChange(ctx, t.Tier(), s.Path, s.Delete)
-		all[i] = !open
-		if err == nil && !open && (s.Delete || !s.Exists) {
-			err = fmt.Errorf("%w: only a release without stages can create or delete a protected znode",
-				ErrProtected)
-		}
+		var err error
+		all[i], err = isProtected(ctx, t.Tier(), s)
 		if err != nil {
 			return fmt.Errorf("%s: %w", s.Path, err)
 		}
@@ -56,21 +52,49 @@ func protected(ctx context.Context, t Tree, p *release.Plan) ([]bool, error) {
 	if err != nil || !slices.Contains(all, true) {
 		return all, err
 	}
-	// Check write permission with a transaction that performs the same writes as Begin and then
-	// fails on purpose.
+	// Check the permissions with a transaction that writes or creates the znodes, and then fails on
+	// purpose.
 	txn := tiers.Txn{Caller: p.As}
+	created := make(map[string]bool)
 	for i := range all {
-		if all[i] {
-			txn.Ops = append(txn.Ops, p.Steps[i].Again())
+		switch s := &p.Steps[i]; {
+		case !all[i]:
+		case s.Exists:
+			txn.Ops = append(txn.Ops, s.Again())
+		default:
+			top, err := firstMissing(ctx, tiers.As(t.Tier(), p.As...), s.Path)
+			if err != nil {
+				return all, err
+			}
+			if !created[top] {
+				created[top] = true
+				txn.Ops = append(txn.Ops, steps.Create(top, nil, tiers.Persistent))
+			}
 		}
 	}
 	txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpCheck,
 		Path: tiers.OwnPath + "/" + rand.Text(), Version: tiers.AnyVersion})
 	_, err = tiers.Do(ctx, t.Tier(), txn)
 	if errors.Is(err, tiers.ErrNoAuth) {
-		return all, fmt.Errorf("%w: log in as a user with write permission: %w", ErrProtected, err)
+		return all, fmt.Errorf("%w: log in as a user with write permission, or with create permission for a new znode: %w", ErrProtected, err)
 	}
 	return all, nil // Begin reports any other error
+}
+
+// isProtected reports whether an ACL protects the value that s changes. It returns ErrProtected if
+// such a change cannot be staged.
+func isProtected(ctx context.Context, t tiers.Tier, s *release.Step) (bool, error) {
+	open, err := isOpenChange(ctx, t, s.Path, s.Delete)
+	switch {
+	case err != nil:
+		return false, err
+	case !open && s.Delete:
+		return true, fmt.Errorf("%w: only a release without stages can delete a protected znode",
+			ErrProtected)
+	case s.Exists:
+		return !open, nil
+	}
+	return isProtectedCreation(ctx, t, s, open)
 }
 
 // isOpenChange reports whether every client may write or delete the value at path. It returns
@@ -88,10 +112,16 @@ func isOpenChange(ctx context.Context, t tiers.Tier, path string, deleted bool) 
 
 // syncReadACLs copies read permissions from each ACL-protected path to the znode that holds its new
 // value for the canaries, so that exactly the same clients can read both.
-func (s *Steerer) syncReadACLs(ctx context.Context, r *Record) error {
+func (s *Steerer) syncReadACLs(ctx context.Context, r *Record, in *stage.Release) error {
 	t := tiers.As(s.tree.Tier(), super...)
-	for _, c := range r.Changes {
-		if !c.Protected || r.State.Ended() {
+	for i, c := range r.Changes {
+		if in.Changes[i].Created { // findConflict has checked that both list the same paths
+			if err := syncCreationReaders(ctx, t, r.Name, c.Path); err != nil {
+				return fmt.Errorf("staged release %s: %s: %w", r.Name, c.Path, err)
+			}
+			continue
+		}
+		if !c.Protected {
 			continue
 		}
 		to := stage.ValuePath(r.Name, c.Path)
@@ -101,12 +131,7 @@ func (s *Steerer) syncReadACLs(ctx context.Context, r *Record) error {
 		if errors.Is(err, tiers.ErrNoNode) {
 			continue // findConflict rolls the release back
 		}
-		readers := []tiers.ACL{}
-		for _, a := range of.ACL {
-			if a.Perms&tiers.PermRead != 0 {
-				readers = append(readers, tiers.ACL{Perms: tiers.PermRead, Who: a.Who})
-			}
-		}
+		readers := entriesWith(tiers.PermRead, of.ACL)
 		if len(readers) == 0 {
 			if len(is.ACL) == 1 && strings.HasPrefix(is.ACL[0].Who.ID, nobodyPrefix) {
 				readers = is.ACL
@@ -125,15 +150,30 @@ func (s *Steerer) syncReadACLs(ctx context.Context, r *Record) error {
 	return nil
 }
 
+// entriesWith returns the entries of acl that grant perm, without their other permissions.
+func entriesWith(perm tiers.Perm, acl []tiers.ACL) (entries []tiers.ACL) {
+	for _, e := range acl {
+		if e.Perms&perm != 0 {
+			entries = append(entries, tiers.ACL{Perms: perm, Who: e.Who})
+		}
+	}
+	return entries
+}
+
 // verifyAuthorized checks that each change is either permitted to all clients or was staged by a
 // client with write permission. Otherwise it returns tiers.ErrNoAuth.
-func (s *Steerer) verifyAuthorized(ctx context.Context, r *Record) error {
+func (s *Steerer) verifyAuthorized(ctx context.Context, r *Record, p *release.Plan) error {
 	t := s.tree.Tier()
 	return steps.Each(len(r.Changes), func(i int) error {
 		c := &r.Changes[i]
 		may, err := isOpenChange(ctx, t, c.Path, c.Deleted)
 		if err == nil && !may && !c.Deleted {
-			may, err = stage.WriteAuthorized(ctx, tiers.As(t, super...), r.Name, c.Path, 0)
+			// An open creation needed no permission, so it does not outlast a lock-down.
+			change := stage.Change{Path: c.Path, Created: c.Protected && !p.Steps[i].Exists}
+			may, err = stage.WriteAuthorized(ctx, tiers.As(t, super...), r.Name, change, 0)
+			if errors.Is(err, tiers.ErrNoNode) && !p.Steps[i].Exists {
+				err = nil
+			}
 		}
 		if err == nil && !may {
 			err = fmt.Errorf("%s: %w: the value was not staged by a user with write permission", c.Path,

@@ -83,7 +83,7 @@ type How struct {
 type Change struct {
 	Path    string `json:"path"`
 	Deleted bool   `json:"deleted,omitempty"`
-	// Protected is true if an ACL restricts who may write the path.
+	// Protected is true if an ACL restricts who may write or create the path.
 	Protected bool  `json:"protected,omitempty"`
 	Base      int64 `json:"base"` // the version that the change replaces
 }

@@ -73,7 +73,8 @@ type stepState struct {
 	record Record
 	plan   plan
 	entry  *stage.Release // points into plan
-	hosts  hosts
+	hosts  hosts          // the hosts that take part in the rollout
+	exited hosts          // the hosts on which a process has declared a planned exit
 }
 
 // NewSteerer returns a controller for the staged releases in t.
@@ -193,7 +194,7 @@ func (s *Steerer) advance(ctx context.Context, t *stepState) error {
 	} else if reason != "" {
 		return s.rollBack(ctx, t, reason)
 	}
-	if err := s.syncReadACLs(ctx, r); err != nil {
+	if err := s.syncReadACLs(ctx, r, t.entry); err != nil {
 		return err
 	}
 	interval := time.Duration(0) // a paused release needs no heartbeats

@@ -96,7 +96,7 @@ func (e *evidence) failure() string {
 	}
 	for _, p := range e.canaries {
 		if silence := e.now - p.seen; silence >= lostAfter(e.interval) {
-			return fmt.Sprintf("%s: no heartbeat for %v: the canary has exited, restarted, frozen or become unreachable", p.host, silence.Round(time.Second))
+			return fmt.Sprintf("%s: no heartbeat for %v: the canary has exited, restarted, frozen or become unreachable, and did not declare a planned exit", p.host, silence.Round(time.Second))
 		}
 	}
 	return ""

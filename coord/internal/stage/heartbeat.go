@@ -1,6 +1,14 @@
 package stage
 
-import "strings"
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
 
 // Heartbeat is the periodic health report that one consumer of configuration (a config.Value, Group
 // or Reader) writes during a rollout. It has no timestamp, because the rollout controller measures
@@ -28,3 +36,32 @@ func Live(id string) Mark { return Mark(livePrefix + id) }
 
 // IsLive reports whether m is the name suffix of a znode that holds a Heartbeat.
 func (m Mark) IsLive() bool { return strings.HasPrefix(string(m), livePrefix) }
+
+const leftPrefix = "left."
+
+// Left returns the suffix that declares the planned exit of the reporter whose heartbeat has the
+// suffix m.
+func (m Mark) Left() Mark { return Mark(leftPrefix + strings.TrimPrefix(string(m), livePrefix)) }
+
+// IsLeft reports whether m declares a planned exit.
+func (m Mark) IsLeft() bool { return strings.HasPrefix(string(m), leftPrefix) }
+
+// ReportExit declares the planned exit of the reporter on host whose heartbeat has the suffix live.
+// It retries until ctx is done, and succeeds if the release no longer exists. A controller of
+// release 0.5.0 ignores the report, and so treats the exit as a crash.
+func ReportExit(ctx context.Context, t tiers.Tier, release, host string, live Mark) error {
+	op := tiers.Op{Kind: tiers.OpCreate, Path: ReportPath(release, host, live.Left()),
+		Mode: tiers.Persistent, ACL: tiers.OpenACL}
+	var attempts retry.Attempts
+	err := attempts.Do(ctx, retry.Transient, func() error {
+		_, err := tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
+		if errors.Is(err, tiers.ErrNodeExists) || errors.Is(err, tiers.ErrNoNode) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("report the planned exit of %q to staged release %s: %w", host, release, err)
+	}
+	return nil
+}

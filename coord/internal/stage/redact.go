@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -29,7 +30,8 @@ func TrimReason(reason string) string {
 
 // IsPublic reports whether all values of the release r, and all existing znodes among the other
 // given paths, are world-readable. Only then may error messages, which can quote values, be
-// published. It returns false if an ACL cannot be read.
+// published. A znode that r creates is as readable as its nearest ancestor. IsPublic returns false
+// if an ACL cannot be read.
 func (r *Release) IsPublic(ctx context.Context, t tiers.Tier, others ...string) bool {
 	private := func(path string) bool {
 		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})
@@ -38,8 +40,15 @@ func (r *Release) IsPublic(ctx context.Context, t tiers.Tier, others ...string) 
 		}
 		return !isWorldReadable(v.ACL)
 	}
+	privateChange := func(c Change) bool {
+		if !c.Created {
+			return private(c.Path)
+		}
+		_, acl, err := steps.AncestorACL(ctx, t, c.Path, false)
+		return err != nil || !isWorldReadable(acl) || private(c.Path)
+	}
 	return !r.Private && !slices.ContainsFunc(others, private) &&
-		!slices.ContainsFunc(r.Changes, func(c Change) bool { return private(c.Path) })
+		!slices.ContainsFunc(r.Changes, privateChange)
 }
 
 func isWorldReadable(acl []tiers.ACL) bool {

@@ -13,6 +13,7 @@
 //	        HOST,back     the host has reverted to the stable values
 //	        HOST,has.NAME the host provides a metric that the rollout depends on
 //	        HOST,live.ID  the Heartbeat of one reporter on the host
+//	        HOST,left.ID  that reporter exits as planned
 //
 // Heartbeats are rewritten periodically. The other reports are created once, by the first reporter
 // on the host, and are the only ones that release 0.2.0 uses.

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
@@ -227,6 +228,8 @@ const previousVersion = "previous"
 // state.
 func versionAt(h *rollout.Host, s rollout.State) string {
 	switch {
+	case h.Left && h.Wrong == "":
+		return "none (planned exit)"
 	case s == rollout.Released, h.New && h.Wrong == "" && s != rollout.Back:
 		return "new"
 	case h.Back:
@@ -325,6 +328,48 @@ func newReleaseResume() *cobra.Command {
 	return newReleaseStep("resume", "Resume a paused release",
 		"Resume a paused release, restarting its current stage.",
 		rollout.Resume)
+}
+
+func newReleaseLeave() *cobra.Command {
+	c := &configCommand{}
+	return c.Register(&cobra.Command{
+		Use:   "leave [HOST]",
+		Short: "Declare that a host's processes are about to exit as planned",
+		Long: `Declare that the processes that now run on HOST are about to exit as planned, as in a deployment
+or a scale-down. Staged releases then continue without them, instead of rolling back. HOST is this
+host by default: $STRATA_HOST, or else the machine's name.
+
+Run the command while the processes are still running, with their credentials or as a super user.
+It waits some seconds for their next heartbeats, so that it does not conceal a crash. Do not run it
+from a hook that also follows failures, such as ExecStop in systemd or preStop with a liveness probe.`,
+		Example: "  strata config release leave && systemctl restart strata-agent",
+		Args:    cli.Args(0, 1),
+		RunE:    c.Run(c.leave),
+	})
+}
+
+func (c *configCommand) leave(
+	ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
+) error {
+	host := config.HostOf(t).Name
+	if len(args) > 0 {
+		host = args[0]
+	}
+	names, err := rollout.Leave(ctx, t, host)
+	switch {
+	case err != nil:
+		return err
+	case c.Output == "json":
+		return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
+			Host     string   `json:"host"`
+			Releases []string `json:"releases"`
+		}{host, append([]string{}, names...)})
+	case len(names) == 0:
+		return cli.PrintText(cmd.OutOrStdout(),
+			"no running process on "+oneLine(host)+" takes part in a staged release\n")
+	}
+	return cli.PrintText(cmd.OutOrStdout(),
+		oneLine(host+" has left the staged releases: "+strings.Join(names, ", "))+"\n")
 }
 
 // withdraw rolls back an unfinished staged release. done is false if name is not such a release, in
