@@ -129,7 +129,11 @@ func TestOpenCreationDoesNotOutlastLockDown(t *testing.T) {
 		f.awaitCanaries()
 		f.setConfigACL(securedACL)
 		<-time.After(2 * time.Second)
-		f.expectReadable(stage.ValuePath("r", newValue), tiers.Anyone, false)
+		v, _ := f.tier.Read(f.Context(),
+			tiers.Query{Path: stage.ValuePath("r", newValue), Want: tiers.WantData})
+		if len(v.Data) > 0 {
+			f.Errorf("an anonymous client reads the staged value %q, want it hidden", v.Data)
+		}
 		f.expect(rollout.Back, "permission denied")
 	})
 }

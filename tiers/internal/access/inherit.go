@@ -7,6 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+const usePerms = aclinherit.UsePerms
+
 // Inherits reports whether the create op gets its ACL from [List.Inherited]. Control-plane znodes
 // never do: package control authorizes them against the paths that they affect.
 func Inherits(op *tiers.Op) bool {
@@ -23,7 +25,7 @@ func (a *List) Inherited(how tiers.Inheritance, creator []tiers.Identity) []tier
 	switch {
 	case len(a.Entries) == 0:
 		return tiers.OpenACL
-	case a.world&aclinherit.UsePerms == aclinherit.UsePerms:
+	case a.world&usePerms == usePerms:
 		return a.Entries
 	case how != tiers.InheritShared && a.allowsUse(creator):
 		return a.Entries
@@ -31,7 +33,7 @@ func (a *List) Inherited(how tiers.Inheritance, creator []tiers.Identity) []tier
 	return aclinherit.Widen(a.Entries, how, creator)
 }
 
-// allowsUse reports whether the caller has all of aclinherit.UsePerms.
+// allowsUse reports whether the caller has all of usePerms.
 func (a *List) allowsUse(caller []tiers.Identity) bool {
 	return a.Allows(tiers.PermRead, caller) && a.Allows(tiers.PermWrite, caller) &&
 		a.Allows(tiers.PermCreate, caller) && a.Allows(tiers.PermDelete, caller)

@@ -12,10 +12,6 @@ import (
 // openWithGrant differs from the open ACL, and still lets the anonymous driver do everything.
 var openWithGrant = append(grantTo(tiers.PermRead, alice), tiers.OpenACL...)
 
-func replaceACL(path string, acl []tiers.ACL) tiers.Op {
-	return tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: acl, Version: tiers.AnyVersion}
-}
-
 // useOnce gives the znode at path a child, and deletes that again.
 func (d *driver) useOnce(path string) {
 	d.must(0, createWithPath(path+"/x", 0), tiers.Op{Kind: tiers.OpDelete, Path: path + "/x"})
