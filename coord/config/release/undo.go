@@ -16,8 +16,9 @@ import (
 // Every path must hold the content that the release wrote, whatever its version number, so
 // several releases can be rolled back in reverse order.
 //
-// Existing znodes keep their ACLs. Deleted znodes are recreated with theirs, without the permissions
-// that their nearest existing ancestor does not grant. Parents that the release created remain.
+// Existing znodes keep their ACLs. Deleted znodes are recreated with theirs, without the
+// permissions that their nearest existing ancestor does not grant. Parents that the release created
+// remain.
 //
 // Errors: ErrNoRelease; a *ChangedError if a value differs; tiers.ErrNoHistory or
 // tiers.ErrNoRevision if a version is no longer retained; tiers.ErrNoAuth if the caller may not
