@@ -19,7 +19,8 @@ const (
 	// component boundary; an empty prefix matches all. No permission is required.
 	WantEphemerals
 	// WantHistory returns the retained versions of the znode's data in View.History, newest first,
-	// even if the znode has been deleted. Versions that Query.Caller may not read are omitted.
+	// even if the znode has been deleted. Query.Caller must be allowed to read the znode, or the
+	// nearest ancestor of a deleted one. Versions whose own ACL denies the read are omitted.
 	// View.Stat is set if the znode exists. The read fails with [ErrNoHistory] if the route retains
 	// no history, and with [ErrContract] if the tier does not support history.
 	WantHistory

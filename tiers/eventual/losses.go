@@ -115,15 +115,27 @@ func (v *view) restoreLosses() {
 // readLosses returns the ephemeral children of a znode that recently expired, for a
 // tiers.WantLosses query. The caller must hold v.mu.
 func (v *view) readLosses(path string, caller []tiers.Identity) ([]tiers.Loss, error) {
-	var acl *access.List
+	var losses []tiers.Loss
+	var ok bool
 	if z := v.znodes[path]; z != nil {
-		acl = z.list()
+		losses, ok = v.losses.List(path, z.list(), caller)
+	} else {
+		losses, ok = v.losses.ListDeleted(path, v.ancestorACL, caller)
 	}
-	losses, ok := v.losses.List(path, acl, caller)
 	if !ok {
 		return nil, tiers.ErrNoAuth
 	}
 	return losses, nil
+}
+
+// ancestorACL returns the ACL of the nearest existing ancestor of path. The caller must hold v.mu.
+func (v *view) ancestorACL(path string) *access.List {
+	for {
+		path = tiers.ParentPath(path)
+		if z := v.znodes[path]; z != nil {
+			return z.list()
+		}
+	}
 }
 
 func aclOf(r *crdt.Record) *access.List {

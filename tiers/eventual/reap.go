@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/tiers/internal/access"
 )
 
 // maxReaped is the maximum number of container and TTL znodes deleted in one pass.
@@ -45,7 +47,7 @@ func (t *Tier) reap(now time.Time) {
 		idle := wall.Sub(since) - turn
 		switch {
 		case len(z.extra().kids) > 0 || idle < 0, z.record.Container && z.extra().changes == 0:
-		case slices.Contains(keep, path):
+		case slices.Contains(keep, path), v.holdsGrant(path, z):
 		case z.record.Container || idle > time.Duration(z.record.TTL)*time.Millisecond:
 			wrote = append(wrote, t.writer.endAll(path, now)...)
 		}
@@ -58,6 +60,14 @@ func (t *Tier) reap(now time.Time) {
 		t.writer.commit(r)
 	}
 	t.publish(wrote)
+}
+
+// holdsGrant reports whether the znode z at path is a directory that must be kept for its ACL; see
+// [access.HoldsGrant]. A TTL znode that never had children is a value, and always expires. The
+// caller must hold v.mu.
+func (v *view) holdsGrant(path string, z *znode) bool {
+	return z.extra().changes != 0 &&
+		access.HoldsGrant(z.record.Aversion, z.list(), v.znodes[tiers.ParentPath(path)].list())
 }
 
 // trackReapable records the last modification time of a container or TTL znode. For a container,

@@ -43,7 +43,8 @@ A release is defined in a YAML or JSON file:
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newReleaseApply(), newReleaseDraft(), newReleaseStatus(), newReleaseLog(),
-		newReleaseDiff(), newReleaseRollback(), newReleasePause(), newReleaseResume())
+		newReleaseDiff(), newReleaseRollback(), newReleasePause(), newReleaseResume(),
+		newReleaseLeave())
 	return cmd
 }
 
