@@ -43,6 +43,7 @@ func commandEffects() map[string]cli.Effect {
 		"strata acl set":                 cli.Changes,
 		"strata backup":                  cli.Changes,
 		"strata config release apply":    cli.Changes,
+		"strata config release leave":    cli.Changes,
 		"strata config release pause":    cli.Changes,
 		"strata config release resume":   cli.Changes,
 		"strata config release rollback": cli.Changes,
