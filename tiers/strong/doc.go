@@ -27,8 +27,9 @@
 //  1. Start with tier.go, open.go and engine.go, which list the components and connect them.
 //  2. Follow a write through submit.go, internal/order/outbox.go, sender.go, proposer.go and
 //     fsm.go. Then read timeouts.go, which fails a write that gets no result.
-//  3. Follow a read through read.go, readrounds.go and readindex.go. readplacer.go and
-//     placedreads.go order a pipelined read between its session's writes.
+//  3. Follow a read through read.go, readrounds.go, readrunner.go, readindex.go and
+//     readdirect.go. readplacer.go and placedreads.go order a pipelined read between its session's
+//     writes.
 //  4. See how a leader is replaced: detector.go suspects it, election.go starts the election, and
 //     terms.go begins the new term. slowness.go decides whether a slow leader is replaced.
 //  5. See how a member behaves without a quorum, in freshness.go, readonlymode.go and lag.go.
@@ -38,7 +39,7 @@
 // The other mechanisms can be read in any order:
 //
 //   - precheck.go rejects a write that is certain to fail, and notify.go and sendahead.go shorten a
-//     commit.
+//     commit. distances.go and internal/window decide how many requests may be in flight.
 //   - outcome.go, seals.go and sealgate.go resolve writes whose outcome is unknown.
 //   - membership.go and members.go change the Raft configuration. admission.go, campaignguard.go
 //     and revertguard.go keep a member that has lost or reverted its data from harming the cluster.

@@ -43,6 +43,7 @@ type engine struct {
 	lag       *lagMonitor
 	detector  *detector
 	followers followerReports
+	distances distances
 	outages   outages
 	guard     *campaignGuard // set before Raft starts
 	// diverged returns an error if this member is quarantined; see quarantine.

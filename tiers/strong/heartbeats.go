@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 // heartbeats replicates session heartbeats from the member that hosts the sessions to the voters.
@@ -52,8 +53,8 @@ type heartbeats struct {
 }
 
 const (
-	// maxBatchesInFlight limits the batches of heartbeats that await a quorum.
-	maxBatchesInFlight = 8
+	// baseBatches is the window of heartbeat batches that await a quorum on a local network.
+	baseBatches = 8
 	// maxIdleQueue limits the heartbeats from idle sessions that are queued to be sent early.
 	// Further ones wait for the next regular batch.
 	maxIdleQueue = 4096
@@ -131,7 +132,8 @@ func (h *heartbeats) run(ctx context.Context) {
 
 // send starts replicating the heartbeats that arrived since the previous batch.
 func (h *heartbeats) send(ctx context.Context) {
-	if h.lag.abandonsSessions() || h.inFlight.Load() >= maxBatchesInFlight {
+	flow := window.Flow{Base: baseBatches, RoundTrip: h.roundDistance()} // run spaces the batches
+	if h.lag.abandonsSessions() || int(h.inFlight.Load()) >= flow.Size() {
 		return
 	}
 	origin := h.self.origin()

@@ -30,6 +30,7 @@ const (
 	methodChecksum                       // checksumRequest → checksumReply
 	methodListing                        // listingRequest → listingReply
 	methodRelay                          // relayedBatch → the leader's heartbeatReply
+	methodLeaderState                    // empty → leaderState, which is not confirmed
 )
 
 // PeerStatus is the Raft and health status that a member reports to other members.

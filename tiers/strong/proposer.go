@@ -10,11 +10,12 @@ import (
 
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
-// entriesInFlight limits the number of proposed but uncommitted entries. Two to four keep the disks
-// and the network busy when they are slow; a higher limit only produces smaller entries.
-const entriesInFlight = 3
+// baseEntries is the window of proposed but uncommitted entries on a local network. Two to four
+// keep the disks busy when they are slow; a higher limit only produces smaller entries.
+const baseEntries = 3
 
 // proposer runs on the leader and proposes the transactions that members have forwarded as Raft log
 // entries.
@@ -34,7 +35,7 @@ type proposer struct {
 func (p *proposer) run(ctx context.Context) {
 	var flights sync.WaitGroup
 	defer flights.Wait()
-	slots := make(chan struct{}, entriesInFlight)
+	uncommitted := window.NewGate()
 	held := time.NewTimer(order.HoldTime)
 	defer held.Stop()
 	var proposed time.Time // when Raft accepted the last entry
@@ -47,7 +48,8 @@ func (p *proposer) run(ctx context.Context) {
 		}
 		for {
 			rest := p.queue.Hold(time.Now())
-			if rest == 0 && len(slots) > 0 && p.diskBound() && !p.queue.HasFullEntry() {
+			entries, _ := uncommitted.InFlight()
+			if rest == 0 && entries > 0 && p.diskBound() && !p.queue.HasFullEntry() {
 				// Writing another entry would delay the commit of the previous one.
 				rest = 3*p.disk.Activity().Slowest - time.Since(proposed)
 			}
@@ -55,20 +57,16 @@ func (p *proposer) run(ctx context.Context) {
 				held.Reset(rest)
 				break
 			}
-			select {
-			case <-ctx.Done():
+			if ctx.Err() != nil || !uncommitted.Wait(ctx, nil, p.flow) {
 				return
-			case slots <- struct{}{}:
 			}
 			e, size := p.queue.Next()
 			if e == nil {
-				<-slots
 				break
 			}
 			release, err := p.passGates(ctx, e)
 			if err != nil {
 				p.log.Debug("the leader could not propose a batch of writes; the members that sent them will retry", "err", err)
-				<-slots
 				p.queue.Landed()
 				p.failed()
 				continue
@@ -79,20 +77,21 @@ func (p *proposer) run(ctx context.Context) {
 				release()
 				p.log.Error("dropping a proposed entry that is too large for the Raft log",
 					"err", err)
-				<-slots
 				p.queue.Landed()
 				continue
 			}
 			p.metrics.proposed(len(b))
 			p.space.wrote(len(b))
+			uncommitted.Add(len(b))
+			_, bytes := uncommitted.InFlight() // the entry commits only after the earlier ones
 			begun := time.Now()
 			f := p.appendEntry(b)
 			proposed = time.Now()
 			release()
 			flights.Go(func() {
-				err := p.awaitFor(f, order.Longer(len(b)))
+				err := p.awaitFor(f, order.Longer(bytes))
 				p.traces.committed(e, f, begun, err)
-				<-slots
+				uncommitted.Done(len(b))
 				p.queue.Landed()
 				if err != nil && !errors.Is(err, raft.ErrRaftShutdown) {
 					p.log.Debug(
@@ -103,6 +102,15 @@ func (p *proposer) run(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// flow returns the window of uncommitted entries. It depends only on the leader's own disk, because
+// each follower's pipeline combines entries as that follower's disk requires.
+func (p *proposer) flow() window.Flow {
+	p.metrics.mu.Lock()
+	fsync := p.metrics.fsyncs.recent
+	p.metrics.mu.Unlock()
+	return window.Flow{Base: baseEntries, RoundTrip: p.quorumDistance(), Disk: fsync}
 }
 
 // passGates waits until the log entry e may be proposed. A backup restore can delay it (see

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -27,13 +28,19 @@ import (
 // A follower requests the index from the leader and reads its own tree once it has applied that
 // index. The request carries the follower's term, which is equivalent to a term confirmation
 // because the follower was in that term after its reads arrived. If the leader and that follower
-// form a quorum, the leader contacts no other voter (ADR 3).
+// form a quorum, the leader contacts no other voter (ADR 3). Otherwise that takes a second round
+// trip, which a distant member avoids by confirming the term itself; see readdirect.go.
 type readIndex struct {
 	*engine
 	// join registers f to receive the result of the next ReadIndex round.
 	join func(deadline time.Time, f func(index uint64, err error))
 	// confirmTerm returns nil once a quorum of voters has confirmed that it is still in term.
 	confirmTerm func(ctx context.Context, moved <-chan struct{}, term uint64) error
+
+	// oldLeader is the latest leader that did not know methodLeaderState, or nil.
+	oldLeader atomic.Pointer[epoch]
+	// leaderOnly is set if the latest direct round got its index from methodReadIndex.
+	leaderOnly atomic.Bool
 }
 
 func newReadIndex(
@@ -59,13 +66,18 @@ func (x *readIndex) runRound(ctx context.Context, moved <-chan struct{}) (uint64
 		return 0, errNoLeader
 	}
 	b, err := x.callPeer(ctx, moved, leader, methodReadIndex, x.requestBody())
-	if err != nil {
-		return 0, err
-	}
-	if len(b) < 8 { // later releases may append fields
+	return decodeUint64(reply{leader, b, err})
+}
+
+// decodeUint64 returns the index or term in a reply to methodReadIndex or methodTerm.
+func decodeUint64(r reply) (uint64, error) {
+	switch {
+	case r.err != nil:
+		return 0, r.err
+	case len(r.body) < 8: // later releases may append fields
 		return 0, errors.New("received a malformed ReadIndex response from another member")
 	}
-	return binary.BigEndian.Uint64(b), nil
+	return binary.BigEndian.Uint64(r.body), nil
 }
 
 // requestBody encodes a follower's ReadIndex request: its term (8 bytes) and its name. Earlier

@@ -18,14 +18,14 @@ import (
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
 )
 
-// readRounds batches linearizable reads into ReadIndex rounds, and runs one round after another
-// while reads are waiting. A read needs a round that starts after the read arrived, and then waits
-// until this member has applied that round's index.
+// readRounds batches linearizable reads into ReadIndex rounds, and runs rounds while reads are
+// waiting. A read needs a round that starts after the read arrived, and then waits until this
+// member has applied that round's index.
 //
 // A round costs a network round trip, so one round per read would limit the throughput. With
-// batching, the cost is one round trip for all reads that arrived during the previous round.
-// readIndex performs the round, and docs/internals/write-path.md explains why it makes a read
-// linearizable.
+// batching, the cost is one round trip for all reads that arrived since the previous round began.
+// roundRunner decides when a round begins, and readIndex performs it. docs/internals/write-path.md
+// explains why it makes a read linearizable.
 //
 // Tier.Read calls wait in a readGroup, which wakes them all together so that each reads the tree on
 // its own goroutine. A lone Read runs the round itself. Tier.Follow calls and requests from
@@ -259,43 +259,11 @@ func (r *readRounds) close() []roundWaiter {
 	return ws
 }
 
-// run executes ReadIndex rounds back to back while reads are waiting, until ctx is canceled.
+// run executes ReadIndex rounds while reads are waiting, until ctx is canceled.
 func (r *readRounds) run(ctx context.Context) {
-	defer func() {
-		for _, w := range r.close() {
-			r.fail(w, errClosed)
-		}
-	}()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-r.wake:
-		}
-		r.yieldForMoreReads()
-		ws, c := r.beginRound()
-		if len(ws) == 0 && c == nil {
-			r.endRound()
-			continue
-		}
-		begun, moved := time.Now(), r.lead.changed()
-		index, err := r.index.runRound(ctx, moved)
-		r.endRound()
-		if err == nil {
-			r.rtt.observe(begun, time.Now())
-			r.handleSuccess(c, ws, index, begun)
-			continue
-		}
-		r.handleFailure(c, begun, err)
-		for _, w := range r.requeue(ws, time.Now()) {
-			r.fail(w, r.unavailableAfter(err))
-		}
-		select {
-		case <-ctx.Done():
-		case <-moved:
-		case <-time.After(r.cfg.Heartbeat / 4):
-		}
-		r.signal()
+	newRoundRunner(r).run(ctx)
+	for _, w := range r.close() {
+		r.fail(w, errClosed)
 	}
 }
 
@@ -389,10 +357,11 @@ func (r *readRounds) catchUp(ctx context.Context) error {
 // handoffs.
 func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 	begun := time.Now()
-	index, err := r.index.runRound(ctx, r.lead.changed())
+	index, err := r.index.runFastest(ctx, r.lead.changed())
 	r.endRound()
 	switch {
 	case err == nil:
+		r.observeRound(begun)
 		r.handleSuccess(c, nil, index, begun)
 	case ctx.Err() == nil:
 		r.handleFailure(c, begun, err)
@@ -427,7 +396,8 @@ func (r *readRounds) stayFresh(ctx context.Context) {
 	}
 }
 
-// refresh runs a ReadIndex round whenever stayFresh requests one, until ctx is canceled.
+// refresh runs a ReadIndex round whenever stayFresh requests one, until ctx is canceled. No read
+// waits for it, so it uses the kind of round with the fewest messages.
 func (r *readRounds) refresh(ctx context.Context) {
 	for r.refreshDue.Wait(ctx) == nil {
 		begun := time.Now()
@@ -438,6 +408,7 @@ func (r *readRounds) refresh(ctx context.Context) {
 			continue
 		}
 		r.rtt.observe(begun, time.Now())
+		r.observeRound(begun)
 		r.handleSuccess(nil, nil, index, begun)
 	}
 }

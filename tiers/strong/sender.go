@@ -9,12 +9,13 @@ import (
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/order"
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 const (
-	// forwardsInFlight limits the number of forwarded batches that the leader has not yet
-	// acknowledged. It must exceed the number of acknowledgements that the leader may defer.
-	forwardsInFlight = 2 * peernet.MaxDeferred
+	// baseForwards is the window of forwarded but unacknowledged batches on a local network. It
+	// must exceed the number of acknowledgements that the leader may defer.
+	baseForwards = 2 * peernet.MaxDeferred
 	// resendTimeout is how long a forwarded transaction may remain unapplied before all pending
 	// transactions are resent. The tree skips duplicates, but they load the network, so the timeout
 	// grows with the round trip, with the disk's latency and with each resend.
@@ -43,7 +44,7 @@ func (s *sender) run(ctx context.Context) {
 	defer tick.Stop()
 	// Reset the limit on batches in flight for each leader and term, so that a stalled leader
 	// cannot block forwarding to its successor.
-	var slots chan struct{}
+	var unacked *window.Gate
 	uploads := new(atomic.Int32) // the large batches among them
 	var to epoch
 	var repeated time.Time // time of the last resend after a timeout
@@ -69,7 +70,7 @@ func (s *sender) run(ctx context.Context) {
 		}
 		from := s.self.origin()
 		if e := s.epoch(); e != to {
-			to, slots, uploads = e, make(chan struct{}, forwardsInFlight), new(atomic.Int32)
+			to, unacked, uploads = e, window.NewGate(), new(atomic.Int32)
 			if e.leader != "" {
 				s.restarts.Add(1)
 			}
@@ -94,20 +95,17 @@ func (s *sender) run(ctx context.Context) {
 				}
 				continue
 			}
-			select {
-			case slots <- struct{}{}:
-			case <-moved:
+			if !unacked.Wait(ctx, moved, s.flow) {
 				s.outbox.Rewind()
 				continue
-			case <-ctx.Done():
-				return
 			}
-			sent, taken, uploading := to, slots, uploads
+			unacked.Add(size)
+			sent, gate, uploading := to, unacked, uploads
 			large := int32(boolInt(size >= largeBatch))
 			uploading.Add(large)
 			body := tree.AppendBatch(make([]byte, 0, size+order.EncodingRoom), b)
 			s.peers.Bulk(to.leader).Go(methodForward, body, func(_ []byte, err error) {
-				<-taken
+				gate.Done(size)
 				uploading.Add(-large)
 				// Ignore the error after a change of leader or term, which triggers a resend
 				// anyway.
@@ -119,6 +117,11 @@ func (s *sender) run(ctx context.Context) {
 			})
 		}
 	}
+}
+
+// flow returns the window of forwarded batches. The leader acknowledges them before it stores them.
+func (s *sender) flow() window.Flow {
+	return window.Flow{Base: baseForwards, RoundTrip: s.leaderDistance()}
 }
 
 // resendSoon schedules a resend of all pending transactions after a short delay. Failures during

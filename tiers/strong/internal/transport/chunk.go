@@ -11,6 +11,8 @@ import (
 // time out and restart forever. Entries are therefore sent in chunks that are acknowledged
 // separately.
 const (
+	// largeMessage is the size in bytes from which a request can take many round trips to send.
+	largeMessage = 256 << 10
 	// chunkBytes limits the entry data in one request. A larger entry is sent by itself.
 	chunkBytes = 4 << 20
 	// chunkEntries is the maximum number of log entries in a request that is enlarged to help a

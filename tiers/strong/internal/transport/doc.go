@@ -7,6 +7,8 @@
 //     followers.go).
 //   - Large requests are split into chunks, each with its own deadline (chunk.go).
 //   - The leader replicates entries while it is still writing them to its own disk (pipeline.go).
+//   - The number of requests in flight follows the round trip and the follower's disk
+//     (pipelinewindow.go).
 //   - Connections and votes are tied to a member's name rather than its address (address.go).
 //
 // The package never modifies a request that Raft sends. It also maintains the connections for the

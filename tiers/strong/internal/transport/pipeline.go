@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 // pipeline wraps Raft's AppendEntries pipeline to one follower, with two changes.
@@ -23,6 +25,8 @@ import (
 // Second, it always consumes responses and queues them. Raft's response decoder exits at the first
 // failure, and Raft's sender could otherwise block forever while the transport waits to deliver a
 // response to that decoder.
+//
+// pipelinewindow.go decides how many requests may be in flight.
 type pipeline struct {
 	inner     raft.AppendPipeline
 	commit    func() uint64                          // returns the leader's commit index
@@ -30,11 +34,14 @@ type pipeline struct {
 	responses chan raft.AppendFuture                 // read by Raft's response decoder
 	// ahead holds one batch of entries to send before the leader has stored them. Further batches
 	// are dropped while it is full, and Raft sends them normally.
-	ahead    chan []*raft.Log
-	more     notify.Signal // set when a future may have become ready
-	answered notify.Signal // set when a response has arrived
-	closed   chan struct{}
-	once     sync.Once
+	ahead  chan []*raft.Log
+	more   notify.Signal   // set when a future may be ready, or the window has grown
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+	broken chan struct{} // closed when failed is set
+
+	follower   follower
+	unanswered *window.Gate // counts the requests in sent
 
 	sendLock chan struct{} // capacity 1; held while sending; acquired before mu
 	// next is the index after the last entry sent, or 0 if it is unknown. It is guarded by
@@ -54,28 +61,20 @@ type pipeline struct {
 	// failed is set once a request has been rejected or could not be sent. All later responses are
 	// ignored. It is guarded by mu.
 	failed bool
+	disk   diskTime // guarded by mu
 }
 
 // smallMessage is the number of bytes that can be written to an idle connection without blocking.
 const smallMessage = 2 << 10
 
-const (
-	// largeMessage is the size in bytes from which a request can take many round trips to send.
-	largeMessage = 256 << 10
-	// batchingWindow is the usual number of requests in flight. Further entries accumulate, so that
-	// a follower with a slow disk stores them together.
-	batchingWindow = 2
-	// transferWindow replaces batchingWindow while a large request is in flight. The link is then
-	// the bottleneck, and would be idle for a round trip after each such request.
-	transferWindow = 16
-)
-
 // message is an AppendEntries request that has been sent and awaits its response.
 type message struct {
-	upTo  uint64 // the follower's last matching index if the request succeeds
-	resp  *raft.AppendEntriesResponse
-	from  *appendFuture // nil if no Raft request depends on this response directly
-	large bool          // the request has at least largeMessage bytes
+	req    *raft.AppendEntriesRequest
+	resp   *raft.AppendEntriesResponse
+	from   *appendFuture // nil if no Raft request depends on this response directly
+	size   int           // of the entries, in bytes
+	at     time.Time     // when it was sent
+	merged bool          // a second request has carried the same entries; see mergeQueued
 }
 
 // appendFuture is the raft.AppendFuture for a request that Raft has submitted to the pipeline.
@@ -133,6 +132,7 @@ func (t *Transport) AppendEntriesPipeline(
 		return nil, err // not wrapped, because Raft compares this error
 	}
 	p := newPipeline(inner, t.c.CommitIndex, t.checkPipelined)
+	p.follower = t.follower(raft.Server{ID: id, Address: target})
 	t.mu.Lock()
 	t.pipelines = append(t.pipelines, p)
 	t.mu.Unlock()
@@ -169,11 +169,13 @@ func (t *Transport) SendAhead(xs []*raft.Log) {
 func newPipeline(
 	inner raft.AppendPipeline, commit func() uint64, check func(*raft.AppendEntriesRequest) error,
 ) *pipeline {
+	ctx, cancel := context.WithCancel(context.Background())
 	return &pipeline{
 		inner: inner, commit: commit, check: check,
 		responses: make(chan raft.AppendFuture), ahead: make(chan []*raft.Log, 1),
-		more: notify.NewSignal(), closed: make(chan struct{}), sendLock: make(chan struct{}, 1),
-		answered: notify.NewSignal(),
+		more: notify.NewSignal(), ctx: ctx, cancel: cancel, broken: make(chan struct{}),
+		sendLock: make(chan struct{}, 1), unanswered: window.NewGate(),
+		follower: follower{link: func() Link { return Link{} }},
 	}
 }
 
@@ -212,7 +214,7 @@ func (p *pipeline) AppendEntries(
 func (p *pipeline) sendAhead() {
 	for {
 		select {
-		case <-p.closed:
+		case <-p.ctx.Done():
 			return
 		case xs := <-p.ahead:
 			p.sendLock <- struct{}{}
@@ -263,7 +265,7 @@ func (p *pipeline) sendNext(xs []*raft.Log) bool {
 // write sends req, split into chunks if it is large. The response to the last chunk completes the
 // given future, which may be nil. The caller must hold p.sendLock.
 func (p *pipeline) write(req *raft.AppendEntriesRequest, from *appendFuture) error {
-	rest := *req
+	rest := p.enlarged(req)
 	for n := pipelineChunk(rest.Entries); n < len(rest.Entries); n = pipelineChunk(rest.Entries) {
 		part := rest
 		part.Entries = rest.Entries[:n]
@@ -283,31 +285,33 @@ func (p *pipeline) writeOne(req *raft.AppendEntriesRequest, from *appendFuture) 
 	if upTo >= p.next {
 		p.next, p.term = upTo+1, term
 	}
-	m := message{upTo, new(raft.AppendEntriesResponse), from, dataSize(req.Entries) >= largeMessage}
+	m := message{
+		req: req, resp: new(raft.AppendEntriesResponse), from: from, size: dataSize(req.Entries),
+		at: time.Now(),
+	}
+	p.unanswered.Add(m.size)
 	p.track(m, from)
 	_, err := p.inner.AppendEntries(req, m.resp)
 	if err != nil { // no response will arrive
 		p.mu.Lock()
-		p.failed = true
+		p.fail()
 		p.mu.Unlock()
+		return err
 	}
-	for p.windowFull() {
-		select {
-		case <-p.answered:
-		case <-p.closed:
-			return raft.ErrPipelineShutdown
-		}
+	// Wait now rather than before the next request, which then includes the entries that arrive
+	// in the meantime.
+	if !p.unanswered.Wait(p.ctx, p.broken, p.flow) && p.ctx.Err() != nil {
+		return raft.ErrPipelineShutdown
 	}
-	return err
+	return nil
 }
 
-// windowFull reports whether the next request must wait for a response because of batchingWindow.
-// The inner pipeline enforces transferWindow.
-func (p *pipeline) windowFull() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return !p.failed && len(p.sent) >= batchingWindow &&
-		!slices.ContainsFunc(p.sent, func(m message) bool { return m.large })
+// fail makes the pipeline ignore all further responses. The caller must hold p.mu.
+func (p *pipeline) fail() {
+	if !p.failed {
+		p.failed = true
+		close(p.broken)
+	}
 }
 
 // track records a request that is about to be sent, so that its response can be matched to it, and
@@ -320,27 +324,31 @@ func (p *pipeline) track(m message, a *appendFuture) {
 	if a != nil {
 		p.futures = append(p.futures, a)
 	}
-	due := p.isDue()
+	wake := p.isDue() || m.resp != nil && len(p.sent) == baseRequests+1
 	p.mu.Unlock()
-	if !due {
-		return
+	if wake {
+		p.more.Set()
 	}
-	p.more.Set()
 }
 
 // recordResponse processes the response to the oldest outstanding request.
 func (p *pipeline) recordResponse() {
+	link := p.follower.link()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	m := p.sent[0]
 	p.sent[0] = message{}
 	p.sent = p.sent[1:]
+	p.disk.observe(m, link, time.Now())
+	p.unanswered.Done(m.size)
 	if p.failed { // after a timeout, responses may belong to earlier requests
 		return
 	}
-	p.last, p.failed = *m.resp, !m.resp.Success
-	if !p.failed {
-		p.matchIndex = max(p.matchIndex, m.upTo)
+	p.last = *m.resp
+	if m.resp.Success {
+		p.matchIndex = max(p.matchIndex, lastIndex(m.req))
+	} else {
+		p.fail()
 	}
 	if m.from != nil {
 		m.from.answered = true
@@ -374,7 +382,11 @@ func (p *pipeline) isDue() bool {
 // the pipeline is closed.
 func (p *pipeline) forwardResponses() {
 	in := p.inner.Consumer()
+	var poll <-chan time.Time // set only while the window is in use beyond its base
 	for {
+		if requests, _ := p.unanswered.InFlight(); poll == nil && requests > baseRequests {
+			poll = time.After(slowWrite / 2)
+		}
 		var out chan raft.AppendFuture
 		first := p.due()
 		if first != nil {
@@ -383,14 +395,16 @@ func (p *pipeline) forwardResponses() {
 		select {
 		case <-in:
 			p.recordResponse()
-			p.answered.Set()
+		case <-poll:
+			poll = nil
+			p.mergeQueued()
 		case out <- first:
 			p.mu.Lock()
 			p.futures[0] = nil
 			p.futures = p.futures[1:]
 			p.mu.Unlock()
 		case <-p.more:
-		case <-p.closed:
+		case <-p.ctx.Done():
 			return
 		}
 	}
@@ -401,6 +415,6 @@ func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 // Close closes the pipeline and discards any responses that Raft has not received.
 func (p *pipeline) Close() error {
-	p.once.Do(func() { close(p.closed) })
+	p.cancel()
 	return p.inner.Close()
 }

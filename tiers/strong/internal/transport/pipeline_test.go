@@ -4,10 +4,12 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 // blockingPipeline is a pipeline that accepts a request only after the previous response was
@@ -117,11 +119,11 @@ func TestPipelineSendsEntriesAheadOfRaft(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		inner := &scriptedPipeline{responses: make(chan raft.AppendFuture)}
 		p := newPipeline(inner, func() uint64 { return 4 }, nil)
+		p.follower.link = func() Link { return Link{RoundTrip: 20 * window.MinStep} }
 		var work sync.WaitGroup
 		work.Go(p.forwardResponses)
 		work.Go(p.sendAhead)
-		data := make([]byte, largeMessage) // lifts batchingWindow
-		entry := func(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 3, Data: data} }
+		entry := func(i uint64) *raft.Log { return &raft.Log{Index: i, Term: 3} }
 		raftSends := func(prev uint64, xs ...*raft.Log) {
 			t.Helper()
 			req := &raft.AppendEntriesRequest{
@@ -133,6 +135,7 @@ func TestPipelineSendsEntriesAheadOfRaft(t *testing.T) {
 		}
 		sent := func(n int, prev uint64, first, last uint64) {
 			t.Helper()
+			time.Sleep(window.MinStep)
 			synctest.Wait()
 			if len(inner.sent) != n {
 				t.Fatalf("%d messages were sent, want %d", len(inner.sent), n)
@@ -267,25 +270,69 @@ func TestSendNowRequiresSmallEntryAndIdlePipeline(t *testing.T) {
 	})
 }
 
-func TestPipelineWindowGrowsOnlyDuringLargeTransfer(t *testing.T) {
-	// The first request is split before a large entry.
-	for size, want := range map[int]int{1: batchingWindow, largeMessage: 5} {
+// fill sends requests with one entry each, for as long as the window allows.
+func fill(p *pipeline, size int) {
+	data := make([]byte, size)
+	for i := uint64(1); ; i++ {
+		req := &raft.AppendEntriesRequest{
+			PrevLogEntry: i - 1, Entries: []*raft.Log{{Index: i, Data: data}},
+		}
+		if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); err != nil {
+			return
+		}
+	}
+}
+
+func TestPipelineWindowFollowsRoundTripAndDisk(t *testing.T) {
+	const ms = time.Millisecond
+	for name, test := range map[string]struct {
+		link       Link
+		size, want int
+	}{
+		"local":           {Link{RoundTrip: ms}, 1, baseRequests},
+		"distant":         {Link{RoundTrip: 20 * ms}, 1, baseRequests + 10},
+		"limit on number": {Link{RoundTrip: time.Second}, 1, baseRequests + window.MaxExtra},
+		"limit on bytes":  {Link{RoundTrip: time.Second}, window.MaxBytes / 4, 4},
+		"modest disk":     {Link{RoundTrip: 80 * ms, SlowestWrite: 10 * ms}, 1, baseRequests + 8},
+		"slow disk":       {Link{RoundTrip: 80 * ms, SlowestWrite: 1200 * ms}, 1, baseRequests},
+	} {
 		faketime.Test(t, func(t *testing.T) {
 			inner := new(scriptedPipeline)
 			p := newPipeline(inner, nil, nil)
+			p.follower.link = func() Link { return test.link }
 			defer p.Close()
-			go func() {
-				req := &raft.AppendEntriesRequest{
-					Entries: []*raft.Log{{Index: 1}, {Index: 2, Data: make([]byte, size)}},
+			go fill(p, test.size)
+			time.Sleep(5 * time.Second)
+			if got, _ := p.unanswered.InFlight(); got != test.want {
+				t.Errorf("%s: requests in flight = %d, want %d", name, got, test.want)
+			}
+		})
+	}
+}
+
+// A stall that the follower's disk does not explain is the network's, and a copy would add to it.
+func TestPipelineMergesQueuedRequestsOnlyForSlowDisk(t *testing.T) {
+	for slowest, want := range map[time.Duration]int{time.Millisecond: 0, time.Second: 1} {
+		faketime.Test(t, func(t *testing.T) {
+			p := newPipeline(new(scriptedPipeline), nil, nil)
+			merged := make(chan *raft.AppendEntriesRequest, 100)
+			p.disk.measured = true // the disk has been fast
+			p.follower = follower{
+				link:      func() Link { return Link{80 * time.Millisecond, slowest} },
+				sendAside: func(req *raft.AppendEntriesRequest) { merged <- req },
+			}
+			defer p.Close()
+			go p.forwardResponses()
+			go fill(p, 1)
+			time.Sleep(5 * time.Second)
+			if len(merged) != want {
+				t.Fatalf("merged requests with writes of %v = %d, want %d", slowest, len(merged), want)
+			}
+			if queued, _ := p.unanswered.InFlight(); want > 0 {
+				if req := <-merged; req.PrevLogEntry != 0 || len(req.Entries) != queued {
+					t.Errorf("merged request has %d entries after index %d, want %d after 0",
+						len(req.Entries), req.PrevLogEntry, queued)
 				}
-				for range 4 {
-					_, _ = p.AppendEntries(req, new(raft.AppendEntriesResponse))
-					req = &raft.AppendEntriesRequest{PrevLogEntry: 2}
-				}
-			}()
-			synctest.Wait()
-			if got := len(inner.sent); got != want {
-				t.Errorf("requests in flight after an entry of %d bytes = %d, want %d", size, got, want)
 			}
 		})
 	}

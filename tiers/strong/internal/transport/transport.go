@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 const (
@@ -70,6 +71,8 @@ type Config struct {
 	Term, CommitIndex, LastIndex func() uint64
 	// DiskBound reports whether this member's log writes are slow. It may be nil.
 	DiskBound func() bool
+	// Link describes the link to a follower. If it is nil, all followers count as near.
+	Link func(id raft.ServerID) Link
 	// Wake asks the leader to append an entry, which makes Raft resume replication.
 	Wake func()
 }
@@ -105,7 +108,7 @@ func New(c Config) *Transport {
 	s.dialing, s.stopDialing = context.WithCancel(context.Background())
 	rc := &raft.NetworkTransportConfig{
 		Stream: s, MaxPool: maxPooledConns, Timeout: messageTimeout, Logger: c.Logger,
-		MaxRPCsInFlight: transferWindow,
+		MaxRPCsInFlight: baseRequests + window.MaxExtra + 1, // pipeline enforces the window
 	}
 	t := &Transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(rc), c: c, streams: s,
