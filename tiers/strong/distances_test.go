@@ -18,11 +18,12 @@ func TestDistantFollowerWithSlowDiskKeepsUp(t *testing.T) {
 	trips := longtest.Pick([]time.Duration{200 * ms}, []time.Duration{10 * ms, 80 * ms, 200 * ms})
 	for _, trip := range trips {
 		t.Run(fmt.Sprint(trip), func(t *testing.T) {
-			runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
+			runWithSimDisks(t, 3, withoutSnapshots, func(t *testing.T, c *faultCluster) {
 				leader := c.awaitLeader(t)
 				leader.write(t, "/x")
 				c.spreadOut(trip)
 				slow := c.others(leader)[0]
+				defer time.Sleep(4 * fsync) // lets the slow writes finish
 				defer slow.disk.Set(simdisk.Faults{})
 				var writes sync.WaitGroup
 				defer writes.Wait()

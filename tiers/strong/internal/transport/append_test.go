@@ -219,7 +219,7 @@ func TestEntriesAreNotSentAheadWithCommitIndexOfLaterTerm(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		leader, _ := openPair(t, 0, 0)
 		inner := new(scriptedPipeline)
-		p := newPipeline(inner, func() uint64 { return 20 }, leader.checkPipelined)
+		p := newPipeline(inner, func() uint64 { return 20 }, leader.check)
 		first := &raft.AppendEntriesRequest{Term: 1, PrevLogEntry: 10, PrevLogTerm: 1}
 		if _, err := p.AppendEntries(first, new(raft.AppendEntriesResponse)); err != nil {
 			t.Fatal(err)

@@ -102,9 +102,11 @@ const maxPipelineLag = 256
 // ErrLagging closes the pipeline to a follower that has fallen behind. It is not a failure.
 var ErrLagging = errors.New("the follower is too far behind for pipelined replication")
 
-// checkPipelined is like check for a request on a pipeline. If the request leaves entries unsent,
-// it also makes sure that Raft continues promptly.
-func (t *Transport) checkPipelined(req *raft.AppendEntriesRequest) error {
+// checkPipelined is like check for a request on p. If the request leaves entries unsent, it also
+// makes sure that Raft continues promptly.
+func (t *Transport) checkPipelined(
+	id raft.ServerID, p *pipeline, req *raft.AppendEntriesRequest,
+) error {
 	if err := t.check(req); err != nil || len(req.Entries) < t.c.EntriesAtOnce {
 		return err
 	}
@@ -112,7 +114,11 @@ func (t *Transport) checkPipelined(req *raft.AppendEntriesRequest) error {
 	if last > lastIndex(req) {
 		t.c.Wake()
 	}
-	if last > lastIndex(req)+maxPipelineLag {
+	if last > lastIndex(req)+p.maxLag() {
+		p.mu.Lock()
+		match := p.matchIndex
+		p.mu.Unlock()
+		t.followers.acknowledged(id, req.Term, match) // lets AppendEntries extend its first request
 		return ErrLagging
 	}
 	return nil
@@ -131,7 +137,8 @@ func (t *Transport) AppendEntriesPipeline(
 	if err != nil {
 		return nil, err // not wrapped, because Raft compares this error
 	}
-	p := newPipeline(inner, t.c.CommitIndex, t.checkPipelined)
+	p := newPipeline(inner, t.c.CommitIndex, nil)
+	p.check = func(req *raft.AppendEntriesRequest) error { return t.checkPipelined(id, p, req) }
 	p.follower = t.follower(raft.Server{ID: id, Address: target})
 	t.mu.Lock()
 	t.pipelines = append(t.pipelines, p)

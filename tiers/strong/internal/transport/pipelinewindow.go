@@ -106,13 +106,23 @@ func (p *pipeline) flowFor(link Link) window.Flow {
 	return f
 }
 
-// enlarged returns req, extended by the entries that follow it if the follower's disk is slow. Such
-// a follower gets so few requests that Raft's limit on their entries would leave it behind.
+// enlarged returns req, extended by the entries that follow it if the follower's disk is slow. The
+// request may have waited for a whole write, and each further one would cost another.
 func (p *pipeline) enlarged(req *raft.AppendEntriesRequest) raft.AppendEntriesRequest {
 	if len(req.Entries) == 0 || p.follower.readAhead == nil || p.flow().Disk < slowWrite {
 		return *req
 	}
 	return p.follower.readAhead(*req)
+}
+
+// maxLag returns the number of unsent entries above which the pipeline must be closed. A follower
+// with a slow disk is better served by one request at a time as soon as the entries of one write
+// exceed a request, because a second request would only wait for its disk.
+func (p *pipeline) maxLag() uint64 {
+	if p.flow().Disk >= slowWrite {
+		return 0
+	}
+	return maxPipelineLag
 }
 
 // mergeQueued handles a disk that has become slow while the window was large. The requests in
