@@ -14,6 +14,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodReadIndex: {
 			Handle: blockingHandler(t.readIndex.serve), Quick: t.readIndex.confirmByRequest,
 		},
+		methodLeaderState:    {Ordered: true, Handle: replyHandler(t.readIndex.handleLeaderState)},
 		methodTerm:           {Ordered: true, Handle: replyHandler(t.handleTerm)},
 		methodHeartbeats:     {Ordered: true, Handle: replyHandler(t.heartbeats.handle)},
 		methodRelay:          {Handle: blockingHandler(t.heartbeats.handleRelay)},
