@@ -31,6 +31,7 @@ const (
 	methodListing                        // listingRequest → listingReply
 	methodRelay                          // relayedBatch → the leader's heartbeatReply
 	methodLastStage                      // lastStepRequest → empty, once committed
+	methodLeaderState                    // empty → leaderState, which is not confirmed
 )
 
 // PeerStatus is the Raft and health status that a member reports to other members.
