@@ -39,6 +39,7 @@ type Session struct {
 	tier     tiers.Tier
 	sessions tiers.SafeSessions
 	clock    *sleepclock.Clock
+	stall    lease.StallReporter // nil if the session table has none
 
 	ctx context.Context
 	end context.CancelCauseFunc // cancels ctx; called by finish
@@ -80,7 +81,7 @@ func openOn(
 	s, slept := &Session{tier: t, sessions: sessions, clock: clock}, clock.Slept()
 	s.ctx, s.end = context.WithCancelCause(cleanup.NewContext())
 	s.finished = make(chan struct{})
-	granted, err := sessions.Open(ctx, timeout, s.terminate)
+	granted, err := sessions.Open(lease.RequestStallReporter(ctx, &s.stall), timeout, s.terminate)
 	if err != nil {
 		s.terminate(err)
 		return nil, fmt.Errorf("open a session: %w", err)
@@ -99,6 +100,10 @@ func (s *Session) keepAlive() {
 	defer timer.Stop()
 	now := s.Standing()
 	for ; now.Ended == nil; now = s.Standing() {
+		if s.blocksReleasedLock(now) {
+			s.terminate(errWritesStalled)
+			continue
+		}
 		s.sessions.Touch(s.lease.ID)
 		next := every
 		switch {
@@ -116,7 +121,7 @@ func (s *Session) keepAlive() {
 		case <-s.ctx.Done():
 		}
 	}
-	if errors.Is(now.Ended, ErrNotRenewed) {
+	if errors.Is(now.Ended, ErrNotRenewed) || errors.Is(now.Ended, errWritesStalled) {
 		s.sessions.Detach(s.lease)
 	}
 }

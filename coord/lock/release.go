@@ -45,7 +45,11 @@ func (c *claim) remove() *cleanup.Task {
 	}
 	// The progress across retries. The znodes are deleted together, unless one of them is missing.
 	next, separately, existed := 0, false, false
-	c.removal = cleanup.Start(c.session, c.dir+"/"+c.prefix, func(ctx context.Context) error {
+	start := cleanup.StartRelease
+	if c.isParticipant() {
+		start = cleanup.Start
+	}
+	c.removal = start(c.session, c.dir+"/"+c.prefix, func(ctx context.Context) error {
 		if err := c.awaitCreate(ctx); err != nil {
 			return err
 		}
@@ -71,6 +75,12 @@ func (c *claim) remove() *cleanup.Task {
 		return nil
 	})
 	return c.removal
+}
+
+// isParticipant reports whether c belongs to a double barrier, and so is not a lock. Other claims
+// join a queue, or begin by leaving one.
+func (c *claim) isParticipant() bool {
+	return c.ops[0].Kind == tiers.OpCreate && !c.ops[0].Mode.IsSequential()
 }
 
 // deleteZnodes deletes the named children of c.dir in one transaction.

@@ -13,6 +13,7 @@ package cleanup
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
@@ -28,6 +29,8 @@ type Session interface {
 type pending struct {
 	mu     sync.Mutex
 	byPath map[string]*Task
+	// releases holds the start times of the unfinished tasks that delete a lock's znodes.
+	releases map[*Task]time.Time
 }
 
 type pendingKey struct{}
@@ -35,7 +38,7 @@ type pendingKey struct{}
 // NewContext returns the root context for a session, which carries its tasks.
 func NewContext() context.Context {
 	return context.WithValue(context.Background(), pendingKey{},
-		&pending{byPath: make(map[string]*Task)})
+		&pending{byPath: make(map[string]*Task), releases: make(map[*Task]time.Time)})
 }
 
 func pendingOf(s Session) *pending { return s.Context().Value(pendingKey{}).(*pending) }
@@ -52,10 +55,34 @@ type Task struct {
 // Start calls remove in the background, and again after each transient error. Tasks for the same
 // path run in order.
 func Start(s Session, path string, remove func(context.Context) error) *Task {
+	return start(s, path, remove, false)
+}
+
+// StartRelease is like [Start] for the znodes of a lock request, which block other contenders. The
+// session ends itself if its writes stall while such a task is pending; see [ReleasePendingFor].
+func StartRelease(s Session, path string, remove func(context.Context) error) *Task {
+	return start(s, path, remove, true)
+}
+
+// ReleasePendingFor returns the age of the session's oldest unfinished [StartRelease] task, or 0.
+func ReleasePendingFor(s Session) (age time.Duration) {
+	p := pendingOf(s)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, started := range p.releases {
+		age = max(age, time.Since(started))
+	}
+	return age
+}
+
+func start(s Session, path string, remove func(context.Context) error, release bool) *Task {
 	p, t := pendingOf(s), &Task{session: s.Context(), done: make(chan struct{})}
 	p.mu.Lock()
 	previous := p.byPath[path]
 	p.byPath[path] = t
+	if release {
+		p.releases[t] = time.Now()
+	}
 	p.mu.Unlock()
 	s.Go(func(ctx context.Context) {
 		defer close(t.done)
@@ -69,6 +96,7 @@ func Start(s Session, path string, remove func(context.Context) error) *Task {
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
+		delete(p.releases, t)
 		if p.byPath[path] == t {
 			delete(p.byPath, path)
 		}

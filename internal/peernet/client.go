@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 )
@@ -27,10 +28,12 @@ type Client struct {
 	stop context.CancelFunc
 	work sync.WaitGroup
 
-	received byteCount // see Received
+	received byteCount     // see Received
+	latest   atomic.Uint64 // ID of the most recent call; written under mu
+	answered atomic.Uint64 // the highest ID of a call that has received a response
+	stall    stallSample
 
 	mu      sync.Mutex
-	next    uint64    // ID of the most recent call; guarded by mu
 	stream  *stream   // guarded by mu; nil while there is no connection
 	dialing bool      // guarded by mu
 	queued  []request // calls waiting for the connection, in order; guarded by mu
@@ -74,8 +77,7 @@ func (c *Client) Go(method byte, body []byte, done func([]byte, error)) {
 		done(nil, ErrClientClosed)
 		return
 	}
-	c.next++
-	r := request{call: c.next, method: method, body: body, done: done}
+	r := request{call: c.latest.Add(1), method: method, body: body, done: done}
 	if s := c.stream; s != nil {
 		// Send while holding mu, so that calls stay in order. If the writer's queue is full,
 		// callers block here, which provides backpressure.
@@ -212,6 +214,9 @@ func (c *Client) receive(s *stream) {
 		if err != nil {
 			c.lost(s, fmt.Errorf("connection to %v is lost: %w", s.c.RemoteAddr(), err))
 			return
+		}
+		if f.call > c.answered.Load() {
+			c.answered.Store(f.call)
 		}
 		s.mu.Lock()
 		done := s.calls[f.call]

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 )
@@ -246,7 +247,7 @@ func (w *writer) run() {
 			return
 		}
 		out := w.take()
-		_, err := w.c.Write(out)
+		err := w.writeAll(out)
 		w.mu.Lock()
 		w.writing = false
 		if err != nil {
@@ -255,6 +256,19 @@ func (w *writer) run() {
 		}
 		w.keep(out)
 	}
+}
+
+// maxWrite limits one blocking write, so that the start of a long frame reaches the peer early even
+// on a connection that delivers each write as a whole.
+const maxWrite = 64 << 10
+
+func (w *writer) writeAll(b []byte) error {
+	for part := range slices.Chunk(b, maxWrite) {
+		if _, err := w.c.Write(part); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // end closes the connection after a write error, so that its reader fails too. Callers hold mu.

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -55,7 +56,8 @@ type Port struct {
 	udp     net.PacketConn
 	done    chan struct{} // closed by Close
 
-	localToken *localtoken.Token // nil without Options.LocalTokenDir
+	localToken *localtoken.Token              // nil without Options.LocalTokenDir
+	forwarder  atomic.Pointer[func() *Client] // see SetForwarder
 
 	monitor  certs.Monitor
 	verified verifiedConns

@@ -107,9 +107,11 @@ func (s *Server) serve(c net.Conn) {
 		s.mu.Unlock()
 	}()
 	slots := make(chan struct{}, concurrency)
-	in := bufio.NewReaderSize(c, 64<<10)
+	progress := &progressReporter{from: c, out: out}
+	in := bufio.NewReaderSize(progress, 64<<10)
 	for {
 		f, err := readFrame(in)
+		progress.restart()
 		if err != nil {
 			if !errors.Is(err, io.EOF) && !errors.Is(err, net.ErrClosed) {
 				s.log.Debug("a connection from another member was closed",

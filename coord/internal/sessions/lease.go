@@ -30,6 +30,16 @@ func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
 	return s.ownership.Deadline(id, renewed, s.timeout, previous)
 }
 
+var _ lease.StallReporter = (*Manager)(nil)
+
+// WritesStalledFor implements lease.StallReporter.
+func (m *Manager) WritesStalledFor() time.Duration {
+	if m.cfg.StalledFor == nil {
+		return 0
+	}
+	return m.cfg.StalledFor()
+}
+
 // replicaOf returns the local replica's state of a session. Entries may be applied between the
 // reads, so their order matters: a znode at or below the zxid shows as owned, or else as ended.
 func replicaOf(log Replicated, id tiers.SessionID) lease.Replica {

@@ -77,6 +77,7 @@ type Client struct {
 	topology  topology
 	connector connector
 	chunks    chunkReader
+	stall     stallMeter
 
 	// chunksOnly marks a secondary client that only reads chunks of large values; see chunkReader.
 	chunksOnly bool
@@ -218,6 +219,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))
 	}
 	c.feeds.instance.Store(w.Instance)
+	c.stall.atMember.Store(0)
 	c.noParts.Store(!w.Parts)
 	c.noExtended.Store(!w.ExtendedOps)
 	c.routes.replace(decodeRoutes(w.Paths))
@@ -250,7 +252,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 // errSilent closes a connection on which nothing arrives. The peer's host may be down.
 var errSilent = errors.New("the member is not responding")
 
-// A client with outstanding requests pings the member after pingInterval without a frame, and then
+// A client with outstanding requests pings the member after pingInterval without any data, and then
 // waits for pingIntervals more. That equals peernet.MaxRoundTrip, so a sudden rise in latency
 // causes no failover. monitor uses a shorter interval if a session's timeout is below eight
 // seconds.
@@ -261,14 +263,20 @@ const (
 
 // monitor closes l if the member stops responding. Without outstanding requests it pings less
 // often, because the responses to session heartbeats already show that the member is alive.
+//
+// Any data from the member's process is a sign of life, including part of a frame and the receipts
+// for an upload. The acknowledgements of its kernel or of a relay are not, because a paused member
+// causes them too.
 func (c *Client) monitor(l *protocol.Link) {
-	heard, since := uint64(0), time.Now() // frame count, and when it last changed
+	heard, since := uint64(0), time.Now() // l.Arrivals, and when it last changed
 	unanswered := 0                       // the intervals that have begun since the ping
 	// A progress report is outstanding like a response, so that a relay detects a silent member as
 	// early as its agents. The requests before an interval with frames count as served.
 	var reportsServed uint64
+	var progress uint64 // l.Progress at the end of the previous interval
 	for {
 		reportsRequested := c.feeds.progressRequests.Load()
+		active := c.connected.Load()
 		least := c.sessions.minTimeout()
 		rtt := time.Duration(l.RoundTrip.Load())
 		interval := min(pingInterval, max(least/16, 2*rtt/pingIntervals, 20*time.Millisecond))
@@ -277,7 +285,11 @@ func (c *Client) monitor(l *protocol.Link) {
 		case <-l.Done():
 			return
 		}
-		if now := l.FramesRead(); now != heard {
+		if active {
+			c.stall.recordInterval(interval, l.Progress() != progress)
+		}
+		progress = l.Progress()
+		if now := l.Arrivals(); now != heard {
 			heard, since, unanswered, reportsServed = now, time.Now(), 0, reportsRequested
 			continue
 		}

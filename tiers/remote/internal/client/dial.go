@@ -199,7 +199,8 @@ func (cn *connector) dial(
 	l := protocol.NewLink(conn, protocol.ClientBuffer)
 	l.Addr = addr
 	begun := time.Now()
-	w, err := handshake(l, protocol.Hello{Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly})
+	w, err := handshake(l,
+		protocol.Hello{Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly, Paced: true})
 	l.RoundTrip.Store(int64(time.Since(begun)))
 	if err == nil && !stop() {
 		err = ctxerr.Of(ctx)
@@ -222,6 +223,9 @@ func (cn *connector) dial(
 		return dialResult{addr: addr, welcome: w, err: err}
 	}
 	l.Instance = w.Instance
+	if w.Paced {
+		l.Pace()
+	}
 	return dialResult{addr: addr, link: l, welcome: w}
 }
 

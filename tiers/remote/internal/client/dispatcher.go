@@ -74,10 +74,14 @@ type call struct {
 	link      *protocol.Link // if set, the request is valid only on this connection
 	relayable bool           // a relay may answer instead of the member
 	write     *write
-	pending   *tiers.Pending // if set, its Place is set to the request number
-	number    uint64         // set by start
-	sent      time.Time      // time of the latest transmission; zero if none
-	resent    bool           // the request was also sent on an earlier connection
+	pending   *tiers.Pending     // if set, its Place is set to the request number
+	number    uint64             // set by start
+	sent      time.Time          // time of the latest transmission; zero if none
+	resent    bool               // the request was also sent on an earlier connection
+	departure protocol.Departure // of the latest transmission
+	owner     *dispatcher        // set by start
+	// abandonedAt is dispatcher.last at the time when the caller stopped waiting, or 0.
+	abandonedAt uint64
 }
 
 // abandon fails a call that will get no response. A write that was sent has an unknown outcome.
@@ -111,9 +115,9 @@ func (d *dispatcher) start(x *call) uint64 {
 	}
 	d.last++
 	n := d.last
-	d.calls[n], x.number = x, n
+	d.calls[n], x.number, x.owner = x, n, d
 	if x.pending != nil {
-		x.pending.SetPlace(tiers.Place{Order: d, Number: n})
+		x.pending.SetPlace(tiers.Place{Order: x, Number: n})
 	}
 	d.dispatch(n, x)
 	d.mu.Unlock()
@@ -121,9 +125,11 @@ func (d *dispatcher) start(x *call) uint64 {
 }
 
 // transmit sends x on l, unless it is a write that must not be applied. Callers hold mu, so
-// requests are sent in numerical order.
-func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call) {
-	m := protocol.Message{Kind: x.kind, Number: n, Size: x.size()}
+// requests are queued in numerical order. If urgent is set, x may overtake earlier requests.
+func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call, urgent bool) {
+	m := protocol.Message{
+		Kind: x.kind, Number: n, Size: x.size(), Urgent: urgent, Departure: &x.departure,
+	}
 	record := x.record
 	if x.write != nil {
 		if err := d.c.sessions.checkOrder(x.write, n); err != nil {
@@ -132,7 +138,7 @@ func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call) {
 			d.c.inbox.put(func() { x.abandon(err) })
 			return
 		}
-		d.c.sessions.claim(&x.write.txn)
+		d.c.sessions.claim(x.write)
 		record = x.write.prepare(d, l)
 	}
 	if r, ok := record.(wire.Record); ok {
@@ -145,6 +151,7 @@ func (d *dispatcher) transmit(l *protocol.Link, n uint64, x *call) {
 		d.resent++
 	}
 	x.sent = time.Now()
+	x.departure.Reset(x.sent)
 	l.Send(m)
 }
 
@@ -182,7 +189,7 @@ func (d *dispatcher) roundTrip(
 	}
 }
 
-// activate makes l the member connection, after sending the outstanding requests in order.
+// activate makes l the member connection, after sending the outstanding requests.
 func (d *dispatcher) activate(l *protocol.Link, w *protocol.Welcome) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -193,11 +200,7 @@ func (d *dispatcher) activate(l *protocol.Link, w *protocol.Welcome) {
 	d.connections++
 	d.qualifyXids = w.WriteIDs
 	d.dialingRelay = d.c.connector.hasRelay(w)
-	for _, n := range slices.Sorted(maps.Keys(d.calls)) {
-		if x := d.calls[n]; x.link == nil {
-			d.dispatch(n, x)
-		}
-	}
+	d.resendAll()
 	d.notifyChanged()
 }
 
@@ -222,6 +225,7 @@ func (d *dispatcher) cancel(n uint64) {
 	if withdraw {
 		delete(d.calls, n)
 	} else if x != nil && d.link != nil {
+		x.abandonedAt = d.last
 		d.link.Send(protocol.Message{Kind: protocol.KindCancel, Number: n})
 	}
 	d.mu.Unlock()
@@ -402,7 +406,7 @@ func (d *dispatcher) dispatch(n uint64, x *call) {
 		x.link = d.relay.relayLink
 	}
 	if l := cmp.Or(x.link, d.link); l != nil {
-		d.transmit(l, n, x)
+		d.transmit(l, n, x, x.kind.Urgent())
 	}
 }
 

@@ -10,6 +10,7 @@
 //   - routeTable and topology cache the contracts and member addresses.
 //   - loginTable sends the passwords of digest logins, once per connection.
 //   - chunkReader reads chunks of large values over a second connection.
+//   - stallMeter measures for how long writes have not been reaching the leader.
 //
 // For each new connection, a recovery reattaches sessions, restores watches and settles unanswered
 // writes, in that order. Only then does the dispatcher send other requests on it.

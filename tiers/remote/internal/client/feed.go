@@ -329,7 +329,8 @@ func (f *feed) decode(x *protocol.Frame) (*tiers.Batch, error) {
 	if f.unacked > protocol.FeedWindow/4 {
 		n := f.unacked
 		f.c.rpc.sendTo(f.source, protocol.Message{
-			Kind: protocol.KindFeedAck, Number: x.Number, Body: func() []any { return []any{n} },
+			Kind: protocol.KindFeedAck, Number: x.Number, Urgent: true,
+			Body: func() []any { return []any{n} },
 		})
 		f.unacked = 0
 	}
@@ -399,7 +400,7 @@ func (s *feedTable) failAll() {
 }
 
 // syncClock samples the peer's clock until l closes, while l has feeds or outstanding requests. It
-// closes l if the peer does not respond.
+// closes l if the peer does not respond, unless a transfer is making progress.
 func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 	every := time.NewTicker(clockInterval)
 	defer every.Stop()
@@ -415,13 +416,13 @@ func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 		if feeds == 0 && !c.rpc.hasCallsOn(l) {
 			continue
 		}
-		sent := time.Now()
+		sent, progress := time.Now(), l.Progress()
 		var b protocol.ClockResponse
 		ctx, cancel := context.WithTimeout(c.ctx, clockInterval)
 		_, err := c.rpc.roundTrip(ctx, l, protocol.KindClock, nil, &b)
 		cancel()
 		switch {
-		case errors.Is(err, context.DeadlineExceeded):
+		case errors.Is(err, context.DeadlineExceeded) && l.Progress() == progress:
 			l.Fail(errSilent)
 		case err == nil && b.Err.Decode() == nil:
 			s.recordClock(sent, b.Now)

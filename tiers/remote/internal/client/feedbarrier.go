@@ -11,7 +11,7 @@ import (
 )
 
 // barrierTimeout is how long a change that arrived from a relay waits for the member to deliver the
-// corresponding watch events.
+// corresponding watch events, unless they are behind a transfer.
 const barrierTimeout = 5 * time.Second
 
 // feedBarrier delays a change feed until the member's watch events for the same changes have been
@@ -97,7 +97,7 @@ func (x *feedBarrier) syncMember(ctx context.Context, f *feed) bool {
 	f.mu.Lock()
 	queued := len(f.queue)
 	f.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, barrierTimeout)
+	ctx, cancel := c.withProgressTimeout(ctx, barrierTimeout)
 	defer cancel()
 	if _, err := c.Read(ctx, q); err != nil && !errors.Is(err, tiers.ErrStale) {
 		return false

@@ -99,6 +99,8 @@ func (t *sessionTable) flush() {
 		if err != nil || wire.Unmarshal(body, &got) != nil || len(got.Safe) != len(ids) {
 			return
 		}
+		t.c.stall.recordDelivery()
+		t.c.stall.atMember.Store(got.Stalled)
 		for i, id := range ids {
 			t.applyReport(tiers.SessionID(id), x.sent, got.Safe[i])
 		}

@@ -14,6 +14,7 @@ type leaseState struct {
 	proxy     lease.Proxy
 	heartbeat time.Time // when the holder's latest heartbeat was first due, ignoring retries
 	verifying bool      // verifyReleased is in flight
+	creating  int       // incomplete writes that have started the lease; see claim
 }
 
 // newLeaseState returns the initial state after a request of kind k.
@@ -50,14 +51,19 @@ func (t *sessionTable) applyReport(id tiers.SessionID, sent time.Time, s protoco
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if h := t.byID[id]; h != nil {
-		h.proxy.Report(deadline, sent, time.Now())
+		now := time.Now()
+		h.proxy.Report(deadline, sent, now)
+		if h.creating > 0 { // a heartbeat can overtake the create, so its report does not cover that
+			h.proxy.Claim(h.lease.Timeout, now)
+		}
 	}
 }
 
 func (t *sessionTable) isReplicated(path string) bool { return t.c.Contract(path).ReplicatedZxids }
 
-// claim starts a session's lease if txn may create an ephemeral znode in the replicated tree.
-func (t *sessionTable) claim(txn *tiers.Txn) {
+// claim starts a session's lease if w may create an ephemeral znode in the replicated tree.
+func (t *sessionTable) claim(w *write) {
+	txn := &w.txn
 	if !slices.ContainsFunc(txn.Ops, func(op tiers.Op) bool {
 		return op.Kind == tiers.OpCreate && op.Mode.IsEphemeral() && t.isReplicated(op.Path)
 	}) {
@@ -67,6 +73,10 @@ func (t *sessionTable) claim(txn *tiers.Txn) {
 	defer t.mu.Unlock()
 	if h := t.byID[txn.Session]; h != nil {
 		h.proxy.Claim(h.lease.Timeout, time.Now())
+	}
+	if w.holder != nil && !w.claims {
+		w.claims = true
+		w.holder.creating++
 	}
 }
 

@@ -126,6 +126,9 @@ func (t *sessionTable) attachmentFor(w *write, l *protocol.Link) uint64 {
 func (t *sessionTable) complete(w *write, r tiers.Receipt, err error) {
 	if w.holder != nil {
 		t.mu.Lock()
+		if w.claims {
+			w.holder.creating--
+		}
 		if w.replicated {
 			w.holder.writes.inFlight--
 		} else {

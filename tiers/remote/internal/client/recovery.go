@@ -42,6 +42,11 @@ type write struct {
 	// overtaken is set once a later write of the session has a final result. Resending this write
 	// would then reorder the two.
 	overtaken bool
+	// claims is set once the write counts toward leaseState.creating. Guarded by sessionTable.mu.
+	claims bool
+	// abandonedAt is like call.abandonedAt, which a write does not use, because it can take several
+	// calls. Guarded by dispatcher.mu.
+	abandonedAt uint64
 }
 
 // prepare assigns w a session and a write ID, by which any member can look up its outcome, and

@@ -74,6 +74,7 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 			c.sessions.complete(w, tiers.Receipt{}, err)
 			return
 		}
+		c.stall.recordDelivery()
 		c.advanceZxid(got.Zxid)
 		r, err := c.decodeResult(&got)
 		if err != nil && len(r.Results) == 0 { // rejected before it was decoded
@@ -95,8 +96,9 @@ func (c *Client) newWriteCall(w *write, placed *tiers.Pending) *call {
 		}
 		if w.replicated && writeorder.Dropped(err) {
 			w.txn.Pipeline.Fail(writeorder.ErrGap)
+			c.leaveStalledMember()
 		}
-		c.sessions.applyReport(w.txn.Session, x.sent, got.Safe)
+		c.sessions.applyReport(w.txn.Session, x.departure.Time(), got.Safe)
 		if w.maybeApplied && err != nil {
 			c.confirmResent(w, r, err)
 			return

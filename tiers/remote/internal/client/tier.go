@@ -204,10 +204,9 @@ func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending
 	p := new(pendingRead)
 	behind := uint64(0)
 	if after != nil {
-		at := after.Place()
-		switch {
-		case at.Order == &c.rpc:
-			behind = at.Number
+		switch x := c.rpc.callOf(after); {
+		case x != nil:
+			behind = x.number
 		case !after.Answered():
 			return tiers.FollowAnswered(ctx, c, q, after)
 		}
@@ -216,7 +215,13 @@ func (c *Client) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending
 	if ctx.Done() == nil {
 		return &p.Pending
 	}
-	abandon := func() { p.fail(p.Unknown(ctxerr.Of(ctx))) }
+	abandon := func() {
+		p.fail(p.Unknown(ctxerr.Of(ctx)))
+		// Without a session, later reads may be ordered after the earlier request through this one.
+		if n != 0 && (behind == 0 || p.record.Session != 0) {
+			p.call.markAbandoned()
+		}
+	}
 	if ctx.Err() != nil {
 		abandon()
 		c.rpc.cancel(n)

@@ -125,8 +125,8 @@ func (s watchStream) AvoidStale(newest func(uint64) tiers.Zxid) { s.c.newestCach
 func (s watchStream) FailSession(id tiers.SessionID) { s.c.rpc.failSession(id) }
 
 func (s watchStream) Cancel(p *tiers.Pending) {
-	if at := p.Place(); at.Order == &s.c.rpc {
-		s.c.rpc.cancel(at.Number)
+	if x := s.c.rpc.callOf(p); x != nil {
+		s.c.rpc.cancel(x.number)
 	}
 }
 

@@ -38,6 +38,18 @@ const (
 	// election can succeed. Release 0.4.0 rejects it.
 	KindQuorumDown Kind = 21
 
+	// Links exchange the following kinds among themselves, in both directions. Release 0.5.0 knows
+	// none of them, and its agents ignore receipts.
+
+	// KindPart carries the next bytes of a long frame. Only urgent frames come between its parts.
+	KindPart Kind = 32
+	// KindConfirm requests a KindReceipt with the same number. It has no body.
+	KindConfirm Kind = 33
+	// KindReceipt confirms that the data before a KindConfirm has been read. With the number 0, it
+	// only reports that a frame is still arriving. Its body is the sender's clock in nanoseconds
+	// (8 bytes).
+	KindReceipt Kind = 34
+
 	KindResponse    Kind = 64
 	KindEvent       Kind = 65
 	KindSessionLost Kind = 66
@@ -54,6 +66,12 @@ const (
 	KindUnchanged Kind = 71
 )
 
+// Urgent reports whether requests of kind k, and their responses, may overtake other messages. They
+// keep sessions and the connection alive, and show no znode.
+func (k Kind) Urgent() bool {
+	return k == KindTouch || k == KindOpen || k == KindPing || k == KindClock || k == KindQuorumDown
+}
+
 // Frame is a received message whose body has not been decoded.
 type Frame struct {
 	Kind     Kind
@@ -66,6 +84,7 @@ type Frame struct {
 // after it is queued.
 type Message struct {
 	Kind   Kind
+	Urgent bool // the message may overtake those that are not urgent; see [Link]
 	Number uint64
 	Body   func() []any // called by the writer; nil if there are no records
 	Size   int          // estimated size in bytes, for the queue limit
@@ -74,6 +93,8 @@ type Message struct {
 	// Encoded holds records that are already encoded. They are written to the frame before the
 	// records that Body returns.
 	Encoded []byte
+	// Departure, if not nil, is postponed while the message waits behind a transfer.
+	Departure *Departure
 }
 
 // AppendMessage appends the frame of m to b. A response that exceeds MaxFrame is replaced by a
@@ -85,8 +106,7 @@ func AppendMessage(b []byte, m *Message) ([]byte, error) {
 // appendMessage implements AppendMessage. It overwrites c, which the caller can reuse.
 func appendMessage(b []byte, m *Message, c *wire.Codec) ([]byte, error) {
 	begin := len(b)
-	b = append(binary.BigEndian.AppendUint32(b, 0), byte(m.Kind))
-	b = append(binary.BigEndian.AppendUint64(b, m.Number), m.Encoded...)
+	b = append(appendPrefix(b, m.Kind, m.Number, 0), m.Encoded...)
 	if m.Record != nil {
 		*c = wire.Encoder(b)
 		m.Record.Code(c)

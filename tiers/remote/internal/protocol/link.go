@@ -1,19 +1,13 @@
 package protocol
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
 	"net"
-	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/notify"
 )
 
 const (
@@ -23,39 +17,45 @@ const (
 	MaxFrame = 64 << 20
 	// maxQueued limits the bytes queued on one link. A peer that reads more slowly is disconnected.
 	maxQueued = 128 << 20
-	// writeTimeout is the deadline for one write. At least half of it remains when a write starts.
-	writeTimeout = 20 * time.Second
-	// writeSize is the approximate number of bytes in one write.
-	writeSize = 256 << 10
 	// coalesceDelay is how long SendSoon waits for further messages.
 	coalesceDelay = 5 * time.Millisecond
-	// busyInterval is the time between two writes below which the writer tries to batch messages.
-	busyInterval = 50 * time.Microsecond
-	// maxPooledOutput and maxPooledMessages are the capacities above which a batch is not reused.
-	maxPooledOutput, maxPooledMessages = 2 * writeSize, 4096
 )
 
 var (
 	// ErrFrame reports a protocol violation. It closes the connection.
-	ErrFrame = errors.New("malformed frame")
-	errSlow  = errors.New("send queue full: the peer reads too slowly")
+	ErrFrame   = errors.New("malformed frame")
+	errSlow    = errors.New("send queue full: the peer reads too slowly")
+	errStalled = errors.New("the peer has stopped confirming the data that is sent to it")
 )
 
 // Link is a framed connection with a send queue. Its methods are safe for concurrent use, except
 // for Read and Flush.
+//
+// Messages arrive in the order in which they are queued. On a paced link, an urgent message
+// overtakes all others, however long their transfer takes: long frames are sent in parts, and a
+// [window] keeps the rest in the queue.
 type Link struct {
-	conn net.Conn
-	Addr string // the dialed address; empty for an accepted connection
+	conn   net.Conn
+	opened time.Time // the origin of the clock in receipts
+	Addr   string    // the dialed address; empty for an accepted connection
 	// Instance is the peer's Welcome.Instance. Only clients set it, during the handshake.
 	Instance uint64
 	in       *reader // owned by the reading goroutine
 	// Borrow lets Read return a body that is valid only until the next Read. It is owned by the
 	// reading goroutine.
-	Borrow     bool
-	MaxBody    int // longest body that Read returns; owned by the reading goroutine
-	framesRead atomic.Uint64
+	Borrow  bool
+	MaxBody int // longest body that Read returns; owned by the reading goroutine
+	// ReportProgress makes Read send receipts while a long frame arrives, which shows the peer that
+	// this process is alive. It is owned by the reading goroutine.
+	ReportProgress     bool
+	assembly           assembly      // owned by the reading goroutine
+	arrivals, progress atomic.Uint64 // see the methods of the same names
 	// RoundTrip is the duration of the handshake or of the latest ping. Only clients set it.
 	RoundTrip atomic.Int64
+
+	paced  atomic.Bool // see Pace
+	window window
+	wake   notify.Signal // signals a receipt or an urgent message to a writer that awaits the window
 
 	writing       sync.WaitGroup // counts running calls of write
 	writeDeadline time.Time      // owned by write
@@ -63,7 +63,7 @@ type Link struct {
 
 	mu           sync.Mutex
 	queue        *batch        // nil if no message is queued; guarded by mu
-	size         int           // bytes in queue; guarded by mu
+	urgent       *batch        // likewise, for the messages that overtake the queue
 	writerActive bool          // guarded by mu
 	flushPending bool          // writeDelayed is scheduled; guarded by mu
 	err          error         // guarded by mu
@@ -72,14 +72,24 @@ type Link struct {
 
 // NewLink returns a link over c whose idle read buffer has the given size.
 func NewLink(c net.Conn, buffer int) *Link {
-	return &Link{conn: c, in: newReader(c, buffer), MaxBody: MaxFrame, done: make(chan struct{})}
+	return &Link{
+		conn: c, in: newReader(c, buffer), MaxBody: MaxFrame, done: make(chan struct{}),
+		wake: notify.NewSignal(), opened: time.Now(),
+	}
 }
+
+// Pace lets urgent messages overtake others. The peer must have announced that it supports that.
+func (l *Link) Pace() { l.paced.Store(true) }
 
 // Done returns a channel that is closed when the link fails.
 func (l *Link) Done() <-chan struct{} { return l.done }
 
-// FramesRead returns the number of frames received so far.
-func (l *Link) FramesRead() uint64 { return l.framesRead.Load() }
+// Arrivals returns a counter that grows whenever a frame, or some of a long one, arrives.
+func (l *Link) Arrivals() uint64 { return l.arrivals.Load() }
+
+// Progress returns a counter that grows while a transfer advances in either direction. Occasional
+// short messages do not count.
+func (l *Link) Progress() uint64 { return l.progress.Load() }
 
 // Send queues m without blocking. It does nothing once the link has failed.
 func (l *Link) Send(m Message) {
@@ -118,12 +128,18 @@ func (l *Link) enqueue(m Message, when urgency) (writes bool) {
 		l.mu.Unlock()
 		return false
 	}
-	if l.queue == nil {
-		l.queue = batches.Get().(*batch)
+	queue := &l.queue
+	if m.Urgent && l.paced.Load() {
+		queue = &l.urgent
+		l.wake.Set()
 	}
-	l.queue.messages = append(l.queue.messages, m)
-	l.size += m.Size + HeaderSize
-	slow := l.size > maxQueued
+	if *queue == nil {
+		*queue = batches.Get().(*batch)
+	}
+	b := *queue
+	b.messages = append(b.messages, m)
+	b.size += m.Size + HeaderSize
+	slow := b.size > maxQueued
 	if when == writeNow {
 		writes = l.claimWriter()
 	} else if when == writeSoon && !l.writerActive && !l.flushPending {
@@ -164,7 +180,7 @@ func (l *Link) Fail(err error) {
 	l.mu.Lock()
 	first := l.err == nil
 	if first {
-		l.err, l.queue = err, nil
+		l.err, l.queue, l.urgent = err, nil, nil
 		close(l.done)
 	}
 	l.mu.Unlock()
@@ -180,120 +196,5 @@ func (l *Link) Err() error {
 	return l.err
 }
 
-// batch holds the messages that are written together. Batches are pooled, so that an idle link has
-// no buffers and a busy one allocates none.
-type batch struct {
-	messages []Message
-	out      []byte
-	codec    wire.Codec
-}
-
-var batches = sync.Pool{New: func() any { return new(batch) }}
-
-// write drains the queue and returns, so that an idle link has no writer goroutine.
-func (l *Link) write() {
-	defer l.writing.Done()
-	if time.Since(l.lastWrite) < busyInterval {
-		// A new goroutine runs before those that are already waiting. Let them add their messages,
-		// or each would need its own system call.
-		runtime.Gosched()
-	}
-	for {
-		l.mu.Lock()
-		b := l.queue
-		l.queue, l.size, l.writerActive = nil, 0, b != nil
-		l.mu.Unlock()
-		if b == nil {
-			return
-		}
-		if err := l.writeBatch(b); err != nil {
-			l.Fail(err)
-		}
-		if cap(b.out) <= maxPooledOutput && cap(b.messages) <= maxPooledMessages {
-			clear(b.messages)
-			*b = batch{messages: b.messages[:0], out: b.out[:0]}
-			batches.Put(b)
-		}
-	}
-}
-
-func (l *Link) writeBatch(b *batch) (err error) {
-	for i := range b.messages {
-		if b.out, err = appendMessage(b.out, &b.messages[i], &b.codec); err != nil {
-			return err
-		}
-		if i == len(b.messages)-1 || len(b.out) >= writeSize {
-			if err = l.Flush(b.out); err != nil {
-				return err
-			}
-			b.out = b.out[:0]
-		}
-	}
-	return nil
-}
-
 // Wait blocks until the writer has exited.
 func (l *Link) Wait() { l.writing.Wait() }
-
-// Flush writes b directly. Outside this package, use it only while no message is queued.
-func (l *Link) Flush(b []byte) error {
-	if len(b) == 0 {
-		return nil
-	}
-	// Setting a deadline costs about as much as encoding a response, so extend it only
-	// occasionally.
-	if l.lastWrite = time.Now(); l.writeDeadline.Sub(l.lastWrite) < writeTimeout/2 {
-		l.writeDeadline = l.lastWrite.Add(writeTimeout)
-		if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {
-			return err
-		}
-	}
-	_, err := l.conn.Write(b)
-	return err
-}
-
-// Read returns the next frame. It returns ErrFrame for an invalid length.
-func (l *Link) Read() (Frame, error) {
-	head, err := l.in.next(4 + HeaderSize)
-	if err != nil {
-		return Frame{}, err
-	}
-	n := binary.BigEndian.Uint32(head)
-	if n < HeaderSize || n > MaxFrame {
-		return Frame{}, fmt.Errorf("%w: invalid length %d", ErrFrame, n)
-	}
-	f := Frame{Kind: Kind(head[4]), Number: binary.BigEndian.Uint64(head[5:])}
-	switch size := int(n) - HeaderSize; {
-	case size > l.MaxBody:
-		f.Oversize = size
-		_, err = io.CopyN(io.Discard, l.in, int64(size))
-	case size > len(l.in.left):
-		f.Body, err = readBody(l.in, size)
-	default:
-		f.Body, err = l.in.next(size)
-		if !l.Borrow {
-			f.Body = bytes.Clone(f.Body)
-		}
-	}
-	l.framesRead.Add(1)
-	return f, err
-}
-
-// readBody reads n bytes. It allocates in proportion to the data received, not to the claimed
-// length.
-func readBody(r io.Reader, n int) ([]byte, error) {
-	const step = 1 << 20
-	b := make([]byte, min(n, step))
-	for read := 0; ; {
-		m, err := io.ReadFull(r, b[read:])
-		read += m
-		if err != nil {
-			return nil, err
-		}
-		if read == n {
-			return b, nil
-		}
-		more := min(n-read, len(b))
-		b = slices.Grow(b, more)[:len(b)+more]
-	}
-}

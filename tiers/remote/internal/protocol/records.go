@@ -88,6 +88,7 @@ type Hello struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Release  string
 	Pieces   bool // this is an agent's secondary connection, for chunks of large values
+	Paced    bool // the agent supports Link.Pace; not sent by 0.5.0
 }
 
 // Welcome is the response to a Hello.
@@ -121,6 +122,8 @@ type Welcome struct {
 	// SyncedThrough is the Mzxid after which the member has missed the writes to eventual routes.
 	// It is 0 if the member has a quorum. Release 0.4.0 omits it.
 	SyncedThrough int64
+	// Paced is set if the server supports Link.Pace. Release 0.5.0 omits it.
+	Paced bool
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.

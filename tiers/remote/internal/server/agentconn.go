@@ -133,10 +133,10 @@ func (ac *agentConn) handle(f protocol.Frame) error {
 	case protocol.KindLogin:
 		return ac.auth.logins.handle(f)
 	case protocol.KindPing:
-		ac.link.Send(protocol.Message{Kind: protocol.KindResponse, Number: f.Number})
+		ac.link.Send(protocol.Message{Kind: protocol.KindResponse, Number: f.Number, Urgent: true})
 	case protocol.KindQuorumDown:
 		down := ac.cfg.QuorumDown != nil && ac.cfg.QuorumDown()
-		ac.respond(f.Number, 20, func() any { return down })
+		ac.respondTo(&f, 20, func() any { return down })
 	default:
 		// The request comes from a newer agent. The error tells it that this member lacks the
 		// feature.
@@ -154,6 +154,14 @@ func (ac *agentConn) respond(call uint64, bytes int, record func() any) {
 	ac.link.Send(protocol.Message{
 		Kind: protocol.KindResponse, Number: call, Size: bytes,
 		Body: func() []any { return []any{record()} },
+	})
+}
+
+// respondTo is like respond, but the response to an urgent request is urgent too.
+func (ac *agentConn) respondTo(request *protocol.Frame, bytes int, record func() any) {
+	ac.link.Send(protocol.Message{
+		Kind: protocol.KindResponse, Number: request.Number, Urgent: request.Kind.Urgent(),
+		Size: bytes, Body: func() []any { return []any{record()} },
 	})
 }
 

@@ -85,7 +85,7 @@ func (s *feedTable) find(number uint64) *feedSender {
 func (ac *agentConn) handleFeed(f protocol.Frame) error {
 	switch f.Kind {
 	case protocol.KindClock:
-		ac.respond(f.Number, 20, func() any { return &protocol.ClockResponse{Now: ac.feeds.now()} })
+		ac.respondTo(&f, 20, func() any { return &protocol.ClockResponse{Now: ac.feeds.now()} })
 	case protocol.KindFeedClose:
 		if x := ac.feeds.remove(f.Number); x != nil {
 			x.cancel()

@@ -205,6 +205,10 @@ func (s *Server) serve(c net.Conn) error {
 	if s.cfg.MaxTxn > 0 {
 		l.MaxBody = min(l.MaxBody, 2*s.cfg.MaxTxn+maxHello) // allow for encoding overhead
 	}
+	l.ReportProgress = true
+	if h.Paced {
+		l.Pace()
+	}
 	ac := newAgentConn(s, l, who, account)
 	ac.auth.logins.required = wantsPasswords
 	ac.auth.logins.warn = sync.OnceFunc(func() {
@@ -237,7 +241,7 @@ func (s *Server) serve(c net.Conn) error {
 func (s *Server) welcome() protocol.Welcome {
 	w := protocol.Welcome{
 		Err: protocol.EncodeError(s.cfg.Ready()), Member: s.cfg.Member, Now: time.Now().UnixMilli(),
-		MaxTxn: s.cfg.MaxTxn, WriteIDs: true, ExtendedOps: true, Instance: s.instance,
+		MaxTxn: s.cfg.MaxTxn, WriteIDs: true, ExtendedOps: true, Instance: s.instance, Paced: true,
 	}
 	at := s.topology()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut

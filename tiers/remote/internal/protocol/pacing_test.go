@@ -1,0 +1,141 @@
+package protocol
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+)
+
+// slowConn writes 100 kB/s.
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Write(b []byte) (n int, err error) {
+	for len(b) > 0 && err == nil {
+		var k int
+		time.Sleep(10 * time.Millisecond)
+		k, err = c.Conn.Write(b[:min(len(b), 1000)])
+		b, n = b[k:], n+k
+	}
+	return n, err
+}
+
+// slowPair returns two links, and reads the receipts that the sender gets.
+func slowPair(t *testing.T) (from, to *Link) {
+	a, b := net.Pipe()
+	from, to = NewLink(slowConn{a}, ClientBuffer), NewLink(b, ServerBuffer)
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		_, err := from.Read()
+		from.Fail(err)
+	})
+	t.Cleanup(func() {
+		to.Fail(net.ErrClosed)
+		reading.Wait()
+		from.Wait()
+		to.Wait()
+	})
+	return from, to
+}
+
+func TestUrgentMessageOvertakesOnlyOnPacedLink(t *testing.T) {
+	for paced, want := range map[bool][]uint64{true: {3, 1, 2}, false: {1, 2, 3}} {
+		faketime.Test(t, func(t *testing.T) {
+			from, to := slowPair(t)
+			if paced {
+				from.Pace()
+			}
+			long := bytes.Repeat([]byte("abcdefg"), 400_000) // takes longer than writeTimeout
+			from.Send(Message{Kind: KindSubmit, Number: 1, Encoded: long})
+			from.Send(Message{Kind: KindSubmit, Number: 2})
+			time.AfterFunc(time.Second, func() {
+				from.Send(Message{Kind: KindTouch, Number: 3, Urgent: true})
+			})
+			for _, n := range want {
+				f, err := to.Read()
+				if err != nil || f.Number != n {
+					t.Fatalf("paced %v: Read = frame %d, %v; want frame %d", paced, f.Number, err, n)
+				}
+				if n == 1 && !bytes.Equal(f.Body, long) {
+					t.Errorf("paced %v: the long frame has changed", paced)
+				}
+			}
+		})
+	}
+}
+
+// That keeps an agent of release 0.5.0 connected during its upload.
+func TestReaderReportsProgressOfUnpacedFrame(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		from, to := slowPair(t)
+		to.ReportProgress = true
+		from.Send(Message{Kind: KindSubmit, Encoded: make([]byte, 200_000)})
+		if _, err := to.Read(); err != nil {
+			t.Fatal(err)
+		}
+		if n := from.Arrivals(); n < 15 || n > 20 {
+			t.Errorf("the sender got %d receipts in 2 s, want about 20", n)
+		}
+	})
+}
+
+func TestOversizeFrameInPartsIsDiscarded(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		from, to := slowPair(t)
+		from.Pace()
+		to.MaxBody = 10_000
+		from.Send(Message{Kind: KindSubmit, Number: 1, Encoded: make([]byte, 50_000)})
+		from.Send(Message{Kind: KindSubmit, Number: 2})
+		if f, err := to.Read(); err != nil || f.Oversize != 50_000 || f.Body != nil {
+			t.Errorf("Read = oversize %d, %d bytes, %v; want a discarded body", f.Oversize, len(f.Body), err)
+		}
+		if f, err := to.Read(); err != nil || f.Number != 2 {
+			t.Errorf("the next Read = frame %d, %v; want frame 2", f.Number, err)
+		}
+	})
+}
+
+func TestLinkFailsIfPeerConfirmsNothing(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		a, b := net.Pipe()
+		l := NewLink(a, ClientBuffer)
+		l.Pace()
+		l.Send(Message{Kind: KindEvent, Encoded: make([]byte, 1<<20)})
+		if n, _ := io.Copy(io.Discard, b); n > 2*minWindow {
+			t.Errorf("the link sent %d bytes without a receipt, want about %d", n, minWindow)
+		}
+		l.Wait()
+		if err := l.Err(); !errors.Is(err, errStalled) {
+			t.Errorf("Err = %v, want %v", err, errStalled)
+		}
+	})
+}
+
+type scriptedConn struct {
+	net.Conn
+	script io.Reader
+}
+
+func (c scriptedConn) Read(b []byte) (int, error) { return c.script.Read(b) }
+
+func TestReadRejectsMalformedPartsAndReceipts(t *testing.T) {
+	for name, b := range map[string][]byte{
+		"first part without a prefix": appendPrefix(nil, KindPart, 0, 3),
+		"part longer than its frame": appendPrefix(
+			appendPrefix(nil, KindPart, 0, prefixSize+5), KindSubmit, 1, 4),
+		"frame above the limit": appendPrefix(
+			appendPrefix(nil, KindPart, 0, prefixSize), KindSubmit, 1, MaxFrame),
+		"receipt for unsent data": append(appendPrefix(nil, KindReceipt, 1, 8), make([]byte, 8)...),
+		"receipt without a clock": appendPrefix(nil, KindReceipt, 0, 1),
+	} {
+		l := NewLink(scriptedConn{script: bytes.NewReader(b)}, ServerBuffer)
+		if _, err := l.Read(); !errors.Is(err, ErrFrame) {
+			t.Errorf("%s: Read = %v, want ErrFrame", name, err)
+		}
+	}
+}

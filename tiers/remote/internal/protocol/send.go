@@ -1,0 +1,240 @@
+package protocol
+
+import (
+	"encoding/binary"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/wire"
+)
+
+const (
+	// writeTimeout is how long the peer may accept no data. At least half of it remains when a
+	// write starts.
+	writeTimeout = 20 * time.Second
+	// unpacedWrite is the size of a write on a link without a window. Each write has its own
+	// deadline, so that only a stalled transfer times out.
+	unpacedWrite = 64 << 10
+	// busyInterval is the time between two writes below which the writer tries to batch messages.
+	busyInterval = 50 * time.Microsecond
+	// maxPooledOutput and maxPooledMessages are the capacities above which a batch is not reused.
+	maxPooledOutput, maxPooledMessages = 2 * maxPart, 4096
+)
+
+// batch holds the messages that are written together. Batches are pooled, so that an idle link has
+// no buffers and a busy one allocates none.
+type batch struct {
+	messages []Message
+	size     int // estimated bytes
+	out      []byte
+	codec    wire.Codec
+}
+
+var batches = sync.Pool{New: func() any { return new(batch) }}
+
+// release returns b to the pool.
+func (b *batch) release() {
+	if cap(b.out) <= maxPooledOutput && cap(b.messages) <= maxPooledMessages {
+		clear(b.messages)
+		*b = batch{messages: b.messages[:0], out: b.out[:0]}
+		batches.Put(b)
+	}
+}
+
+// Departure is a time before which a message cannot have reached the peer. It advances while the
+// message waits behind a transfer.
+type Departure struct {
+	queued time.Time
+	delay  atomic.Int64
+}
+
+// Reset records when the message is queued. No link may be writing it.
+func (d *Departure) Reset(queued time.Time) {
+	d.queued = queued
+	d.delay.Store(0)
+}
+
+// Time returns the time of the departure.
+func (d *Departure) Time() time.Time { return d.queued.Add(time.Duration(d.delay.Load())) }
+
+// postpone records that the message was still incomplete at the given time. d may be nil.
+func (d *Departure) postpone(at time.Time) {
+	if d != nil && at.After(d.queued) {
+		d.delay.Store(int64(at.Sub(d.queued)))
+	}
+}
+
+// write drains the queues and returns, so that an idle link has no writer goroutine.
+func (l *Link) write() {
+	defer l.writing.Done()
+	if time.Since(l.lastWrite) < busyInterval {
+		// A new goroutine runs before those that are already waiting. Let them add their messages,
+		// or each would need its own system call.
+		runtime.Gosched()
+	}
+	for {
+		l.mu.Lock()
+		b, active := l.queue, l.queue != nil || l.urgent != nil
+		l.queue, l.writerActive = nil, active
+		l.mu.Unlock()
+		var err error
+		switch {
+		case !active:
+			return
+		case b == nil:
+			err = l.writeUrgent()
+		default:
+			err = l.writeBatch(b)
+			b.release()
+		}
+		if err != nil {
+			l.Fail(err)
+		}
+	}
+}
+
+// writeUrgent writes the queued urgent messages, if there are any.
+func (l *Link) writeUrgent() (err error) {
+	l.mu.Lock()
+	b := l.urgent
+	l.urgent = nil
+	l.mu.Unlock()
+	if b == nil {
+		return nil
+	}
+	defer b.release()
+	for i := range b.messages {
+		if b.out, err = appendMessage(b.out, &b.messages[i], &b.codec); err != nil {
+			return err
+		}
+	}
+	return l.Flush(b.out)
+}
+
+// writeBatch writes the messages of b in order, and urgent messages in between.
+func (l *Link) writeBatch(b *batch) error {
+	for rest := b.messages; len(rest) > 0; {
+		floor := minWindow
+		if rest[0].Size < longBody {
+			floor = burstWindow
+		}
+		part, now, err := l.awaitWindow(floor)
+		if err != nil {
+			return err
+		}
+		var last *Message
+		var begin int // the offset of last's frame
+		for b.out = b.out[:0]; len(rest) > 0 && len(b.out) < part; rest = rest[1:] {
+			last, begin = &rest[0], len(b.out)
+			last.Departure.postpone(now)
+			if b.out, err = appendMessage(b.out, last, &b.codec); err != nil {
+				return err
+			}
+		}
+		switch {
+		case !l.paced.Load():
+			err = l.Flush(b.out)
+		case len(b.out)-begin > part:
+			err = l.writeInParts(b.out[:begin], b.out[begin:], last.Departure)
+		default:
+			b.out = l.requestReceipt(b.out, part, now)
+			err = l.Flush(b.out)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeInParts writes the complete frames in before, and then one long frame as KindPart frames.
+func (l *Link) writeInParts(before, frame []byte, departure *Departure) error {
+	b := batches.Get().(*batch)
+	defer b.release()
+	b.out = append(b.out, before...)
+	for len(frame) > 0 {
+		part, now, err := l.awaitWindow(minWindow)
+		if err != nil {
+			return err
+		}
+		n := min(part, len(frame))
+		departure.postpone(now)
+		b.out = append(appendPrefix(b.out, KindPart, 0, n), frame[:n]...)
+		b.out = l.requestReceipt(b.out, part, now)
+		if err := l.Flush(b.out); err != nil {
+			return err
+		}
+		b.out, frame = b.out[:0], frame[n:]
+	}
+	return nil
+}
+
+// requestReceipt counts out toward the window, and appends a KindConfirm frame if one is due.
+func (l *Link) requestReceipt(out []byte, part int, now time.Time) []byte {
+	if request := l.window.recordWrite(len(out), part, now); request != 0 {
+		return appendPrefix(out, KindConfirm, request, 0)
+	}
+	return out
+}
+
+// appendPrefix appends the start of a frame whose body has the given size.
+func appendPrefix(b []byte, k Kind, number uint64, size int) []byte {
+	b = append(binary.BigEndian.AppendUint32(b, uint32(HeaderSize+size)), byte(k))
+	return binary.BigEndian.AppendUint64(b, number)
+}
+
+// awaitWindow writes urgent messages until the window, which is at least floor, has capacity. It
+// returns the size of the next write, and the current time.
+func (l *Link) awaitWindow(floor int) (part int, now time.Time, err error) {
+	if !l.paced.Load() {
+		return unpacedWrite, time.Now(), nil
+	}
+	var stalled <-chan time.Time
+	var progress uint64 // the value of l.progress when stalled was set
+	for {
+		if err := l.writeUrgent(); err != nil {
+			return 0, now, err
+		}
+		now = time.Now()
+		if part = l.window.nextPart(floor, now); part > 0 {
+			return part, now, nil
+		}
+		if p := l.progress.Load(); stalled == nil || p != progress {
+			stalled, progress = time.After(writeTimeout), p
+		}
+		select {
+		case <-l.wake:
+		case <-stalled:
+			return 0, now, errStalled
+		case <-l.done:
+			return 0, now, l.Err()
+		}
+	}
+}
+
+// Flush writes b directly. Outside this package, use it only while no message is queued.
+func (l *Link) Flush(b []byte) error {
+	limit := len(b)
+	if !l.paced.Load() {
+		limit = 2 * unpacedWrite // a batch of short messages exceeds unpacedWrite slightly
+	}
+	for len(b) > 0 {
+		// Setting a deadline costs about as much as encoding a response, so extend it only
+		// occasionally.
+		l.lastWrite = time.Now()
+		if l.writeDeadline.Sub(l.lastWrite) < writeTimeout/2 {
+			l.writeDeadline = l.lastWrite.Add(writeTimeout)
+			if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {
+				return err
+			}
+		}
+		n, err := l.conn.Write(b[:min(len(b), limit)])
+		if err != nil {
+			return err
+		}
+		b = b[n:]
+	}
+	return nil
+}
