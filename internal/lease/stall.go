@@ -7,10 +7,11 @@ import (
 
 // StallReporter is the part of a session table that detects writes that do not arrive.
 type StallReporter interface {
-	// WritesStalledFor returns a lower bound on the time for which writes to the replicated tree have
-	// been sent without any of their bytes being confirmed. A slow transfer, a write that is waiting
-	// for a disk, and the lack of a leader or a member to send to are not stalls. The caller must poll
-	// it, because a stall may be measured only from the first call that observes it.
+	// WritesStalledFor returns a lower bound on the time for which writes to the replicated tree
+	// have been sent without any of their bytes being confirmed. A slow transfer, a write that is
+	// waiting for a disk, and the lack of a leader or a member to send to are not stalls. The
+	// caller must poll it, because a stall may be measured only from the first call that observes
+	// it.
 	WritesStalledFor() time.Duration
 }
 

@@ -53,7 +53,8 @@ func (t *sessionTable) applyReport(id tiers.SessionID, sent time.Time, s protoco
 	if h := t.byID[id]; h != nil {
 		now := time.Now()
 		h.proxy.Report(deadline, sent, now)
-		if h.creating > 0 { // a heartbeat can overtake the create, so its report does not cover that
+		// A heartbeat can overtake a create, which its report then does not cover.
+		if h.creating > 0 {
 			h.proxy.Claim(h.lease.Timeout, now)
 		}
 	}

@@ -114,9 +114,9 @@ func (d *dispatcher) drop(x *call) {
 	})
 }
 
-// markGaps stops the write with number n and its successors, if it was submitted while the caller of
-// a dropped write was still waiting. A write that was submitted later does not depend on the dropped
-// one. Callers hold mu.
+// markGaps stops the write with number n and its successors, if it was submitted while the caller
+// of a dropped write was still waiting. A write that was submitted later does not depend on the
+// dropped one. Callers hold mu.
 func (d *dispatcher) markGaps(dropped []*call, n uint64) {
 	for _, x := range dropped {
 		if n <= x.write.abandonedAt {

@@ -15,8 +15,8 @@ import (
 //
 // A stall on the client's own link also stops heartbeats and pings, so the client reconnects. That
 // renews its sessions, but the resent writes may stall the next connection too. The meter therefore
-// adds up the time in which connections were active and delivered nothing. Time without a member and
-// recoveries do not count.
+// adds up the time in which connections were active and delivered nothing. Time without a member
+// and recoveries do not count.
 //
 // A stall between the member and the leader is reported with each response to heartbeats.
 type stallMeter struct {

@@ -55,7 +55,7 @@ type Link struct {
 
 	paced  atomic.Bool // see Pace
 	window window
-	wake   notify.Signal // signals a receipt or an urgent message to a writer that awaits the window
+	wake   notify.Signal // wakes a writer that awaits the window
 
 	writing       sync.WaitGroup // counts running calls of write
 	writeDeadline time.Time      // owned by write

@@ -179,8 +179,8 @@ func (r *progressReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// appendFrom appends n bytes from r to b, which lacks the given number of bytes in all. It allocates
-// in proportion to the data received, not to the claimed length.
+// appendFrom appends n bytes from r to b, which lacks the given number of bytes in all. It
+// allocates in proportion to the data received, not to the claimed length.
 func appendFrom(r io.Reader, b []byte, n, missing int) ([]byte, error) {
 	for n > 0 {
 		switch {

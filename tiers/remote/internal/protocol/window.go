@@ -25,8 +25,9 @@ const (
 // window limits the bytes that a link has sent, but that the peer's process has not yet read.
 //
 // A byte that was written to a socket can no longer be overtaken. Without a limit, the buffers of
-// the kernels and of relays would accept megabytes, and a heartbeat would wait until a slow link had
-// carried all of them. A fixed limit would instead cost a busy, distant agent extra round trips.
+// the kernels and of relays would accept megabytes, and a heartbeat would wait until a slow link
+// had carried all of them. A fixed limit would instead cost a busy, distant agent extra round
+// trips.
 //
 // The window therefore follows the rate at which the peer confirms data: it holds what the link
 // carries in 450 ms, and at least minWindow. That is also the longest queue ahead of an urgent
@@ -48,8 +49,8 @@ type window struct {
 	// requested and confirmed are the byte counts in the latest request and the latest receipt.
 	requested, confirmed uint64
 	lastReceipt          time.Time
-	// current is the bytes that the peer read in the interval that started at begun, on its clock, and
-	// previous is those of the interval before.
+	// current is the bytes that the peer read in the interval that started at begun, on its clock,
+	// and previous is those of the interval before.
 	current, previous int
 	begun             time.Duration
 }
