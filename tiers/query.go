@@ -82,7 +82,7 @@ type Query struct {
 	// are that child, if it exists, and the first and the last earlier contender of each mode:
 	// exclusive, Curator's writer, and reader. Package lock lists the names of contenders. Any
 	// other name stands for the end of the queue. A tier may ignore Contender and return all
-	// children.
+	// children. A readonly route honors it only in a Read with Fresh or Prefix.
 	Contender string
 }
 

@@ -56,7 +56,7 @@ func (b *Barrier) Create(ctx context.Context) error {
 // [tiers.Implicit]. It creates and deletes a child, because setting the data would consume the
 // watches of kazoo's waiters.
 func (b *Barrier) keep(ctx context.Context, s *session.Session) error {
-	view, err := s.Tier().Read(ctx, tiers.Query{Path: b.queue.path, Want: tiers.WantStat})
+	view, err := b.stat(ctx, s)
 	if err == nil && view.Stat.Cversion != 0 && view.Stat.Version == 0 {
 		child := steps.Create(b.queue.path+"/barrier-"+s.ID().String(), nil, tiers.Persistent)
 		_, err = tiers.Do(ctx, s.Tier(), tiers.Txn{Session: s.ID(), Ops: []tiers.Op{
@@ -68,13 +68,19 @@ func (b *Barrier) keep(ctx context.Context, s *session.Session) error {
 	return err
 }
 
+// stat reads the metadata of the barrier's znode.
+func (b *Barrier) stat(ctx context.Context, s *session.Session) (tiers.View, error) {
+	query := tiers.Query{Path: b.queue.path, Want: tiers.WantStat}
+	return steps.Consistent(s.Tier()).Read(ctx, query)
+}
+
 // Remove deletes the barrier, if it exists, and wakes all waiters. It retries transient errors
 // until ctx is done, in which case the barrier may or may not have been removed. A retry does not
 // delete a new barrier that another client has created in the meantime.
 func (b *Barrier) Remove(ctx context.Context) error {
 	var known tiers.Zxid // creation zxid of the barrier to delete
 	err := b.queue.retryWithSession(ctx, func(s *session.Session) error {
-		view, err := s.Tier().Read(ctx, tiers.Query{Path: b.queue.path, Want: tiers.WantStat})
+		view, err := b.stat(ctx, s)
 		if err == nil && known != 0 && view.Stat.Czxid != known {
 			return nil
 		}
@@ -111,9 +117,10 @@ func (b *Barrier) Wait(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		defer s.Tier().Unwatch(wake, "", tiers.ScopeAny)
+		t := steps.Consistent(s.Tier())
+		defer t.Unwatch(wake, "", tiers.ScopeAny)
 		for {
-			_, err := s.Tier().Read(ctx, tiers.Query{
+			_, err := t.Read(ctx, tiers.Query{
 				Path: b.queue.path, Want: tiers.WantStat, Watch: &tiers.WatchSpec{Watcher: wake,
 					Scope: tiers.ScopeData}})
 			if errors.Is(err, tiers.ErrNoNode) {
@@ -124,6 +131,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			attempts.Forget()
 			select {
 			case <-wake:
+			case <-recheckTimer():
 			case <-s.Context().Done():
 				// the retry opens a new session, which fails if the node is closed
 				return tiers.ErrSessionExpired

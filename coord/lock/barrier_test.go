@@ -62,15 +62,15 @@ func TestBarrierBlocksUntilRemoved(t *testing.T) {
 	})
 }
 
-func TestBarrierRejectsInvalidPathAndReadonlyTier(t *testing.T) {
+func TestBarrierRejectsInvalidPathAndEventualTier(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
-		readonlyNode, end := readonlyMember()
+		eventualNode, end := eventualMember()
 		defer end()
 		for barrier, want := range map[*lock.Barrier]error{
 			lock.NewBarrier(m, "x"):             tiers.ErrBadArguments,
-			lock.NewBarrier(readonlyNode, path): tiers.ErrContract,
+			lock.NewBarrier(eventualNode, path): tiers.ErrContract,
 		} {
 			for name, f := range map[string]func(context.Context) error{"Create": barrier.Create,
 				"Remove": barrier.Remove, "Wait": barrier.Wait} {

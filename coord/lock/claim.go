@@ -75,8 +75,9 @@ type claim struct {
 // newClaim prepares a request for a lock without writing anything. The given operations must create
 // znodes whose names begin with the given prefix.
 func newClaim(s *session.Session, dir, prefix string, p policy, ops ...tiers.Op) *claim {
-	c := &claim{session: s, tier: s.Tier(), dir: dir, prefix: prefix, ops: ops, policy: p,
-		writing: serial{turn: make(chan struct{}, 1)}, attempts: retry.Attempts{Withdraws: true}}
+	c := &claim{session: s, tier: steps.Consistent(s.Tier()), dir: dir, prefix: prefix, ops: ops,
+		policy: p, writing: serial{turn: make(chan struct{}, 1)},
+		attempts: retry.Attempts{Withdraws: true}}
 	// c.observe cancels this context when the session ends.
 	c.ctx, c.end = context.WithCancelCause(context.Background())
 	c.working, c.stopped = context.WithCancel(context.Background())

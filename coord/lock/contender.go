@@ -156,6 +156,8 @@ func (c *contender) awaitDeletion(ctx context.Context, name string) (granted boo
 		}
 		c.listed = max(c.listed, ev.Zxid)
 		return true, nil
+	case <-recheckTimer():
+		return false, nil
 	case <-c.ctx.Done():
 		return false, context.Cause(c.ctx)
 	case <-ctx.Done():

@@ -44,7 +44,7 @@ func (c *Counter) Get(ctx context.Context) (int64, error) {
 	s, err := c.queue.session(ctx)
 	var n int64
 	if err == nil {
-		n, _, err = c.read(ctx, s.Tier(), nil)
+		n, _, err = c.read(ctx, steps.Consistent(s.Tier()), nil)
 	}
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return 0, fmt.Errorf("counter %s: %w", c.queue.path, err)
@@ -78,10 +78,10 @@ func (c *Counter) Add(ctx context.Context, delta int64) (sum int64, err error) {
 
 // add performs the addition within one session. A retryable error means that nothing was added.
 func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int64, error) {
-	t := s.Tier()
+	t := steps.Consistent(s.Tier())
 	if k := t.Contract(c.queue.path); !k.Multi || !k.Conditional {
 		return 0, &tiers.ContractError{Tier: k.Tier, Path: c.queue.path, What: "a counter",
-			Hint: "route the path to the strong tier"}
+			Hint: routeHint}
 	}
 	for {
 		n, stat, err := c.read(ctx, t, nil)

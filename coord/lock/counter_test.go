@@ -64,11 +64,11 @@ func TestCounterAddsAndRejectsInvalidValues(t *testing.T) {
 			t.Errorf("Get of a non-integer = %v, want ErrNoCounter", err)
 		}
 		c.expectContenders(0)
-		readonlyNode, end := readonlyMember()
+		eventualNode, end := eventualMember()
 		defer end()
-		if _, err := lock.NewCounter(readonlyNode, path).Add(t.Context(), 1); !errors.Is(err,
+		if _, err := lock.NewCounter(eventualNode, path).Add(t.Context(), 1); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Add on a readonly route = %v, want ErrContract", err)
+			t.Errorf("Add on an eventual route = %v, want ErrContract", err)
 		}
 	})
 }

@@ -10,8 +10,9 @@
 //   - [Shards] divides numbered shards among processes. New code should use package shard.
 //
 // Every recipe takes a [Node], such as a *coord.Node or an agent, and a znode path. The path must
-// be routed to the strong tier, because the recipes need linearizable writes and sequential
-// ephemeral znodes. Typical use:
+// be on a strong or a readonly route, because the recipes need linearizable writes and sequential
+// ephemeral znodes. They give the same guarantees on both routes: they never act on a stale replica
+// or on an agent's cache. Typical use:
 //
 //	held, err := lock.New(node, "/locks/db/users/shards/00").Acquire(ctx)
 //	if err != nil {

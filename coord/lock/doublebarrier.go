@@ -168,6 +168,7 @@ func (p *entrance) awaitRound(ctx context.Context) (tiers.Zxid, error) {
 		// to watch only the "ready" znode.
 		select {
 		case <-p.gate.wake:
+		case <-recheckTimer():
 		case <-p.ctx.Done():
 			return 0, context.Cause(p.ctx)
 		case <-ctx.Done():

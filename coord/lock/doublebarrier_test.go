@@ -155,11 +155,11 @@ func TestDoubleBarrierHonorsDeadlinesAndRejectsInvalidArguments(t *testing.T) {
 			tiers.ErrBadArguments) {
 			t.Errorf("Enter with a count of 0 = %v, want ErrBadArguments", err)
 		}
-		readonlyNode, end := readonlyMember()
+		eventualNode, end := eventualMember()
 		defer end()
-		if _, err := lock.NewDoubleBarrier(readonlyNode, path, 1).Enter(t.Context()); !errors.Is(err,
+		if _, err := lock.NewDoubleBarrier(eventualNode, path, 1).Enter(t.Context()); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Enter on a readonly route = %v, want ErrContract", err)
+			t.Errorf("Enter on an eventual route = %v, want ErrContract", err)
 		}
 	})
 }

@@ -127,7 +127,7 @@ func (e *Election) leader(ctx context.Context) (Leader, error) {
 	if err != nil {
 		return Leader{}, err
 	}
-	return firstContender(ctx, s.Tier(), e.queue.path, nil)
+	return firstContender(ctx, steps.Consistent(s.Tier()), e.queue.path, nil)
 }
 
 // Observe yields the current leader (the zero Leader if there is none) and then each change of the
@@ -153,7 +153,7 @@ func (q *queue) session(ctx context.Context) (*session.Session, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s, q.checkContract(s.Tier().Contract(q.path))
+	return s, q.checkRoute(s)
 }
 
 // firstContender returns the contender at the head of the queue at dir, or the zero Leader if the

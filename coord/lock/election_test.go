@@ -211,7 +211,7 @@ func TestSlowElectionObserverSkipsToLatestValue(t *testing.T) {
 	})
 }
 
-func TestElectionRejectsInvalidPathAndReadonlyTier(t *testing.T) {
+func TestElectionRejectsInvalidPathAndEventualTier(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
@@ -226,24 +226,24 @@ func TestElectionRejectsInvalidPathAndReadonlyTier(t *testing.T) {
 				}
 			}
 		}
-		readonlyNode, end := readonlyMember()
+		eventualNode, end := eventualMember()
 		defer end()
-		if _, err := lock.NewElection(readonlyNode, path).Leader(t.Context()); !errors.Is(err,
+		if _, err := lock.NewElection(eventualNode, path).Leader(t.Context()); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Leader on a readonly route = %v, want ErrContract", err)
+			t.Errorf("Leader on an eventual route = %v, want ErrContract", err)
 		}
-		if _, err := lock.NewElection(readonlyNode, path).Campaign(t.Context(), nil); !errors.Is(err,
+		if _, err := lock.NewElection(eventualNode, path).Campaign(t.Context(), nil); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Campaign on a readonly route = %v, want ErrContract", err)
+			t.Errorf("Campaign on an eventual route = %v, want ErrContract", err)
 		}
 	})
 }
 
-// readonlyMember returns a member whose tier is not linearizable.
-func readonlyMember() (m *member, end func()) {
+// eventualMember returns a member whose tier cannot read linearizably.
+func eventualMember() (m *member, end func()) {
 	contract := memtier.Full
-	contract.Linearizable = false
-	contract.Tier = "readonly"
+	contract.Linearizable, contract.ReplicatedZxids = false, false
+	contract.Tier = "eventual"
 	c := clustertest.New(memtier.Options{Contract: contract})
 	m = &member{Node: c.NewNode()}
 	return m, func() { m.Leave(); c.Stop() }

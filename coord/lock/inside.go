@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
@@ -93,7 +94,7 @@ func (in *Inside) step(
 	if err != nil {
 		return false, err
 	}
-	t := s.Tier()
+	t := steps.Consistent(s.Tier())
 	defer t.Unwatch(wake, "", tiers.ScopeAny)
 	view, err := t.Read(ctx, tiers.Query{Path: c.dir, Want: tiers.WantChildren})
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
@@ -134,6 +135,7 @@ func (in *Inside) step(
 	}
 	select {
 	case <-wake:
+	case <-recheckTimer():
 	case <-ended:
 	case <-s.Context().Done():
 	case <-ctx.Done():

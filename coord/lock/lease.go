@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -111,7 +112,7 @@ func (l *Lease) Holder(ctx context.Context) (Terms, error) {
 		return Terms{}, fmt.Errorf("read lease %s: %w", l.queue.path, err)
 	}
 	for {
-		terms, err := l.readTerms(ctx, s.Tier())
+		terms, err := l.readTerms(ctx, steps.Consistent(s.Tier()))
 		// on ErrNoNode, the holder left between two reads: retry
 		if !errors.Is(err, tiers.ErrNoNode) {
 			if err != nil {

@@ -308,7 +308,7 @@ func TestMutexIsExclusiveAcrossCuratorAndDefaultZnodeNames(t *testing.T) {
 	})
 }
 
-func TestMutexRejectsInvalidPathAndReadonlyTier(t *testing.T) {
+func TestMutexRejectsInvalidPathAndEventualTier(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
@@ -318,12 +318,12 @@ func TestMutexRejectsInvalidPathAndReadonlyTier(t *testing.T) {
 				t.Errorf("Acquire at %q = %v, want ErrBadArguments", bad, err)
 			}
 		}
-		stale, end := readonlyMember()
+		stale, end := eventualMember()
 		defer end()
 		var refused *tiers.ContractError
 		if _, err := lock.New(stale, path).Acquire(t.Context()); !errors.As(err, &refused) ||
-			refused.Tier != "readonly" {
-			t.Errorf("Acquire on a readonly tier = %v, want a ContractError", err)
+			refused.Tier != "eventual" {
+			t.Errorf("Acquire on an eventual tier = %v, want a ContractError", err)
 		}
 	})
 }

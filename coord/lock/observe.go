@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,18 +25,23 @@ func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 			last    T
 			begun   bool
 			none    T
-			tier    tiers.Tier // the tier on which watches were last set
+			current *session.Session
+			tier    tiers.Tier // the view of current's tier in which the watches are set
 		)
-		defer func() {
+		unwatch := func() {
 			if tier != nil {
 				tier.Unwatch(wake, "", tiers.ScopeAny)
 			}
-		}()
+		}
+		defer unwatch()
 		for ctx.Err() == nil {
 			s, err := q.session(ctx)
 			var now T
 			if err == nil {
-				tier = s.Tier()
+				if s != current {
+					unwatch()
+					current, tier = s, steps.Consistent(s.Tier())
+				}
 				now, err = look(tier, wake)
 			}
 			switch {
@@ -56,6 +63,7 @@ func observe[T any](ctx context.Context, q *queue, same func(T, T) bool,
 			}
 			select {
 			case <-wake:
+			case <-recheckTimer():
 			// When the session ends, read again: the next session may use a different tier, and a
 			// closed node returns an error.
 			case <-s.Context().Done():

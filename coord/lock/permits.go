@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
@@ -35,7 +36,7 @@ func (s *Semaphore) tryTurn(ctx context.Context, weight int) (*Held, error) {
 	if err != nil {
 		return nil, err
 	}
-	pool := s.newPool(session.Tier())
+	pool := s.newPool(steps.Consistent(session.Tier()))
 	if _, err := pool.checkHead(ctx, weight); err != nil {
 		return nil, err
 	}
@@ -61,8 +62,7 @@ func (s *Semaphore) awaitPermits(ctx context.Context, turn *claim, weight int, w
 	wake, pool := notify.NewSignal(), s.newPool(turn.tier)
 	defer turn.tier.Unwatch(wake, "", tiers.ScopeAny)
 	announced := weight == 1
-	loop := notify.Loop{Wake: wake, Retryable: retry.Transient}
-	return loop.Run(ctx, func() (bool, error) {
+	return recheckingLoop(wake).Run(ctx, func() (bool, error) {
 		err := pool.checkFree(ctx, weight, turn.listed,
 			&tiers.WatchSpec{Watcher: wake, Scope: tiers.ScopeChildren})
 		if !wait || !errors.Is(err, ErrHeld) {

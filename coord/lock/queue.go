@@ -8,6 +8,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -71,7 +72,7 @@ func (q *queue) acquire(
 			}
 			continue
 		}
-		if err := q.checkContract(s.Tier().Contract(q.path)); err != nil {
+		if err := q.checkRoute(s); err != nil {
 			return nil, err
 		}
 		c := newContender(q, s)
@@ -104,7 +105,7 @@ func (q *queue) checkUnclaimed(ctx context.Context, taken func(children []string
 	if err != nil {
 		return err
 	}
-	view, err := s.Tier().Read(ctx, queueQuery(q.path))
+	view, err := steps.Consistent(s.Tier()).Read(ctx, queueQuery(q.path))
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
 		return nil
@@ -120,11 +121,14 @@ func queueQuery(dir string) tiers.Query {
 	return tiers.Query{Path: dir, Want: tiers.WantChildren, Contender: "end"}
 }
 
-// checkContract returns an error if the tier lacks the guarantees that a lock requires.
-func (q *queue) checkContract(c tiers.Contract) error {
+// routeHint is the remedy for a route that does not support a recipe.
+const routeHint = "route the path to the strong or the readonly tier"
+
+// checkRoute returns an error if the path's route lacks the guarantees that a lock requires.
+func (q *queue) checkRoute(s *session.Session) error {
+	c := steps.Consistent(s.Tier()).Contract(q.path)
 	if c.Linearizable && c.Sequential && c.Ephemeral {
 		return nil
 	}
-	return &tiers.ContractError{Tier: c.Tier, Path: q.path, What: q.recipe,
-		Hint: "route the path to the strong tier"}
+	return &tiers.ContractError{Tier: c.Tier, Path: q.path, What: q.recipe, Hint: routeHint}
 }

@@ -168,7 +168,7 @@ func (s *Semaphore) awaitPool(
 ) (setup []tiers.Op, err error) {
 	if c := turn.tier.Contract(s.pool); !c.Multi || !c.Conditional {
 		return nil, &tiers.ContractError{Tier: c.Tier, Path: s.pool, What: "a semaphore",
-			Hint: "route the path to the strong tier"}
+			Hint: routeHint}
 	}
 	switch pool := poolAtGrant(turn); {
 	case pool == nil || int(pool.Stat.NumChildren)+weight > s.capacity:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -159,8 +160,8 @@ func (s *Shards) Owner(ctx context.Context, shard int) (Leader, error) {
 	session, err := s.queue.session(ctx)
 	var owner Leader
 	if err == nil {
-		owner, err = firstContender(ctx, session.Tier(), sharding.LockPath(s.queue.path, shard),
-			nil)
+		owner, err = firstContender(ctx, steps.Consistent(session.Tier()),
+			sharding.LockPath(s.queue.path, shard), nil)
 	}
 	if err == nil && owner.None() {
 		err = ErrNoOwner

@@ -240,7 +240,7 @@ func TestOwnerReacquiresShardAfterZnodeDeletion(t *testing.T) {
 	})
 }
 
-func TestShardsRejectInvalidArgumentsAndReadonlyTier(t *testing.T) {
+func TestShardsRejectInvalidArgumentsAndEventualTier(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		m := c.member(nil)
 		defer m.Leave()
@@ -252,11 +252,11 @@ func TestShardsRejectInvalidArgumentsAndReadonlyTier(t *testing.T) {
 				t.Errorf("Join with count and weight %v = %v, want ErrBadArguments", bad, err)
 			}
 		}
-		readonlyNode, end := readonlyMember()
+		eventualNode, end := eventualMember()
 		defer end()
-		if err := lock.NewShards(readonlyNode, path, 1).Join(t.Context(), 1, nothing); !errors.Is(err,
+		if err := lock.NewShards(eventualNode, path, 1).Join(t.Context(), 1, nothing); !errors.Is(err,
 			tiers.ErrContract) {
-			t.Errorf("Join on a readonly route = %v, want ErrContract", err)
+			t.Errorf("Join on an eventual route = %v, want ErrContract", err)
 		}
 	})
 }

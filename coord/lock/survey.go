@@ -43,15 +43,15 @@ const maxClaimantName = 200
 
 // Survey finds the lock contenders among the given ephemeral znode paths, and returns the holders
 // and waiters of each lock, sorted by path. It recognizes the mutexes, read-write locks, elections
-// and semaphores of this package, kazoo, Curator and go-zookeeper, and ignores other znodes. It
-// reads each contender once from the local replica, without contacting the leader. Errors are those
-// of Tier.Read.
+// and semaphores of this package, kazoo, Curator and go-zookeeper on strong and readonly routes,
+// and ignores other znodes. It reads each contender once from the member's replica, without
+// contacting the leader. Errors are those of Tier.Read.
 func Survey(
 	ctx context.Context, t tiers.Tier, ephemerals iter.Seq[string],
 ) ([]Standing, error) {
-	s := survey{tier: t, at: make(map[string]*lockZnodes)}
+	s := survey{tier: tiers.Uncached(t), at: make(map[string]*lockZnodes)}
 	for path := range ephemerals {
-		if c := t.Contract(path); c.Linearizable && c.Sequential {
+		if c := t.Contract(path); (c.Linearizable || c.ReplicatedZxids) && c.Sequential {
 			s.classify(path)
 		}
 	}

@@ -15,8 +15,16 @@ func (t *Tier) Uncopied() tiers.Tier { return uncopied{t} }
 // writes.
 type uncopied struct{ *Tier }
 
+// Read reads from the member. A read with Fresh or Prefix takes the place of a read on a strong
+// route, such as that of a lock, so later cached reads must not be older than its result either.
 func (u uncopied) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	return u.up.Read(ctx, q)
+	v, err := u.up.Read(ctx, q)
+	if q.Fresh || q.Prefix {
+		if c := u.up.Contract(q.Path); c.ReplicatedZxids {
+			u.recordRead(&q, &c, &v, err)
+		}
+	}
+	return v, err
 }
 
 func (u uncopied) Follow(

@@ -105,9 +105,11 @@ func (t *Tier) caughtUp(path string) (time.Time, error) {
 // Read serves q from the local replica, after waiting for it to reach q.AtLeast. If q.Fresh is set,
 // Read performs a linearizable read through the underlying tier instead.
 func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	q.Contender = "" // agents share the results of reads on this route among their clients
 	if q.Fresh {
 		return t.writes.Read(ctx, q)
+	}
+	if !q.Prefix {
+		q.Contender = "" // agents share the results of ordinary reads among their clients
 	}
 	if q.AtLeast > 0 {
 		if err := t.replica.WaitZxid(ctx, q.AtLeast); err != nil {

@@ -78,6 +78,27 @@ type contenders struct {
 	hidden int
 }
 
+// omitStaleRoutes removes the paths on the readonly routes that the member is too stale to read,
+// and says so in the note. The locks on other routes can then still be listed during an outage.
+func (c *contenders) omitStaleRoutes(ctx context.Context) {
+	stale := make(map[time.Duration]bool) // by the staleness limit of the route
+	before := len(c.paths)
+	c.paths = slices.DeleteFunc(c.paths, func(path string) bool {
+		route := c.tier.Contract(path)
+		if route.Linearizable || !route.ReplicatedZxids {
+			return false
+		}
+		if _, checked := stale[route.MaxStaleness]; !checked {
+			_, err := c.tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat, Prefix: true})
+			stale[route.MaxStaleness] = errors.Is(err, tiers.ErrStale)
+		}
+		return stale[route.MaxStaleness]
+	})
+	if len(c.paths) < before {
+		c.note = strings.TrimSpace(c.note + " The list omits the readonly routes for which this member's data is too stale. Query a member that has a quorum.")
+	}
+}
+
 // MemberContenders returns a ContenderFinder for a member, which lists the ephemeral znodes of all
 // sessions. It fails on a quarantined member, whose sessions appear to own no znodes.
 func MemberContenders(node *coord.Node) ContenderFinder {
@@ -163,6 +184,7 @@ func (l *Locks) survey(
 	if err != nil {
 		return api.LockList{}, err
 	}
+	candidates.omitStaleRoutes(ctx)
 	tier := tiers.As(candidates.tier, caller...)
 	found, err := lock.Survey(ctx, tier, slices.Values(candidates.paths))
 	if err != nil {
