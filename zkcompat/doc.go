@@ -45,6 +45,7 @@
 // These features can be read in any order:
 //
 //   - auth.go, sasl.go, tls.go and acl.go authenticate clients and handle ACLs.
+//   - tlsrecords.go divides the output of a TLS connection into records.
 //   - clients.go, memory.go, fairshare.go and throttle.go limit connections, memory, requests in
 //     flight and request rates.
 //   - words.go, monitor.go, dump.go and commands.go implement the four-letter words and the

@@ -144,7 +144,7 @@ func (q *sender) tryWrite() {
 func (q *sender) writeBlocking(rest [][]byte) {
 	var w io.Writer
 	if q.conn.stream != nil {
-		w = q.conn.stream.rw
+		w = q.conn.stream.frames
 	} else {
 		f, err := q.conn.event.blockingWriter()
 		if err != nil {

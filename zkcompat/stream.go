@@ -24,7 +24,9 @@ type stream struct {
 	// and need a goroutine.
 	raw     syscall.RawConn
 	tlsMode tlsMode
-	// rw carries requests and replies. It is nc, or the TLS connection after a TLS handshake.
+	// frames carries replies and events. It is nc, or a recordWriter after a TLS handshake.
+	frames io.Writer
+	// rw carries the session's handshake or a four-letter word. It is nc, or the TLS connection.
 	rw  io.ReadWriter
 	r   *bufio.Reader // buffers rw; nil while the connection is idle
 	tls *tls.Conn     // nil for a plaintext connection
@@ -38,7 +40,7 @@ type stream struct {
 }
 
 func newStream(c *conn, nc net.Conn, w tlsMode) *stream {
-	s := &stream{conn: c, nc: nc, rw: nc, tlsMode: w}
+	s := &stream{conn: c, nc: nc, rw: nc, frames: nc, tlsMode: w}
 	if sc, ok := nc.(syscall.Conn); ok {
 		s.raw, _ = sc.SyscallConn() // on failure raw stays nil, which selects blocking I/O
 	}

@@ -87,7 +87,8 @@ func (s *stream) startTLS() error {
 	}
 	c.srv.totals.handshakes.Add(1)
 	defer c.srv.totals.handshakes.Add(-1)
-	t := tls.Server(&buffered{Conn: s.nc, r: s.r}, c.srv.cfg.TLS.Config)
+	transport := &tlsTransport{Conn: s.nc, r: s.r, buffers: &c.srv.writers.records}
+	t := tls.Server(transport, c.srv.cfg.TLS.Config)
 	if err := t.Handshake(); err != nil {
 		if c.srv.ctx.Err() == nil && c.srv.logLimiter.allow("tls", c.remote.String()) {
 			c.srv.cfg.Logger.Warn("a client's TLS handshake failed",
@@ -95,7 +96,7 @@ func (s *stream) startTLS() error {
 		}
 		return fmt.Errorf("TLS handshake: %w", err)
 	}
-	s.tls, s.rw = t, t
+	s.tls, s.rw, s.frames = t, t, &recordWriter{tls: t, transport: transport}
 	c.encrypted.Store(true)
 	s.r = bufio.NewReaderSize(t, 8<<10)
 	return s.addCertificateIdentity(t.ConnectionState())
@@ -117,15 +118,6 @@ func (s *stream) addCertificateIdentity(state tls.ConnectionState) error {
 	s.conn.authenticate(id) // cannot fail on a new connection
 	return nil
 }
-
-// buffered is a net.Conn that reads through a bufio.Reader, so that bytes that were already peeked
-// are not lost.
-type buffered struct {
-	net.Conn
-	r *bufio.Reader
-}
-
-func (b *buffered) Read(p []byte) (int, error) { return b.r.Read(p) }
 
 // closeWrite closes the sending side of the connection, so that the client reads EOF after the last
 // reply.

@@ -13,6 +13,7 @@ import (
 // A connection is queued at most once, because its output stays claimed while it is queued.
 type writers struct {
 	senders sync.Pool      // of *sender
+	records sync.Pool      // of *[]byte; see tlsTransport
 	work    sync.WaitGroup // tracks the writer goroutines
 
 	mu       sync.Mutex
