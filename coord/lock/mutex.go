@@ -42,7 +42,7 @@ func New(node Node, path string, opts ...Option) *Mutex {
 //
 // Acquire keeps waiting during leader elections and loss of quorum. If the session is lost while it
 // waits, it rejoins the end of the queue with a new session. If the caller loses the permission
-// to read the lock, Acquire fails with tiers.ErrNoAuth within about ten seconds.
+// to read the lock, Acquire fails with tiers.ErrNoAuth after about a minute at most.
 func (m *Mutex) Acquire(ctx context.Context) (*Held, error) { return m.queue.take(ctx) }
 
 // TryAcquire is like Acquire, but fails with [ErrHeld] if another contender holds the lock or is

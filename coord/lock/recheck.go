@@ -13,7 +13,9 @@ import (
 // As in ZooKeeper, a client receives no events for a znode that it may not read, and the change of
 // an ACL has no event. A waiter whose permission was revoked would therefore wait forever. Its next
 // read fails with tiers.ErrNoAuth instead.
-const recheckInterval = 10 * time.Second
+//
+// Revocations are rare and waiters can be many, so a wait of up to a minute costs no request.
+const recheckInterval = 65 * time.Second
 
 // recheckTimer returns the channel that ends one wait for a watch event; see recheckInterval.
 func recheckTimer() <-chan time.Time { return time.After(recheckInterval) }

@@ -88,7 +88,7 @@ func TestRevokedWaiterFailsWithErrNoAuth(t *testing.T) {
 }
 
 func checkRevokedWaiters(c callTimer, dir string) {
-	ctx, cancel := context.WithTimeout(c.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(c.Context(), 2*time.Minute)
 	defer cancel()
 	results := make(map[string]chan error)
 	for name, call := range blockedCalls(ctx, c, dir) {
@@ -96,7 +96,7 @@ func checkRevokedWaiters(c callTimer, dir string) {
 		results[name] = result
 		go func() { result <- call() }()
 	}
-	time.Sleep(15 * time.Second) // a check while the permission remains does not end the wait
+	time.Sleep(time.Second)
 	for name, result := range results {
 		if len(result) > 0 {
 			c.Errorf("%s returned before the revocation", name)

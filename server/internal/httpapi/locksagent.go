@@ -30,6 +30,11 @@ func AgentContenders(tree tiers.Tier) ContenderFinder {
 	) (*contenders, error) {
 		p := &treeSnapshot{Tier: tree, znodes: make(map[string]tiers.Change)}
 		whole, err := p.load(ctx, below)
+		if errors.Is(err, tiers.ErrUnavailable) && len(p.znodes) == 0 {
+			if all, ok := p.loadAcrossRoutes(ctx, below); ok {
+				whole, err = all, nil
+			}
+		}
 		if err == nil && !whole {
 			err = p.findHidden(ctx, below)
 		}
@@ -100,6 +105,28 @@ func (p *treeSnapshot) load(ctx context.Context, path string) (whole bool, err e
 			return b.Whole, nil
 		}
 	}
+}
+
+// loadAcrossRoutes is like load for a subtree that contains other routes, such as a readonly
+// directory below /locks. Members serve no feed of such a subtree, but can read it in one request if
+// it is in one tree and within the limits of tiers.WantSubtree. Otherwise ok is false.
+func (p *treeSnapshot) loadAcrossRoutes(ctx context.Context, path string) (whole, ok bool) {
+	v, err := p.Tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantSubtree, Prefix: true})
+	if errors.Is(err, tiers.ErrNoNode) {
+		return true, true
+	}
+	if err != nil || len(v.Parts) == 0 || len(v.Parts) != len(v.Children) {
+		return false, false
+	}
+	whole = true
+	for i, at := range v.Children {
+		if z := &v.Parts[i]; z.Err == nil {
+			p.znodes[at] = tiers.Change{Path: at, Stat: z.View.Stat, Data: z.View.Data}
+		} else {
+			whole = false
+		}
+	}
+	return whole, true
 }
 
 // findHidden records the children that are missing from the copy because their ACLs deny reading.
