@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 
@@ -18,6 +19,7 @@ type environment struct {
 	baseline build  // from the commit of a comparison
 	etcd     string // the etcd server, which is also its driver
 	jar      string // ZooKeeper
+	drivers  string // the directory bench/zk/drivers
 	work     string // the parent of all data directories
 	out      string // the directory for RESULTS.md and results.jsonl
 	commit   string
@@ -38,6 +40,25 @@ func (e environment) buildOf(system string) build {
 	return e.strata
 }
 
+// These are the client libraries that have a driver in bench/zk/drivers.
+const (
+	kazoo   = "kazoo"
+	curator = "curator"
+)
+
+// libraryDriver returns the command line of a library's driver, or nil if there is none.
+func (e environment) libraryDriver(library string) []string {
+	switch library {
+	case kazoo:
+		return []string{"/usr/bin/python3", filepath.Join(e.drivers, "kazoo_lock.py")}
+	case curator:
+		java := filepath.Join(e.work, "java")
+		return []string{"java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+			"-cp", java + "/classes:" + java + "/lib/*", "CuratorLock"}
+	}
+	return nil
+}
+
 func readEnvironment() (environment, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -46,7 +67,7 @@ func readEnvironment() (environment, error) {
 	get := func(name string) string { return os.Getenv("STRATA_BENCH_" + name) }
 	e := environment{
 		self: self, etcd: get("ETCD"), jar: get("ZOOKEEPER"), work: get("WORK"), out: get("OUT"),
-		commit: get("COMMIT"), peers: get("PEERS"),
+		commit: get("COMMIT"), peers: get("PEERS"), drivers: get("LOCK_DRIVERS"),
 		strata:   build{server: os.Getenv(process.BinaryEnv), driver: get("NATIVE")},
 		baseline: build{server: get("BASELINE"), driver: get("BASELINE_NATIVE")},
 	}

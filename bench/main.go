@@ -30,11 +30,11 @@ import (
 )
 
 const usage = `Usage:
-  bench/run [flags]                  compare Strata with ZooKeeper and etcd (about 21 minutes)
+  bench/run [flags]                  compare Strata with ZooKeeper and etcd (about 23 minutes)
   bench/run full [flags]             also run the slow workloads (about 50 minutes)
-  bench/run quick [flags]            run one round of the throughput workloads (about 6 minutes)
+  bench/run quick [flags]            run one round of the throughput workloads (about 7 minutes)
   bench/run smoke [flags]            run the default workloads at tiny sizes, to test the setup
-  bench/run compare COMMIT [flags]   compare the working tree with COMMIT (about 18 minutes)
+  bench/run compare COMMIT [flags]   compare the working tree with COMMIT (about 19 minutes)
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,

@@ -40,6 +40,8 @@ type step struct {
 	action action
 	// goClient selects a driver that uses agent.Open instead of the ZooKeeper protocol.
 	goClient bool
+	library  string // the client library whose driver runs the workload, if any
+	atLeader bool   // a single client uses the leader instead of a follower
 	// If overloads is set, the offered load is twice the throughput of that earlier step.
 	overloads string
 }
@@ -223,6 +225,8 @@ func (s step) estimate(system string) time.Duration {
 		return time.Minute
 	case s.spec.Kind == "watchers":
 		return seconds(18, 8)
+	case s.library != "":
+		return d + 2*time.Second
 	case s.spec.Keys == million:
 		return d + 4*time.Second
 	}

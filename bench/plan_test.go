@@ -71,8 +71,8 @@ func TestDefaultPlanFitsItsBudgetWithoutSkipping(t *testing.T) {
 	for _, g := range p.schedule() {
 		t.Logf("%s, round %d: %v", g.name, g.round, g.estimate())
 	}
-	if d := p.estimate(); d > 21*time.Minute {
-		t.Errorf("estimated duration = %v, want at most 21m", d)
+	if d := p.estimate(); d > 23*time.Minute {
+		t.Errorf("estimated duration = %v, want at most 23m", d)
 	}
 	if p.limit != 0 {
 		t.Errorf("time limit = %v, want none", p.limit)

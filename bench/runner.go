@@ -248,7 +248,14 @@ func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ measured
 	ctx, cancel := context.WithTimeoutCause(ctx, s.estimate(d.system)+stepTimeout, errTimeout)
 	defer cancel()
 	spec := s.spec
-	spec.Servers, spec.CA = d.servers, d.ca
+	spec.Servers, spec.CA, spec.Command = d.servers, d.ca, r.env.libraryDriver(s.library)
+	if s.atLeader {
+		leader, err := d.Leader(ctx)
+		if err != nil {
+			return measured{}, err
+		}
+		spec.Servers = append([]string{d.Servers()[leader]}, d.Survivors(leader)...)
+	}
 	if s.overloads != "" {
 		if spec.Rate = 2 * r.rates[s.overloads]; spec.Rate == 0 {
 			return measured{}, fmt.Errorf("peak throughput is unknown because %s failed", s.overloads)

@@ -20,6 +20,7 @@ const (
 	jobCallers   = 64 // in the workloads with a new lock per job
 	wanKeyCount  = 4  // few, because each setup request takes several round trips
 	wanRoundTrip = 50 * time.Millisecond
+	wanTraffic   = 100   // writes per second, and as many reads, beside each workload with distant members
 	offeredLoad  = 4_000 // writes per second: about half of ZooKeeper's maximum on two cores
 
 	rampUp     = 300 * time.Millisecond  // unmeasured time at the start of each workload
@@ -148,6 +149,7 @@ func (w workloads) threeMembers(system string) (steps []step) {
 	single.spec.Duration *= 2 // a p99 needs thousands of samples
 	steps = append(steps,
 		w.closedLoop("", "set", 64, 32), w.closedLoop("", "get", 64, 32),
+		w.closedLoop("", "set", 100, 1), w.closedLoop("", "get", 100, 1),
 		w.lockRecipe("lock-recipe", 16, 1), w.newLocks(jobCallers))
 	// The Go client is compared with the faster of a peer's two configurations.
 	if system != report.Strata {
@@ -183,7 +185,8 @@ func (w workloads) agent(string) []step {
 	}
 }
 
-// wan returns the requests of one client whose member is a follower, far from the other members.
+// wan returns the requests of one client whose member is far from the other members, beside
+// background traffic. That member is a follower, unless the step's name says otherwise.
 func (w workloads) wan(string) []step {
 	readonlyLock := w.lockRecipe("wan-lock-readonly", 1, 1)
 	readonlyLock.spec.Root = readonlyRoot
@@ -191,7 +194,14 @@ func (w workloads) wan(string) []step {
 		w.closedLoop("wan-", "set", 1, 1), w.closedLoop("wan-", "get", 1, 1),
 		w.closedLoop("wan-", "local", 1, 1), w.lockRecipe("wan-lock-strong", 1, 1), readonlyLock,
 	}
+	for _, library := range []string{kazoo, curator} {
+		spec := load.Spec{Kind: "library-lock", Root: readonlyRoot, Warmup: rampUp}
+		steps = append(steps,
+			step{name: "wan-" + library + "-follower", spec: spec, library: library},
+			step{name: "wan-" + library + "-leader", spec: spec, library: library, atLeader: true})
+	}
 	for i := range steps {
+		steps[i].spec.Background = wanTraffic
 		steps[i].spec.Keys, steps[i].spec.Duration = wanKeyCount, max(w.duration, time.Second)
 	}
 	return steps

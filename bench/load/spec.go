@@ -28,6 +28,10 @@ type Spec struct {
 	Since    int64         `json:",omitempty"` // recover: the restart time in Unix nanoseconds
 	Dir      string        `json:",omitempty"` // the data directory of in-process members
 	Members  int           `json:",omitempty"` // the number of in-process members
+
+	// Background is the number of writes, and also of reads, that other clients send per second.
+	Background float64  `json:",omitempty"`
+	Command    []string `json:",omitempty"` // starts the driver of a client library
 }
 
 // Arg encodes the spec as a command-line argument.

@@ -43,9 +43,10 @@ of the leader's heap, measured after full garbage collections. A process needs m
 because its collector needs headroom. Catch-up lasts from the follower's start until it has served a
 read and a write. Restart measures the same after all three members receive SIGKILL.`
 
-const wanIntro = `Proxies add a round-trip time of 50 ms between members. One client next to a follower sends one
-request at a time, and each cell is the median latency. A lock is an uncontended acquisition with
-ZooKeeper's recipe. ZooKeeper has no routes and always reads locally; see
+const wanIntro = `Proxies add a round-trip time of 50 ms between members. Other clients send 100 writes and 100 reads
+per second. One client sends one request at a time, at a follower unless noted, and each cell is its
+median latency. A lock is an uncontended acquisition with ZooKeeper's recipe. kazoo's and Curator's
+locks use the real libraries on a readonly route. ZooKeeper has no routes and always reads locally; see
 [choosing a route](../docs/benchmarks.md#locks-across-regions).`
 
 const floorsIntro = `A floor is the cost of a building block on the same machine, without Strata. Bare Raft is three

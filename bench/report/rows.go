@@ -38,6 +38,8 @@ func SummaryRows() []Row {
 		newRow("set 64×32", "set-64x32", "rate"),
 		newRow("get 64×32", "get-64x32", "rate"),
 		newRow("Mixed 64×32", "mixed-watch-64x32", "rate"),
+		newRow("set 100×1", "set-100x1", "rate"),
+		newRow("get 100×1", "get-100x1", "rate"),
 		newRow("set 1×1", "set-1x1", "rate"),
 		newRow("get 1×1", "get-1x1", "rate"),
 		newRow("Single-write p99", "set-1x1", "p99"),
@@ -84,6 +86,10 @@ func WANRows() []Row {
 		{Title: "50 ms apart: get, readonly route", Workload: "wan-local-1x1", Metric: "p50"},
 		{Title: "50 ms apart: lock, strong route", Workload: "wan-lock-strong", Metric: "p50"},
 		{Title: "50 ms apart: lock, readonly route", Workload: "wan-lock-readonly", Metric: "p50"},
+		newRow("50 ms apart: kazoo's lock at a follower", "wan-kazoo-follower", "p50"),
+		newRow("50 ms apart: kazoo's lock at the leader", "wan-kazoo-leader", "p50"),
+		newRow("50 ms apart: Curator's lock at a follower", "wan-curator-follower", "p50"),
+		newRow("50 ms apart: Curator's lock at the leader", "wan-curator-leader", "p50"),
 	}
 }
 

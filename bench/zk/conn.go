@@ -61,7 +61,7 @@ func Dial(ctx context.Context, addr string, opts DialOptions) (*Conn, error) {
 // NewConn is like Dial, but uses an established connection, which it closes on failure.
 func NewConn(ctx context.Context, nc net.Conn, opts DialOptions) (*Conn, error) {
 	if opts.TLS != nil {
-		nc = tls.Client(nc, opts.TLS)
+		nc = newDrainingConn(nc, opts.TLS)
 	}
 	stop := context.AfterFunc(ctx, func() { nc.Close() })
 	c := &Conn{nc: nc, in: make([]byte, max(opts.Buffer, 256)), id: opts.Resume}

@@ -74,7 +74,8 @@ type paced struct {
 	c           *Conn
 	mix         *mix
 	window      window
-	seen        *stats // owned by the receiver
+	stop        <-chan struct{} // if not nil, closing it ends the loop before the window does
+	seen        *stats          // owned by the receiver
 	inFlight    chan arrival
 	interval    time.Duration
 	due         time.Time // the due time of the next request; owned by the sender
@@ -124,6 +125,11 @@ func (s *paced) send() error {
 			return err
 		}
 		time.Sleep(max(time.Until(s.due), time.Millisecond))
+		select {
+		case <-s.stop:
+			return nil
+		default:
+		}
 	}
 }
 

@@ -11,6 +11,13 @@ import (
 // Run runs the workload spec.Kind and writes its results. Only Failover and WatcherProcess read
 // input.
 func Run(ctx context.Context, spec load.Spec, out *load.Out, input io.Reader) error {
+	if spec.Background > 0 {
+		return withBackground(ctx, spec, func() error { return runWorkload(ctx, spec, out, input) })
+	}
+	return runWorkload(ctx, spec, out, input)
+}
+
+func runWorkload(ctx context.Context, spec load.Spec, out *load.Out, input io.Reader) error {
 	switch spec.Kind {
 	case "closed":
 		return Closed(ctx, spec, out)
@@ -20,6 +27,8 @@ func Run(ctx context.Context, spec load.Spec, out *load.Out, input io.Reader) er
 		return Connect(ctx, spec, out)
 	case "locks":
 		return Locks(ctx, spec, out)
+	case "library-lock":
+		return LibraryLock(ctx, spec, out)
 	case "new-locks":
 		return NewLocks(ctx, spec, out)
 	case "watchers":
