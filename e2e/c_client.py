@@ -1,22 +1,51 @@
 #!/usr/bin/python3
-"""The C client on one member, and on three whose leader is killed. Needs gcc and libzookeeper-mt-dev.   c_client.py [CASE...]"""
+"""The C client on one member, and on three whose leader is killed; with and without TLS.   c_client.py [CASE...]
+
+It needs gcc and libzookeeper-mt-dev, and for TLS also cmake, make, libssl-dev and Debian's zookeeper.
+"""
+import functools
+import glob
 import os
+import shutil
 import subprocess
 import sys
 
 import harness
-from harness import HERE, Probe, Process, hosts, leader, scratch, single, three, until
+from harness import HERE, Probe, Process, hosts, leader, over_tls, scratch, single, three, until
 
-_binary = []
+
+def build_tls_library(where):
+    """Builds the C client with TLS, from $STRATA_ZOOKEEPER_SOURCE or a new download. Debian's build has no TLS."""
+    source = os.environ.get("STRATA_ZOOKEEPER_SOURCE")
+    if not source:
+        source = scratch("zookeeper")
+        subprocess.run([os.path.join(HERE, "c", "fetch-source"), source], check=True)
+    library = os.path.join(source, "zookeeper-client", "zookeeper-client-c")
+    generated = os.path.join(library, "generated")
+    os.makedirs(generated, exist_ok=True)
+    for command in (["java", "-cp", "/usr/share/java/zookeeper-jute.jar", "org.apache.jute.compiler.generated.Rcc", "-l", "c",
+                     os.path.join(source, "zookeeper-jute", "src", "main", "resources", "zookeeper.jute")],
+                    ["cmake", "-S", library, "-B", where, "-DWANT_CPPUNIT=OFF", "-DWITH_CYRUS_SASL=OFF", "-DCMAKE_C_FLAGS=-w"],
+                    ["cmake", "--build", where, "--target", "zookeeper"]):
+        subprocess.run(command, cwd=generated, stdout=subprocess.DEVNULL, check=True)
+    for headers in glob.glob(os.path.join(library, "include", "*.h")) + glob.glob(os.path.join(generated, "*.h")):
+        shutil.copy(headers, os.path.join(where, "include"))
+
+
+@functools.cache
+def compiled(tls):
+    path = os.path.join(scratch("c"), "client")
+    library = ["-isystem", "/usr/include/zookeeper", "-lzookeeper_mt"]
+    if tls:
+        where = harness.built("c-tls", build_tls_library)
+        library = ["-DHAVE_OPENSSL_H", "-isystem", os.path.join(where, "include"), "-L", where, "-lzookeeper", "-lhashtable", "-lssl", "-lcrypto", "-lm"]
+    subprocess.run(["gcc", "-O1", "-Wall", "-Wextra", "-Werror", "-DTHREADED", "-o", path, os.path.join(HERE, "c", "client.c"), *library, "-lpthread"], check=True)
+    return path
 
 
 def client(*args, **kw):
-    """Starts a client program, which is compiled once."""
-    if not _binary:
-        path = os.path.join(scratch("c"), "client")
-        subprocess.run(["gcc", "-O1", "-Wall", "-Wextra", "-Werror", "-DTHREADED", "-o", path, os.path.join(HERE, "c", "client.c"), "-lzookeeper_mt", "-lpthread"], check=True)
-        _binary.append(path)
-    return Process(_binary + list(args), **kw)
+    """Starts a client program."""
+    return Process([compiled(bool(harness.tls_folder())), *args], **kw)
 
 
 def whole(p):
@@ -74,4 +103,5 @@ def on_three_while_the_leader_is_killed():
 
 
 if __name__ == "__main__":
-    sys.exit(harness.run([on_one, on_three_while_the_leader_is_killed], sys.argv[1:]))
+    plaintext = [on_one, on_three_while_the_leader_is_killed]
+    sys.exit(harness.run(plaintext + [over_tls(c) for c in plaintext], sys.argv[1:]))

@@ -1,6 +1,7 @@
 """Strata members and client programs as processes, and the runner of cases. Standard library only."""
 import atexit
 import fcntl
+import functools
 import itertools
 import json
 import os
@@ -73,6 +74,42 @@ def key_file():
 
 def scratch(name):
     return tempfile.mkdtemp(prefix=name, dir=_scratch)
+
+
+@functools.cache
+def certificates():
+    """A folder with a CA, a certificate of the members, and those of two clients, as PEM and PKCS12."""
+    here = scratch("certificates")
+
+    def openssl(*args, given=""):
+        subprocess.run(["openssl", *args], cwd=here, input=given, text=True, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=CA", "-keyout", "ca.key", "-out", "ca.pem")
+    for name in ("server", "joe", "ann"):
+        openssl("req", "-newkey", "rsa:2048", "-nodes", "-subj", "/C=DE/O=Example/CN=" + name, "-keyout", name + ".key", "-out", name + ".csr")
+        openssl("x509", "-req", "-in", name + ".csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-days", "2",
+                "-extfile", "/dev/stdin", "-out", name + ".pem", given="subjectAltName=DNS:localhost,IP:127.0.0.1\n")
+        openssl("pkcs12", "-export", "-in", name + ".pem", "-inkey", name + ".key", "-passout", "pass:secret", "-out", name + ".p12")
+    return here
+
+
+def tls_folder():
+    """The folder of certificates() if the running case uses TLS, and otherwise None."""
+    return os.environ.get("STRATA_E2E_TLS")
+
+
+def over_tls(case):
+    """The same case with TLS. Member.zk is then a port that accepts only TLS, and the client programs find the certificates in
+    $STRATA_E2E_TLS."""
+    def run():
+        os.environ["STRATA_E2E_TLS"] = certificates()
+        try:
+            case()
+        finally:
+            del os.environ["STRATA_E2E_TLS"]
+
+    run.__name__ = case.__name__ + "_over_tls"
+    return run
 
 
 def until(what, cond, patience=PATIENCE):
@@ -219,6 +256,9 @@ class Member:
         self.dir = os.path.join(scratch(name), "data")
         self.log = os.path.join(os.path.dirname(self.dir), "stderr")
         self.flags = ["--name", name, "--data-dir", self.dir, "--bind", bind, "--zk-listen", zk, "--admin-listen", admin] + list(flags)
+        if tls_folder():
+            self.flags += ["--zk-tls-listen", "127.0.0.1:0", "--tls-cert", os.path.join(tls_folder(), "server.pem"),
+                           "--tls-key", os.path.join(tls_folder(), "server.key")]
         self.process = self.zk = self.tls = self.admin = None
 
     def start(self):
@@ -235,6 +275,8 @@ class Member:
                 self.tls = value
             elif key == "admin":
                 self.admin = value
+        if tls_folder():
+            self.zk = self.tls
         return self
 
     def status(self):

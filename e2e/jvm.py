@@ -13,7 +13,7 @@ import sys
 import harness
 import turns
 import zkcli
-from harness import Process, leader, scratch, single, three, until
+from harness import Process, leader, over_tls, scratch, single, three, until
 
 HERE = os.path.join(harness.HERE, "jvm")
 # 3.4.12 is the last 3.4 that runs with Java 14 and later: 3.4.13 and 3.4.14 can't resolve addresses there (ZOOKEEPER-3779).
@@ -56,6 +56,9 @@ class Programs:
     def start(self, version, main, *args, properties=()):
         """A program; its stderr is shown if it fails."""
         log = os.path.join(scratch(main), "stderr")
+        if harness.tls_folder():
+            properties = [*properties, "-Dzookeeper.client.secure=true", "-Dzookeeper.clientCnxnSocket=org.apache.zookeeper.ClientCnxnSocketNetty",
+                          "-Dzookeeper.ssl.trustStore.location=" + os.path.join(harness.tls_folder(), "ca.pem")]
         with open(log, "w") as f:
             p = Process(["java", *properties, "-Dversion=" + ".".join(version.split(".")[:2]), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
                          "-cp", os.pathsep.join([self.classes, *self.jars[version]]), main, *args], stdin=subprocess.PIPE, stderr=f)
@@ -109,10 +112,10 @@ def kill_when_asked(member, running):
 
 
 def java(cluster, kill=False, meanwhile=lambda running: None):
-    """Every version of the Java client at once, each below a root of its own."""
+    """Every version of the Java client at once, each below a root of its own. Only the newest has the jars for TLS."""
     cluster = leader_first(cluster)
     running = []
-    for v in VERSIONS:
+    for v in [NEWEST] if harness.tls_folder() else VERSIONS:
         args = ["/java-" + v, ",".join(m.zk for m in cluster)] + (["kill"] if kill else [])
         running.append(programs().start(v, "Basics" if v == VERSIONS[0] else "Later", *args))
     if kill:
@@ -222,24 +225,8 @@ def refused_application_works_after_the_advised_move() -> None:
     ends_well(application)
 
 
-def certificates():
-    """A folder with a CA, a certificate of the members, and those of two clients, as PEM and PKCS12."""
-    here = scratch("certificates")
-
-    def openssl(*args, given=""):
-        subprocess.run(["openssl", *args], cwd=here, input=given, text=True, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-
-    openssl("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=CA", "-keyout", "ca.key", "-out", "ca.pem")
-    for name in ("server", "joe", "ann"):
-        openssl("req", "-newkey", "rsa:2048", "-nodes", "-subj", "/C=DE/O=Example/CN=" + name, "-keyout", name + ".key", "-out", name + ".csr")
-        openssl("x509", "-req", "-in", name + ".csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-CAcreateserial", "-days", "2",
-                "-extfile", "/dev/stdin", "-out", name + ".pem", given="subjectAltName=DNS:localhost,IP:127.0.0.1\n")
-        openssl("pkcs12", "-export", "-in", name + ".pem", "-inkey", name + ".key", "-passout", "pass:secret", "-out", name + ".p12")
-    return here
-
-
 def tls(start, kill=False):
-    here = certificates()
+    here = harness.certificates()
     cluster = leader_first(start("--zk-tls-listen", "127.0.0.1:0", "--zk-port-unification", "--tls-cert", os.path.join(here, "server.pem"),
                                  "--tls-key", os.path.join(here, "server.key"), "--tls-ca", os.path.join(here, "ca.pem")))
     args = [",".join(m.tls for m in cluster), ",".join(m.zk for m in cluster), here] + (["kill"] if kill else [])
@@ -313,6 +300,8 @@ CASES = zkcli.CASES + [
     recipes_below_services, refused_application_works_after_the_advised_move,
     shared_with_go(turns.mutex), shared_with_go(turns.latch), shared_with_go(turns.read_write), shared_with_go(turns.semaphore),
     tls_on_one, tls_on_three_while_the_leader_is_killed,
+    over_tls(java_on_one), over_tls(java_on_three_while_the_leader_is_killed),
+    over_tls(mutex_on_one), over_tls(recipes_on_one), over_tls(recipes_on_three_while_the_leader_is_killed),
     sasl_on_one, sasl_on_three_while_the_leader_is_killed,
 ]
 

@@ -1,12 +1,12 @@
 #!/usr/bin/python3
-"""kazoo's recipes on one member, and on three whose leader is killed; with Debian's kazoo, and with a newer one from PyPI.   kazoo_recipes.py [CASE...]"""
+"""kazoo's recipes on one member, and on three whose leader is killed; with Debian's kazoo, and with a newer one from PyPI; with and without TLS.   kazoo_recipes.py [CASE...]"""
 import json
 import os
 import subprocess
 import sys
 
 import harness
-from harness import Probe, hosts, leader, program, scratch, single, three, until
+from harness import Probe, hosts, leader, over_tls, program, scratch, single, three, until
 
 NEWER = "kazoo==2.11.0"
 TICK = ("--tick", "1s")
@@ -92,4 +92,5 @@ def with_newer(case):
 CASES = [recipes_on_one, recipes_on_three_while_the_leader_is_killed]
 
 if __name__ == "__main__":
-    sys.exit(harness.run(CASES + [with_newer(c) for c in CASES], sys.argv[1:]))
+    plaintext = CASES + [with_newer(c) for c in CASES]
+    sys.exit(harness.run(plaintext + [over_tls(c) for c in plaintext], sys.argv[1:]))

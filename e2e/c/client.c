@@ -12,7 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <zookeeper/zookeeper.h>
+#include <zookeeper.h>
 
 /* The library sends no pings while it waits for answers: sessions outlive a disk that is slow. */
 enum { PATIENCE = 40, TIMEOUT = 20000 };
@@ -84,10 +84,24 @@ static void watcher(zhandle_t *zh, int type, int state, const char *path, void *
         pthread_mutex_unlock(&mu);                                                           \
     } while (0)
 
+#ifdef HAVE_OPENSSL_H
+/* Version 3.8 of the library calls this function, which OpenSSL 3 has removed. */
+int FIPS_mode(void) { return 0; }
+#endif
+
 static void start(struct client *c, const char *hosts, const clientid_t *id) {
     memset(c, 0, sizeof *c);
     zoo_deterministic_conn_order(1);
+#ifdef HAVE_OPENSSL_H
+    /* The library needs a client certificate even if the server requests none. */
+    char files[2048];
+    const char *folder = getenv("STRATA_E2E_TLS");
+    CHECK(folder);
+    snprintf(files, sizeof files, "%s/ca.pem,%s/joe.pem,%s/joe.key,unused", folder, folder, folder);
+    c->zh = zookeeper_init_ssl(hosts, files, watcher, TIMEOUT, id, c, 0);
+#else
     c->zh = zookeeper_init(hosts, watcher, TIMEOUT, id, c, 0);
+#endif
     if (!c->zh) die("zookeeper_init: no handle");
     UNTIL(c->connected || c->expired);
     CHECK(!c->expired);
@@ -406,11 +420,28 @@ static void resume_(const char *number, const char *password) {
     printf("done\n");
 }
 
+/* A write to a watched znode has an event and a response. If the library leaves the response unread, it stalls for a third of
+ * TIMEOUT or longer. A few slow rounds are tolerated, because a disk or the machine can pause too. */
+static void no_stalls(void) {
+    struct Stat stat;
+    int slow = 0;
+    at(path, "stalls");
+    MUST(ZOK, zoo_create(a.zh, path, "", 0, &ZOO_OPEN_ACL_UNSAFE, 0, made, sizeof made));
+    for (int round = 1; round <= 20; round++) {
+        struct timespec begin, end;
+        clock_gettime(CLOCK_MONOTONIC, &begin);
+        MUST(ZOK, zoo_exists(a.zh, path, 1, &stat));
+        MUST(ZOK, zoo_set(a.zh, path, "x", 1, -1));
+        clock_gettime(CLOCK_MONOTONIC, &end);
+        if (end.tv_sec - begin.tv_sec > 3 && ++slow == 3) die("stall: %d of %d rounds took more than 3 s", slow, round);
+    }
+}
+
 int main(int argc, char **argv) {
     static const struct {
         const char *name;
         void (*run)(void);
-    } cases[] = {{"znodes", znodes}, {"modes", modes}, {"multi", multi}, {"watches", watches}, {"acls", acls}, {"pipeline", pipeline}, {"chroot", chroot_}, {"sync", syncs}};
+    } cases[] = {{"znodes", znodes}, {"modes", modes}, {"multi", multi}, {"watches", watches}, {"acls", acls}, {"pipeline", pipeline}, {"no stalls", no_stalls}, {"chroot", chroot_}, {"sync", syncs}};
     if (argc < 3) die("want HOSTS ROOT");
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
     hosts = argv[1];

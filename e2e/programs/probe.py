@@ -7,7 +7,7 @@ Each is answered by one line of JSON: ["ok", RESULT] or ["error", CLASS, TEXT].
 import json
 import sys
 
-from kazoo.client import KazooClient
+from transport import KazooClient
 
 states, fired = [], []
 cli = KazooClient(hosts=sys.argv[1], timeout=10.0, randomize_hosts=False, read_only="read-only" in sys.argv[2:])

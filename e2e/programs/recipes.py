@@ -9,7 +9,7 @@ import threading
 import time
 import uuid
 
-from kazoo.client import KazooClient, KazooState
+from kazoo.client import KazooState
 from kazoo import exceptions
 from kazoo.protocol.states import EventType
 from kazoo.recipe.barrier import DoubleBarrier
@@ -17,6 +17,8 @@ from kazoo.recipe.cache import TreeCache, TreeEvent
 from kazoo.recipe.lease import MultiNonBlockingLease, NonBlockingLease
 from kazoo.recipe.lock import ReadLock, WriteLock
 from kazoo.security import make_acl, make_digest_acl, OPEN_ACL_UNSAFE
+
+from transport import KazooClient
 
 PATIENCE = 40
 
@@ -383,6 +385,17 @@ class Cases:
         again.stop()
         again.close()
         until("its ephemeral is gone with it", lambda: self.b.exists(path) is None)
+
+    def no_stalls(self):
+        """Responses and events that are sent together; over TLS, transport.StallDetector checks that kazoo reads all of them."""
+        path = self.a.create(self.path("stalls"))
+        for _ in range(20):
+            changed = threading.Event()
+            self.a.get(path, watch=lambda _, changed=changed: changed.set())
+            results = [self.a.set_async(path, b"x")] + [self.a.get_async(path) for _ in range(8)]
+            for r in results:
+                r.get(timeout=PATIENCE)
+            assert changed.wait(PATIENCE)
 
     def read_only(self):
         k = client(self.hosts, read_only=True)

@@ -7,9 +7,10 @@ import sys
 import threading
 import time
 
-from kazoo.client import KazooClient
 from kazoo.exceptions import BadVersionError
 from kazoo.recipe.cache import TreeCache
+
+from transport import KazooClient
 
 hosts, name, journal = sys.argv[1:]
 states = []

@@ -5,11 +5,13 @@ import java.util.Arrays;
 import java.util.Collections;
 import java.util.List;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.apache.zookeeper.CreateMode;
-import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.KeeperException.Code;
+import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.Op;
 import org.apache.zookeeper.OpResult;
 import org.apache.zookeeper.Transaction;
@@ -44,6 +46,7 @@ class Basics extends Sessions {
         cases.run("transaction", this::transaction);
         cases.run("one-shot watches", this::oneShotWatches);
         cases.run("own event before own reply", this::ownEventFirst);
+        cases.run("no stalls", this::noStalls);
         cases.run("pipeline", kill ? this::pipelineOverTheKill : () -> pipeline(client, PIPELINE, null));
         cases.run("watches over a reconnect", this::watchesOverReconnect);
         cases.run("digest", this::digest);
@@ -53,6 +56,19 @@ class Basics extends Sessions {
         cases.run("chroot", this::chroot);
         cases.run("read-only flag", this::readOnlyFlag);
         cases.run("sync", this::sync);
+    }
+
+    private void noStalls() throws Exception {
+        String at = client.make(root + "/stalls");
+        Cases.neverStalls(() -> {
+            CountDownLatch arrived = new CountDownLatch(9);
+            client.zk.getData(at, e -> arrived.countDown(), null);
+            for (int i = 0; i < 8; i++) {
+                client.zk.getData(at, false, (rc, path, context, data, stat) -> arrived.countDown(), null);
+            }
+            client.zk.setData(at, null, -1);
+            Cases.check(arrived.await(60, TimeUnit.SECONDS), "a response or the event is missing");
+        });
     }
 
     private void nodes() throws Exception {

@@ -64,6 +64,22 @@ final class Cases {
         }
     }
 
+    /**
+     * Repeats an exchange that ends with several responses or events at once. A client that leaves one of them unread stalls until its
+     * next ping, which is 5 s later. A few slow rounds are tolerated, because a disk or the machine can pause too.
+     */
+    static void neverStalls(Body exchange) throws Exception {
+        int slow = 0;
+        for (int round = 1; round <= 20; round++) {
+            long begin = System.nanoTime();
+            exchange.run();
+            if (System.nanoTime() - begin > 3_000_000_000L) {
+                slow++;
+            }
+            check(slow < 3, "stall: %d of %d rounds took more than 3 s", slow, round);
+        }
+    }
+
     static void check(boolean holds, String what, Object... args) {
         if (!holds) {
             throw new AssertionError(String.format(what, args));

@@ -41,6 +41,7 @@ import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryNTimes;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.Watcher;
 import org.apache.zookeeper.data.Stat;
 
 /**
@@ -133,6 +134,9 @@ final class Recipes extends Sharers {
         } else {
             r.recipes.forEach((name, recipe) -> r.cases.run(name, () -> recipe.run(r.root + "/" + name.replace(' ', '-'))));
         }
+        if (!List.of(args).contains("failovers")) {
+            r.cases.run("no stalls", r::noStalls);
+        }
         r.cases.run("no change of state", () -> {
             // In an agent's failover, a read fails if a later write of its session has been applied.
             boolean failovers = List.of(args).contains("failovers");
@@ -162,6 +166,17 @@ final class Recipes extends Sharers {
         once.await(60, TimeUnit.SECONDS);
         cases.askForKill();
         rounds.forEach((name, n) -> cases.run(name, () -> n.get()));
+    }
+
+    private void noStalls() throws Exception {
+        CuratorFramework c = steady.get(0);
+        String at = c.create().creatingParentsIfNeeded().forPath(root + "/stalls");
+        Cases.neverStalls(() -> {
+            CountDownLatch changed = new CountDownLatch(1);
+            c.getData().usingWatcher((Watcher) e -> changed.countDown()).forPath(at);
+            c.setData().forPath(at);
+            Cases.check(changed.await(60, TimeUnit.SECONDS), "the event is missing");
+        });
     }
 
     private void barrier(String at) throws Exception {
