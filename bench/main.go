@@ -10,10 +10,8 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/bench/agents"
@@ -67,10 +65,7 @@ var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer)
 }
 
 func main() {
-	// SIGPIPE cancels the run like the other signals, so that no server is left running when the
-	// reader of the output exits.
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM,
-		syscall.SIGHUP, syscall.SIGPIPE)
+	ctx, stop := runContext()
 	err := runCommand(ctx, os.Args[1:])
 	stop()
 	switch {

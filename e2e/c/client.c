@@ -5,6 +5,7 @@
  *   client HOSTS ROOT own          makes an ephemeral, says "ID PASSWORD", and waits to be killed
  */
 #include <pthread.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -443,6 +444,7 @@ int main(int argc, char **argv) {
         void (*run)(void);
     } cases[] = {{"znodes", znodes}, {"modes", modes}, {"multi", multi}, {"watches", watches}, {"acls", acls}, {"pipeline", pipeline}, {"no stalls", no_stalls}, {"chroot", chroot_}, {"sync", syncs}};
     if (argc < 3) die("want HOSTS ROOT");
+    signal(SIGPIPE, SIG_IGN); /* OpenSSL raises it when it writes to a killed member */
     zoo_set_debug_level(ZOO_LOG_LEVEL_ERROR);
     hosts = argv[1];
     root = argv[2];
