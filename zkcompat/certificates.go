@@ -111,7 +111,10 @@ func (f *CertificateFiles) load() (*loadedTLS, error) {
 		return nil, fmt.Errorf("load certificate %s and key %s: %w", f.Cert, f.Key, err)
 	}
 	config := &loadedTLS{
-		Config: &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12},
+		Config: &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12,
+			// kazoo reads only the first record of the response to a four-letter word, and dynamic
+			// sizing would limit that record to one TCP segment.
+			DynamicRecordSizingDisabled: true},
 	}
 	config.certExpiry, _ = certs.Expiry(pair.Certificate, nil)
 	if f.CA == "" || f.ClientAuth == NoCertificate {

@@ -3,6 +3,7 @@ package zkcompat_test
 import (
 	"crypto/tls"
 	"encoding/binary"
+	"io"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -67,6 +68,21 @@ func (c *rawClient) sendTogether(ops ...jute.NodeOp) {
 		bodies = append(bodies, op.Append(h.Append(nil)))
 	}
 	c.write(zkclient.Frames(bodies...))
+}
+
+// kazoo reads the response to a four-letter word with one call.
+func TestFourLetterWordFitsOneTLSRecord(t *testing.T) {
+	t.Parallel()
+	ca := newAuthority(t, "ca")
+	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()))
+	c := ts.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"})
+	c.write([]byte("mntr"))
+	if _, err := c.nc.Read(make([]byte, 16<<10)); err != nil && err != io.EOF {
+		t.Fatal(err)
+	}
+	if rest, _ := io.ReadAll(c.nc); len(rest) > 0 {
+		t.Errorf("mntr has %d bytes after its first record, want none", len(rest))
+	}
 }
 
 func TestTLSRecordEndsWithEachFrame(t *testing.T) {

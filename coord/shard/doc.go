@@ -7,7 +7,7 @@
 //
 // Servers call [Join] and protect their handlers with [Instance.Middleware]. Callers use [Follow]
 // to keep the routing table in memory, and send requests through a [Transport]. Package shardgrpc
-// does the same for gRPC. The group's path must be on a strong route.
+// does the same for gRPC. The group's path must be on a strong or a readonly route.
 //
 // See docs/sharding.md for a guide and the stored format.
 package shard

@@ -72,7 +72,7 @@ func readState(ctx context.Context, t tiers.Tier, path string) (*sharding.State,
 	}
 	// Check that path holds a shard table before loading its subtree, so that a wrong path does not
 	// load unrelated znodes.
-	view, err := t.Read(ctx,
+	view, err := steps.Consistent(t).Read(ctx,
 		tiers.Query{Path: sharding.TablePath(path), Want: tiers.WantData, Local: true})
 	if err != nil {
 		return nil, err

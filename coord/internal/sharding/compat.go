@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -24,7 +25,8 @@ func (r *Records) awaitOldCoordinator(ctx context.Context, s *session.Session) b
 		if retry.Sleep(ctx, interval) != nil {
 			return false
 		}
-		view, err := s.Tier().Read(ctx, tiers.Query{Path: r.assignmentsPath(), Want: tiers.WantData})
+		view, err := steps.Consistent(s.Tier()).Read(ctx,
+			tiers.Query{Path: r.assignmentsPath(), Want: tiers.WantData})
 		if err != nil || len(view.Data) > 0 {
 			seen = 0
 		}

@@ -23,7 +23,7 @@ func (l *Lists) mismatch(theirs string) error {
 // called. A count without children is replaced, because applications can change the count of a
 // lock.Shards by restarting all members.
 func (l *Lists) verify(ctx context.Context, s *session.Session) (release func(), err error) {
-	t := s.Tier()
+	t := steps.Consistent(s.Tier())
 	view, err := t.Read(ctx, tiers.Query{Path: TablePath(l.Path), Want: tiers.WantData})
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return nil, err

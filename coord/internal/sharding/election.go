@@ -20,11 +20,12 @@ type Lock interface {
 // term is one member's tenure as the coordinator.
 type term struct {
 	session *session.Session
-	znode   string    // exists only during the tenure
-	since   time.Time // when the member obtained the session
+	view    tiers.Tier // of the session's tier; see steps.Consistent
+	znode   string     // exists only during the tenure
+	since   time.Time  // when the member obtained the session
 }
 
-func (t term) tier() tiers.Tier { return t.session.Tier() }
+func (t term) tier() tiers.Tier { return t.view }
 
 // commit applies ops atomically, unless the term has ended.
 func (t term) commit(ctx context.Context, ops ...tiers.Op) (tiers.Receipt, error) {
@@ -41,7 +42,8 @@ func (m *Member) lead(ctx context.Context, s *session.Session) {
 		held, err := m.cfg.Campaign(ctx, m.cfg.Layout.electionPath())
 		if err == nil {
 			leading, stop := steps.JoinContexts(ctx, held.Context())
-			err = m.cfg.Layout.coordinate(leading, term{s, held.Path(), since})
+			view := steps.Consistent(s.Tier())
+			err = m.cfg.Layout.coordinate(leading, term{s, view, held.Path(), since})
 			stop()
 			// Release blocks at most until the session ends, which also ends the term.
 			_ = held.Release(context.WithoutCancel(ctx))

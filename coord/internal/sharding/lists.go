@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/session"
 )
 
@@ -44,7 +45,8 @@ func (l *Lists) registration(id string, r report) (path string, data []byte) {
 
 // follow watches the member's znode and applies each new list of shards.
 func (l *Lists) follow(ctx context.Context, w *worker) error {
-	return watchData(ctx, w.session.Tier(), l.membersPath()+"/"+w.id, func(data []byte) error {
+	t := steps.Consistent(w.session.Tier())
+	return watchData(ctx, t, l.membersPath()+"/"+w.id, func(data []byte) error {
 		to, err := decodeTarget(data)
 		if err != nil {
 			return err

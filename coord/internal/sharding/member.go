@@ -148,10 +148,10 @@ func (m *Member) Run(ctx context.Context) error {
 
 // runSession participates in the group until the session ends, ctx is done or an error occurs.
 func (m *Member) runSession(ctx context.Context, s *session.Session) error {
-	if k := s.Tier().Contract(m.cfg.Path); !k.Linearizable || !k.Sequential || !k.Ephemeral ||
-		!k.Multi || !k.Conditional {
+	k := steps.Consistent(s.Tier()).Contract(m.cfg.Path)
+	if !k.Linearizable || !k.Sequential || !k.Ephemeral || !k.Multi || !k.Conditional {
 		return &tiers.ContractError{Tier: k.Tier, Path: m.cfg.Path, What: "shards",
-			Hint: "route the path to the strong tier"}
+			Hint: "route the path to the strong or the readonly tier"}
 	}
 	inSession, stop := steps.JoinContexts(ctx, s.Context())
 	defer stop()
@@ -233,7 +233,7 @@ func (m *Member) report() (r report, expiry time.Time) {
 // maintain keeps the member's registration up to date, starting from the status with which it was
 // created. It fails with tiers.ErrNoNode if the znode is deleted.
 func (m *Member) maintain(ctx context.Context, znode *ephemeral, id string, status report) error {
-	t, layout := znode.session.Tier(), m.cfg.Layout
+	t, layout := steps.Consistent(znode.session.Tier()), m.cfg.Layout
 	defer t.Unwatch(m.wake, "", tiers.ScopeAny)
 	expiry := time.AfterFunc(MaxTimeout, m.wake.Set)
 	defer expiry.Stop()

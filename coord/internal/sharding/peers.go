@@ -52,7 +52,7 @@ func (m *Member) ReadPeers(ctx context.Context, shard int) (Peers, error) {
 	}, func() error {
 		s, err := m.cfg.Session(ctx)
 		if err == nil {
-			table, err = readShard(ctx, s.Tier(), m.cfg.Path, shard)
+			table, err = readShard(ctx, steps.Consistent(s.Tier()), m.cfg.Path, shard)
 		}
 		return err
 	})

@@ -155,7 +155,8 @@ func (r *Records) depart(s *session.Session, id string) {
 // stores it if the group is new. The stored Spec never changes, because it determines where the
 // application keeps its data.
 func (r *Records) verify(ctx context.Context, s *session.Session) (release func(), err error) {
-	t, query := s.Tier(), tiers.Query{Path: TablePath(r.Path), Want: tiers.WantData}
+	t := steps.Consistent(s.Tier())
+	query := tiers.Query{Path: TablePath(r.Path), Want: tiers.WantData}
 	view, err := t.Read(ctx, query)
 	if errors.Is(err, tiers.ErrNoNode) {
 		_, err = t.Read(ctx, tiers.Query{Path: (&Lists{Path: r.Path}).membersPath()})
@@ -196,7 +197,7 @@ func (r *Records) follow(ctx context.Context, w *worker) error {
 	defer helpers.Wait()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	t := w.session.Tier()
+	t := steps.Consistent(w.session.Tier())
 	helpers.Go(func() {
 		stop(watchData(ctx, t, TablePath(r.Path), func(data []byte) error {
 			if stored, err := DecodeSpec(data); err != nil || stored != r.Spec {

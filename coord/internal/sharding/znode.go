@@ -49,7 +49,8 @@ func (e *ephemeral) ensure(ctx context.Context, data []byte) error {
 
 // awaitDeletion returns nil when another client has deleted the znode.
 func (e *ephemeral) awaitDeletion(ctx context.Context) error {
-	err := watchData(ctx, e.session.Tier(), e.path, func([]byte) error { return nil })
+	t := steps.Consistent(e.session.Tier())
+	err := watchData(ctx, t, e.path, func([]byte) error { return nil })
 	if errors.Is(err, tiers.ErrNoNode) {
 		e.exists = false
 		return nil

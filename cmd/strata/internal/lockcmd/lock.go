@@ -60,8 +60,8 @@ func New() *cobra.Command {
 		Use:   "lock PATH -- COMMAND [ARG...]",
 		Short: "Run a command while holding a lock",
 		Long: `Acquire the lock at PATH, run COMMAND, and release the lock when COMMAND exits.
-PATH must be on a strong route. COMMAND receives the fencing token in STRATA_LOCK_TOKEN and PATH in
-STRATA_LOCK_PATH. It inherits stdin, stdout and stderr, and signals are forwarded to it.
+PATH must be on a strong or readonly route. COMMAND receives the fencing token in STRATA_LOCK_TOKEN
+and PATH in STRATA_LOCK_PATH. It inherits stdin, stdout and stderr, and signals are forwarded to it.
 
 If the session cannot be renewed, COMMAND's process group receives SIGTERM, and then SIGKILL before
 the lock can pass to another holder. Processes that remain in the group when COMMAND exits are
