@@ -9,7 +9,7 @@ import threading
 import time
 import uuid
 
-from kazoo.client import KazooClient, KazooState
+from kazoo.client import KazooState
 from kazoo import exceptions
 from kazoo.protocol.states import EventType
 from kazoo.recipe.barrier import DoubleBarrier
@@ -17,6 +17,9 @@ from kazoo.recipe.cache import TreeCache, TreeEvent
 from kazoo.recipe.lease import MultiNonBlockingLease, NonBlockingLease
 from kazoo.recipe.lock import ReadLock, WriteLock
 from kazoo.security import make_acl, make_digest_acl, OPEN_ACL_UNSAFE
+from kazoo.version import __version__ as kazoo_version
+
+from transport import KazooClient
 
 PATIENCE = 40
 
@@ -384,6 +387,17 @@ class Cases:
         again.close()
         until("its ephemeral is gone with it", lambda: self.b.exists(path) is None)
 
+    def no_stalls(self):
+        """Responses and events that are sent together; over TLS, transport.StallDetector checks that kazoo reads all of them."""
+        path = self.a.create(self.path("stalls"))
+        for _ in range(20):
+            changed = threading.Event()
+            self.a.get(path, watch=lambda _, changed=changed: changed.set())
+            results = [self.a.set_async(path, b"x")] + [self.a.get_async(path) for _ in range(8)]
+            for r in results:
+                r.get(timeout=PATIENCE)
+            assert changed.wait(PATIENCE)
+
     def read_only(self):
         k = client(self.hosts, read_only=True)
         try:
@@ -395,6 +409,8 @@ class Cases:
             k.close()
 
     def words(self):
+        if self.a.use_ssl and kazoo_version == "2.11.0":
+            return  # its command() passes the port as the TLS server name, and fails before the handshake
         assert self.a.server_version() >= (3, 9)
         mntr = dict(line.split("\t", 1) for line in self.a.command(b"mntr").splitlines() if line)
         assert int(mntr["zk_num_alive_connections"]) >= 2 and mntr["zk_server_state"] in ("standalone", "leader", "follower", "observer"), mntr
