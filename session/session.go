@@ -28,6 +28,7 @@ import (
 	"github.com/strata-coord/strata/internal/cleanup"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/stall"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -39,7 +40,7 @@ type Session struct {
 	tier     tiers.Tier
 	sessions tiers.SafeSessions
 	clock    *sleepclock.Clock
-	stall    lease.StallReporter // nil if the session table has none
+	stall    stall.Reporter // nil if the session table has none
 
 	ctx context.Context
 	end context.CancelCauseFunc // cancels ctx; called by finish
@@ -81,7 +82,7 @@ func openOn(
 	s, slept := &Session{tier: t, sessions: sessions, clock: clock}, clock.Slept()
 	s.ctx, s.end = context.WithCancelCause(cleanup.NewContext())
 	s.finished = make(chan struct{})
-	granted, err := sessions.Open(lease.RequestStallReporter(ctx, &s.stall), timeout, s.terminate)
+	granted, err := sessions.Open(stall.RequestReporter(ctx, &s.stall), timeout, s.terminate)
 	if err != nil {
 		s.terminate(err)
 		return nil, fmt.Errorf("open a session: %w", err)

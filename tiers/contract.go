@@ -50,7 +50,7 @@ func (c *Contract) checkQuery(q *Query) error {
 	}
 	return &ContractError{
 		Tier: c.Tier, Path: q.Path, What: "reading version history",
-		Hint: "route the path to the strong or the readonly tier",
+		Hint: "route the path to the strong tier, or to the readonly one",
 	}
 }
 
@@ -61,7 +61,7 @@ func (c *Contract) checkExtended(op *Op) error {
 	}
 	e := &ContractError{
 		Tier: c.Tier, Path: op.Path, What: "a zxid condition",
-		Hint: "route the path to the strong or the readonly tier",
+		Hint: "route the path to the strong tier, or to the readonly one",
 	}
 	switch op.Kind {
 	case OpGet:

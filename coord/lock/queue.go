@@ -122,7 +122,7 @@ func queueQuery(dir string) tiers.Query {
 }
 
 // routeHint is the remedy for a route that does not support a recipe.
-const routeHint = "route the path to the strong or the readonly tier"
+const routeHint = "route the path to the strong tier, or to the readonly one"
 
 // checkRoute returns an error if the path's route lacks the guarantees that a lock requires.
 func (q *queue) checkRoute(s *session.Session) error {

@@ -91,7 +91,7 @@ func (r *reaper) scan(
 	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
 		var some []tree.Reaping
 		some, from = r.tree.Due(expired, from)
-		due = append(due, r.withoutMountParents(some)...)
+		due = append(due, r.withoutMountParents(r.tree.OmitGrants(some))...)
 	}
 	return due[:min(len(due), limit)]
 }
@@ -104,7 +104,7 @@ func (r *reaper) reapImplicit(ctx context.Context) {
 	for from, more := 0, true; more && ctx.Err() == nil; more = from != 0 {
 		var some []tree.Reaping
 		some, from = r.tree.EmptyImplicit(from)
-		due = append(due, some...)
+		due = append(due, r.tree.OmitGrants(some)...)
 	}
 	for len(due) > 0 {
 		due = r.withoutMountParents(due)
@@ -113,7 +113,7 @@ func (r *reaper) reapImplicit(ctx context.Context) {
 			r.log.Debug("failed to commit the deletion of implicit parents", "err", err)
 			return
 		}
-		due = r.tree.EmptyImplicitAbove(due[:n])
+		due = r.tree.OmitGrants(r.tree.EmptyImplicitAbove(due[:n]))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/stall"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,9 +31,9 @@ func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
 	return s.ownership.Deadline(id, renewed, s.timeout, previous)
 }
 
-var _ lease.StallReporter = (*Manager)(nil)
+var _ stall.Reporter = (*Manager)(nil)
 
-// WritesStalledFor implements lease.StallReporter.
+// WritesStalledFor implements stall.Reporter.
 func (m *Manager) WritesStalledFor() time.Duration {
 	if m.cfg.StalledFor == nil {
 		return 0

@@ -152,7 +152,7 @@ func (m *Member) runSession(ctx context.Context, s *session.Session) error {
 	k := steps.Consistent(s.Tier()).Contract(m.cfg.Path)
 	if !k.Linearizable || !k.Sequential || !k.Ephemeral || !k.Multi || !k.Conditional {
 		return &tiers.ContractError{Tier: k.Tier, Path: m.cfg.Path, What: "shards",
-			Hint: "route the path to the strong or the readonly tier"}
+			Hint: "route the path to the strong tier, or to the readonly one"}
 	}
 	inSession, stop := steps.JoinContexts(ctx, s.Context())
 	defer stop()

@@ -17,9 +17,11 @@ func TestRecipesDeriveACLs(t *testing.T) {
 		// These create znodes below tiers.OwnPath, where members authorize each change.
 		"config/heartbeat.go", "config/canary.go", "config/release/apply.go",
 		"config/rollout/begin.go", "config/rules/store.go", "discovery/settingsstore.go",
+		"internal/stage/heartbeat.go",
 		// These create no open znodes.
 		"internal/routing/mountacl.go", "internal/routing/movetable.go",
-		"internal/routing/movewatches.go", "restoreacls.go",
+		"internal/routing/movewatches.go", "restoreacls.go", "config/rollout/create.go",
+		"internal/revert/intersect.go",
 		// This gives restored znodes the ACLs that they had in the backup.
 		"restoreeventual.go",
 	}

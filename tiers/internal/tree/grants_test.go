@@ -17,7 +17,17 @@ func (d *driver) useOnce(path string) {
 	d.must(0, createWithPath(path+"/x", 0), tiers.Op{Kind: tiers.OpDelete, Path: path + "/x"})
 }
 
-func TestDueOmitsOnlyDirectoriesThatHoldGrants(t *testing.T) {
+// proposedAt returns the sorted paths whose deletion a leader would propose at the given time.
+func (d *driver) proposedAt(at int64) (paths []string) {
+	due, _ := d.Due(d.expiredAt(at), 0)
+	for _, r := range d.OmitGrants(due) {
+		paths = append(paths, r.Path)
+	}
+	slices.Sort(paths)
+	return paths
+}
+
+func TestOmitGrantsOmitsOnlyDirectoriesThatHoldGrants(t *testing.T) {
 	for _, level := range []Level{Level2, Level4, Level5} {
 		d := newDriver(t)
 		d.Raise(level)
@@ -37,11 +47,11 @@ func TestDueOmitsOnlyDirectoriesThatHoldGrants(t *testing.T) {
 			d.must(0, replaceACL(path, openWithGrant))
 		}
 		want := []string{"/own", "/top/same", "/ttl-value"}
-		if got := d.dueAt(d.at + 2000); !slices.Equal(got, want) {
+		if got := d.proposedAt(d.at + 2000); !slices.Equal(got, want) {
 			t.Errorf("level %d: due = %v, want %v", level, got, want)
 		}
 		d.must(0, replaceACL("/granted", tiers.OpenACL))
-		if got := d.dueAt(0); !slices.Contains(got, "/granted") {
+		if got := d.proposedAt(0); !slices.Contains(got, "/granted") {
 			t.Errorf("level %d: due after the revocation = %v, want /granted too", level, got)
 		}
 	}

@@ -80,14 +80,24 @@ func (c *content) holdsGrant(path string, z *state) bool {
 		access.HoldsGrant(z.aversion, z.acl.List, c.znode(tiers.ParentPath(path)).acl.List)
 }
 
+// OmitGrants removes the directories that hold a grant from due. The leader must not propose their
+// deletion, because Reap keeps them only from Level5.
+func (t *Tree) OmitGrants(due []Reaping) []Reaping {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.DeleteFunc(due, func(r Reaping) bool {
+		z := t.znode(r.Path)
+		return z != nil && t.holdsGrant(r.Path, z)
+	})
+}
+
 // reapScan is the number of znodes that one call to Due examines, which blocks writes for only a
 // fraction of a millisecond.
 const reapScan = 4096
 
-// Due returns some of the empty containers and expired TTL znodes that should be deleted. At
-// every feature level, it omits the directories that hold a grant. The callback must not lock the
-// tree. It is a paginated scan: start with cursor 0, and pass each returned cursor until that is 0.
-// Concurrent changes may hide a znode until the next scan.
+// Due returns some of the empty containers and expired TTL znodes; see also [Tree.OmitGrants]. The
+// callback must not lock the tree. It is a paginated scan: start with cursor 0, and pass each
+// returned cursor until that is 0. Concurrent changes may hide a znode until the next scan.
 func (t *Tree) Due(expired func(Lifetime) bool, from int) (due []Reaping, next int) {
 	return t.scanDue(&t.reapable, expired, from)
 }
@@ -101,7 +111,7 @@ func (t *Tree) scanDue(
 	from = min(from, len(all))
 	next = min(from+reapScan, len(all))
 	for _, path := range all[from:next] {
-		if z := t.znode(path); z.due(expired) && !t.holdsGrant(path, z) {
+		if z := t.znode(path); z.due(expired) {
 			due = append(due, Reaping{path, z.czxid})
 		}
 	}

@@ -148,7 +148,7 @@ func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
 	for _, path := range slices.Sorted(maps.Keys(m.znodes)) {
 		z := m.znodes[path]
 		all = append(all, Reaping{path, z.stat.Czxid + 1}, Reaping{path, z.stat.Czxid})
-		if z.due(m.at) && !m.holdsGrant(path) {
+		if z.due(m.at) {
 			candidates[Reaping{path, z.stat.Czxid}] = true
 		}
 	}

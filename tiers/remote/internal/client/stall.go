@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/stall"
 )
 
 // stallMeter measures for how long the client's writes have not been reaching the leader. They can
@@ -24,9 +24,9 @@ type stallMeter struct {
 	left             time.Time    // when leaveStalledMember last acted; guarded by dispatcher.mu
 }
 
-var _ lease.StallReporter = (*stallMeter)(nil)
+var _ stall.Reporter = (*stallMeter)(nil)
 
-// WritesStalledFor implements lease.StallReporter.
+// WritesStalledFor implements stall.Reporter.
 func (s *stallMeter) WritesStalledFor() time.Duration {
 	return time.Duration(max(s.onLink.Load(), s.atMember.Load()))
 }
