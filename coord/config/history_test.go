@@ -3,6 +3,7 @@ package config_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -155,5 +156,31 @@ func TestDiffFormatsTextAndBinaryValues(t *testing.T) {
 		if got := config.Diff("old", "new", []byte(c[0]), []byte(c[1])); got != c[2] {
 			t.Errorf("Diff(%q, %q) = %q, want %q", c[0], c[1], got, c[2])
 		}
+	}
+}
+
+func TestRollbackKeepsRevocationOnDeletedParent(t *testing.T) {
+	n, ctx, admin := newHistoryNode(t, 100), t.Context(), tiers.Identity{Scheme: "super"}
+	const dir, path = "/config/team", "/config/team/password"
+	if _, err := config.Put(ctx, n, path, []byte("secret"), ""); err != nil {
+		t.Fatal(err)
+	}
+	owner := []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "x509", ID: "CN=ops"}}}
+	for _, op := range []tiers.Op{
+		{Kind: tiers.OpDelete, Path: path}, {Kind: tiers.OpSetACL, Path: dir, ACL: owner},
+		{Kind: tiers.OpDelete, Path: dir},
+	} {
+		op.Version = tiers.AnyVersion
+		txn := tiers.Txn{Caller: []tiers.Identity{admin}, Ops: []tiers.Op{op}}
+		if _, err := tiers.Do(ctx, n.Tier(), txn); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := config.Rollback(ctx, n, path, 0, "", admin); err != nil {
+		t.Fatalf("Rollback = %v, want nil", err)
+	}
+	v, err := tiers.As(n.Tier(), admin).Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})
+	if err != nil || !slices.Equal(v.ACL, owner) {
+		t.Errorf("ACL after the rollback = %v, %v, want %v", v.ACL, err, owner)
 	}
 }

@@ -140,18 +140,22 @@ func TestFailingHealthChecksUnloadNoCopyWithoutReplacement(t *testing.T) {
 
 func TestRepairedShardLeavesNoInstanceStalled(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 3, Secondaries: 1}, func(t *testing.T, g *group) {
-		var repaired atomic.Bool
+		repaired := time.Now().Add(45 * time.Second)
 		for _, name := range []string{"a", "b", "c", "d", "e"} {
+			// The instance c has not retried successfully by the time that it is replaced. If it is
+			// the target of a move instead, it recovers before it misses a deadline by itself.
+			loads := repaired
+			if name == "c" {
+				loads = loads.Add(3 * time.Second)
+			}
 			g.join(name, shard.Config{PrepareTimeout: 10 * time.Second,
 				Replica: func(ctx context.Context, n int, ready func()) {
-					// The instance c has not retried successfully by the time that it is replaced.
-					if n != 0 || repaired.Load() && name != "c" {
+					if n != 0 || !time.Now().Before(loads) {
 						loadsIn(100*time.Millisecond)(ctx, n, ready)
 					}
 				}})
 		}
-		clustertest.Advance(45 * time.Second)
-		repaired.Store(true)
+		clustertest.Advance(time.Until(repaired))
 		for range 10 {
 			clustertest.Advance(2 * time.Second)
 			for _, in := range g.status().Instances {

@@ -39,7 +39,7 @@ func isProtectedCreation(
 	case !open || !supported || s.ACL != nil:
 		return !open, nil
 	}
-	_, acl, err := steps.AncestorACL(ctx, t, s.Path, false)
+	acl, err := steps.AncestorACL(ctx, t, s.Path)
 	return !grants(acl, aclinherit.UsePerms, nil), err
 }
 
@@ -78,7 +78,7 @@ func parseDeriveRequest(acl []tiers.ACL) (author []tiers.Identity, ok bool) {
 func derivedACL(
 	ctx context.Context, t tiers.Tier, path string, author []tiers.Identity,
 ) (acl []tiers.ACL, widened bool, err error) {
-	_, acl, err = steps.AncestorACL(ctx, t, path, false)
+	acl, err = steps.AncestorACL(ctx, t, path)
 	if err != nil || len(author) == 0 || !grants(acl, tiers.PermCreate, author) ||
 		grants(acl, aclinherit.UsePerms, author) {
 		return acl, false, err

@@ -2,20 +2,20 @@ package revert
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
-	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // limitToAncestor returns the permissions of stored, the ACL of the deleted znode at path, that its
-// nearest existing ancestor grants too. A revocation cannot change the ACL of a deleted znode, so
-// the ancestor is the only evidence that a permission is still wanted.
+// ancestors grant too. A revocation cannot change the ACL of a deleted znode, so the ancestors are
+// the only evidence that a permission is still wanted.
 func limitToAncestor(
 	ctx context.Context, t tiers.Tier, caller []tiers.Identity, path string, stored []tiers.ACL,
 ) ([]tiers.ACL, error) {
-	ancestor, current, err := steps.AncestorACL(ctx, t, path, true)
+	ancestor, current, err := governingACL(ctx, t, caller, path)
 	if err != nil {
 		return nil, fmt.Errorf("recreate %s: %w", path, err)
 	}
@@ -24,6 +24,22 @@ func limitToAncestor(
 		return nil, fmt.Errorf("%w: recreating %s with other users' digest entries requires the admin permission on %s", tiers.ErrNoAuth, path, ancestor)
 	}
 	return acl, nil
+}
+
+// governingACL returns the nearest ancestor of path that exists or has a history, and the ACL that
+// it has or would be recreated with.
+func governingACL(
+	ctx context.Context, t tiers.Tier, caller []tiers.Identity, path string,
+) (ancestor string, acl []tiers.ACL, err error) {
+	for ancestor = tiers.ParentPath(path); ; ancestor = tiers.ParentPath(ancestor) {
+		v, err := t.Read(ctx, tiers.Query{Path: ancestor, Want: tiers.WantACL, Fresh: true})
+		if !errors.Is(err, tiers.ErrNoNode) || ancestor == "/" {
+			return ancestor, v.ACL, err
+		}
+		if acl, err = ParentACL(ctx, t, caller, ancestor); acl != nil || err != nil {
+			return ancestor, acl, err
+		}
+	}
 }
 
 // intersect returns an ACL with the permissions that both stored and current grant. The caller's

@@ -44,7 +44,7 @@ func (r *Release) IsPublic(ctx context.Context, t tiers.Tier, others ...string) 
 		if !c.Created {
 			return private(c.Path)
 		}
-		_, acl, err := steps.AncestorACL(ctx, t, c.Path, false)
+		acl, err := steps.AncestorACL(ctx, t, c.Path)
 		return err != nil || !isWorldReadable(acl) || private(c.Path)
 	}
 	return !r.Private && !slices.ContainsFunc(others, private) &&

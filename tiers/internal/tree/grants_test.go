@@ -93,3 +93,16 @@ func TestHistoryOfDeletedZnodeFollowsNearestAncestor(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletingParentDoesNotUndoRevocation(t *testing.T) {
+	d := newHistoryDriver(t, 100, 1<<20, 0)
+	const dir, path = "/c/dir", "/c/dir/x"
+	d.must(0, createWithPath("/c", 0), createWithPath(dir, 0), put(path, "secret"))
+	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: path})
+	d.must(0, replaceACL(dir, grantTo(tiers.PermAdmin, tiers.Anyone)))
+	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: dir})
+	_, err := d.Read(tiers.Query{Path: path, Want: tiers.WantRevision})
+	if !errors.Is(err, tiers.ErrNoAuth) {
+		t.Errorf("read of version 0 = %v, want ErrNoAuth", err)
+	}
+}

@@ -126,10 +126,13 @@ func (m *model) compareHistory(t *testing.T, tr *Tree, when, path string, all []
 	if !exists || z.stat.EphemeralOwner != 0 {
 		ancestor := tiers.ParentPath(path)
 		for m.znodes[ancestor].acl == nil {
+			if past := m.pasts[ancestor]; len(past) > 0 && !reads(past[len(past)-1].acl) {
+				readable = false
+			}
 			ancestor = tiers.ParentPath(ancestor)
 		}
 		current = all[len(all)-1].acl
-		readable = m.may(ancestor, tiers.PermRead, caller)
+		readable = readable && m.may(ancestor, tiers.PermRead, caller)
 		creatable = m.may(ancestor, tiers.PermCreate, caller)
 	}
 	for i := len(all) - 1; i >= 0; i-- {

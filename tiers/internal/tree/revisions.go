@@ -10,7 +10,8 @@ import (
 // A caller may read a version only if both its stored ACL and the current rules allow that. The
 // stored ACL keeps a later grant from exposing an earlier secret, and the current rules make a
 // revocation cover all versions. They consist of the znode's ACL. A deleted znode's last ACL can no
-// longer be changed, so the ACL of its nearest existing ancestor applies in addition.
+// longer be changed, so the ACL of its nearest existing ancestor applies in addition, and so do the
+// last ACLs of the deleted ancestors in between.
 type historyView struct {
 	now    revision
 	data   []byte       // data of the current version
@@ -74,10 +75,23 @@ func (t *Tree) loadHistory(q *tiers.Query) (s *historyView, v tiers.View, err er
 	s.readable = s.listOf(&s.now, true).Allows(tiers.PermRead, q.Caller)
 	if s.now.deleted {
 		ancestor := t.ancestorACL(path)
-		s.readable = s.readable && ancestor.Allows(tiers.PermRead, q.Caller)
+		s.readable = s.readable && ancestor.Allows(tiers.PermRead, q.Caller) &&
+			t.mayReadDeletedAncestors(s, path)
 		s.creatable = ancestor.Allows(tiers.PermCreate, q.Caller)
 	}
 	return s, v, nil
+}
+
+// mayReadDeletedAncestors reports whether the last ACL of each deleted ancestor of path, as far as
+// the history has it, lets the caller of s read. The caller must hold t.mu at least for reading.
+func (t *Tree) mayReadDeletedAncestors(s *historyView, path string) bool {
+	for up := tiers.ParentPath(path); t.znode(up) == nil; up = tiers.ParentPath(up) {
+		p, known := t.pasts.all.get(up)
+		if known && !s.listOf(&p.current, false).Allows(tiers.PermRead, s.caller) {
+			return false
+		}
+	}
+	return true
 }
 
 // listOf returns the ACL that controls reads of version r of a znode. The boolean is true if r is
@@ -100,7 +114,8 @@ var openList = access.New(tiers.OpenACL)
 // reveals only the deletion, which has no data, and whose number a release or a conditional write
 // needs.
 func (s *historyView) mayRead(r *revision, present bool) bool {
-	return (s.readable || present && s.creatable) && s.listOf(r, present).Allows(tiers.PermRead, s.caller)
+	return (s.readable || present && s.creatable) &&
+		s.listOf(r, present).Allows(tiers.PermRead, s.caller)
 }
 
 // listVersions fills v.History with the versions that the caller may read, newest first.
