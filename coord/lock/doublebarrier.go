@@ -51,11 +51,16 @@ func (b *DoubleBarrier) Enter(ctx context.Context) (*Inside, error) {
 			b.queue.path, tiers.ErrBadArguments, b.count)
 	}
 	var in *Inside
+	var id string // names the participant's znode in the latest attempt
 	attempts := retry.Attempts{Withdraws: true}
 	err := attempts.Do(ctx, retry.Recoverable, func() error {
 		s, err := b.queue.session(ctx)
+		if err == nil && id != "" {
+			err = b.deleteParticipant(ctx, s, id)
+		}
 		if err == nil {
-			in, err = b.enter(ctx, s, &attempts)
+			id = newID()
+			in, err = b.enter(ctx, s, id, &attempts)
 		}
 		return err
 	})
@@ -65,10 +70,23 @@ func (b *DoubleBarrier) Enter(ctx context.Context) (*Inside, error) {
 	return in, nil
 }
 
+// deleteParticipant deletes the znode of an earlier attempt to enter. The cluster keeps it until
+// the lost session has expired, so the participant would otherwise count twice.
+func (b *DoubleBarrier) deleteParticipant(ctx context.Context, s *session.Session, id string) error {
+	return retry.Do(ctx, retry.Transient, func() error {
+		_, err := tiers.Do(ctx, s.Tier(), tiers.Txn{Ops: []tiers.Op{
+			{Kind: tiers.OpDelete, Path: b.queue.path + "/" + id, Version: tiers.AnyVersion},
+		}})
+		if errors.Is(err, tiers.ErrNoNode) {
+			return nil
+		}
+		return err
+	})
+}
+
 func (b *DoubleBarrier) enter(
-	ctx context.Context, s *session.Session, attempts *retry.Attempts,
+	ctx context.Context, s *session.Session, id string, attempts *retry.Attempts,
 ) (*Inside, error) {
-	id := newID()
 	c := newClaim(s, b.queue.path, id, b.queue.policy, ephemeral(b.queue.path, id,
 		b.queue.identifier, tiers.Ephemeral))
 	gate := &gate{wake: notify.NewSignal()}
