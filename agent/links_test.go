@@ -360,3 +360,21 @@ func TestOtherTrafficCostsAgentNoRoundTrip(t *testing.T) {
 		})
 	}
 }
+
+func TestRetriesOfLargeWriteBuildNoBacklog(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		l := newLinks(t, 1, false)
+		i := l.addAgent(0)
+		a := l.Agent(i)
+		l.degrade(i, 20_000, 0)
+		for range 12 { // each transfer takes 10 s
+			_, err := a.Put(l.within(time.Second), "/large", make([]byte, 200_000))
+			if !errors.Is(err, tiers.ErrUnknownOutcome) || !errors.Is(err, context.DeadlineExceeded) {
+				t.Fatalf("Put of a large value = %v, want an unknown outcome at the deadline", err)
+			}
+		}
+		if _, err := a.Put(l.within(15*time.Second), "/small", []byte("x")); err != nil {
+			t.Errorf("Put after the retries = %v, want it to wait for only one transfer", err)
+		}
+	})
+}

@@ -24,8 +24,18 @@ func (d *dispatcher) callOf(p *tiers.Pending) *call {
 
 // Withdraw is called through the tiers.Place of x when its caller stops waiting. It returns false,
 // because a member may already have received x, so the outcome is unknown.
-func (x *call) Withdraw(error) bool {
-	x.markAbandoned()
+//
+// A write that is still queued behind a transfer is not sent at all, because the retries of its
+// caller would otherwise build a backlog. That needs Txn.Waits: no later request then depends on it.
+func (x *call) Withdraw(cause error) bool {
+	d := x.owner
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	*x.abandonment() = d.last
+	if w := x.write; w != nil && w.txn.Waits && d.link != nil && d.calls[x.number] == x &&
+		x.departure.Withdraw() {
+		d.drop(x, cause)
+	}
 	return false
 }
 
@@ -60,7 +70,7 @@ func (d *dispatcher) resendAll() {
 		x := d.calls[n]
 		w := x.write
 		if *x.abandonment() != 0 {
-			d.drop(x)
+			d.drop(x, errAbandoned)
 			if w != nil && w.holder != nil {
 				dropped[w.stream()] = append(dropped[w.stream()], x)
 			}
@@ -99,18 +109,18 @@ type writeStream struct {
 func (w *write) stream() writeStream { return writeStream{w.holder, w.replicated} }
 
 // drop completes an abandoned request instead of sending it. Callers hold mu.
-func (d *dispatcher) drop(x *call) {
+func (d *dispatcher) drop(x *call, cause error) {
 	delete(d.calls, x.number)
 	w := x.write
 	if w == nil {
-		d.c.inbox.put(func() { x.done(nil, errAbandoned) })
+		d.c.inbox.put(func() { x.done(nil, cause) })
 		return
 	}
 	if w.strict {
 		d.c.sessions.markLost(w, x.number)
 	}
 	d.c.inbox.put(func() {
-		d.c.sessions.complete(w, tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: errAbandoned})
+		d.c.sessions.complete(w, tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: cause})
 	})
 }
 

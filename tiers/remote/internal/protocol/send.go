@@ -44,17 +44,26 @@ func (b *batch) release() {
 }
 
 // Departure is a time before which a message cannot have reached the peer. It advances while the
-// message waits behind a transfer.
+// message waits behind a transfer, and the message can be withdrawn until its own transfer begins.
 type Departure struct {
 	queued time.Time
 	delay  atomic.Int64
+	taken  atomic.Bool // by the writer or by Withdraw, whichever is first
 }
 
 // Reset records when the message is queued. No link may be writing it.
 func (d *Departure) Reset(queued time.Time) {
 	d.queued = queued
 	d.delay.Store(0)
+	d.taken.Store(false)
 }
+
+// Withdraw keeps the queued message from being sent. It returns false if that is too late.
+func (d *Departure) Withdraw() bool { return !d.taken.Swap(true) }
+
+// begin reports whether the message is still to be sent, and then prevents its withdrawal. d may be
+// nil.
+func (d *Departure) begin() bool { return d == nil || !d.taken.Swap(true) }
 
 // Time returns the time of the departure.
 func (d *Departure) Time() time.Time { return d.queued.Add(time.Duration(d.delay.Load())) }
@@ -106,6 +115,9 @@ func (l *Link) writeUrgent() (err error) {
 	}
 	defer b.release()
 	for i := range b.messages {
+		if !b.messages[i].Departure.begin() {
+			continue
+		}
 		if b.out, err = appendMessage(b.out, &b.messages[i], &b.codec); err != nil {
 			return err
 		}
@@ -127,6 +139,9 @@ func (l *Link) writeBatch(b *batch) error {
 		var last *Message
 		var begin int // the offset of last's frame
 		for b.out = b.out[:0]; len(rest) > 0 && len(b.out) < part; rest = rest[1:] {
+			if !rest[0].Departure.begin() {
+				continue
+			}
 			last, begin = &rest[0], len(b.out)
 			last.Departure.postpone(now)
 			if b.out, err = appendMessage(b.out, last, &b.codec); err != nil {
