@@ -455,6 +455,9 @@ func releaseCalls(f *fixture) calls {
 		"rollout.List": func(ctx context.Context) error {
 			return errOf(rollout.List(ctx, f.app))
 		},
+		"rollout.Leave": func(ctx context.Context) error {
+			return errOf(rollout.Leave(ctx, f.app, "canary"))
+		},
 		"rollout.Hosts": func(ctx context.Context) error {
 			return errOf(rollout.Hosts(ctx, f.app, staged.Name))
 		},
@@ -629,6 +632,12 @@ func clusterCalls(f *fixture) calls {
 	maps.Copy(all, calls{
 		"coord.Node.Restore": func(ctx context.Context) error {
 			return errOf(n.Restore(ctx, bytes.NewReader(backup.Bytes())))
+		},
+		"coord.Node.RestoreNow": func(ctx context.Context) error {
+			return errOf(n.RestoreNow(ctx, bytes.NewReader(backup.Bytes())))
+		},
+		"coord.Node.LockHolders": func(ctx context.Context) error {
+			return errOf(n.LockHolders(ctx))
 		},
 		"coord.Node.ChangeRoutes": func(ctx context.Context) error {
 			return errOf(n.ChangeRoutes(ctx, routes))

@@ -170,6 +170,8 @@ var notInTable = []string{
 	// Cleanup takes effect with a done context; see TestCleanupWorksWithDoneContext.
 	"lock.Held.Release", "lock.Leadership.Resign", "discovery.Registration.Drain",
 	"discovery.Registration.DrainAtSignal", "coord.Node.Shutdown",
+	// These close their value even with a done context, and send a request only during a rollout.
+	"config.Value.Leave", "config.Group.Leave", "config.Reader.Leave",
 	// These send no request.
 	"data.WithProgress", "lock.Held.Watch", "discovery.Watcher.Changes", "shard.FromContext",
 	"shard.Fail", "shard.Instance.Admit", "shard.Router.Guard", "agent.Agent.ReadErr",

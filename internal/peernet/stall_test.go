@@ -4,8 +4,9 @@ import (
 	"context"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // throttledConn takes the given time for each kilobyte that it writes.
@@ -31,7 +32,7 @@ func (c throttledConn) Write(b []byte) (n int, err error) {
 
 func TestStalledForIgnoresSlowUpload(t *testing.T) {
 	for perKB, want := range map[time.Duration]bool{time.Second / 10: false, time.Hour: true} {
-		synctest.Test(t, func(t *testing.T) {
+		faketime.Test(t, func(t *testing.T) {
 			near, far := net.Pipe()
 			l := &listener{streams: make(chan net.Conn, 1), done: make(chan struct{})}
 			l.streams <- far
