@@ -152,9 +152,9 @@ type localTree interface {
 }
 
 // uncountedMounts returns how many of the named mount points below parent are missing from the
-// child count of parent's tree. That tree counts a name under which it has a hidden znode, such as
-// the placeholder above a route that leads back to it. Clients cannot create or delete those
-// znodes, so this read need not be atomic with theirs.
+// child count of parent's tree. That tree counts the placeholder that it has above a route that
+// leads back to it. Clients cannot create or delete a placeholder, so this read need not be atomic
+// with theirs.
 func (r *table) uncountedMounts(parent string, names []string) int32 {
 	n := int32(len(names))
 	_, t := r.route(parent)
@@ -163,9 +163,13 @@ func (r *table) uncountedMounts(parent string, names []string) int32 {
 		return n
 	}
 	for _, name := range names {
-		path := strings.TrimSuffix(parent, "/") + "/" + name
-		_, err := tree.ReadLocal(Query{Path: path, Want: WantStat, Caller: []Identity{{Scheme: "super"}}})
-		if err == nil {
+		q := Query{Path: strings.TrimSuffix(parent, "/") + "/" + name, Want: WantStat,
+			Caller: []Identity{{Scheme: "super"}}}
+		leadsBack := func(x Route) bool { return AtOrBelow(x.Prefix, q.Path) && sameTree(x.Tier, t) }
+		if !slices.ContainsFunc(r.longestFirst, leadsBack) {
+			continue
+		}
+		if _, err := tree.ReadLocal(q); err == nil {
 			n--
 		}
 	}

@@ -34,6 +34,8 @@ type fixture struct {
 	// level4 means that the fixture has the content of level4_test.go, and that its backup has the
 	// persistent znodes of eventual routes.
 	level4 bool
+	// rootChildren, if set, corrects the number of children that the release reported for the root.
+	rootChildren json.Number
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
 	// surfaces lists the releases whose runtime surface is probed on this cluster.
@@ -81,6 +83,7 @@ var fixtures = []*fixture{
 	},
 	{
 		version: "0.5.0", cluster: "three", shards: true, level3: true, level4: true,
+		rootChildren: "32", // the release also counted the placeholder of /services
 		notInBackup: []string{
 			"services shop", "services drains", "config release status", "config release log",
 		},
@@ -162,6 +165,9 @@ func loadFixtures() error {
 		file.Close()
 		if err != nil {
 			return fmt.Errorf("read %s: %w", file.Name(), err)
+		}
+		if f.rootChildren != "" {
+			f.want.Znodes["/"]["stat"].(map[string]any)["children"] = f.rootChildren
 		}
 		for _, addr := range append([]string{f.want.AutoAddress}, f.want.Addresses...) {
 			if !reserved[addr] {
