@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -125,7 +126,7 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	case !confirmed(w, r, "restore", "a restore replaces the data of the entire cluster"):
 		return
 	}
-	done, err := h.cfg.Restore(restoreContext(r), r.Body)
+	done, err := h.runRestore(r)
 	if err != nil {
 		httpjson.Error(w, err, invalidRequest)
 		return
@@ -133,13 +134,18 @@ func (h handler) restore(w http.ResponseWriter, r *http.Request) {
 	httpjson.WriteIndented(w, done)
 }
 
-// restoreContext returns the context of a restore. With no-wait=true, the restore does not wait for
-// lock holders.
-func restoreContext(r *http.Request) context.Context {
-	if r.URL.Query().Get("no-wait") == "true" {
-		return restorewait.Skip(r.Context())
+// runRestore restores the backup in the body of r. The parameter wait selects the lock holders that
+// it waits for. Without it, the request keeps its released meaning, because a client that predates
+// the parameter may not be able to wait for hours.
+func (h handler) runRestore(r *http.Request) (Restored, error) {
+	wait := r.URL.Query().Get("wait")
+	limit, ok := map[string]time.Duration{
+		"": restorewait.Short, "all": restorewait.All, "none": restorewait.None,
+	}[wait]
+	if !ok {
+		return Restored{}, fmt.Errorf("%w: wait=%q: want all or none", ErrBadRequest, wait)
 	}
-	return r.Context()
+	return h.cfg.Restore(restorewait.With(r.Context(), limit), r.Body)
 }
 
 // restorePlan serves GET /v1/restore, which lists the sessions that a restore would wait for.

@@ -135,7 +135,7 @@ func (h handler) restoreCommand(w http.ResponseWriter, r *http.Request) {
 		h.failCommand(w, "restore", http.StatusBadRequest, errNoStream)
 		return
 	}
-	done, err := h.cfg.Restore(restoreContext(r), r.Body)
+	done, err := h.runRestore(r)
 	if err != nil {
 		h.failCommand(w, "restore", httpjson.Status(err, invalidRequest), err)
 		return

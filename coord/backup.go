@@ -156,7 +156,7 @@ var (
 // [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
 func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
 	if n.forwards() {
-		q := forwardRequest{Op: forwardRestore, Force: restorewait.Skipped(ctx)}
+		q := forwardRequest{Op: forwardRestore, Force: restorewait.Limit(ctx) == restorewait.None}
 		result, err := n.forward(ctx, q,
 			func(ctx context.Context, v *voterConn) error { return v.upload(ctx, r) })
 		return result.Restored, err
@@ -198,7 +198,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 // has passed, a holder may keep using a lock that another client has acquired. RestoreNow replaces
 // a restore that is still waiting. Members of release 0.5.0 or earlier wait up to a minute anyway.
 func (n *Node) RestoreNow(ctx context.Context, r io.Reader) (Restored, error) {
-	return n.Restore(restorewait.Skip(ctx), r)
+	return n.Restore(restorewait.With(ctx, restorewait.None), r)
 }
 
 // LockHolders returns the timeout of each session that [Node.Restore] would wait for: the owners of

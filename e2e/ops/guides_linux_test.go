@@ -20,6 +20,7 @@ func TestDeploymentGuide(t *testing.T) {
 		"cluster": testPackagedCluster, "backups": testBackupTimer,
 		"image": testImage, "compose": testCompose,
 	}, map[string]string{
+		"/app=readonly":         "the tests of cmd/strata change routes",
 		"or selected platforms": ".ci/packaging builds the release for one platform",
 		"up --wait":             "requires a Docker engine; podman runs the services instead",
 		".ci/packaging":         "runs these tests",

@@ -1,14 +1,34 @@
-// Package restorewait carries the request to restore a backup without waiting for lock holders.
-// The request travels in a context, because it passes from the admin API to the strong tier through
+// Package restorewait carries the limit on how long a restore of a backup waits for lock holders.
+// The limit travels in a context, because it passes from the admin API to the strong tier through
 // released function types, which cannot gain a parameter.
 package restorewait
 
-import "context"
+import (
+	"context"
+	"math"
+	"time"
+)
+
+// A restore waits for the lock holders whose session timeout is at most one of these limits.
+const (
+	All  time.Duration = math.MaxInt64
+	None time.Duration = 0
+	// Short applies to the requests that release 0.5.0 and its HTTP clients send. They would give
+	// up on a longer wait, and cannot request to skip it.
+	Short = time.Minute
+)
 
 type key struct{}
 
-// Skip returns a context under which a restore does not wait for leases.
-func Skip(ctx context.Context) context.Context { return context.WithValue(ctx, key{}, true) }
+// With returns a context under which a restore has the given limit.
+func With(ctx context.Context, limit time.Duration) context.Context {
+	return context.WithValue(ctx, key{}, limit)
+}
 
-// Skipped reports whether ctx derives from a result of [Skip].
-func Skipped(ctx context.Context) bool { return ctx.Value(key{}) != nil }
+// Limit returns the limit of ctx, which is All by default.
+func Limit(ctx context.Context) time.Duration {
+	if limit, ok := ctx.Value(key{}).(time.Duration); ok {
+		return limit
+	}
+	return All
+}

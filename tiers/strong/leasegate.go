@@ -5,25 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
-)
-
-// A restore waits for the lock holders whose session timeout is at most one of these limits.
-const (
-	allLeases time.Duration = math.MaxInt64
-	noLeases  time.Duration = 0
-	// shortLeases applies to a restore that a member of release 0.5.0 or earlier has started. That
-	// member would give up on a longer wait, and cannot request to skip it.
-	shortLeases = time.Minute
 )
 
 // maxNamedHolders limits the number of sessions that a log message or an error names.
@@ -136,7 +127,7 @@ func (g *leaseGate) awaitLeases(
 	if err := e.commit(&tree.Entry{}); err != nil {
 		return fmt.Errorf("wait for pending writes before restoring a backup: %w", err)
 	}
-	if skipped := g.holders(limit, allLeases); len(skipped) > 0 {
+	if skipped := g.holders(limit, restorewait.All); len(skipped) > 0 {
 		e.log.Warn("the restore does not wait for these lock holders, which may keep using their locks",
 			"sessions", describeHolders(skipped))
 	}

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -80,7 +81,7 @@ func closeLeaseGate(
 		engine: e, tree: leader.tier.tree, times: newSessionTimes(), turn: make(chan struct{}, 1),
 	}
 	result := make(chan error, 1)
-	go func() { result <- g.commitRestore(t.Context(), &stage, shortLeases) }()
+	go func() { result <- g.commitRestore(t.Context(), &stage, restorewait.Short) }()
 	synctest.Wait()
 	return g, result
 }
@@ -88,9 +89,9 @@ func closeLeaseGate(
 func TestLeaseGateStaysClosedUntilLongestLeaseEnds(t *testing.T) {
 	runSettled(t, 1, func(t *testing.T, _ *cluster, leader *member) {
 		const longest = 4 * time.Second
-		leader.hostSession(t, 9, shortLeases) // owns no ephemeral znode, so it has no lease
+		leader.hostSession(t, 9, restorewait.Short) // owns no ephemeral znode, so it has no lease
 		g, result := closeLeaseGate(t, leader, leader.secondEngine(),
-			longest-time.Second, longest, longest-time.Second, shortLeases+time.Second)
+			longest-time.Second, longest, longest-time.Second, restorewait.Short+time.Second)
 		time.Sleep(longest - 10*time.Millisecond)
 		g.expectClosed(t, "during the lease", true)
 		if _, state := leader.tier.Lookup(2); state != SessionLive {
@@ -129,14 +130,14 @@ func TestLeaseGateStaysClosedWhileOutcomeOfRestoreIsUnknown(t *testing.T) {
 // The next leader renews leases, so the time that this one has waited proves nothing.
 func TestLeaseGateAbortsRestoreWhenTermEnds(t *testing.T) {
 	runSettled(t, 3, func(t *testing.T, c *cluster, leader *member) {
-		g, result := closeLeaseGate(t, leader, leader.secondEngine(), shortLeases)
+		g, result := closeLeaseGate(t, leader, leader.secondEngine(), restorewait.Short)
 		c.isolate(leader)
 		leader.tell(t, c.others(leader)[0].voteRequest(leader.tier.currentTerm()+1))
 		until(t, "commitRestore returns", time.Second, func() bool { return len(result) > 0 })
 		if err := <-result; !errors.Is(err, errNoLeader) {
 			t.Errorf("commitRestore = %v, want %v", err, errNoLeader)
 		}
-		err := g.commitRestore(t.Context(), &tree.Stage{Last: true}, allLeases)
+		err := g.commitRestore(t.Context(), &tree.Stage{Last: true}, restorewait.All)
 		if !errors.Is(err, errNoLeader) {
 			t.Errorf("commitRestore at a follower = %v, want %v", err, errNoLeader)
 		}

@@ -130,7 +130,7 @@ func (rs *restores) step(
 	if s.Last {
 		steps.waiting.Store(true)
 		// An older leader waits for the short leases even if the restore skips the wait.
-		timeout += rs.leases.longestLease(max(leaseLimit(ctx), shortLeases))
+		timeout += rs.leases.longestLease(max(restorewait.Limit(ctx), restorewait.Short))
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -187,14 +187,6 @@ func (rs *restores) sendStep(ctx context.Context, s *tree.Stage) error {
 	return rs.send(ctx, &tree.Entry{Stage: s})
 }
 
-// leaseLimit returns the longest session timeout that the restore with the given context waits for.
-func leaseLimit(ctx context.Context) time.Duration {
-	if restorewait.Skipped(ctx) {
-		return noLeases
-	}
-	return allLeases
-}
-
 // lastStepRequest is the request of methodLastStage.
 type lastStepRequest struct {
 	ID    [16]byte
@@ -204,7 +196,7 @@ type lastStepRequest struct {
 
 // sendLastStep has the leader wait for leases and then commit s, which replaces the tree.
 func (rs *restores) sendLastStep(ctx context.Context, s *tree.Stage) error {
-	leader, limit := rs.epoch().leader, leaseLimit(ctx)
+	leader, limit := rs.epoch().leader, restorewait.Limit(ctx)
 	switch {
 	case rs.leaderTerm() != 0:
 		return rs.leases.commitRestore(ctx, s, limit)
@@ -221,11 +213,11 @@ func (rs *restores) sendLastStep(ctx context.Context, s *tree.Stage) error {
 		return err
 	}
 	// A leader of release 0.5.0 or earlier always waits for exactly the short leases.
-	if missed := rs.leases.holders(shortLeases, limit); len(missed) > 0 {
+	if missed := rs.leases.holders(restorewait.Short, limit); len(missed) > 0 {
 		return fmt.Errorf("%w: upgrade %s, stop the clients of the sessions %s, or skip the wait (--no-wait)",
 			errLeaderCannotWait, leader, describeHolders(missed))
 	}
-	if limit == noLeases {
+	if limit == restorewait.None {
 		rs.log.Warn("the leader runs an older release, so the restore waits up to a minute for lock holders", "leader", leader)
 	}
 	return rs.send(ctx, &tree.Entry{Stage: s})
@@ -272,7 +264,7 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 // or earlier send the last step this way.
 func (rs *restores) commitStep(ctx context.Context, e *tree.Entry) error {
 	if e.Stage != nil && e.Stage.Last {
-		return rs.leases.commitRestore(ctx, e.Stage, shortLeases)
+		return rs.leases.commitRestore(ctx, e.Stage, restorewait.Short)
 	}
 	return rs.commit(&tree.Entry{Stage: e.Stage, Graft: e.Graft})
 }
@@ -317,7 +309,7 @@ func (rs *restores) start(ctx context.Context) (*restoreSteps, error) {
 	rs.mu.Lock()
 	active := rs.active
 	rs.mu.Unlock()
-	if active != nil && active.waiting.Load() && restorewait.Skipped(ctx) {
+	if active != nil && active.waiting.Load() && restorewait.Limit(ctx) == restorewait.None {
 		if err := rs.abort(active); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrRestoring, err)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-const longLease = shortLeases + 10*time.Second
+const longLease = restorewait.Short + 10*time.Second
 
 // holdLongLease opens a lock holder's session that only a restore can end.
 func holdLongLease(t *testing.T, leader *member) {
@@ -50,7 +50,7 @@ func TestRestoreWithoutWaitReplacesWaitingRestore(t *testing.T) {
 				}()
 				time.Sleep(2 * time.Second)
 				start := time.Now()
-				_, err := members[at[1]].tier.RestoreBackup(restorewait.Skip(t.Context()),
+				_, err := members[at[1]].tier.RestoreBackup(restorewait.With(t.Context(), restorewait.None),
 					bytes.NewReader(raw))
 				if took := time.Since(start); err != nil || took > 5*time.Second {
 					t.Errorf("restore without the wait = %v after %v, want prompt success", err, took)

@@ -124,9 +124,9 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	}
 	defer in.Close()
 	p := &progress{w: cmd.ErrOrStderr(), what: "restore", next: time.Now().Add(cli.ProgressEvery)}
-	query := url.Values{}
+	query := url.Values{"wait": {"all"}}
 	if s.noWait {
-		query.Set("no-wait", "true")
+		query.Set("wait", "none")
 	}
 	body, err := c.Do(ctx, http.MethodPost, "/v1/restore", query,
 		http.Header{"Strata-Confirm": {"restore"}}, io.TeeReader(in, p))
