@@ -26,7 +26,8 @@ func (d *dispatcher) callOf(p *tiers.Pending) *call {
 // because a member may already have received x, so the outcome is unknown.
 //
 // A write that is still queued behind a transfer is not sent at all, because the retries of its
-// caller would otherwise build a backlog. That needs Txn.Waits: no later request then depends on it.
+// caller would otherwise build a backlog. That is safe only with Txn.Waits, because no later
+// request then depends on the write.
 func (x *call) Withdraw(cause error) bool {
 	d := x.owner
 	d.mu.Lock()
