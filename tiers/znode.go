@@ -3,7 +3,6 @@ package tiers
 import (
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 )
 
@@ -84,19 +83,6 @@ const (
 // Identity identifies a caller, or the callers that an ACL entry applies to. It is an ID within an
 // authentication scheme such as "world", "ip", "digest", "auth" or "super".
 type Identity struct{ Scheme, ID string }
-
-// Name returns the identity without secrets, for use in logs and reports, for example
-// "digest:alice". It returns "" for the "ip", "world" and "tag" schemes.
-func (id Identity) Name() string {
-	switch id.Scheme {
-	case "ip", "world", "tag":
-		return ""
-	case "digest":
-		user, _, _ := strings.Cut(id.ID, ":")
-		return "digest:" + user
-	}
-	return strings.TrimSuffix(id.Scheme+":"+id.ID, ":")
-}
 
 // ACL is one entry of a znode's access control list. Entries only grant permissions.
 type ACL struct {

@@ -16,7 +16,7 @@ func clientOf(c *conn, caller []tiers.Identity) gate.Client {
 	for _, id := range caller {
 		if id.Scheme == "tag" {
 			client.Tag = id.ID
-		} else if name := nameOf(id); name != "" {
+		} else if name := id.Name(); name != "" {
 			client.Identities = append(client.Identities, name)
 		}
 	}

@@ -2,7 +2,6 @@ package zkcompat
 
 import (
 	"net/netip"
-	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -108,21 +107,8 @@ func namesOf(caller []tiers.Identity) (identity, tag string) {
 		if id.Scheme == "tag" {
 			tag = id.ID
 		} else if identity == "" { // keep the first identity
-			identity = nameOf(id)
+			identity = id.Name()
 		}
 	}
 	return identity, tag
-}
-
-// nameOf formats an identity without its password digest. It returns "" for the ip, world and tag
-// schemes.
-func nameOf(id tiers.Identity) string {
-	switch id.Scheme {
-	case "ip", "world", "tag":
-		return ""
-	case "digest":
-		user, _, _ := strings.Cut(id.ID, ":")
-		return "digest:" + user
-	}
-	return strings.TrimSuffix(id.Scheme+":"+id.ID, ":")
 }

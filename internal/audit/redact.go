@@ -30,21 +30,18 @@ func truncate(s string, n int) string {
 	return strings.ToValidUTF8(s[:n], "") + ellipsis
 }
 
-// nameOf returns an identity as SCHEME:ID, without the parts that can be a secret.
-func nameOf(id tiers.Identity) string {
-	name := redacted // clients put passwords into "auth" entries, and unknown schemes may hold tokens
-	switch user, _, hasSecret := strings.Cut(id.ID, ":"); {
-	case id.ID == "", id.Scheme == "world", id.Scheme == "ip", id.Scheme == identity.X509:
-		name = id.ID
+// granteeOf returns the SCHEME:ID of an ACL entry. Unlike a caller's identity, an entry is
+// unverified text, which may be malformed and then hold a password in place of a user name.
+func granteeOf(id tiers.Identity) string {
+	switch user, _, hasColon := strings.Cut(id.ID, ":"); {
+	case id.ID == "", id.Scheme == "world", id.Scheme == "ip":
+		return id.Scheme + ":" + id.ID
 	case id.Scheme == identity.SASL:
-		name = user
-	case id.Scheme == identity.Digest:
-		// A login without a colon is accepted, and its whole credential becomes the user name.
-		if hasSecret && len(user) <= maxName && !identity.IsPassword(id.ID, "") {
-			name = user
-		}
+		id.ID = user
+	case id.Scheme == identity.Digest && !hasColon:
+		id.ID = redacted
 	}
-	return truncate(id.Scheme, maxName) + ":" + truncate(name, maxName)
+	return id.Name()
 }
 
 // formatACL returns an ACL in the syntax of "strata acl set", without digests.
@@ -57,7 +54,8 @@ func formatACL(acl []tiers.ACL) string {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		b.WriteString(nameOf(acl[i].Who) + ":" + api.FormatACL(acl[i : i+1])[0].Perms)
+		b.WriteString(truncate(granteeOf(acl[i].Who), maxName))
+		b.WriteString(":" + api.FormatACL(acl[i : i+1])[0].Perms)
 	}
 	return truncate(b.String(), maxText)
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -39,7 +38,7 @@ type Description struct {
 func Describe(address string, ids []tiers.Identity) Description {
 	d := Description{Client: address}
 	for _, id := range ids {
-		switch name := nameOf(id); {
+		switch name := id.Name(); {
 		case id.Scheme == tiers.Tag("").Scheme:
 			d.Tag = id.ID
 		case d.Identity == "":
@@ -49,15 +48,6 @@ func Describe(address string, ids []tiers.Identity) Description {
 		}
 	}
 	return d
-}
-
-// nameOf is like id.Name. A digest login without a colon is accepted, and its whole credential
-// becomes the user name, so that name is omitted.
-func nameOf(id tiers.Identity) string {
-	if id.Scheme == identity.Digest && identity.IsPassword(id.ID, "") {
-		return identity.Digest + ":***"
-	}
-	return id.Name()
 }
 
 // Bounded returns d with its texts shortened to their limits, and without invalid UTF-8.

@@ -1,11 +1,14 @@
 package capture
 
 import (
+	"cmp"
 	"net/netip"
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/jute"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -148,15 +151,15 @@ func (d *dialog) recordIdentity(q *pendingRequest) {
 	if q.op != jute.OpAuth || q.Error != "" {
 		return
 	}
-	text := string(q.auth.Auth)
-	if q.auth.Scheme == "digest" { // strip the password
-		text, _, _ = strings.Cut(text, ":")
-	}
-	if q.auth.Scheme == "tag" {
-		d.tag = text
+	id := tiers.Identity{Scheme: q.auth.Scheme, ID: string(q.auth.Auth)}
+	switch id.Scheme {
+	case "tag":
+		d.tag = id.ID
 		return
+	case identity.Digest:
+		id = identity.Login(id.ID)
 	}
-	d.identity = q.auth.Scheme + ":" + text
+	d.identity = cmp.Or(id.Name(), d.identity)
 }
 
 // report passes a request to Config.Request. took is negative if there was no response.

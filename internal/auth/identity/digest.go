@@ -15,6 +15,7 @@ import (
 )
 
 // digestHashes are the hashes of the digest scheme. The first is the default.
+// tiers.Identity.Name must know all of them.
 var digestHashes = []crypto.Hash{
 	crypto.SHA1, crypto.SHA224, crypto.SHA256, crypto.SHA384, crypto.SHA512, crypto.SHA512_224,
 	crypto.SHA512_256, crypto.SHA3_224, crypto.SHA3_256, crypto.SHA3_384, crypto.SHA3_512, crypto.MD5,

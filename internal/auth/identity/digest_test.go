@@ -1,6 +1,11 @@
 package identity
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+)
 
 func TestLoginUsesAlgorithm(t *testing.T) {
 	for name, want := range map[string]string{ // from "openssl dgst"
@@ -40,5 +45,28 @@ func TestIsPasswordAcceptsEveryAlgorithm(t *testing.T) {
 	}
 	if IsPassword("ann:x", "") {
 		t.Error("IsPassword() of a redacted ID = true, want false")
+	}
+}
+
+func TestNameNeverRevealsCredential(t *testing.T) {
+	names := map[tiers.Identity]string{
+		{Scheme: Digest, ID: "ann"}:            "digest:ann", // as in a history
+		{Scheme: "jwt", ID: "secret"}:          "jwt:***",
+		{Scheme: "auth", ID: "ann:secret"}:     "auth:***",
+		Login(strings.Repeat("s", 999) + ":x"): "digest:***",
+		Principal("zk/host@REALM"):             "sasl:zk/host@REALM",
+		Subject("CN=ann"):                      "x509:CN=ann",
+		Address("10.0.0.1"):                    "",
+		Super():                                "super",
+	}
+	for i := range digestHashes {
+		a := Algorithm{i}
+		names[a.Login("ann:secret")] = "digest:ann"
+		names[a.Login("secret")], names[a.Login("secret:")] = "digest:***", "digest:***"
+	}
+	for id, want := range names {
+		if got := id.Name(); got != want {
+			t.Errorf("name of %v = %q, want %q", id, got, want)
+		}
 	}
 }

@@ -128,7 +128,7 @@ const (
 // appendAuthor encodes the author of a commit: the name of the member that received the
 // transaction, followed by the scheme and ID of each of the caller's identities, without secrets.
 // It uses the member's name because member numbers can change in a restore.
-func appendAuthor(b []byte, member string, caller []tiers.Identity) []byte {
+func appendAuthor(b []byte, member string, caller []tiers.Identity, level Level) []byte {
 	text := func(s string) {
 		s = s[:min(len(s), maxNameLen)]
 		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
@@ -140,7 +140,11 @@ func appendAuthor(b []byte, member string, caller []tiers.Identity) []byte {
 			continue
 		}
 		n++
-		if c.Scheme == "digest" { // omit the hash, which can be used as a password
+		switch {
+		case c.Scheme != "digest":
+		case level >= Level5:
+			c.ID = strings.TrimPrefix(c.Name(), "digest:")
+		default: // omit the hash, which can be used as a password
 			c.ID, _, _ = strings.Cut(c.ID, ":")
 		}
 		text(c.Scheme)

@@ -52,7 +52,8 @@ func (c *changes) recordVersions(from Origin, by *tiers.Txn) {
 	}
 	author, note := "", ""
 	if by != nil {
-		author, note = string(appendAuthor(nil, c.members[from.Member].Name, by.Caller)), by.Note
+		author = string(appendAuthor(nil, c.members[from.Member].Name, by.Caller, c.level))
+		note = by.Note
 	}
 	for i := range c.steps {
 		c.addVersion(&c.steps[i], author, note)

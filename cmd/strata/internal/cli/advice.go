@@ -33,8 +33,7 @@ func denialHint(f *pflag.FlagSet) string {
 	remedy := "use other credentials"
 	if file := flagValue(f, "login"); file != "" {
 		if who, _, err := ReadLogin(file); err == nil {
-			user, _, _ := strings.Cut(who.ID, ":") // omit the password hash
-			names = append(names, Quote(identity.Digest+":"+user))
+			names = append(names, Quote(who.Name()))
 			remedy = "check the password" // a wrong one yields another identity instead of an error
 		}
 	}
