@@ -34,6 +34,7 @@ func (m *member) broadcast(
 ) ([]clusterquery.Response, error) {
 	s := fanout.Sender{
 		Self: m.cfg.Name, Local: m.cfg.queries, Port: m.port, Members: m.roster.Listed,
+		RoundTrips: m.strong.Status().RoundTrips,
 	}
 	return s.Broadcast(ctx, q)
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
@@ -16,8 +17,14 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
-// maxResponse limits an encoded clusterquery.Response, in bytes.
-const maxResponse = clusterquery.MaxReply + 4<<10
+const (
+	// maxResponse limits an encoded clusterquery.Response, in bytes.
+	maxResponse = clusterquery.MaxReply + 4<<10
+	// minDialTimeout allows for one lost SYN, which TCP retransmits after a second.
+	minDialTimeout = 1200 * time.Millisecond
+	// dialRoundTrips covers TCP, TLS, the cluster key and the member's identity.
+	dialRoundTrips = 5
+)
 
 // Responder passes queries to the server of a node. It outlives the members that a node with Role
 // Auto starts. The zero value has no server. It is safe for concurrent use.
@@ -72,6 +79,8 @@ type Sender struct {
 	Local   *Responder
 	Port    *peernet.Port
 	Members func() []membership.Peer // sorted by name
+	// RoundTrips holds the round trip to each member that responds to this member's pings.
+	RoundTrips map[string]time.Duration
 }
 
 // Broadcast implements clusterquery.Cluster.Broadcast. It also dials the members that gossip
@@ -85,7 +94,12 @@ func (s *Sender) Broadcast(
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.Timeout())
 	defer cancel()
-	peers := slices.DeleteFunc(s.Members(), func(p membership.Peer) bool {
+	peers := s.Members()
+	var self membership.Peer
+	if i := slices.IndexFunc(peers, func(p membership.Peer) bool { return p.Name == s.Self }); i >= 0 {
+		self = peers[i]
+	}
+	peers = slices.DeleteFunc(peers, func(p membership.Peer) bool {
 		return len(q.Members) > 0 && !slices.Contains(q.Members, p.Name)
 	})
 	responses := make([]clusterquery.Response, len(peers))
@@ -95,7 +109,7 @@ func (s *Sender) Broadcast(
 			if peers[i].Name == s.Self {
 				responses[i] = s.Local.respond(ctx, q)
 			} else {
-				responses[i] = s.call(ctx, &peers[i], body)
+				responses[i] = s.call(ctx, &peers[i], body, s.dialTimeout(&self, &peers[i]))
 			}
 			responses[i].Member = peers[i].Name
 		})
@@ -104,11 +118,27 @@ func (s *Sender) Broadcast(
 	return responses, nil
 }
 
+// dialTimeout returns how long a member may take to accept a connection, which is how long a crashed
+// or paused member delays a query. It grows with the measured round trip, so a distant member gets
+// the time that it needs. A member that ignores its pings gets the minimum.
+//
+// Members ping each other only if both are in the Raft configuration, and one of them votes. Any
+// other member may be at the greatest supported distance, unless gossip has lost it.
+func (s *Sender) dialTimeout(self, p *membership.Peer) time.Duration {
+	const voter = string(membership.Voter)
+	pinged := self.Role == voter && p.Role != "" || p.Role == voter && self.Role != ""
+	if !pinged && p.State == membership.StateAlive {
+		return peerrpc.Timeout
+	}
+	return minDialTimeout + dialRoundTrips*s.RoundTrips[p.Name]
+}
+
 // call sends an encoded query to another member. It uses a new connection, so that a large reply
-// delays no other message. The dial has the usual timeout, which grows with the round-trip time, so
-// a paused or partitioned member does not delay the result until the query's deadline.
-func (s *Sender) call(ctx context.Context, p *membership.Peer, body []byte) clusterquery.Response {
-	dialCtx, cancel := peernet.WithDialTimeout(ctx, peerrpc.Timeout)
+// delays no other message.
+func (s *Sender) call(
+	ctx context.Context, p *membership.Peer, body []byte, dialTimeout time.Duration,
+) clusterquery.Response {
+	dialCtx, cancel := peernet.WithDialTimeout(ctx, dialTimeout)
 	conn, err := s.Port.DialMember(dialCtx, peernet.Hello, p.Name, p.Address)
 	expired := dialCtx.Err() != nil || errors.Is(err, context.DeadlineExceeded)
 	cancel()

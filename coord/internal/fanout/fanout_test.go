@@ -115,3 +115,41 @@ func TestBroadcastWaitsForSlowLinksUntilOneDeadline(t *testing.T) {
 			"self:", "distant:", "stalled1:timeout", "stalled2:timeout")
 	})
 }
+
+// measure makes all members voters, to which the sender has measured the given round trips.
+func (p *peers) measure(roundTrips map[string]time.Duration) {
+	for i := range p.list {
+		p.list[i].Role = string(membership.Voter)
+	}
+	p.sender.RoundTrips = roundTrips
+}
+
+func TestUnresponsiveMemberDelaysBroadcastOnlyBriefly(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p := newPeers(t)
+		p.add("crashed", "10.0.0.2", replying().Handle)
+		p.add("paused", "10.0.0.3", replying().Handle)
+		p.add("unreachable", "10.0.0.4", replying().Handle) // its pings have already failed
+		p.measure(map[string]time.Duration{"crashed": time.Millisecond, "paused": time.Millisecond})
+		p.add("dead", "10.0.0.5", replying().Handle) // it is not pinged
+		p.list[len(p.list)-1].State = "dead"
+		p.net.Down("10.0.0.2")
+		p.net.Freeze("10.0.0.3")
+		p.net.Partition([]string{"10.0.0.1"}, []string{"10.0.0.4", "10.0.0.5"})
+		p.wantReasons(nil, 1300*time.Millisecond,
+			"self:", "crashed:timeout", "paused:timeout", "unreachable:timeout", "dead:down")
+	})
+}
+
+func TestBroadcastWaitsForMemberThatIsOrMayBeDistant(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const oneWay = 950 * time.Millisecond
+		p := newPeers(t)
+		p.net.SetDelay(oneWay, oneWay)
+		p.add("measured", "10.0.0.2", replying().Handle)
+		p.measure(map[string]time.Duration{"measured": 2 * oneWay})
+		p.add("replica", "10.0.0.3", replying().Handle)
+		p.list[0].Role, p.list[2].Role = string(membership.Replica), string(membership.Replica)
+		p.wantReasons(nil, clusterquery.Timeout, "self:", "measured:", "replica:")
+	})
+}
