@@ -20,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -401,6 +402,44 @@ func TestListingMarksSessionThatAdministratorHasEnded(t *testing.T) {
 		<-time.After(time.Second)
 		if after := c.list(0, "id="+before[0].ID).Sessions; len(after) != 1 || !after[0].Ending {
 			t.Errorf("sessions after EndSession = %+v, want one that is ending", after)
+		}
+		var locks api.LockList
+		c.get(0, "/v1/locks", &locks)
+		if len(locks.Locks) != 1 || !locks.Locks[0].Holders[0].Ending {
+			t.Errorf("locks after EndSession = %+v, want one whose holder is ending", locks.Locks)
+		}
+	})
+}
+
+func TestListingWithCrashedMemberTakesLessThanTwoSeconds(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newDescribedCluster(t)
+		<-time.After(5 * time.Second)
+		c.Crash(2)
+		for range 20 { // before and after the pings and gossip have noticed the crash
+			begun := time.Now()
+			missing := c.list(0, "").Coverage.Missing
+			if took := time.Since(begun); took > 1500*time.Millisecond || len(missing) != 1 {
+				t.Fatalf("the listing took %v and misses %+v, want at most 1.5s and only m2", took, missing)
+			}
+		}
+	})
+}
+
+func TestListingCoversDistantMember(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newDescribedCluster(t)
+		const oneWay = 800 * time.Millisecond
+		network := c.Network(0).(*clustertest.Machine).Net
+		for i := range 2 {
+			network.SetLinkDelay(c.Host(i), c.Host(2), oneWay, oneWay)
+			network.SetLinkDelay(c.Host(2), c.Host(i), oneWay, oneWay)
+		}
+		<-time.After(20 * time.Second)
+		for _, member := range []int{0, 2} {
+			if coverage := c.list(member, "").Coverage; !coverage.Complete() {
+				t.Errorf("coverage at m%d = %+v, want all members", member, coverage)
+			}
 		}
 	})
 }

@@ -40,6 +40,8 @@ type Claimant struct {
 	Member  string    `json:"member,omitempty"` // the member that the client is connected to
 	sessioninfo.Description
 	Reads bool `json:"reads,omitempty"` // it shares the lock with other readers
+	// Ending is set if an administrator has ended its session, whose lease has not yet run out.
+	Ending bool `json:"ending,omitempty"`
 }
 
 // ShardGroups is the response of /v1/shards without a path.

@@ -31,7 +31,7 @@ func (l *Locks) describeClaimants(ctx context.Context, list *api.LockList) {
 	list.Coverage = &coverage
 	for _, c := range claimants {
 		if s, found := known[c.Session]; found {
-			c.Description = s.Description
+			c.Description, c.Ending = s.Description, s.Ending
 			if s.Member != "" {
 				c.Member = s.Member
 			}

@@ -29,7 +29,8 @@ members and agents as "strata sessions" does. If it points to an agent, the comm
 below /locks, and describes only that agent's clients. To make an agent search another subtree, pass
 its path with a trailing slash as TEXT, as in "strata locks /jobs/".
 
-To free a lock whose holder is stuck, pass its session to "strata sessions end".
+To free a lock whose holder is stuck, pass its session to "strata sessions end". A member then marks
+the holder as ending until its lease has run out.
 
 The list omits a lock if you may not read it or one of its ancestors. An agent also omits the locks
 that it may not read itself. The number of unreadable znodes is printed on stderr.`,
@@ -89,6 +90,9 @@ func printLocks(stdout, stderr io.Writer, list *api.LockList) error {
 			}
 			if c.Reads {
 				state += " (shared)"
+			}
+			if c.Ending {
+				state += " (ending)"
 			}
 			rows = append(rows, []string{l.Path, state, cli.FormatAge(c.Since, now), c.Name,
 				c.Session, c.Member, c.Client, strings.Join(c.Identities(), " "), c.Tag, c.Via()})
