@@ -25,17 +25,17 @@ const responseTimeout = 15 * time.Second
 
 // endCommand holds the flags of "strata sessions end".
 type endCommand struct {
-	admin   cli.AdminClient
-	noWait  bool
-	output  string
-	timeout time.Duration // see responseTimeout
+	admin  cli.AdminClient
+	noWait bool
+	output string
+	// send makes one request. It is sendHTTP except in tests.
+	send func(ctx context.Context, id tiers.SessionID, wait bool) (admin.SessionEnd, error)
 }
 
 // End returns the command "strata sessions end".
-func End() *cobra.Command { return newEnd(responseTimeout) }
-
-func newEnd(timeout time.Duration) *cobra.Command {
-	c := &endCommand{timeout: timeout}
+func End() *cobra.Command {
+	c := new(endCommand)
+	c.send = c.sendHTTP
 	cmd := &cobra.Command{
 		Use:   "end ID",
 		Short: "End a session, and free its locks once its lease has run out",
@@ -111,18 +111,25 @@ var errNoResponse = errors.New("the member did not respond: repeat the command a
 // which is expected to take that long.
 func (c *endCommand) request(
 	ctx context.Context, id tiers.SessionID, lease time.Duration,
-) (end admin.SessionEnd, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, lease+c.timeout, errNoResponse)
+) (admin.SessionEnd, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, lease+responseTimeout, errNoResponse)
 	defer cancel()
+	end, err := c.send(ctx, id, lease > 0)
+	if err != nil && errors.Is(context.Cause(ctx), errNoResponse) {
+		err = errNoResponse
+	}
+	return end, err
+}
+
+func (c *endCommand) sendHTTP(
+	ctx context.Context, id tiers.SessionID, wait bool,
+) (end admin.SessionEnd, err error) {
 	path := "/v1/sessions/" + id.String()
 	body, err := c.admin.Do(ctx, http.MethodDelete, path,
-		url.Values{"wait": {strconv.FormatBool(lease > 0)}},
+		url.Values{"wait": {strconv.FormatBool(wait)}},
 		http.Header{"Strata-Confirm": {"end-session"}}, nil)
 	if err == nil {
 		err = cli.DecodeResponse(body, path, &end)
-	}
-	if err != nil && errors.Is(context.Cause(ctx), errNoResponse) {
-		err = errNoResponse
 	}
 	return end, err
 }

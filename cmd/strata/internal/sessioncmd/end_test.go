@@ -1,14 +1,18 @@
 package sessioncmd
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
 )
 
 func TestEndReportsZnodesAndWaits(t *testing.T) {
@@ -56,21 +60,44 @@ func TestEndReportsZnodesAndWaits(t *testing.T) {
 	}
 }
 
-func TestEndFailsIfMemberStopsResponding(t *testing.T) {
-	var requests atomic.Int32
-	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if requests.Add(1) > 1 {
-			<-r.Context().Done()
-			return
+// runEnd runs the command against a member that sends the given responses in turn. For a nil
+// response, the member hangs.
+func runEnd(t *testing.T, responses ...*admin.SessionEnd) error {
+	c := &endCommand{output: "text"}
+	c.send = func(ctx context.Context, _ tiers.SessionID, _ bool) (admin.SessionEnd, error) {
+		if len(responses) == 0 {
+			t.Fatal("the command has sent too many requests")
 		}
-		io.WriteString(w, `{"session":"0x1f","remaining_ms":1}`)
-	}))
-	defer member.Close()
-	cmd := newEnd(300 * time.Millisecond)
-	cmd.SilenceUsage, cmd.SilenceErrors = true, true
-	cmd.SetOut(io.Discard)
-	cmd.SetArgs([]string{"31", "--admin", member.URL})
-	if err := cmd.ExecuteContext(t.Context()); !errors.Is(err, errNoResponse) {
-		t.Errorf("error = %v, want %v", err, errNoResponse)
+		next := responses[0]
+		responses = responses[1:]
+		if next == nil {
+			<-ctx.Done()
+			return admin.SessionEnd{}, ctx.Err()
+		}
+		return *next, nil
 	}
+	return c.run(t.Context(), 31, io.Discard)
+}
+
+func TestEndFailsIfMemberStopsResponding(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const lease = time.Minute
+		begun := time.Now()
+		err := runEnd(t, &admin.SessionEnd{RemainingMS: lease.Milliseconds()}, nil, nil)
+		if !errors.Is(err, errNoResponse) {
+			t.Errorf("error = %v, want %v", err, errNoResponse)
+		}
+		if took, want := time.Since(begun), lease+2*responseTimeout; took != want {
+			t.Errorf("the command took %v, want %v", took, want)
+		}
+	})
+}
+
+func TestEndKeepsWaitingWhileMemberResponds(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		ending := &admin.SessionEnd{RemainingMS: 1000}
+		if err := runEnd(t, ending, nil, ending, nil, ending, &admin.SessionEnd{Ended: true}); err != nil {
+			t.Errorf("error = %v, want success after a prolonged lease", err)
+		}
+	})
 }
