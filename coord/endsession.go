@@ -3,6 +3,7 @@ package coord
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
@@ -84,12 +85,14 @@ func (m *member) endSession(ctx context.Context, id tiers.SessionID) (SessionEnd
 	if err := m.checkSessionExists(ctx, id); err != nil {
 		return SessionEnd{}, err
 	}
-	paths := m.ephemeralsOf(id) // a session without a lease loses them immediately
+	// A session without a lease loses its description and its znodes immediately.
+	client, _ := m.describeSession(id)
+	paths := ephemeralsIn(m.table.Trees(), id)
 	remaining, err := m.strong.TerminateSession(ctx, id)
 	if err != nil {
 		return SessionEnd{}, err
 	}
-	paths = append(paths, m.ephemeralsOf(id)...)
+	paths = append(paths, ephemeralsIn(m.table.Trees(), id)...)
 	slices.Sort(paths)
 	paths = slices.Compact(paths)
 	end := SessionEnd{
@@ -100,7 +103,8 @@ func (m *member) endSession(ctx context.Context, id tiers.SessionID) (SessionEnd
 		end.Remaining = remaining
 	}
 	m.log.Info("ending a session at an administrator's request", "session", id.String(),
-		"ephemerals", end.EphemeralCount, "remaining", end.Remaining.Round(time.Millisecond))
+		slog.Any("", client.Description), "ephemerals", end.EphemeralCount,
+		"remaining", end.Remaining.Round(time.Millisecond))
 	return end, nil
 }
 
@@ -140,16 +144,6 @@ func (m *member) checkSessionExists(ctx context.Context, id tiers.SessionID) err
 			strings.Join(silent, ", ")))
 	}
 	return noSessionError("no such session: it has ended, or the ID is wrong")
-}
-
-// ephemeralsOf returns the paths of a session's ephemeral znodes in all tiers that can list them.
-func (m *member) ephemeralsOf(id tiers.SessionID) (paths []string) {
-	for _, t := range m.table.Trees() {
-		if v, err := t.Read(tiers.Query{Want: tiers.WantEphemerals, Session: id}); err == nil {
-			paths = append(paths, v.Children...)
-		}
-	}
-	return paths
 }
 
 // isTerminating reports whether an administrator has ended a session that has not expired yet.

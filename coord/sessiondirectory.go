@@ -107,5 +107,5 @@ func ephemeralsIn(trees []*routing.Tree, id tiers.SessionID) (paths []string) {
 		}
 	}
 	slices.Sort(paths)
-	return paths
+	return slices.Compact(paths) // both trees have a znode while its route moves
 }

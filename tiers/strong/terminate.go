@@ -40,7 +40,10 @@ func (t *Tier) TerminateSession(ctx context.Context, id tiers.SessionID) (time.D
 	if len(response) < 8 {
 		return 0, errors.New("the leader sent a malformed response to the request to end a session")
 	}
-	return time.Duration(binary.BigEndian.Uint64(response)), tiers.Sync(ctx, t, "/")
+	if err := tiers.Sync(ctx, t, "/"); err != nil {
+		return 0, fmt.Errorf("the request is committed, but this member has not applied it: %w", err)
+	}
+	return time.Duration(binary.BigEndian.Uint64(response)), nil
 }
 
 // requestTermination runs handleTerminate on the leader. It retries across leader changes until
@@ -54,7 +57,7 @@ func (x *expiry) requestTermination(
 	for ctx.Err() == nil {
 		moved := x.lead.changed()
 		if leader := x.epoch().leader; leader == "" || leader == x.cfg.Name {
-			response, err = x.handleTerminate(body)
+			response, err = x.terminateLocally(ctx, body)
 		} else {
 			response, err = x.callPeer(ctx, moved, leader, methodTerminate, body)
 		}
@@ -70,6 +73,24 @@ func (x *expiry) requestTermination(
 		}
 	}
 	return nil, ctxerr.Of(ctx)
+}
+
+// terminateLocally is like handleTerminate, but does not wait for a slow commit once ctx is done.
+func (x *expiry) terminateLocally(ctx context.Context, body []byte) ([]byte, error) {
+	if x.leaderTerm() == 0 {
+		return nil, errNoLeader
+	}
+	done := make(chan reply, 1)
+	x.work.Go(func() {
+		response, err := x.handleTerminate(body)
+		done <- reply{body: response, err: err}
+	})
+	select {
+	case r := <-done:
+		return r.body, r.err
+	case <-ctx.Done():
+		return nil, ctxerr.Of(ctx)
+	}
 }
 
 // handleTerminate commits the termination of a session, and returns the nanoseconds that remain of
