@@ -3,7 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"net/http"
 	"slices"
 	"sync/atomic"
@@ -19,6 +19,9 @@ import (
 )
 
 const kindSessions clusterquery.Kind[sessionQuery, sessionReply] = "sessions"
+
+var errCannotList = errors.New(
+	"list the sessions: this server is an agent, or cannot reach a voter: send the request to a member")
 
 // Sessions serves /v1/sessions. Call Init before use.
 //
@@ -62,8 +65,7 @@ func (s *Sessions) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	list, err := s.list(r.Context(), admin.IdentitiesOf(r), q)
 	if err == nil && list.Coverage.Scope != clusterquery.ScopeCluster {
-		err = fmt.Errorf("list the sessions: %w: this server cannot query the members: send the request to a member",
-			tiers.ErrUnavailable)
+		err = httpjson.WithStatus(http.StatusServiceUnavailable, errCannotList)
 	}
 	if err != nil {
 		httpjson.Error(w, err)
