@@ -4,7 +4,9 @@
 //
 // [Start] serves a node that the application has opened. Alternatively, [Listen] followed by
 // [Server.OpenNode] or [Server.OpenAgent] lets the server own the node. Then probes work while the
-// node opens, and traffic analysis and rate limits also cover connected agents.
+// node opens, and traffic analysis also covers connected agents.
 //
 // Every listener is optional. The package installs no signal handlers and changes no global state.
+// Systemd notifications, garbage collector tuning and the trace exporter are left to the
+// application.
 package server

@@ -78,8 +78,8 @@ type Server struct {
 // Start serves a node that the application has opened. It does not wait for the node to be ready,
 // and ctx bounds only the call itself. The application must close the server, and then the node.
 //
-// Traffic analysis and rate limits cover the clients of the server's listeners. To extend both to
-// connected agents, and the analysis to the application's own requests, use [Listen] and
+// Traffic analysis and rate limits cover the clients of the server's listeners. To extend the
+// analysis to connected agents and the application's own requests, use [Listen] and
 // [Server.OpenNode]. That also serves health probes and "strata status" while the node is opening.
 //
 // /zookeeper/config advertises coord.Config.ClientAddress, which Start does not default to the

@@ -18,7 +18,7 @@ import (
 // or the deletion of the znode. A version is listed only if both its ACL at the time and the
 // znode's current ACL allow the given identities to read it. If the znode is deleted, the ACL of
 // its nearest ancestor must allow that too. Large versions whose chunks were garbage-collected are
-// omitted.
+// omitted. With only the create permission on that ancestor, the deletion is listed without data.
 //
 // Log fails with tiers.ErrNoHistory if the route keeps no history, tiers.ErrContract on an eventual
 // route, and tiers.ErrNoNode if the path is unknown.
@@ -167,6 +167,9 @@ func Put(
 // administrators can add them. If a znode was made world-readable before it was deleted, the ACL of
 // the restored version takes the place of its last ACL. If that ACL and the ancestor have no
 // permission in common, only a super user can access the recreated znode.
+//
+// Additional readers of a recreated znode do block the rollback to a protected version, because
+// any client with access to the parent could have recreated it.
 func Rollback(
 	ctx context.Context, node Node, path string, number int64, message string,
 	as ...tiers.Identity,

@@ -21,6 +21,9 @@
 //	defer held.Release(context.WithoutCancel(ctx))
 //	work(held.Context(), held.Token())
 //
+// Acquiring a free lock costs one write, or two for a Semaphore or Lease. TryAcquire adds a read.
+// [Shards] and package shard store different znodes, so switching between them requires a new path.
+//
 // # Holding a lock safely
 //
 // A process can lose a distributed lock at any time: if it is paused or partitioned for long

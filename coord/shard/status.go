@@ -37,6 +37,7 @@ type InstanceStatus struct {
 	// State is "active", "draining", "drained", "unhealthy", "stalled" while the instance is
 	// avoided because a callback was not ready in time, "absent" while its shards are reserved for
 	// its return, or "superseded" if it has not responded since another process took its name.
+	// An instance with weight 0 drains too. An instance is unhealthy until its check first passes.
 	State       string `json:"state"`
 	Primaries   int    `json:"primaries"`
 	Secondaries int    `json:"secondaries"`
@@ -51,7 +52,13 @@ type Move struct {
 	// Step is "preparing" while the target loads the shard, "handover" while it waits for the
 	// previous primary, and "starting" until its Primary function is ready.
 	Step string `json:"step"`
-	// Reason is "unassigned", "failover", "rebalance", "drain", "stalled" or "replicate".
+	// Reason is one of:
+	//   - "unassigned": the shard is getting its first primary;
+	//   - "replicate": the shard lacks a secondary;
+	//   - "failover": the primary has left, lost its session or failed its health check;
+	//   - "rebalance": an instance has joined or left, or a weight has changed;
+	//   - "drain": the shard's instance is draining or unhealthy;
+	//   - "stalled": the assigned primary was not ready in time.
 	Reason string `json:"reason"`
 }
 
