@@ -126,7 +126,7 @@ func (ts *testServer) dial() *rawClient {
 		ts.t.Fatal(err)
 	}
 	ts.t.Cleanup(func() { nc.Close() })
-	return &rawClient{t: ts.t, nc: nc}
+	return &rawClient{t: ts.t, nc: nc, replyTimeout: testTimeout}
 }
 
 // connect opens a session.

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
@@ -25,6 +26,9 @@ type rawClient struct {
 	jute.ConnectResponse
 
 	pinged atomic.Bool // whether the test has sent a ping
+	// replyTimeout, if set, is the deadline that each reply renews. A test of many requests then
+	// fails only if the server stalls, and not if the machine is slow.
+	replyTimeout time.Duration
 }
 
 // handshake sends a connect request and stores the response in c.
@@ -103,6 +107,9 @@ func (c *rawClient) recv() reply {
 	h, record, err := zkclient.ReadMessage(c.nc)
 	if err != nil {
 		c.t.Fatalf("reading a reply: %v", err)
+	}
+	if c.replyTimeout > 0 {
+		_ = c.nc.SetDeadline(time.Now().Add(c.replyTimeout)) // the next call reports a failure
 	}
 	r := reply{h, jute.NewDecoder(record)}
 	if r.Code != jute.CodeOK && r.Decoder.Len() != 0 {

@@ -54,7 +54,7 @@ func (ts *testServer) dialTLSAt(addr net.Addr, config *tls.Config) *rawClient {
 	if err := nc.SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		ts.t.Fatal(err)
 	}
-	return &rawClient{t: ts.t, nc: nc}
+	return &rawClient{t: ts.t, nc: nc, replyTimeout: testTimeout}
 }
 
 // expectHandshakeRejected checks that the connection cannot open a session.

@@ -285,9 +285,14 @@ var feeds = []test{
 	})},
 	{name: "FeedRepairsCacheByDigest", run: requireFeeder(func(e *env) {
 		const znodes = 500
-		e.populate(e.path("a"), znodes)
+		// A feed may compare digests with a recent listing of about the same size, and then resends
+		// the buckets that have changed since. The first feed therefore starts on the empty
+		// subtree, and not on a cache that lacks only the last few znodes.
 		var c Copy
-		e.awaitConvergence(&c, e.feed(0, c.Query(e.base, nil, false)), 0, e.base, nil)
+		first := e.feed(0, c.Query(e.base, nil, false))
+		e.awaitConvergence(&c, first, 0, e.base, nil)
+		e.populate(e.path("a"), znodes)
+		e.awaitConvergence(&c, first, 0, e.base, nil)
 		for i, corrupt := range []func(){
 			func() {},
 			func() { delete(c.Znodes, e.path("a/3")) },
