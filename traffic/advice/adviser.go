@@ -3,6 +3,7 @@ package advice
 import (
 	"hash/maphash"
 	"net/netip"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,27 +27,46 @@ const (
 )
 
 // clientKey identifies a client by its address and tag. Tags distinguish applications on one host.
+// All clients of an agent have the agent's address, so those without a tag are distinguished by
+// their sessions.
 type clientKey struct {
-	addr netip.Addr // zero for this process
-	tag  string
+	addr    netip.Addr // zero for this process
+	tag     string
+	agent   string // see traffic.Request.Agent
+	session int64  // 0 unless the client has an agent and no tag
+}
+
+func clientOf(r *traffic.Request) clientKey {
+	key := clientKey{addr: r.Client.Addr(), tag: r.Tag, agent: r.Agent}
+	if r.Agent != "" && r.Tag == "" {
+		key.session = r.Session
+	}
+	return key
 }
 
 func (w clientKey) String() string {
+	label := w.tag
+	if w.session != 0 {
+		label = "session " + w.known().Session
+	}
 	switch {
-	case !w.addr.IsValid() && w.tag == "":
+	case !w.addr.IsValid() && label == "":
 		return "this process"
 	case !w.addr.IsValid():
-		return w.tag
-	case w.tag == "":
+		return label
+	case label == "":
 		return w.addr.String()
 	}
-	return w.addr.String() + " (" + w.tag + ")"
+	return w.addr.String() + " (" + label + ")"
 }
 
 func (w clientKey) known() Who {
-	x := Who{Tag: w.tag}
+	x := Who{Tag: w.tag, Agent: w.agent}
 	if w.addr.IsValid() {
 		x.Client = w.addr.String()
+	}
+	if w.session != 0 {
+		x.Session = "0x" + strconv.FormatUint(uint64(w.session), 16)
 	}
 	return x
 }
@@ -124,7 +144,7 @@ func getOrCreate[K comparable, V any](l *simplelru.LRU[K, *V], k K) *V {
 
 // Add analyzes a request. The caller must pass all requests of a client, in order.
 func (a *Adviser) Add(r *traffic.Request) {
-	client := clientKey{r.Client.Addr(), r.Tag}
+	client := clientOf(r)
 	switch r.Op {
 	case traffic.OpConnect, traffic.OpReconnect:
 		c := getOrCreate(a.connects, client)
@@ -186,7 +206,7 @@ func (a *Adviser) refresh(r *traffic.Request) {
 	if r.Path == "" {
 		return
 	}
-	at := clientPath{clientKey{r.Client.Addr(), r.Tag}, r.Path}
+	at := clientPath{clientOf(r), r.Path}
 	if r.Error != "" {
 		if s, ok := a.failures.Get(failure{at, r.Op, r.Error}); ok {
 			s.lastSampled = r.At
@@ -234,12 +254,13 @@ func (a *Adviser) attributeConnection(client clientKey, r *traffic.Request) {
 
 // Left records that a client disconnected without closing its session.
 func (a *Adviser) Left(l *traffic.Left) {
-	getOrCreate(a.connects, clientKey{l.Client.Addr(), l.Tag}).left.add(l.At)
+	getOrCreate(a.connects, clientKey{addr: l.Client.Addr(), tag: l.Tag}).left.add(l.At)
 }
 
 // trackClaims detects clients that fail to create an ephemeral znode because it exists, and then
 // continue without checking its owner.
 func (a *Adviser) trackClaims(at clientPath, r *traffic.Request) {
+	at.session = 0 // a Go client creates the znode in a session, but reads it without one
 	if c, ok := a.claims.Get(at.clientKey); ok {
 		switch {
 		case c.path == at.path || r.At.Sub(c.last) > maxMeanInterval:

@@ -66,6 +66,10 @@ type Finding struct {
 type Who struct {
 	Client string `json:"client,omitempty"` // the client's IP address
 	Tag    string `json:"tag,omitempty"`
+	// Agent names the agent that forwarded the client's requests. Client is then the address of the
+	// agent or its relay, and Session identifies a client that has no tag.
+	Agent   string `json:"agent,omitempty"`
+	Session string `json:"session,omitempty"`
 }
 
 const (
