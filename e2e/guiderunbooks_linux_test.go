@@ -130,7 +130,7 @@ func (c *onCall) startClient(
 	t.Helper()
 	p := c.web.in(t).start(fmt.Sprintf(`exec python3 -uc 'from kazoo.client import KazooClient
 import signal, time
-k = KazooClient(%s, timeout=%v, auth_data=[("tag", %q)]); k.start()
+k = KazooClient(%s, timeout=%v, auth_data=[("tag", tag) for tag in [%q] if tag]); k.start()
 print("session %%#x connected" %% k.client_id[0])
 %s
 signal.pause()'`, connect, timeout.Seconds(), tag, statements)).awaitOutput(" connected")
@@ -145,44 +145,6 @@ func acquire(path string) string {
 // withSession replaces a runbook's sample session ID.
 func withSession(command, id string) string {
 	return regexp.MustCompile(`0x[0-9a-f]+`).ReplaceAllString(command, id)
-}
-
-func (c *onCall) findFlooder(t *testing.T) {
-	commands := c.commands(t, "strata limit --tag", 3)
-	// The report covers the last minute, so the path must differ from that of an earlier flood.
-	path := fmt.Sprintf("/jobs/next%d", len(c.running))
-	flooder, _ := c.startClient(t, throughAgent, "report", 10*time.Second, fmt.Sprintf(
-		`k.create(%[1]q)
-while True: k.get(%[1]q); print("read"); time.sleep(0.01)`, path))
-	reads := func() int { return strings.Count(flooder.Log(), "read\n") }
-	awaitReads := func(n int) time.Duration {
-		start, want := time.Now(), reads()+n
-		until(t, fmt.Sprintf("the flooder reads %d times", n), func() error {
-			if got := reads(); got < want {
-				return fmt.Errorf("%d reads are missing", want-got)
-			}
-			return nil
-		})
-		return time.Since(start)
-	}
-	awaitReads(300)
-
-	c.admin.in(t).await(commands[0], "reads "+path)
-	const agent = `x509:CN=web at 10\.0\.0\.4`
-	c.operate(t, commands[0], c.coverage, `10\.0\.0\.4 \(report\) reads `+path+` `,
-		` report +\w.* \(through `+agent+`\)`)
-	c.operate(t, commands[1], c.coverage, `throttled 1 of 1 matching clients`,
-		` 10\.0\.0\.4 .* report +(one|two|three) +`+agent)
-	c.operate(t, commands[2])
-	until(t, "the flooder is limited to 2 reads per second", func() error {
-		if elapsed := awaitReads(6); elapsed < 2*time.Second {
-			return fmt.Errorf("6 reads took %v", elapsed)
-		}
-		return nil
-	})
-	c.operate(t, "strata limit list", `report`)
-	c.operate(t, "strata limit rm --tag report")
-	awaitReads(100) // the limit would make this time out
 }
 
 func (c *onCall) freeLock(t *testing.T) {

@@ -18,10 +18,12 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
 	"github.com/strata-coord/strata/traffic/gate"
 )
@@ -95,8 +97,12 @@ type clusterResponse struct {
 	book.Report
 	Coverage clusterquery.Coverage
 	Notes    []string
-	Advice   []struct{ Path, Member string }
-	Limits   []struct {
+	Advice   []struct {
+		Path, Member string
+		Who          []advice.Who
+	}
+	AgentClients map[string]string `json:"agent_clients"`
+	Limits       []struct {
 		api.LimitUsage
 		Cluster api.ClusterLimitUsage
 	}
@@ -176,6 +182,66 @@ func TestTrafficReportCoversAllMembersAndNamesAgents(t *testing.T) {
 			t.Errorf("coverage without a quorum = %+v, want m1 and m2 to be missing", r.Coverage)
 		}
 		c.net.Heal()
+	})
+}
+
+func TestTrafficReportNamesClientOfAgent(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newServedCluster(t, 2, func(*coord.Config) {})
+		_, a := c.addAgent(1, "10.0.0.2:7000")
+		const address = "127.0.0.1:4711"
+		client := sessioninfo.NewRecord(sessioninfo.Description{Client: address}, nil)
+		lease, err := a.Sessions().Open(sessioninfo.WithRecord(t.Context(), client), 10*time.Second,
+			func(error) {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 30 {
+			q := tiers.Query{Path: "/", Want: tiers.WantData, Session: lease.ID}
+			if _, err := a.Tier().Read(t.Context(), q); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		r, session := c.get(c.servers[0], "/v1/traffic/cluster"), lease.ID.String()
+		if got := r.AgentClients[session]; got != address {
+			t.Errorf("agent_clients = %v, want %s for session %s", r.AgentClients, address, session)
+		}
+		want := []advice.Who{{Client: "10.0.1.1", Agent: "agent at 10.0.1.1", Session: session}}
+		if len(r.Advice) != 1 || !slices.Equal(r.Advice[0].Who, want) {
+			t.Errorf("advice = %+v, want one finding for %+v", r.Advice, want)
+		}
+	})
+}
+
+// A Go client sends ordinary writes in an internal session, which is the one that reports show.
+func TestLimitOnBusiestSessionThrottlesOnlyThatGoClient(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newServedCluster(t, 1, func(*coord.Config) {})
+		_, flooder := c.addAgent(1, "10.0.0.1:7000")
+		_, other := c.addAgent(2, "10.0.0.1:7000")
+		write := func(a *agent.Agent) time.Duration {
+			start := time.Now()
+			for i := range 20 {
+				if _, err := a.Put(t.Context(), "/x", []byte{byte(i)}); err != nil {
+					t.Fatal(err)
+				}
+			}
+			return time.Since(start)
+		}
+		write(flooder)
+		sessions := c.get(c.servers[0], "/v1/traffic/cluster").Sessions
+		if len(sessions) == 0 {
+			t.Fatal("the report lists no sessions, want that of the writes")
+		}
+		c.request(c.servers[0], "PUT /v1/limits?rate=2&session="+sessions[0].Name, new(gate.Limit))
+		<-time.After(time.Second)
+		if took := write(flooder); took < 9*time.Second {
+			t.Errorf("20 writes at 2 per second took %v, want at least 9s", took)
+		}
+		if took := write(other); took > 5*time.Second {
+			t.Errorf("20 writes of another client took %v, want no throttling", took)
+		}
 	})
 }
 

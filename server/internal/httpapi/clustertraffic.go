@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -36,6 +37,8 @@ type trafficReply struct {
 	Now      time.Time        `json:"now"` // by the member's clock, like the times in Advice
 	Snapshot *book.Snapshot   `json:"snapshot"`
 	Advice   []advice.Finding `json:"advice"`
+	// AgentClients is like clusterTrafficReport.AgentClients, for the requests of this member.
+	AgentClients map[string]string `json:"agent_clients,omitempty"`
 	// ListenersOnly is set if the member does not record agents; see Traffic.ListenersOnly.
 	ListenersOnly bool `json:"listeners_only,omitempty"`
 }
@@ -47,6 +50,9 @@ type clusterTrafficReport struct {
 	Advice   []memberFinding       `json:"advice"` // most expensive first
 	Coverage clusterquery.Coverage `json:"coverage"`
 	Notes    []string              `json:"notes,omitempty"` // describe requests that are not counted
+	// AgentClients has the addresses that agents have reported for their clients, by session ID. It
+	// covers the busiest sessions and those in Advice, unless they have ended.
+	AgentClients map[string]string `json:"agent_clients,omitempty"`
 }
 
 // memberFinding is an inefficient access pattern that one member has detected.
@@ -105,14 +111,44 @@ func (s *Traffic) reply(
 	if args.Rows <= 0 {
 		return reply, nil
 	}
-	free := maxAdviceBytes
-	found := from.advice.Findings(args.Last, max(min(args.Rows, maxTableRows), minAdvice))
+	rows, free := min(args.Rows, maxTableRows), maxAdviceBytes
+	found := from.advice.Findings(args.Last, max(rows, minAdvice))
 	for i := range found {
 		if b, err := json.Marshal(&found[i]); err == nil && len(b) <= free {
 			reply.Advice, free = append(reply.Advice, found[i]), free-len(b)
 		}
 	}
+	reply.AgentClients = s.agentClients(from.recorder.Report(args.Last, rows).Sessions, reply.Advice)
 	return reply, nil
+}
+
+// agentClients returns the client addresses of those sessions in rows and found that connect
+// through an agent. The records of their requests have only the agent's address.
+func (s *Traffic) agentClients(rows []book.Row, found []advice.Finding) map[string]string {
+	if s.Sessions == nil {
+		return nil
+	}
+	directory := s.Sessions.directory()
+	if directory == nil {
+		return nil
+	}
+	addresses := make(map[string]string)
+	add := func(session string) {
+		for _, id := range parseSessionID(session) {
+			if info, ok := directory.Lookup(id); ok && info.Via() != "" && info.Client != "" {
+				addresses[session] = info.Client
+			}
+		}
+	}
+	for i := range rows {
+		add(rows[i].Name)
+	}
+	for i := range found {
+		for _, who := range found[i].Who {
+			add(who.Session)
+		}
+	}
+	return addresses
 }
 
 // clusterReport serves /v1/traffic/cluster.
@@ -127,10 +163,14 @@ func (s *Traffic) clusterReport(w http.ResponseWriter, r *http.Request) (err err
 		httpjson.Error(w, err)
 		return nil
 	}
-	report := clusterTrafficReport{At: at, Advice: []memberFinding{}, Coverage: result.Coverage}
+	report := clusterTrafficReport{
+		At: at, Advice: []memberFinding{}, Coverage: result.Coverage,
+		AgentClients: make(map[string]string),
+	}
 	snapshots := make(map[string]*book.Snapshot)
 	for _, reply := range result.Replies {
 		snapshots[reply.Member] = cmp.Or(reply.Value.Snapshot, new(book.Snapshot))
+		maps.Copy(report.AgentClients, reply.Value.AgentClients)
 		for _, f := range reply.Value.Advice {
 			f.Last = at.Add(f.Last.Sub(reply.Value.Now))
 			report.Advice = append(report.Advice, memberFinding{f, reply.Member})
@@ -141,7 +181,7 @@ func (s *Traffic) clusterReport(w http.ResponseWriter, r *http.Request) (err err
 	}
 	report.Report = book.Merge(snapshots, at, args.Rows)
 	if result.Coverage.Scope == clusterquery.ScopeCluster {
-		report.Notes = append(report.Notes, "Reads that an agent serves from its cache are counted only at that agent's own admin address.")
+		report.Notes = append(report.Notes, "Reads that an agent serves from its cache do not load the members, and appear only in that agent's own report.")
 	}
 	slices.SortStableFunc(report.Advice, func(a, b memberFinding) int {
 		return cmp.Compare(b.Requests, a.Requests)

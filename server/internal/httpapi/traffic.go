@@ -41,6 +41,8 @@ type Traffic struct {
 	Sink     traffic.Sink // feeds Recorder and Advice
 	// ListenersOnly is set if the node does not report its requests, or those of agents, to Sink.
 	ListenersOnly atomic.Bool
+	// Sessions supplies the addresses of the agents' clients. If nil, reports omit them.
+	Sessions *Sessions
 
 	forwarded forwardedSink
 	queries   *clusterquery.Service // nil before Connect

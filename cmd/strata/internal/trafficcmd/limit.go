@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -182,6 +183,10 @@ func (c *limitCommand) dryRun(cmd *cobra.Command, q url.Values) error {
 	}
 	if a.Coverage.Scope == clusterquery.ScopeCluster || !isAgent(cmd.Context(), c.admin) {
 		a.AgentsNote = agentsNote(q)
+	}
+	forwarded := func(v memberVictim) bool { return v.Agent != "" }
+	if q.Get("identity") != "" && slices.ContainsFunc(a.Clients, forwarded) {
+		a.Notes = append(a.Notes, identityNote)
 	}
 	if c.output == "json" {
 		return cli.PrintJSON(cmd.OutOrStdout(), a)

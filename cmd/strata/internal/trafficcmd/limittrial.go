@@ -68,6 +68,11 @@ func agentsNote(q url.Values) string {
 		strings.Join(words, " ") + " --dry-run --admin AGENT_URL"
 }
 
+// identityNote qualifies a dry run of a limit on an identity that has matched forwarded requests.
+// Members add an agent's identities to its requests, but only the agent throttles its ZooKeeper
+// clients, by their own identities.
+const identityNote = "A limit on an agent's own identity does not throttle the agent's ZooKeeper clients: select those with --session or --tag."
+
 func printTrial(w io.Writer, a *trialRecord) error {
 	rows := [][]string{
 		{"THROTTLED", "REQUESTS", "CLIENT", "SESSION", "IDENTITY", "TAG", "MEMBER", "AGENT"},

@@ -52,15 +52,13 @@ func TestDryRunAtMembersNamesCommandForAgents(t *testing.T) {
 	}
 }
 
-func TestTopWarnsThatLimitOnAgentCoversAllItsClients(t *testing.T) {
-	for agent, want := range map[string]bool{
-		"x509:CN=web at 10.0.0.5": true, "agent via relay 10.0.0.5:4711": true,
-		"agent at 10.0.0.50": false,
-	} {
-		out, err := runAgainst(t, map[string]string{"/v1/traffic/cluster": `{"agents":[{"name":"` + agent +
-			`"}],"advice":[{"habit":"polling","path":"/a","who":[{"client":"10.0.0.5"}]}]}`}, "top")
-		if err != nil || strings.Contains(out, "strata top --admin AGENT_URL") != want {
-			t.Errorf("top with %q = %q, %v, want a warning: %v", agent, out, err, want)
+func TestDryRunForIdentityWarnsThatAgentsClientsAreNotThrottled(t *testing.T) {
+	const line = "limit --identity x509:CN=web --rate 1 --dry-run"
+	wantOutput(t, currentResponses(), line, identityNote)
+	direct := map[string]string{"/v1/limits/cluster/trial": `{"clients":[{"client":"10.0.0.5"}]}`}
+	for line, responses := range map[string]map[string]string{line: direct, dryRun: currentResponses()} {
+		if out, err := runAgainst(t, responses, line); err != nil || strings.Contains(out, identityNote) {
+			t.Errorf("%s = %q, %v, want no note on identities", line, out, err)
 		}
 	}
 }

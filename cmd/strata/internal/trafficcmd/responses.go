@@ -60,6 +60,8 @@ type trafficReport struct {
 
 	Coverage clusterquery.Coverage `json:"coverage,omitzero"` // zero for a packet capture
 	Notes    []string              `json:"notes,omitempty"`
+	// AgentClients has the addresses that agents have reported for their clients, by session ID.
+	AgentClients map[string]string `json:"agent_clients,omitempty"`
 }
 
 // memberFinding is an inefficient access pattern, and the member that has detected it, if known.

@@ -159,12 +159,32 @@ func viaText(via *book.Via, members bool) string {
 // clientSuffix formats the address and tag of a session's client.
 func clientSuffix(r *book.Row) (text string) {
 	if r.Client != "" {
-		text += "  " + r.Client
+		text += "  " + cli.Quote(r.Client)
 	}
 	if r.Tag != "" {
 		text += "  (" + quotedPath(r.Tag) + ")"
 	}
 	return text
+}
+
+// busySessionText describes the client of a session, and its share of the requests.
+func busySessionText(r *book.Report, row *book.Row) string {
+	who := "Session " + cli.Quote(row.Name)
+	if row.Client != "" {
+		who += " of " + cli.Quote(row.Client)
+	}
+	if row.Tag != "" {
+		who += " (" + quotedPath(row.Tag) + ")"
+	}
+	text := fmt.Sprintf("\nBUSIEST SESSION\n* %s sent %d requests (%d%% of all)", who, row.Requests,
+		100*row.Requests/max(r.Total.Requests, row.Requests, 1))
+	if row.Via != nil && len(row.Via.Agents) > 0 {
+		text += " through " + cli.Quote(row.Via.Agents[0])
+	}
+	if row.Held > 0 {
+		text += fmt.Sprintf(". Rate limits have delayed %d of them", row.Held)
+	}
+	return text + ".\n"
 }
 
 // adviceText formats the detected inefficient access patterns. Given the current time, it adds when

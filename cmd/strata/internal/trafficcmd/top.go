@@ -1,10 +1,10 @@
 package trafficcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"os/signal"
 	"strconv"
@@ -35,7 +35,8 @@ func NewTop() *cobra.Command {
 		Long: `Show the recent requests of all members, grouped by member, operation, path, client,
 session, identity, tag and agent, busiest first. Each row has the request and error counts, the
 bytes transferred, the p50, p95 and p99 latency, and the members and agents that received the
-requests. Inefficient access patterns are listed below the tables, with suggested fixes.
+requests. Below the tables, the report names a session that sends a large share of the requests, and
+lists inefficient access patterns. It suggests a "strata limit" command for each of these clients.
 
 The report names any member that did not respond. It needs no quorum. If --admin points to an agent,
 the report covers only that agent, and includes the reads that it serves from its cache.
@@ -105,18 +106,25 @@ func (c *topCommand) show(ctx context.Context, out io.Writer, before string) err
 	if c.output == "json" {
 		return cli.PrintJSON(out, &report)
 	}
-	var all []limitRecord // stays empty if the server does not support limits
-	if len(report.Advice) > 0 {
-		if body, err := c.admin.Do(ctx, http.MethodGet, "/v1/limits", nil, nil, nil); err == nil {
-			_ = cli.DecodeResponse(body, "/v1/limits", &all)
-		}
+	suggest := &limitSuggester{flags: c.admin.Flags, agentClients: report.AgentClients}
+	busy := busySession(report.Report)
+	if busy != nil || len(report.Advice) > 0 {
+		// The server may not support limits. The report is useful without them.
+		_ = c.admin.Get(ctx, "/v1/limits", &suggest.active)
 	}
 	if err := cli.PrintText(cli.Unescaped(out), before); err != nil {
 		return err
 	}
-	notes := coverageText(&report.Coverage, report.Notes...) + latencyNote
-	return cli.PrintText(out, trafficText(report.Report, notes)+
-		adviceText(report.Advice, report.At, c.suggestLimits(all, report.Agents...)))
+	sessionLimit := suggest.forSession(busy)
+	for i := range report.Sessions { // show each client's own address instead of its agent's
+		row := &report.Sessions[i]
+		row.Client = cmp.Or(report.AgentClients[row.Name], row.Client)
+	}
+	text := trafficText(report.Report, coverageText(&report.Coverage, report.Notes...)+latencyNote)
+	if busy != nil {
+		text += busySessionText(report.Report, busy) + sessionLimit
+	}
+	return cli.PrintText(out, text+adviceText(report.Advice, report.At, suggest.forFinding))
 }
 
 // latencyNote explains what the latencies reported by a server include.

@@ -1,8 +1,10 @@
 package trafficcmd
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -16,56 +18,92 @@ import (
 	"github.com/strata-coord/strata/traffic/gate"
 )
 
-// suggestLimits returns a function that suggests "strata limit" commands for the clients behind an
-// inefficient access pattern. If an existing limit already applies, the function notes that
-// instead. It warns if a command selects the address of one of the given agents.
-func (c *topCommand) suggestLimits(
-	all []limitRecord, agents ...book.Row,
-) func(*advice.Finding) string {
-	suggested, explained := make(map[string]bool), false
-	return func(f *advice.Finding) string {
-		var b strings.Builder
-		for i := range f.Who {
-			l, ok := limitFor(f, &f.Who[i])
-			if !ok || suggested[l.Name()] {
-				continue
-			}
-			suggested[l.Name()] = true
-			set := slices.IndexFunc(all, func(x limitRecord) bool {
-				return x.Name() == l.Name() ||
-					selects(&x.Limit, &f.Who[i], f.Path) && atLeastAsStrict(&x.Limit, &l)
-			})
-			if set >= 0 {
-				b.WriteString("  Active rate limit: " + cli.Quote(all[set].Name()) + ", " +
-					maximumsText(&all[set].Limit) + ".\n")
-			} else {
-				b.WriteString("  $ " + c.limitText(&l) + "\n")
-				if isAgentAddress(l.Client, agents) {
-					b.WriteString("    This is an agent's address, so the limit covers all of its clients. To find the client, run this with the agent's admin URL: strata top --admin AGENT_URL\n")
-				}
-				if !explained {
-					b.WriteString("    This rate limit expires after 1h. It delays ZooKeeper requests without failing them.\n")
-				}
-				explained = true
-			}
-		}
-		return b.String()
+const (
+	// suggestedRate is the rate of a suggested limit, in requests per second.
+	suggestedRate = 10
+	// minBusyShare is the share of all requests from which the busiest session is named.
+	minBusyShare = 0.1
+	// minBusySeconds is the shortest period over which a session's rate is averaged, so that a few
+	// requests to an idle cluster do not make it busy.
+	minBusySeconds = 10
+)
+
+// busySession returns the row of the busiest session, if that has sent at least minBusyShare of the
+// requests and exceeds suggestedRate. This finds the floods that match no inefficient access
+// pattern, such as those of ordinary writes.
+func busySession(r *book.Report) *book.Row {
+	if len(r.Sessions) == 0 {
+		return nil
 	}
+	requests := float64(r.Sessions[0].Requests)
+	if requests < minBusyShare*float64(r.Total.Requests) ||
+		requests <= suggestedRate*max(r.Seconds(), minBusySeconds) {
+		return nil
+	}
+	return &r.Sessions[0]
 }
 
-// isAgentAddress reports whether members see one of the agents at the given IP address. An agent's
-// name ends with its address, or with the address and port of its relay.
-func isAgentAddress(address string, agents []book.Row) bool {
-	for i := range agents {
-		at := agents[i].Name[strings.LastIndexByte(agents[i].Name, ' ')+1:]
-		if relay, err := netip.ParseAddrPort(at); err == nil {
-			at = relay.Addr().String()
+// limitSuggester formats the "strata limit" commands of one report. It suggests each limit once,
+// and names an active limit instead if that already covers the client.
+type limitSuggester struct {
+	flags        *pflag.FlagSet // those of the report's command
+	active       []limitRecord
+	agentClients map[string]string // see trafficReport.AgentClients
+
+	suggested []string // the names of the limits so far
+	explained bool     // the effect of a limit has been described
+}
+
+// forSession suggests a limit for the session of row, unless row is nil or already throttled.
+func (s *limitSuggester) forSession(row *book.Row) string {
+	if row == nil || row.Held > 0 {
+		return ""
+	}
+	return s.suggest(&gate.Limit{Session: row.Name, Rate: suggestedRate},
+		&advice.Who{Client: row.Client, Tag: row.Tag, Session: row.Name}, "")
+}
+
+// forFinding suggests a limit for each client that shows an inefficient access pattern, and names
+// the client's agent.
+func (s *limitSuggester) forFinding(f *advice.Finding) (text string) {
+	for i := range f.Who {
+		who := &f.Who[i]
+		if who.Agent != "" {
+			client := cmp.Or(s.agentClients[who.Session], who.Tag, who.Session)
+			text += "  " + cli.Quote(strings.TrimSpace("The client "+client)) + " connects through " +
+				cli.Quote(who.Agent) + ".\n"
 		}
-		if at == address {
-			return true
+		if l, ok := limitFor(f, who); ok {
+			text += s.suggest(&l, who, f.Path)
 		}
 	}
-	return false
+	return text
+}
+
+// suggest formats the command that sets l, for the requests that a client makes for path.
+func (s *limitSuggester) suggest(l *gate.Limit, who *advice.Who, path string) string {
+	if slices.Contains(s.suggested, l.Name()) {
+		return ""
+	}
+	s.suggested = append(s.suggested, l.Name())
+	for i := range s.active {
+		x := &s.active[i].Limit
+		if x.Name() == l.Name() || selects(x, who, path) && atLeastAsStrict(x, l) {
+			return "  Active rate limit: " + cli.Quote(x.Name()) + ", " + maximumsText(x) + ".\n"
+		}
+	}
+	text := "  $ " + s.commandLine(l) + "\n"
+	switch {
+	case l.Session != "":
+		text += "    It covers only this session, and not a new one of the same client.\n"
+	case l.Client != "" && who.Agent != "":
+		text += "    It covers all clients that members see at this address, including the agent's other clients.\n"
+	}
+	if !s.explained {
+		text += "    This rate limit expires after 1h. It delays ZooKeeper requests without failing them.\n"
+	}
+	s.explained = true
+	return text
 }
 
 // selects reports whether the rate limit l is known to match all requests that the given client
@@ -76,8 +114,8 @@ func selects(l *gate.Limit, who *advice.Who, path string) bool {
 		addr, err := netip.ParseAddr(who.Client)
 		client = err == nil && network.Contains(addr)
 	}
-	return client && l.Session == "" && l.Identity == "" && l.Op == "" &&
-		(l.Tag == "" || l.Tag == who.Tag) &&
+	return client && l.Identity == "" && l.Op == "" &&
+		(l.Session == "" || l.Session == who.Session) && (l.Tag == "" || l.Tag == who.Tag) &&
 		(l.Path == "" || path != "" && tiers.AtOrBelow(path, l.Path))
 }
 
@@ -96,6 +134,8 @@ func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
 		return l, false
 	case who.Tag != "" && printable(who.Tag):
 		l.Tag = who.Tag
+	case who.Session != "": // the address is that of an agent
+		l.Session = who.Session
 	case who.Client != "" && printable(f.Path): // other clients may share the address
 		l.Client, l.Path = who.Client, f.Path
 	default:
@@ -104,15 +144,17 @@ func limitFor(f *advice.Finding, who *advice.Who) (l gate.Limit, ok bool) {
 	if f.Habit == advice.LargeValues || f.Habit == advice.WideParents {
 		l.Bytes = 1 << 20
 	} else {
-		l.Rate = 10
+		l.Rate = suggestedRate
 	}
 	return l, true
 }
 
-// limitText returns the command line that sets l, with this command's admin flags.
-func (c *topCommand) limitText(l *gate.Limit) string {
+// commandLine returns the command that sets l, with the admin flags of the report's command.
+func (s *limitSuggester) commandLine(l *gate.Limit) string {
 	words := []string{"strata", "limit"}
-	for _, x := range [][2]string{{"tag", l.Tag}, {"client", l.Client}, {"path", l.Path}} {
+	for _, x := range [][2]string{
+		{"tag", l.Tag}, {"session", l.Session}, {"client", l.Client}, {"path", l.Path},
+	} {
 		if x[1] != "" {
 			words = append(words, "--"+x[0], api.ShellWord(x[1]))
 		}
@@ -120,10 +162,10 @@ func (c *topCommand) limitText(l *gate.Limit) string {
 	if l.Bytes > 0 {
 		words = append(words, "--bytes", "1MiB")
 	} else {
-		words = append(words, "--rate", "10")
+		words = append(words, "--rate", strconv.Itoa(suggestedRate))
 	}
 	words = append(words, "--for", "1h")
-	c.admin.Flags.Visit(func(f *pflag.Flag) {
+	s.flags.Visit(func(f *pflag.Flag) {
 		if list, ok := f.Value.(pflag.SliceValue); ok && f.Name == "members" {
 			words = append(words, "--members", api.ShellWord(strings.Join(list.GetSlice(), ",")))
 		} else if strings.HasPrefix(f.Name, "admin") || f.Name == "tls-dir" {
