@@ -75,7 +75,7 @@ var endpoints = [][2]string{
 
 	{"Traffic analysis and rate limits"},
 	{"GET /v1/traffic", "Returns the request statistics and advice of this process. 'last' is the period (default 1m, up to 1h), and 'rows' is the size of each table (default 10, up to 128)."},
-	{"GET /v1/traffic/cluster", "Like '/v1/traffic', for all members. The field 'via' of a row names its members and agents, and 'coverage' names the members that did not respond. 'rows=0' returns only totals. An agent covers only itself, and says so in 'coverage'."},
+	{"GET /v1/traffic/cluster", "Like '/v1/traffic', for all members. The field 'via' of a row names its members and agents, and 'coverage' names the members that did not respond. 'agent_clients' has the address of each client behind an agent, by session. 'rows=0' returns only totals. An agent covers only itself, and says so in 'coverage'."},
 	{"GET /v1/traffic/requests", "Streams the requests of this process as one JSON object per line. The filters are 'path', 'client', 'op', 'tag', 'identity' and 'slower' (a minimum latency)."},
 	{"GET /v1/limits", "Lists the rate limits and the requests that they throttled at this process."},
 	{"GET /v1/limits/cluster", "Returns 'limits' and 'coverage'. The field 'cluster' of each limit has its statistics at all members."},

@@ -45,7 +45,7 @@ func (a *adminAPI) init(s *Server) {
 	a.queries = clusterquery.NewService()
 	a.requests = httpapi.NewTraffic(s.cfg.LogSlower, s.log)
 	a.locks.Clients, a.shards.Locks = &s.clients, &a.locks
-	a.locks.Sessions = &a.sessions
+	a.locks.Sessions, a.requests.Sessions = &a.sessions, &a.sessions
 	a.sessions.Init(a.queries)
 	// Let HTTP requests that are delayed by a rate limit occupy at most an eighth of the admin
 	// connections.

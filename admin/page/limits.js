@@ -95,7 +95,7 @@ function set(of, asks) {
       ),
     ],
     act: async () => {
-      const l = await ask(query("/v1/limits", {...of, ...wanted}), {method: "PUT"});
+      const l = await ask(query("/v1/limits", {...target(of), ...wanted}), {method: "PUT"});
       read.soon();
       return `Limited ${name(l)} to ${bounds(l)}`;
     },

@@ -58,9 +58,12 @@ const ways = {
 // asks is how many requests a second come from a client; undefined: it is not known.
 function asks(who) {
   const report = current();
-  const r = who.tag
-    ? report.tags.find((r) => r.name === who.tag)
-    : report.clients.find((r) => r.name === who.client);
+  const [rows, name] = who.session
+    ? [report.sessions, who.session]
+    : who.tag
+      ? [report.tags, who.tag]
+      : [report.clients, who.client];
+  const r = rows.find((r) => r.name === name);
   return r && r.requests / seconds(report);
 }
 
@@ -126,7 +129,7 @@ const shownAlike = 3; // habits of one kind that are shown
 const culprits = (who) =>
   who.map((w, i) => [
     i ? " · " : " ",
-    limits.way(w, asks(w), who.length > 1 ? w.tag || w.client : ""),
+    limits.way(w, asks(w), who.length > 1 ? w.session || w.tag || w.client : ""),
   ]);
 
 // advice are habits of clients that cost more than they must, each with what to do about it.
