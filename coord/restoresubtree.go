@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -172,27 +173,26 @@ func (m *member) writeSubtree(
 	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
 		return report, err
 	}
-	// Eventual znodes are written past the router, so a change of their route could miss them.
-	errRoutes := fmt.Errorf("%w: the routes are changing", tiers.ErrUnavailable)
-	before := m.agreement.Current()
-	if len(before.Closed) > 0 {
-		return report, errRoutes
+	routes := m.agreement.Current().Routes
+	checkRoutes := func() error {
+		if now := m.agreement.Current(); len(now.Closed) > 0 || !routing.SameTrees(routes, now.Routes) {
+			return fmt.Errorf("%w: the routes are changing", tiers.ErrUnavailable)
+		}
+		return nil
 	}
 	report, err = subtree.Restore(ctx, subtree.Cluster{
 		Tier: tiers.As(m.tier, identity.Super()), Strong: m.strong, Eventual: m.eventual,
-		Zxid: replicated{Tier: m.strong}.Zxid,
+		Zxid: replicated{Tier: m.strong}.Zxid, CheckRoutes: checkRoutes,
 		IsEventual: func(path string) bool {
-			return routing.Lookup(before.Routes, path).Tier == TierEventual
+			return routing.Lookup(routes, path).Tier == TierEventual
 		},
 		Validate: func(op *tiers.Op) error {
 			_, err := m.validating.validate(op)
 			return err
 		},
 	}, archive, options)
-	if now := m.agreement.Current(); len(now.Closed) > 0 || !routing.SameTrees(before.Routes, now.Routes) {
-		return report, errRoutes
-	}
-	if err != nil {
+	// After a change of the routes, even the comparisons that required no write may be wrong.
+	if err := cmp.Or(err, checkRoutes()); err != nil {
 		return report, err
 	}
 	importer := eventual.NewImporter(m.eventual)

@@ -3,10 +3,13 @@ package coord
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/sharding"
+	"github.com/strata-coord/strata/coord/internal/subtree"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/manifest"
@@ -273,15 +277,132 @@ func TestRestoreSubtreeReusesNoSequenceNumber(t *testing.T) {
 					f.restore(SubtreeOptions{Path: queue}, fmt.Sprint(saved+1, " created"))
 				}
 				enqueue(1)
-				if root == "/services/app" {
-					continue // its counter has restarted once a client recreates the parent
-				}
 				f.deleteAll(queue)
 				f.create(queue, "recreated", tiers.OpenACL)
 				_, err := f.try(SubtreeOptions{Path: queue})
 				failOnError(t, err)
 				enqueue(1)
 			}
+		}
+	})
+}
+
+func TestRestoreSubtreeReusesNoEventualNumberAfterRestart(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		dir := t.TempDir()
+		f := newSubtreeFixture(t, w.start("one", "10.0.0.1", dir, 1))
+		d := f.saveAndDelete("/services/queue", 1)
+		until(t, "the tombstones are discarded", func() bool {
+			time.Sleep(time.Second)
+			return f.member().eventual.Status().Tombstones == 0
+		})
+		failOnError(t, f.Close())
+		f = newSubtreeFixture(t, w.start("one", "10.0.0.1", dir, 1))
+		f.finishRestore(d)
+		f.expectNumberAfter(d)
+	})
+}
+
+func TestRestoreSubtreeExemptsOpenACLFromInheritance(t *testing.T) {
+	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
+		f.makeRoots()
+		for _, root := range subtreeRoots {
+			f.create(root+"/team", "", privateACL)
+			f.create(root+"/team/public", "public", tiers.OpenACL)
+		}
+		f.save()
+		failOnError(t, aclinherit.Set(t.Context(), f.super, true))
+		for _, root := range subtreeRoots {
+			path := root + "/team/public"
+			f.deleteAll(path)
+			events := make(eventChan, 10)
+			failOnError(t, f.super.AddWatch(path, tiers.ScopePersistent, events))
+			f.restore(SubtreeOptions{Path: path}, "1 created")
+			f.expect(path, "public", tiers.OpenACL)
+			if ev := <-events; !slices.Equal(ev.ACL, tiers.OpenACL) {
+				t.Errorf("ACL of the event for %s = %v, want the open ACL", path, ev.ACL)
+			}
+			if version := f.stat(path).Aversion; version != 0 {
+				t.Errorf("ACL version of %s = %d, want 0", path, version)
+			}
+			f.create(root+"/team/ordinary", "value", tiers.OpenACL)
+			f.expect(root+"/team/ordinary", "value", privateACL)
+		}
+	})
+}
+
+func TestRestoreSubtreeLetsTTLValueExpireAfterACLChange(t *testing.T) {
+	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
+		createTTL := func(path string) {
+			op := create(path, tiers.PersistentTTL)
+			op.TTL = 10 * time.Second
+			f.do(op)
+		}
+		f.create("/app", "", tiers.OpenACL)
+		createTTL("/app/missing")
+		createTTL("/app/recreated")
+		putACL(t, f.Node, "/app/recreated", privateACL)
+		f.save()
+		f.deleteAll("/app/missing", "/app/recreated")
+		createTTL("/app/recreated")
+		f.restore(SubtreeOptions{Path: "/app", Overwrite: true}, "1 created, 1 overwritten, 1 unchanged")
+		putACL(t, f.Node, "/app/missing", privateACL)
+		time.Sleep(15 * time.Second)
+		f.expectMissing("/app/missing", "/app/recreated")
+	})
+}
+
+func TestRestoreSubtreeRejectsReplacedChunkList(t *testing.T) {
+	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
+		putValue(t, f.Node, "/large", strings.Repeat("x", 2<<20))
+		v, err := f.read("/large", tiers.WantData)
+		failOnError(t, err)
+		m, _ := manifest.Read("/large", v.Data)
+		list := fmt.Sprint(tiers.PiecesPath, "/", hex.EncodeToString(m.Store[:]), "/",
+			manifest.ListPrefix, hex.EncodeToString(m.List[:]))
+		f.save()
+		f.deleteAll("/large", list)
+		do(t, f.Tier(), 0, createOp(list, "another list"))
+		f.restore(SubtreeOptions{Path: "/large"}, "1 failed")
+		f.expectMissing("/large")
+	})
+}
+
+func TestSubtreeArchiveLimitsOnlyTheSubtree(t *testing.T) {
+	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
+		value := make([]byte, 2<<20)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+		putValue(t, f.Node, "/large", string(value))
+		putValue(t, f.Node, "/small/value", "")
+		f.create("/many", "", tiers.OpenACL)
+		var ops []tiers.Op
+		for i := range 1000 {
+			ops = append(ops, createOp(fmt.Sprint("/many/", i), ""))
+		}
+		failOnError(t, second(tiers.Do(t.Context(), f.super, tiers.Txn{Ops: ops})))
+		f.save()
+		fill := func(prefix string) (unread int, err error) {
+			spool, err := os.Create(filepath.Join(t.TempDir(), "spool"))
+			failOnError(t, err)
+			defer spool.Close()
+			const fiveZnodes = 5 * 150
+			in := bytes.NewReader(f.raw)
+			_, err = fillArchive(t.Context(), subtree.NewArchive(prefix, spool, fiveZnodes), in, prefix)
+			return in.Len(), err
+		}
+		if _, err := fill("/small"); err != nil {
+			t.Errorf("archive of a small subtree = %v, want nil", err)
+		}
+		if _, err := fill("/large"); !errors.Is(err, tiers.ErrTooLarge) {
+			t.Errorf("archive of a value with many chunks = %v, want ErrTooLarge", err)
+		}
+		unread, err := fill("/many")
+		if !errors.Is(err, tiers.ErrTooLarge) {
+			t.Errorf("archive of many znodes = %v, want ErrTooLarge", err)
+		}
+		if unread < len(f.raw)/2 {
+			t.Errorf("the refusal left %d of %d bytes unread, want most of them", unread, len(f.raw))
 		}
 	})
 }

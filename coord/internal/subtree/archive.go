@@ -3,6 +3,8 @@ package subtree
 import (
 	"bufio"
 	"cmp"
+	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -14,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/internal/backupscan"
+	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -23,6 +26,11 @@ const (
 	entryOverhead = 128
 	// defaultMaxIndex limits the memory of an Archive on a member without a memory budget.
 	defaultMaxIndex = 1 << 30
+
+	// In the spool, a header precedes each znode. It has the size of the encoded znode, and the ID
+	// of its chunk store, which is zero for a znode outside tiers.PiecesPath.
+	storeOffset = 4
+	headerSize  = storeOffset + len(manifest.ID{})
 )
 
 // ErrNotInBackup indicates that a backup has nothing to restore at the requested path.
@@ -36,6 +44,9 @@ type Spool interface {
 
 // Archive holds the part of a backup that the restore of a subtree needs. Call Add for each znode
 // of the backup, and then Finish.
+//
+// A chunk can precede the znode that refers to it, so the spool receives all chunks of the backup.
+// Finish indexes only those of the subtree, so that memory does not grow with the backup.
 type Archive struct {
 	prefix string
 	spool  Spool
@@ -45,8 +56,9 @@ type Archive struct {
 
 	indexBytes, maxIndex int64
 
-	entries    []entry           // sorted by path after Finish, so that parents come first
-	chunks     map[string]extent // the znodes below tiers.PiecesPath
+	entries    []entry              // sorted by path after Finish, so that parents come first
+	stores     map[manifest.ID]bool // the chunk stores of the subtree's large values
+	chunks     map[string]extent    // the znodes of those stores; filled by Finish
 	summary    backupscan.Summary
 	ephemerals int
 }
@@ -79,33 +91,30 @@ type entry struct {
 func NewArchive(prefix string, spool Spool, maxIndex int64) *Archive {
 	return &Archive{
 		prefix: prefix, spool: spool, out: bufio.NewWriterSize(spool, 1<<16),
-		maxIndex: cmp.Or(maxIndex, defaultMaxIndex), chunks: make(map[string]extent),
+		maxIndex: cmp.Or(maxIndex, defaultMaxIndex),
+		stores:   make(map[manifest.ID]bool), chunks: make(map[string]extent),
 	}
 }
 
 // Add stores z if the restore may need it. The argument eventual specifies which tree z is from.
-func (a *Archive) Add(z *backupscan.Znode, eventual bool) (err error) {
-	isChunk := !eventual && strings.HasPrefix(z.Path, tiers.PiecesPath+"/")
-	related := tiers.AtOrBelow(z.Path, a.prefix) || tiers.AtOrBelow(a.prefix, z.Path)
-	if !isChunk && (!related || tiers.AtOrBelow(z.Path, systemPath)) {
+func (a *Archive) Add(z *backupscan.Znode, eventual bool) error {
+	if store, isChunk := storeOfChunk(z.Path); isChunk && !eventual {
+		_, err := a.write(z, store)
+		return err
+	}
+	related := a.contains(z.Path) || tiers.AtOrBelow(a.prefix, z.Path)
+	if !related || tiers.AtOrBelow(z.Path, systemPath) {
 		return nil
 	}
-	a.indexBytes += entryOverhead + int64(len(z.Path))
-	if a.indexBytes > a.maxIndex {
-		return fmt.Errorf("%w: the subtree's paths need more than %d MiB of memory: restore its children separately",
-			tiers.ErrTooLarge, a.maxIndex>>20)
+	if err := a.reserve(z.Path); err != nil {
+		return err
 	}
-	if a.buf, err = wire.Append(a.buf[:0], &savedZnode{Znode: *z}); err == nil {
-		_, err = a.out.Write(a.buf)
-	}
+	at, err := a.write(z, manifest.ID{})
 	if err != nil {
-		return fmt.Errorf("write the temporary file: %w", err)
+		return err
 	}
-	at := extent{a.size, int64(len(a.buf))}
-	a.size += at.size
-	if isChunk {
-		a.chunks[z.Path] = at
-		return nil
+	if m, isLarge := manifest.Read(z.Path, z.Data); isLarge && a.contains(z.Path) {
+		a.stores[m.Store] = true
 	}
 	a.entries = append(a.entries, entry{
 		path: z.Path, extent: at, counter: z.Counter, eventual: eventual,
@@ -113,6 +122,67 @@ func (a *Archive) Add(z *backupscan.Znode, eventual bool) (err error) {
 		// A directory whose ACL was changed is kept for that grant.
 		disposable: z.Implicit || z.Container && z.Counter != 0 && z.Stat.Aversion == 0,
 	})
+	return nil
+}
+
+// storeOfChunk returns the ID of the chunk store at or above path, if there is one.
+func storeOfChunk(path string) (store manifest.ID, ok bool) {
+	below, ok := strings.CutPrefix(path, tiers.PiecesPath+"/")
+	name, _, _ := strings.Cut(below, "/")
+	if !ok || len(name) != hex.EncodedLen(len(store)) {
+		return store, false
+	}
+	_, err := hex.Decode(store[:], []byte(name))
+	return store, err == nil
+}
+
+// reserve accounts for the memory that indexes path, or returns tiers.ErrTooLarge.
+func (a *Archive) reserve(path string) error {
+	a.indexBytes += entryOverhead + int64(len(path))
+	if a.indexBytes > a.maxIndex {
+		return fmt.Errorf("%w: the subtree's paths need more than %d MiB of memory: restore its children separately",
+			tiers.ErrTooLarge, a.maxIndex>>20)
+	}
+	return nil
+}
+
+// write appends z to the spool, and returns its location.
+func (a *Archive) write(z *backupscan.Znode, store manifest.ID) (at extent, err error) {
+	var header [headerSize]byte
+	copy(header[storeOffset:], store[:])
+	if a.buf, err = wire.Append(append(a.buf[:0], header[:]...), &savedZnode{Znode: *z}); err == nil {
+		at = extent{a.size + int64(headerSize), int64(len(a.buf) - headerSize)}
+		binary.BigEndian.PutUint32(a.buf, uint32(at.size))
+		_, err = a.out.Write(a.buf)
+	}
+	if err != nil {
+		return extent{}, fmt.Errorf("write the temporary file: %w", err)
+	}
+	a.size = at.offset + at.size
+	return at, nil
+}
+
+// indexChunks finds the chunks of the subtree's large values in the spool.
+func (a *Archive) indexChunks() error {
+	var header [headerSize]byte
+	for offset := int64(0); offset < a.size && len(a.stores) > 0; {
+		if _, err := a.spool.ReadAt(header[:], offset); err != nil {
+			return fmt.Errorf("read the temporary file: %w", err)
+		}
+		at := extent{offset + int64(headerSize), int64(binary.BigEndian.Uint32(header[:]))}
+		offset = at.offset + at.size
+		if !a.stores[manifest.ID(header[storeOffset:])] {
+			continue
+		}
+		z, err := a.read(at)
+		if err == nil {
+			err = a.reserve(z.Path)
+		}
+		if err != nil {
+			return err
+		}
+		a.chunks[z.Path] = at
+	}
 	return nil
 }
 
@@ -141,7 +211,7 @@ func (a *Archive) Finish(summary backupscan.Summary, routes []routing.Route) err
 	if a.find(a.prefix) == nil {
 		return ErrNotInBackup
 	}
-	return nil
+	return a.indexChunks()
 }
 
 // wasVisible reports whether the routes led to the tree that e is from. The replicated tree also

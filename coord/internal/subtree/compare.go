@@ -160,12 +160,17 @@ const (
 // comment has the rule.
 func (r *restorer) counterFor(c *change) int32 {
 	e, live, backup := c.entry, c.live, &r.archive.summary
-	isContainer := c.saved.Container && live == nil || live != nil && live.Container
+	container, ttl := c.saved.Container, c.saved.TTL
+	if live != nil {
+		container, ttl = live.Container, live.TTL
+	}
 	switch {
 	case c.store != replicatedStore:
 		return 0
-	case isContainer && !e.hasChildren && (live != nil || e.counter == 0):
-		return 0 // a counter would make the cleanup delete it
+	case (container || ttl != 0) && !e.hasChildren && (live != nil || e.counter == 0):
+		// To the cleanup, a counter means that the znode has had children. It would then delete a
+		// container, and keep an expired TTL znode whose ACL was changed.
+		return 0
 	}
 	now := time.Now().UnixMilli()
 	if live != nil {

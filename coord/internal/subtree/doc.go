@@ -1,8 +1,9 @@
 // Package subtree restores one subtree of a backup into a running cluster.
 //
 // An [Archive] receives the backup as a stream, and copies the subtree's znodes, its ancestors and
-// the chunks of large values to a temporary file. Only their paths stay in memory. Once the whole
-// backup is verified, [Restore] compares each znode with the cluster, parents first:
+// the chunks of large values to a temporary file. Only the paths of the subtree and of its own
+// chunks stay in memory. Once the whole backup is verified, [Restore] compares each znode with the
+// cluster, parents first:
 //
 //	in the cluster   result
 //	missing          created
@@ -29,4 +30,6 @@
 // a znode that was created after the backup must therefore exceed the saved one by the gap for the
 // time and the transactions between the two; see package seqgap. That bound never changes, so a
 // second restore finds it satisfied. A znode that has existed since the backup needs no gap.
+//
+// Eventual routes need no gap either, because each member keeps its counter for a deleted path.
 package subtree

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"slices"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -18,7 +19,10 @@ import (
 // memory for only a few chunks, and skips those that the cluster still has or that an interrupted
 // restore has written. Package large describes the layout and the garbage collector.
 
-var errChunksMissing = errors.New("the backup lacks chunks of its large value")
+var (
+	errChunksMissing = errors.New("the backup lacks chunks of its large value")
+	errStoreReplaced = errors.New("a client has replaced the chunk store of its large value")
+)
 
 func storePath(m *manifest.Manifest) string {
 	return tiers.PiecesPath + "/" + hex.EncodeToString(m.Store[:])
@@ -88,6 +92,9 @@ func (r *restorer) uploadChunks(ctx context.Context, path string, m *manifest.Ma
 			return err
 		}
 	}
+	if err := r.checkStore(m); err != nil {
+		return err
+	}
 	if err := r.submit(ctx, append(ops, protect...)...); err != nil {
 		return err
 	}
@@ -104,6 +111,23 @@ func (r *restorer) uploadChunks(ctx context.Context, path string, m *manifest.Ma
 			return err
 		}
 		ops, size = nil, 0
+	}
+	return nil
+}
+
+// checkStore returns errStoreReplaced if the cluster has another store or list than the saved one.
+// Once they are collected, a previous reader of the value can create them again, and so could
+// choose the restored value. A wrong chunk is detected by its name when it is read.
+func (r *restorer) checkStore(m *manifest.Manifest) error {
+	for _, path := range []string{storePath(m), listPath(m)} {
+		saved, err := r.archive.createChunkOp(path)
+		if err != nil {
+			return err
+		}
+		live := r.readReplicated(path)
+		if live != nil && (!bytes.Equal(live.Data, saved.Data) || !slices.Equal(live.ACL, saved.ACL)) {
+			return errStoreReplaced
+		}
 	}
 	return nil
 }

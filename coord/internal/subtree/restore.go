@@ -37,6 +37,10 @@ type Cluster struct {
 	Zxid func() tiers.Zxid
 	// IsEventual reports whether path is on an eventual route.
 	IsEventual func(path string) bool
+	// CheckRoutes returns an error if a path is changing its tier, or has changed it since
+	// IsEventual was created. It precedes every write, because the comparison depends on the tier,
+	// and because Eventual accepts writes that a move has paused.
+	CheckRoutes func() error
 	// Validate returns the error with which Tier would reject the data of op.
 	Validate func(op *tiers.Op) error
 }
@@ -192,6 +196,9 @@ func (r *restorer) finish(c *change) {
 }
 
 func (r *restorer) submit(ctx context.Context, ops ...tiers.Op) error {
+	if err := r.CheckRoutes(); err != nil {
+		return err
+	}
 	_, err := tiers.Do(ctx, r.Tier, tiers.Txn{Ops: ops, Note: historyNote})
 	return err
 }
@@ -219,6 +226,8 @@ func rejection(err error) string {
 		return fmt.Sprintf("%s is not supported here: %s", unsupported.What, unsupported.Hint)
 	case errors.Is(err, errChunksMissing):
 		return errChunksMissing.Error()
+	case errors.Is(err, errStoreReplaced):
+		return errStoreReplaced.Error()
 	case errors.Is(err, tiers.ErrTooLarge):
 		return "it exceeds the size limit of its route"
 	case errors.Is(err, tiers.ErrInvalidACL):

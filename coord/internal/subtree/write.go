@@ -35,13 +35,14 @@ func (r *restorer) write(ctx context.Context, c *change) error {
 
 // writeEventual uses the importer, because eventual routes accept no conditional writes.
 func (r *restorer) writeEventual(c *change) error {
+	if err := r.CheckRoutes(); err != nil {
+		return err
+	}
 	z := c.saved
 	restored := eventual.Imported{
 		Path: z.Path, Data: z.Data, ACL: z.ACL, Container: z.Container, TTL: z.TTL,
 		Stat: tiers.Stat{
-			// Members keep their sequence counters for a parent with its old ctime and a later
-			// mtime.
-			Ctime: z.Stat.Ctime, Mtime: max(time.Now().UnixMilli(), z.Stat.Ctime+1),
+			Ctime: z.Stat.Ctime, Mtime: max(time.Now().UnixMilli(), z.Stat.Ctime),
 			Version: z.Stat.Version, Aversion: z.Stat.Aversion,
 		},
 	}
@@ -71,7 +72,10 @@ func createOps(c *change, contract *tiers.Contract) []tiers.Op {
 	z := c.saved
 	create := tiers.Op{Kind: tiers.OpCreate, Path: z.Path, Data: z.Data, ACL: z.ACL}
 	if contract.ACLs && slices.Equal(z.ACL, tiers.OpenACL) {
-		// ACL inheritance replaces only a list that equals OpenACL, and tiers remove duplicates.
+		// Keep ACL inheritance from replacing the saved ACL. It applies only to a list that equals
+		// OpenACL, and the tier removes the duplicate entry afterwards. A create has no option for
+		// this. Setting the ACL in a second operation would hide the create event from the znode's
+		// readers, and its ACL version would exempt a container from the cleanup.
 		create.ACL = slices.Repeat(tiers.OpenACL, 2)
 	}
 	switch {
@@ -82,9 +86,8 @@ func createOps(c *change, contract *tiers.Contract) []tiers.Op {
 	case z.Implicit:
 		create.Version = tiers.Implicit
 	}
-	// The cleanup keeps a directory whose ACL was changed after its creation, so repeat that
-	// change. A TTL znode that never had children is a value, and must still expire.
-	if c.store == replicatedStore && z.Stat.Aversion != 0 && (z.TTL == 0 || z.Counter != 0) {
+	// The cleanup keeps a directory whose ACL was changed after its creation, so repeat that change.
+	if c.store == replicatedStore && z.Stat.Aversion != 0 {
 		return []tiers.Op{create, {Kind: tiers.OpSetACL, Path: z.Path, ACL: z.ACL}}
 	}
 	return []tiers.Op{create}

@@ -6,12 +6,14 @@ import (
 	"io"
 
 	"github.com/strata-coord/strata/internal/backupscan"
+	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Scan passes each znode of the snapshot in r to visit, and reads no further than its end. Unlike
-// ReadImage, it retains neither znodes nor histories, and so does not check that they form a tree.
-// It returns ErrCorrupt, ErrVersion, or the error of visit.
+// ReadImage, it retains no znodes, sessions or histories, so its memory does not grow with the
+// snapshot, and it does not check that the znodes form a tree. It returns ErrCorrupt, ErrVersion,
+// or the error of visit.
 func Scan(r io.Reader, visit func(*backupscan.Znode) error) (backupscan.Summary, error) {
 	if _, err := readMagic(r); err != nil {
 		return backupscan.Summary{}, err
@@ -29,7 +31,7 @@ func Scan(r io.Reader, visit func(*backupscan.Znode) error) (backupscan.Summary,
 	return backupscan.Summary{Zxid: l.zxid, At: l.at, Settings: l.settings}, nil
 }
 
-// scanChunk visits the znodes in a chunk's payload, and loads its other records except histories.
+// scanChunk visits the znodes in a chunk's payload, and loads the records whose number is bounded.
 func (l *loader) scanChunk(payload []byte, visit func(*backupscan.Znode) error) error {
 	r := &reader{b: payload}
 	for n := r.array(2); n > 0 && r.err == nil; n-- {
@@ -38,7 +40,11 @@ func (l *loader) scanChunk(payload []byte, visit func(*backupscan.Znode) error) 
 		switch {
 		case kind == recordPast, kind == recordFormer, kind == recordPasts:
 			return nil // histories have their own chunks
-		case (kind == recordZnode || kind == recordOldZnode) && fields == recordFields[kind]:
+		case kind >= recordKinds || fields != recordFields[kind]: // l.record reports it
+		case l.skipSession(&peek, kind):
+			*r = peek
+			continue
+		case kind == recordZnode, kind == recordOldZnode:
 			r.b = peek.b
 			z, err := l.scanZnode(r, kind)
 			if err == nil {
@@ -63,14 +69,36 @@ func (l *loader) scanChunk(payload []byte, visit func(*backupscan.Znode) error) 
 	return nil
 }
 
-// scanZnode decodes a znode record whose kind has already been read.
-func (l *loader) scanZnode(r *reader, kind uint64) (*backupscan.Znode, error) {
-	read := l.own.znodeOf
-	if kind == recordOldZnode {
-		read = l.own.oldZnodeOf
+// skipSession consumes and counts the fields of a record about sessions. It returns false for a
+// record of any other kind.
+func (l *loader) skipSession(r *reader, kind uint64) bool {
+	switch kind {
+	case recordSession, recordClaimed:
+		_, _, _, _, _ = r.int(), r.int(), r.uint(), r.uint(), r.int()
+		if kind == recordClaimed {
+			_, _ = r.uint(), r.int()
+		}
+		l.tally.sessions++
+	case recordTerminating:
+		r.int()
+	case recordEnded:
+		r.uint()
+		l.tally.ended += r.uint()
+	default:
+		return false
 	}
-	found := read(r)
-	if r.err != nil || found.state == nil {
+	return true
+}
+
+// scanZnode decodes a znode record whose kind has already been read. The result's data aliases r.
+func (l *loader) scanZnode(r *reader, kind uint64) (*backupscan.Znode, error) {
+	var found decodedZnode
+	if kind == recordOldZnode {
+		found = l.own.oldZnodeOf(r)
+	} else {
+		found.path, found.state = r.string(), r.bytes() // znodeOf would copy the data
+	}
+	if r.err != nil || !migration.ValidPath(found.path) || !found.state.valid(l.own.isACL) {
 		return nil, fmt.Errorf("%w: the snapshot's record of znode %.200q is invalid", ErrCorrupt,
 			found.path)
 	}

@@ -3,11 +3,14 @@ package tree
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/backupscan"
+	"github.com/strata-coord/strata/tiers"
 )
 
 func TestScanVisitsEveryZnodeInAllFormats(t *testing.T) {
@@ -37,5 +40,32 @@ func TestScanVisitsEveryZnodeInAllFormats(t *testing.T) {
 		if !errors.Is(err, ErrCorrupt) {
 			t.Errorf("format %d: Scan of a truncated snapshot = %v, want ErrCorrupt", i+1, err)
 		}
+	}
+}
+
+func TestScanAllocatesForNeitherValuesNorSessions(t *testing.T) {
+	d := newLockHolder(t, NewestLevel)
+	d.Terminate(1, 7)
+	for i := range tiers.SessionID(10_000) {
+		d.must(100+i, openSessionOp)
+		if i%2 == 0 {
+			d.must(100+i, tiers.Op{Kind: tiers.OpCloseSession})
+		}
+	}
+	for i := range 200 {
+		d.must(0, tiers.Op{
+			Kind: tiers.OpCreate, Path: fmt.Sprint("/", i), Data: make([]byte, 20_000), ACL: tiers.OpenACL,
+		})
+	}
+	snapshot := snapshotOf(t, d.Tree)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := Scan(bytes.NewReader(snapshot), func(*backupscan.Znode) error { return nil })
+	runtime.ReadMemStats(&after)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, limit := after.TotalAlloc-before.TotalAlloc, uint64(1<<20); got > limit {
+		t.Errorf("Scan of %d bytes allocated %d, want at most %d", len(snapshot), got, limit)
 	}
 }
