@@ -169,7 +169,7 @@ func TestRestoreSubtreeOnSlowDisksDelaysNoClient(t *testing.T) {
 		}))
 		f := newSubtreeFixture(t, followers[0])
 		// The cleanup deletes this container again while the chunks of its child are written.
-		value := make([]byte, 1<<20+1)
+		value := make([]byte, 4<<20+1)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(value[:256<<10])
 		f.do(create("/box", tiers.Container))
 		putValue(t, f.Node, "/box/large", string(value))

@@ -293,10 +293,6 @@ func TestRestoreSubtreeReusesNoEventualNumberAfterRestart(t *testing.T) {
 		dir := t.TempDir()
 		f := newSubtreeFixture(t, w.start("one", "10.0.0.1", dir, 1))
 		d := f.saveAndDelete("/services/queue", 1)
-		until(t, "the tombstones are discarded", func() bool {
-			time.Sleep(time.Second)
-			return f.member().eventual.Status().Tombstones == 0
-		})
 		failOnError(t, f.Close())
 		f = newSubtreeFixture(t, w.start("one", "10.0.0.1", dir, 1))
 		f.finishRestore(d)
@@ -355,7 +351,7 @@ func TestRestoreSubtreeLetsTTLValueExpireAfterACLChange(t *testing.T) {
 
 func TestRestoreSubtreeRejectsReplacedChunkList(t *testing.T) {
 	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
-		putValue(t, f.Node, "/large", strings.Repeat("x", 2<<20))
+		putValue(t, f.Node, "/large", strings.Repeat("x", 4<<20+1))
 		v, err := f.read("/large", tiers.WantData)
 		failOnError(t, err)
 		m, _ := manifest.Read("/large", v.Data)
@@ -371,8 +367,8 @@ func TestRestoreSubtreeRejectsReplacedChunkList(t *testing.T) {
 
 func TestSubtreeArchiveLimitsOnlyTheSubtree(t *testing.T) {
 	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
-		value := make([]byte, 2<<20)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(value)
+		value := make([]byte, 4<<20+1)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(value[:2<<20])
 		putValue(t, f.Node, "/large", string(value))
 		putValue(t, f.Node, "/small/value", "")
 		f.create("/many", "", tiers.OpenACL)

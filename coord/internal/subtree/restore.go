@@ -155,21 +155,13 @@ func (r *restorer) converge(ctx context.Context, e *entry) (c *change, err error
 		if c, err = r.compare(ctx, e); err != nil || !c.writes() {
 			return c, err
 		}
-		err = r.write(ctx, c)
-		switch parent := r.archive.parent(e); {
+		switch err := r.write(ctx, c); {
 		case err == nil:
 			return c, nil
 		case rejection(err) != "":
 			return r.abandon(ctx, c, rejection(err))
 		case !isConflict(err):
 			return nil, err
-		case errors.Is(err, tiers.ErrNoNode) && parent != nil && r.isMissing(parent.path):
-			// The cleanup may have deleted a container before it got its first child.
-			above, err := r.converge(ctx, parent)
-			if err != nil {
-				return nil, err
-			}
-			parent.blocked = above.blocks()
 		}
 	}
 	return r.abandon(ctx, c, "other clients keep changing it or its parent")

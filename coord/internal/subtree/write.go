@@ -18,19 +18,36 @@ func (r *restorer) write(ctx context.Context, c *change) error {
 	if c.store == eventualStore {
 		return r.writeEventual(c)
 	}
-	if c.large == nil || !c.writesData() {
-		return r.submit(ctx, r.ops(c)...)
+	if c.large != nil && c.writesData() {
+		if err := r.uploadChunks(ctx, c.saved.Path, c.large); err != nil {
+			return err
+		}
 	}
-	if err := r.uploadChunks(ctx, c.saved.Path, c.large); err != nil {
+	ops, err := r.opsWithParents(ctx, c)
+	if err != nil {
 		return err
 	}
-	// A writer reuses a value's key while the znode's ACL version equals the manifest's. Versions
-	// start again after a delete, so use one that never matches: clients that have lost their
-	// access may know this key.
-	m := *c.large
-	m.ACL = -1
-	c.saved.Data = m.Encode(c.saved.Path)
-	return r.submit(ctx, append(large.Needs(c.saved.Path, c.saved.Data), r.ops(c)...)...)
+	return r.submit(ctx, ops...)
+}
+
+// opsWithParents is like ops, but first creates the ancestors that were deleted during the restore.
+// The cleanup deletes a container that has no child yet, and could do so again between two
+// transactions.
+func (r *restorer) opsWithParents(ctx context.Context, c *change) ([]tiers.Op, error) {
+	parent := r.archive.parent(c.entry)
+	if c.store != replicatedStore || parent == nil || !r.isMissing(parent.path) {
+		return r.ops(c), nil
+	}
+	above, err := r.compare(ctx, parent)
+	if err != nil {
+		return nil, err
+	}
+	parent.blocked = above.blocks()
+	if above.action != api.SubtreeCreate {
+		return r.ops(c), nil
+	}
+	ops, err := r.opsWithParents(ctx, above)
+	return append(ops, r.ops(c)...), err
 }
 
 // writeEventual uses the importer, because eventual routes accept no conditional writes.
@@ -53,13 +70,22 @@ func (r *restorer) writeEventual(c *change) error {
 	return eventual.NewImporter(r.Eventual).RestoreIf(&restored, seen)
 }
 
-// ops returns the operations that apply c atomically.
+// ops returns the operations that apply c atomically. The chunks of a large value must exist.
 func (r *restorer) ops(c *change) (ops []tiers.Op) {
+	if c.large != nil && c.writesData() {
+		// A writer reuses a value's key while the znode's ACL version equals the manifest's.
+		// Versions start again after a delete, so use one that never matches: clients that have
+		// lost their access may know this key.
+		m := *c.large
+		m.ACL = -1
+		c.saved.Data = m.Encode(c.saved.Path)
+		ops = large.Needs(c.saved.Path, c.saved.Data)
+	}
 	switch contract := r.Tier.Contract(c.saved.Path); c.action {
 	case api.SubtreeCreate:
-		ops = createOps(c, &contract)
+		ops = append(ops, createOps(c, &contract)...)
 	case api.SubtreeOverwrite:
-		ops = overwriteOps(c, &contract)
+		ops = append(ops, overwriteOps(c, &contract)...)
 	default:
 	}
 	if c.counter != 0 {
@@ -86,7 +112,7 @@ func createOps(c *change, contract *tiers.Contract) []tiers.Op {
 	case z.Implicit:
 		create.Version = tiers.Implicit
 	}
-	// The cleanup keeps a directory whose ACL was changed after its creation, so repeat that change.
+	// The cleanup keeps a directory whose ACL was changed after its creation, so repeat the change.
 	if c.store == replicatedStore && z.Stat.Aversion != 0 {
 		return []tiers.Op{create, {Kind: tiers.OpSetACL, Path: z.Path, ACL: z.ACL}}
 	}

@@ -31,7 +31,7 @@ func Scan(r io.Reader, visit func(*backupscan.Znode) error) (backupscan.Summary,
 	return backupscan.Summary{Zxid: l.zxid, At: l.at, Settings: l.settings}, nil
 }
 
-// scanChunk visits the znodes in a chunk's payload, and loads the records whose number is bounded.
+// scanChunk visits the znodes in a chunk's payload, and loads the records that are few.
 func (l *loader) scanChunk(payload []byte, visit func(*backupscan.Znode) error) error {
 	r := &reader{b: payload}
 	for n := r.array(2); n > 0 && r.err == nil; n-- {
@@ -41,7 +41,7 @@ func (l *loader) scanChunk(payload []byte, visit func(*backupscan.Znode) error) 
 		case kind == recordPast, kind == recordFormer, kind == recordPasts:
 			return nil // histories have their own chunks
 		case kind >= recordKinds || fields != recordFields[kind]: // l.record reports it
-		case l.skipSession(&peek, kind):
+		case l.skipRecord(&peek, kind):
 			*r = peek
 			continue
 		case kind == recordZnode, kind == recordOldZnode:
@@ -69,9 +69,9 @@ func (l *loader) scanChunk(payload []byte, visit func(*backupscan.Znode) error) 
 	return nil
 }
 
-// skipSession consumes and counts the fields of a record about sessions. It returns false for a
-// record of any other kind.
-func (l *loader) skipSession(r *reader, kind uint64) bool {
+// skipRecord consumes and counts the fields of a record about sessions or transaction outcomes. It
+// returns false for a record of any other kind.
+func (l *loader) skipRecord(r *reader, kind uint64) bool {
 	switch kind {
 	case recordSession, recordClaimed:
 		_, _, _, _, _ = r.int(), r.int(), r.uint(), r.uint(), r.int()
@@ -84,6 +84,9 @@ func (l *loader) skipSession(r *reader, kind uint64) bool {
 	case recordEnded:
 		r.uint()
 		l.tally.ended += r.uint()
+	case recordOutcome:
+		_, _, _, _, _ = r.uint(), r.uint(), r.uint(), r.int(), r.uint()
+		_, _, _, _, _ = r.int(), r.int(), r.text(), r.uint(), r.uint()
 	default:
 		return false
 	}
