@@ -114,7 +114,7 @@ func TestDeletionEventCarriesLastACL(t *testing.T) {
 	})
 }
 
-func TestSequenceRestartsForNewParent(t *testing.T) {
+func TestSequenceContinuesUnderRecreatedParent(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, withMemberNumbers)
 		m := c.members[0]
@@ -128,15 +128,15 @@ func TestSequenceRestartsForNewParent(t *testing.T) {
 			return strings.TrimPrefix(r.Results[0].Path, "/services/q/n-")
 		}
 		m.do(t, 0, create("/services/q", tiers.Persistent))
-		first := next()
+		next()
 		next()
 		for i := range 2 {
 			m.do(t, 0, remove(fmt.Sprintf("/services/q/n-%010d", i*numberSpan+1)))
 		}
 		m.do(t, 0, remove("/services/q"))
 		m.do(t, 0, create("/services/q", tiers.Persistent))
-		if got := next(); got != first {
-			t.Errorf("first number under the recreated parent = %s, want %s", got, first)
+		if got, want := next(), "0000002001"; got != want {
+			t.Errorf("first number under the recreated parent = %s, want %s", got, want)
 		}
 	})
 }

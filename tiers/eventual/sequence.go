@@ -1,12 +1,14 @@
 package eventual
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"github.com/strata-coord/strata/internal/membernum"
@@ -31,6 +33,10 @@ const (
 	countBlock = 1000
 	// suffixDigits is the length of a sequence number.
 	suffixDigits = 10
+	// maxDeletedParents is the number of deleted parents whose reservations survive a restart.
+	maxDeletedParents = 1000
+	// allParents is the key of the reservation that applies to every parent.
+	allParents = ""
 )
 
 // sequences holds this member's counters for sequential creates, one per parent.
@@ -43,8 +49,9 @@ const (
 // when it wraps, so the cost of other creates does not depend on their number.
 //
 // A value is not issued twice, even after a crash: values are reserved on disk in blocks before
-// they are used, and a restart skips the rest of the reserved block. A counter moves back in only
-// two cases: its parent was recreated, not restored, and has no children, or it wraps.
+// they are used, and a restart skips the rest of the reserved block. A counter moves back only when
+// it wraps. It belongs to a path and outlives its znode, because a backup has no counters, and a
+// restored parent must not repeat a number.
 //
 // No value follows maxCount, so every member wraps when it sees a child with that value. It then
 // continues after the children up to halfCount. The others are from before the wrap, and following
@@ -57,27 +64,17 @@ type sequences struct {
 	// path is the file that stores the reservations. If it is empty, nothing is persisted, because
 	// a member without a directory is a new member after each restart.
 	path     string
-	reserved map[string]uint32   // the end of the block reserved on disk, by parent
-	counters map[string]*counter // for each parent used since startup
+	reserved map[string]uint32 // the end of the block reserved on disk, by parent
+	next     map[string]uint32 // the lowest value that may be issued, by parent used since startup
 }
 
-// counter is the state of the sequential creates below one parent.
-type counter struct {
-	next          uint32 // the lowest value that may be issued
-	parentCreated uint64 // the parent's creation clock at the last create
-	parentCtime   int64  // its Stat.Ctime
-}
-
-// isRestored reports whether a parent with a new creation clock is the previous one, restored from
-// a backup. It then has its original ctime, and a later mtime.
-func (c *counter) isRestored(parent *tiers.Stat) bool {
-	return parent.Ctime == c.parentCtime && parent.Mtime > parent.Ctime
-}
-
-// openSequences loads the reserved counter values from dir. It discards the counters of parents for
-// which live returns false.
+// openSequences loads the reserved counter values from dir. The function live reports whether a
+// parent still exists.
+//
+// To limit the file, only the highest reservations of deleted parents are kept. One reservation for
+// all parents replaces the others. It is at most halfCount, so that no new parent wraps early.
 func openSequences(dir string, live func(parent string) bool) (*sequences, error) {
-	s := &sequences{reserved: make(map[string]uint32), counters: make(map[string]*counter)}
+	s := &sequences{reserved: make(map[string]uint32), next: make(map[string]uint32)}
 	if dir == "" {
 		return s, nil
 	}
@@ -86,10 +83,17 @@ func openSequences(dir string, live func(parent string) bool) (*sequences, error
 	if err != nil {
 		return nil, err
 	}
+	var deleted []string
 	for parent, m := range marks {
-		if live(parent) {
-			s.reserved[parent] = m
+		s.reserved[parent] = m
+		if parent != allParents && !live(parent) {
+			deleted = append(deleted, parent)
 		}
+	}
+	slices.SortFunc(deleted, func(a, b string) int { return cmp.Compare(marks[b], marks[a]) })
+	for _, parent := range deleted[min(len(deleted), maxDeletedParents):] {
+		s.reserved[allParents] = max(s.reserved[allParents], min(marks[parent], halfCount))
+		delete(s.reserved, parent)
 	}
 	return s, nil
 }
@@ -110,28 +114,21 @@ func readSequences(path string) (marks map[string]uint32, err error) {
 	return marks, nil
 }
 
-// counterOf returns the counter for a create below z, whose path is parent.
-func (s *sequences) counterOf(parent string, z *znode) *counter {
-	created, _ := z.clocks()
-	c, stat := s.counters[parent], z.stat()
-	switch {
-	case c == nil:
-		c = &counter{next: s.reserved[parent]}
-		s.counters[parent] = c
+// start initializes the counter of z, whose path is parent, unless it has been used since startup.
+func (s *sequences) start(parent string, z *znode) {
+	if _, used := s.next[parent]; !used {
+		s.next[parent] = max(s.reserved[parent], s.reserved[allParents])
 		s.advance(parent, z, countAfterChildren(z, maxCount))
-	case c.parentCreated != created && !c.isRestored(&stat) && len(z.extra().kids) == 0:
-		// If the parent has children, its creation clock may have changed only because two members
-		// created it concurrently.
-		c.next, s.reserved[parent] = 0, 0
 	}
-	c.parentCreated, c.parentCtime = created, stat.Ctime
-	return c
 }
 
 // childAdded advances the counter of z, whose path is parent, past a child that has become visible.
 // It does nothing if s is nil or the counter has not been used.
 func (s *sequences) childAdded(parent string, z *znode, name string) {
-	if s != nil && s.counters[parent] != nil {
+	if s == nil {
+		return
+	}
+	if _, used := s.next[parent]; used {
 		s.advance(parent, z, countAfter(name, maxCount))
 	}
 }
@@ -139,15 +136,15 @@ func (s *sequences) childAdded(parent string, z *znode, name string) {
 // advance raises the counter of z, whose path is parent, to at least next. It wraps the counter if
 // the result would exceed maxCount.
 func (s *sequences) advance(parent string, z *znode, next uint32) {
-	c := s.counters[parent]
-	if next = max(next, c.next); next <= maxCount {
-		c.next = next
+	current := s.next[parent]
+	if next = max(next, current); next <= maxCount {
+		s.next[parent] = next
 		return
 	}
-	if c.next > halfCount { // a lower counter keeps its value, and so repeats no name
-		c.next, s.reserved[parent] = 0, 0
+	if current > halfCount { // a lower counter keeps its value, and so repeats no name
+		current, s.reserved[parent] = 0, 0
 	}
-	c.next = max(c.next, countAfterChildren(z, halfCount))
+	s.next[parent] = max(current, countAfterChildren(z, halfCount))
 }
 
 // countAfter returns the counter value that follows the one in a znode's name. It returns 0 if the
@@ -221,10 +218,10 @@ func (w *writer) numberedFor(parent string, op *tiers.Op) (string, error) {
 	}
 	v := w.t.view
 	s, z := v.sequences, v.znodes[parent]
-	c := s.counterOf(parent, z)
+	s.start(parent, z)
 	s.advance(parent, z, member/numberSpan%slotGenerations*slotStride)
 	for range maxCount + 1 {
-		count := c.next
+		count := s.next[parent]
 		if err := s.reserve(parent, count); err != nil {
 			return "", err
 		}

@@ -117,8 +117,11 @@ func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 	}
 	for _, live := range []bool{true, false} {
 		again, err := openSequences(dir, func(string) bool { return live })
-		if want := map[bool]int{true: 1, false: 0}[live]; err != nil || len(again.reserved) != want {
-			t.Errorf("loaded %d reservations, want %d (error: %v)", len(again.reserved), want, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := again.reserved["/q"]; got != countBlock {
+			t.Errorf("reservation with live = %v is %d, want %d", live, got, countBlock)
 		}
 	}
 	if err := os.WriteFile(filepath.Join(dir, sequencesFile), []byte(`{"/q":`), 0o600); err != nil {
@@ -129,6 +132,42 @@ func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 	}
 	if err := Check(dir, testLogger()); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("Check() = %v, want ErrCorrupt", err)
+	}
+}
+
+func TestSequenceFileLimitsDeletedParentsWithoutLoweringCounters(t *testing.T) {
+	const parents = maxDeletedParents + 500
+	for _, lowest := range []uint32{1, halfCount + 1} {
+		dir := t.TempDir()
+		s, err := openSequences(dir, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for i := range uint32(parents) {
+			s.reserved[fmt.Sprint("/", i)] = lowest + i
+		}
+		for range 2 { // the second restart loads the reservation for all parents
+			if err := s.save(); err != nil {
+				t.Fatal(err)
+			}
+			if s, err = openSequences(dir, func(string) bool { return false }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got, want := len(s.reserved), maxDeletedParents+1; got != want {
+			t.Errorf("loaded %d reservations, want %d", got, want)
+		}
+		for i := range uint32(parents) {
+			parent := fmt.Sprint("/", i)
+			s.start(parent, new(znode))
+			if got, want := s.next[parent], min(lowest+i, halfCount); got < want {
+				t.Fatalf("counter of %s = %d, want at least %d", parent, got, want)
+			}
+		}
+		s.start("/new", new(znode))
+		if got, want := s.next["/new"], min(lowest+499, halfCount); got != want {
+			t.Errorf("counter of a new parent = %d, want %d", got, want)
+		}
 	}
 }
 

@@ -213,13 +213,14 @@ func BenchmarkNextSequenceNumber(b *testing.B) {
 		name := strconv.Itoa(int(siblings))
 		b.Run("first/"+name, func(b *testing.B) {
 			for b.Loop() {
-				clear(s.counters)
-				s.counterOf(electionDir, z)
+				clear(s.next)
+				s.start(electionDir, z)
 			}
 		})
 		b.Run("later/"+name, func(b *testing.B) {
 			for b.Loop() {
-				s.childAdded(electionDir, z, numbered("n-", s.counterOf(electionDir, z).next, 1))
+				s.start(electionDir, z)
+				s.childAdded(electionDir, z, numbered("n-", s.next[electionDir], 1))
 			}
 		})
 	}
