@@ -18,30 +18,48 @@ func (r *restorer) write(ctx context.Context, c *change) error {
 	if c.store == eventualStore {
 		return r.writeEventual(c)
 	}
-	if c.large == nil || !c.writesData() {
-		return r.submit(ctx, r.ops(c)...)
+	if c.large != nil && c.writesData() {
+		if err := r.uploadChunks(ctx, c.saved.Path, c.large); err != nil {
+			return err
+		}
 	}
-	if err := r.uploadChunks(ctx, c.saved.Path, c.large); err != nil {
+	ops, err := r.opsWithParents(ctx, c)
+	if err != nil {
 		return err
 	}
-	// A writer reuses a value's key while the znode's ACL version equals the manifest's. Versions
-	// start again after a delete, so use one that never matches: clients that have lost their
-	// access may know this key.
-	m := *c.large
-	m.ACL = -1
-	c.saved.Data = m.Encode(c.saved.Path)
-	return r.submit(ctx, append(large.Needs(c.saved.Path, c.saved.Data), r.ops(c)...)...)
+	return r.submit(ctx, ops...)
+}
+
+// opsWithParents is like ops, but first creates the ancestors that were deleted during the restore.
+// The cleanup deletes a container that has no child yet, and could do so again between two
+// transactions.
+func (r *restorer) opsWithParents(ctx context.Context, c *change) ([]tiers.Op, error) {
+	parent := r.archive.parent(c.entry)
+	if c.store != replicatedStore || parent == nil || !r.isMissing(parent.path) {
+		return r.ops(c), nil
+	}
+	above, err := r.compare(ctx, parent)
+	if err != nil {
+		return nil, err
+	}
+	parent.blocked = above.blocks()
+	if above.action != api.SubtreeCreate {
+		return r.ops(c), nil
+	}
+	ops, err := r.opsWithParents(ctx, above)
+	return append(ops, r.ops(c)...), err
 }
 
 // writeEventual uses the importer, because eventual routes accept no conditional writes.
 func (r *restorer) writeEventual(c *change) error {
+	if err := r.CheckRoutes(); err != nil {
+		return err
+	}
 	z := c.saved
 	restored := eventual.Imported{
 		Path: z.Path, Data: z.Data, ACL: z.ACL, Container: z.Container, TTL: z.TTL,
 		Stat: tiers.Stat{
-			// Members keep their sequence counters for a parent with its old ctime and a later
-			// mtime.
-			Ctime: z.Stat.Ctime, Mtime: max(time.Now().UnixMilli(), z.Stat.Ctime+1),
+			Ctime: z.Stat.Ctime, Mtime: max(time.Now().UnixMilli(), z.Stat.Ctime),
 			Version: z.Stat.Version, Aversion: z.Stat.Aversion,
 		},
 	}
@@ -52,13 +70,22 @@ func (r *restorer) writeEventual(c *change) error {
 	return eventual.NewImporter(r.Eventual).RestoreIf(&restored, seen)
 }
 
-// ops returns the operations that apply c atomically.
+// ops returns the operations that apply c atomically. The chunks of a large value must exist.
 func (r *restorer) ops(c *change) (ops []tiers.Op) {
+	if c.large != nil && c.writesData() {
+		// A writer reuses a value's key while the znode's ACL version equals the manifest's.
+		// Versions start again after a delete, so use one that never matches: clients that have
+		// lost their access may know this key.
+		m := *c.large
+		m.ACL = -1
+		c.saved.Data = m.Encode(c.saved.Path)
+		ops = large.Needs(c.saved.Path, c.saved.Data)
+	}
 	switch contract := r.Tier.Contract(c.saved.Path); c.action {
 	case api.SubtreeCreate:
-		ops = createOps(c, &contract)
+		ops = append(ops, createOps(c, &contract)...)
 	case api.SubtreeOverwrite:
-		ops = overwriteOps(c, &contract)
+		ops = append(ops, overwriteOps(c, &contract)...)
 	default:
 	}
 	if c.counter != 0 {
@@ -71,7 +98,10 @@ func createOps(c *change, contract *tiers.Contract) []tiers.Op {
 	z := c.saved
 	create := tiers.Op{Kind: tiers.OpCreate, Path: z.Path, Data: z.Data, ACL: z.ACL}
 	if contract.ACLs && slices.Equal(z.ACL, tiers.OpenACL) {
-		// ACL inheritance replaces only a list that equals OpenACL, and tiers remove duplicates.
+		// Keep ACL inheritance from replacing the saved ACL. It applies only to a list that equals
+		// OpenACL, and the tier removes the duplicate entry afterwards. A create has no option for
+		// this. Setting the ACL in a second operation would hide the create event from the znode's
+		// readers, and its ACL version would exempt a container from the cleanup.
 		create.ACL = slices.Repeat(tiers.OpenACL, 2)
 	}
 	switch {
@@ -82,9 +112,8 @@ func createOps(c *change, contract *tiers.Contract) []tiers.Op {
 	case z.Implicit:
 		create.Version = tiers.Implicit
 	}
-	// The cleanup keeps a directory whose ACL was changed after its creation, so repeat that
-	// change. A TTL znode that never had children is a value, and must still expire.
-	if c.store == replicatedStore && z.Stat.Aversion != 0 && (z.TTL == 0 || z.Counter != 0) {
+	// The cleanup keeps a directory whose ACL was changed after its creation, so repeat the change.
+	if c.store == replicatedStore && z.Stat.Aversion != 0 {
 		return []tiers.Op{create, {Kind: tiers.OpSetACL, Path: z.Path, ACL: z.ACL}}
 	}
 	return []tiers.Op{create}
