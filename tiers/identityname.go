@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// hiddenID replaces an ID that may be a credential.
+	// hiddenID replaces a user name that may be a credential.
 	hiddenID = "***"
 	// maxDigestUser limits the user name that Identity.Name hashes and shows, in bytes.
 	maxDigestUser = 256
@@ -21,8 +21,8 @@ const (
 // Name returns the identity without secrets, for use in logs and reports, for example
 // "digest:alice". It returns "" for the "ip", "world" and "tag" schemes.
 //
-// An ID that may be a credential is replaced by "***". That applies to the IDs of unknown schemes,
-// and to a digest login without a password, whose user name is its whole credential.
+// A digest login without a password is named "digest:***", because its user name is its whole
+// credential.
 func (id Identity) Name() string {
 	switch id.Scheme {
 	case "ip", "world", "tag":
@@ -33,11 +33,6 @@ func (id Identity) Name() string {
 			user = hiddenID
 		}
 		return "digest:" + user
-	case "sasl", "x509":
-	default:
-		if id.ID != "" {
-			id.ID = hiddenID
-		}
 	}
 	return strings.TrimSuffix(id.Scheme+":"+id.ID, ":")
 }

@@ -39,7 +39,7 @@ func clientOf(ctx context.Context, from *Origin, request *Request, caller []tier
 			c.tag = cmp.Or(c.tag, truncate(id.ID, maxName))
 		case id.Scheme == "world", id.Scheme == "super":
 		case len(names) < maxNames:
-			names = append(names, truncate(id.Name(), maxName))
+			names = append(names, truncate(nameOf(id), maxName))
 		case len(names) == maxNames:
 			names = append(names, ellipsis)
 		}

@@ -30,16 +30,17 @@ func truncate(s string, n int) string {
 	return strings.ToValidUTF8(s[:n], "") + ellipsis
 }
 
-// granteeOf returns the SCHEME:ID of an ACL entry. Unlike a caller's identity, an entry is
-// unverified text, which may be malformed and then hold a password in place of a user name.
-func granteeOf(id tiers.Identity) string {
+// nameOf is like id.Name, but also accepts the unverified text of an ACL entry. A malformed entry
+// may hold a password in place of a user name, and an unknown scheme may hold a token.
+func nameOf(id tiers.Identity) string {
 	switch user, _, hasColon := strings.Cut(id.ID, ":"); {
 	case id.ID == "", id.Scheme == "world", id.Scheme == "ip":
 		return id.Scheme + ":" + id.ID
 	case id.Scheme == identity.SASL:
 		id.ID = user
-	case id.Scheme == identity.Digest && !hasColon:
-		id.ID = redacted
+	case id.Scheme == identity.X509, id.Scheme == identity.Digest && hasColon:
+	default:
+		return id.Scheme + ":" + redacted
 	}
 	return id.Name()
 }
@@ -54,7 +55,7 @@ func formatACL(acl []tiers.ACL) string {
 		if i > 0 {
 			b.WriteByte(',')
 		}
-		b.WriteString(truncate(granteeOf(acl[i].Who), maxName))
+		b.WriteString(truncate(nameOf(acl[i].Who), maxName))
 		b.WriteString(":" + api.FormatACL(acl[i : i+1])[0].Perms)
 	}
 	return truncate(b.String(), maxText)

@@ -158,6 +158,9 @@ func (d *dialog) recordIdentity(q *pendingRequest) {
 		return
 	case identity.Digest:
 		id = identity.Login(id.ID)
+	case identity.SASL, identity.X509:
+	default:
+		id.ID = "***" // the request's data may be a token
 	}
 	d.identity = cmp.Or(id.Name(), d.identity)
 }

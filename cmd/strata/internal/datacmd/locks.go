@@ -29,6 +29,8 @@ members and agents as "strata sessions" does. If it points to an agent, the comm
 below /locks, and describes only that agent's clients. To make an agent search another subtree, pass
 its path with a trailing slash as TEXT, as in "strata locks /jobs/".
 
+SINCE is the time since a client joined the lock's queue, also for a holder.
+
 To free a lock whose holder is stuck, pass its session to "strata sessions end". A member then marks
 the holder as ending until its lease has run out.
 
