@@ -259,6 +259,8 @@ class Member:
         if tls_folder():
             self.flags += ["--zk-tls-listen", "127.0.0.1:0", "--tls-cert", os.path.join(tls_folder(), "server.pem"),
                            "--tls-key", os.path.join(tls_folder(), "server.key")]
+            if self.command == "serve":  # Curator would otherwise reconnect to the published plaintext ports
+                self.flags += ["--zk-advertise", "none"]
         self.process = self.zk = self.tls = self.admin = None
 
     def start(self):
