@@ -257,10 +257,11 @@ class Member:
         self.log = os.path.join(os.path.dirname(self.dir), "stderr")
         self.flags = ["--name", name, "--data-dir", self.dir, "--bind", bind, "--zk-listen", zk, "--admin-listen", admin] + list(flags)
         if tls_folder():
-            self.flags += ["--zk-tls-listen", "127.0.0.1:0", "--tls-cert", os.path.join(tls_folder(), "server.pem"),
+            self.flags[self.flags.index("--zk-listen") + 1] = "127.0.0.1:0"
+            self.flags += ["--zk-tls-listen", zk, "--tls-cert", os.path.join(tls_folder(), "server.pem"),
                            "--tls-key", os.path.join(tls_folder(), "server.key")]
-            if self.command == "serve":  # Curator would otherwise reconnect to the published plaintext ports
-                self.flags += ["--zk-advertise", "none"]
+            if not zk.endswith(":0"):  # Curator reconnects to the published address, by default the plaintext one
+                self.flags += ["--zk-advertise", zk]
         self.process = self.zk = self.tls = self.admin = None
 
     def start(self):
