@@ -114,7 +114,8 @@ func startTraffic(t *testing.T, members []client) (stop func()) {
 
 // checkLatencies measures all calls of all callers concurrently, which saves simulated time.
 func (r regions) checkLatencies(t *testing.T, load string, callers []caller) {
-	const samples = 11
+	// At short distances, queuing for the disks dominates, so a stable median needs more samples.
+	samples := 11 + 2*int(150*time.Millisecond/r.roundTrip)
 	ctx := t.Context()
 	var measuring sync.WaitGroup
 	defer measuring.Wait()
