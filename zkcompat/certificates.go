@@ -68,7 +68,8 @@ func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, erro
 	if f.CA != "" {
 		names = append(names, f.CA)
 	}
-	v, err := reload.New(names, func() (*loadedTLS, error) { return f.load(log) }, log)
+	var guard certs.RevocationGuard
+	v, err := reload.New(names, func() (*loadedTLS, error) { return f.load(&guard, log) }, log)
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +102,7 @@ func (c *Certificates) Expiry() (cert, ca time.Time) {
 	return v.certExpiry, v.caExpiry
 }
 
-func (f *CertificateFiles) load(log *slog.Logger) (*loadedTLS, error) {
+func (f *CertificateFiles) load(guard *certs.RevocationGuard, log *slog.Logger) (*loadedTLS, error) {
 	readKeys, readCA := os.ReadFile, os.ReadFile
 	if f.Reader != nil {
 		readKeys, readCA = f.Reader.ReadKeyStore, f.Reader.ReadTrustStore
@@ -132,7 +133,7 @@ func (f *CertificateFiles) load(log *slog.Logger) (*loadedTLS, error) {
 	if err != nil {
 		return nil, fmt.Errorf("client CA file %s: %w", f.CA, err)
 	}
-	revoked.LogProblems(log, f.CA)
+	guard.Apply(&revoked, log, f.CA)
 	_, config.caExpiry = certs.Expiry(nil, pem)
 	config.VerifyConnection = revoked.Verify
 	config.ClientAuth = tls.RequireAndVerifyClientCert

@@ -161,10 +161,25 @@ func (r *Revocations) report(format string, args ...any) {
 	r.problems = append(r.problems, fmt.Sprintf(format, args...))
 }
 
-// LogProblems logs a warning for each part of the CA file at path that has no effect.
-func (r *Revocations) LogProblems(log *slog.Logger, path string) {
+// RevocationGuard keeps the reload of a faulty CA file, such as a partial download, from
+// readmitting revoked certificates. Rejecting such a file instead would also block the renewal of
+// certificates. The zero value is ready for the first load. It is not safe for concurrent use.
+type RevocationGuard struct {
+	intact []*pem.Block // the revocations of the last version of the file that had no fault
+}
+
+// Apply completes r, the revocations that were just loaded from path. If part of the file has no
+// effect, Apply logs a warning, and adds the revocations of the last version without a fault.
+func (g *RevocationGuard) Apply(r *Revocations, log *slog.Logger, path string) {
+	if len(r.problems) == 0 {
+		g.intact = r.blocks
+		return
+	}
 	for _, problem := range r.problems {
 		log.Warn("part of a CA file is ignored, so revoked certificates may be accepted",
 			"file", path, "problem", problem)
+	}
+	for _, block := range g.intact {
+		_ = r.add(block) // cannot fail, because the block has been parsed before
 	}
 }

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func newCRL(t *testing.T, ca *Authority, algorithm x509.SignatureAlgorithm, serial int64) []byte {
@@ -131,6 +133,26 @@ func TestTruncatedDERListIsLoggedAndDoesNotPreventStartup(t *testing.T) {
 	if !strings.Contains(log.String(), "truncated") {
 		t.Errorf("log = %q, want a warning about the truncated list", log.String())
 	}
+}
+
+func TestReloadOfTruncatedDERListKeepsRevocations(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		r := newRevocationFolder(t)
+		ca, base, dir := r.open().CA, r.open().caFile(), filepath.Dir(r.memberCA())
+		source, err := Follow(Files{
+			Cert: filepath.Join(dir, CertName), Key: filepath.Join(dir, KeyName), CA: r.memberCA(),
+		}, true, slog.New(slog.DiscardHandler))
+		r.check(err)
+		der := newCRL(t, ca, 0, 1)
+		for _, size := range []int{len(der), 100, 50, 0} {
+			r.check(os.WriteFile(r.memberCA(), slices.Concat(base, der[:size]), 0o600))
+			time.Sleep(time.Minute)
+			got := source.get().Revoked.contains(&x509.Certificate{SerialNumber: big.NewInt(1)}, ca.Cert)
+			if want := size > 0; got != want {
+				t.Errorf("with %d of the list's %d bytes: revoked = %v, want %v", size, len(der), got, want)
+			}
+		}
+	})
 }
 
 func TestAppendingRevocationsKeepsLastByteOfDERList(t *testing.T) {

@@ -168,10 +168,11 @@ type Source struct {
 // Follow loads the files and returns a Source that reloads them when they change. It checks for
 // changes at most once per second.
 func Follow(f Files, member bool, log *slog.Logger) (*Source, error) {
+	var guard RevocationGuard
 	v, err := reload.New(f.names(), func() (*Pair, error) {
 		p, err := f.Read(member)
 		if err == nil {
-			p.Revoked.LogProblems(log, f.CA)
+			guard.Apply(&p.Revoked, log, f.CA)
 		}
 		return p, err
 	}, log)
