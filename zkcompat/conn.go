@@ -34,7 +34,7 @@ const (
 type conn struct {
 	srv          *Server
 	remote       netip.Addr // the client's IP address; immutable, like port
-	port         uint16     // 0 if only the stream has the client's port
+	port         uint16     // 0 if the listener is not a TCP listener
 	activeBefore bool       // srv.shares also counted it in the period before activePeriod
 	activePeriod uint32     // the last period in which srv.shares counted this connection
 	since        time.Time  // when the connection was accepted; immutable
@@ -92,8 +92,8 @@ func (c *conn) session() tiers.SessionID {
 	return 0
 }
 
-func newConn(s *Server, remote netip.Addr) *conn {
-	c := &conn{srv: s, remote: remote, since: time.Now()}
+func newConn(s *Server, remote netip.AddrPort) *conn {
+	c := &conn{srv: s, remote: remote.Addr(), port: remote.Port(), since: time.Now()}
 	c.out.init(c, s.contract)
 	c.event.conn = c
 	return c

@@ -478,8 +478,8 @@ func (e *eventConn) becomeStream(b []byte) error {
 	if c.srv.cfg.TLS != nil && c.srv.cfg.TLS.Unify {
 		w = unified
 	}
-	s := newConn(c.srv, c.remote)
-	s.port, s.since, s.stream = c.port, c.since, newStream(s, nc, w)
+	s := newConn(c.srv, c.address())
+	s.since, s.stream = c.since, newStream(s, nc, w)
 	s.stream.src.early = slices.Clone(b)
 	if !c.srv.clients.replace(c, s) {
 		nc.Close()

@@ -256,8 +256,8 @@ func (ls *loops) assign(fd int, from syscall.Sockaddr) {
 	case *syscall.SockaddrInet6:
 		peer = netip.AddrPortFrom(netip.AddrFrom16(a.Addr).Unmap(), uint16(a.Port))
 	}
-	c := newConn(s, peer.Addr())
-	c.port, c.event.fd = peer.Port(), fd
+	c := newConn(s, peer)
+	c.event.fd = fd
 	if !s.registerConn(c) {
 		syscall.Close(fd)
 		return

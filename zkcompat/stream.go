@@ -214,7 +214,8 @@ func (s *stream) body(n int) ([]byte, error) {
 // pool while the connection is idle.
 func (s *stream) awaitInput() error {
 	if s.ready == nil || s.r != nil && s.r.Buffered() > 0 {
-		return nil
+		_, err := s.r.Peek(1)
+		return err
 	}
 	s.putReader()
 	if err := s.raw.Read(s.ready); err != nil {

@@ -96,8 +96,7 @@ func (c *conn) reportDisconnect() {
 	c.srv.cfg.Traffic.RecordLeft(l)
 }
 
-// address returns the client's address. The port is 0 for connections that an event loop did not
-// accept.
+// address returns the client's address.
 func (c *conn) address() netip.AddrPort { return netip.AddrPortFrom(c.remote, c.port) }
 
 // namesOf returns a caller's first authenticated identity, without secrets, and its tag. Either may
