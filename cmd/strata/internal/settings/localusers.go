@@ -1,10 +1,10 @@
 package settings
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/pflag"
 
@@ -13,8 +13,11 @@ import (
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
-// agentCacheFolder is the subdirectory of --dir that an agent creates at its first start.
-const agentCacheFolder = "mirror"
+// An agent creates this subdirectory of --dir, and this file in it, before it connects.
+const (
+	agentCacheFolder = "mirror"
+	agentCacheLock   = "lock"
+)
 
 // distrustLoopbackByDefault makes --trust-loopback default to false for a new installation. The
 // caller has found that the process handles protected data: it has --tls-dir or a zoo.cfg.
@@ -58,10 +61,16 @@ func (s *Common) DiscardDefaults() error {
 func (s *Agent) completeAgentTrust(flags *pflag.FlagSet) error {
 	hasTLSDir := flags.Lookup("tls-dir").Value.String() != "" || os.Getenv("STRATA_TLS_DIR") != ""
 	if hasTLSDir || localtoken.IsRequired(s.Dir) {
-		_, err := os.Stat(filepath.Join(s.Dir, agentCacheFolder))
-		s.distrustLoopbackByDefault(flags, s.Dir, errors.Is(err, fs.ErrNotExist))
+		s.distrustLoopbackByDefault(flags, s.Dir, !hasAgentData(s.Dir))
 	}
 	secured := hasTLSDir || s.Cluster.TLS != agent.TLS{}
 	s.security.needsDir = secured && s.Dir == ""
 	return s.completeTrust(flags, s.Dir, secured)
+}
+
+// hasAgentData reports whether an agent has stored data from a cluster in dir. A start that failed,
+// for example for lack of credentials, leaves the directory new.
+func hasAgentData(dir string) bool {
+	entries, _ := os.ReadDir(filepath.Join(dir, agentCacheFolder)) // the agent reports a failure
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != agentCacheLock })
 }

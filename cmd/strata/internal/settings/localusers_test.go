@@ -1,13 +1,18 @@
 package settings
 
 import (
+	"context"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
@@ -23,6 +28,9 @@ func storeMember(t *testing.T, dir string) {
 func storeCache(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.Mkdir(filepath.Join(dir, disk.Folder), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, disk.Folder, "index"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -95,6 +103,19 @@ func TestOnlyNewInstallationsDistrustLocalUsersByDefault(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFailedStartLeavesAgentDirectoryNew(t *testing.T) {
+	dir := t.TempDir()
+	member := httptest.NewServer(http.NotFoundHandler()) // fails the handshake
+	defer member.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	a, err := agent.Open(ctx, agent.Config{Dir: dir, Members: []string{member.Listener.Addr().String()}})
+	if err == nil {
+		t.Fatalf("Open succeeded without a member; Close = %v", a.Close())
+	}
+	expectTrust(t, "second start", readAgent(t, "--tls-dir", "web", "--dir", dir), true, "")
 }
 
 func TestAgentWithoutDirOrCredentialsTrustsLocalUsers(t *testing.T) {
