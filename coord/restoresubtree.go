@@ -25,7 +25,7 @@ import (
 
 // SubtreeOptions holds the arguments of [Node.RestoreSubtree]:
 //
-//   - Path is the root of the subtree. A trailing slash is ignored.
+//   - Path is the root of the subtree, without a trailing slash.
 //   - DryRun reports the result without changing anything.
 //   - Overwrite gives existing znodes the backup's data and ACL.
 type SubtreeOptions = api.SubtreeOptions
@@ -74,8 +74,8 @@ func (n *Node) RestoreSubtree(
 func (m *member) restoreSubtree(
 	ctx context.Context, r io.Reader, options SubtreeOptions,
 ) (report SubtreeReport, err error) {
-	prefix, err := subtree.CleanPrefix(options.Path)
-	if err != nil {
+	prefix := options.Path
+	if err := subtree.CheckPrefix(prefix); err != nil {
 		return report, err
 	}
 	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {

@@ -165,7 +165,7 @@ func TestRestoreSubtreeReturnsDataAndACLsOnEveryTier(t *testing.T) {
 			f.deleteAll(root + "/team")
 			f.do(setOp(root, "later"))
 			zxid := f.Zxid()
-			dry := f.restore(SubtreeOptions{Path: root + "/team/a/", DryRun: true}, "3 created")
+			dry := f.restore(SubtreeOptions{Path: root + "/team/a", DryRun: true}, "3 created")
 			f.expectMissing(root + "/team")
 			if f.Zxid() != zxid {
 				t.Errorf("zxid after the dry run = %v, want %v", f.Zxid(), zxid)
@@ -646,7 +646,7 @@ func TestRestoreSubtreeRejectsInvalidInputBeforeWriting(t *testing.T) {
 		f.makeRoots()
 		f.save()
 		f.deleteAll(subtreeRoots...)
-		for _, path := range []string{"", "app", "//", "/app//", "/app/..", "/ap", "/zookeeper/", tiers.OwnPath} {
+		for _, path := range []string{"", "app", "//", "/app/", "/app/..", "/ap", "/zookeeper", tiers.OwnPath} {
 			if _, err := f.try(SubtreeOptions{Path: path}); !errors.Is(err, tiers.ErrBadArguments) {
 				t.Errorf("restore %q = %v, want ErrBadArguments", path, err)
 			}

@@ -18,7 +18,7 @@ func TestRestorePathUndoesRecursiveDelete(t *testing.T) {
 	expectCommand(t, "set /later kept"+members, 0, "")
 	restore := "restore " + file + admin
 
-	code, stdout, stderr := runStrata(strings.Fields(restore + " --path /app/ --dry-run")...)
+	code, stdout, stderr := runStrata(strings.Fields(restore + " --path /app --dry-run")...)
 	if code != 0 || !strings.Contains(stderr, m.addrs["admin"]) {
 		t.Fatalf("dry run: exit %d, stderr %q; want 0 and the cluster", code, stderr)
 	}
@@ -56,6 +56,7 @@ func TestRestorePathUndoesRecursiveDelete(t *testing.T) {
 		"--yes --overwrite":        "require --path",
 		"--yes --path ''":          "absolute path",
 		"--path /":                 "--yes",
+		"--path /app/ --overwrite": "trailing slash",
 		"--path /other":            "no persistent znode",
 		"--path /zookeeper":        "full restore",
 		"--path /app --no-wait":    "omit --no-wait",

@@ -4,7 +4,7 @@ import "time"
 
 // SubtreeOptions selects the subtree to restore from a backup, and how.
 type SubtreeOptions struct {
-	Path      string // the root of the subtree; a trailing slash is ignored
+	Path      string // the root of the subtree, without a trailing slash
 	DryRun    bool   // report the result without changing anything
 	Overwrite bool   // give existing znodes the backup's data and ACL
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -45,21 +44,18 @@ type Cluster struct {
 	Validate func(op *tiers.Op) error
 }
 
-// CleanPrefix returns prefix without a trailing slash. It returns tiers.ErrBadArguments unless that
-// is a path that can be restored.
-func CleanPrefix(prefix string) (string, error) {
-	clean := prefix
-	if prefix != "/" && prefix != "//" {
-		clean = strings.TrimSuffix(prefix, "/")
-	}
+// CheckPrefix returns tiers.ErrBadArguments unless prefix is a path that can be restored. It
+// rejects a trailing slash, so that "/config/$UNSET" cannot overwrite all of /config.
+func CheckPrefix(prefix string) error {
 	switch {
-	case !tiers.ValidPath(clean):
-		return "", fmt.Errorf("%w: want an absolute path, such as /app/config", tiers.ErrBadArguments)
-	case tiers.AtOrBelow(clean, systemPath):
-		return "", fmt.Errorf("%w: %s describes the running cluster, so only a full restore replaces it",
+	case !tiers.ValidPath(prefix):
+		return fmt.Errorf("%w: want an absolute path without a trailing slash, such as /app/config",
+			tiers.ErrBadArguments)
+	case tiers.AtOrBelow(prefix, systemPath):
+		return fmt.Errorf("%w: %s describes the running cluster, so only a full restore replaces it",
 			tiers.ErrBadArguments, systemPath)
 	}
-	return clean, nil
+	return nil
 }
 
 // restorer holds the state of one call to Restore.
