@@ -36,8 +36,8 @@ func commandEffects() map[string]cli.Effect {
 		"strata verify":                cli.Reads,
 		"strata watch":                 cli.Reads,
 
-		// "upgrade" and the changes of members name their cluster themselves, unless they are
-		// refused. Data commands are silent on success. "config sync" changes local files.
+		// "rm -r", "backup --stale", "upgrade" and the changes of members name their cluster
+		// themselves. "config sync" changes local files.
 		"strata acl grant":               cli.Changes,
 		"strata acl inherit":             cli.Changes,
 		"strata acl revoke":              cli.Changes,

@@ -2,6 +2,7 @@ package main
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -78,7 +79,7 @@ func TestDestructiveCommandsNameTheirCluster(t *testing.T) {
 	expectCommand(t, "backup "+file, 0, "")
 	for _, line := range []string{"restore " + file + " --yes", "routes set /a=readonly --yes",
 		"routes remove /a --yes", "leave",
-		"migrate finalize --yes", "rm -r /x --dry-run"} {
+		"migrate finalize --yes", "rm -r /x --dry-run", "rm -r /x", "backup --stale " + file} {
 		_, _, stderr := runStrata(strings.Fields(line)...)
 		if want := "cluster of member one, at " + m.addrs["members"]; !strings.Contains(stderr, want) {
 			t.Errorf("%s: stderr = %q, want %q", line, stderr, want)
@@ -90,7 +91,8 @@ func TestOnlyReadingCommandsAcceptTrailingSlash(t *testing.T) {
 	startTarget(t)
 	expectCommand(t, "set /config/a/b 1", 0, "")
 	for _, command := range []string{"get", "ls", "ls -r", "stat", "acl get", "config get",
-		"config log", "config release draft /config/a/b/", "services policy", "services drains"} {
+		"config log", "config release draft /config/a/b/", "services policy", "services drains",
+		"sessions --path"} {
 		expectCommand(t, command+" /config/a/", 0, "")
 	}
 	for _, line := range []string{"rm -r /config/a/", "rm -r /config/a/ --dry-run", "set /config/a/ 1",
@@ -110,6 +112,15 @@ func TestRemoveDryRunListsZnodesAndKeepsThem(t *testing.T) {
 	expectCommand(t, "rm /app --dry-run", 1, "use -r")
 	expectCommand(t, "rm -r /missing --dry-run", 3, "")
 	expectCommand(t, "get /app/a/x", 0, "1")
+}
+
+func TestRecursiveRemoveExplainsRouteInSubtree(t *testing.T) {
+	startTarget(t)
+	expectCommand(t, "set /app/a 1", 0, "")
+	expectCommand(t, "routes set /app/ev=eventual --yes", 0, "")
+	expectCommand(t, "rm -r /app", 1, "remove the route")
+	expectCommand(t, "routes remove /app/ev --yes", 0, "")
+	expectCommand(t, "rm -r /app", 0, "")
 }
 
 func TestMoveDeletesHiddenZnodesOnlyOnRequest(t *testing.T) {
@@ -174,4 +185,14 @@ func TestRestoreNamesLockHoldersAndCanSkipTheWait(t *testing.T) {
 	expectCommand(t, "restore "+file, 1, session)
 	expectCommand(t, "restore "+file+" --yes --no-wait --timeout 1m", 0, session)
 	expectCommand(t, "stat /lock", 3, "")
+}
+
+func TestRestoreReportsUnknownOutcomeIfConnectionBreaks(t *testing.T) {
+	member := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	defer member.Close()
+	expectCommand(t, "restore - --yes --admin "+member.URL, 1, "outcome unknown")
 }

@@ -4,12 +4,14 @@ import (
 	"bufio"
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 )
 
 func TestZnodeCommandsReturnExpectedOutputAndExitCodes(t *testing.T) {
-	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	m := startMember(t, "one", t.TempDir())
+	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
 	for _, c := range []struct {
 		stdin string
 		args  string // separated by spaces
@@ -52,6 +54,10 @@ func TestZnodeCommandsReturnExpectedOutputAndExitCodes(t *testing.T) {
 		{"", "get /a --members one", 1, "want HOST:PORT"},
 	} {
 		code, out, errs := runWithStdin(c.stdin, strings.Fields(c.args)...)
+		if slices.Contains(strings.Fields(c.args), "-r") {
+			errs = strings.TrimPrefix(errs,
+				"target: the cluster of member one, at "+m.addrs["members"]+"\n")
+		}
 		start, partly := strings.CutSuffix(c.want, "*")
 		switch {
 		case code != c.code, c.code == 0 && errs != "", c.code != 0 && out != "",

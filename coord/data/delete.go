@@ -26,7 +26,9 @@ func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	})
 	switch {
 	case errors.Is(err, tiers.ErrNotEmpty) && o.recursive:
-		err = deleteAll(ctx, tier, o.condition)
+		if err = deleteAll(ctx, tier, o.condition); errors.Is(err, tiers.ErrBadArguments) {
+			err = fmt.Errorf("%w: route roots cannot be deleted, so the subtree may be partly deleted: remove the route, and retry", err)
+		}
 	case errors.Is(err, tiers.ErrBadArguments):
 		err = fmt.Errorf("%w: route roots and reserved znodes cannot be deleted: delete the children instead", tiers.ErrBadArguments)
 	}

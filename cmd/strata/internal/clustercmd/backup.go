@@ -90,6 +90,10 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 	query := url.Values{}
 	if b.stale {
 		b.admin.PinMember()
+		if _, err := b.admin.URL(ctx); err != nil {
+			return err
+		}
+		b.admin.NameCluster(ctx, cmd.ErrOrStderr())
 		query.Set("stale", "true")
 	}
 	body, err := b.admin.Do(ctx, http.MethodGet, "/v1/backup", query, nil, nil)

@@ -152,10 +152,13 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	}
 	body, err := c.Do(ctx, http.MethodPost, "/v1/restore", query,
 		http.Header{"Strata-Confirm": {"restore"}}, io.TeeReader(in, p))
-	if err != nil && ctx.Err() != nil {
+	switch {
+	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("restore interrupted: %w: check the data, or restore again; --no-wait skips the wait for lock holders",
 			tiers.ErrUnknownOutcome)
-	} else if err != nil {
+	case errors.As(err, new(*url.Error)):
+		return fmt.Errorf("%w: %w: check the data, or restore again", err, tiers.ErrUnknownOutcome)
+	case err != nil:
 		return err
 	}
 	defer body.Close()

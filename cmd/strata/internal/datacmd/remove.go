@@ -50,6 +50,9 @@ func (c *removeCommand) remove(
 	if c.recursive {
 		opts = append(opts, data.Recursive())
 	}
+	if c.recursive && tiers.ValidPath(path) {
+		cli.NameCluster(cmd.ErrOrStderr(), c.Member, c.Cluster.Addresses())
+	}
 	if c.dryRun {
 		err = c.preview(ctx, t, cmd, path)
 	} else {
@@ -87,7 +90,6 @@ func (c *removeCommand) preview(
 	case len(denied) > 0:
 		return &tiers.OpError{Op: "list", Path: denied[0], Err: tiers.ErrNoAuth}
 	}
-	cli.NameCluster(cmd.ErrOrStderr(), c.Member, c.Cluster.Addresses())
 	slices.SortFunc(paths, compareDepthFirst)
 	defer fmt.Fprintf(cmd.ErrOrStderr(), "dry run: would delete %d znodes\n", len(paths))
 	if c.Output == "json" {

@@ -56,6 +56,9 @@ session, and are not counted.`,
 					query.Set(f.name, flag.Value.String())
 				}
 			}
+			if query.Has("path") {
+				query.Set("path", cli.TrimSlash(query.Get("path")))
+			}
 			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/sessions", query, nil, nil)
 			if err != nil {
 				return err

@@ -54,7 +54,7 @@ func (s *scope) get(
 		if err := fetch(cluster); !errors.Is(err, cli.ErrNoEndpoint) {
 			return err
 		}
-		reason = ", whose release (0.5.0 or earlier) cannot query other members"
+		reason = ", whose release (0.5.0 or earlier) cannot query other members. Pass an upgraded member in --members"
 	}
 	if err := fetch(local); err != nil {
 		return err
