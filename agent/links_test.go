@@ -378,3 +378,31 @@ func TestRetriesOfLargeWriteBuildNoBacklog(t *testing.T) {
 		}
 	})
 }
+
+func TestRetriesOfLargeReadBuildNoBacklog(t *testing.T) {
+	for name, path := range map[string]string{"strong": "/large", "readonly": "/config/app/large"} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				l := newLinks(t, 1, false)
+				i := l.addAgent(0)
+				a := l.Agent(i)
+				value := make([]byte, 200_000)
+				if _, err := a.Put(l.within(time.Minute), path, value); err != nil {
+					t.Fatal(err)
+				}
+				l.degrade(i, 20_000, 0)
+				for range 8 { // each transfer takes 10 s
+					if _, _, err := a.Get(l.within(time.Second), path); !errors.Is(err, context.DeadlineExceeded) {
+						t.Fatalf("Get of a large value = %v, want a timeout", err)
+					}
+				}
+				if _, err := a.Put(l.within(25*time.Second), "/small", []byte("x")); err != nil {
+					t.Errorf("Put after the retries = %v, want it not to wait for their responses", err)
+				}
+				if got, _, err := a.Get(l.within(time.Minute), path); err != nil || len(got) != len(value) {
+					t.Errorf("Get with a long timeout = %d bytes, %v; want %d bytes", len(got), err, len(value))
+				}
+			})
+		})
+	}
+}

@@ -32,8 +32,8 @@ type agentConn struct {
 	pending inFlight
 
 	mu sync.Mutex
-	// cancels holds the cancel functions of the blocking reads in flight, by request number. It is
-	// allocated on first use. Guarded by mu.
+	// cancels holds the cancel functions of the blocking reads in flight and of the large queued
+	// responses, by request number. It is allocated on first use. Guarded by mu.
 	cancels map[uint64]context.CancelFunc
 	watches map[uint64]*agentWatch     // by number; guarded by mu
 	live    int                        // number of confirmed watches; guarded by mu

@@ -41,6 +41,7 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	if r.watch != nil {
 		q.Watch, r.replaces = r.watch.spec(&record.Watch), record.Watch.Replaces
 	}
+	r.discardable = f.Kind == protocol.KindRead && r.watch == nil
 	if f.Kind == protocol.KindRead && !ac.readsLikeFollow(&q) {
 		ac.startRead(withTrace(ac.ctx, record.Trace), r, q)
 		return nil
@@ -71,20 +72,29 @@ func (ac *agentConn) readsLikeFollow(q *tiers.Query) bool {
 // startRead runs a blocking read, which the agent can cancel, on another goroutine.
 func (ac *agentConn) startRead(ctx context.Context, r *request, q tiers.Query) {
 	ctx, cancel := context.WithCancel(ctx)
-	ac.mu.Lock()
-	if ac.cancels == nil {
-		ac.cancels = make(map[uint64]context.CancelFunc)
-	}
-	ac.cancels[r.number] = cancel
-	ac.mu.Unlock()
+	ac.setCancel(r.number, cancel)
 	ac.work.Go(func() {
 		v, err := ac.tier.Read(ctx, q)
-		ac.mu.Lock()
-		delete(ac.cancels, r.number)
-		ac.mu.Unlock()
+		ac.clearCancel(r.number)
 		cancel()
 		r.respondView(&v, err)
 	})
+}
+
+// setCancel makes a KindCancel frame for request n call cancel, until clearCancel is called.
+func (ac *agentConn) setCancel(n uint64, cancel context.CancelFunc) {
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	if ac.cancels == nil {
+		ac.cancels = make(map[uint64]context.CancelFunc)
+	}
+	ac.cancels[n] = cancel
+}
+
+func (ac *agentConn) clearCancel(n uint64) {
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	delete(ac.cancels, n)
 }
 
 // readChunk handles a read at a relay, which serves only chunks of large values.

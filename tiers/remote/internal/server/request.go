@@ -1,12 +1,17 @@
 package server
 
 import (
+	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
+
+// minDiscardSize is the size from which a queued response is worth tracking for a cancellation.
+const minDiscardSize = 4 << 10
 
 // request is an admitted read or transaction. Once it has completed, it is also the record of its
 // response, so that the link's writer encodes the result directly from the tier's Pending.
@@ -21,6 +26,12 @@ type request struct {
 
 	watch    *agentWatch // the watch that a read sets, or nil
 	replaces uint64      // see protocol.WatchSpec.Replaces
+
+	// discardable is set if an error may replace the response once the agent has canceled the
+	// request. On a slow link, the retries of a large read would otherwise build a backlog. The agent
+	// needs the result of a read that sets a watch, and may still wait for a canceled KindFollow.
+	discardable bool
+	canceled    atomic.Bool
 }
 
 // newRequest returns the request for a frame that admit has accepted.
@@ -48,9 +59,13 @@ func (r *request) respondView(v *tiers.View, err error) {
 // respond queues the response, and releases the request's quota.
 func (r *request) respond(receipt *tiers.Receipt) {
 	r.conn.confirmWatch(r.watch, r.replaces, receipt.View.Armed)
+	size := protocol.ResponseSize(receipt)
+	r.discardable = r.discardable && size >= minDiscardSize
+	if r.discardable {
+		r.conn.setCancel(r.number, func() { r.canceled.Store(true) })
+	}
 	r.conn.link.Send(protocol.Message{
-		Kind: protocol.KindResponse, Number: r.number, Size: protocol.ResponseSize(receipt),
-		Record: r,
+		Kind: protocol.KindResponse, Number: r.number, Size: size, Record: r,
 	})
 	r.conn.quota.release(r.size)
 }
@@ -58,6 +73,12 @@ func (r *request) respond(receipt *tiers.Receipt) {
 // Code encodes the response. It implements wire.Record.
 func (r *request) Code(c *wire.Codec) {
 	receipt, err, _ := r.result.Result()
+	if r.discardable {
+		r.conn.clearCancel(r.number)
+		if r.canceled.Load() {
+			receipt, err = tiers.Receipt{}, context.Canceled
+		}
+	}
 	response := protocol.EncodeResponse(&receipt, err)
 	if !r.arrival.IsZero() {
 		response.Safe = r.conn.leaseReport(r.session, r.arrival)
