@@ -46,27 +46,29 @@ func findSharedHelp(commands []*cobra.Command) *sharedHelp {
 	return s
 }
 
-// findFlags shares only the most frequent definition of each name, so that a link by name is
-// unambiguous.
+// findFlags gives each section only the most frequent definition of a name, so that a link by name
+// is unambiguous.
 func (s *sharedHelp) findFlags(commands []*cobra.Command) {
 	users := make(map[string][]*cobra.Command) // by flagRow
 	usersByName := make(map[string][]*cobra.Command)
-	frequent := make(map[string]*pflag.Flag) // by name
+	var frequent []*pflag.Flag
 	for _, cmd := range commands {
 		for _, f := range commandFlags(cmd) {
 			row := flagRow(f)
 			users[row] = append(users[row], cmd)
 			usersByName[f.Name] = append(usersByName[f.Name], cmd)
-			rival := frequent[f.Name]
-			if n := len(users[row]); n >= minSharing && (rival == nil || n > len(users[flagRow(rival)])) {
-				frequent[f.Name] = f
+			if len(users[row]) == minSharing {
+				frequent = append(frequent, f)
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(frequent)) {
-		f, title := frequent[name], commonFlagsTitle
+	slices.SortStableFunc(frequent, func(a, b *pflag.Flag) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), len(users[flagRow(b)])-len(users[flagRow(a)]))
+	})
+	for _, f := range frequent {
+		title := commonFlagsTitle
 		for _, key := range slices.Sorted(maps.Keys(flagSetTitles)) {
-			lead := frequent[key]
+			lead := firstFlagNamed(frequent, key)
 			if lead == nil {
 				continue
 			}
@@ -76,13 +78,25 @@ func (s *sharedHelp) findFlags(commands []*cobra.Command) {
 				title = flagSetTitles[key]
 			}
 		}
+		if firstFlagNamed(s.flags[title], f.Name) != nil {
+			continue
+		}
 		s.flagTitles[flagRow(f)] = title
-		if flagSetTitles[name] == title {
+		if flagSetTitles[f.Name] == title {
 			s.flags[title] = slices.Insert(s.flags[title], 0, f)
 		} else {
 			s.flags[title] = append(s.flags[title], f)
 		}
 	}
+}
+
+func firstFlagNamed(flags []*pflag.Flag, name string) *pflag.Flag {
+	for _, f := range flags {
+		if f.Name == name {
+			return f
+		}
+	}
+	return nil
 }
 
 var flagName = regexp.MustCompile(`--[a-z][a-z-]*`)
@@ -185,6 +199,31 @@ func TestReferenceDescribesSharedHelpOnce(t *testing.T) {
 		"the credentials": 1, "the usual meaning": 1, "another meaning": 1, "Every command honors": 1,
 		"`--secret": 1, "(#cluster-connection-flags)": minSharing + 2,
 		"(#note-on---wait)": minSharing + 2, "[`--wait`](#common-flags)": minSharing,
+	} {
+		if got := strings.Count(page, text); got != want {
+			t.Errorf("the page has %q %d times, want %d:\n%s", text, got, want, page)
+		}
+	}
+}
+
+func TestReferenceSharesTwoDefinitionsOnlyInDifferentSections(t *testing.T) {
+	root := &cobra.Command{Use: "strata"}
+	for i := range 2*minSharing + 2 {
+		cmd := &cobra.Command{Use: fmt.Sprint("c", i), Run: func(*cobra.Command, []string) {}}
+		meaning := "usual"
+		if i < minSharing {
+			meaning = "other"
+		}
+		cmd.Flags().String("members", "", meaning+" addresses")
+		if i != minSharing { // keeps --wait out of the set of --members
+			cmd.Flags().Bool("wait", false, meaning+" wait")
+		}
+		root.AddCommand(cmd)
+	}
+	page := cliReference(root)
+	for text, want := range map[string]int{
+		"usual addresses": 1, "other addresses": 1, "[`--members`](#common-flags)": minSharing,
+		"usual wait": 1, "other wait": minSharing,
 	} {
 		if got := strings.Count(page, text); got != want {
 			t.Errorf("the page has %q %d times, want %d:\n%s", text, got, want, page)
