@@ -74,22 +74,35 @@ func (n fleetNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fleetConn{c, n.env}, nil
+	closed := make(chan struct{})
+	return &fleetConn{c, n.env, closed, sync.OnceFunc(func() { close(closed) })}, nil
 }
 
 type fleetConn struct {
 	net.Conn
-	env *fleetEnv
+	env        *fleetEnv
+	closed     <-chan struct{}
+	markClosed func()
 }
 
-func (c fleetConn) Write(b []byte) (int, error) {
+// Close interrupts a throttled Write, as it does on a real connection.
+func (c *fleetConn) Close() error {
+	c.markClosed()
+	return c.Conn.Close()
+}
+
+func (c *fleetConn) Write(b []byte) (int, error) {
 	if rate := c.env.rate.Load(); rate > 0 && len(b) > 2048 {
-		<-time.After(time.Duration(len(b)) * time.Second / time.Duration(rate))
+		select {
+		case <-time.After(time.Duration(len(b)) * time.Second / time.Duration(rate)):
+		case <-c.closed:
+			return 0, net.ErrClosed
+		}
 	}
 	return c.Conn.Write(c.env.filter(b))
 }
 
-func (c fleetConn) Read(b []byte) (int, error) {
+func (c *fleetConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	copy(b, c.env.filter(b[:n]))
 	return n, err
