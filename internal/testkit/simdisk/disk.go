@@ -50,10 +50,9 @@ type Faults struct {
 // Disk is a simulated disk, which outlives the simulated processes that use it. It is safe for
 // concurrent use.
 type Disk struct {
-	latency time.Duration // the duration of an fsync
-
 	mu           sync.Mutex
 	rand         *rand.Rand
+	latency      time.Duration // the duration of an fsync; guarded by mu
 	faults       Faults        // guarded by mu
 	changed      chan struct{} // guarded by mu; closed and replaced when faults change, and at a crash
 	mounted      *mount        // the current process's view of the disk; guarded by mu
@@ -68,6 +67,13 @@ func New(seed uint64, latency time.Duration) *Disk {
 	d := &Disk{latency: latency, rand: rand.New(rand.NewPCG(seed, 0xd15c)), changed: make(chan struct{})}
 	d.mounted = newMount(d)
 	return d
+}
+
+// AddLatency lengthens each fsync. Unlike Faults.Slow, that outlasts Set.
+func (d *Disk) AddLatency(latency time.Duration) {
+	d.mu.Lock()
+	d.latency += latency
+	d.mu.Unlock()
 }
 
 // Set replaces the disk's current faults with f.
@@ -336,6 +342,9 @@ func logSize(l *raft.Log) int64 { return int64(len(l.Data)+len(l.Extensions)) + 
 
 // commit performs a write of the given size, and blocks until it has been synced or has failed. For
 // a crashed process, it returns immediately.
+//
+// A log write that a crash interrupts fails. The followers may have acknowledged its entries, so a
+// crashed leader would otherwise commit them, and report success for a write that its disk lacks.
 func (m *mount) commit(w *write, size int64, toLog bool) error {
 	d := m.d
 	d.mu.Lock()
@@ -350,6 +359,7 @@ func (m *mount) commit(w *write, size int64, toLog bool) error {
 	}
 	m.inFlight = append(m.inFlight, w)
 	d.fsyncs++
+	alive := !m.detached
 	until := time.Now().Add(d.latency + d.faults.Slow)
 	for !m.detached {
 		wait, changed := time.Until(until), d.changed
@@ -373,6 +383,10 @@ func (m *mount) commit(w *write, size int64, toLog bool) error {
 	m.inFlight = slices.DeleteFunc(m.inFlight, func(x *write) bool { return x == w })
 	w.apply(m, len(w.entries))
 	m.reportChange(false)
+	interrupted := alive && m.detached
 	d.mu.Unlock()
+	if toLog && interrupted {
+		return fmt.Errorf("simdisk: the process crashed during a write: %w", syscall.EIO)
+	}
 	return nil
 }

@@ -52,8 +52,8 @@ func TestCrashKeepsLosesOrTearsUnsyncedWritesAsRequested(t *testing.T) {
 				go func() { done <- log.StoreLogs(entries(11, 20)) }()
 				synctest.Wait()
 				d.Crash(tail)
-				if err := <-done; err != nil {
-					t.Errorf("the crashed process's pending write = %v, want nil", err)
+				if err := <-done; !errors.Is(err, syscall.EIO) {
+					t.Errorf("the crashed process's pending write = %v, want EIO", err)
 				}
 				if err := log.StoreLogs(entries(21, 22)); err != nil {
 					t.Errorf("a write after the crash = %v, want nil", err)
