@@ -46,7 +46,7 @@ func (m *Machine) losesResponse(txn tiers.Txn, consume bool) bool {
 func (m *Machine) InterceptTier(t tiers.Tier) tiers.Tier { return &lossyTier{t, m} }
 
 // lossyTier wraps a tier, and reports an unknown outcome for the successful writes that
-// Machine.LoseResponse selects.
+// Machine.LoseResponse selects. It also counts Machine.InstantReads.
 type lossyTier struct {
 	tiers.Tier
 	machine *Machine
@@ -67,12 +67,6 @@ func (t *lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		out.Complete(r, err)
 	})
 	return out
-}
-
-func (t *lossyTier) Follow(
-	ctx context.Context, q tiers.Query, after *tiers.Pending,
-) *tiers.Pending {
-	return t.Tier.Follow(ctx, q, after.Below())
 }
 
 func (t *lossyTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(t.Tier, q) }

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/simhook"
@@ -23,6 +25,10 @@ type Machine struct {
 	peernet.Network
 	Net *simnet.Net
 	IP  string
+	// Fsync is the duration of an fsync on the machine's disk. Set it before the first start.
+	Fsync time.Duration
+
+	instantReads atomic.Int64
 
 	mu       sync.Mutex    // guards the fields below
 	disk     *simdisk.Disk // nil until a member has opened its stores
@@ -46,7 +52,7 @@ func (m *Machine) RaftStores(dir string) (*strong.Stores, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, err := os.Stat(dir); m.disk == nil || errors.Is(err, fs.ErrNotExist) {
-		m.disk = simdisk.New(0, 0)
+		m.disk = simdisk.New(0, m.Fsync)
 	}
 	return OpenRaftStores(m.disk, dir)
 }

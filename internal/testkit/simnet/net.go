@@ -36,7 +36,8 @@ type Net struct {
 	nextPort  uint16             // guarded by mu
 	healed    chan struct{}      // guarded by mu; closed and replaced when the network changes
 
-	newTap func(dialer, listener string) Tap // guarded by mu; see SetTaps
+	newTap   func(dialer, listener string) Tap               // guarded by mu; see SetTaps
+	distance func(from, to string) (low, high time.Duration) // guarded by mu; see SetDistances
 
 	names   map[string][]string // guarded by mu; DNS records
 	failing map[string]int      // guarded by mu; active FailName calls by name
@@ -81,6 +82,15 @@ func (n *Net) SetLinkDelay(from, to string, low, high time.Duration) {
 func (n *Net) ClearLinkDelays() {
 	n.mu.Lock()
 	clear(n.links)
+	n.mu.Unlock()
+}
+
+// SetDistances gives each direction of each link a permanent range of latencies. The delays of
+// SetDelay and SetLinkDelay add to it, so removing those leaves the distances in place. distance
+// receives IP addresses, and must not call the network's methods.
+func (n *Net) SetDistances(distance func(from, to string) (low, high time.Duration)) {
+	n.mu.Lock()
+	n.distance = distance
 	n.mu.Unlock()
 }
 
@@ -274,6 +284,10 @@ func (n *Net) draw(from, to string) time.Duration {
 	s, own := n.links[[2]string{from, to}]
 	if !own {
 		s = n.delay
+	}
+	if n.distance != nil {
+		low, high := n.distance(from, to)
+		s = span{s.low + low, max(s.low, s.high) + high}
 	}
 	if s.high <= s.low {
 		return s.low
