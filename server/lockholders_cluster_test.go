@@ -39,7 +39,7 @@ func newNemesisCluster(
 	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage,
 ) *nemesisCluster {
 	c := &nemesisCluster{
-		simulation: newSimulation(t, s), t: t, checked: checked, members: s.Members,
+		simulation: newSearchSimulation(t, s, checked), t: t, checked: checked, members: s.Members,
 		crashed: make(map[int]bool), stopping: make(map[int]chan struct{}),
 	}
 	for i := range s.Nodes() {

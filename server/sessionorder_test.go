@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/faults/searchcluster"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
@@ -29,7 +30,7 @@ func TestSessionOrder(t *testing.T) {
 	checked := longtest.SafetySearch(t, "responses", "watch events")
 	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
 		faketime.Test(t, func(t *testing.T) {
-			responses, events := sessionorder.Run(t, s, newSimulation(t, s))
+			responses, events := sessionorder.Run(t, s, newSearchSimulation(t, s, checked))
 			checked.Add("responses", responses)
 			checked.Add("watch events", events)
 		})
@@ -46,7 +47,26 @@ type simulation struct {
 const simulatedPeerPort, simulatedClientPort = ":7400", ":2181"
 
 func newSimulation(t *testing.T, s sessionorder.Scenario, agents ...func(*agent.Config)) simulation {
-	c := coordtest.NewCluster(t, s.Members, coordtest.Seed(s.Seed))
+	return simulate(t, s, coordtest.NewCluster(t, s.Members, coordtest.Seed(s.Seed)), agents...)
+}
+
+// newSearchSimulation is like newSimulation, but the seed selects the speed of the links and disks,
+// and checked counts the mechanisms that the nodes use.
+func newSearchSimulation(
+	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage,
+) simulation {
+	hosts := searchcluster.Option(t, s.Seed, checked)
+	x := simulate(t, s, coordtest.NewCluster(t, s.Members, coordtest.Seed(s.Seed), hosts))
+	for i := s.Members; i < s.Nodes(); i++ {
+		searchcluster.CountAgent(x.Cluster, i, checked)
+	}
+	return x
+}
+
+// simulate adds the scenario's relays and agents to the members of c, and starts their servers.
+func simulate(
+	t *testing.T, s sessionorder.Scenario, c *coordtest.Cluster, agents ...func(*agent.Config),
+) simulation {
 	for i := s.Members; i < s.Nodes(); i++ {
 		c.AddAgent(func(cfg *agent.Config) {
 			cfg.Members, cfg.Mirror = nil, s.Mirror

@@ -14,16 +14,21 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
+	"github.com/strata-coord/strata/internal/testkit/faults/searchcluster"
+	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
 // withRealMembers runs f with three real members on a simulated network and fake time.
-func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *simnet.Net)) {
+func withRealMembers(
+	t *testing.T, f func(t *testing.T, nodes []*coord.Node, network *simnet.Net),
+	opts ...coordtest.Option,
+) {
 	t.Helper()
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3, coordtest.Seed(2))
+		c := coordtest.NewCluster(t, 3, append(opts, coordtest.Seed(2))...)
 		nodes := []*coord.Node{c.Node(0), c.Node(1), c.Node(2)}
 		// The simulator offers further faults, such as one-way partitions.
 		network := c.Network(0).(*clustertest.Machine).Net
@@ -34,7 +39,7 @@ func withRealMembers(t *testing.T, f func(t *testing.T, nodes []*coord.Node, net
 // All recipes run on real members while the network is partitioned, frozen, asymmetric or slow. No
 // grants conflict, tokens increase, and no znodes are left.
 func TestRecipesStaySafeUnderRandomNetworkFaults(t *testing.T) {
-	checked := longtest.SafetySearch(t, "grants", "lost locks")
+	checked := longtest.SafetySearch(t, "grants", "lost locks", wiretap.Resends)
 	eachSeed(t, 1, func(t *testing.T, seed uint64) { runWithNetworkFaults(t, seed, checked) })
 }
 
@@ -80,7 +85,7 @@ func runWithNetworkFaults(t *testing.T, seed uint64, checked *longtest.Coverage)
 		orders.check(t, nodes[0])
 		expectCleanup(t, nodes[0].Tier(), "/locks/mutex", "/locks/rw", "/locks/semaphore",
 			"/locks/semaphore-__lock__", "/locks/lease", "/locks/election", "/locks/orders")
-	})
+	}, searchcluster.Option(t, seed, checked))
 }
 
 // injectNetworkFaults applies and heals random faults until ctx is done.

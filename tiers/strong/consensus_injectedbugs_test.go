@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
@@ -83,12 +84,14 @@ func TestConsensusFindsInjectedBugs(t *testing.T) {
 			}
 			for seed := uint64(1); seed <= bug.seeds; seed++ {
 				var result consensusResult
-				t.Run("seed", func(t *testing.T) { result = runConsensusSeed(t, seed, bug.inject) })
+				t.Run("seed", func(t *testing.T) {
+					result = runConsensusSeed(t, seed, faults.Timing{}, bug.inject)
+				})
 				if !violates(result.violations, bug.want) {
 					continue
 				}
 				t.Logf("seed %d: %v", seed, result.violations)
-				if clean := runConsensusSeed(t, seed, nil); len(clean.violations) > 0 {
+				if clean := runConsensusSeed(t, seed, faults.Timing{}, nil); len(clean.violations) > 0 {
 					t.Errorf("seed %d without the bug = %v, want no violation",
 						seed, clean.violations)
 				}

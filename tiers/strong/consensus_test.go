@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
@@ -37,7 +39,8 @@ var (
 // TestConsensus delays and interrupts individual storage calls and messages at random, and checks
 // Raft's safety properties after every step. See docs/internals/fault-testing.md.
 func TestConsensus(t *testing.T) {
-	checked := longtest.SafetySearch(t, "elections", "committed entries", "acknowledged writes")
+	checked := longtest.SafetySearch(t, "elections", "committed entries", "acknowledged writes",
+		wiretap.PipelinedAppends, wiretap.SnapshotInstalls, wiretap.Resends)
 	first := *consensusSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix()) * 1000
@@ -51,11 +54,14 @@ func TestConsensus(t *testing.T) {
 	for ; more(); seeds++ {
 		seed := first + uint64(seeds)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			result := runConsensusSeed(t, seed, nil)
+			result := runConsensusSeed(t, seed, consensusTiming(seed), nil)
 			steps, simulated = steps+result.steps, simulated+result.simulated
 			checked.Add("elections", result.elections)
 			checked.Add("committed entries", result.committed)
 			checked.Add("acknowledged writes", result.verifiedWrites)
+			for subject, n := range result.mechanisms {
+				checked.Add(subject, n)
+			}
 			for _, v := range result.violations {
 				failures[v.property]++
 				message := fmt.Sprintf("seed %d, %v into the search, violates %v",
@@ -78,6 +84,15 @@ func TestConsensus(t *testing.T) {
 	}
 }
 
+// consensusTiming returns the Timing of a seed if that spans regions. The search's own latencies
+// cover the other deployments.
+func consensusTiming(seed uint64) faults.Timing {
+	if timing := faults.NewTiming(seed); timing.Distant() {
+		return timing
+	}
+	return faults.Timing{}
+}
+
 // consensusResult is the result of one seed.
 type consensusResult struct {
 	violations []violation // in order of occurrence
@@ -87,12 +102,14 @@ type consensusResult struct {
 
 	elections, committed int // the leaders and log entries that the checker has seen
 	verifiedWrites       int // the acknowledged writes that were compared with the final trees
+
+	mechanisms map[string]int // by subject of package wiretap
 }
 
 // runConsensusSeed simulates one seed. It seeds global random sources, so t must not be parallel.
 // If prepare is not nil, it is called before the first member starts.
 func runConsensusSeed(
-	t *testing.T, seed uint64, prepare func(*faultCluster),
+	t *testing.T, seed uint64, timing faults.Timing, prepare func(*faultCluster),
 ) (result consensusResult) {
 	// randseednop enables rand.Seed, and tracebacklabels adds the seed to the trace of a panic.
 	t.Setenv("GODEBUG", os.Getenv("GODEBUG")+",randseednop=0,tracebacklabels=1")
@@ -120,7 +137,7 @@ func runConsensusSeed(
 	}()
 	pprof.Do(t.Context(), pprof.Labels("seed", fmt.Sprint(seed)), func(context.Context) {
 		faketime.Test(t, func(t *testing.T) {
-			x := newConsensusRun(t, seed)
+			x := newConsensusRun(t, seed, timing)
 			if prepare != nil {
 				prepare(x.cluster)
 			}
@@ -129,7 +146,7 @@ func runConsensusSeed(
 			x.cluster.stop()
 			result.steps, result.simulated = o.steps, time.Since(o.start)
 			result.elections, result.committed = len(o.checker.leaders), len(o.checker.committed)-1
-			result.verifiedWrites = x.verifiedWrites
+			result.verifiedWrites, result.mechanisms = x.verifiedWrites, o.mechanisms
 			for _, m := range x.cluster.members {
 				m.disk.Crash(simdisk.TailKept) // cancels the delays of abandoned calls
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
@@ -21,6 +22,8 @@ type consensusMonitor struct {
 	start       time.Time
 	inject      func(consensusStep) simdisk.Injection
 	onViolation func() // called once, at the first violation; must not block
+	// mechanisms holds the counts of package wiretap. Read it only after the cluster has stopped.
+	mechanisms map[string]int
 
 	// mu guards the following fields. It is acquired after the locks of the cluster and its disks.
 	mu      sync.Mutex
@@ -44,6 +47,8 @@ type traceLine struct {
 
 // attach installs the monitor's hooks. It must be called before the first member starts.
 func (o *consensusMonitor) attach(c *faultCluster, latency func(from, to string) time.Duration) {
+	o.mechanisms = make(map[string]int)
+	counter := wiretap.New(func(subject string, n int) { o.mechanisms[subject] += n })
 	o.names, o.start = c.Members(), time.Now()
 	o.checker, o.tiers = newRaftChecker(o.names), make(map[string]*Tier)
 	nameOf := make(map[string]string)
@@ -56,15 +61,15 @@ func (o *consensusMonitor) attach(c *faultCluster, latency func(from, to string)
 	}
 	c.onStart = o.onStart
 	c.net.SetTaps(func(dialer, listener string) simnet.Tap {
-		var decoder raftStreamDecoder
+		stream := counter.NewStream(dialer, listener)
 		return func(data []byte, reply bool) time.Duration {
 			from, to := nameOf[dialer], nameOf[listener]
 			if reply {
 				from, to = to, from
 			}
-			messages, err := decoder.decode(data, reply)
+			messages, err := stream.Observe(data, reply)
 			if err != nil {
-				o.failf(wireFormat, "cannot decode a Raft message from %s to %s: %v", from, to, err)
+				o.failf(wireFormat, "%v", err)
 			}
 			return latency(from, to) + o.onSend(from, to, messages)
 		}
@@ -266,23 +271,26 @@ func (c describedCall) String() string {
 }
 
 // onSend handles a write that completes the given Raft messages, and returns its injected delay.
-func (o *consensusMonitor) onSend(from, to string, messages []*raftMessage) (delay time.Duration) {
+func (o *consensusMonitor) onSend(
+	from, to string, messages []*wiretap.RaftMessage,
+) (delay time.Duration) {
 	if len(messages) == 0 {
 		o.observe(func(*raftChecker) {})
 		return o.inject(consensusStep{kind: sendOther, member: from, peer: to}).Delay
 	}
-	for _, m := range messages {
+	for _, message := range messages {
+		m := newRaftMessage(message)
 		s := consensusStep{
-			kind: m.kind, member: from, peer: to, second: m.response != nil, detail: m,
+			kind: m.kind, member: from, peer: to, second: m.Response != nil, detail: m,
 		}
 		o.observe(func(c *raftChecker) {
 			if m.kind != sendHeartbeat && !o.muted {
 				o.tracefLocked("%v", s)
 			}
-			switch q := &m.request; {
-			case m.kind == sendVote && m.response != nil && m.response.Granted:
+			switch q := &m.Request; {
+			case m.kind == sendVote && m.Response != nil && m.Response.Granted:
 				c.recordVote(from, to, q.Term, entryID{q.LastLogIndex, q.LastLogTerm})
-			case m.response != nil:
+			case m.Response != nil:
 			case q.Term == 0 && len(m.entries()) == 0: // Transport.Connect, which Raft rejects
 			case m.kind == sendAppend || m.kind == sendHeartbeat || m.kind == sendSnapshot:
 				c.recordEntries(from, m.entries())

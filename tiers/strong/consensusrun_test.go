@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -42,8 +43,8 @@ type consensusRun struct {
 	acknowledged map[string]tiers.Zxid // by path; guarded by mu
 }
 
-// newConsensusRun derives a cluster from the seed.
-func newConsensusRun(t *testing.T, seed uint64) *consensusRun {
+// newConsensusRun derives a cluster from the seed. timing adds to its own latencies of up to 4 ms.
+func newConsensusRun(t *testing.T, seed uint64, timing faults.Timing) *consensusRun {
 	ctx, cancel := context.WithCancel(t.Context())
 	x := &consensusRun{ctx: ctx, acknowledged: make(map[string]tiers.Zxid)}
 	x.injector = &faultInjector{seed: seed, write: x.startWrite}
@@ -75,8 +76,10 @@ func newConsensusRun(t *testing.T, seed uint64) *consensusRun {
 	latencies := make(map[[2]string]time.Duration)
 	for i, m := range c.members {
 		m.disk = simdisk.New(seed*16+uint64(i), logUniform(r, 200*time.Microsecond, 4*ms))
+		m.disk.AddLatency(timing.Fsync(m.ip))
 		for _, peer := range c.members {
-			latencies[[2]string{m.name, peer.name}] = logUniform(r, 100*time.Microsecond, 4*ms)
+			distance, _ := timing.Link(m.ip, peer.ip)
+			latencies[[2]string{m.name, peer.name}] = distance + logUniform(r, 100*time.Microsecond, 4*ms)
 		}
 	}
 	x.cluster, x.injector.cluster, x.injector.tracef = c, c, x.monitor.tracef
@@ -84,8 +87,8 @@ func newConsensusRun(t *testing.T, seed uint64) *consensusRun {
 		return latencies[[2]string{from, to}]
 	})
 	x.monitor.tracef(
-		"%d members, snapshots after %d entries and %v, %d trailing entries, batches of %d",
-		size, threshold, interval, trailing, batch,
+		"%d members, snapshots after %d entries and %v, %d trailing entries, batches of %d, plus %v",
+		size, threshold, interval, trailing, batch, timing,
 	)
 	return x
 }
