@@ -88,7 +88,7 @@ type SessionWatcher interface {
 	Watcher
 	// Session returns the session in which the watcher's client reads (its Query.Session), which
 	// may be zero. Once an event has been delivered, reads in that session reflect the change. If
-	// the session is zero, that applies to all reads through the agent.
+	// the session is zero, that applies to the reads of the agent's Go callers.
 	Session() SessionID
 	// WatchesLost reports that events may have been missed and that the watches were removed. The
 	// watcher must arm them again and then reread the znodes. The rules for Notify apply.

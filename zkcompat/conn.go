@@ -263,7 +263,7 @@ func (c *conn) drain(err error) (polite bool) {
 // result to the given callback.
 func (c *conn) follow(s *slot, q tiers.Query, then func(tiers.Receipt, error)) {
 	after := c.prepareRead(&q)
-	c.track(s, c.srv.cfg.Tier.Follow(context.Background(), q, after), then)
+	c.track(s, c.srv.cfg.Tier.Follow(c.srv.readCtx, q, after), then)
 }
 
 // track orders later reads after the request p of s, and passes its result to the given callback.

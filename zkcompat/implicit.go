@@ -61,7 +61,7 @@ func (r *implicitReads) init(s *Server) {
 }
 
 func (r *implicitReads) resetOnline() {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(r.srv.readCtx)
 	r.cancel = cancel
 	r.online.Store(&ctx)
 }
@@ -120,7 +120,7 @@ func (s *Server) lacksQuorum() bool { return s.cfg.ReadOnly() || s.cfg.Alone() }
 
 // followImplicit is like follow for a read that may return local state without a quorum.
 func (c *conn) followImplicit(s *slot, q tiers.Query, then func(tiers.Receipt, error)) {
-	ctx, after := context.Background(), c.prepareRead(&q)
+	ctx, after := c.srv.readCtx, c.prepareRead(&q)
 	online := *c.srv.implicit.online.Load()
 	if online.Err() != nil && !c.srv.cfg.Alone() {
 		online = ctx

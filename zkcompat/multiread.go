@@ -1,8 +1,6 @@
 package zkcompat
 
 import (
-	"context"
-
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -41,7 +39,7 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 			p.err = refuseLarge(parts[i].Path, v.Data)
 		}
 	}
-	p := tiers.FollowParts(context.Background(), c.srv.cfg.Tier, q, after, store)
+	p := tiers.FollowParts(c.srv.readCtx, c.srv.cfg.Tier, q, after, store)
 	c.track(s, p, s.answer)
 	return nil
 }

@@ -24,6 +24,9 @@ type Server struct {
 	stop   context.CancelFunc
 	work   sync.WaitGroup // tracks the accept loops, background tasks and connections
 	totals *totals
+	// readCtx is the context of the clients' reads, and is never canceled. It makes an agent's cache
+	// treat each session as a client of its own.
+	readCtx context.Context
 	// writers is the goroutine pool that sends replies and events. Close stops it after all
 	// connections have finished.
 	writers *writers
@@ -65,6 +68,7 @@ func Listen(cfg Config) (*Server, error) {
 	s.hostActivity, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
+	s.readCtx = tiers.ForClient(context.Background())
 	s.memory.stall.Store(int64(stallTime))
 	s.shares.init()
 	s.console.init(s)

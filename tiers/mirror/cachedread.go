@@ -48,7 +48,7 @@ func (t *Tier) readCurrent(
 	}
 	// If an event has arrived during the read, it is unknown whether the result reflects it. A watch
 	// in the cache is already set, but is not ordered with that event anyway.
-	exact := t.position(q, c, seen, &v)
+	exact := t.position(q, c, seen, &v, err)
 	if atMember {
 		return v, exact && v.Armed && t.join(q, &v, err), err
 	}
@@ -66,10 +66,12 @@ func (t *Tier) join(q *tiers.Query, v *tiers.View, err error) bool {
 // The cache applies a change only after its events, and serves a session only once it reflects the
 // events of that session. Outside the replicated tree, a result is therefore positioned at the
 // session's last event.
-func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.View) bool {
+func (t *Tier) position(
+	q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.View, err error,
+) bool {
 	var shown tiers.Zxid
 	if c.ReplicatedZxids {
-		shown = newest(&v.Stat)
+		shown = t.shownByCache(q, v, err)
 	} else if t.stream != nil {
 		v.Seq = max(seen.fresh.other.seq, 1)
 	}
@@ -80,9 +82,6 @@ func (t *Tier) position(q *tiers.Query, c *tiers.Contract, seen *mark, v *tiers.
 	for i := range v.Parts {
 		p := &v.Parts[i].View
 		p.Zxid, p.Seq = v.Zxid, v.Seq
-		if c.ReplicatedZxids {
-			shown = max(shown, newest(&p.Stat))
-		}
 	}
 	return t.marks.observe(q.Session, shown) == seen.events
 }

@@ -92,6 +92,9 @@ type Copy struct {
 	version    uint64           // incremented by each update; 0 until loaded; guarded by mu
 	provenance provenance       // where the current contents came from; guarded by mu
 	zxid       tiers.Zxid       // if replicated, all commits up to this are cached; guarded by mu
+	// undated is an upper bound on the zxids of the changes that no cached Stat dates; see
+	// isUndated. Guarded by mu.
+	undated tiers.Zxid
 	// fresh is a time such that the cache contains every write acknowledged before it. It is on the
 	// clock that keeps running during system sleep. Guarded by mu.
 	fresh    time.Time
@@ -448,7 +451,8 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	c.whole = b.Whole
 	if c.m.hub.Any() {
 		for _, e := range c.events(own, clusterChanged) {
-			c.m.hub.Fire(e.Event)
+			shown := c.lastChange(e.Path)
+			c.m.hub.FireAfter(e.Event, func(w tiers.Watcher) { c.m.notifying(w, shown) })
 		}
 	}
 	c.reportCorrections(own, verified, complete)
@@ -495,8 +499,13 @@ func (c *Copy) commitState(steps []step, last tiers.Zxid, b *tiers.Batch) {
 		c.version++
 		c.changed = time.Now()
 	}
+	undated := first || c.provenance != live
 	for i := range steps {
+		undated = undated || c.isUndated(&steps[i])
 		c.set(&steps[i])
+	}
+	if undated {
+		c.undated = b.Progress.Zxid
 	}
 	c.sum, c.provenance, c.progress = b.Sum, live, b.Progress
 	if len(steps) > 0 && !c.nextState.received.IsZero() {

@@ -45,7 +45,7 @@ func (c *Copy) checkOrigin() (origin, error) {
 	if c.version > 0 && replicated && !c.replicated { // see predatesMove
 		c.provenance, c.resumeToken = foreign, nil
 	}
-	c.replicated, c.zxid, c.generation = replicated, 0, generation
+	c.replicated, c.zxid, c.undated, c.generation = replicated, 0, 0, generation
 	c.progress, c.nextZxid = tiers.Progress{}, position{}
 	if moved {
 		c.provenance, c.origin, c.resumeToken = foreign, origin{}, nil

@@ -56,7 +56,7 @@ func (t *Tier) readFallback(
 			r.invalidate()
 		}
 	}
-	t.position(q, contract, seen, &v)
+	t.position(q, contract, seen, &v, err)
 	v.Unchecked = true
 	return v, true, err
 }

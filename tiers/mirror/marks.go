@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,15 +10,20 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// marks provides monotonic reads. For each session, it tracks the highest zxid that the session has
-// seen, so that the cache never serves it an older state, and the number of its transactions in
-// flight.
+// marks provides monotonic reads. It tracks the latest commit of which each client has learned, so
+// that the cache never serves it an older state, and each session's transactions in flight.
+//
+// There are two kinds of clients:
+//
+//   - The Go callers of the process are one client, because they share memory. Their reads must
+//     include every commit that any caller has seen, whichever sessions they use.
+//   - Each session that a server holds for a remote client is a client of its own. Its reads have a
+//     context from tiers.ForClient, and must include only what that session has seen. A busy writer
+//     therefore neither sends their reads to the member, nor stalls them during a failover.
 type marks struct {
-	// all is the highest zxid that any caller has seen. free is the highest seen by callers without
-	// a session, and is a lower bound for every session.
-	all, free atomic.Int64
-	allFresh  atomic.Pointer[freshness] // applies to all sessions; written under mu
-	raised    notify.Signal             // signaled when the result of highest changes
+	all      atomic.Int64              // the highest zxid that any caller has seen
+	allFresh atomic.Pointer[freshness] // applies to all sessions; written under mu
+	raised   notify.Signal             // signaled when the result of highest changes
 
 	mu     sync.Mutex
 	recent map[tiers.SessionID]*mark // guarded by mu
@@ -98,7 +104,7 @@ func (m *marks) highest() (tiers.Zxid, position) {
 func (m *marks) observeEvent(id tiers.SessionID, ev *tiers.Event, replicated bool) {
 	shown := max(ev.Zxid, ev.Until)
 	if replicated {
-		m.raiseShared(id, shown)
+		m.raiseAll(shown)
 	}
 	m.change(id, func(x *mark) {
 		x.events++
@@ -128,7 +134,6 @@ func (m *marks) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.all.Store(0)
-	m.free.Store(0)
 	for _, some := range []map[tiers.SessionID]*mark{m.recent, m.older} {
 		for _, x := range some {
 			x.zxid = 0
@@ -142,7 +147,6 @@ func (m *marks) of(id tiers.SessionID) (x mark) {
 		x.zxid = tiers.Zxid(m.all.Load())
 	} else {
 		x = m.change(id, func(*mark) {})
-		x.zxid = max(x.zxid, tiers.Zxid(m.free.Load()))
 	}
 	if f := m.allFresh.Load(); f != nil {
 		x.fresh.include(f)
@@ -153,21 +157,25 @@ func (m *marks) of(id tiers.SessionID) (x mark) {
 // observe records a result that shows the commit z. It returns the number of events that the
 // session has received.
 func (m *marks) observe(id tiers.SessionID, z tiers.Zxid) (events uint64) {
-	m.raiseShared(id, z)
+	m.raiseAll(z)
 	if id == 0 {
 		return 0
 	}
 	return m.change(id, func(x *mark) { x.zxid = max(x.zxid, z) }).events
 }
 
-// raiseShared records that a session has seen zxid z in the marks that several sessions share.
-func (m *marks) raiseShared(id tiers.SessionID, z tiers.Zxid) {
+// beginRead raises the mark of a Go caller's session to that of all Go callers.
+func (m *marks) beginRead(ctx context.Context, id tiers.SessionID) {
+	if id != 0 && !tiers.IsForClient(ctx) {
+		m.observe(id, tiers.Zxid(m.all.Load()))
+	}
+}
+
+// raiseAll records that some caller has seen zxid z.
+func (m *marks) raiseAll(z tiers.Zxid) {
 	if int64(z) > m.all.Load() {
 		raise(&m.all, z)
 		m.raised.Set()
-	}
-	if id == 0 {
-		raise(&m.free, z)
 	}
 }
 

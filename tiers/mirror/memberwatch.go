@@ -53,7 +53,7 @@ func (t *Tier) keepsWatch(q *tiers.Query) bool {
 }
 
 // sessionOf returns the session of the watcher w, whose cached reads must not lag behind the events
-// that w receives. It returns zero, which stands for all sessions, if w has no session.
+// that w receives. It returns zero, which stands for the Go callers, if w has no session.
 func sessionOf(w tiers.Watcher) tiers.SessionID {
 	if s, ok := w.(tiers.SessionWatcher); ok {
 		return s.Session()
@@ -69,22 +69,24 @@ func identitiesOf(w tiers.Watcher) []tiers.Identity {
 }
 
 // observeEvent is called for each event from the member. It ensures that the watcher's subsequent
-// cached reads reflect that change.
+// cached reads reflect that change. Outside the replicated tree, only a SessionWatcher orders cached
+// reads with the events of uncached znodes.
 func (t *Tier) observeEvent(w tiers.Watcher, ev tiers.Event, resync bool) {
+	replicated := t.up.Contract(ev.Path).ReplicatedZxids
 	if _, ok := w.(tiers.SessionWatcher); !ok {
 		if resync {
 			t.marks.requireFresh(0)
 		}
-		if t.mirror.Find(ev.Path) == nil {
+		if !replicated && t.mirror.Find(ev.Path) == nil {
 			return
 		}
 	}
-	t.marks.observeEvent(sessionOf(w), &ev, t.up.Contract(ev.Path).ReplicatedZxids)
+	t.marks.observeEvent(sessionOf(w), &ev, replicated)
 }
 
 // observeArmed is called when a persistent watch has been set on the member. It ensures that the
 // watcher's subsequent cached reads reflect all earlier changes, for which the watch gets no
-// events. As in observeEvent, only a SessionWatcher orders cached reads with uncached znodes.
+// events. Only a SessionWatcher needs that for a single znode on a strong route.
 func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 	_, ordered := w.(tiers.SessionWatcher)
 	if ordered || scope == tiers.ScopeRecursive || !t.up.Contract(path).Linearizable {

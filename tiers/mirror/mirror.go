@@ -74,6 +74,9 @@ type Mirror struct {
 	lagging notify.Signal
 	// connectivity is replaced by a Tier. Without one, the source always counts as online.
 	connectivity func() watch.Connectivity
+	// notifying is called before a watcher receives an event that shows the given commit. A Tier
+	// replaces it.
+	notifying func(tiers.Watcher, tiers.Zxid)
 
 	// The following hooks are set by a Tier before it caches the first subtree. They are nil
 	// without a Tier.
@@ -128,6 +131,7 @@ func New(cfg Config) *Mirror {
 		cfg: cfg, log: cfg.Logger, clock: sleepclock.System(), hub: watch.New(),
 		all: make(map[string]*Copy), refused: make(map[string]time.Time),
 		lagging: notify.NewSignal(), connectivity: func() watch.Connectivity { return watch.Online },
+		notifying: func(tiers.Watcher, tiers.Zxid) {},
 	}
 	m.ctx, m.stop = context.WithCancel(context.Background())
 	m.saver = newSaver(m)

@@ -93,7 +93,7 @@ func (t *Tier) readPartsOffline(
 	v.Unchecked = true
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
 	if whole, ok := t.mirror.readParts(q, t.fallbackNeed(&c, &seen)); ok {
-		t.position(q, &c, &seen, &whole)
+		t.position(q, &c, &seen, &whole, nil)
 		whole.Unchecked = true
 		return whole, true, nil
 	}

@@ -65,13 +65,14 @@ const (
 // Tier is a caching [tiers.Tier]. It serves reads and watches on readonly and eventual routes from
 // the cache, and forwards all other requests upstream. Its methods are safe for concurrent use.
 //
-// The cache is updated by feeds, which can lag behind the member's responses and events. A session
+// The cache is updated by feeds, which can lag behind the member's responses and events. A client
 // must still read its own writes, and never observe an older state than it has seen. Responses,
 // events and feed batches therefore carry a position, which the Tier records before it delivers
 // them:
 //
-//   - A session's mark is the latest position that it has seen. No subtree serves that session
-//     until it has reached the mark.
+//   - A client's mark is the latest position that it has seen. No subtree serves that client until
+//     it has reached the mark. All callers are one client, except that each session whose reads
+//     have a context from [tiers.ForClient] is a client of its own.
 //   - A subtree's barrier is the position of a result that showed one of its znodes. The subtree
 //     serves no session until it has reached the barrier.
 //
@@ -131,6 +132,7 @@ func Over(up Upstream, o Options) *Tier {
 	}
 	t.mirror.evicted, t.mirror.spansRoutes = t.handleEviction, t.spansRoutes
 	t.mirror.connectivity = t.connectivity
+	t.mirror.notifying = func(w tiers.Watcher, z tiers.Zxid) { t.marks.observe(sessionOf(w), z) }
 	if s, ok := up.(interface{ WatchStream() watch.Stream }); ok {
 		t.stream = s.WatchStream()
 		t.stream.Observe(t.observeEvent)
@@ -162,10 +164,6 @@ func (t *Tier) Close() error {
 
 // Mirror returns the underlying cache, which can serve change feeds to other agents.
 func (t *Tier) Mirror() *Mirror { return t.mirror }
-
-// Feed opens a change feed directly from the upstream. To serve a feed from the cache, use
-// [Tier.Mirror].
-func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return t.up.Feed(q) }
 
 // Contract returns the upstream's guarantees for path. If path may be cached, it also sets
 // MergedEvents, because the cache can coalesce rapid changes into one watch event.
@@ -210,6 +208,7 @@ func (t *Tier) finishBypass(q *tiers.Query, c *tiers.Contract, v *tiers.View, er
 func (t *Tier) readThrough(
 	ctx context.Context, q tiers.Query, c tiers.Contract,
 ) (tiers.View, error) {
+	t.marks.beginRead(ctx, q.Session)
 	seen := t.marks.of(q.Session)
 	v, ok, err := t.read(&q, &c, &seen)
 	if !ok && !c.Linearizable && (q.Watch != nil && !t.armsAtMember(&q) || t.up.FeedsOnly()) {
@@ -273,29 +272,6 @@ func (t *Tier) finishRead(
 	}
 	*v = tiers.View{}
 	return err
-}
-
-// newest returns the zxid of the last change to a znode's data or children, or of its creation.
-func newest(s *tiers.Stat) tiers.Zxid { return max(s.Czxid, s.Mzxid, s.Pzxid) }
-
-// recordRead records the result of a read from the member, so that later cached reads are not older.
-func (t *Tier) recordRead(q *tiers.Query, c *tiers.Contract, v *tiers.View, err error) {
-	missing, shown := errors.Is(err, tiers.ErrNoNode), tiers.Zxid(0)
-	switch {
-	case err != nil && !missing:
-	case !c.ReplicatedZxids:
-		if q.Want > tiers.WantLosses { // the result may show any number of znodes
-			t.marks.observeSeq(q.Session, v.Seq)
-		}
-	case missing || q.Fresh || q.Want >= tiers.WantNothing:
-		shown = v.Zxid
-	default:
-		shown = newest(&v.Stat)
-		if v.Zxid != 0 { // the Stat has clock values if the route became eventual during the read
-			shown = min(shown, v.Zxid)
-		}
-	}
-	t.marks.observe(q.Session, shown)
 }
 
 // observeRead records the result of a read from the member, and calls done with the read's error
@@ -363,6 +339,7 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	if bypassesCache(&q, &c) {
 		return t.followBypass(ctx, q, c, after)
 	}
+	t.marks.beginRead(ctx, q.Session)
 	first := t.isNext(q.Session, &c, after) // before the mark, which must include earlier results
 	if seen := t.marks.of(q.Session); first && seen.open == 0 {
 		if v, ok, err := t.read(&q, &c, &seen); ok {

@@ -11,26 +11,36 @@ import (
 // a few znodes in a large directory.
 func (t *Tier) Uncopied() tiers.Tier { return uncopied{t} }
 
-// uncopied reads from the upstream but writes through the Tier, so that cached reads reflect its
-// writes.
+// uncopied reads from the upstream but writes through the Tier. In the replicated tree, it shares
+// the Tier's marks, so that a client can alternate between the two views.
 type uncopied struct{ *Tier }
 
-// Read reads from the member. A read with Fresh or Prefix takes the place of a read on a strong
-// route, such as that of a lock, so later cached reads must not be older than its result either.
 func (u uncopied) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	v, err := u.up.Read(ctx, q)
-	if q.Fresh || q.Prefix {
-		if c := u.up.Contract(q.Path); c.ReplicatedZxids {
-			u.recordRead(&q, &c, &v, err)
-		}
+	c := u.up.Contract(q.Path)
+	if !c.ReplicatedZxids || q.IsPiece() {
+		return u.up.Read(ctx, q)
 	}
+	u.marks.beginRead(ctx, q.Session)
+	v, err := u.up.Read(ctx, u.forMember(q))
+	u.recordRead(&q, &c, &v, err)
 	return v, err
 }
 
 func (u uncopied) Follow(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	return u.up.Follow(ctx, q, after)
+	c := u.up.Contract(q.Path)
+	if !c.ReplicatedZxids {
+		return u.up.Follow(ctx, q, after)
+	}
+	u.marks.beginRead(ctx, q.Session)
+	in := u.up.Follow(ctx, u.forMember(q), after)
+	p := tiers.Relay(in)
+	in.Then(func(r tiers.Receipt, err error) {
+		u.recordRead(&q, &c, &r.View, err)
+		p.Complete(r, err)
+	})
+	return p
 }
 
 func (u uncopied) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {

@@ -178,39 +178,3 @@ func (t *Tier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	here := t.mirror.Unwatch(w, path, scope)
 	return t.up.Unwatch(w, path, scope) || here
 }
-
-// Sessions wraps the upstream's session table, so that cached reads after a session is closed do
-// not show its ephemeral znodes.
-func (t *Tier) Sessions(above tiers.SafeSessions) tiers.SafeSessions {
-	s := &sessions{above, t}
-	if seen, ok := above.(tiers.SeenSessions); ok {
-		return struct {
-			*sessions
-			tiers.SeenSessions
-		}{s, seen}
-	}
-	return s
-}
-
-type sessions struct {
-	tiers.SafeSessions
-
-	t *Tier
-}
-
-// Close closes a session. Subsequent cached reads do not show its ephemeral znodes.
-func (s *sessions) Close(ctx context.Context, l tiers.Lease) *tiers.Pending {
-	in := s.SafeSessions.Close(ctx, l)
-	p := tiers.Relay(in)
-	in.Then(func(r tiers.Receipt, err error) {
-		if err != nil {
-			p.Complete(r, err)
-			return
-		}
-		// The response has no position in other trees than the replicated one.
-		closed := barrier{at: positionAt(0, 0), satisfied: reflectsSessionEnd(l.ID),
-			afterEarlier: true}
-		s.t.afterEvents(s.t.mirror.Copies(), closed, func() { p.Complete(r, err) })
-	})
-	return p
-}

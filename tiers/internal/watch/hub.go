@@ -142,7 +142,14 @@ func (h *Hub) Fire(events ...tiers.Event) {
 		defer h.setFiring(false)
 	}
 	for _, ev := range events {
-		h.deliver(ev)
+		h.deliver(ev, nil)
+	}
+}
+
+// FireAfter is like Fire for one event, but calls prepare for each watcher before it notifies it.
+func (h *Hub) FireAfter(ev tiers.Event, prepare func(tiers.Watcher)) {
+	if h.filter.mayMatch(ev.Path) {
+		h.deliver(ev, prepare)
 	}
 }
 
@@ -160,13 +167,17 @@ func (h *Hub) active(x *watch) scopes {
 	return x.has &^ h.late[x]
 }
 
-func (h *Hub) deliver(ev tiers.Event) {
+func (h *Hub) deliver(ev tiers.Event, prepare func(tiers.Watcher)) {
 	to := h.match(ev)
 	replayed := len(to) > 0 && h.caughtUp != nil && !h.caughtUp()
 	for _, w := range to {
-		if !replayed || !h.dismiss(w) {
-			w.Notify(ev)
+		if replayed && h.dismiss(w) {
+			continue
 		}
+		if prepare != nil {
+			prepare(w)
+		}
+		w.Notify(ev)
 	}
 	if cap(to) < 2 || cap(to) > maxSpare {
 		return
