@@ -155,6 +155,7 @@ var (
 // Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
 // [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
 func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
+	defer n.catchUpAgent(ctx, &err)
 	if n.forwards() {
 		q := forwardRequest{Op: forwardRestore, Force: restorewait.Limit(ctx) == restorewait.None}
 		result, err := n.forward(ctx, q,

@@ -68,7 +68,8 @@ type RoutePlan struct {
 //
 // [tiers.ErrUnknownOutcome] means that the leader failed during the change. Check the current
 // routes, and retry if necessary.
-func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (RoutePlan, error) {
+func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (_ RoutePlan, err error) {
+	defer n.catchUpAgent(ctx, &err)
 	if c.Move && !c.Dry && !c.DiscardHidden && n.mayHaveOlderLeader() {
 		preview := c
 		preview.Dry = true
@@ -135,17 +136,6 @@ func (n *Node) changeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	return RoutePlan{
 		Routes: publicRoutes(t.Settings.Routes), Effects: effects, Move: publicMovePlan(t.Move),
 	}, nil
-}
-
-// catchUp waits briefly until this member has applied the log entries that the leader has
-// committed, so that the caller sees its own route change. A timeout is only logged.
-func (m *member) catchUp(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, peerrpc.NoLeaderTimeout)
-	defer cancel()
-	if err := tiers.Sync(ctx, m.strong, "/"); err != nil {
-		m.log.Debug("this member has not yet applied the route change that the leader committed",
-			"err", err)
-	}
 }
 
 // RouteEffect describes how a route change affects the paths at and below Prefix, excluding paths

@@ -46,7 +46,10 @@ type SessionEnd struct {
 // It returns [tiers.ErrSessionExpired] if the session does not exist or has already expired,
 // [tiers.ErrContract] below feature level 5, [tiers.ErrUnavailable] or [tiers.ErrUnknownOutcome] if
 // there is no quorum, and [ErrNotMember] on an agent.
-func (n *Node) EndSession(ctx context.Context, id tiers.SessionID, wait bool) (SessionEnd, error) {
+func (n *Node) EndSession(
+	ctx context.Context, id tiers.SessionID, wait bool,
+) (_ SessionEnd, err error) {
+	defer n.catchUpAgent(ctx, &err)
 	if err := ctxerr.Of(ctx); err != nil {
 		return SessionEnd{}, fmt.Errorf("coord: end session %v: %w", id, err)
 	}

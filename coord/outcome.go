@@ -43,7 +43,8 @@ func (n *Node) LookOutcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome
 // once a write of the new connection is decided. Until then the result describes the previous
 // connections, unless sent excludes them.
 func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request tiers.RequestID,
-	sent time.Time, settle bool) (tiers.Outcome, error) {
+	sent time.Time, settle bool) (_ tiers.Outcome, err error) {
+	defer n.catchUpAgent(ctx, &err)
 	if err := ctxerr.Of(ctx); err != nil {
 		return wrapOutcomeError(tiers.Outcome{}, err)
 	}
@@ -51,7 +52,10 @@ func (n *Node) OutcomeOf(ctx context.Context, session tiers.SessionID, request t
 	return wrapOutcomeError(o, err)
 }
 
-func (n *Node) outcome(ctx context.Context, id tiers.WriteID, settle bool) (tiers.Outcome, error) {
+func (n *Node) outcome(
+	ctx context.Context, id tiers.WriteID, settle bool,
+) (_ tiers.Outcome, err error) {
+	defer n.catchUpAgent(ctx, &err)
 	if n.forwards() {
 		r, err := n.forward(ctx, forwardRequest{Op: forwardOutcome, Write: id, Settle: settle}, nil)
 		r.Outcome.Err = r.OutcomeErr.decode()

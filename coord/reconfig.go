@@ -28,6 +28,7 @@ const NoClientAddress = membership.NoClient
 // ErrUnknownOutcome means that the leader failed during the change, which the next leader may
 // complete.
 func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (_ tiers.View, err error) {
+	defer n.catchUpAgent(ctx, &err)
 	fail := func(err error) (tiers.View, error) {
 		return tiers.View{}, &tiers.OpError{Op: "reconfig", Path: configNodePath, Err: err}
 	}

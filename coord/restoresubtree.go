@@ -52,6 +52,7 @@ type SubtreeReport = api.SubtreeReport
 func (n *Node) RestoreSubtree(
 	ctx context.Context, r io.Reader, options SubtreeOptions,
 ) (report SubtreeReport, err error) {
+	defer n.catchUpAgent(ctx, &err)
 	if n.forwards() {
 		result, err := n.forward(ctx, forwardRequest{Op: forwardRestoreSubtree, Subtree: options},
 			func(ctx context.Context, v *voterConn) error { return v.upload(ctx, r) })
