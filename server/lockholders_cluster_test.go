@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faults"
@@ -36,11 +38,11 @@ type nemesisCluster struct {
 }
 
 func newNemesisCluster(
-	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage,
+	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage, options ...coordtest.Option,
 ) *nemesisCluster {
 	c := &nemesisCluster{
-		simulation: newSearchSimulation(t, s, checked), t: t, checked: checked, members: s.Members,
-		crashed: make(map[int]bool), stopping: make(map[int]chan struct{}),
+		simulation: newSearchSimulation(t, s, checked, options...), t: t, checked: checked,
+		members: s.Members, crashed: make(map[int]bool), stopping: make(map[int]chan struct{}),
 	}
 	for i := range s.Nodes() {
 		switch {
@@ -72,7 +74,7 @@ func (c *nemesisCluster) Leader() string {
 		if !c.Running(name) {
 			continue
 		}
-		leader := c.Node(i).Status().Leader
+		leader, _, _ := strings.Cut(c.Node(i).Status().Leader, "-") // Role Auto adds a suffix
 		followers[leader]++
 		if followers[leader] > c.members/2 {
 			return leader

@@ -53,10 +53,10 @@ func newSimulation(t *testing.T, s sessionorder.Scenario, agents ...func(*agent.
 // newSearchSimulation is like newSimulation, but the seed selects the speed of the links and disks,
 // and checked counts the mechanisms that the nodes use.
 func newSearchSimulation(
-	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage,
+	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage, options ...coordtest.Option,
 ) simulation {
-	hosts := searchcluster.Option(t, s.Seed, checked)
-	x := simulate(t, s, coordtest.NewCluster(t, s.Members, coordtest.Seed(s.Seed), hosts))
+	options = append(options, coordtest.Seed(s.Seed), searchcluster.Option(t, s.Seed, checked))
+	x := simulate(t, s, coordtest.NewCluster(t, s.Members, options...))
 	for i := s.Members; i < s.Nodes(); i++ {
 		searchcluster.CountAgent(x.Cluster, i, checked)
 	}

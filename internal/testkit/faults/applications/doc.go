@@ -1,0 +1,12 @@
+// Package applications provides the programs of the application search. The other searches check
+// one component's history. These programs combine several components, as a user's program does, and
+// check only the invariants that such a user would state: a counter loses no increment, transfers
+// preserve a total, and a queue completes each job once.
+//
+// The programs use only the public API. In an [Env] without faults, they use its simplest calls and
+// accept no error. With faults, they follow the manual: they guard their writes, allow for unknown
+// outcomes, and do not trust a read while their node is offline.
+//
+// To check another invariant, implement [Application] and add it to [All]. TestApplications in
+// package server runs them. The guide is docs/internals/fault-testing.md.
+package applications
