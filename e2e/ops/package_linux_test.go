@@ -130,6 +130,8 @@ func TestPackageUpgradeKeepsConfigurationFiles(t *testing.T) {
 		{"0.4.0", "rpm", installRPM, false},
 		{"0.5.0", "deb", installDeb, false},
 		{"0.5.0", "rpm", installRPM, false},
+		{"0.6.0", "deb", installDeb, false},
+		{"0.6.0", "rpm", installRPM, false},
 	} {
 		t.Run(c.from+"-"+c.format, func(t *testing.T) {
 			t.Parallel()

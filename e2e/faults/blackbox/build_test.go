@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const previousRelease = "e33fe426" // 0.5.0
+const previousRelease = "f270d3b0" // 0.6.0
 
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }
