@@ -82,6 +82,7 @@ func (o *order) init() {
 // sent to t's tree. Once t has received txn, submit decrements the inFlight count of the routing
 // table that chose t.
 func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending {
+	merge := by.resultsMerger(ctx, txn.Ops)
 	if txn.Session != 0 && o.count.Load() > 0 {
 		key := laneKey{txn.Session, treeOf(t)}
 		o.mu.Lock()
@@ -91,7 +92,7 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 			l.steps = append(l.steps, &step{ready: true, run: func() {
 				in := t.Submit(ctx, txn)
 				by.inFlight.Add(-1)
-				p.chainTo(route{key.tree, txn.Session}, in, nil)
+				p.chainTo(route{key.tree, txn.Session}, in, merge)
 			}})
 			o.mu.Unlock()
 			p.EndWith(ctx)
@@ -104,14 +105,20 @@ func (o *order) submit(ctx context.Context, t Tier, txn Txn, by *table) *Pending
 	by.inFlight.Add(-1)
 	// Record the request under the tier that stores t's tree, because that tier created the
 	// Pending; see SharedTree.
-	p.track(route{treeOf(t), txn.Session})
-	return p
+	routed := route{treeOf(t), txn.Session}
+	if merge == nil {
+		p.track(routed)
+		return p
+	}
+	merged := Relay(p)
+	merged.chainTo(routed, p, merge)
+	return merged
 }
 
 // chainTo makes p, a placeholder that the router returned for a queued request, stand for the
 // Pending that the tier later returned. p takes over that Pending's position in the request order
-// and completes with its result.
-func (p *Pending) chainTo(by route, in *Pending, merge func(*View)) {
+// and completes with its result. If merge is not nil, it may modify a successful result.
+func (p *Pending) chainTo(by route, in *Pending, merge func(*Receipt)) {
 	at := in.Place()
 	p.mu.Lock()
 	if !p.done.Load() {
@@ -120,10 +127,18 @@ func (p *Pending) chainTo(by route, in *Pending, merge func(*View)) {
 	p.mu.Unlock()
 	in.Then(func(r Receipt, err error) {
 		if err == nil && merge != nil {
-			merge(&r.View)
+			merge(&r)
 		}
 		p.Complete(r, err)
 	})
+}
+
+// onView adapts a function that modifies a read's View to chainTo. It returns nil for nil.
+func onView(merge func(*View)) func(*Receipt) {
+	if merge == nil {
+		return nil
+	}
+	return func(r *Receipt) { merge(&r.View) }
 }
 
 // follow starts the read q on t, ordered after the given earlier request. If the merge function is
@@ -150,7 +165,7 @@ func (o *order) follow(
 		return in
 	}
 	p := new(Pending)
-	p.chainTo(by, in, merge)
+	p.chainTo(by, in, onView(merge))
 	return p
 }
 
@@ -177,7 +192,7 @@ func (o *order) followWhenComplete(
 	stop := context.AfterFunc(ctx, func() { p.Complete(Receipt{}, p.Unknown(ctxerr.Of(ctx))) })
 	run := func() {
 		if stop() {
-			p.chainTo(by, by.tier.Follow(ctx, q, nil), merge)
+			p.chainTo(by, by.tier.Follow(ctx, q, nil), onView(merge))
 		}
 	}
 	if by.session == 0 {

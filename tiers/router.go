@@ -32,7 +32,8 @@ func TreeOf(t Tier) Tier { return treeOf(t) }
 // route with the longest prefix that matches whole path components.
 //
 // A route to a different tree acts as a mount point: its name is listed among the children of its
-// parent, and it hides any znode of that name in the parent's tree.
+// parent, and it hides any znode of that name in the parent's tree. The parent's Stat.NumChildren
+// counts that name once, in the results of both reads and writes.
 //
 // Requests are ordered within each tree. Across trees, only Follow imposes an order: a read that
 // follows a request to another tree waits for that request to complete, and transactions that the
@@ -131,7 +132,7 @@ func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 	if q.Want == WantParts {
 		return at.readParts(ctx, q)
 	}
-	if ps := at.subqueries(&q); ps != nil {
+	if ps := at.subqueries(ctx, &q); ps != nil {
 		return readAll(ctx, ps)
 	}
 	_, t := at.route(q.Path)
@@ -139,7 +140,7 @@ func (r *Router) Read(ctx context.Context, q Query) (View, error) {
 		return View{}, err
 	}
 	v, err := t.Read(ctx, q)
-	if merge := at.mountMerger(&q); merge != nil && err == nil {
+	if merge := at.mountMerger(ctx, &q); merge != nil && err == nil {
 		merged := v // keeps v itself on the stack
 		merge(&merged)
 		return merged, nil
@@ -196,14 +197,14 @@ func (r *Router) Follow(ctx context.Context, q Query, after *Pending) *Pending {
 	if q.Want == WantParts {
 		return r.order.followParts(ctx, at, q, after)
 	}
-	if ps := at.subqueries(&q); ps != nil {
+	if ps := at.subqueries(ctx, &q); ps != nil {
 		return r.order.followAll(ctx, q.Session, ps, after)
 	}
 	_, t := at.route(q.Path)
 	if err := at.checkQuery(t, &q); err != nil {
 		return Completed(Receipt{}, err)
 	}
-	return r.order.follow(ctx, t, q, after, at.mountMerger(&q))
+	return r.order.follow(ctx, t, q, after, at.mountMerger(ctx, &q))
 }
 
 // AddWatch sets a watch in the tier that serves path. A recursive watch is also set in the tiers

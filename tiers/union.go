@@ -28,10 +28,10 @@ type subquery struct {
 
 // subqueries splits a read that spans several mounted trees into reads of the individual trees. It
 // returns nil if the tier that serves q.Path can execute q by itself.
-func (r *table) subqueries(q *Query) []subquery {
+func (r *table) subqueries(ctx context.Context, q *Query) []subquery {
 	switch q.Want {
 	case WantDescendants:
-		return r.descendants(q)
+		return r.descendants(ctx, q)
 	case WantEphemerals:
 		return r.ephemerals(q)
 	default:
@@ -42,7 +42,7 @@ func (r *table) subqueries(q *Query) []subquery {
 // descendants returns the subqueries that count the znodes below q.Path. They count the descendants
 // in the path's own tree, add those in the trees mounted below it, and subtract the znodes that the
 // mount points hide.
-func (r *table) descendants(q *Query) (ps []subquery) {
+func (r *table) descendants(ctx context.Context, q *Query) (ps []subquery) {
 	path := q.Path
 	if path == "" {
 		path = "/"
@@ -64,9 +64,13 @@ func (r *table) descendants(q *Query) (ps []subquery) {
 	if mounts == 0 {
 		return nil
 	}
+	merge := r.mountMerger(ctx, q)
 	return append([]subquery{{tier: own, q: *q, own: true, add: func(to *View, v View) {
 		*to = v
 		to.Count += int32(mounts)
+		if merge != nil {
+			merge(to)
+		}
 	}}}, ps...)
 }
 
@@ -220,7 +224,7 @@ func (r *table) readParts(ctx context.Context, q Query) (View, error) {
 	results := collectParts(len(q.Parts))
 	for _, g := range groupParts(&q, r.partRoute) {
 		v, err := g.tier.Read(ctx, g.q)
-		if merge := r.mountMerger(&g.q); merge != nil && err == nil {
+		if merge := r.mountMerger(ctx, &g.q); merge != nil && err == nil {
 			merge(&v)
 		}
 		results.add(&g, &v, err)
@@ -234,7 +238,7 @@ func (o *order) followParts(ctx context.Context, at *table, q Query, after *Pend
 		return Completed(Receipt{}, err)
 	}
 	follow := func(g *partGroup, after *Pending) *Pending {
-		return o.follow(ctx, g.tier, g.q, after, at.mountMerger(&g.q))
+		return o.follow(ctx, g.tier, g.q, after, at.mountMerger(ctx, &g.q))
 	}
 	return followGroups(groupParts(&q, at.partRoute), after, follow, collectParts(len(q.Parts)))
 }

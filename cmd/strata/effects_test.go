@@ -162,13 +162,14 @@ func TestRouteChangeNamesRemovedOptions(t *testing.T) {
 	}
 }
 
-func TestChildCountOmitsPlaceholder(t *testing.T) {
+func TestChildCountIncludesEachMountOnce(t *testing.T) {
 	startTarget(t)
 	expectCommand(t, "set /services/app/a 1", 0, "")
 	expectCommand(t, "set /jobs/a 1", 0, "")
 	expectCommand(t, "stat / -o json", 0, `"num_children":3`)
 	expectCommand(t, "routes set /services/app=strong --move --yes", 0, "")
 	expectCommand(t, "stat / -o json", 0, `"num_children":3`)
+	expectCommand(t, "routes set /jobs=eventual --hide --yes", 0, "")
 	expectCommand(t, "get / -o json", 0, `"num_children":3`)
 }
 
