@@ -47,13 +47,13 @@ func asJSON(t *testing.T, value any) any {
 }
 
 // diff describes how the JSON value got differs from want. It allows additional object keys, and
-// ignores the key "index", whose value is not stored.
+// ignores the keys "index" and "cluster", which describe the running members and are not stored.
 func diff(name string, got, want any) (differences []string) {
 	switch want := want.(type) {
 	case map[string]any:
 		if got, ok := got.(map[string]any); ok {
 			for _, key := range slices.Sorted(maps.Keys(want)) {
-				if value, ok := got[key]; key == "index" {
+				if value, ok := got[key]; key == "index" || key == "cluster" {
 					continue
 				} else if ok {
 					differences = append(differences, diff(name+"."+key, value, want[key])...)

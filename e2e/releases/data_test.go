@@ -30,6 +30,7 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 			w.stop(members...)
 			members = w.startCluster()
 			w.checkSessions(when, members)
+			w.checkEndedSessions(when, members)
 			for _, member := range members {
 				w.awaitTree(when, member, want)
 			}
@@ -72,10 +73,8 @@ func TestBackupsOfEarlierReleasesCanBeRestored(t *testing.T) {
 				delete(want[path], "stat")
 			}
 		}
-		for _, session := range w.want.Sessions {
-			for _, path := range session.Ephemerals {
-				delete(want, path)
-			}
+		for _, path := range w.want.ephemerals() {
+			delete(want, path)
 		}
 		if err := asError(diffTree(readMember(t, member), want)); err != nil {
 			t.Errorf("restored znodes: %v", err)
@@ -112,18 +111,21 @@ func (w *workspace) readAgent(agent *server) tree {
 // The Role: Auto directory has a znode in each tier, and a group with 8 shards.
 var autoRolePaths = []string{"/app/state", "/config/app", "/services/api/static"}
 
-const shardGroup = "/locks/users"
+const (
+	autoDir    = "auto"
+	shardGroup = "/locks/users"
+)
 
 func shardConfig(shards int) shard.Config {
 	return shard.Config{Spec: shard.Spec{Shards: shards}, Addr: "192.0.2.1:9090"}
 }
 
 // openAutoRole returns a ready node, and a context for its use.
-func (w *workspace) openAutoRole(bind string) (*coord.Node, context.Context) {
+func (w *workspace) openAutoRole(dir, bind string) (*coord.Node, context.Context) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 	w.t.Cleanup(cancel)
 	node, err := coord.Open(ctx, coord.Config{
-		Role: coord.Auto, Dir: w.path("auto"), Bind: bind, Join: []string{bind}, Zone: "a",
+		Role: coord.Auto, Dir: w.path(dir), Bind: bind, Join: []string{bind}, Zone: "a",
 	})
 	check(w.t, err)
 	w.t.Cleanup(func() { check(w.t, node.Close()) })
@@ -131,15 +133,20 @@ func (w *workspace) openAutoRole(bind string) (*coord.Node, context.Context) {
 	return node, ctx
 }
 
+func (w *workspace) checkAutoRolePaths(ctx context.Context, node *coord.Node) {
+	w.t.Helper()
+	for _, path := range autoRolePaths {
+		value, _, err := node.Get(ctx, path)
+		if want := "the value of " + path; string(value) != want || err != nil {
+			w.t.Errorf("Get(%s) = %q, %v, want %q", path, value, err, want)
+		}
+	}
+}
+
 func TestAutoRoleNodeOpensDataDirectoryOfEarlierReleases(t *testing.T) {
 	forEachFixture(t, hasAllFeatures, func(t *testing.T, w *workspace) {
-		node, ctx := w.openAutoRole(freeAddr(t))
-		for _, path := range autoRolePaths {
-			value, _, err := node.Get(ctx, path)
-			if want := "the value of " + path; string(value) != want || err != nil {
-				t.Errorf("Get(%s) = %q, %v, want %q", path, value, err, want)
-			}
-		}
+		node, ctx := w.openAutoRole(autoDir, freeAddr(t))
+		w.checkAutoRolePaths(ctx, node)
 		if w.level3 {
 			w.checkExtendedTxn(ctx, node)
 		}
@@ -251,6 +258,9 @@ func (w *workspace) checkStoredFeatures() {
 		if w.level4 {
 			w.checkMovesToStrongRoutes(part)
 			w.checkACLInheritance(part)
+		}
+		if w.level5 {
+			w.checkSubtreeRestore(part)
 		}
 	}
 }

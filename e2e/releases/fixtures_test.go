@@ -8,7 +8,10 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"path"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -34,8 +37,8 @@ type fixture struct {
 	// level4 means that the fixture has the content of level4_test.go, and that its backup has the
 	// persistent znodes of eventual routes.
 	level4 bool
-	// rootChildren, if set, corrects the number of children that the release reported for the root.
-	rootChildren json.Number
+	// level5 means that the fixture has the content of level5_test.go and migration_test.go.
+	level5 bool
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
 	// surfaces lists the releases whose runtime surface is probed on this cluster.
@@ -83,7 +86,6 @@ var fixtures = []*fixture{
 	},
 	{
 		version: "0.5.0", cluster: "three", shards: true, level3: true, level4: true,
-		rootChildren: "32", // the release also counted the placeholder of /services
 		notInBackup: []string{
 			"services shop", "services drains", "config release status", "config release log",
 		},
@@ -96,6 +98,25 @@ var fixtures = []*fixture{
 			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
 			"acl inherit", "routes set /services/api=strong --move --dry-run",
 			"backup verify backup.strata", "token " + tokenDir,
+		},
+	},
+	{
+		version: "0.6.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.6.0"},
+		probes: []string{
+			"config release resume late-paused", "config release pause late-paused",
+			"services drains shop-late", "services policy primary-late", "acl get /config/app",
+			"locks", "shards", "routes set /app=eventual --move --dry-run",
+			"verify", "ls -r /config/late", "acl get -r /config/late",
+			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
+			"acl inherit", "routes set /services/api=strong --move --dry-run",
+			"backup verify backup.strata", "token " + tokenDir,
+			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
+			"restore backup.strata --path /undone-early --dry-run",
+			"restore backup.strata --path /undone-early",
 		},
 	},
 }
@@ -119,6 +140,29 @@ type expected struct {
 	Answers     map[string]any  `json:"answers"` // by command line; see workspace.answer
 	AgentZnodes tree            `json:"agent_znodes"`
 	AutoAddress string          `json:"auto_address"`
+
+	Ended           []storedSession `json:"ended"` // by an administrator; their leases still run
+	MigratedAddress string          `json:"migrated_address"`
+}
+
+// ephemerals returns the paths of all ephemeral znodes.
+func (e *expected) ephemerals() (paths []string) {
+	for _, session := range slices.Concat(e.Sessions, e.Ended) {
+		paths = append(paths, session.Ephemerals...)
+	}
+	return paths
+}
+
+// recountRoot sets the root's number of children to that of its recorded children. Releases up to
+// 0.6.0 counted a mount point twice if it hid a znode.
+func (e *expected) recountRoot() {
+	count := 0
+	for name := range e.Znodes {
+		if name != "/" && path.Dir(name) == "/" {
+			count++
+		}
+	}
+	e.Znodes["/"]["stat"].(map[string]any)["children"] = json.Number(strconv.Itoa(count))
 }
 
 type storedSession struct {
@@ -166,10 +210,8 @@ func loadFixtures() error {
 		if err != nil {
 			return fmt.Errorf("read %s: %w", file.Name(), err)
 		}
-		if f.rootChildren != "" {
-			f.want.Znodes["/"]["stat"].(map[string]any)["children"] = f.rootChildren
-		}
-		for _, addr := range append([]string{f.want.AutoAddress}, f.want.Addresses...) {
+		f.want.recountRoot()
+		for _, addr := range append([]string{f.want.AutoAddress, f.want.MigratedAddress}, f.want.Addresses...) {
 			if !reserved[addr] {
 				if err := reserve(addr); err != nil {
 					return fmt.Errorf("reserve %s, which is stored in %s: %w", addr, f.version, err)

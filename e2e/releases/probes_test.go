@@ -50,6 +50,8 @@ var (
 		"PUT /v1/limits?tag=probe&rate=100&for=1h", "DELETE /v1/limits?tag=probe",
 		"GET /v1/verify", "POST /v1/backup/stored",
 		"POST /v1/routes?set=/services/api=strong&move=true&dry=true",
+		"GET /v1/sessions", "GET /v1/restore", "GET /v1/traffic/cluster?last=1h", "GET /v1/limits/cluster",
+		"GET /v1/limits/cluster/trial?tag=probe&rate=1&during=1s",
 	}
 	// adminServerCommands are the routes below /commands.
 	adminServerCommands = []string{
@@ -163,6 +165,10 @@ func (p *prober) probeCluster() {
 		p.addFields("json strata "+line+":", stream.stdout.String())
 	}
 
+	if p.level5 {
+		p.probeLevel5(leader)
+	}
+
 	// These requests come last, because they dismantle the cluster.
 	name := follower.String()
 	p.probeRoute("member", leader, "POST /v1/restore", "restore", p.read("backup.strata"))
@@ -272,8 +278,8 @@ func (p *prober) addField(prefix, name string, value any) {
 	switch value := value.(type) {
 	case map[string]any:
 		for key, field := range value {
-			if !fieldPattern.MatchString(key) {
-				key = "*" // The key is data, such as a path.
+			if !fieldPattern.MatchString(key) || strings.HasSuffix(name, ".round_trips_ms") {
+				key = "*" // The key is data, such as a path or a member's name.
 			}
 			p.addField(prefix, name+"."+key, field)
 		}

@@ -43,6 +43,7 @@ func TestRecordFixture(t *testing.T) {
 	f.want = expected{Members: []string{"one", "two", "three"}, Answers: map[string]any{}}
 	r.recordCluster()
 	r.recordAutoRole()
+	r.recordMigration()
 
 	// Each znode and each answer gets a line.
 	text, err := json.Marshal(f.want)
@@ -58,7 +59,8 @@ func TestRecordFixture(t *testing.T) {
 	check(t, os.WriteFile(filepath.Join(folder, "three.json"), append(text, '\n'), 0o644))
 	if out, err := exec.Command("tar", "--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
-		"three", "agent", registrarDir, "auto", "backup.strata", version2Backup, "ca", "joe.login",
+		"three", "agent", registrarDir, securedDir, autoDir, recoveredDir, reseededDir, migratedDir,
+		"backup.strata", version2Backup, "ca", "joe.login",
 	).CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
@@ -95,6 +97,7 @@ func (r *recorder) recordCluster() {
 	r.useFeatures("late")
 	r.recordVersion2Backup()
 	r.recordHTTPRegistration()
+	r.recordSecuredAgent()
 
 	r.want.Znodes = readMember(r.t, r.members[0])
 	for _, member := range r.members {
@@ -132,7 +135,7 @@ func (r *recorder) recordCluster() {
 
 func (r *recorder) recordAutoRole() {
 	r.want.AutoAddress = freeAddr(r.t)
-	node, ctx := r.openAutoRole(r.want.AutoAddress)
+	node, ctx := r.openAutoRole(autoDir, r.want.AutoAddress)
 	for _, path := range autoRolePaths {
 		_, err := node.Put(ctx, path, []byte("the value of "+path))
 		check(r.t, err)
@@ -141,7 +144,9 @@ func (r *recorder) recordAutoRole() {
 	check(r.t, err)
 	check(r.t, instance.Close())
 	r.recordExtendedTxn(ctx, node)
+	r.recordOfflineRestore(ctx, node)
 	check(r.t, node.Close())
+	r.recordRecovery()
 }
 
 func (r *recorder) connect(main, other zkclient.Session) {

@@ -120,12 +120,15 @@ func (r *recorder) useFeatures(part string) {
 	r.useAutoCreate(part)
 	r.useACLInheritance(part)
 	r.useReleases(part)
+	r.useSubtreeRestore(part)
+	r.useGrantedContainer(part)
 
 	r.run("routes set /jobs-%s=eventual --yes --hide", part)
 	r.run("routes set /moved-%s=eventual --yes --move", part)
 	r.run("set /jobs-%s/shown eventual", part)
 	r.useAllowLocks(part)
 	r.useMovesToStrongRoutes(part)
+	r.useEndedSession(part)
 }
 
 // useHistory writes versions by command and by client, across a deletion, with an ACL, beyond the

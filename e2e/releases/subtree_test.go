@@ -4,6 +4,7 @@ package releases
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -13,16 +14,10 @@ func TestSubtreesOfEarlierBackupsCanBeRestored(t *testing.T) {
 		member := w.startMembers("empty", []string{"one"}, []string{freeAddr(t)})[0]
 		w.run("restore backup.strata --path / --overwrite --yes")
 
-		ephemeral := map[string]bool{}
-		for _, session := range w.want.Sessions {
-			for _, path := range session.Ephemerals {
-				ephemeral[path] = true
-			}
-		}
-		want := tree{}
+		want, ephemerals := tree{}, w.want.ephemerals()
 		for path, znode := range w.want.Znodes {
 			saved := w.level4 || !hasAnyPrefix(path, eventualPrefixes...)
-			if saved && !ephemeral[path] && !strings.HasPrefix(path, "/zookeeper") {
+			if saved && !slices.Contains(ephemerals, path) && !strings.HasPrefix(path, "/zookeeper") {
 				want[path] = maps.Clone(znode)
 				delete(want[path], "stat")
 			}

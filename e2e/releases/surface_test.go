@@ -21,8 +21,8 @@ func (s surface) add(format string, args ...any) { s[fmt.Sprintf(format, args...
 // unstable matches the lines that depend on timing or on the machine, and are not recorded.
 var unstable = regexp.MustCompile(strings.Join([]string{
 	`\.(advice|hangs|notices)\[\]`, `status\S* .*\.(hangs|notices|as_of|reason) `,
-	`debug.*\.locks\[\]`, `\.(minutes|cut|trouble|limit_bytes) `, `v1/traffic \.sessions\[\]\.tag`,
-	`strata_traffic_habits`, ` null$`,
+	`debug.*\.locks\[\]`, `\.(minutes|cut|trouble|limit_bytes) `, `v1/traffic\S* \.sessions\[\]\.tag`,
+	`strata traffic .*: \.(error|watch) `, `strata_traffic_habits`, ` null$`,
 }, "|"))
 
 // missing returns the lines of a release's surface that s lacks. It considers either the lines

@@ -60,8 +60,8 @@ func newWorkspace(t *testing.T, f *fixture) *workspace {
 	}
 	// The files have the same age in every run.
 	modified := time.Now().AddDate(0, 0, -400)
-	check(t, filepath.WalkDir(w.dir, func(path string, _ fs.DirEntry, err error) error {
-		if err != nil {
+	check(t, filepath.WalkDir(w.dir, func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.Type() == fs.ModeSymlink { // a migration leaves a dangling link
 			return err
 		}
 		return os.Chtimes(path, modified, modified)
