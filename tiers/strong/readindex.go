@@ -91,14 +91,16 @@ func (x *readIndex) requestBody() []byte {
 // leader and that follower are in the same term and form a quorum by themselves. It does not block.
 // If ok is false, a full ReadIndex round is needed.
 func (x *readIndex) confirmByRequest(body []byte) (reply []byte, ok bool) {
-	// Check the term before reading the commit index. An index from before the term-start entry
-	// might not cover all earlier terms.
-	if term := x.leaderTerm(); term == 0 || len(body) <= 8 || term != binary.BigEndian.Uint64(body) {
+	// Check the term before and after. An index from before the term-start entry might not cover
+	// all earlier terms, and the voters of a later term cannot confirm this one.
+	term := x.leaderTerm()
+	if term == 0 || len(body) <= 8 || term != binary.BigEndian.Uint64(body) {
 		return nil, false
 	}
 	reply = binary.BigEndian.AppendUint64(nil, x.raft.CommitIndex())
 	voters, self := x.voters()
-	return reply, self && len(voters) <= 2 && slices.Contains(voters, string(body[8:]))
+	formQuorum := self && len(voters) <= 2 && slices.Contains(voters, string(body[8:]))
+	return reply, formQuorum && x.leaderTerm() == term
 }
 
 // confirm runs the leader's side of a ReadIndex round: it records the commit index and then
