@@ -79,6 +79,10 @@ func (t *Tier) Add(ctx context.Context, s Server) error {
 		return fmt.Errorf("strong: cannot promote %s to voter: it has not caught up: %w",
 			s.Name, err)
 	}
+	// This member may have lost and regained the leadership while it waited.
+	if err := t.members.recommitConfig(); err != nil {
+		return err
+	}
 	if err := t.await(t.raft.AddVoter(id, addr, 0, t.cfg.Patience)); err != nil {
 		return fmt.Errorf("strong: promote %s to voter: %w", s.Name, err)
 	}

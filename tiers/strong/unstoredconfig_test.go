@@ -1,9 +1,13 @@
 package strong
 
 import (
+	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
@@ -38,6 +42,37 @@ func TestUnstoredMembershipChangeIsOverwritten(t *testing.T) {
 			if got := fmt.Sprint(m.currentTier().Servers()); got != want {
 				t.Errorf("Servers() at %s = %s, want the leader's %s", m.name, got, want)
 			}
+		}
+	})
+}
+
+// A promotion waits for the member to catch up. Another leader may fail to store a change in the
+// meantime, so the recommit from before the wait is not enough.
+func TestPromotionInLaterTermWaitsForRecommit(t *testing.T) {
+	runSettled(t, 2, func(t *testing.T, c *cluster, leader *member) {
+		other, members := c.others(leader)[0], leader.tier.members
+		if err := leader.tier.Demote(other.name); err != nil {
+			t.Fatal(err)
+		}
+		c.isolate(other)
+		promoted := make(chan error, 1)
+		go func() {
+			promoted <- leader.tier.Add(t.Context(), Server{Name: other.name, Address: other.address(), Voter: true})
+		}()
+		synctest.Wait()
+
+		errNoRecommit := errors.New("the configuration is not committed again")
+		members.recommitLock <- struct{}{}
+		members.confirm = func(raft.Server) error { return errNoRecommit }
+		<-members.recommitLock
+		term := leader.tier.currentTerm()
+		leader.tell(t, other.raftHeartbeat(term+1))
+		until(t, "the leader is elected again", time.Minute, func() bool {
+			return leader.tier.leaderTerm() > term
+		})
+		c.net.Heal()
+		if err := <-promoted; !errors.Is(err, errNoRecommit) {
+			t.Errorf("Add = %v, want %v", err, errNoRecommit)
 		}
 	})
 }
