@@ -42,9 +42,9 @@ func (c *cluster) settle() *member {
 	return leader
 }
 
-// scriptPeers returns a second engine for m's Raft instance. Its requests for terms, heartbeats and
-// heartbeat times go to respond instead of the other members. A test can build a component on that
-// engine and choose each voter's response, while the cluster itself stays healthy.
+// scriptPeers returns a second engine for m's Raft instance. Its requests for ReadIndex rounds,
+// heartbeats and heartbeat times go to respond instead of the other members. A test can build a
+// component on that engine and choose each voter's response, while the cluster stays healthy.
 func (c *cluster) scriptPeers(
 	m *member, respond func(peer *member, method byte) ([]byte, error),
 ) *engine {
@@ -56,7 +56,9 @@ func (c *cluster) scriptPeers(
 			c.t.Fatal(err)
 		}
 		methods := make(map[byte]peernet.Method)
-		for _, id := range []byte{methodTerm, methodHeartbeats, methodRelay, methodLastSeen} {
+		for _, id := range []byte{
+			methodTerm, methodLeaderState, methodReadIndex, methodHeartbeats, methodRelay, methodLastSeen,
+		} {
 			methods[id] = peernet.Method{
 				Handle: replyHandler(func([]byte) ([]byte, error) { return respond(peer, id) }),
 			}
