@@ -52,6 +52,8 @@ type testCluster struct {
 	alone       atomic.Uint32
 	quarantined atomic.Pointer[string]
 	attachFault atomic.Pointer[attachFault]
+	submitFault atomic.Pointer[submitFault]
+	editOutcome atomic.Pointer[func(*tiers.Outcome)] // changes the response to an outcome query
 }
 
 // faultyTier counts reads, and delays or fails them as the testCluster specifies.
@@ -142,6 +144,9 @@ func (h *testCluster) start(i int) {
 				o.Fate, o.Err = tiers.FateFailed, tiers.ErrSessionMoved
 			default: // this tree has no writes in flight
 				o.Fate = tiers.FateNever
+			}
+			if edit := h.editOutcome.Load(); edit != nil {
+				(*edit)(&o)
 			}
 			return o, nil
 		},

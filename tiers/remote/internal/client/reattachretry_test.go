@@ -28,13 +28,25 @@ type faultySessions struct {
 	h *testCluster
 }
 
+// withPipeline gives a lease the pipeline that a member's session table would.
+func withPipeline(l tiers.Lease, err error) (tiers.Lease, error) {
+	l.Pipeline = new(tiers.Pipeline)
+	return l, err
+}
+
+func (s faultySessions) Open(
+	ctx context.Context, timeout time.Duration, cut func(error),
+) (tiers.Lease, error) {
+	return withPipeline(s.Sessions.Open(ctx, timeout, cut))
+}
+
 func (s faultySessions) Attach(
 	ctx context.Context, id tiers.SessionID, password []byte, timeout time.Duration,
 	cut func(error),
 ) (tiers.Lease, error) {
 	f := s.h.attachFault.Load()
 	if f == nil || f.id != id {
-		return s.Sessions.Attach(ctx, id, password, timeout, cut)
+		return withPipeline(s.Sessions.Attach(ctx, id, password, timeout, cut))
 	}
 	f.count.Add(1)
 	if f.applied {

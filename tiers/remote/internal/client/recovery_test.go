@@ -181,6 +181,12 @@ func TestWritesWithLostResponsesAreResolvedConcurrently(t *testing.T) {
 const unrecordedPath = "/parent/unrecorded"
 
 func (s faultyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if err := txn.Pipeline.Err(); err != nil {
+		return tiers.Completed(tiers.Receipt{}, err)
+	}
+	if f := s.h.submitFault.Load(); f != nil && txn.Ops[0].Path == f.path {
+		return tiers.Completed(tiers.Receipt{}, f.err)
+	}
 	if len(txn.Ops) == 1 && txn.Ops[0].Path == unrecordedPath {
 		if _, err := s.Tier.Read(ctx, tiers.Query{Path: "/parent"}); err != nil {
 			return tiers.Completed(tiers.Receipt{}, err)
