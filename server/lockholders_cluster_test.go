@@ -87,7 +87,9 @@ func (c *nemesisCluster) Leader() string {
 // the test if a disk fault keeps a member from stopping or starting.
 func (c *nemesisCluster) Disk(name string) *simdisk.Disk {
 	if i := c.index(name); i < c.members && c.Running(name) {
-		return c.Network(i).(*clustertest.Machine).Disk()
+		if disk := c.Network(i).(*clustertest.Machine).Disk(); disk != nil { // nil without a vote
+			return disk
+		}
 	}
 	return simdisk.New(0, 0)
 }
