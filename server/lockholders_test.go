@@ -15,7 +15,9 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
+	"github.com/strata-coord/strata/internal/testkit/faults/searchcluster"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -39,7 +41,9 @@ func TestLockHolders(t *testing.T) {
 	checked := longtest.SafetySearch(t,
 		"Go grants at members", "Go grants at agents", "Go grants behind a relay", "lost Go locks",
 		"ZooKeeper grants at members", "ZooKeeper grants at agents", "ZooKeeper grants behind a relay",
-		"resumed ZooKeeper holders", "demotions", "route moves", "restores", "ended sessions")
+		"resumed ZooKeeper holders", "demotions", "route moves", "restores", "ended sessions",
+		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends, wiretap.Resends,
+		searchcluster.CachedReads, searchcluster.AgentResends)
 	for seed := *holdersSeed; seed < *holdersSeed+*holdersSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { newHolderRun(t, seed, checked).run() })

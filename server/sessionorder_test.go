@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/searchcluster"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/session"
@@ -27,8 +28,14 @@ var orderSearch = sessionorder.NewSearch(flag.CommandLine, 1, 1)
 // TestSessionOrder checks the session ordering rules on fake time. It is in this package because it
 // replaces the server's ZooKeeper listener with one on the simulated network.
 func TestSessionOrder(t *testing.T) {
-	checked := longtest.SafetySearch(t, "responses", "watch events")
+	checked := longtest.SafetySearch(t, "responses", "watch events",
+		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends,
+		searchcluster.CachedReads, searchcluster.AgentResends)
 	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
+		// Twelve seeds cover all scenarios. Every second dozen has enough voters for direct rounds.
+		if (s.Seed-1)/12%2 == 1 && s.Members == 3 {
+			s.Members = 5
+		}
 		faketime.Test(t, func(t *testing.T) {
 			responses, events := sessionorder.Run(t, s, newSearchSimulation(t, s, checked))
 			checked.Add("responses", responses)

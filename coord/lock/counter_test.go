@@ -245,7 +245,7 @@ func TestCounterStaysAccurateUnderRandomFaults(t *testing.T) {
 			var wg sync.WaitGroup
 			for i := range uint64(4) {
 				m := c.partitionableMember()
-				m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
+				m.Backend = newLossy(m.Backend, seed, i)
 				defer m.Leave()
 				for j := range uint64(3) {
 					rng := rand.New(rand.NewPCG(seed, 100+10*i+j))

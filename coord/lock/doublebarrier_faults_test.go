@@ -134,7 +134,7 @@ func TestDoubleBarrierRecoversFromRandomFaults(t *testing.T) {
 			all := make([]*member, members)
 			for i := range all {
 				m := c.partitionableMember()
-				m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, uint64(i)))}
+				m.Backend = newLossy(m.Backend, seed, uint64(i))
 				defer m.Leave()
 				all[i] = m
 			}

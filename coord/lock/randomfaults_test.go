@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
@@ -27,6 +28,18 @@ type lossy struct {
 	tiers.Tier
 	mu  sync.Mutex
 	rng *rand.Rand // guarded by mu
+	// These delay the caller before and after each request. A write also waits for commit.
+	outbound, inbound, commit time.Duration
+}
+
+// newLossy returns the tier of member i in a search, which is as far from the tree as the seed's
+// faults.Timing specifies.
+func newLossy(inner tiers.Tier, seed, i uint64) *lossy {
+	timing, host := faults.NewTiming(seed), fmt.Sprint("m", i)
+	l := &lossy{Tier: inner, rng: rand.New(rand.NewPCG(seed, i)), commit: timing.Fsync("tree")}
+	l.outbound, _ = timing.Link(host, "tree")
+	l.inbound, _ = timing.Link("tree", host)
+	return l
 }
 
 func (l *lossy) percentile() int {
@@ -38,6 +51,8 @@ func (l *lossy) percentile() int {
 var errLost = errors.New("the response was lost")
 
 func (l *lossy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	time.Sleep(l.outbound + l.commit)
+	defer time.Sleep(l.inbound)
 	switch n := l.percentile(); {
 	case n < 10:
 		return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)
@@ -51,6 +66,8 @@ func (l *lossy) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 }
 
 func (l *lossy) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	time.Sleep(l.outbound)
+	defer time.Sleep(l.inbound)
 	if l.percentile() < 15 {
 		return tiers.View{}, tiers.ErrUnavailable
 	}
@@ -134,7 +151,7 @@ func (s *faultRun) run(t *testing.T, seed uint64, recipe lockholders.Recipe) {
 	var partitioners sync.WaitGroup
 	for i := range uint64(4) {
 		m := s.cluster.partitionableMember()
-		m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
+		m.Backend = newLossy(m.Backend, seed, i)
 		defer m.Leave()
 		for j := range uint64(3) {
 			rng := rand.New(rand.NewPCG(seed, 100+10*i+j))

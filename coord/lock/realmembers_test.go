@@ -39,7 +39,7 @@ func withRealMembers(
 // All recipes run on real members while the network is partitioned, frozen, asymmetric or slow. No
 // grants conflict, tokens increase, and no znodes are left.
 func TestRecipesStaySafeUnderRandomNetworkFaults(t *testing.T) {
-	checked := longtest.SafetySearch(t, "grants", "lost locks", wiretap.Resends)
+	checked := longtest.SafetySearch(t, "grants", "lost locks", wiretap.PipelinedAppends)
 	eachSeed(t, 1, func(t *testing.T, seed uint64) { runWithNetworkFaults(t, seed, checked) })
 }
 

@@ -275,7 +275,7 @@ func TestShardsHaveAtMostOneOwnerUnderRandomFaults(t *testing.T) {
 			recovered := make(chan struct{})
 			for i := range uint64(4) {
 				m := c.partitionableMember()
-				m.Backend = &lossy{Tier: m.Backend, rng: rand.New(rand.NewPCG(seed, i))}
+				m.Backend = newLossy(m.Backend, seed, i)
 				defer m.Leave()
 				rng := rand.New(rand.NewPCG(seed, 100+i))
 				pause := func(maxMillis int) { <-time.After(time.Duration(rng.IntN(maxMillis)) * time.Millisecond) }
