@@ -45,6 +45,7 @@ func TestFleetFaults(t *testing.T) {
 		t.Run(fmt.Sprint(first+n), func(t *testing.T) {
 			violations, report := agentTrial{
 				seed: first + n, steady: (first+n)%2 == 1, length: *fleetFaults,
+				timing: nemesis.NewTiming(first + n),
 			}.run(t)
 			if len(violations) > 0 {
 				t.Errorf("%s\n%v", strings.Join(violations, "\n"), report)
@@ -61,6 +62,7 @@ type agentTrial struct {
 	seed   uint64
 	steady bool
 	length time.Duration // duration of the fault schedule
+	timing nemesis.Timing
 	// faults builds the schedule. If nil, agentWorkload.schedule is used.
 	faults func(*agentWorkload) nemesis.Schedule
 	// open starts an agent. If nil, agent.Open is used.
@@ -79,8 +81,9 @@ func (x agentTrial) run(t *testing.T) (violations []string, report nemesis.Repor
 		w.leaseChecker.init(w.violation)
 		w.c = newStoppedCluster(t, x.seed, 3, w.tune)
 		for i, m := range w.c.members {
-			m.disk = simdisk.New(x.seed*16+uint64(i), 300*time.Microsecond)
+			m.disk = simdisk.New(x.seed*16+uint64(i), 300*time.Microsecond+x.timing.Fsync(m.host))
 		}
+		w.c.net.SetDistances(x.timing.Link)
 		w.c.startAll()
 		defer w.c.close()
 		w.c.net.SetDelay(0, 2*time.Millisecond)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	nemesis "github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
@@ -25,6 +26,7 @@ func TestFleetRandomScaling(t *testing.T) {
 	for seed := *scalingSeed; seed < *scalingSeed+*scalingSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withFleet(t, seed, 3, func(t *testing.T, s *testFleet) {
+				s.net.SetDistances(nemesis.NewTiming(seed).Link)
 				x := &scalingSchedule{testFleet: s, rand: rand.New(rand.NewPCG(seed, 38))}
 				voters := []int{1, 3, 3, 5}[x.rand.IntN(4)]
 				x.env = s.withEnv(func(c *Config) {

@@ -38,6 +38,7 @@ type sessionTrial struct {
 	// steady means that no session may expire, and that every member must list every registration.
 	steady bool
 	tune   func(*Config)
+	timing nemesis.Timing // only of the links, because the members use real files
 }
 
 const serviceDir = "/services/api"
@@ -47,6 +48,7 @@ func (x sessionTrial) run(t *testing.T) (violations []string, report nemesis.Rep
 	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, x.seed, 3, x.tune)
 		defer c.close()
+		c.net.SetDistances(x.timing.Link)
 		n := nemesis.New(c, x.seed)
 		c.began = time.Now()
 		var mu sync.Mutex
@@ -273,7 +275,10 @@ func TestSessionAndEphemeralsShareLifetime(t *testing.T) {
 	for seed := first; seed < first+*lifeSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			x := sessionTrial{seed: seed, rounds: 3, faults: restartSchedule, steady: true}
+			x := sessionTrial{
+				seed: seed, rounds: 3, faults: restartSchedule, steady: true,
+				timing: nemesis.NewTiming(seed),
+			}
 			switch seed % 4 {
 			case 0:
 				x.faults, x.steady = partitionSchedule, false
