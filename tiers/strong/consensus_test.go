@@ -40,7 +40,7 @@ var (
 // Raft's safety properties after every step. See docs/internals/fault-testing.md.
 func TestConsensus(t *testing.T) {
 	checked := longtest.SafetySearch(t, "elections", "committed entries", "acknowledged writes",
-		wiretap.PipelinedAppends, wiretap.SnapshotInstalls, wiretap.Resends)
+		wiretap.DirectRounds, wiretap.PipelinedAppends, wiretap.SnapshotInstalls, wiretap.Resends)
 	first := *consensusSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix()) * 1000

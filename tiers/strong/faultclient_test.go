@@ -26,6 +26,8 @@ type load struct {
 	versions versions
 	// round is part of each path, which limits the number of operations to check per znode.
 	round atomic.Int64
+	// pipelinesReads replaces some reads with several, whose rounds overlap on long links.
+	pipelinesReads bool
 }
 
 // pace is the mean delay between a client's calls.
@@ -196,6 +198,8 @@ func (c *faultClient) op(ctx context.Context, at *attachment, id tiers.SessionID
 	switch k := c.rand.IntN(100); {
 	case k < 18:
 		c.do(ctx, at, id, set(reg, c.payload()))
+	case k < 29 && c.l.pipelinesReads:
+		pipelineReads(ctx, at.tier, data)
 	case k < 29:
 		at.tier.Follow(ctx, data, nil).Wait(ctx)
 	case k < 40:
@@ -246,6 +250,17 @@ func (c *faultClient) op(ctx context.Context, at *attachment, id tiers.SessionID
 		}
 	default:
 		c.lock(ctx, at, id)
+	}
+}
+
+// pipelineReads sends four reads in a row, slowly enough that each can start its own round.
+func pipelineReads(ctx context.Context, tier tiers.Tier, q tiers.Query) {
+	reads := []*tiers.Pending{tier.Follow(ctx, q, nil)}
+	for len(reads) < 4 && pause(ctx, 3*time.Millisecond) {
+		reads = append(reads, tier.Follow(ctx, q, reads[len(reads)-1]))
+	}
+	for _, p := range reads {
+		p.Wait(ctx)
 	}
 }
 

@@ -110,6 +110,23 @@ func (c *faultCluster) nonVoter() string {
 	return ""
 }
 
+// divergence returns an error if a running member is quarantined.
+func (c *faultCluster) divergence() error {
+	for _, m := range c.members {
+		if tier := m.currentTier(); tier != nil && tier.DivergenceErr() != nil {
+			return fmt.Errorf("%s: %w", m.name, tier.DivergenceErr())
+		}
+	}
+	return nil
+}
+
+// awaitRecovery is like ready, but waits for at most a minute.
+func (c *faultCluster) awaitRecovery(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	return c.ready(ctx)
+}
+
 // ready waits until every member serves requests and is a voter.
 func (c *faultCluster) ready(ctx context.Context) error {
 	var errs []error

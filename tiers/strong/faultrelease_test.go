@@ -103,9 +103,9 @@ func TestPrematureLevelRaiseIsDetected(t *testing.T) {
 			c.releases.begin(c.Members())
 			c.releases.premature = premature
 		}
-		if o := x.run(t); len(o.failures) > 0 != premature {
-			t.Errorf("premature = %v: failures = %q, want failures only after a premature raise\n%v",
-				premature, o.failures, o.report)
+		if o := x.run(t); o.err() != nil != premature {
+			t.Errorf("premature = %v: failures = %v, want failures only after a premature raise\n%v",
+				premature, o.err(), o.report)
 		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/history"
@@ -42,17 +43,36 @@ const faultRounds = 6 // per seed
 
 // outcome is the result of one seed.
 type outcome struct {
-	took     time.Duration // fake time
-	ops      int64
-	report   faults.Report
-	failures []string
-	logs     string // the members' most recent log lines
+	took       time.Duration // fake time
+	ops        int64
+	denseReads int
+	report     faults.Report
+	violations []error // of safety checks
+	misses     []error // of bounds on time or progress
+	logs       string  // the members' most recent log lines
 }
+
+// fail records a safety violation, unless err is nil.
+func (o *outcome) fail(err error) {
+	if err != nil {
+		o.violations = append(o.violations, err)
+	}
+}
+
+// missf records a liveness failure.
+func (o *outcome) missf(format string, args ...any) {
+	o.misses = append(o.misses, fmt.Errorf(format, args...))
+}
+
+// err returns the failures of both kinds.
+func (o *outcome) err() error { return errors.Join(slices.Concat(o.violations, o.misses)...) }
 
 // TestFaults runs one cluster per seed under mixed faults, on all processors, and checks the
 // history that the clients observed. See docs/internals/fault-testing.md.
 func TestFaults(t *testing.T) {
-	longtest.Search(t)
+	checked := longtest.SafetySearch(t, "recorded operations", "dense reads",
+		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends,
+		wiretap.MergedAppends, wiretap.SnapshotInstalls, wiretap.Resends)
 	first := *faultSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix())
@@ -71,11 +91,18 @@ func TestFaults(t *testing.T) {
 						)
 					})
 					defer stuck.Stop()
-					o := runSeed(t, seed)
+					o := runSeed(t, seed, checked)
 					c.add(o)
-					if len(o.failures) > 0 {
-						t.Errorf("%s\n%v\nMost recent member logs:\n%s",
-							strings.Join(o.failures, "\n"), o.report, o.logs)
+					checked.Add("recorded operations", int(o.ops))
+					checked.Add("dense reads", o.denseReads)
+					for _, err := range o.violations {
+						t.Error(err)
+					}
+					for _, err := range o.misses {
+						longtest.Livenessf(t, "%v", err)
+					}
+					if t.Failed() {
+						t.Logf("%v\nMost recent member logs:\n%s", o.report, o.logs)
 					}
 				})
 			}
@@ -144,14 +171,19 @@ func (c *campaign) sum() string {
 }
 
 // runSeed runs one cluster through its rounds.
-func runSeed(t *testing.T, seed uint64) outcome {
-	size := 3
-	if seed%5 == 0 {
+func runSeed(t *testing.T, seed uint64, checked *longtest.Coverage) outcome {
+	timing, size := faults.NewTiming(seed), 3
+	t.Logf("seed %d simulates %v", seed, timing)
+	switch {
+	case timing.Distant(): // three voters need no direct rounds
+		size = []int{5, 5, 4, 6, 3}[seed%5]
+	case seed%5 == 0:
 		size = 5
 	}
 	x := trial{
 		seed: seed, size: size, rounds: faultRounds, tune: slowTimers,
-		pace: pace{150 * time.Millisecond, 2 * time.Second},
+		pace:   pace{150 * time.Millisecond, 2 * time.Second},
+		timing: timing, checked: checked,
 	}
 	switch seed % 4 {
 	case 0: // default timers, as on a LAN
@@ -240,6 +272,10 @@ type trial struct {
 	faults func(*rand.Rand) faults.Schedule
 	// prepare, if not nil, is called before the first member starts.
 	prepare func(*faultCluster)
+	// timing adds to the cluster's fsyncs of 0.3 ms. If it spans regions, the clients also pipeline
+	// their reads, and a denseLoad follows the rounds.
+	timing  faults.Timing
+	checked *longtest.Coverage // if not nil, counts the subjects of package wiretap
 }
 
 func (x trial) run(t *testing.T) (o outcome) {
@@ -247,21 +283,35 @@ func (x trial) run(t *testing.T) (o outcome) {
 		begun := time.Now()
 		c := newFaultCluster(t, x.seed, x.size, x.tune)
 		defer c.stop()
+		c.net.SetDistances(x.timing.Link)
+		for _, m := range c.members {
+			m.disk.AddLatency(x.timing.Fsync(m.ip))
+		}
+		if x.checked != nil {
+			wiretap.New(x.checked.Add).Attach(t, c.net)
+		}
 		if x.prepare != nil {
 			x.prepare(c)
 		}
-		l := &load{c: c, rec: history.New(), nemesis: faults.New(c, x.seed), pace: x.pace}
+		l := &load{
+			c: c, rec: history.New(), nemesis: faults.New(c, x.seed), pace: x.pace,
+			pipelinesReads: x.timing.Distant(),
+		}
 		c.rec = l.rec
 		l.nemesis.Note = l.rec.Note
-		if err := x.runRounds(t.Context(), l); err != nil {
-			o.failures, o.logs = append(o.failures, err.Error()), c.logs.String()
+		l.check(t.Context(), x.runRounds(t.Context(), l), &o)
+		if x.timing.Distant() && o.err() == nil {
+			(&denseLoad{c: c, nemesis: l.nemesis}).run(t.Context(), x.seed, &o)
 		}
+		o.fail(c.divergence()) // which may be the cause of a liveness failure
 		o.took, o.report, o.ops = time.Since(begun), l.nemesis.Report(), l.ops.Load()
+		o.logs = c.logs.String()
 	})
 	return o
 }
 
-// runRounds forms the cluster, runs the rounds and returns any violation.
+// runRounds forms the cluster and runs the rounds. It returns an error if the cluster does not
+// serve in time while it is free of faults.
 func (x trial) runRounds(ctx context.Context, l *load) error {
 	c := l.c
 	formCtx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -297,17 +347,12 @@ func (x trial) runRounds(ctx context.Context, l *load) error {
 		if err := l.nemesis.Run(ctx, schedule); err != nil {
 			return err
 		}
-		quiet, cancel := context.WithTimeout(ctx, time.Minute)
-		err := c.ready(quiet)
-		cancel()
-		if err != nil {
+		if err := c.awaitRecovery(ctx); err != nil {
 			return fmt.Errorf("round %d: %w", round, err)
 		}
 		pause(ctx, 15*time.Second)
 	}
-	stop()
-	clients.Wait()
-	return l.check(ctx)
+	return nil
 }
 
 // createRoundZnodes creates the znodes of a round.
@@ -339,50 +384,55 @@ func (l *load) fill(ctx context.Context, n int) error {
 	return nil
 }
 
-// check waits until the replicas converge and the abandoned sessions expire, and then checks the
-// history and the final state.
-func (l *load) check(ctx context.Context) error {
+// check verifies the history, and adds the results to o. unfinished is the result of the rounds.
+// The final state is checked only if they have finished and the replicas converge.
+func (l *load) check(ctx context.Context, unfinished error, o *outcome) {
+	// A search that times out is a violation, so allow for a busy machine.
+	options := history.Options{UniqueData: true, SearchTime: 2 * time.Minute}
+	err := unfinished
+	if err == nil {
+		err = l.settle(ctx)
+	}
+	switch {
+	case errors.Is(err, errTreesDiffer):
+		o.fail(err)
+	case err != nil:
+		o.missf("%w", err)
+	default:
+		tier := l.c.members[0].currentTier()
+		o.fail(l.versions.check(tier))
+		options.Final, options.FinalZxid = make(map[string]history.Znode), tier.tree.Zxid()
+		options.ExpiryBound = 90 * time.Second
+		o.fail(walk(tier, "/", options.Final))
+		if s := tier.tree.Stats(); s.Sessions != 0 || s.Ephemerals != 0 {
+			o.missf("late expiry: %d sessions and %d ephemerals remain %v after their clients stopped\n%s",
+				s.Sessions, s.Ephemerals, abandonedSessionLimit, l.c.sessions())
+		}
+	}
+	err = l.rec.Check(options)
+	if v, ok := errors.AsType[*history.Violation](err); ok && v.Check == "late expiry" {
+		o.missf("%w", err)
+		options.ExpiryBound = 0
+		err = l.rec.Check(options) // the first violation has ended the checks
+	}
+	o.fail(err)
+}
+
+// abandonedSessionLimit is the time within which a healthy cluster expires an abandoned session.
+const abandonedSessionLimit = clientTimeout + 3*time.Second
+
+// settle waits until the replicas converge and the abandoned sessions are due to have expired.
+func (l *load) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	// A change of voters restarts all session timeouts.
 	for l.c.pendingChanges.Load() > 0 && pause(ctx, 100*time.Millisecond) {
 	}
 	if err := l.c.agree(ctx); err != nil {
-		return errors.Join(err, l.rec.Check(history.Options{UniqueData: true}))
-	}
-	pause(ctx, clientTimeout+3*time.Second)
-	if err := l.c.agree(ctx); err != nil {
-		return errors.Join(err, l.rec.Check(history.Options{UniqueData: true}))
-	}
-	tier := l.c.members[0].currentTier()
-	if err := l.versions.check(tier); err != nil {
 		return err
 	}
-	final := make(map[string]history.Znode)
-	if err := walk(tier, "/", final); err != nil {
-		return err
-	}
-	var errs []error
-	if s := tier.tree.Stats(); s.Sessions != 0 || s.Ephemerals != 0 {
-		errs = append(
-			errs,
-			fmt.Errorf(
-				"late expiry: %d sessions and %d ephemerals remain %v after their clients stopped\n%s",
-				s.Sessions, s.Ephemerals, clientTimeout+3*time.Second, l.c.sessions(),
-			),
-		)
-	}
-	return errors.Join(
-		append(
-			errs,
-			l.rec.Check(
-				history.Options{
-					UniqueData: true, Final: final, FinalZxid: tier.tree.Zxid(),
-					ExpiryBound: 90 * time.Second,
-				},
-			),
-		)...,
-	)
+	pause(ctx, abandonedSessionLimit)
+	return l.c.agree(ctx)
 }
 
 // walk reads the subtree at path into to.

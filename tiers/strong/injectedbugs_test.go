@@ -391,10 +391,10 @@ func (p *injectedBug) run(t *testing.T, seed uint64, f flaw) string {
 		}
 	}
 	o := x.run(t)
-	if len(o.failures) == 0 {
+	if o.err() == nil {
 		return ""
 	}
-	return fmt.Sprintf("%s\n%v", strings.Join(o.failures, "\n"), o.report)
+	return fmt.Sprintf("%v\n%v", o.err(), o.report)
 }
 
 // A leader that does not verify its snapshots sends a corrupt one. The follower keeps its own
