@@ -1,13 +1,16 @@
 package wiretap
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 
 	"github.com/hashicorp/raft"
-	"github.com/vmihailenco/msgpack/v5"
+
+	"github.com/strata-coord/strata/internal/wire"
 )
 
 // RaftKind is the type byte that precedes a request of hashicorp/raft's NetworkTransport.
@@ -63,7 +66,9 @@ func (s *Stream) decodeRaft(b []byte, reply bool) (m *RaftMessage, n int, err er
 		s.raft.skip -= skipped
 		return nil, int(skipped), nil
 	}
-	r := bytes.NewReader(b)
+	// A wire.Stream reads ahead, but into this buffer, so the unread bytes can be counted.
+	unread, r := bytes.NewReader(b), s.counter.buffer
+	r.Reset(unread)
 	if reply {
 		m, err = s.decodeResponse(r)
 	} else {
@@ -72,10 +77,10 @@ func (s *Stream) decodeRaft(b []byte, reply bool) (m *RaftMessage, n int, err er
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = errIncomplete
 	}
-	return m, len(b) - r.Len(), err
+	return m, len(b) - unread.Len() - r.Buffered(), err
 }
 
-func (s *Stream) decodeRequest(r *bytes.Reader) (*RaftMessage, error) {
+func (s *Stream) decodeRequest(r *bufio.Reader) (*RaftMessage, error) {
 	kind, err := r.ReadByte()
 	if err != nil {
 		return nil, err
@@ -84,7 +89,7 @@ func (s *Stream) decodeRequest(r *bytes.Reader) (*RaftMessage, error) {
 	if m.Kind > RequestPreVote {
 		return nil, fmt.Errorf("unknown request type %d", kind)
 	}
-	if err := msgpack.NewDecoder(r).Decode(&m.Request); err != nil {
+	if err := wire.NewStream(r, math.MaxInt).Decode(&m.Request); err != nil {
 		return nil, err
 	}
 	s.raft.pending = append(s.raft.pending, m)
@@ -120,11 +125,14 @@ func (s *Stream) recordAppend(q *RaftFields) {
 
 func (q *RaftFields) lastIndex() uint64 { return q.PrevLogEntry + uint64(len(q.Entries)) }
 
-func (s *Stream) decodeResponse(r *bytes.Reader) (*RaftMessage, error) {
+func (s *Stream) decodeResponse(r *bufio.Reader) (*RaftMessage, error) {
 	var errorText string
 	var response RaftFields
-	if err := msgpack.NewDecoder(r).DecodeMulti(&errorText, &response); err != nil {
-		return nil, err
+	values := wire.NewStream(r, math.MaxInt)
+	for _, to := range []any{&errorText, &response} {
+		if err := values.Decode(to); err != nil {
+			return nil, err
+		}
 	}
 	if len(s.raft.pending) == 0 {
 		return nil, errors.New("received a response without a request")

@@ -1,13 +1,12 @@
 package wiretap
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"slices"
 	"time"
 
-	"github.com/vmihailenco/msgpack/v5"
+	"github.com/strata-coord/strata/internal/wire"
 )
 
 // These describe the frames of the protocol peernet.Strong. Adjacent releases interoperate, so the
@@ -90,29 +89,20 @@ func (s *Stream) endRound(call uint64, ok bool) {
 
 // recordBatch reads the origin of a forwarded batch, and the numbers of its writes.
 func (s *Stream) recordBatch(body []byte) error {
-	var head [3]uint64
-	rest, err := decodeNumbers(body[min(batchHeader, len(body)):], head[:])
-	if err != nil {
+	var batch struct {
+		_msgpack                   struct{} `msgpack:",as_array"`
+		Member, Incarnation, First uint64
+		Writes                     []struct {
+			_msgpack struct{} `msgpack:",as_array"`
+		}
+	}
+	if err := wire.Unmarshal(body[min(batchHeader, len(body)):], &batch); err != nil {
 		return err
 	}
-	writes, err := rest.DecodeArrayLen()
-	if err != nil {
-		return err
-	}
-	from, first, highest := origin{s.hosts[0], head[0], head[1]}, head[2], s.counter.forwarded
-	if first <= highest[from] {
+	from, highest := origin{s.hosts[0], batch.Member, batch.Incarnation}, s.counter.forwarded
+	if batch.First <= highest[from] {
 		s.counter.add(Resends, 1)
 	}
-	highest[from] = max(highest[from], first+uint64(writes)-1)
+	highest[from] = max(highest[from], batch.First+uint64(len(batch.Writes))-1)
 	return nil
-}
-
-// decodeNumbers reads the first elements of a msgpack array, and returns a decoder for the others.
-func decodeNumbers(b []byte, numbers []uint64) (*msgpack.Decoder, error) {
-	d := msgpack.NewDecoder(bytes.NewReader(b))
-	_, err := d.DecodeArrayLen()
-	for i := 0; i < len(numbers) && err == nil; i++ {
-		numbers[i], err = d.DecodeUint64()
-	}
-	return d, err
 }

@@ -4,6 +4,7 @@
 package wiretap
 
 import (
+	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
+	"github.com/strata-coord/strata/internal/wire"
 )
 
 // These are the subjects that a Counter counts.
@@ -41,12 +43,14 @@ type Counter struct {
 	mu        sync.Mutex               // guards the fields below, and the state of each Stream
 	pipelines map[[2]string]*raftState // by leader and follower, the latest with a large window
 	forwarded map[origin]uint64        // the highest number of a forwarded write
+	buffer    *bufio.Reader            // reused for each Raft message
 }
 
 // New returns a Counter that reports to add, which is usually longtest.Coverage.Add.
 func New(add func(subject string, n int)) *Counter {
 	return &Counter{
 		add: add, pipelines: make(map[[2]string]*raftState), forwarded: make(map[origin]uint64),
+		buffer: bufio.NewReader(nil),
 	}
 }
 
@@ -141,11 +145,14 @@ func (s *Stream) decodeIdentity(b []byte, reply bool) (int, error) {
 	record := b[2 : 2+int(binary.BigEndian.Uint16(b))]
 	s.awaitsIdentity = !reply
 	if !reply {
-		var protocol [1]uint64
-		if _, err := decodeNumbers(record, protocol[:]); err != nil {
+		var request struct {
+			_msgpack struct{} `msgpack:",as_array"`
+			Protocol peernet.Protocol
+		}
+		if err := wire.Unmarshal(record, &request); err != nil {
 			return 0, err
 		}
-		s.protocol = peernet.Protocol(protocol[0])
+		s.protocol = request.Protocol
 	}
 	return 2 + len(record), nil
 }
