@@ -2,7 +2,6 @@ package coord
 
 import (
 	"cmp"
-	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -85,22 +84,6 @@ func (p *probedQuarantines) merge(names []string) []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
-}
-
-// Feed opens a stream of changes to the subtree at q.Path, from which an agent fills its cache. It
-// fails if the path's tier does not support feeds, or if another route is mounted below q.Path. The
-// agent then reads from the member instead of caching.
-func (m *member) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	_, t := m.table.Router.Route(q.Path)
-	feeder, ok := tiers.TreeOf(t).(tiers.Feeder)
-	for _, r := range m.settings().Routes {
-		ok = ok && (r.Prefix == q.Path || !tiers.AtOrBelow(r.Prefix, q.Path))
-	}
-	if !ok {
-		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: fmt.Errorf(
-			"%w: the tier of this path does not support change feeds", tiers.ErrUnavailable)}
-	}
-	return feeder.Feed(q)
 }
 
 // identifyAgent returns the identity of the agent on connection c. An agent without credentials is

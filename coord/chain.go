@@ -27,7 +27,7 @@ import (
 func (m *member) assembleChain() {
 	cfg := &m.cfg
 	validating := newValidatingTier(m.sessions.Tier(), m.strong, cfg.CheckValues)
-	validating.migration, validating.Feeder = m.agreement.Migration, m
+	validating.migration, validating.Feeder = m.agreement.Migration, localFeeder{m}
 	validating.observe = m.observeWrite
 	m.inheritance = newACLInheritance(m.strong, m.dir)
 	validating.inheritance = m.inheritance
