@@ -39,6 +39,10 @@ type FeedQuery struct {
 	// only the znodes in the buckets whose checksums differ. An empty digest means that the cache
 	// is empty.
 	Have Digest
+	// Cached makes an agent serve the feed as it serves reads: from its cache on a cached route,
+	// even while it is offline. If the agent has no capacity for such a feed, Next fails with
+	// [ErrContract]. Other tiers ignore Cached.
+	Cached bool
 }
 
 // Position is an opaque resume token for a change feed: it marks a point in a tree's sequence of
@@ -52,7 +56,8 @@ type Feed interface {
 	// readers: it skips intermediate states but always receives the latest state of each path.
 	//
 	// Next returns ErrUnavailable if the feed cannot continue, in which case the reader should open
-	// a new feed from its last position. It can also return ErrClosed or the context's error.
+	// a new feed from its last position. If the error matches ErrContract, no feed can serve the
+	// subtree at present. Next can also return ErrClosed or the context's error.
 	Next(ctx context.Context) (*Batch, error)
 	// Close closes the feed and unblocks any pending call to Next.
 	Close()

@@ -59,6 +59,7 @@ type Copy struct {
 	diskLoaded chan struct{} // closed once the attempt to load from disk has finished
 	pinned     atomic.Bool   // pinned by Keep: never evicted
 	used       atomic.Bool   // accessed since the last idle eviction pass
+	feedless   atomic.Bool   // the source has refused the last feed with tiers.ErrContract
 	// coalesced marks a whole-route cache that was started to replace many small ones, rather than
 	// on request. It is immutable.
 	coalesced bool
@@ -197,6 +198,7 @@ func (c *Copy) run() {
 	for c.ctx.Err() == nil {
 		begun := time.Now()
 		err := c.follow(trying)
+		c.feedless.Store(errors.Is(err, tiers.ErrContract))
 		c.activateDiskState()
 		trying()
 		switch {
@@ -222,10 +224,9 @@ func (c *Copy) run() {
 			c.m.log.Warn("the agent is connected to a different cluster; reloading a cached subtree",
 				"path",
 				c.path)
-		case c.isReady() && c.m.spansRoutes != nil && c.m.spansRoutes(c.path) &&
-			!tiers.AtOrBelow(tiers.OwnPath, c.path):
+		case c.isReady() && c.m.containsRoute(c.path):
 			c.m.log.Info("evicting a cached subtree that now spans several routes", "path", c.path)
-			c.m.refuse(c)
+			c.m.evict(c)
 			return
 		default:
 			c.m.log.Debug("the change feed that updates the agent's cache ended; reconnecting", "path", c.path, "err", err)

@@ -47,8 +47,8 @@ func isRedacted(who tiers.Identity) bool {
 	return who.Scheme == "digest" && strings.HasSuffix(who.ID, ":x")
 }
 
-// reader is a change feed that this cache serves to another agent. It starts once the subtree has
-// been loaded.
+// reader is a change feed that this cache serves to another agent or a local client. It starts once
+// the subtree has been loaded.
 type reader struct {
 	c    *Copy
 	q    tiers.FeedQuery
@@ -221,7 +221,15 @@ type lockedCopy struct{ c *Copy }
 
 func (m lockedCopy) History() *feed.History { return m.c.history }
 
-func (m lockedCopy) Progress() tiers.Progress { return m.c.progress }
+// Progress keeps the cache's zxid if a source that lags has reported an earlier one for the same
+// contents.
+func (m lockedCopy) Progress() tiers.Progress {
+	p := m.c.progress
+	if m.c.replicated && p.Zxid != 0 {
+		p.Zxid = max(p.Zxid, m.c.zxid)
+	}
+	return p
+}
 
 func (m lockedCopy) Read(to *tiers.Change) bool {
 	n := m.c.nodes[to.Path]

@@ -27,7 +27,7 @@ func (m *Mirror) Keep(path string) *Copy {
 
 // Use returns the cached subtree that contains path, and starts caching path if there is none.
 // Unlike with Keep, the subtree is evicted when it becomes idle. Use returns nil if the cache is
-// full or closed, or if path was recently found to be uncacheable; see rejectionPeriod.
+// full or closed, if path contains another route, or if it was recently found to be too large.
 func (m *Mirror) Use(path string) *Copy {
 	m.mu.RLock()
 	c, ok := m.copies.Nearest(path)
@@ -62,7 +62,8 @@ func (m *Mirror) split(path string, force bool) *Copy {
 
 // hasRoom reports whether the cache limits allow path to be cached. The caller must hold m.mu.
 func (m *Mirror) hasRoom(path string) bool {
-	if m.ctx.Err() != nil || len(m.all) >= maxCopies || time.Now().Before(m.refused[path]) {
+	if m.ctx.Err() != nil || len(m.all) >= maxCopies || time.Now().Before(m.refused[path]) ||
+		m.containsRoute(path) {
 		return false
 	}
 	delete(m.refused, path)
@@ -76,6 +77,11 @@ func (m *Mirror) hasRoom(path string) bool {
 		}
 	}
 	return taken < m.cfg.Room
+}
+
+// containsRoute reports whether path cannot be cached because another route begins below it.
+func (m *Mirror) containsRoute(path string) bool {
+	return m.spansRoutes != nil && m.spansRoutes(path) && !tiers.AtOrBelow(tiers.OwnPath, path)
 }
 
 // begin starts caching the subtree at path. The caller must hold m.mu.
@@ -101,11 +107,17 @@ func (m *Mirror) drop(c *Copy) {
 	c.stop()
 }
 
-// refuse evicts a subtree that cannot be cached, and does not cache its path again for
-// rejectionPeriod.
+// refuse evicts a subtree that is too large, and does not cache its path again for rejectionPeriod.
 func (m *Mirror) refuse(c *Copy) {
 	m.mu.Lock()
 	m.refused[c.path] = time.Now().Add(rejectionPeriod)
+	m.mu.Unlock()
+	m.evict(c)
+}
+
+// evict removes a subtree that cannot be cached, and hands over its watches.
+func (m *Mirror) evict(c *Copy) {
+	m.mu.Lock()
 	m.drop(c)
 	m.mu.Unlock()
 	if m.evicted != nil {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -93,6 +94,9 @@ type Tier struct {
 	disk   *disk.Disk // may be nil
 	chunks chunkCache
 	herds  herds
+
+	memberFeeds atomic.Int32   // the number of clientFeeds that the member serves
+	lastWrite   latestPosition // of the writes outside the replicated tree, which raise no mark
 
 	// moving is held exclusively while a watch moves from the cache to the member, and is shared by
 	// Unwatch.
@@ -443,6 +447,8 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		replicated := len(txn.Ops) > 0 && t.up.Contract(txn.Ops[0].Path).ReplicatedZxids
 		if replicated {
 			t.marks.observe(txn.Session, r.Zxid)
+		} else if showsState(err) {
+			t.lastWrite.include(positionAt(0, r.Seq))
 		}
 		// The write counts as in flight until its result restricts the session's cached reads.
 		copies := t.copiesOf(txn.Ops)

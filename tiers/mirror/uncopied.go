@@ -43,6 +43,13 @@ func (u uncopied) Follow(
 	return p
 }
 
+func (u uncopied) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	if q.Cached {
+		return u.newClientFeed(q, false)
+	}
+	return u.Tier.Feed(q)
+}
+
 func (u uncopied) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	return u.up.AddWatch(path, scope, w)
 }

@@ -8,13 +8,16 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
-// Feed opens a change feed directly from the upstream. To serve a feed from the cache, use
-// [Tier.Mirror].
+// Feed opens a change feed directly from the upstream, unless q.Cached lets the cache serve it. To
+// serve other agents from the cache, use [Tier.Mirror].
 //
 // In the replicated tree, the feed is ordered with the reads of Go callers. Its first complete
 // state includes every commit that they had seen before the call, unless no quorum is reachable.
 // Their later reads include every change that the feed has delivered.
 func (t *Tier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	if q.Cached {
+		return t.newClientFeed(q, true)
+	}
 	generation, start := t.mirror.generation.Load(), t.marks.of(0).zxid
 	f, err := t.up.Feed(q)
 	if err != nil {

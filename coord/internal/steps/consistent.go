@@ -114,6 +114,7 @@ func (t *consistentTier) Uncopied() tiers.Tier { return Consistent(tiers.Uncache
 
 // Feed implements tiers.Feeder. Feeds come from the member on every route.
 func (t *consistentTier) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	q.Cached = false
 	return tiers.FeedOf(t.Tier, q)
 }
 
