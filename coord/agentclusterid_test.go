@@ -127,17 +127,22 @@ func testAdoption(t *testing.T, relayed bool) {
 	defer service.Close()
 	held, err := lock.New(a, "/locks/one").Acquire(ctx)
 	failOnError(t, err)
-	var watched atomic.Value
-	go func() {
-		for ev := range data.Watch(ctx, a, "/config/limit") {
+	var watched, watchedByFeed atomic.Value
+	watch := func(value *atomic.Value, opts ...data.Option) {
+		for ev := range data.Watch(ctx, a, "/config/limit", opts...) {
 			if ev.Kind == data.Present {
-				watched.Store(string(ev.Value))
+				value.Store(string(ev.Value))
 			}
 		}
-	}()
+	}
+	go watch(&watched)
+	go watch(&watchedByFeed, data.Recursive())
 	expect := func(want string) {
 		t.Helper()
 		<-time.After(30 * time.Second)
+		if got := watchedByFeed.Load(); got != watched.Load() {
+			t.Errorf("value of the recursive watch = %v, want %v", got, watched.Load())
+		}
 		got := fmt.Sprintf("limit=%v watched=%v dropped=%v instances=%d locked=%v", limit.Load(),
 			watched.Load(), dropped.Load(), service.Set().Len(), held.Context().Err() == nil)
 		if got != want {

@@ -94,3 +94,45 @@ func ExampleWatch() {
 	// /config/limits is "100"
 	// initial state complete
 }
+
+// An index that applies whole groups of events never shows half of a transaction.
+func ExampleWatch_index() {
+	ctx := context.Background()
+	tree := memtier.New(memtier.Options{})
+	defer tree.Close()
+	node := memNode{tree}
+
+	index := make(map[string]string) // concurrent readers would need a lock
+	var group []data.Event
+	for event, err := range data.Watch(ctx, node, "/accounts", data.Recursive()) {
+		if err != nil {
+			fmt.Println(err)
+			return
+		}
+		if group = append(group, event); !event.Last {
+			continue
+		}
+		for _, e := range group {
+			switch e.Kind {
+			case data.Present:
+				index[e.Path] = string(e.Value)
+			case data.Deleted:
+				delete(index, e.Path)
+			case data.Complete:
+			}
+		}
+		group = group[:0]
+		fmt.Println(index)
+		if event.Kind != data.Complete {
+			return // an application would stay in the loop
+		}
+		txn := new(data.Txn).Put("/accounts/ann", []byte("70")).Put("/accounts/bob", []byte("30"))
+		if _, err := txn.Commit(ctx, node); err != nil {
+			fmt.Println(err)
+			return
+		}
+	}
+	// Output:
+	// map[]
+	// map[/accounts: /accounts/ann:70 /accounts/bob:30]
+}

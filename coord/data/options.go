@@ -2,6 +2,7 @@ package data
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -14,13 +15,14 @@ import (
 //	Delete              IfVersion, IfMzxid, IfCzxid, Recursive
 //	Txn.Delete          IfVersion, IfMzxid, IfCzxid
 //	Txn.Check           IfVersion, IfMzxid, IfCzxid, IfMissing
-//	Watch               Recursive
+//	Watch               Recursive, OnFresh
 type Option func(*options)
 
 type options struct {
 	condition
 	creation
 	recursive bool
+	onFresh   func(time.Time)
 }
 
 // Recursive applies the operation to all descendants of the path.
@@ -44,6 +46,7 @@ const (
 	acceptsTTL
 	acceptsSequential
 	acceptsRecursive
+	acceptsOnFresh
 
 	putOptions    = acceptsComparison | acceptsMissing | acceptsTTL
 	createOptions = acceptsTTL | acceptsSequential
@@ -63,6 +66,8 @@ func (o *options) validate(what string, allowed accepts) error {
 		problem = "Sequential applies only to Create"
 	case allowed&acceptsRecursive == 0 && o.recursive:
 		problem = "Recursive applies only to the functions Delete and Watch"
+	case allowed&acceptsOnFresh == 0 && o.onFresh != nil:
+		problem = "OnFresh applies only to Watch"
 	case o.missing && o.zxids != nil:
 		problem = "IfMissing cannot be combined with a zxid condition"
 	case o.expires && (o.ttl <= 0 || o.ttl > tiers.MaxTTL):

@@ -112,14 +112,20 @@ func (t *tree) read(path string, opts ...data.Option) *reader {
 	return r
 }
 
-// take returns all events that arrive without advancing time.
+// feedPause is longer than the pause for which a change feed collects changes.
+const feedPause = 5 * time.Millisecond
+
+// take returns all events that arrive without a longer delay than feedPause.
 func (r *reader) take() (events []string) {
+	defer synctest.Wait() // orders the caller after the watch, for the race detector
 	for {
-		synctest.Wait()
 		select {
-		case e := <-r.events:
+		case e, open := <-r.events:
+			if !open {
+				return events
+			}
 			events = append(events, e)
-		default:
+		case <-time.After(feedPause):
 			return events
 		}
 	}

@@ -157,6 +157,7 @@ func checkExisting(
 		case err != nil:
 			return nil, 0, fmt.Errorf("read the values below %s: %w", prefix, err)
 		case event.Kind == data.Complete:
+			slices.SortFunc(bad, func(a, b BadValue) int { return strings.Compare(a.Path, b.Path) })
 			return bad, event.Hidden, nil
 		case event.Kind != data.Present, event.Stat.DataLength == 0,
 			tiers.AtOrBelow(event.Path, "/zookeeper"),

@@ -20,6 +20,9 @@ type Update struct {
 // Follow calls apply with the state of the subtree at path, then with each change, and about twice
 // a second in between. It needs no quorum, and resumes where it left off after a reconnect. It
 // returns when apply reports done or an error, ctx is done, or a permanent error occurs.
+//
+// data.Watch cannot take its place: on a strong route, it needs a quorum for the initial state, and
+// if ACLs hide a znode, it no longer delivers consistent states.
 func Follow(
 	ctx context.Context, t tiers.Tier, path string, apply func(Update) (done bool, err error),
 ) error {
