@@ -79,6 +79,10 @@ type ZnodeRecord struct {
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"` // set if the value is not valid UTF-8
 	Hidden      int     `json:"hidden,omitempty"`       // number of znodes skipped because of ACLs
+	// Last and Zxid are the mark of a watch event, as in data.Event. Zxid is hexadecimal, and empty
+	// unless the mark is consistent.
+	Last bool   `json:"last,omitempty"`
+	Zxid string `json:"zxid,omitempty"`
 	*statRecord
 }
 

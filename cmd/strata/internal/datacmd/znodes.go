@@ -132,6 +132,10 @@ func NewWatch() *cobra.Command {
 
 Znodes that you may not read are skipped, and their number is reported on stderr.
 
+Events arrive in groups. With -o json, the last event of each has "last": true. If it also has
+"zxid", the events so far describe exactly the subtree at that zxid. That requires -r, and a subtree
+within one strong or readonly route.
+
 If changes arrive faster than they are consumed, intermediate states are skipped, but the latest
 state is always delivered. The watch survives elections and fails over to another member. If members
 reject its credentials, for example after a revocation, it warns on stderr and keeps retrying.`,
@@ -174,7 +178,10 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 	if e.Kind == data.Present {
 		r = cli.NewZnodeRecord(e.Path, &e.Stat).WithValue(e.Value)
 	}
-	r.Event, r.Hidden = e.Kind.String(), e.Hidden
+	r.Event, r.Hidden, r.Last = e.Kind.String(), e.Hidden, e.Last
+	if e.Consistent {
+		r.Zxid = e.Zxid.String()
+	}
 	return cli.PrintJSONLine(w, r)
 }
 
