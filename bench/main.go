@@ -20,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/bench/discovery"
 	"github.com/strata-coord/strata/bench/fair"
 	"github.com/strata-coord/strata/bench/gossip"
+	"github.com/strata-coord/strata/bench/index"
 	"github.com/strata-coord/strata/bench/member"
 	"github.com/strata-coord/strata/bench/overload"
 	"github.com/strata-coord/strata/bench/relays"
@@ -36,7 +37,7 @@ const usage = `Usage:
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
-                                     overload, relays, shards or watchers
+                                     index, overload, relays, shards or watchers
   bench/run availability [flags]     apply faults to each system (about 15 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
@@ -57,8 +58,8 @@ Flags:
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
 	"agents": agents.Run, "config": config.Run, "discovery": discovery.Run, "fair": fair.Run,
-	"gossip": gossip.Run, "overload": overload.Run, "relays": relays.Run, "shards": shards.Run,
-	"watchers": watchers.Run,
+	"gossip": gossip.Run, "index": index.Run, "overload": overload.Run, "relays": relays.Run,
+	"shards": shards.Run, "watchers": watchers.Run,
 	"availability": func(ctx context.Context, args []string, w io.Writer) error {
 		return availability.Run(ctx, args, describeMachine(), w)
 	},

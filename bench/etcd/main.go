@@ -32,7 +32,7 @@ func main() {
 
 func command(ctx context.Context, args []string) error {
 	if len(args) < 2 {
-		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN")
+		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN | etcd index SERVERS PLAN")
 	}
 	switch args[0] {
 	case "serve":
@@ -48,6 +48,10 @@ func command(ctx context.Context, args []string) error {
 	case "values":
 		if len(args) > 2 {
 			return compareValues(ctx, args[1], args[2])
+		}
+	case "index":
+		if len(args) > 2 {
+			return keepIndex(ctx, args[1], args[2])
 		}
 	}
 	return fmt.Errorf("unknown command %q", args[0])
