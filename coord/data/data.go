@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -127,8 +128,7 @@ func checkPath(what, path string) error {
 		return nil
 	}
 	return &tiers.OpError{Op: what, Path: path, Err: fmt.Errorf(
-		"%w: want an absolute path without a trailing slash, such as /config/limits",
-		tiers.ErrBadArguments)}
+		"%w: %s", tiers.ErrBadArguments, pathcheck.Advice(path, "/config/limits"))}
 }
 
 // opError wraps err with the operation and the path, and appends a remedy if one is known.

@@ -9,22 +9,28 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Delete deletes the znode at path. With [Recursive], it first deletes all descendants. A recursive
-// delete is not atomic: readers can see a partially deleted subtree, and an error can leave one
-// behind.
+// MissingOK makes [Delete] and [Txn.Delete] succeed if the znode does not exist. Their conditions
+// then apply only to a znode that exists. In a transaction, a missing znode costs two more requests.
+func MissingOK() Option { return func(o *options) { o.missingOK = true } }
+
+// Delete deletes the znode at path. It fails with tiers.ErrNoNode if the znode does not exist, unless
+// [MissingOK] is given. With [Recursive], it first deletes all descendants. A recursive delete is
+// not atomic: readers can see a partially deleted subtree, and an error can leave one behind.
 //
 // Delete accepts the conditions [IfVersion], [IfMzxid] and [IfCzxid]. With Recursive, it checks
 // them before it deletes any descendant, and again when it deletes the znode at path.
 func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	const what = "delete"
 	tier, o := t.Tier(), optionsOf(path, opts...)
-	if err := o.validate(what, acceptsComparison|acceptsRecursive); err != nil {
+	if err := o.validate(what, deleteOptions|acceptsRecursive); err != nil {
 		return err
 	}
 	_, err := atCurrentLevel(ctx, tier, path, func() (tiers.Result, error) {
 		return deleteIf(ctx, tier, o.condition)
 	})
 	switch {
+	case errors.Is(err, tiers.ErrNoNode) && o.missingOK:
+		return nil
 	case errors.Is(err, tiers.ErrNotEmpty) && o.recursive:
 		if err = deleteAll(ctx, tier, o.condition); errors.Is(err, tiers.ErrBadArguments) {
 			err = fmt.Errorf("%w: route roots cannot be deleted, so the subtree may be partly deleted: remove the route, and retry", err)

@@ -12,8 +12,9 @@ import (
 //
 //	Put, Txn.Put        IfVersion, IfMzxid, IfCzxid, IfMissing, TTL
 //	Create, Txn.Create  Sequential, TTL
-//	Delete              IfVersion, IfMzxid, IfCzxid, Recursive
-//	Txn.Delete          IfVersion, IfMzxid, IfCzxid
+//	List                WithValues, From
+//	Delete              IfVersion, IfMzxid, IfCzxid, MissingOK, Recursive
+//	Txn.Delete          IfVersion, IfMzxid, IfCzxid, MissingOK
 //	Txn.Check           IfVersion, IfMzxid, IfCzxid, IfMissing
 //	Watch               Recursive, OnFresh
 type Option func(*options)
@@ -21,6 +22,8 @@ type Option func(*options)
 type options struct {
 	condition
 	creation
+	listing
+	missingOK bool
 	recursive bool
 	onFresh   func(time.Time)
 }
@@ -43,6 +46,8 @@ type accepts uint8
 const (
 	acceptsComparison accepts = 1 << iota
 	acceptsMissing
+	acceptsMissingOK
+	acceptsListing
 	acceptsTTL
 	acceptsSequential
 	acceptsRecursive
@@ -50,6 +55,7 @@ const (
 
 	putOptions    = acceptsComparison | acceptsMissing | acceptsTTL
 	createOptions = acceptsTTL | acceptsSequential
+	deleteOptions = acceptsComparison | acceptsMissingOK
 )
 
 // validate returns an error if the path or an option is invalid, or an option does not apply.
@@ -60,6 +66,10 @@ func (o *options) validate(what string, allowed accepts) error {
 		problem = "version and zxid conditions apply only to Put, Delete and Check"
 	case allowed&acceptsMissing == 0 && o.missing:
 		problem = "IfMissing applies only to Put and Check"
+	case allowed&acceptsMissingOK == 0 && o.missingOK:
+		problem = "MissingOK applies only to Delete"
+	case allowed&acceptsListing == 0 && o.listing != listing{}:
+		problem = "WithValues and From apply only to List"
 	case allowed&acceptsTTL == 0 && o.expires:
 		problem = "TTL applies only to Put and Create"
 	case allowed&acceptsSequential == 0 && o.sequential:

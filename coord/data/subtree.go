@@ -19,6 +19,12 @@ type Znode struct {
 // returns for a missing one.
 func (z Znode) Exists() bool { return z.Path != "" }
 
+// Name returns the last element of the znode's path.
+func (z Znode) Name() string {
+	_, name := tiers.SplitPath(z.Path)
+	return name
+}
+
 // Subtree is a consistent snapshot of a znode and its descendants.
 type Subtree struct {
 	// Zxid is the revision of the snapshot: it reflects exactly the transactions up to this one.

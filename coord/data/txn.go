@@ -39,6 +39,8 @@ func (k stepKind) accepts() accepts {
 		return createOptions
 	case stepCheck:
 		return acceptsComparison | acceptsMissing
+	case stepDelete:
+		return deleteOptions
 	default:
 		return acceptsComparison
 	}
@@ -88,8 +90,8 @@ func (t *Txn) CreateEphemeral(path string, value []byte) *Txn {
 	return t.add(step{kind: stepEphemeral, path: path, value: bytes.Clone(value)}, nil)
 }
 
-// Delete deletes the znode at path, which must exist and have no children. It is unconditional
-// unless a [Condition] is given. [IfMissing] is not allowed.
+// Delete deletes the znode at path, which must have no children, and must exist unless [MissingOK]
+// is given. It is unconditional unless a [Condition] is given. [IfMissing] is not allowed.
 func (t *Txn) Delete(path string, only ...Condition) *Txn {
 	return t.add(step{kind: stepDelete, path: path}, only)
 }

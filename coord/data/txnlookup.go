@@ -50,8 +50,8 @@ func lookUp(ctx context.Context, tier tiers.Tier, list []step) (existence, error
 	}, nil
 }
 
-// uncertainPaths returns the reads of the znodes that the steps update or create, and of their
-// ancestors, together with the position of each path.
+// uncertainPaths returns the reads of the znodes that the steps update, create or delete if they
+// exist, and of their ancestors, together with the position of each path.
 func uncertainPaths(list []step) (parts []tiers.Part, index map[string]int) {
 	index = make(map[string]int)
 	for i := range list {
@@ -59,7 +59,7 @@ func uncertainPaths(list []step) (parts []tiers.Part, index map[string]int) {
 		path := s.path
 		if s.creates() {
 			path = steps.Parent(path)
-		} else if !s.upserts() {
+		} else if !s.dependsOnExistence() {
 			continue
 		}
 		// The tier rejects a path that is deeper than tiers.MaxDepth anyway.

@@ -15,12 +15,16 @@ import (
 // deleting its znodes.
 const maxPlans = 10
 
+var errUnstable = fmt.Errorf(
+	"%w: other clients keep creating and deleting the transaction's znodes: retry",
+	tiers.ErrUnavailable)
+
 // apply commits the validated steps of t.
 //
-// The first plan needs no reads: it assumes that the znodes to update and all parents exist, and
-// lets the tier create those that do not. A tier may ignore that; see tiers.AutoCreate. A wrong
-// prediction then fails the transaction without changing anything, and the next plan is based on
-// one batch of reads.
+// The first plan needs no reads: it assumes that the znodes to update or delete and all parents
+// exist, and lets the tier create those that it needs. A tier may ignore that; see
+// tiers.AutoCreate. A wrong prediction fails the transaction without changing anything, and the
+// next plan is based on one batch of reads.
 func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([]Znode, error) {
 	lookup := existence(func(string) (bool, error) { return true, nil })
 	attempts := retry.Attempts{Backoff: conflictBackoff()}
@@ -38,8 +42,14 @@ func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([
 			return nil, commitError(attempts.Explain(ctx, err))
 		}
 		s := &t.steps[p.origins[failed]]
-		if !s.mispredicted(&p.ops[failed], err) || attempt == maxPlans {
+		if !s.mispredicted(&p.ops[failed], err) {
 			return nil, t.stepError(p.origins[failed], s.explain(err))
+		}
+		if attempt == maxPlans {
+			if s.missingOK {
+				err = errUnstable // the caller has allowed both ErrNoNode and ErrNodeExists
+			}
+			return nil, t.stepError(p.origins[failed], err)
 		}
 		if attempt > 1 {
 			if err := attempts.Wait(ctx, retry.ErrConflict); err != nil {
@@ -55,6 +65,9 @@ func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([
 // upserts reports whether s creates or updates its znode, depending on whether the znode exists.
 func (s *step) upserts() bool { return s.kind == stepPut && s.isNone() }
 
+// dependsOnExistence reports whether the plan for s differs if its znode is missing.
+func (s *step) dependsOnExistence() bool { return s.upserts() || s.missingOK }
+
 // creates reports whether s always creates its znode.
 func (s *step) creates() bool {
 	return s.kind == stepCreate || s.kind == stepEphemeral ||
@@ -65,9 +78,9 @@ func (s *step) creates() bool {
 // about the existence of a znode.
 func (s *step) mispredicted(op *tiers.Op, err error) bool {
 	if errors.Is(err, tiers.ErrNoNode) {
-		return s.upserts() || op.Kind == tiers.OpCreate
+		return s.dependsOnExistence() || op.Kind == tiers.OpCreate
 	}
-	return errors.Is(err, tiers.ErrNodeExists) && (s.upserts() || op.Path != s.path)
+	return errors.Is(err, tiers.ErrNodeExists) && (s.dependsOnExistence() || op.Path != s.path)
 }
 
 // explain translates the tier's error for s into the error that Commit documents.
@@ -110,12 +123,16 @@ func newPlan(list []step, lookup existence) (*plan, error) {
 
 func (p *plan) addStep(s *step) error {
 	missing := s.creates()
-	if s.upserts() {
+	if s.dependsOnExistence() {
 		exists, err := p.exists(s.path)
 		if err != nil {
 			return err
 		}
 		missing = !exists
+	}
+	if missing && s.missingOK {
+		p.ops = append(p.ops, tiers.Op{Kind: tiers.OpCheckMissing, Path: s.path})
+		return nil
 	}
 	if missing {
 		return p.addCreate(s.op(s.path, s.value))
