@@ -53,6 +53,7 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/simhook"
@@ -160,8 +161,8 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	}
 	for _, path := range cfg.Mirror {
 		if !tiers.ValidPath(path) {
-			return nil, fmt.Errorf("agent: Config.Mirror: %w: %q: want a path like /config",
-				tiers.ErrBadArguments, path)
+			return nil, fmt.Errorf("agent: Config.Mirror: %w: %q: %s",
+				tiers.ErrBadArguments, path, pathcheck.Advice(path, "/config"))
 		}
 	}
 	if err := ctxerr.Of(ctx); err != nil {

@@ -56,7 +56,7 @@ func TestRestorePathUndoesRecursiveDelete(t *testing.T) {
 		"--yes --overwrite":        "require --path",
 		"--yes --path ''":          "absolute path",
 		"--path /":                 "--yes",
-		"--path /app/ --overwrite": "trailing slash",
+		"--path /app/ --overwrite": "ends with a slash",
 		"--path /other":            "no persistent znode",
 		"--path /zookeeper":        "full restore",
 		"--path /app --no-wait":    "omit --no-wait",

@@ -48,7 +48,7 @@ func TestZnodeCommandsReturnExpectedOutputAndExitCodes(t *testing.T) {
 		{"", "stat /a", 3, "znode does not exist"},
 		{"", "ls /a", 3, "znode does not exist"},
 		{"", "rm /a", 3, "znode does not exist"},
-		{"", "get a", 1, "want an absolute path"},
+		{"", "get a", 1, "does not begin with a slash"},
 		{"", "get", 1, "missing argument"},
 		{"", "get /a -o xml", 1, "want text or json"},
 		{"", "get /a --members one", 1, "want HOST:PORT"},

@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -100,8 +101,8 @@ func at(
 // replica.
 func readLatest(ctx context.Context, node Node, q tiers.Query) (tiers.View, error) {
 	if !tiers.ValidPath(q.Path) {
-		return tiers.View{}, fmt.Errorf("%w: %q: want a path like /config/limits",
-			tiers.ErrBadArguments, q.Path)
+		return tiers.View{}, fmt.Errorf("%w: %q: %s",
+			tiers.ErrBadArguments, q.Path, pathcheck.Advice(q.Path, "/config/limits"))
 	}
 	q.Fresh = true
 	v, err := node.Tier().Read(ctx, q)

@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -57,7 +58,8 @@ func (r *Release) check() error {
 	for _, c := range r.Changes {
 		switch {
 		case !tiers.ValidPath(c.Path) || c.Path == "/":
-			return fmt.Errorf("release %s: %q: want a path like /config/limits", r.Name, c.Path)
+			return fmt.Errorf("release %s: %q: %s", r.Name, c.Path,
+				pathcheck.Advice(c.Path, "/config/limits"))
 		case tiers.AtOrBelow(c.Path, "/zookeeper"):
 			return fmt.Errorf("release %s: %s: paths below /zookeeper are reserved", r.Name,
 				c.Path)

@@ -3,13 +3,15 @@
 package steps
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
-	"strings"
+	"fmt"
 
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/cleanup"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -29,12 +31,11 @@ func NodeOf(p tiers.Provider) tiers.Provider {
 
 // CheckPath returns an error unless path is an absolute znode path other than "/".
 func CheckPath(path string) error {
-	bad := path == "/" || !strings.HasPrefix(path, "/") || strings.HasSuffix(path, "/") ||
-		strings.Contains(path, "//") || strings.Contains(path, "\x00")
-	if !bad {
+	if path != "/" && tiers.ValidPath(path) {
 		return nil
 	}
-	return &tiers.OpError{Op: "path", Path: path, Err: tiers.ErrBadArguments}
+	fault := cmp.Or(pathcheck.Fault(path), "the path is the root")
+	return &tiers.OpError{Op: "path", Path: path, Err: fmt.Errorf("%w: %s", tiers.ErrBadArguments, fault)}
 }
 
 // Parent returns the parent of path, which is "/" for a top-level znode.

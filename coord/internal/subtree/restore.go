@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -49,8 +50,7 @@ type Cluster struct {
 func CheckPrefix(prefix string) error {
 	switch {
 	case !tiers.ValidPath(prefix):
-		return fmt.Errorf("%w: want an absolute path without a trailing slash, such as /app/config",
-			tiers.ErrBadArguments)
+		return fmt.Errorf("%w: %s", tiers.ErrBadArguments, pathcheck.Advice(prefix, "/app/config"))
 	case tiers.AtOrBelow(prefix, systemPath):
 		return fmt.Errorf("%w: %s describes the running cluster, so only a full restore replaces it",
 			tiers.ErrBadArguments, systemPath)

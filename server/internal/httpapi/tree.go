@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -93,7 +94,8 @@ func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func showZnode(r *http.Request, t data.Tree) (any, error) {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
-		return nil, fmt.Errorf("path=%q: want a path like /config: %w", path, tiers.ErrBadArguments)
+		return nil, fmt.Errorf("path=%q: %s: %w", path, pathcheck.Advice(path, "/config"),
+			tiers.ErrBadArguments)
 	}
 	names, err := data.Children(r.Context(), t, path)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,7 +21,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	version, err := strconv.ParseInt(q.Get("version"), 10, 32)
 	switch {
 	case !tiers.ValidPath(path) || path == "/":
-		err = fmt.Errorf("path=%q: want a path like /config/limits: %w", path,
+		err = fmt.Errorf("path=%q: %s: %w", path, pathcheck.Advice(path, "/config/limits"),
 			tiers.ErrBadArguments)
 	case tiers.AtOrBelow(path, "/zookeeper"):
 		err = fmt.Errorf("cannot delete %s: the path is reserved for ZooKeeper and Strata: %w",

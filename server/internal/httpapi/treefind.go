@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 )
@@ -49,7 +50,7 @@ func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 		below = "/"
 	}
 	if !tiers.ValidPath(below) {
-		return nil, fmt.Errorf("below=%q: want a path like /config: %w", below,
+		return nil, fmt.Errorf("below=%q: %s: %w", below, pathcheck.Advice(below, "/config"),
 			tiers.ErrBadArguments)
 	}
 	z.searching.Lock() // a search occupies a CPU core

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -15,7 +16,8 @@ import (
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
-		return fmt.Errorf("path=%q: want a path like /config: %w", path, tiers.ErrBadArguments)
+		return fmt.Errorf("path=%q: %s: %w", path, pathcheck.Advice(path, "/config"),
+			tiers.ErrBadArguments)
 	}
 	value, stat, err := data.Get(r.Context(), t, path)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -45,7 +46,7 @@ func (c *aclCommand) grant(
 	paths, tier, total := args[1:], t.Tier(), 0
 	for _, path := range paths {
 		if !tiers.ValidPath(path) {
-			return fmt.Errorf("invalid path %q: want a path like /config", path)
+			return fmt.Errorf("invalid path %q: %s", path, pathcheck.Advice(path, "/config"))
 		}
 	}
 	for _, root := range paths {

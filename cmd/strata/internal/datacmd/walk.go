@@ -7,6 +7,7 @@ import (
 	"path"
 	"sync"
 
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,7 +27,7 @@ func walkTree(
 	root string, visit func(path string) visitResult,
 ) (visited, denied []string, err error) {
 	if !tiers.ValidPath(root) {
-		return nil, nil, fmt.Errorf("invalid path %q: want a path like /config", root)
+		return nil, nil, fmt.Errorf("invalid path %q: %s", root, pathcheck.Advice(root, "/config"))
 	}
 	for queue := []string{root}; len(queue) > 0 && err == nil; {
 		batch := queue[:min(len(queue), walkBatchSize)]

@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/cmd/strata/internal/procgroup"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -109,7 +110,7 @@ COMMAND was not found, and 1 on any other failure.`,
 func (o *options) validate(path string, waitGiven bool) error {
 	switch {
 	case !tiers.ValidPath(path) || path == "/":
-		return fmt.Errorf("invalid lock path %q: want a path like /locks/nightly", path)
+		return fmt.Errorf("invalid lock path %q: %s", path, pathcheck.Advice(path, "/locks/nightly"))
 	case waitGiven && o.noWait:
 		return errors.New("--wait and --no-wait are mutually exclusive")
 	case o.wait < 0:
