@@ -90,13 +90,14 @@ const (
 	transfers       = "transfers"
 	audits          = "audits"
 	jobs            = "completed jobs"
+	indexMarks      = "marks of an index"
 	sharedReads     = "reads under a shared lock"
 	unknownOutcomes = "unknown outcomes"
 )
 
 // Subjects returns the subjects that the applications count, if they run in the given places.
 func Subjects(places ...string) []string {
-	all := []string{transfers, audits, jobs, sharedReads, unknownOutcomes}
+	all := []string{transfers, audits, jobs, indexMarks, sharedReads, unknownOutcomes}
 	for _, g := range guards {
 		all = append(all, "increments under "+g.name)
 	}
@@ -109,7 +110,7 @@ func Subjects(places ...string) []string {
 // All returns new instances of all applications. The seed selects their routes.
 func All(env *Env, seed uint64) []Application {
 	env.rand = rand.New(rand.NewPCG(seed, 0))
-	all := []Application{newBank(env), newQueue(env)}
+	all := []Application{newBank(env), newQueue(env), newIndex(env)}
 	for _, g := range guards {
 		all = append(all, newCounter(env, g))
 	}
