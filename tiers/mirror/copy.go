@@ -224,8 +224,9 @@ func (c *Copy) run() {
 			c.m.log.Warn("the agent is connected to a different cluster; reloading a cached subtree",
 				"path",
 				c.path)
-		case c.isReady() && c.m.containsRoute(c.path):
-			c.m.log.Info("evicting a cached subtree that now spans several routes", "path", c.path)
+		case (c.isReady() || c.feedless.Load()) && c.m.containsRoute(c.path):
+			c.m.log.Warn("cannot cache a subtree that contains another route; caching its parts on demand",
+				"path", c.path)
 			c.m.evict(c)
 			return
 		default:
