@@ -303,9 +303,9 @@ func TestRestoreSubtreeWaitsForUpgradeOfLastMember(t *testing.T) {
 		failOnError(t, ns[2].Close())
 		upgraded := w.open(oldConfig, host)
 		ready(t, upgraded)
-		until(t, "the cluster reaches level 5", func() bool {
+		until(t, "the feature level is raised", func() bool {
 			_, err := f.Upgrade(t.Context())
-			return err == nil && f.member().strong.Level() == 5
+			return err == nil && f.member().strong.Level() >= 5
 		})
 		for _, d := range dirs {
 			f.finishRestore(d)

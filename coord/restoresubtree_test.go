@@ -349,6 +349,21 @@ func TestRestoreSubtreeLetsTTLValueExpireAfterACLChange(t *testing.T) {
 	})
 }
 
+func TestRestoreSubtreeOverwritesValueWithItsTTL(t *testing.T) {
+	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
+		put := func(value string, ttl time.Duration) {
+			_, err := f.Put(t.Context(), "/token", []byte(value), data.TTL(ttl))
+			failOnError(t, err)
+		}
+		put("saved", time.Hour)
+		f.save()
+		put("later", 5*time.Second)
+		f.restore(SubtreeOptions{Path: "/token", Overwrite: true}, "1 overwritten")
+		time.Sleep(10 * time.Second)
+		f.expect("/token", "saved", tiers.OpenACL)
+	})
+}
+
 func TestRestoreSubtreeRejectsReplacedChunkList(t *testing.T) {
 	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
 		putValue(t, f.Node, "/large", strings.Repeat("x", 4<<20+1))

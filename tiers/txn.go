@@ -72,9 +72,12 @@ type Op struct {
 	// Data is the value for create and setData; nil is ZooKeeper's null, which differs from empty.
 	// For openSession, the session table uses it to identify the client's connection.
 	Data []byte
-	Mode CreateMode    // for create
-	TTL  time.Duration // for create with a TTL mode: whole milliseconds, from 1ms to MaxTTL
-	ACL  []ACL         // for create and setACL
+	Mode CreateMode // for create, and for setData with a TTL
+	// TTL requires a TTL mode, and is in whole milliseconds from 1ms to MaxTTL. From feature level
+	// 6, a setData with a TTL mode replaces the TTL of a TTL znode. It adds none to any other
+	// znode.
+	TTL time.Duration
+	ACL []ACL // for create and setACL
 	// Version is the expected data version for delete, setData and check, and the expected ACL
 	// version for setACL. Zero is a real version; use [AnyVersion] to skip the check.
 	Version int32

@@ -27,12 +27,16 @@ type creation struct {
 func Sequential() CreateOption { return func(c *options) { c.sequential = true } }
 
 // TTL makes the cluster delete the znode once it has no children and has not been modified for the
-// given time. The deletion is never early, but can be late. The time must be positive and at most
-// tiers.MaxTTL, and is rounded up to whole milliseconds.
+// given time. The time must be positive and at most tiers.MaxTTL, and is rounded up to whole
+// milliseconds. The value must fit in one transaction.
 //
-// To keep such a znode alive, call [Put] with this option: it renews the znode, or recreates it if
-// it has expired. A znode's TTL is fixed when it is created, so Put neither changes the TTL of an
-// existing znode nor adds one. The value must fit in one transaction.
+// The deletion is never early. On a strong or readonly route, it follows within two seconds plus
+// 0.1% of the TTL, except that expiry pauses for 30 seconds after an outage. On an eventual route,
+// it follows within a minute. coord.Config.ContainerCheckInterval overrides both bounds.
+//
+// To keep such a znode alive, call [Put] with this option: it renews the znode and replaces its
+// TTL, or recreates it if it has expired. Put adds no TTL to an existing znode that has none. Below
+// feature level 6, it also keeps the previous TTL.
 func TTL(ttl time.Duration) CreateOption {
 	return func(c *options) { c.expires, c.ttl = true, ttl }
 }
@@ -53,6 +57,16 @@ func (c *creation) op(path string, value []byte) tiers.Op {
 	op := steps.Create(path, value, mode)
 	op.TTL = (c.ttl + time.Millisecond - 1).Truncate(time.Millisecond)
 	return steps.WithParents(op, tiers.InheritOwned)
+}
+
+// update returns the operation that sets the value of an existing znode, with any version condition
+// and TTL.
+func (o *options) update(path string, value []byte) tiers.Op {
+	create := o.op(path, value)
+	return tiers.Op{
+		Kind: tiers.OpSetData, Path: path, Data: value, Version: o.version,
+		Mode: create.Mode, TTL: create.TTL,
+	}
 }
 
 // Create creates a znode and returns its path, which differs from the given one with [Sequential].

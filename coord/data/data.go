@@ -94,7 +94,7 @@ func putAnySize(
 func put(
 	ctx context.Context, t tiers.Tier, path string, value []byte, c options,
 ) (tiers.Stat, error) {
-	set := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: value, Version: c.version}
+	set := c.update(path, value)
 	if c.isNone() {
 		set = steps.Upsert(c.op(path, value))
 	}

@@ -142,7 +142,7 @@ func (p *plan) addStep(s *step) error {
 	case s.upserts():
 		op = steps.Upsert(s.op(s.path, s.value))
 	case s.kind == stepPut:
-		op.Kind = tiers.OpSetData
+		op = s.update(s.path, s.value)
 	case s.kind == stepGet:
 		op.Kind = tiers.OpGet
 	case s.kind == stepDelete:

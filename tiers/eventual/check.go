@@ -65,7 +65,12 @@ func (w *writer) checkOp(txn *tiers.Txn, op *tiers.Op) (acl []tiers.ACL, err err
 		return w.checkACL(op, txn.Caller)
 	case tiers.OpGet, tiers.OpCheckMissing, tiers.OpCheckMzxid, tiers.OpCheckCzxid:
 		return nil, refuse(op, "a "+op.Kind.String()+" operation", strongHint)
-	case tiers.OpDelete, tiers.OpSetData, tiers.OpCheck, tiers.OpOpenSession, tiers.OpCloseSession:
+	case tiers.OpSetData:
+		if op.Mode.IsTTL() {
+			return nil, checkMode(op)
+		}
+		return nil, nil
+	case tiers.OpDelete, tiers.OpCheck, tiers.OpOpenSession, tiers.OpCloseSession:
 		return nil, nil
 	default:
 		return nil, fmt.Errorf("%w: unknown operation %d", tiers.ErrBadArguments, op.Kind)
@@ -84,7 +89,7 @@ func (w *writer) checkLock(txn *tiers.Txn) error {
 	return nil
 }
 
-// checkMode validates the mode and the TTL of a create operation.
+// checkMode validates the mode and the TTL of an operation.
 func checkMode(op *tiers.Op) error {
 	switch {
 	case op.Mode < tiers.Persistent || op.Mode > tiers.ContainerSequential:

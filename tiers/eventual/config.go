@@ -148,6 +148,9 @@ type Config struct {
 	// before TombstoneAge. It must return false while members of release 0.3.0 or earlier may join.
 	// It must not block or call the Tier. If nil, tombstones are retained for TombstoneAge.
 	DropTombstones func() bool
+	// FixedTTLs reports whether a setData must keep the TTL of its znode, as up to release 0.6.0;
+	// see tiers.Op.TTL. It must not block or call the Tier. If nil, TTLs can be replaced.
+	FixedTTLs func() bool
 }
 
 // ErrStranger is returned by Config.Vet, or by the verifier of Config.Port, for a member of another
@@ -178,6 +181,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.DropTombstones == nil {
 		c.DropTombstones = func() bool { return false }
+	}
+	if c.FixedTTLs == nil {
+		c.FixedTTLs = func() bool { return false }
 	}
 	if c.Space == nil {
 		c.Space = func() (free, total uint64, err error) { return freespace.Of(c.Dir) }

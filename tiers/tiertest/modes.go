@@ -122,6 +122,10 @@ var modes = []test{
 			e.fails(one(ttl(e.path("x"), tiers.PersistentTTL, d)), tiers.ErrBadArguments)
 		}
 		e.fails(one(ttl(e.path("x"), tiers.Persistent, time.Hour)), tiers.ErrBadArguments)
+		for _, name := range []string{"c", "t"} { // a setData may carry a TTL for any znode
+			e.do(tiers.Op{Kind: tiers.OpSetData, Path: e.path(name), Version: tiers.AnyVersion,
+				Mode: tiers.PersistentTTL, TTL: 2 * time.Hour})
+		}
 		if e.contract.Sequential {
 			r := e.do(ttl(e.path("s-"), tiers.PersistentSequentialTTL, time.Hour))
 			if got := r.Results[0].Path; got != e.path("s-0000000004") {

@@ -134,8 +134,11 @@ func overwriteOps(c *change, contract *tiers.Contract) (ops []tiers.Op) {
 			tiers.Op{Kind: tiers.OpSetACL, Path: z.Path, ACL: z.ACL, Version: stat.Aversion})
 	}
 	if c.dataDiffers {
-		ops = append(ops,
-			tiers.Op{Kind: tiers.OpSetData, Path: z.Path, Data: z.Data, Version: stat.Version})
+		set := tiers.Op{Kind: tiers.OpSetData, Path: z.Path, Data: z.Data, Version: stat.Version}
+		if z.TTL != 0 { // the value must not expire by the TTL of the one that it replaces
+			set.Mode, set.TTL = tiers.PersistentTTL, z.TTL
+		}
+		ops = append(ops, set)
 	}
 	return ops
 }

@@ -34,8 +34,10 @@ const (
 	// rollout that creates a protected znode. It adds the Terminate command and the operation
 	// seqgap.OpRaise, and keeps the name of a digest login without a password out of histories.
 	Level5 Level = 5
+	// Level6 lets a setData replace the TTL of a TTL znode; see tiers.Op.TTL.
+	Level6 Level = 6
 	// NewestLevel is the highest feature level that this release supports.
-	NewestLevel Level = 5
+	NewestLevel Level = 6
 )
 
 // Level returns the cluster's feature level. It takes no lock.

@@ -230,6 +230,14 @@ func (a *txnApplier) setData(op *tiers.Op, r *tiers.Result) error {
 	if err := a.checkValueWrite(op.Path); err != nil {
 		return err
 	}
+	if a.level >= Level6 && op.Mode.IsTTL() {
+		if err := checkMode(op); err != nil {
+			return err
+		}
+		if z.kind == expiring {
+			z.ttl = op.TTL
+		}
+	}
 	z.data, z.implicit = op.Data, false
 	z.version++
 	z.mzxid, z.mtime = a.z, a.at
