@@ -31,6 +31,7 @@ func (v *view) recount(path string, z *znode) {
 		return
 	}
 	m := z.ensureExtra()
+	unused := m.changes == 0
 	if now.Count > m.changes {
 		v.precounted[path] += now.Count - m.changes
 		m.changes = now.Count
@@ -40,6 +41,9 @@ func (v *view) recount(path string, z *znode) {
 		delete(v.unpublished, path)
 	}
 	m.listClock = max(m.listClock, now.Clock)
+	if unused && m.changes != 0 && z.record != nil && z.record.Container {
+		v.trackReapable(path) // this member may never see the child
+	}
 }
 
 // listChanged counts one addition or removal of a child of z, for its Cversion and Pzxid. r is the

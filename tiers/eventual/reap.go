@@ -8,12 +8,15 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/duequeue"
 )
 
-// maxReaped is the maximum number of container and TTL znodes deleted in one pass.
-const maxReaped = 1000
+// reapBatch is the number of container and TTL znodes that are examined while the tree is locked.
+const reapBatch = 1000
 
-// reapLoop calls reap every ReapInterval until ctx is done.
+// reapLoop deletes the znodes that are due every ReapInterval, until ctx is done. Each member
+// waits an extra ReapInterval for each live member that precedes it by name, so that normally only
+// the first does this.
 func (t *Tier) reapLoop(ctx context.Context) {
 	tick := time.NewTicker(t.cfg.ReapInterval)
 	defer tick.Stop()
@@ -22,17 +25,19 @@ func (t *Tier) reapLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case now := <-tick.C:
-			t.reap(now)
+			turn := time.Duration(t.membership().rank) * t.cfg.ReapInterval
+			cutoff := t.clocks.wall(now).Add(-turn).UnixMilli()
+			for ctx.Err() == nil && t.reap(cutoff) {
+			}
 		}
 	}
 }
 
 // reap deletes containers that have lost their last child, and childless TTL znodes whose data has
-// not changed for their TTL. Each member waits an extra ReapInterval for each live member that
-// precedes it by name, so that normally only the first does this. If another member concurrently
+// not changed for their TTL. It handles one batch of those that are due at cutoff, in Unix
+// milliseconds, oldest first. It reports whether more may remain. If another member concurrently
 // creates a child, the znode remains visible as that child's implicit parent.
-func (t *Tier) reap(now time.Time) {
-	turn := time.Duration(t.membership().rank) * t.cfg.ReapInterval
+func (t *Tier) reap(cutoff int64) (more bool) {
 	var keep []string
 	if t.cfg.MountParents != nil {
 		keep = t.cfg.MountParents() // before locking: a route change calls SetMounts
@@ -41,18 +46,20 @@ func (t *Tier) reap(now time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	var wrote []*crdt.Record
-	wall := t.clocks.wall(now)
-	for path, since := range v.reapable {
-		z := v.znodes[path]
-		idle := wall.Sub(since) - turn
-		switch {
-		case len(z.extra().kids) > 0 || idle < 0, z.record.Container && z.extra().changes == 0:
-		case slices.Contains(keep, path), v.holdsGrant(path, z):
-		case z.record.Container || idle > time.Duration(z.record.TTL)*time.Millisecond:
-			wrote = append(wrote, t.writer.endAll(path, now)...)
-		}
-		if len(wrote) >= maxReaped {
+	now := time.Now()
+	for range reapBatch {
+		var path string
+		if path, more = v.reapable.First(cutoff); !more {
 			break
+		}
+		z := v.znodes[path]
+		if len(z.extra().kids) > 0 || z.record.Container && z.extra().changes == 0 {
+			v.reapable.Remove(path) // a change to the child list adds it again
+			continue
+		}
+		v.reapable.Set(path, duequeue.Key{At: cutoff + 1}) // the next pass checks it, if it remains
+		if !slices.Contains(keep, path) && !v.holdsGrant(path, z) {
+			wrote = append(wrote, t.writer.endAll(path, now)...)
 		}
 	}
 	setCause(wrote, crdt.Reaped)
@@ -60,6 +67,7 @@ func (t *Tier) reap(now time.Time) {
 		t.writer.commit(r)
 	}
 	t.publish(wrote)
+	return more
 }
 
 // holdsGrant reports whether the znode z at path is a directory that must be kept for its ACL; see
@@ -70,22 +78,28 @@ func (v *view) holdsGrant(path string, z *znode) bool {
 		access.HoldsGrant(z.record.Aversion, z.list(), v.znodes[tiers.ParentPath(path)].list())
 }
 
-// trackReapable records the last modification time of a container or TTL znode. For a container,
-// changes to the child list count as modifications. The caller must hold v.mu.
+// trackReapable records when a container or TTL znode is due: its TTL after its last modification.
+// For a container, changes to the child list count as modifications. The caller must hold v.mu.
 func (v *view) trackReapable(path string) {
 	z := v.znodes[path]
 	if z == nil || z.record == nil || !z.record.Container && z.record.TTL == 0 {
-		delete(v.reapable, path)
+		v.reapable.Remove(path)
 		return
 	}
 	_, at := z.clocks()
 	if z.record.Container {
 		at = max(at, z.extra().listClock)
 	}
-	v.reapable[path] = time.UnixMilli(int64(at >> 16))
 	// If the modification time is in the future because the writer's clock is ahead, use local
 	// time, so that the znode's automatic deletion is not postponed.
-	if now := v.clocks.wall(time.Now()); now.Before(v.reapable[path]) {
-		v.reapable[path] = now
+	due := min(int64(at>>16), v.clocks.wall(time.Now()).UnixMilli())
+	if !z.record.Container {
+		due += z.record.TTL + 1 // the modification time is rounded down
 	}
+	v.reapable.Set(path, duequeue.Key{At: due, Order: int64(at)})
+}
+
+// sameLifetime reports whether two records exist and are deleted automatically by the same rule.
+func sameLifetime(r, s *crdt.Record) bool {
+	return r != nil && s != nil && r.Container == s.Container && r.TTL == s.TTL
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/duequeue"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 	"github.com/strata-coord/strata/tiers/internal/loss"
 	"github.com/strata-coord/strata/tiers/internal/watch"
@@ -43,8 +44,9 @@ type view struct {
 	// due holds, for each unreachable member, when its sessions are next checked for expiry.
 	// Guarded by mu.
 	due map[crdt.Origin]time.Time
-	// reapable holds the last modification time of each container and TTL znode. Guarded by mu.
-	reapable map[string]time.Time
+	// reapable holds the containers and TTL znodes by the Unix milliseconds at which they are due,
+	// except those that have been found to wait for a change to their child list. Guarded by mu.
+	reapable duequeue.Queue
 	totals   totals        // guarded by mu
 	events   []tiers.Event // unfired events of the current change; guarded by mu
 	seq      tiers.Seq     // numbers the states that readers can see; guarded by mu
@@ -71,8 +73,8 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 		znodes: make(map[string]*znode, records.Len()-records.Tombstones()),
 		mounts: make(map[string]bool), hosted: make(map[crdt.Origin]map[int64]int),
 		hidden: make(map[crdt.Origin]map[int64]bool), owned: newOwned(),
-		due:      make(map[crdt.Origin]time.Time),
-		reapable: make(map[string]time.Time), precounted: make(map[string]uint32),
+		due:         make(map[crdt.Origin]time.Time),
+		precounted:  make(map[string]uint32),
 		unpublished: make(map[string]time.Time)}
 	for _, m := range mounts {
 		v.mounts[m] = true
@@ -277,7 +279,7 @@ func (v *view) refresh(path string) {
 		changed := last != now.Changed
 		v.recordFeedChange(path, z)
 		v.setRecord(z, now)
-		if changed {
+		if changed || !sameLifetime(was, now.Record) {
 			v.trackReapable(path)
 		}
 		if now.Record == nil {
@@ -358,7 +360,7 @@ func (v *view) prune(path string, acl *access.List) {
 		return
 	}
 	delete(v.znodes, path)
-	delete(v.reapable, path)
+	v.reapable.Remove(path)
 	delete(v.unpublished, path)
 	up, name := tiers.SplitPath(path)
 	parent := v.znodes[up]
@@ -368,7 +370,7 @@ func (v *view) prune(path string, acl *access.List) {
 		parent.ext.kids = nil // releases its memory
 	}
 	v.listChanged(up, parent, v.records.Get(path))
-	if parent.record != nil && parent.record.Container {
+	if r := parent.record; r != nil && (r.Container || r.TTL != 0 && parent.ext.kids == nil) {
 		v.trackReapable(up)
 	}
 	v.event(tiers.NodeDeleted, path, acl, nil)

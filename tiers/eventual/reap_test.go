@@ -1,0 +1,96 @@
+package eventual
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func withTTL(op tiers.Op, ttl time.Duration) tiers.Op {
+	op.Mode, op.TTL = tiers.PersistentTTL, ttl
+	return op
+}
+
+func TestOnePassDeletesAllExpiredZnodes(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const znodes = 3*reapBatch + 1
+		c := newCluster(t, 2)
+		for i := range znodes {
+			c.members[1].do(t, 0, withTTL(create(fmt.Sprint("/services/", i), 0), time.Second))
+		}
+		wantChildren := func(when string, want int32) {
+			t.Helper()
+			for _, m := range c.members {
+				if got := m.stat(t, "/services").NumChildren; got != want {
+					t.Errorf("%s, %s has %d znodes, want %d", when, m.name, got, want)
+				}
+			}
+		}
+		<-time.After(40 * time.Second)
+		wantChildren("before the first pass", znodes)
+		<-time.After(25 * time.Second)
+		wantChildren("after the first pass", 0)
+	})
+}
+
+// A znode that waits for its children leaves the queue, so that idle passes do not examine it.
+func TestParentsAreReapedAfterLeavingQueue(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		a, b := c.members[0], c.members[1]
+		parents := []string{"/services/ttl", "/services/used", "/services/unused"}
+		b.do(t, 0, withTTL(create(parents[0], 0), time.Second))
+		b.do(t, 0, create(parents[1], tiers.Container))
+		b.do(t, 0, create(parents[2], tiers.Container))
+		for _, parent := range parents[:2] {
+			b.do(t, 0, create(parent+"/x", tiers.Persistent))
+		}
+		<-time.After(65 * time.Second)
+		a.tier.view.mu.Lock()
+		if n := a.tier.view.reapable.Len(); n != 0 {
+			t.Errorf("%d znodes are queued after a pass, want none", n)
+		}
+		a.tier.view.mu.Unlock()
+
+		c.net.Partition([]string{a.ip}, []string{b.ip}) // a sees only this child's tombstone
+		b.do(t, 0, create(parents[2]+"/x", tiers.Persistent))
+		for _, parent := range parents {
+			b.do(t, 0, remove(parent+"/x"))
+		}
+		c.net.Heal()
+		<-time.After(time.Minute)
+		for _, parent := range parents {
+			if members := c.membersWith(parent); len(members) != 0 {
+				t.Errorf("%s exists on %v, want no member", parent, members)
+			}
+		}
+	})
+}
+
+// The first member deletes znodes, and stands for a release that cannot replace a TTL itself.
+func TestMemberWithFixedTTLsHonorsReplacedTTL(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2, func(cfg *Config) {
+			first := cfg.Name == "m1"
+			cfg.FixedTTLs = func() bool { return first }
+		})
+		for _, m := range c.members {
+			m.do(t, 0, withTTL(create("/services/"+m.name, 0), time.Second))
+			m.do(t, 0, withTTL(set("/services/"+m.name, ""), time.Hour))
+		}
+		invalid := tiers.Txn{Ops: []tiers.Op{withTTL(set("/services/m2", ""), -time.Second)}}
+		if _, err := tiers.Do(t.Context(), c.members[1].tier, invalid); !errors.Is(err, tiers.ErrBadArguments) {
+			t.Errorf("setData with a negative TTL = %v, want ErrBadArguments", err)
+		}
+		<-time.After(65 * time.Second)
+		for path, want := range map[string]int{"/services/m1": 0, "/services/m2": 2} {
+			if members := c.membersWith(path); len(members) != want {
+				t.Errorf("%s exists on %v, want %d members", path, members, want)
+			}
+		}
+	})
+}
