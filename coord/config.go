@@ -164,8 +164,9 @@ type Config struct {
 	MemoryLimit int64
 
 	// ContainerCheckInterval is how often the leader deletes empty container znodes and expired TTL
-	// znodes. It can be as short as tens of milliseconds, and the default is 60s. The leader's
-	// value applies, so use the same value on all members.
+	// znodes. It can be as short as tens of milliseconds. The default is 60s, except that TTL
+	// znodes on strong and readonly routes are then deleted within two seconds. The leader's value
+	// applies, so use the same value on all members.
 	ContainerCheckInterval time.Duration
 
 	// EnforceQuota rejects writes that exceed a hard quota in /zookeeper/quota. Otherwise such

@@ -264,8 +264,8 @@ func (m *migrated) checkContainersAndTTLs() (lasting []string) {
 	for _, child := range m.super.Children(slices.Concat(expiring, lasting)...) {
 		m.super.Must(zktest.Delete(child))
 	}
-	for _, p := range expiring {
-		m.until(p+" is deleted without children", eventTimeout, func() bool { return !m.super.Exists(p) })
+	for _, p := range expiring { // TTL znodes stay for 30 s after a migration
+		m.until(p+" is deleted without children", waitTimeout, func() bool { return !m.super.Exists(p) })
 	}
 	return lasting
 }

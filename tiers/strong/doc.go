@@ -53,7 +53,7 @@
 //   - checksums.go compares the replicas at one log index, and quarantine.go takes a member out of
 //     service if it differs from the majority.
 //   - reap.go deletes expired TTL znodes, empty containers and the empty implicit parents of locks.
-//     treetime.go protects TTLs from wrong wall clocks.
+//     treetime.go protects TTLs from wrong wall clocks, and quorumhistory.go from outages.
 //
 // Below this package, internal/order holds the queues, internal/transport carries Raft's RPCs,
 // internal/storage stores the log and the snapshots, and internal/disk halts the member if a write

@@ -45,6 +45,7 @@ type engine struct {
 	followers followerReports
 	distances distances
 	outages   outages
+	quorums   quorumHistory
 	guard     *campaignGuard // set before Raft starts
 	// diverged returns an error if this member is quarantined; see quarantine.
 	diverged func() error

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -180,6 +181,9 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 		} else {
 			f.tree.ApplyBatch(e.At, b)
 		}
+	}
+	if len(e.Key) > 0 && len(f.tree.Key()) == 0 {
+		f.quorums.addCreation(f.cfg.Clock().Sub(time.UnixMilli(e.At)))
 	}
 	applyCommands(f.tree, e)
 	if len(e.Settings) > 0 {

@@ -33,6 +33,7 @@ const (
 	methodLastStage                      // lastStepRequest → empty, once committed
 	methodLeaderState                    // empty → leaderState, which is not confirmed
 	methodTerminate                      // session ID → see expiry.handleTerminate
+	methodTimeReport                     // empty → timeReport
 )
 
 // PeerStatus is the Raft and health status that a member reports to other members.

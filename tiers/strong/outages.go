@@ -73,4 +73,5 @@ func (o *outages) timeoutStart(seen time.Time) time.Time {
 func (e *engine) quorumConfirmed() {
 	maxGap := e.extended(2*e.cfg.FreshInterval + e.cfg.Heartbeat)
 	e.outages.confirm(e.raft.CurrentTerm(), time.Now(), maxGap)
+	e.quorums.confirm(maxGap)
 }

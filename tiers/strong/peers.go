@@ -20,6 +20,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodRelay:          {Handle: blockingHandler(t.heartbeats.handleRelay)},
 		methodLastSeen:       {Handle: replyHandler(t.expiry.handleLastSeen)},
 		methodTerminate:      {Handle: replyHandler(t.expiry.handleTerminate)},
+		methodTimeReport:     {Handle: replyHandler(t.reaper.time.handleReport)},
 		methodRegister:       {Handle: ackHandler(t.self.handle)},
 		methodCommitted:      {Ordered: true, Handle: ackHandler(t.notifier.handle)},
 		methodProbe:          {Ordered: true, Handle: replyHandler(t.elections.handleProbe)},

@@ -382,6 +382,7 @@ func (r *readRounds) stayFresh(ctx context.Context) {
 		case now := <-tick.C:
 			if total := r.cfg.sleepClock.Slept(); total > slept {
 				r.fresh.addSleep(total - slept)
+				r.quorums.addSleep(total - slept)
 				slept = total
 			}
 			if age, known := r.fresh.age(); known && age < r.cfg.FreshInterval {

@@ -11,139 +11,201 @@ import (
 )
 
 const (
-	// reapedPerMinute limits the containers and TTL znodes that are deleted per minute, as in
-	// ZooKeeper, because each deletion is a separate commit.
-	reapedPerMinute = 10_000
+	// expiryInterval is how often the reaper marks the tree's zxid and checks for expired znodes.
+	// Each of the two can delay a deletion by that long.
+	expiryInterval = 200 * time.Millisecond
+	// defaultSweepInterval is the interval between sweeps if Config.ReapInterval is not set.
+	defaultSweepInterval = time.Minute
 	// reapLimit and reapBytes limit the number and total path length of the deletions in one log
-	// entry.
-	reapLimit = 1024
+	// entry. The reaper has one entry in flight, so other writes wait for at most that many. With a
+	// commit latency of 100 ms, it can still delete more than 100,000 znodes per second.
+	reapLimit = 16384
 	reapBytes = 1 << 20
 )
 
-// reaper runs on the leader and proposes the deletion of empty containers and implicit parents, and
-// of expired TTL znodes. The tree checks each candidate again when it applies the entry, because
-// the znode may have gained a child or been recreated in the meantime.
+// reaper deletes expired TTL znodes, empty containers and empty implicit parents.
+//
+// A TTL znode must be deleted soon after its TTL but never before, whatever the wall clocks show,
+// and without a scan of the znodes that are not due. The tree therefore keeps the znodes that have
+// only time left to wait, its candidates, in two queues: one for TTL znodes, and one for the rest.
+// A candidate is in one of three states:
+//
+//   - Unscheduled: it is new or has changed. A renewal returns a znode to this state.
+//   - Scheduled: the reaper has given it a deadline on this member's monotonic clock. That is its
+//     TTL, if any, after the latest time at which it can have changed; see treeTime. Every member
+//     schedules its candidates, so a new leader has nothing to catch up on.
+//   - Due: its deadline is not after the cutoff of its queue.
+//
+// The leader deletes the due candidates in batches, earliest deadline first, and commits one batch
+// after another until none is left. All policy is in the two cutoffs:
+//
+//   - For TTL znodes, it is the latest time at which this member has confirmed a quorum. A
+//     partitioned leader thus proposes no deletion that a client could not have prevented. After an
+//     outage, the cutoff stays at the outage's start for a while; see quorumHistory.
+//   - For the rest, it is the time of the latest sweep, which happens once a minute. An explicit
+//     Config.ReapInterval replaces that minute, and limits the cutoff of TTL znodes too.
+//
+// None of this is replicated. The log entry names the candidates and the zxid at which they were
+// due, and the tree skips those that have changed since. A renewal that precedes the entry in the
+// log therefore always wins.
+//
+// For example, a znode with a TTL of 2 s is written at second 0.1. The tick at second 0.2 gives it
+// the deadline 2.2. A quorum is confirmed at second 2.4, and the next tick deletes the znode.
+//
+// Only run uses the mutable fields.
 type reaper struct {
 	*engine
 	tree *tree.Tree
 	time *treeTime
+
+	swept time.Time // the time of the latest sweep, or zero
 }
 
-// run scans for znodes to delete every Config.ReapInterval, and maintains r.time, until
-// ctx is canceled.
+// run schedules the candidates and, on the leader, deletes those that are due, until ctx is
+// canceled.
 func (r *reaper) run(ctx context.Context) {
-	tick := time.NewTicker(r.cfg.ReapInterval)
+	tick := align.NewTicker(expiryInterval)
 	defer tick.Stop()
-	marks := align.NewTicker(markInterval)
-	defer marks.Stop()
-	var minute time.Time // start of the current rate limit window
-	left := 0            // deletions still allowed in that window
+	sweeps := time.NewTicker(r.sweepInterval())
+	defer sweeps.Stop()
+	immediately := make(chan struct{})
+	close(immediately)
+	var again <-chan struct{} // nil unless the last batch may have left due candidates
 	for {
+		sweep := false
 		select {
 		case <-ctx.Done():
 			return
-		case <-marks.C:
-			r.time.mark()
-			r.time.correct(ctx)
-		case now := <-tick.C:
-			if now.Sub(minute) >= time.Minute {
-				minute, left = now, reapedPerMinute
-			}
-			if r.leaderTerm() != 0 && left > 0 {
-				left -= r.reapBatch(ctx, left)
-			}
-			if r.leaderTerm() != 0 {
-				r.reapImplicit(ctx)
-			}
+		case <-tick.C:
+		case <-again:
+		case <-sweeps.C:
+			sweep = true
+		}
+		r.time.mark()
+		if sweep {
+			r.swept = time.Now()
+		}
+		r.schedule(ctx)
+		again = nil
+		if r.leaderTerm() != 0 && r.deleteDue(ctx) {
+			again = immediately
 		}
 	}
 }
 
-// reapBatch proposes the deletion of a limited number of empty containers and expired TTL znodes,
-// and returns how many deletions were committed.
-func (r *reaper) reapBatch(ctx context.Context, limit int) (proposed int) {
-	asOf, now, read := r.time.mark(), r.cfg.Clock(), time.Now()
-	trustWallClock, usedWallClock := true, false
-	expired := func(z tree.Lifetime) bool {
-		ok, byWallClock := r.time.expired(z, now.UnixMilli())
-		usedWallClock = usedWallClock || byWallClock
-		return ok && (trustWallClock || !byWallClock)
+func (r *reaper) sweepInterval() time.Duration {
+	if r.cfg.ReapInterval == 0 {
+		return defaultSweepInterval
 	}
-	due := r.scan(ctx, expired, limit)
-	if usedWallClock && !r.time.confirm(ctx, now, read) {
-		trustWallClock = false
-		due = r.scan(ctx, expired, limit)
+	return r.cfg.ReapInterval
+}
+
+// schedule gives the unscheduled candidates their deadlines.
+func (r *reaper) schedule(ctx context.Context) {
+	if r.time.revised.Swap(false) {
+		r.tree.Reschedule(tree.Expiring)
 	}
-	if r.tree.Level() < tree.Level4 {
+	for _, class := range []tree.Class{tree.Expiring, tree.Unused} {
+		for ctx.Err() == nil && r.tree.Schedule(class, r.time.deadline) {
+			r.time.mark()
+		}
+	}
+}
+
+// deleteDue deletes one batch from each queue, and reports whether more candidates may be due.
+func (r *reaper) deleteDue(ctx context.Context) (more bool) {
+	cutoff := r.quorums.horizon()
+	if r.cfg.ReapInterval != 0 && r.swept.Before(cutoff) {
+		cutoff = r.swept
+	}
+	more = r.deleteBatch(ctx, tree.Expiring, cutoff)
+	return r.deleteBatch(ctx, tree.Unused, r.swept) || more
+}
+
+// deleteBatch deletes or postpones the first candidates that are due at cutoff, unless that is
+// zero. It reports whether it has succeeded and more may be due.
+func (r *reaper) deleteBatch(ctx context.Context, class tree.Class, cutoff time.Time) (more bool) {
+	if cutoff.IsZero() {
+		return false
+	}
+	due, asOf := r.tree.Due(class, cutoff.Sub(r.time.opened), reapLimit)
+	if len(due) == 0 {
+		return false
+	}
+	if class == tree.Unused || r.tree.Level() < tree.Level4 {
 		asOf = 0
 	}
-	proposed, err := r.propose(ctx, asOf, due)
+	rs := r.deletable(class, due, asOf)
+	batch := rs[:fitEntry(rs, reapLimit)]
+	_, err := r.propose(ctx, asOf, batch, reapLimit)
+	if err == nil && class == tree.Unused {
+		err = r.deleteAncestors(ctx, batch)
+	}
 	if err != nil {
-		r.log.Debug("failed to commit the deletion of containers and TTL znodes", "err", err)
+		r.log.Debug("failed to commit the deletion of expired or unused znodes; retrying", "err", err)
+		return false
 	}
-	return proposed
+	return len(due) == reapLimit || len(batch) < len(rs)
 }
 
-// scan returns a limited number of empty containers and expired TTL znodes.
-func (r *reaper) scan(
-	ctx context.Context, expired func(tree.Lifetime) bool, limit int,
-) (due []tree.Reaping) {
-	for from, more := 0, true; more && len(due) < limit && ctx.Err() == nil; more = from != 0 {
-		var some []tree.Reaping
-		some, from = r.tree.Due(expired, from)
-		due = append(due, r.withoutMountParents(r.tree.OmitGrants(some))...)
-	}
-	return due[:min(len(due), limit)]
-}
-
-// reapImplicit deletes the empty implicit parents, and then their implicit ancestors that become
-// empty. It has no rate limit, because it must keep up with applications that use a new lock for
-// each request.
-func (r *reaper) reapImplicit(ctx context.Context) {
-	var due []tree.Reaping
-	for from, more := 0, true; more && ctx.Err() == nil; more = from != 0 {
-		var some []tree.Reaping
-		some, from = r.tree.EmptyImplicit(from)
-		due = append(due, r.tree.OmitGrants(some)...)
-	}
-	for len(due) > 0 {
-		due = r.withoutMountParents(due)
-		n, err := r.propose(ctx, 0, due)
+// deleteAncestors deletes the implicit parents that the given deletions have left empty, from the
+// bottom up, so that one sweep removes all directories of a lock.
+func (r *reaper) deleteAncestors(ctx context.Context, deleted []tree.Reaping) error {
+	for len(deleted) > 0 {
+		above := r.deletable(tree.Unused, r.tree.EmptyImplicitAbove(deleted), 0)
+		n, err := r.propose(ctx, 0, above, reapLimit)
 		if err != nil {
-			r.log.Debug("failed to commit the deletion of implicit parents", "err", err)
-			return
+			return err
 		}
-		due = r.tree.OmitGrants(r.tree.EmptyImplicitAbove(due[:n]))
+		deleted = above[:n]
 	}
+	return nil
 }
 
-// withoutMountParents removes the candidates that have a child in another tree. It reads the routes
-// after the scan, so that they reflect any move that has left a candidate empty.
-func (r *reaper) withoutMountParents(due []tree.Reaping) []tree.Reaping {
-	if len(due) == 0 || r.cfg.MountParents == nil {
-		return due
+// deletable returns the candidates whose deletion may be proposed with the given Entry.ReapAsOf,
+// and postpones the others. It reads the routes after the candidates were found, so that they
+// reflect any move that has left a candidate empty.
+func (r *reaper) deletable(class tree.Class, due []tree.Candidate, asOf tiers.Zxid) []tree.Reaping {
+	var mountParents []string
+	if r.cfg.MountParents != nil {
+		mountParents = r.cfg.MountParents()
 	}
-	keep := r.cfg.MountParents()
-	return slices.DeleteFunc(due, func(c tree.Reaping) bool { return slices.Contains(keep, c.Path) })
+	now, wall := r.time.now(), r.cfg.Clock().UnixMilli()
+	var rs []tree.Reaping
+	for _, c := range due {
+		switch {
+		case c.HoldsGrant, slices.Contains(mountParents, c.Path):
+			r.tree.Postpone(class, c.Path, now+r.sweepInterval()/2) // before the next sweep
+		case class == tree.Expiring && asOf == 0 && !c.ExpiredAt(wall): // see tree.Tree.Reap
+			r.tree.Postpone(class, c.Path, now+time.Second)
+		default:
+			rs = append(rs, c.Reaping)
+		}
+	}
+	return rs
 }
 
-// propose commits the deletion of the given znodes, in as many log entries as necessary, and
-// returns how many deletions were committed. asOf is the entries' ReapAsOf.
+// propose commits the deletion of the given znodes, in log entries of at most perEntry deletions,
+// and returns how many were committed. asOf is the entries' ReapAsOf.
 func (r *reaper) propose(
-	ctx context.Context, asOf tiers.Zxid, due []tree.Reaping,
+	ctx context.Context, asOf tiers.Zxid, rs []tree.Reaping, perEntry int,
 ) (proposed int, err error) {
-	for len(due) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
-		n, size := 0, 0
-		for n < min(len(due), reapLimit) && (n == 0 || size+len(due[n].Path) < reapBytes) {
-			size += len(due[n].Path) + 16
-			n++
-		}
-		if err := r.commit(&tree.Entry{Reap: due[:n], ReapAsOf: asOf}); err != nil {
+	for len(rs) > 0 && ctx.Err() == nil && r.leaderTerm() != 0 {
+		n := fitEntry(rs, perEntry)
+		if err := r.commit(&tree.Entry{Reap: rs[:n], ReapAsOf: asOf}); err != nil {
 			return proposed, err
 		}
 		r.log.Debug("deleted unused or expired znodes", "candidates", n)
 		proposed += n
-		due = due[n:]
+		rs = rs[n:]
 	}
 	return proposed, nil
+}
+
+// fitEntry returns how many of the first deletions fit in one log entry, but at most limit.
+func fitEntry(rs []tree.Reaping, limit int) (n int) {
+	for size := 0; n < min(len(rs), limit) && (n == 0 || size+len(rs[n].Path) < reapBytes); n++ {
+		size += len(rs[n].Path) + 16
+	}
+	return n
 }

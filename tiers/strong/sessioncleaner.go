@@ -31,6 +31,10 @@ func (en *sessionCleaner) wakeIfPending() {
 	}
 }
 
+// leftoverLimit is the number of ephemeral znodes that one log entry deletes. They form one commit,
+// which blocks reads.
+const leftoverLimit = 1024
+
 // fewSiblings decides which ephemeral znodes of a very large session are deleted first: those in
 // groups of at most this many under one parent. Such small groups are typically locks that other
 // clients are waiting for.
@@ -53,7 +57,7 @@ func (en *sessionCleaner) run(ctx context.Context) {
 			for _, path := range smallGroupsFirst(en.tree.Owned(id)) {
 				due = append(due, tree.Reaping{Path: path})
 			}
-			n, err := en.reaper.propose(ctx, 0, due)
+			n, err := en.reaper.propose(ctx, 0, due, leftoverLimit)
 			en.log.Debug(
 				"deleted leftover ephemeral znodes of an ended session",
 				"session", id, "left", len(due)-n,

@@ -121,6 +121,7 @@ func (t *Tier) Close() error {
 		t.work.Wait()
 		t.listings.close()
 		t.recorder.record()
+		t.reaper.time.saveQuorums()
 		errs = append(
 			errs, t.disk.Do(disk.OfAll, true, func(*disk.Flight) error { return t.stores.close() }),
 		)

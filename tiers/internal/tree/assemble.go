@@ -123,12 +123,10 @@ func (l *loader) add(z *decodedZnode) error {
 		l.quotas.update(z.path, true)
 	}
 	l.ruled.update(z.path, true)
-	l.indexImplicit(z.path, nil, z.state)
-	switch kind := z.state.kind(); {
-	case kind == ephemeral:
+	if z.state.kind() == ephemeral {
 		l.owned = append(l.owned, z.path)
-	case kind.reapable():
-		l.reapable.add(z.path)
+	} else if _, ok := z.state.class(); ok {
+		l.reapable = append(l.reapable, z.path)
 	}
 	if z.path == "/" {
 		return nil
@@ -173,6 +171,11 @@ func (l *loader) finish() error {
 			kids.up = l.siblings(path)
 		}
 	}
+	for _, path := range l.reapable {
+		p, _ := l.znodes.get(path)
+		l.trackCandidate(path, nil, p)
+	}
+	l.reapable = nil
 	own := make(map[*children]int64, len(l.lists)) // data size of the direct children only
 	for _, kids := range l.lists {
 		own[kids], kids.bytes = kids.bytes, 0

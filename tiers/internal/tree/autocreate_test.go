@@ -82,10 +82,10 @@ func TestAutoCreateEqualsExplicitCreates(t *testing.T) {
 		if _, err := d.Apply(2000, testOrigin, d.n+1, txn); err != nil {
 			t.Fatal(err)
 		}
-		sums = append(sums, fmt.Sprint(d.znodeSum, d.implicit.paths))
+		sums = append(sums, fmt.Sprint(d.znodeSum, d.dueAt(0)))
 	}
 	if sums[0] != sums[1] {
-		t.Errorf("checksum and implicit parents with AutoCreate = %s, want %s", sums[0], sums[1])
+		t.Errorf("checksum and candidates for deletion with AutoCreate = %s, want %s", sums[0], sums[1])
 	}
 }
 

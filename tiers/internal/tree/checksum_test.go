@@ -78,7 +78,7 @@ func randomChange(t *testing.T, w txnGenerator, tr *Tree, at int64, backup []byt
 		s, _ := tr.Session(tiers.SessionID(n % 30))
 		return func(x *Tree) { x.Expire(at, []Expiry{{Session: s.ID, Since: s.Since}}) }
 	case 7, 8:
-		due, _ := tr.Due(tr.expiredAt(at), 0)
+		due := tr.dueBy(tr.expiredAt(at))
 		return func(x *Tree) { x.Reap(at, 0, due) }
 	case 9:
 		return func(x *Tree) { x.Seal([]Sealing{{Session: 1, Request: tiers.RequestID(n)}}) }

@@ -49,7 +49,7 @@ func TestFirstLevelMatchesRelease010(t *testing.T) {
 				}
 			}
 			tr.Expire(at, silent)
-			due, _ := tr.Due(tr.expiredAt(at+50), 0)
+			due := tr.dueBy(tr.expiredAt(at + 50))
 			slices.SortFunc(due, func(a, b Reaping) int { return strings.Compare(a.Path, b.Path) })
 			tr.Reap(at+50, 0, due)
 			switch round {

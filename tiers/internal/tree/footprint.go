@@ -3,6 +3,7 @@ package tree
 import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/autocreate"
+	"github.com/strata-coord/strata/tiers/internal/duequeue"
 )
 
 // These constants estimate the heap memory of the tree's structures in bytes. They affect only
@@ -10,7 +11,7 @@ import (
 const (
 	slotBytes      = 112 // a znode's slots in the table and in its parent's child set and list
 	headerBytes    = 24  // the typical size of a packed znode without data or ACL
-	indexBytes     = 64  // the index entry of an ephemeral, container or TTL znode
+	ownedBytes     = 64  // the entry of an ephemeral znode in its session
 	childSetBytes  = 384
 	sessionBytes   = 448
 	aclBytes       = 256 // an interned ACL, apart from its entries
@@ -33,8 +34,12 @@ func znodeFootprint(path string, p packed) int64 {
 		return 0
 	}
 	n := slotBytes + allocated(len(path)) + allocated(len(p))
-	if p.kind() != plain {
-		n += indexBytes
+	switch p.kind() {
+	case ephemeral:
+		n += ownedBytes
+	case container, expiring:
+		n += duequeue.EntryBytes
+	default:
 	}
 	return n
 }

@@ -103,12 +103,6 @@ func (c *changes) replaceZnode(path string, old, z *state) {
 	if old.creates < 0 || old.creates > z.creates { // an imported counter may be negative
 		z.creates = old.creates
 	}
-	if old.kind.reapable() {
-		c.reapable.remove(path)
-	}
-	if z.kind.reapable() {
-		c.reapable.add(path)
-	}
 	c.edit(path, z)
 	c.account(path, 0, len(z.data)-len(old.data))
 }

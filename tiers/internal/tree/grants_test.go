@@ -19,15 +19,16 @@ func (d *driver) useOnce(path string) {
 
 // proposedAt returns the sorted paths whose deletion a leader would propose at the given time.
 func (d *driver) proposedAt(at int64) (paths []string) {
-	due, _ := d.Due(d.expiredAt(at), 0)
-	for _, r := range d.OmitGrants(due) {
-		paths = append(paths, r.Path)
+	for _, c := range d.candidatesBy(d.expiredAt(at)) {
+		if !c.HoldsGrant {
+			paths = append(paths, c.Path)
+		}
 	}
 	slices.Sort(paths)
 	return paths
 }
 
-func TestOmitGrantsOmitsOnlyDirectoriesThatHoldGrants(t *testing.T) {
+func TestCandidatesHoldGrantsOnlyIfTheyAreDirectories(t *testing.T) {
 	for _, level := range []Level{Level2, Level4, Level5} {
 		d := newDriver(t)
 		d.Raise(level)
@@ -64,7 +65,7 @@ func TestGrantAfterScanKeepsContainerFromLevel5(t *testing.T) {
 		d.Raise(level)
 		d.must(0, createWithPath("/c", tiers.Container))
 		d.useOnce("/c")
-		proposed, _ := d.Due(d.expiredAt(0), 0)
+		proposed := d.dueBy(d.expiredAt(0))
 		d.must(0, replaceACL("/c", openWithGrant))
 		d.Reap(d.at, 0, proposed)
 		if got := d.has("/c"); got != want {

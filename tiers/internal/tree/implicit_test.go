@@ -13,9 +13,10 @@ func implicitOp(path string) tiers.Op {
 }
 
 func emptyImplicitPaths(t *Tree) (paths []string) {
-	due, _ := t.EmptyImplicit(0)
-	for _, r := range due {
-		paths = append(paths, r.Path)
+	for _, r := range t.dueBy(byMtime(0)) {
+		if t.znode(r.Path).implicit {
+			paths = append(paths, r.Path)
+		}
 	}
 	slices.Sort(paths)
 	return paths
@@ -46,7 +47,7 @@ func TestReapKeepsImplicitParentThatClientHasModified(t *testing.T) {
 			d := newDriver(t)
 			d.Raise(Level3)
 			d.must(0, implicitOp("/p"))
-			proposed, _ := d.EmptyImplicit(0)
+			proposed := d.dueBy(byMtime(0))
 			if _, err := d.do(0, c.ops...); (err != nil) != c.fails {
 				t.Fatalf("transaction error = %v, want failure = %v", err, c.fails)
 			}

@@ -69,7 +69,7 @@ func TestQuotaStatsTrackUsage(t *testing.T) {
 	c := createWithPath("/qa/ttl", tiers.PersistentTTL)
 	c.TTL = time.Millisecond
 	d.must(0, c)
-	due, _ := d.Due(d.expiredAt(1<<40), 0)
+	due := d.dueBy(d.expiredAt(1 << 40))
 	d.Reap(1<<40, 0, due)
 	want("count=3,bytes=14")
 	d.must(0, put("/qab", "not below"), put("/qa/yyy/z", ""))

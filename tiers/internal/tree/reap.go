@@ -16,32 +16,6 @@ type Reaping struct {
 	Czxid tiers.Zxid
 }
 
-// reapIndex holds the paths of znodes that are deleted automatically, in no particular order, so
-// that a scan need not walk the whole tree. It is derived from the znodes.
-type reapIndex struct {
-	paths []string
-	at    map[string]int // index of each path in paths
-}
-
-func (m *reapIndex) add(path string) {
-	if m.at == nil {
-		m.at = make(map[string]int)
-	}
-	m.at[path] = len(m.paths)
-	m.paths = append(m.paths, path)
-}
-
-func (m *reapIndex) remove(path string) {
-	i, last := m.at[path], len(m.paths)-1
-	m.paths[i] = m.paths[last]
-	m.at[m.paths[i]] = i
-	m.paths[last] = ""
-	m.paths = m.paths[:last]
-	delete(m.at, path)
-}
-
-func (k kind) reapable() bool { return k == container || k == expiring }
-
 // Lifetime describes the last change to the data of a TTL znode, and the TTL that counts from it.
 type Lifetime struct {
 	Mzxid tiers.Zxid
@@ -80,46 +54,8 @@ func (c *content) holdsGrant(path string, z *state) bool {
 		access.HoldsGrant(z.aversion, z.acl.List, c.znode(tiers.ParentPath(path)).acl.List)
 }
 
-// OmitGrants removes the directories that hold a grant from due. The leader must not propose their
-// deletion, because Reap keeps them only from Level5.
-func (t *Tree) OmitGrants(due []Reaping) []Reaping {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return slices.DeleteFunc(due, func(r Reaping) bool {
-		z := t.znode(r.Path)
-		return z != nil && t.holdsGrant(r.Path, z)
-	})
-}
-
-// reapScan is the number of znodes that one call to Due examines, which blocks writes for only a
-// fraction of a millisecond.
-const reapScan = 4096
-
-// Due returns some of the empty containers and expired TTL znodes; see also [Tree.OmitGrants]. The
-// callback must not lock the tree. It is a paginated scan: start with cursor 0, and pass each
-// returned cursor until that is 0. Concurrent changes may hide a znode until the next scan.
-func (t *Tree) Due(expired func(Lifetime) bool, from int) (due []Reaping, next int) {
-	return t.scanDue(&t.reapable, expired, from)
-}
-
-func (t *Tree) scanDue(
-	index *reapIndex, expired func(Lifetime) bool, from int,
-) (due []Reaping, next int) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	all := index.paths
-	from = min(from, len(all))
-	next = min(from+reapScan, len(all))
-	for _, path := range all[from:next] {
-		if z := t.znode(path); z.due(expired) {
-			due = append(due, Reaping{path, z.czxid})
-		}
-	}
-	if next == len(all) {
-		next = 0
-	}
-	return due, next
-}
+// reapRun is the number of deletions for which Reap blocks readers at a time.
+const reapRun = 1024
 
 // Reap deletes the given containers, TTL znodes and implicit parents, each in its own commit, and
 // any leftover ephemeral znodes in one further commit. It checks each znode again, and skips those
@@ -133,7 +69,11 @@ func (t *Tree) Reap(at int64, asOf tiers.Zxid, rs []Reaping) {
 		expired = func(l Lifetime) bool { return l.Mzxid <= asOf }
 	}
 	var left []string
-	for _, r := range rs {
+	for i, r := range rs {
+		if i%reapRun == reapRun-1 { // lets waiting readers run
+			t.mu.Unlock()
+			t.mu.Lock()
+		}
 		if t.leftover(r.Path) {
 			left = append(left, r.Path)
 			continue

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -16,14 +17,34 @@ func (d *driver) has(path string) bool {
 	return err == nil
 }
 
+// candidatesBy schedules all candidates, and returns the unused and the expired ones.
+func (t *Tree) candidatesBy(expired func(Lifetime) bool) (all []Candidate) {
+	for class := range classes {
+		t.Reschedule(class)
+		for t.Schedule(class, func(l Lifetime) time.Duration {
+			if class == Unused || expired(l) {
+				return 0
+			}
+			return 1
+		}) {
+		}
+		due, _ := t.Due(class, 0, math.MaxInt)
+		all = append(all, due...)
+	}
+	return all
+}
+
+func (t *Tree) dueBy(expired func(Lifetime) bool) (due []Reaping) {
+	for _, c := range t.candidatesBy(expired) {
+		due = append(due, c.Reaping)
+	}
+	return due
+}
+
 // dueAt returns the sorted paths that are due for deletion at the given time.
 func (d *driver) dueAt(at int64) (paths []string) {
-	for from, more := 0, true; more; more = from != 0 {
-		var due []Reaping
-		due, from = d.Due(d.expiredAt(at), from)
-		for _, r := range due {
-			paths = append(paths, r.Path)
-		}
+	for _, r := range d.dueBy(d.expiredAt(at)) {
+		paths = append(paths, r.Path)
 	}
 	slices.Sort(paths)
 	return paths
@@ -47,7 +68,7 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 	if got := d.dueAt(0); !slices.Equal(got, []string{"/used"}) {
 		t.Errorf("due after emptying a container = %v, want [/used]", got)
 	}
-	proposed, _ := d.Due(d.expiredAt(made+101), 0)
+	proposed := d.dueBy(d.expiredAt(made + 101))
 
 	// Change the znodes in different ways between the proposal and its application.
 	d.must(0, createWithPath("/used/x", 0), createWithPath("/ttl/x", 0))
@@ -70,7 +91,7 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 
 	// Reap uses the log's time, which never decreases.
 	d.at = made + 10_000
-	due, _ := d.Due(d.expiredAt(0), 0)
+	due := d.dueBy(d.expiredAt(0))
 	watcher := &eventLog{}
 	d.Hub().Add("/", tiers.ScopeRecursive, watcher)
 	d.Reap(0, 0, due)
@@ -80,21 +101,14 @@ func TestReapDeletesOnlyZnodesThatAreStillDue(t *testing.T) {
 	}
 }
 
-// The index of containers and TTL znodes stays correct across failed transactions, writes, deletes
-// and restores.
-func TestReapableIndexTracksZnodes(t *testing.T) {
+// The queues stay correct across failed transactions, writes, deletes and restores.
+func TestCandidatesTrackZnodes(t *testing.T) {
 	d := newDriver(t)
-	const n = reapScan + 10
+	const n = scheduleLimit + 10
 	for i := range n {
 		c := fmt.Sprintf("/c%d", i)
 		d.must(0, createWithPath(c, tiers.Container), createWithPath(c+"/x", 0),
 			tiers.Op{Kind: tiers.OpDelete, Path: c + "/x", Version: -1})
-	}
-	if due, next := d.Due(d.expiredAt(0), 0); len(due) != reapScan || next != reapScan {
-		t.Errorf("Due(0, 0) = %d znodes, next %d; want %d for both", len(due), next, reapScan)
-	}
-	if due, next := d.Due(d.expiredAt(0), 1<<30); len(due) != 0 || next != 0 {
-		t.Errorf("Due beyond the end = %d znodes, next %d; want 0, 0", len(due), next)
 	}
 	if got := len(d.dueAt(0)); got != n {
 		t.Errorf("%d znodes are due, want %d", got, n)
@@ -109,9 +123,9 @@ func TestReapableIndexTracksZnodes(t *testing.T) {
 		t.Error("multi with a failing check succeeded, want an error")
 	}
 	want := d.dueAt(0)
-	if len(want) != n/2 || len(d.reapable.paths) != n/2 || len(d.reapable.at) != n/2 {
+	if len(want) != n/2 || d.Candidates(Unused) != n/2 {
 		t.Errorf("%d znodes are due and %d are indexed, want %d",
-			len(want), len(d.reapable.paths), n/2)
+			len(want), d.Candidates(Unused), n/2)
 	}
 	back := &driver{Tree: New(), t: t}
 	if err := back.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
@@ -152,8 +166,8 @@ func (m *model) reap(t *testing.T, tr *Tree, at int64, when string) (n int) {
 			candidates[Reaping{path, z.stat.Czxid}] = true
 		}
 	}
-	due, next := tr.Due(tr.expiredAt(at), 0)
-	if next != 0 || len(due) != len(candidates) {
+	due := tr.dueBy(tr.expiredAt(at))
+	if len(due) != len(candidates) {
 		t.Fatalf("%s: Due = %v, want %v", when, due, candidates)
 	}
 	for _, r := range due {
@@ -193,7 +207,7 @@ func TestReapAsOfSkipsRenewedZnode(t *testing.T) {
 		d.must(0, op)
 	}
 	asOf := d.Zxid()
-	due, _ := d.Due(func(Lifetime) bool { return true }, 0)
+	due := d.dueBy(func(Lifetime) bool { return true })
 	d.must(0, tiers.Op{Kind: tiers.OpSetData, Path: "/renewed", Version: -1})
 	d.Reap(d.at, asOf, due)
 	if d.has("/idle") || !d.has("/renewed") {

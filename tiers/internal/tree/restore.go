@@ -49,6 +49,7 @@ type loader struct {
 	tally        tally
 	buf          bytes.Buffer // buffer for the current chunk
 	owned        []string     // paths of the ephemeral znodes
+	reapable     []string     // paths of the containers, TTL znodes and implicit parents
 	own          decoder      // decodes znodes in chunks with mixed records
 	histories    historyLoader
 	maxFootprint int64 // see ReadImageWithin

@@ -122,10 +122,10 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		c.discardStagedValues()
 		c.inheritChunks(old)
 	}
-	if c.level < Level3 {
-		c.dropImplicit()
-	}
-	c.updateAll(func(path string, z *state) { z.supersede(old.znode(path), c.zxid, l, same) })
+	c.updateAll(func(path string, z *state) {
+		z.implicit = z.implicit && c.level >= Level3
+		z.supersede(old.znode(path), c.zxid, l, same)
+	})
 	c.inheritHistories(old)
 	config := old.znode(ConfigPath)
 	config.acl = c.acls.intern(config.acl.Entries)
@@ -178,6 +178,7 @@ func (c *content) updateAll(f func(path string, z *state)) {
 		if !bytes.Equal(now, p) { // otherwise keep p, which may be shared; see decoder.base
 			c.znodes.put(path, now)
 			c.updateChecksum(path, p, now)
+			c.trackCandidate(path, p, now)
 			c.znodeBytes += znodeFootprint(path, now) - znodeFootprint(path, p)
 		}
 		return true

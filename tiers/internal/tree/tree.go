@@ -71,8 +71,7 @@ type content struct {
 	// The following fields are derived from the fields above.
 	lists       map[string]*children // child sets by path, for znodes that have ever had children
 	acls        acls
-	reapable    reapIndex // containers and TTL znodes
-	implicit    reapIndex // implicit parents
+	candidates  *candidates
 	quotas      quotas
 	ruled       ruleIndex
 	dataBytes   int64
@@ -104,6 +103,8 @@ func newContent() content {
 		pasts:    newPasts(),
 		lists:    make(map[string]*children),
 		acls:     newACLs(),
+
+		candidates: new(candidates),
 	}
 }
 

@@ -100,7 +100,7 @@ func (c *content) put(path string, now packed) (old packed) {
 // the znode was created, and now is nil if it was deleted.
 func (c *content) updateDerived(path string, old, now packed) {
 	c.updateChecksum(path, old, now)
-	c.indexImplicit(path, old, now)
+	c.trackCandidate(path, old, now)
 	c.znodeBytes += znodeFootprint(path, now) - znodeFootprint(path, old)
 	if now != nil {
 		c.acls.acquire(c.acls.get(now.list()))
@@ -125,35 +125,37 @@ func (c *content) updateDerived(path string, old, now packed) {
 // index adds a new znode to the derived indexes.
 func (c *content) index(path string, p packed) {
 	if path != "/" {
-		c.siblings(path).add(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
+		siblings := c.siblings(path)
+		siblings.add(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
+		if siblings.len() == 1 {
+			c.trackParent(path)
+		}
 	}
 	if strings.HasPrefix(path, quotaRoot) {
 		c.quotas.update(path, true)
 	}
 	c.ruled.update(path, true)
-	switch kind := p.kind(); {
-	case kind == ephemeral:
+	if p.kind() == ephemeral {
 		c.ephemerals++
 		c.sessions.own(path, p, c.level)
-	case kind.reapable():
-		c.reapable.add(path)
 	}
 }
 
 // unindex removes a deleted znode, which must have no children, from the derived indexes.
 func (c *content) unindex(path string, p packed) {
-	c.siblings(path).remove(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
+	siblings := c.siblings(path)
+	siblings.remove(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
+	if siblings.len() == 0 {
+		c.trackParent(path)
+	}
 	delete(c.lists, path)
 	if strings.HasPrefix(path, quotaRoot) {
 		c.quotas.update(path, false)
 	}
 	c.ruled.update(path, false)
-	switch kind := p.kind(); {
-	case kind == ephemeral:
+	if p.kind() == ephemeral {
 		c.ephemerals--
 		c.sessions.disown(path, p)
-	case kind.reapable():
-		c.reapable.remove(path)
 	}
 }
 

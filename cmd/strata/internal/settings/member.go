@@ -111,8 +111,8 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"transfer leadership if a write to the leader's log takes longer than `DURATION` while the other voters' disks are fast (default: 2.5 heartbeats)")
 	f.Var(confparse.BytesFlag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
 		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
-	cli.DurationVar(f, &s.containerCheck, "container-check-interval", time.Minute,
-		"delete empty container znodes and expired TTL znodes every `DURATION`, at most 10,000 per minute")
+	cli.DurationVar(f, &s.containerCheck, "container-check-interval", 0,
+		"delete empty container znodes and expired TTL znodes every `DURATION` (default: 1m, but TTL znodes on strong and readonly routes within 2s)")
 	f.BoolVar(&s.enforceQuota, "enforce-quota", false,
 		"reject writes that exceed a hard quota, instead of only logging them")
 	f.BoolVar(&s.autoUpgrade, "auto-upgrade", false, "raise the feature level automatically once all members support it, which prevents downgrades (see \"strata upgrade\")")
@@ -178,8 +178,8 @@ func (s *Member) complete() error {
 		s.maxAgents)
 	errs.AddIf(s.sessionTimeout < 0,
 		"--session-timeout %v: must not be negative; 0 selects the default", s.sessionTimeout)
-	errs.AddIf(s.containerCheck <= 0, "--container-check-interval %v: must be positive",
-		s.containerCheck)
+	errs.AddIf(s.containerCheck < 0,
+		"--container-check-interval %v: must not be negative; 0 selects the default", s.containerCheck)
 	errs.AddIf(s.tick > 0 && (s.minSession < 0 || s.minSession > s.maxSession),
 		"--min-session-timeout %v and --max-session-timeout %v: the minimum must be positive and must not exceed the maximum", s.minSession, s.maxSession)
 	errs.Add(s.Common.complete())

@@ -30,6 +30,7 @@ func TestInvalidMemberSettingsAreRejected(t *testing.T) {
 		{"--advertise=one:1 --join=one:1 --bootstrap-expect=3", "the other voters"},
 		{"--max-txn=1024", "--max-txn"},
 		{"--max-txn=4194304 --max-frame=4194304", "--max-txn"},
+		{"--container-check-interval=-1s", "--container-check-interval"},
 		{"--max-agents=-1", "--max-agents"},
 		{"--session-timeout=-1s", "--session-timeout"},
 	} {
@@ -50,5 +51,18 @@ func TestAgentSettingsReachAgentConfig(t *testing.T) {
 	if c, err := s.AgentConfig(); err != nil || c.MirrorBytes >= 0 ||
 		c.SessionTimeout != 30*time.Second || c.Patience != 2*time.Second {
 		t.Errorf("AgentConfig() = %+v, %v, want the flags' values", c, err)
+	}
+}
+
+// Only an explicit interval delays the expiry of TTL znodes, even if it equals the default.
+func TestContainerCheckIntervalIsPassedOnlyIfSet(t *testing.T) {
+	for file, want := range map[string]time.Duration{"": 0, "container-check-interval: 1m\n": time.Minute} {
+		s, routes, err := parse(t, file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := s.NodeConfig(routes).ContainerCheckInterval; got != want {
+			t.Errorf("ContainerCheckInterval with the file %q = %v, want %v", file, got, want)
+		}
 	}
 }

@@ -25,6 +25,7 @@ var (
 	RevertedKey    = []byte("strata/reverted")    // set if the directory is an older copy, 1 byte
 	ConflictKey    = []byte("strata/conflict")    // names of the members in a checksum conflict, in msgpack
 	MemoryLimitKey = []byte("strata/memorylimit") // the last memory limit that was enforced, 8 bytes
+	QuorumsKey     = []byte("strata/quorums")     // when the cluster recently had a quorum, in msgpack
 )
 
 // These are the keys that hashicorp/raft uses in the stable store.

@@ -1,0 +1,123 @@
+package tree
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+)
+
+func withTTL(op tiers.Op, ttl time.Duration) tiers.Op {
+	op.Mode, op.TTL = tiers.PersistentTTL, ttl
+	return op
+}
+
+func touch(path string) tiers.Op {
+	return tiers.Op{Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion}
+}
+
+func TestScheduleVisitsOnlyChangedCandidates(t *testing.T) {
+	d := newDriver(t)
+	// wantDue schedules each candidate at its TTL, and checks the calls and the due paths.
+	wantDue := func(when string, wantCalls int, want ...string) {
+		t.Helper()
+		calls := 0
+		d.Schedule(Expiring, func(l Lifetime) time.Duration {
+			calls++
+			return l.TTL
+		})
+		if calls != wantCalls {
+			t.Errorf("%s: scheduled %d candidates, want %d", when, calls, wantCalls)
+		}
+		var got []string
+		due, _ := d.Due(Expiring, time.Minute, 10)
+		for _, c := range due {
+			got = append(got, c.Path)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: due = %v, want %v", when, got, want)
+		}
+	}
+	d.must(0, withTTL(createWithPath("/late", 0), time.Hour))
+	d.must(0, withTTL(createWithPath("/a", 0), time.Minute))
+	d.must(0, withTTL(createWithPath("/b", 0), time.Minute))
+	d.must(0, withTTL(createWithPath("/soon", 0), time.Second))
+	wantDue("after the creates", 4, "/soon", "/a", "/b")
+	wantDue("while idle", 0, "/soon", "/a", "/b")
+
+	d.must(0, touch("/a"), createWithPath("/soon/child", 0))
+	if due, _ := d.Due(Expiring, time.Minute, 10); len(due) != 1 {
+		t.Errorf("before the renewal is scheduled, due = %v, want only /b", due)
+	}
+	d.Postpone(Expiring, "/a", time.Hour) // too late, because /a has changed
+	wantDue("after a renewal and a new child", 1, "/b", "/a")
+
+	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/soon/child", Version: tiers.AnyVersion})
+	d.Postpone(Expiring, "/b", time.Hour)
+	wantDue("after the child's deletion and a postponement", 1, "/soon", "/a")
+}
+
+func TestSetDataReplacesTTLFromLevel6(t *testing.T) {
+	renew := withTTL(touch("/ttl"), time.Hour)
+	conditional := renew
+	conditional.Version = 0
+	for name, c := range map[string]struct {
+		level Level
+		ops   []tiers.Op
+		err   error
+		want  time.Duration
+	}{
+		"level 5":          {Level5, []tiers.Op{renew}, nil, time.Minute},
+		"level 5, invalid": {Level5, []tiers.Op{withTTL(renew, 0)}, nil, time.Minute},
+		"longer":           {Level6, []tiers.Op{renew}, nil, time.Hour},
+		"shorter":          {Level6, []tiers.Op{withTTL(renew, time.Second)}, nil, time.Second},
+		"conditional":      {Level6, []tiers.Op{conditional}, nil, time.Hour},
+		"without a TTL":    {Level6, []tiers.Op{touch("/ttl")}, nil, time.Minute},
+		"zero":             {Level6, []tiers.Op{withTTL(renew, 0)}, tiers.ErrBadArguments, time.Minute},
+		"too long":         {Level6, []tiers.Op{withTTL(renew, 2*tiers.MaxTTL)}, tiers.ErrBadArguments, time.Minute},
+		"rolled back":      {Level6, []tiers.Op{renew, touch("/none")}, tiers.ErrNoNode, time.Minute},
+		"on another znode": {Level6, []tiers.Op{withTTL(touch("/plain"), time.Hour)}, nil, time.Minute},
+		"on a container":   {Level6, []tiers.Op{withTTL(touch("/container"), time.Hour)}, nil, time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDriver(t)
+			d.Raise(c.level)
+			d.must(0, withTTL(createWithPath("/ttl", 0), time.Minute), createWithPath("/plain", 0),
+				createWithPath("/container", tiers.Container))
+			if _, err := d.do(0, c.ops...); !errors.Is(err, c.err) {
+				t.Fatalf("error = %v, want %v", err, c.err)
+			}
+			restored := New()
+			if err := restored.Restore(bytes.NewReader(snapshotOf(t, d.Tree))); err != nil {
+				t.Fatal(err)
+			}
+			for desc, tr := range map[string]*Tree{"tree": d.Tree, "snapshot": restored} {
+				got := tr.candidatesBy(func(Lifetime) bool { return true })
+				if len(got) != 1 || got[0].TTL != c.want {
+					t.Errorf("candidates of the %s = %+v, want only /ttl with the TTL %v", desc, got, c.want)
+				}
+			}
+			if d.znodeSum != restored.znodeSum || d.Footprint() != restored.Footprint() {
+				t.Errorf("checksum and footprint = %x and %d, want those of the snapshot, %x and %d",
+					d.znodeSum, d.Footprint(), restored.znodeSum, restored.Footprint())
+			}
+		})
+	}
+}
+
+// Replicas must detect a member that has not applied a new TTL.
+func TestChecksumCoversTTL(t *testing.T) {
+	var sums []uint64
+	for _, level := range []Level{Level5, Level6} {
+		d := newDriver(t)
+		d.Raise(level)
+		d.must(0, withTTL(createWithPath("/ttl", 0), time.Minute), withTTL(touch("/ttl"), time.Hour))
+		sums = append(sums, d.znodeSum)
+	}
+	if sums[0] == sums[1] {
+		t.Errorf("checksum = %x for both TTLs, want different ones", sums[0])
+	}
+}
