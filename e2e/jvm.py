@@ -23,7 +23,7 @@ NEWEST = VERSIONS[-1]
 SOURCES = {
     VERSIONS[0]: ["Cases", "Proxy", "Client", "Suite", "Sessions", "Basics", "ReadOnly", "Sasl"],
     NEWEST: ["Later", "Framework", "Contender", "Sharers", "Locks", "Caches", "Recipes", "Tls", "Turns",
-             "Registrar", "Mover"],
+             "Registrar", "Mover", "TtlOutage"],
 }
 REAPING = ["--container-check-interval", "100ms"]
 
@@ -225,6 +225,15 @@ def refused_application_works_after_the_advised_move() -> None:
     ends_well(application)
 
 
+def persistent_ttl_node_survives_an_outage() -> None:
+    """Kills all members, which run with their default settings, for longer than the TTL."""
+    cluster = three()
+    application = programs().start(NEWEST, "TtlOutage", ",".join(m.zk for m in cluster))
+    when_asked("kill", [application], lambda: [m.process.kill() for m in cluster], "killed")
+    when_asked("back", [application], lambda: [m.start() for m in cluster], "back")
+    ends_well(application)
+
+
 def tls(start, kill=False):
     here = harness.certificates()
     cluster = leader_first(start("--zk-tls-listen", "127.0.0.1:0", "--zk-port-unification", "--tls-cert", os.path.join(here, "server.pem"),
@@ -298,6 +307,7 @@ CASES = zkcli.CASES + [
     mutex_on_one, mutex_on_three_while_the_leader_is_killed,
     recipes_on_one, recipes_on_three_while_the_leader_is_killed,
     recipes_below_services, refused_application_works_after_the_advised_move,
+    persistent_ttl_node_survives_an_outage,
     shared_with_go(turns.mutex), shared_with_go(turns.latch), shared_with_go(turns.read_write), shared_with_go(turns.semaphore),
     tls_on_one, tls_on_three_while_the_leader_is_killed,
     over_tls(java_on_one), over_tls(java_on_three_while_the_leader_is_killed),
