@@ -137,7 +137,8 @@ func (c *Cluster) Agent(i int) *agent.Agent {
 
 // Network is a node's interface to the simulated network. An application's own connections that
 // use it are subject to the same partitions, crashes and latency as the node. Addresses have the
-// form "host:port"; see [Cluster.Host]. Members occupy port 7400.
+// form "host:port"; see [Cluster.Host]. Listen also accepts a wildcard host, as in ":8080". Members
+// occupy port 7400.
 type Network interface {
 	Listen(addr string) (net.Listener, error)
 	Dial(ctx context.Context, addr string) (net.Conn, error)

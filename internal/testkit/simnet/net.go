@@ -304,12 +304,15 @@ type host struct {
 // Allocating and scanning full-size ones would take a quarter of a short simulation's CPU time.
 func (host) SimulatedLogSegmentSize() int { return 512 << 10 }
 
-// claim checks that addr belongs to this host, and assigns a port if it has port 0. Callers hold
-// n.mu.
+// claim checks that addr belongs to this host, and assigns a port if it has port 0. A wildcard
+// stands for the host's only address. Callers hold n.mu.
 func (h host) claim(addr string) (string, error) {
 	ip, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return "", err
+	}
+	if ip == "" || net.ParseIP(ip).IsUnspecified() {
+		ip = h.ip
 	}
 	if ip != h.ip {
 		return "", fmt.Errorf("simnet: %s is not an address of host %s", addr, h.ip)
