@@ -112,7 +112,17 @@ type Config struct {
 	Tracer traffic.Tracer
 	// Logger receives connection and cache events. If nil, logging is disabled.
 	Logger *slog.Logger
-	// Network replaces the operating system's network, for tests.
+	// Network supplies the agent's connections, for example to reach members that share the port of
+	// an HTTP server, as in docs/etcd-consul.md. If nil, the agent opens its own sockets. An
+	// application does not need to import the interface. It implements these methods, with the
+	// contract of coord.Config.Network:
+	//
+	//	Listen(addr string) (net.Listener, error)
+	//	ListenPacket(addr string) (net.PacketConn, error)
+	//	Dial(ctx context.Context, addr string) (net.Conn, error)
+	//
+	// Only a relay calls Listen, and no agent calls ListenPacket. With a Network, Open does not
+	// return [ErrListen], so make sure that a relay which other machines can reach has TLS.
 	Network peernet.Network
 }
 

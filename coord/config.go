@@ -46,7 +46,26 @@ const (
 	maxVoters     = 9
 )
 
-// Config configures a [Node]. A member requires Name, Dir and Bind. An agent requires only Join.
+// Config configures a [Node]. A first program needs only a few of its fields:
+//
+//   - A cluster of one member requires Name, Dir and Bind.
+//   - For several members, add Join and BootstrapExpect. Unless Bind is a loopback address, also
+//     add KeyFile, and TLS if agents or commands will connect.
+//   - An agent, with Role [Agent], requires Join instead of Name, Dir and Bind.
+//   - Set Logger to see why a node is not ready.
+//
+// The other fields are optional:
+//
+//   - Addresses: Advertise, ClientAddress, AdminURL, ServerSpec and Network.
+//   - Automatic choice of voters, with Role [Auto]: Voters, Zone and ReplaceAfter.
+//   - Consistency of paths: Routes, InitialRoutes and Tiers.
+//   - Timing: SessionTimeout and its bounds, Tick, Heartbeat, MaxHeartbeat, DiskDeadline and
+//     ContainerCheckInterval.
+//   - Limits and validation: MemoryLimit, DiskReserve, MaxTxn, MaxAgents, EnforceQuota, Limits and
+//     CheckValues.
+//   - Access: SuperUsers, InitialACLInherit, RequirePasswords, AgentByToken, Standalone and
+//     InsecureMembers.
+//   - Operations: Tag, Traffic, Tracer, AuditWrites and AutoUpgrade.
 type Config struct {
 	// Name identifies the member. It must be unique in the cluster and must not change between
 	// restarts.
@@ -254,8 +273,28 @@ type Config struct {
 	// member enforces the cluster's rate limits by itself. Role Agent ignores it.
 	Limits *limits.Gate
 
+	// Logger receives the node's events and audit records. If nil, logging is disabled.
 	Logger *slog.Logger
-	// Network replaces the operating system's network in tests.
+	// Network supplies the node's connections, for example to share the port of the application's
+	// HTTP server, as in docs/etcd-consul.md. If nil, the node opens its own sockets. An application
+	// does not need to import the interface. It implements these methods, for concurrent use:
+	//
+	//	Listen(addr string) (net.Listener, error)
+	//	ListenPacket(addr string) (net.PacketConn, error)
+	//	Dial(ctx context.Context, addr string) (net.Conn, error)
+	//
+	// A member passes Bind to Listen, and the listener's address to ListenPacket, which carries
+	// gossip. It closes both when it stops. With Role Auto, it may then listen again. All addresses,
+	// including those of connections, have the form "host:port". If Join has host names, also
+	// implement LookupHost, with the signature of [net.Resolver.LookupHost].
+	//
+	// Connections must support deadlines. They must not have the ConnectionState method of a
+	// tls.Conn, because the node would mistake that for its own TLS. Dial's context limits only the
+	// dial. If no process listens at addr, its error should match syscall.ECONNREFUSED, which lets
+	// the members replace a crashed leader immediately.
+	//
+	// With a Network, Open does not reject a reachable Bind without KeyFile, so call [CheckKey]
+	// first. The node also leaves TCP options, such as keep-alives, to the Network.
 	Network peernet.Network
 	// strongParts, gossipParts and sessionParts let tests modify the configurations of the strong
 	// tier, the eventual tier and the session table.

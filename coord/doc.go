@@ -2,17 +2,37 @@
 // replicated tree of small values, called znodes as in ZooKeeper, on which applications build
 // locks, leader election, service discovery and dynamic configuration.
 //
-// # Starting a cluster
+// # A first program
 //
-// [Open] starts a [Node], and [Node.Ready] waits until it can serve requests. This starts a
-// single-member cluster:
+// [Open] starts a [Node]. With these three settings, it is a cluster of one member:
 //
 //	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 //	defer stop()
 //	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: "data", Bind: "127.0.0.1:7400"})
 //	...
 //	defer node.Close()
-//	err = node.Ready(ctx)
+//	_, err = node.Put(ctx, "/app/greeting", []byte("hello"))
+//	value, stat, err := node.Get(ctx, "/app/greeting")
+//
+// Most applications need only these methods:
+//
+//   - [Node.Get], [Node.Put], [Node.Delete] and [Node.Children] read and write znodes. Package
+//     [github.com/strata-coord/strata/coord/data] has their options, such as TTLs and conditions,
+//     and adds transactions and listings.
+//   - [Node.Watch] yields the current state of a directory, and then its changes.
+//   - [Node.Ready] waits until the node can serve requests, and [Node.QuorumErr] reports whether it
+//     has a quorum now.
+//   - [Node.Close] stops the node.
+//
+// For locks, service discovery, configuration and sharding, pass the Node to a recipe: the packages
+// coord/lock, coord/discovery, coord/config and coord/shard. They accept any
+// [github.com/strata-coord/strata.Client]. Match errors against the variables of that root package.
+//
+// Most other methods and types serve operators and package server: membership, backups, upgrades
+// and diagnosis. An application that only connects to a cluster should use
+// [github.com/strata-coord/strata/agent] instead of this package.
+//
+// # Starting a cluster
 //
 // To bootstrap a three-member cluster, give each process the same Join list, BootstrapExpect and
 // cluster key:
@@ -31,7 +51,7 @@
 // and uses the cluster through a connection to a member, so it needs only Join. With [Auto], all
 // instances of a service share one [Config], and a few of them become voters automatically.
 //
-// # Reading and writing
+// # Consistency
 //
 // A [Route] assigns each path prefix to a consistency tier:
 //
@@ -39,11 +59,8 @@
 //   - The readonly tier writes through Raft, but serves possibly stale reads locally.
 //   - The eventual tier accepts writes locally and spreads them by gossip. It needs no quorum.
 //
-// [Node.Get], [Node.Put], [Node.Delete], [Node.Children] and [Node.Watch] work on every tier. A
-// Node is a [github.com/strata-coord/strata.Client], which the recipes accept: the packages
-// coord/lock, coord/data, coord/discovery, coord/config and coord/shard. [Node.Tier] and
-// [Node.Sessions] provide low-level access to the tree and to the sessions that own ephemeral
-// znodes.
+// The methods that read, write and watch work on every tier. [Node.Tier] and [Node.Sessions]
+// provide low-level access to the tree and to the sessions that own ephemeral znodes.
 //
 // # Shutting down
 //
