@@ -65,6 +65,7 @@ nav:
       - Your first cluster: docs/tutorials/first-cluster.md
       - Your first Go service: docs/tutorials/first-service.md
       - docs/tutorials/migrate-from-zookeeper.md
+      - docs/etcd-consul.md
   - Concepts:
       - docs/overview.md
       - docs/glossary.md
