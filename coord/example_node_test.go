@@ -11,7 +11,6 @@ import (
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/data"
-	"github.com/strata-coord/strata/coord/lock"
 )
 
 // openNode starts a cluster of one member with the given znodes, whose values are "1".
@@ -143,7 +142,7 @@ func ExampleNode_Ready() {
 	// Output: one voter true
 }
 
-// A lock belongs to a session, and is released when that session ends.
+// An ephemeral znode belongs to a session, and is deleted when that session ends.
 func ExampleNode_NewSession() {
 	ctx := context.Background()
 	node, stop := openNode(ctx) // a *coord.Node from coord.Open
@@ -153,20 +152,17 @@ func ExampleNode_NewSession() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	first, err := lock.New(session, "/locks/job").Acquire(ctx)
-	if err != nil {
+	txn := new(data.Txn).CreateEphemeral("/workers/ann", nil)
+	if _, err := txn.Commit(ctx, session); err != nil {
 		log.Fatal(err)
 	}
-	defer first.Release(ctx)
+	fmt.Println(node.Children(ctx, "/workers"))
+
 	if err := session.Close(ctx); err != nil {
 		log.Fatal(err)
 	}
-
-	held, err := lock.New(node, "/locks/job").TryAcquire(ctx) // uses the node's shared session
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer held.Release(ctx)
-	fmt.Println("the lock was free")
-	// Output: the lock was free
+	fmt.Println(node.Children(ctx, "/workers"))
+	// Output:
+	// [ann] <nil>
+	// [] <nil>
 }
