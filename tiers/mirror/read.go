@@ -152,6 +152,9 @@ func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.Vie
 		if c.replicated && w.Since > v.Zxid {
 			return false
 		}
+		if n == nil && !w.ExpectMissing && !c.replicated {
+			return false // without a zxid, the znode may be newer than the cache instead of deleted
+		}
 		if (n == nil) != w.ExpectMissing || n != nil && !c.replicated {
 			return true
 		}
