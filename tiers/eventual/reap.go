@@ -70,6 +70,19 @@ func (t *Tier) reap(cutoff int64) (more bool) {
 	return more
 }
 
+// repairReaping handles a tombstone r with which another member has reaped a znode, and which has
+// replaced the record old. A partitioned member reaps a TTL znode whose renewals it has missed. If
+// old is such a later change, repairReaping returns a record that restores it, and otherwise nil.
+// The caller must hold view.mu and commit the returned record.
+func (w *writer) repairReaping(old, r *crdt.Record, now time.Time) *crdt.Record {
+	if old == nil || old.Deleted || !old.Whole || old.Changed <= r.Changed {
+		return nil
+	}
+	x := w.replace(old, now)
+	x.Data, x.Ctime, x.Mtime = old.Data, old.Ctime, old.Mtime
+	return x
+}
+
 // holdsGrant reports whether the znode z at path is a directory that must be kept for its ACL; see
 // [access.HoldsGrant]. A TTL znode that never had children is a value, and always expires. The
 // caller must hold v.mu.

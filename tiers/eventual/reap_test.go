@@ -94,3 +94,42 @@ func TestMemberWithFixedTTLsHonorsReplacedTTL(t *testing.T) {
 		}
 	})
 }
+
+// The partitioned member reaps all znodes after the last renewal, so its tombstones are the later
+// records.
+func TestRenewalSurvivesReapingByPartitionedMember(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const renewed, expired, deleted = "/services/renewed", "/services/expired", "/services/deleted"
+		c := newCluster(t, 3)
+		a, b, isolated := c.members[0], c.members[1], c.members[2]
+		for _, path := range []string{renewed, expired, deleted} {
+			a.do(t, 0, withTTL(create(path, 0), 10*time.Second))
+			c.awaitEverywhere(path, true)
+		}
+		c.net.Partition([]string{a.ip, b.ip}, []string{isolated.ip})
+		a.do(t, 0, withTTL(set(renewed, "renewed"), 10*time.Minute))
+		a.do(t, 0, withTTL(set(deleted, ""), 10*time.Minute))
+		a.do(t, 0, remove(deleted))
+		want := a.stat(t, renewed)
+		<-time.After(3 * time.Minute)
+		if isolated.has(t, renewed) {
+			t.Fatalf("the partitioned member has %s, want it reaped", renewed)
+		}
+		c.net.Heal()
+		<-time.After(2 * time.Minute)
+		for _, m := range c.members {
+			got := m.inspect(t, renewed, tiers.WantData)
+			if string(got.Data) != "renewed" || got.Stat.Mtime != want.Mtime || got.Stat.Version != want.Version {
+				t.Errorf("%s has %q with %+v, want the renewal with %+v", m.name, got.Data, got.Stat, want)
+			}
+			if children := m.stat(t, "/services").NumChildren; children != 1 {
+				t.Errorf("%s has %d znodes, want only the renewed one", m.name, children)
+			}
+		}
+		c.awaitSameStat(t, "/services")
+		<-time.After(7 * time.Minute)
+		if members := c.membersWith(renewed); len(members) != 0 {
+			t.Errorf("%s exists on %v after its TTL, want no member", renewed, members)
+		}
+	})
+}

@@ -260,7 +260,8 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 
 // repair returns a corrected version of the remote record r if its writer, because of a partition,
 // was missing information that this member has. It returns nil if no correction is needed. There
-// are five cases:
+// are six cases:
+//   - r reaps an outdated state of a znode (see repairReaping);
 //   - r expires an outdated state of an ephemeral znode (see repairExpiry);
 //   - r takes over an ephemeral znode that a client has deleted;
 //   - r would overwrite a more recent change to the data;
@@ -270,6 +271,9 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 // old is the record that r replaced, or nil, and before is the modification clock that clients saw
 // until r was merged. The caller must hold view.mu and commit the returned record.
 func (w *writer) repair(old, r *crdt.Record, before uint64, now time.Time) *crdt.Record {
+	if r.Deleted && r.Cause == crdt.Reaped {
+		return w.repairReaping(old, r, now)
+	}
 	if r.Deleted && !suspended(r) {
 		return w.repairExpiry(old, r, now)
 	}
