@@ -98,7 +98,7 @@ func Watch(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[E
 			return
 		}
 		w := &watch{
-			tier: t.Tier(), top: path, deep: o.recursive, yield: yield, onFresh: o.onFresh,
+			tree: t, tier: t.Tier(), top: path, deep: o.recursive, yield: yield, onFresh: o.onFresh,
 			changes: newChanges(path, o.recursive), known: make(map[string]version), round: 1,
 			hidden: make(map[string]bool),
 		}
@@ -122,6 +122,7 @@ var errStopped = errors.New("the caller stopped iterating over the watch events"
 // differences from the field known, and neither uses a state before the field seen. The watch can
 // therefore switch between them without repeating an event or going back in time.
 type watch struct {
+	tree    Tree
 	tier    tiers.Tier
 	top     string
 	deep    bool

@@ -17,15 +17,20 @@ import (
 // therefore at most time.Since(asOf) old. On an eventual route, the time is the member's estimate,
 // as in tiers.View.Staleness.
 //
-// Watch calls f after the Complete event, and then about twice a second or more often, even if
+// Watch calls f after the Complete event, and then about once a second or more often, even if
 // nothing changes. Each time is later than the previous one. The calls stop while the node has no
 // contact with a quorum. They run on the consumer's goroutine, between groups of events, so they
 // also reveal a slow consumer.
 func OnFresh(f func(asOf time.Time)) Option { return func(o *options) { o.onFresh = f } }
 
-// reportFresh passes asOf to the application, unless it has received that time or a later one.
+// reportFresh passes asOf to the application, unless it has received that time or a later one. A
+// partitioned member's estimate for an eventual route advances once it has given up on its peers, so
+// that is not reported without a quorum.
 func (w *watch) reportFresh(asOf time.Time) {
-	if w.onFresh != nil && asOf.After(w.fresh) {
+	if w.onFresh == nil || !asOf.After(w.fresh) {
+		return
+	}
+	if w.tier.Contract(w.top).ReplicatedZxids || !tiers.Alone(w.tree) {
 		w.fresh = asOf
 		w.onFresh(asOf)
 	}
