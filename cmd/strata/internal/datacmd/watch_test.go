@@ -26,3 +26,12 @@ func TestWatchPrintsMarksAsJSON(t *testing.T) {
 		t.Errorf("output:\n%swant:\n%s", &out, want)
 	}
 }
+
+func TestWatchOmitsLargeValueFromJSON(t *testing.T) {
+	var out strings.Builder
+	e := data.Event{Kind: data.Present, Path: "/a"}
+	e.Stat.DataLength = 5 << 20
+	if err := printEvent(&out, &e, "json"); err != nil || strings.Contains(out.String(), `"value"`) {
+		t.Errorf("output = %s, %v, want a record without a value", &out, err)
+	}
+}

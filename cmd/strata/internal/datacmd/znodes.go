@@ -176,7 +176,10 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 	}
 	r := &cli.ZnodeRecord{Path: e.Path}
 	if e.Kind == data.Present {
-		r = cli.NewZnodeRecord(e.Path, &e.Stat).WithValue(e.Value)
+		r = cli.NewZnodeRecord(e.Path, &e.Stat)
+		if len(e.Value) == int(e.Stat.DataLength) { // the event of a large value has only its size
+			r.WithValue(e.Value)
+		}
 	}
 	r.Event, r.Hidden, r.Last = e.Kind.String(), e.Hidden, e.Last
 	if e.Consistent {
