@@ -210,7 +210,7 @@ func TestWatchWorksAtOfflineAgent(t *testing.T) {
 func TestWatchReportsStalenessOfIsolatedMember(t *testing.T) {
 	onMembers(t, 3, func(t *testing.T, c *coordtest.Cluster) {
 		indexes := make(map[string]*index)
-		for _, dir := range []string{strongDir, readonlyDir, "/services/a", "/"} { // "/" uses reads
+		for _, dir := range []string{strongDir, readonlyDir, eventualDir, "/"} { // "/" uses reads
 			indexes[dir] = startIndex(t, c.Node(0), dir, indexOptions{})
 		}
 		const outage, maxIdle = 30 * time.Second, 2 * time.Second
