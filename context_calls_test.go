@@ -147,6 +147,12 @@ func dataCalls(f *fixture) calls {
 			"data.GetSubtree": func(ctx context.Context) error {
 				return errOf(data.GetSubtree(ctx, f.app, value))
 			},
+			"data.List": func(ctx context.Context) (last error) {
+				for _, err := range data.List(ctx, f.app, dir, data.WithValues()) {
+					last = err
+				}
+				return last
+			},
 			"data.Create": func(ctx context.Context) error {
 				return errOf2(data.Create(ctx, f.app, dir+"/create/a", five))
 			},

@@ -41,7 +41,8 @@
 //     a full disk or a missing quorum. After an attempt that may have been applied, the error does
 //     not match [ErrUnavailable], which promises that a call had no effect.
 //
-// Iterators and lock.Shards.Join run until their context is done, and then end without an error.
+// Iterators over changes and lock.Shards.Join run until their context is done, and then end without
+// an error.
 //
 // # Optional integrations
 //

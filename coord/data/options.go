@@ -25,7 +25,7 @@ type options struct {
 	listing
 	missingOK bool
 	recursive bool
-	onFresh   func(time.Time)
+	onFresh   *func(time.Time) // a pointer keeps the type comparable, as in earlier releases
 }
 
 // Recursive applies the operation to all descendants of the path.
