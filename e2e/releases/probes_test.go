@@ -143,6 +143,9 @@ func (p *prober) probeCluster() {
 			return strings.Contains(p.get(s, "/metrics"), "\nstrata_traffic_path_requests_per_second{")
 		})
 	}
+	p.until("the leader has measured its round trips", func() bool {
+		return strings.Contains(p.get(leader, "/v1/status"), `"quorum_round_trip_ms"`)
+	})
 
 	routes := slices.Concat(commonRoutes, memberRoutes)
 	for _, name := range adminServerCommands {
