@@ -39,7 +39,8 @@ func (h handler) auditChange(
 		if len(writes) > 0 {
 			attrs = append(attrs, slog.GroupAttrs("writes", writes...))
 		}
-		h.cfg.Logger.LogAttrs(r.Context(), level, "audit: change requested", attrs...)
+		h.cfg.Logger.LogAttrs(audit.Context(r.Context(), request.Admin), level,
+			"audit: change requested", attrs...)
 	}
 }
 

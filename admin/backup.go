@@ -11,6 +11,8 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/audit"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/restorewait"
 )
 
@@ -33,9 +35,12 @@ func (h handler) backup(w http.ResponseWriter, r *http.Request) {
 	// Write the audit record before sending any data, so that the download is logged even if the
 	// process crashes during it.
 	log := h.cfg.Logger.With("who", UserOf(r), "from", r.RemoteAddr)
-	log.Info("audit: backup download started")
+	audited := audit.Context(r.Context(), true)
+	log.InfoContext(audited, "audit: backup download started")
+	logqueue.Flush(r.Context(), log)
 	err := h.cfg.Backup(r.Context(), out, r.URL.Query().Get("stale") == "true")
-	log.Info("audit: backup download finished", "bytes", out.sent, "complete", err == nil)
+	log.InfoContext(audited, "audit: backup download finished",
+		"bytes", out.sent, "complete", err == nil)
 	switch {
 	case err == nil:
 	case !out.begun:

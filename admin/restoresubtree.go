@@ -9,6 +9,8 @@ import (
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/audit"
+	"github.com/strata-coord/strata/internal/logqueue"
 )
 
 // restoreSubtree serves POST /v1/restore/subtree. It has its own path and confirmation, because
@@ -30,9 +32,12 @@ func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request) {
 	log := h.cfg.Logger.With("who", UserOf(r), "from", r.RemoteAddr,
 		"path", fmt.Sprintf("%.512s", options.Path), "dry_run", options.DryRun,
 		"overwrite", options.Overwrite)
-	log.Info("audit: subtree restore started")
+	audited := audit.Context(r.Context(), true)
+	log.InfoContext(audited, "audit: subtree restore started")
+	logqueue.Flush(r.Context(), log)
 	report, err := h.cfg.RestoreSubtree(r.Context(), r.Body, options)
-	log.Info("audit: subtree restore finished", "complete", err == nil && report.Failed == 0,
+	log.InfoContext(audited, "audit: subtree restore finished",
+		"complete", err == nil && report.Failed == 0,
 		"created", report.Created, "overwritten", report.Overwritten)
 	if err != nil {
 		httpjson.Error(w, err, invalidRequest)

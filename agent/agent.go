@@ -53,6 +53,7 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/sessioninfo"
@@ -110,7 +111,8 @@ type Config struct {
 	// Tracer records requests as spans in distributed traces. Package trafficotel provides one for
 	// OpenTelemetry. If nil, tracing is disabled and has no overhead.
 	Tracer traffic.Tracer
-	// Logger receives connection and cache events. If nil, logging is disabled.
+	// Logger receives connection and cache events. If nil, logging is disabled. The agent never
+	// waits for it; see coord.Config.Logger.
 	Logger *slog.Logger
 	// Network supplies the agent's connections, for example to reach members that share the port of
 	// an HTTP server, as in docs/etcd-consul.md. If nil, the agent opens its own sockets. An
@@ -141,6 +143,8 @@ type Agent struct {
 	front tiers.Tier // conn.Tier wrapped by meter, for the application
 	own   *session.Keeper
 	relay *relay // nil without Config.Listen
+	logs  *logqueue.Log
+	spans *logqueue.Tracer // nil without Config.Tracer
 
 	running context.Context // canceled by Close
 	stop    context.CancelFunc
@@ -154,7 +158,7 @@ type Agent struct {
 // [ErrListen] or [ErrRefused], or with a system error if it cannot listen or create Config.Dir. If
 // ctx is done first, the error includes the context's error and the reasons why no member could be
 // reached.
-func Open(ctx context.Context, cfg Config) (*Agent, error) {
+func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	for _, addr := range cfg.Members {
 		if _, _, err := net.SplitHostPort(addr); err != nil {
 			return nil, fmt.Errorf("agent: Config.Members: %w: %q: want HOST:PORT",
@@ -178,9 +182,14 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	if err := ctxerr.Of(ctx); err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	a := &Agent{logs: logqueue.Open(cfg.Logger)}
+	cfg.Logger = a.logs.Logger
+	a.spans = logqueue.OpenTracer(&cfg.Tracer, cfg.Logger)
+	defer func() {
+		if err != nil {
+			a.closeOutputs()
+		}
+	}()
 	if cfg.SessionTimeout == 0 {
 		cfg.SessionTimeout = defaultSessionTimeout
 	}
@@ -212,11 +221,11 @@ func Open(ctx context.Context, cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
 	}
-	a := &Agent{cfg: cfg, certs: own, conn: conn}
+	a.cfg, a.certs, a.conn = cfg, own, conn
 	a.running, a.stop = context.WithCancel(context.Background())
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
-	entry := &apptier.Entry{Node: a, Conn: conn, ExpiringAgents: a.expiringAgents}
+	entry := &apptier.Entry{Node: a, Conn: conn, Log: a.logs, ExpiringAgents: a.expiringAgents}
 	a.front = a.meter.Over(entry.Over(simhook.Tier(cfg.Network, conn.Tier)))
 	table := sessioninfo.Label(a.Sessions(), sessioninfo.Description{Tag: cfg.Tag})
 	a.own = session.NewKeeper("agent", a.front, simhook.Sessions(cfg.Network, table), cfg.Logger)
@@ -320,8 +329,10 @@ func (a *Agent) Zxid() tiers.Zxid { return a.conn.Client.Zxid() }
 
 // Close closes the agent's sessions, which deletes their ephemeral znodes, and disconnects. The
 // holders of its locks first get up to five seconds to stop and release them. Close then takes at
-// most two seconds, plus the time to save the cache to Config.Dir.
+// most two seconds, plus the time to save the cache to Config.Dir and to flush the log. The agent
+// does not log afterwards.
 func (a *Agent) Close() error {
+	defer a.closeOutputs()
 	a.own.Close(context.Background(), true)
 	return a.disconnect()
 }
@@ -333,4 +344,10 @@ func (a *Agent) Done() <-chan struct{} { return a.running.Done() }
 func (a *Agent) disconnect() error {
 	a.stop()
 	return errors.Join(a.conn.Close(), a.relay.close())
+}
+
+// closeOutputs flushes the queued spans and log records, and discards later ones.
+func (a *Agent) closeOutputs() {
+	a.spans.Close(context.Background())
+	a.logs.Close(context.Background())
 }

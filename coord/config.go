@@ -273,7 +273,9 @@ type Config struct {
 	// member enforces the cluster's rate limits by itself. Role Agent ignores it.
 	Limits *limits.Gate
 
-	// Logger receives the node's events and audit records. If nil, logging is disabled.
+	// Logger receives the node's events and audit records. If nil, logging is disabled. The node
+	// never waits for it: records pass through a bounded queue, which Close flushes for up to five
+	// seconds. If the queue is full, records are dropped, and their number is logged later.
 	Logger *slog.Logger
 	// Network supplies the node's connections, for example to share the port of the application's
 	// HTTP server, as in docs/etcd-consul.md. If nil, the node opens its own sockets. An application

@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/session"
@@ -32,7 +33,9 @@ import (
 type Node struct {
 	name    string
 	log     *slog.Logger
-	backend backend // immutable after Open
+	logs    *logqueue.Log
+	spans   *logqueue.Tracer // nil without Config.Tracer
+	backend backend          // immutable after Open
 
 	entry    *apptier.Entry
 	meter    *tally.Meter
@@ -99,6 +102,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{stopping: shutdownState{done: make(chan struct{})}}
 	n.running, n.stop = context.WithCancel(context.Background())
 	cfg.queries = new(fanout.Responder)
+	n.logs = logqueue.Open(cfg.Logger)
+	cfg.Logger = n.logs.Logger
+	n.spans = logqueue.OpenTracer(&cfg.Tracer, cfg.Logger)
 	var err error
 	switch cfg.Role {
 	case Agent:
@@ -116,7 +122,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		Tracer: cfg.Tracer, Kind: spanKindOf(cfg.Role)})
 	n.tier, n.sessions = n.backend.access()
 	n.entry = &apptier.Entry{
-		Node: n, Conn: n.backend.agentConn(), Startup: n.backend,
+		Node: n, Conn: n.backend.agentConn(), Startup: n.backend, Log: n.logs,
 		ExpiringAgents: n.expiringAgents, Followers: n.followers,
 	}
 	if cfg.Role != Agent {

@@ -32,10 +32,12 @@ const (
 var ErrStillStopping = errors.New("the member is still shutting down")
 
 // Close calls Shutdown with a deadline of 15 seconds. With Role Auto, use Shutdown if copying the
-// data to another instance can take more than about eight seconds.
+// data to another instance can take more than about eight seconds. The node does not log after
+// Close has returned.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
+	defer n.closeOutputs(context.Background())
 	return n.Shutdown(ctx)
 }
 
@@ -55,8 +57,11 @@ func (n *Node) Close() error {
 // their votes and Shutdown returns nil.
 func (n *Node) Shutdown(ctx context.Context) error {
 	err := n.stopping.run(ctx, n.name, func() error { return n.shutdown(ctx, true) })
-	a, ok := n.backend.(*autoNode)
-	if ok && errors.Is(err, ErrStillStopping) && a.instance.HandoverPending() {
+	if !errors.Is(err, ErrStillStopping) {
+		n.closeOutputs(ctx)
+		return err
+	}
+	if a, ok := n.backend.(*autoNode); ok && a.instance.HandoverPending() {
 		return a.instance.HandoverError(err)
 	}
 	return err
@@ -71,7 +76,14 @@ func (n *Node) Done() <-chan struct{} { return n.running.Done() }
 func (n *Node) Abort() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
+	defer n.closeOutputs(context.Background())
 	return n.stopping.run(ctx, n.name, func() error { return n.shutdown(ctx, false) })
+}
+
+// closeOutputs flushes the queued spans and log records, and discards later ones.
+func (n *Node) closeOutputs(ctx context.Context) {
+	n.spans.Close(ctx)
+	n.logs.Close(ctx)
 }
 
 // shutdown closes the application's sessions, and then stops the components that Open started.
@@ -233,9 +245,6 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	}
 	if m.port != nil {
 		step("the peer port to close", m.port.Close)
-	}
-	if m.audit != nil {
-		step("the audit records to be written", quiet(m.audit.Close))
 	}
 	err := s.wait()
 	if m.dir != nil { // unlock the directory last, because a stalled step may still write to it

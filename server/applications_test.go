@@ -217,6 +217,7 @@ func (x *applicationRun) newFault(r *rand.Rand) faults.Fault {
 		faults.Kill{Who: node},
 		faults.Stop{Who: member},
 		faults.DiskSlow{Who: member, By: randomDuration(r, time.Second)},
+		x.cluster.stallLogs(),
 		holderFault{"expire sessions", x.expireSessions},
 		loseResponses, loseResponses)
 }

@@ -43,7 +43,8 @@ type Config struct {
 	ConfirmInstances time.Duration
 	// LogSlower logs requests that take at least this long. Zero disables the slow-request log.
 	LogSlower time.Duration
-	// Logger receives log and audit records. If nil, they are discarded.
+	// Logger receives log and audit records, through a queue like that of coord.Config.Logger. If
+	// nil, audit records go to the node's logger, and other records are discarded.
 	Logger *slog.Logger
 	// Registerer, if not nil, receives Strata's collectors until [Server.Close]. The Go and process
 	// collectors are not added to it. The admin handler serves /metrics in either case. To register
@@ -165,9 +166,6 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	c.DNS.Domain = cmp.Or(c.DNS.Domain, "services.strata")
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
 	return c
 }
 

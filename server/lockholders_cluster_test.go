@@ -196,3 +196,23 @@ func (c *nemesisCluster) lockNode(i int) lock.Node {
 	}
 	return c.Agent(i)
 }
+
+// stallLogs returns a fault that blocks the logs of all nodes, as a failed collector does. It lasts
+// until it is healed or the node crashes, so it affects the other faults of that period.
+func (c *nemesisCluster) stallLogs() faults.Fault {
+	logOf := func(i int) *clustertest.Log { return &c.Network(i).(*clustertest.Machine).Log }
+	return holderFault{"stall logs", func(*rand.Rand) (func(), string) {
+		for i, name := range c.names {
+			if c.Running(name) {
+				logOf(i).Stall()
+			}
+		}
+		return func() {
+			for i := range c.names {
+				if blocked := logOf(i).Resume(); blocked > 0 { // zero would make the subject mandatory
+					c.checked.Add("blocked log writes", blocked)
+				}
+			}
+		}, "of all nodes"
+	}}
+}

@@ -46,6 +46,7 @@ func (x *holderRun) newFault(r *rand.Rand) faults.Fault {
 			holderFault{"slow disks", x.slowAllDisks}),
 		// Two voters remain. A crashed sole voter could commit writes that its disk has discarded.
 		faults.Demote{Who: faults.Who(randomChoice(r, names[2:members]...))},
+		x.cluster.stallLogs(),
 		holderFault{"move route", x.moveRoute},
 		holderFault{"end sessions", x.endSessions},
 	}

@@ -66,7 +66,7 @@ func (s *Server) completeNodeConfig(cfg *coord.Config) {
 	if cfg.Role == coord.Auto {
 		s.api.requests.SeparateAgents()
 	}
-	cfg.Logger = cmp.Or(cfg.Logger, s.log)
+	cfg.Logger = s.logs.loggerForNode(cfg.Logger)
 	cfg.SuperUsers = slices.Concat(cfg.SuperUsers, s.cfg.SuperUsers)
 	cfg.MaxTxn = cmp.Or(cfg.MaxTxn, 2*int(s.cfg.ZK.MaxFrame))
 	if l := s.admin.listener; l != nil && cfg.AdminURL == "" {
@@ -94,7 +94,7 @@ func (s *Server) OpenAgent(ctx context.Context, cfg agent.Config) (*agent.Agent,
 	if err := s.startAdmin(nil, true, cfg.Members); err != nil {
 		return nil, err
 	}
-	cfg.Traffic, cfg.Logger = s.api.requests.Sink, cmp.Or(cfg.Logger, s.log)
+	cfg.Traffic, cfg.Logger = s.api.requests.Sink, s.logs.loggerForNode(cfg.Logger)
 	a, err := agent.Open(ctx, cfg)
 	if err != nil {
 		s.agent.openErr.Store(&err)
@@ -135,6 +135,7 @@ func (s *Server) adopt(node Node) error {
 	defer s.lifecycle.Unlock()
 	s.api.requests.ListenersOnly.Store(true)
 	if n, ok := node.(*coord.Node); ok && n != nil {
+		s.logs.nodeOutput.Store(entryOf(n).Log.Output)
 		if g := defaultGateOf(n); g != nil {
 			s.api.limits.Share(g)
 		}
@@ -146,6 +147,7 @@ func (s *Server) adopt(node Node) error {
 		return s.attachNode(n)
 	}
 	if a, ok := node.(*agent.Agent); ok && a != nil {
+		s.logs.nodeOutput.Store(entryOf(a).Log.Output)
 		if err := s.startAdmin(nil, true, nil); err != nil {
 			return err
 		}
@@ -211,7 +213,9 @@ type attachment struct {
 func (s *Server) attach(a attachment) error {
 	s.attached.Store(true)
 	s.api.sessions.Start(a.tree)
-	s.api.queries.Start(apptier.EntryOf(tally.Below(a.tree.Tier())).Cluster)
+	entry := apptier.EntryOf(tally.Below(a.tree.Tier()))
+	s.logs.node.Store(entry.Log)
+	s.api.queries.Start(entry.Cluster)
 	s.api.configuration.Start(a.tree)
 	s.api.znodes.Start(a.tree)
 	s.api.shards.Start(tally.Below(a.tree.Tier()))

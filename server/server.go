@@ -37,6 +37,7 @@ type Node interface {
 type Server struct {
 	cfg       Config
 	log       *slog.Logger
+	logs      logs
 	recentLog *admin.Log
 	started   time.Time
 	zkAuth    *zkAuth
@@ -108,7 +109,14 @@ func Listen(cfg Config) (_ *Server, err error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg.withDefaults(), recentLog: new(admin.Log), started: time.Now()}
-	s.log = s.recentLog.Over(s.cfg.Logger)
+	s.logs.open(cfg.Logger)
+	s.logs.own.Wrap(s.recentLog.Over)
+	s.log = s.logs.own.Logger
+	defer func() {
+		if err != nil {
+			s.logs.own.Close(context.Background())
+		}
+	}()
 	if s.zkAuth, err = loadZKAuth(&s.cfg, s.log); err != nil {
 		return nil, err
 	}
@@ -164,6 +172,7 @@ func (s *Server) Addrs() Addrs {
 }
 
 // Logger returns a logger that writes to Config.Logger and to the recent messages in /v1/debug.
+// It never blocks, and discards records after Close.
 func (s *Server) Logger() *slog.Logger { return s.log }
 
 // Reload rereads the certificate and user files immediately. A file that cannot be read keeps its
@@ -221,6 +230,7 @@ func (s *Server) shutDown() error {
 	errs = append(errs, s.admin.close(ctx))
 	s.adminAuth.close()
 	s.work.Wait()
+	s.logs.own.Close(context.Background())
 	return errors.Join(errs...)
 }
 

@@ -63,7 +63,9 @@ func newSearchSimulation(
 	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage, options ...coordtest.Option,
 ) simulation {
 	options = append(options, coordtest.Seed(s.Seed), searchcluster.Option(t, s.Seed, checked))
-	x := simulate(t, s, coordtest.NewCluster(t, s.Members, options...))
+	x := simulate(t, s, coordtest.NewCluster(t, s.Members, options...), func(cfg *agent.Config) {
+		cfg.Logger = cfg.Network.(*clustertest.Machine).Log.Logger()
+	})
 	for i := s.Members; i < s.Nodes(); i++ {
 		searchcluster.CountAgent(x.Cluster, i, checked)
 	}
@@ -109,7 +111,7 @@ func simulate(
 
 // serveSimulated serves ZooKeeper clients until ctx is canceled.
 func serveSimulated(ctx context.Context, node Node, network coordtest.Network, addr string) error {
-	s, err := Listen(Config{})
+	s, err := Listen(Config{Logger: network.(*clustertest.Machine).Log.Logger()})
 	if err != nil {
 		return err
 	}

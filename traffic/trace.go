@@ -10,7 +10,8 @@ import (
 // OpenTelemetry. Its methods may be called concurrently.
 type Tracer interface {
 	// Begin starts a span, and the caller calls end to finish it. Child spans use id as their
-	// Parent, even in other processes.
+	// Parent, even in other processes. Begin must not block. A node calls end from a separate
+	// goroutine, so end may export the span.
 	Begin(ctx context.Context, s *Step) (id string, end func(at time.Time, err error))
 }
 

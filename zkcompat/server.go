@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -19,6 +20,7 @@ import (
 // Server serves ZooKeeper clients over plaintext, TLS, or both. Create one with [Listen]. Its
 // methods are safe for concurrent use.
 type Server struct {
+	logs   *logqueue.Log // provides cfg.Logger
 	cfg    Config
 	ctx    context.Context // canceled when Close begins, after which no sessions are opened
 	stop   context.CancelFunc
@@ -64,7 +66,9 @@ func Listen(cfg Config) (*Server, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
-	s := &Server{cfg: cfg, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
+	logs := logqueue.Open(cfg.Logger)
+	cfg.Logger = logs.Logger
+	s := &Server{cfg: cfg, logs: logs, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
 	s.hostActivity, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
@@ -165,6 +169,7 @@ func (s *Server) Close(ctx context.Context) error {
 	if s.loops != nil {
 		s.loops.close()
 	}
+	s.logs.Close(ctx)
 	return err
 }
 

@@ -45,7 +45,7 @@ func execute(
 	if cmd, err := root.ExecuteContextC(ctx); errors.As(err, &code) {
 		return int(code)
 	} else if err != nil {
-		cli.PrintError(stderr, cli.AddHint(err, cmd))
+		cli.PrintError(cmd.ErrOrStderr(), cli.AddHint(err, cmd))
 		return 1
 	}
 	return 0

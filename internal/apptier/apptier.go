@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/tiers"
@@ -50,6 +51,7 @@ type Entry struct {
 	Node    Node
 	Conn    any     // the *agentconn.Conn of an agent, or nil
 	Startup Startup // if nil, the node has started
+	Log     *logqueue.Log
 	// Cluster lets a server query all members. It is nil for an agent.
 	Cluster clusterquery.Cluster
 	// ExpiringAgents returns the expiring certificates of the agents that are connected to the node.

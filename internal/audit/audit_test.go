@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -36,7 +37,6 @@ func logged(allWrites bool, f func(*Log)) string {
 	var out bytes.Buffer
 	l := New(slog.New(slog.NewTextHandler(&out, nil)), allWrites)
 	f(l)
-	l.Close()
 	return out.String()
 }
 
@@ -208,15 +208,16 @@ func (o *stalledOutput) Write(b []byte) (int, error) {
 
 func TestStalledOutputNeitherBlocksNorLosesRecordsSilently(t *testing.T) {
 	out := &stalledOutput{resume: make(chan struct{})}
-	l := New(slog.New(slog.NewTextHandler(out, nil)), true)
-	const writes = maxQueuedBytes/maxPath + 100
+	queued := logqueue.Open(slog.New(slog.NewTextHandler(out, nil)))
+	l := New(queued.Logger, true)
+	const writes = 16<<20/maxPath + 100 // exceeds a share of the queue
 	flood := deletion(ordinary, "/"+strings.Repeat("a", maxPath))
 	for range writes {
 		l.Observe(t.Context(), new(Origin), flood, applied)
 	}
 	l.Observe(t.Context(), new(Origin), deletion(admin, "/billing"), applied)
 	close(out.resume)
-	l.Close()
+	queued.Close(t.Context())
 
 	got := out.text.String()
 	if !strings.Contains(got, "path=/billing") {
@@ -230,9 +231,6 @@ func TestStalledOutputNeitherBlocksNorLosesRecordsSilently(t *testing.T) {
 	if written := strings.Count(got, "who=digest:web"); written+dropped != writes {
 		t.Errorf("%d records were written and %d reported as dropped, want a total of %d", written,
 			dropped, writes)
-	}
-	if l.admins.bytes != 0 || l.others.bytes != 0 {
-		t.Errorf("the empty queue has %d and %d bytes, want 0", l.admins.bytes, l.others.bytes)
 	}
 }
 

@@ -28,7 +28,6 @@
 // # A slow log
 //
 // A result usually arrives on the goroutine that applies the Raft log, which must not wait for I/O.
-// Records therefore pass through a bounded queue. If it is full, they are dropped and counted, and
-// the count is logged as soon as the output accepts it. Administrators have their own share of the
-// queue, so other clients cannot displace their records.
+// The member's logger is therefore queued; see package logqueue. Administrators have their own
+// share of the queue, so other clients cannot displace their records.
 package audit

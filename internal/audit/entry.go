@@ -16,8 +16,6 @@ type entry struct {
 	client  client
 	session tiers.SessionID
 	ops     []operation
-	admin   bool // selects the share of the queue
-	size    int  // approximate memory use in bytes
 	began   time.Time
 
 	// These fields, and the operations' results, are set by complete.
@@ -34,19 +32,8 @@ type operation struct {
 	result     string
 }
 
-// The approximate sizes in bytes of an entry and of an operation, without their text.
-const entrySize, operationSize = 250, 150
-
 func newEntry(c client, session tiers.SessionID, ops []operation) *entry {
-	e := &entry{client: c, session: session, ops: ops, began: time.Now()}
-	e.size = entrySize + len(c.who) + len(c.tag)
-	for i := range ops {
-		e.size += operationSize + len(ops[i].path)
-		for _, a := range ops[i].details {
-			e.size += len(a.Value.String())
-		}
-	}
-	return e
+	return &entry{client: c, session: session, ops: ops, began: time.Now()}
 }
 
 // operationsOf returns the operations to record, or none if they would change nothing.
@@ -134,9 +121,9 @@ func (e *entry) attrs(i int) []slog.Attr {
 	return attrs
 }
 
-// write logs the entry's records, with the time of the result instead of the current time.
-func (e *entry) write(h slog.Handler) {
-	ctx := context.Background()
+// write logs the entry's records.
+func (e *entry) write(h slog.Handler, admin bool) {
+	ctx := Context(context.Background(), admin)
 	if !h.Enabled(ctx, slog.LevelInfo) {
 		return
 	}

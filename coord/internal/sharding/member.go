@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -71,6 +72,7 @@ type Config struct {
 
 // Member is one participant in a group. Its methods are safe for concurrent use.
 type Member struct {
+	logs    *logqueue.Log // provides cfg.Logger
 	cfg     Config
 	process string        // the prefix of its registrations' IDs
 	wake    notify.Signal // the registration may need an update
@@ -96,10 +98,9 @@ var errRecovered = errors.New("the health check passes again")
 
 // NewMember returns a member that joins its group when Run is called.
 func NewMember(cfg Config) *Member {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	return &Member{cfg: cfg, process: rand.Text(), wake: notify.NewSignal(),
+	logs := logqueue.Open(cfg.Logger)
+	cfg.Logger = logs.Logger
+	return &Member{cfg: cfg, logs: logs, process: rand.Text(), wake: notify.NewSignal(),
 		changed: make(chan struct{}), weight: cfg.Weight, published: unpublished,
 		replicas: make(map[int]*replica), failures: newFailures(),
 		checked: cfg.Health.Check == nil || !cfg.Health.Probation}
@@ -108,6 +109,7 @@ func NewMember(cfg Config) *Member {
 // Run keeps the member in its group, across session losses, until ctx is done or a permanent error
 // occurs. It returns that error, or nil, once all callbacks have returned.
 func (m *Member) Run(ctx context.Context) error {
+	defer m.logs.Close(context.WithoutCancel(ctx))
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	inner, stop := context.WithCancel(ctx)

@@ -10,20 +10,35 @@ import (
 	"time"
 )
 
-// checkInterval is the minimum interval between checks for changed files.
-const checkInterval = time.Second
+const (
+	// checkInterval is the minimum interval between checks for changed files.
+	checkInterval = time.Second
+	// checkTimeout is how long after the start of a check Get stops waiting for it.
+	checkTimeout = time.Second
+	// reloadTimeout is the same for Reload, whose caller wants the result.
+	reloadTimeout = 10 * time.Second
+)
 
 // Value holds a value that is loaded from files. It is safe for concurrent use.
+//
+// Handshakes call Get, and files can be on a network or FUSE file system that hangs. A check
+// therefore runs in its own goroutine, which its callers join unless it hangs. They use the
+// previous value in that case, and no other check starts until it has returned.
 type Value[T any] struct {
 	files []string
 	load  func() (T, error)
 	log   *slog.Logger
 
+	// stamps are the files' stamps before the last attempt to load them. The running check owns
+	// them.
+	stamps []stamp
+
 	mu sync.Mutex
 	// mu guards the fields below.
 	value     T
-	stamps    []stamp   // the files' stamps before the last attempt to load them
-	checkedAt time.Time // when the stamps were last compared
+	err       error         // the result of the last attempt to load the files
+	checkedAt time.Time     // when the latest check began
+	checking  chan struct{} // closed when the running check returns; nil if there is none
 }
 
 // stamp identifies a version of a file without reading it. Replacing a file by a rename changes the
@@ -61,19 +76,10 @@ func New[T any](files []string, load func() (T, error), log *slog.Logger) (*Valu
 func (v *Value[T]) Get() T {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if time.Since(v.checkedAt) < checkInterval {
-		return v.value
+	if v.checking == nil && time.Since(v.checkedAt) >= checkInterval {
+		v.startCheck(false)
 	}
-	v.checkedAt = time.Now()
-	if now := v.statFiles(); !slices.EqualFunc(now, v.stamps, stamp.equal) {
-		v.stamps = now
-		if err := v.reload(); err != nil {
-			v.log.Warn(
-				"failed to reload changed files; the previous contents stay in use until the files are fixed",
-				"err", err,
-			)
-		}
-	}
+	v.awaitCheck(checkTimeout)
 	return v.value
 }
 
@@ -82,24 +88,95 @@ func (v *Value[T]) Get() T {
 func (v *Value[T]) Reload() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.checkedAt, v.stamps = time.Now(), v.statFiles()
-	return v.reload()
+	if v.awaitCheck(reloadTimeout) {
+		v.startCheck(true)
+		v.awaitCheck(reloadTimeout)
+	}
+	return v.errLocked()
 }
 
-// reload replaces the value. Callers hold mu.
-func (v *Value[T]) reload() error {
+// Err returns why the value may be out of date: the last attempt to load the files has failed, or
+// their file system does not respond. It does not check the files.
+func (v *Value[T]) Err() error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.errLocked()
+}
+
+func (v *Value[T]) errLocked() error {
+	if waited := time.Since(v.checkedAt); v.checking != nil && waited >= reloadTimeout {
+		return fmt.Errorf("load %q: the file system has not responded for %v: %w", v.files,
+			waited.Round(time.Second), os.ErrDeadlineExceeded)
+	}
+	return v.err
+}
+
+// startCheck starts loading the files if they have changed, or if forced is set. The caller holds
+// mu, and no check is running.
+func (v *Value[T]) startCheck(forced bool) {
+	done := make(chan struct{})
+	v.checking, v.checkedAt = done, time.Now()
+	go func() {
+		v.check(forced)
+		v.mu.Lock()
+		defer v.mu.Unlock()
+		v.checking = nil
+		close(done)
+	}()
+}
+
+// awaitCheck waits until no check is running, and returns false if one hangs instead. The caller
+// holds mu, which is released during the wait.
+func (v *Value[T]) awaitCheck(timeout time.Duration) bool {
+	for v.checking != nil {
+		done, remaining := v.checking, timeout-time.Since(v.checkedAt)
+		if remaining <= 0 {
+			return false
+		}
+		v.mu.Unlock()
+		select {
+		case <-done:
+		case <-time.After(remaining):
+		}
+		v.mu.Lock()
+	}
+	return true
+}
+
+func (v *Value[T]) check(forced bool) {
+	now := v.statFiles()
+	if !forced && slices.EqualFunc(now, v.stamps, stamp.equal) {
+		return
+	}
+	v.stamps = now
+	value, err := v.reload()
+	switch {
+	case err == nil:
+		v.log.Info("reloaded changed files", "files", v.files)
+	case !forced:
+		v.log.Warn(
+			"failed to reload changed files; the previous contents stay in use until the files are fixed",
+			"err", err,
+		)
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.err = err
+	if err == nil {
+		v.value = value
+	}
+}
+
+func (v *Value[T]) reload() (value T, err error) {
 	// A second read of a pipe would block, or return nothing.
 	if i := slices.IndexFunc(v.stamps, stamp.isPipe); i >= 0 {
-		return fmt.Errorf("reload %q: %s is a pipe, which is read only at startup", v.files,
+		return value, fmt.Errorf("reload %q: %s is a pipe, which is read only at startup", v.files,
 			v.files[i])
 	}
-	value, err := v.load()
-	if err != nil {
-		return fmt.Errorf("load %q: %w", v.files, err)
+	if value, err = v.load(); err != nil {
+		return value, fmt.Errorf("load %q: %w", v.files, err)
 	}
-	v.value = value
-	v.log.Info("reloaded changed files", "files", v.files)
-	return nil
+	return value, nil
 }
 
 func (v *Value[T]) statFiles() []stamp {

@@ -86,3 +86,38 @@ func TestNewReturnsErrorOfFirstLoad(t *testing.T) {
 		t.Errorf("New() = %v, want %v", err, broken)
 	}
 }
+
+func TestHungFileSystemDelaysCallersOnlyOnce(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "f")
+	write(t, file, "one")
+	faketime.Test(t, func(t *testing.T) {
+		var hang time.Duration
+		v, err := reload.New([]string{file}, func() (string, error) {
+			time.Sleep(hang)
+			b, err := os.ReadFile(file)
+			return string(b), err
+		}, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		hang = time.Minute
+		write(t, file, "second")
+		time.Sleep(time.Second)
+		start := time.Now()
+		for range 3 {
+			if got := v.Get(); got != "one" {
+				t.Errorf("Get during the hang = %q, want the previous value", got)
+			}
+		}
+		if took := time.Since(start); took != time.Second {
+			t.Errorf("the calls took %v, want 1s", took)
+		}
+		if err := v.Reload(); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("Reload during the hang = %v, want a timeout", err)
+		}
+		time.Sleep(hang)
+		if got := v.Get(); got != "second" || v.Err() != nil {
+			t.Errorf("after the hang, Get = %q and Err = %v, want the new value", got, v.Err())
+		}
+	})
+}

@@ -27,6 +27,8 @@ type Machine struct {
 	IP  string
 	// Fsync is the duration of an fsync on the machine's disk. Set it before the first start.
 	Fsync time.Duration
+	// Log is an output for Config.Logger. PowerOff ends its stall.
+	Log Log
 
 	instantReads atomic.Int64
 
@@ -73,6 +75,7 @@ func OpenRaftStores(disk *simdisk.Disk, dir string) (*strong.Stores, error) {
 // the node, whose shutdown no longer affects the cluster.
 func (m *Machine) PowerOff() {
 	m.Net.Down(m.IP)
+	m.Log.Resume()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.down, m.lose = true, nil

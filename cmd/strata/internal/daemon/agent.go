@@ -49,10 +49,11 @@ elsewhere, so that restarting the agent does not empty the service.
 			if check {
 				return s.Check(cmd.Flags(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
+			logOutput := cli.ProtectServerOutput(cmd)
 			if err := s.Read(cmd.Flags()); err != nil {
 				return err
 			}
-			return serveAgent(cmd.Context(), s, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return serveAgent(cmd.Context(), s, cmd.OutOrStdout(), logOutput)
 		},
 	}
 	s.Register(cmd.Flags())
@@ -70,7 +71,7 @@ func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer
 	defer gcpacer.Limit(limit)()
 	defer gcpacer.StartAgent(limit).Stop()
 	open := func(ctx context.Context, p *process) (line string, err error) {
-		if cfg.Tracer, err = p.traces.open(s.TraceTo, "agent", p.log); err != nil {
+		if cfg.Tracer, err = p.traces.open(s.TraceTo, "agent", p.output); err != nil {
 			return "", err
 		}
 		if s.ServerConfig().ZK.Kerberos != nil && cfg.TLS != (agent.TLS{}) {

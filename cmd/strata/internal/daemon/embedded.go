@@ -16,7 +16,7 @@ import (
 func StartMember(
 	ctx context.Context, s *settings.Member, routes []coord.Route, log *slog.Logger,
 ) (node *coord.Node, stop func() error, err error) {
-	p, cfg := new(process), s.MemberServerConfig()
+	p, cfg := &process{output: log}, s.MemberServerConfig()
 	cfg.Logger = log
 	if p.srv, err = server.Listen(cfg); err != nil {
 		return nil, nil, fmt.Errorf("start the member: %w", settings.WithFlagNames(err))

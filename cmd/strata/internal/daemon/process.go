@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/sdnotify"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/server"
 )
@@ -31,7 +32,8 @@ const (
 // notifications, the trace exporter, file sync and the "ready" line on stdout.
 type process struct {
 	srv     *server.Server
-	log     *slog.Logger
+	log     *slog.Logger // the server's logger
+	output  *slog.Logger // outlives the server
 	systemd sdnotify.Notifier
 	traces  tracing
 	files   fileSync
@@ -56,8 +58,10 @@ func runProcess(
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
 
-	p := new(process)
-	cfg.Logger, cfg.FileSync = s.Logger(stderr), &p.files
+	logs := logqueue.Open(s.Logger(stderr))
+	defer logs.Close(context.Background())
+	p := &process{output: logs.Logger}
+	cfg.Logger, cfg.FileSync = p.output, &p.files
 	defer fileowner.AdoptAtExit(dir, cfg.Logger)()
 	if p.srv, err = server.Listen(cfg); err != nil {
 		return settings.WithFlagNames(err)

@@ -79,11 +79,12 @@ file whose keys are the flag names:
 			if check {
 				return s.Check(cmd.Flags(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
+			logOutput := cli.ProtectServerOutput(cmd)
 			routes, err := s.Read(cmd.Flags())
 			if err != nil {
 				return err
 			}
-			return serve(cmd.Context(), s, routes, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return serve(cmd.Context(), s, routes, cmd.OutOrStdout(), logOutput)
 		},
 	}
 	s.Register(cmd.Flags())
@@ -130,7 +131,7 @@ func (p *process) openMember(
 		return nil, err
 	}
 	cfg := s.NodeConfig(routes)
-	if cfg.Tracer, err = p.traces.open(s.TraceTo, s.Name, p.log); err != nil {
+	if cfg.Tracer, err = p.traces.open(s.TraceTo, s.Name, p.output); err != nil {
 		return nil, err
 	}
 	if cfg.AgentByToken, err = settings.FollowAgentTokens(s.AgentTokens, p.log); err != nil {

@@ -1,0 +1,63 @@
+package clustertest
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+)
+
+// Log is a log output that discards its records, and can be stalled like a pipe without a reader.
+// The zero value is not stalled. Its methods are safe for concurrent use.
+type Log struct {
+	mu      sync.Mutex
+	resumed chan struct{} // nil unless the log is stalled; guarded by mu
+	blocked int           // guarded by mu
+}
+
+// Logger returns a logger that writes to l.
+func (l *Log) Logger() *slog.Logger { return slog.New(logHandler{l}) }
+
+// Stall blocks all writes until Resume is called.
+func (l *Log) Stall() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.resumed == nil {
+		l.resumed = make(chan struct{})
+	}
+}
+
+// Resume ends a stall, and returns the number of writes that it has blocked.
+func (l *Log) Resume() (blocked int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.resumed != nil {
+		close(l.resumed)
+	}
+	blocked, l.blocked, l.resumed = l.blocked, 0, nil
+	return blocked
+}
+
+// logHandler blocks on a channel, because fake time would not advance while a goroutine waits for
+// the mutex of one of slog's own handlers.
+type logHandler struct{ log *Log }
+
+func (logHandler) Enabled(_ context.Context, level slog.Level) bool {
+	return level >= slog.LevelInfo
+}
+
+func (h logHandler) Handle(context.Context, slog.Record) error {
+	h.log.mu.Lock()
+	resumed := h.log.resumed
+	if resumed != nil {
+		h.log.blocked++
+	}
+	h.log.mu.Unlock()
+	if resumed != nil {
+		<-resumed
+	}
+	return nil
+}
+
+func (h logHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
+
+func (h logHandler) WithGroup(string) slog.Handler { return h }
