@@ -3,6 +3,7 @@ package coord
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -46,6 +47,7 @@ func TestTooSmallMaxStalenessIsAcceptedWithWarning(t *testing.T) {
 		if _, err := c.members[0].current().ChangeRoutes(t.Context(), change); err != nil {
 			t.Fatal(err)
 		}
+		synctest.Wait() // the log is queued
 		for _, want := range []string{"max_staleness=400ms", "max_staleness=50ms"} {
 			if log.lines("WARN", want) == 0 {
 				t.Errorf("no warning with %s", want)

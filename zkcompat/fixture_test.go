@@ -14,6 +14,7 @@ import (
 
 	"flag"
 
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -55,6 +56,7 @@ func newTestServer(t *testing.T, opts ...option) *testServer {
 func newTestServerWithTier(t *testing.T, tier *memtier.Tier, top tiers.Tier, opts ...option) *testServer {
 	t.Helper()
 	ts := &testServer{t: t, tier: tier, log: new(logBuffer)}
+	ts.log.queued = logqueue.Open(slog.New(slog.NewTextHandler(ts.log, nil))).Logger
 	ts.sessions = memtier.NewSessions(top, 50*time.Millisecond, time.Minute)
 	t.Cleanup(ts.sessions.Stop)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -63,7 +65,7 @@ func newTestServerWithTier(t *testing.T, tier *memtier.Tier, top tiers.Tier, opt
 	}
 	cfg := zkcompat.Config{
 		Listen: l, Tier: ts.sessions.Tier(), Sessions: ts.sessions, EachDataWatch: tier.EachDataWatch,
-		WatchesOf: tier.WatchesOf, Logger: slog.New(slog.NewTextHandler(ts.log, nil)),
+		WatchesOf: tier.WatchesOf, Logger: ts.log.queued,
 		Server: func() zkcompat.ServerInfo {
 			s := tier.Stats()
 			_, _, watches := tier.WatchStats()
@@ -98,6 +100,8 @@ func newTestServerWithTier(t *testing.T, tier *memtier.Tier, top tiers.Tier, opt
 
 // logBuffer collects the server's log. It is safe for concurrent use.
 type logBuffer struct {
+	queued *slog.Logger // shares its queue with the server
+
 	mu   sync.Mutex
 	text []byte
 }
@@ -110,6 +114,7 @@ func (b *logBuffer) Write(p []byte) (int, error) {
 }
 
 func (b *logBuffer) String() string {
+	logqueue.Flush(context.Background(), b.queued)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return string(b.text)
