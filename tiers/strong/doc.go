@@ -47,9 +47,9 @@
 //     and revertguard.go keep a member that has lost or reverted its data from harming the cluster.
 //   - snapshotter.go and fsmsnapshot.go take and install snapshots. space.go and memory.go reject
 //     writes before the disk or the memory is full.
-//   - backup.go, restore.go, restores.go, leasegate.go and recover.go implement backups and
-//     recovery. Afterwards, restoredzxid.go and restoredstate.go in tiers/internal/tree advance the
-//     fencing tokens and the other counters.
+//   - backup.go, restore.go, restores.go, restoresender.go, leasegate.go and recover.go implement
+//     backups and recovery. Afterwards, restoredzxid.go and restoredstate.go in tiers/internal/tree
+//     advance the fencing tokens and the other counters.
 //   - checksums.go compares the replicas at one log index, and quarantine.go takes a member out of
 //     service if it differs from the majority.
 //   - reap.go deletes expired TTL znodes, empty containers and the empty implicit parents of locks.

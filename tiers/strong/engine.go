@@ -49,9 +49,12 @@ type engine struct {
 	guard     *campaignGuard // set before Raft starts
 	// diverged returns an error if this member is quarantined; see quarantine.
 	diverged func() error
+	// restoring reports whether a restore is staged, which a change of the leader would discard.
+	restoring func() bool
 
 	paused     atomic.Pointer[chan struct{}] // set during a leadership transfer; see pauseAppends
 	lastAppend atomic.Pointer[time.Time]     // when appendEntry last proposed an entry
+	appended   atomic.Int64                  // the total size of the entries that it has proposed
 
 	resigned  atomic.Pointer[time.Time] // when monitorCommits last made this member step down
 	removed   atomic.Bool               // the member was removed from the cluster; see SetRemoved
@@ -65,7 +68,7 @@ func newEngine(cfg Config) *engine {
 		cfg: cfg, log: cfg.Logger, lead: newLeadership(),
 		detector: newDetector(cfg.Heartbeat, cfg.MaxHeartbeat, time.Now()),
 		started:  make(chan struct{}), ended: make(chan struct{}),
-		diverged: func() error { return nil },
+		diverged: func() error { return nil }, restoring: func() bool { return false },
 	}
 	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
 	e.peers = transport.NewPeers(e.dialPeer)
@@ -166,6 +169,7 @@ func (e *engine) appendEntry(b []byte) raft.ApplyFuture {
 		<-*resumed
 	}
 	e.lastAppend.Store(new(time.Now()))
+	e.appended.Add(int64(len(b)))
 	return e.raft.Apply(b, e.cfg.Patience)
 }
 

@@ -92,10 +92,8 @@ func (g *leaseGate) commitRestore(ctx context.Context, last *tree.Stage, limit t
 	defer g.times.suspendRenewals(false)
 	if err := g.awaitLeases(ctx, term, last.ID, limit); err != nil {
 		if e.leaderTerm() == term && g.isStaged(last.ID) {
-			// Abort the restore here, because the member that started it may be down, and an
-			// unfinished restore prevents snapshots.
-			drop := &tree.Stage{ID: last.ID, Drop: true}
-			err = errors.Join(err, e.commit(&tree.Entry{Stage: drop}))
+			// The member that started the restore may be down, and unable to abort it.
+			err = errors.Join(err, e.commit(discardEntry(last.ID)))
 		}
 		return err
 	}

@@ -34,6 +34,7 @@ const (
 	methodLeaderState                    // empty → leaderState, which is not confirmed
 	methodTerminate                      // session ID → see expiry.handleTerminate
 	methodTimeReport                     // empty → timeReport
+	methodRestoreAlive                   // restore ID → empty; see senderWatch
 )
 
 // PeerStatus is the Raft and health status that a member reports to other members.

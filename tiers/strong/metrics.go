@@ -2,7 +2,6 @@ package strong
 
 import (
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -35,8 +34,6 @@ type metrics struct {
 	mu     sync.Mutex
 	now    Metrics      // guarded by mu
 	fsyncs fsyncLatency // guarded by mu
-
-	proposedBytes atomic.Int64 // total size of the entries that this member has proposed
 }
 
 func newMetrics() *metrics {
@@ -82,7 +79,6 @@ func (m *metrics) snapshotted(z tiers.Zxid, took time.Duration) {
 // proposed records the size in bytes of a proposed log entry.
 func (m *metrics) proposed(size int) {
 	n := int64(size)
-	m.proposedBytes.Add(n)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.now.LastProposal < 0 || n < m.now.MinProposal {

@@ -32,6 +32,7 @@ func (t *Tier) methods() map[byte]peernet.Method {
 		methodVerifyIdentity: {Handle: ackHandler(t.self.handleVerifyIdentity)},
 		methodStage:          {Handle: blockingHandler(t.restores.handle)},
 		methodLastStage:      {Handle: blockingHandler(t.restores.handleLastStep)},
+		methodRestoreAlive:   {Handle: ackHandler(t.restores.handleKeepalive)},
 		methodTrace:          {Handle: ackHandler(t.traces.handle)},
 		methodChecksum:       {Handle: blockingHandler(t.checksums.handle)},
 		methodListing:        {Handle: blockingHandler(t.listings.handle)},

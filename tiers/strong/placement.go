@@ -51,7 +51,7 @@ const (
 // The comparison favors the leader, so that only distance moves leadership. It uses the shortest of
 // the leader's recent round trips and the median of the voter's, which discounts jitter. Under
 // load, the leader's round trips can only fall, because the queues that replication causes would
-// move with the leadership.
+// move with the leadership. No round counts during a restore, which a handover would abort.
 //
 // Measurements cannot foresee every reason why the new leader might fail, so repeated handovers
 // back off; see relocation.
@@ -69,7 +69,7 @@ type placement struct {
 	// The remaining fields belong to run.
 	term      uint64         // the term in which rounds were counted
 	rounds    map[string]int // by voter, the consecutive rounds in which it met the conditions
-	proposed  int64          // metrics.proposedBytes at the previous round
+	proposed  int64          // engine.appended at the previous round
 	lastEntry uint64         // the last log index at the previous round
 }
 
@@ -126,10 +126,11 @@ func (p *placement) run(ctx context.Context) {
 }
 
 // loaded reports whether this member has replicated heavily since the previous call: the log has
-// grown at loadedRate, or an entry has been in transit all the time.
+// grown at loadedRate, or an entry has been in transit all the time. A restore always counts,
+// because it sends one step at a time, and so has a low rate on the links that it fills.
 func (p *placement) loaded() bool {
-	proposed := p.space.metrics.proposedBytes.Load()
-	loaded := float64(proposed-p.proposed) >= loadedRate*pingInterval.Seconds() ||
+	proposed := p.appended.Load()
+	loaded := float64(proposed-p.proposed) >= loadedRate*pingInterval.Seconds() || p.restoring() ||
 		p.isLeader() && p.commitIndex() < p.lastEntry
 	p.proposed, p.lastEntry = proposed, p.lastIndex()
 	return loaded
@@ -200,7 +201,7 @@ func (p *placement) chooseSuccessor() (target string) {
 		previous = nil
 	}
 	p.term, p.rounds = term, nil
-	if term == 0 || p.latestRelocation().blocks(term, time.Now()) {
+	if term == 0 || p.restoring() || p.latestRelocation().blocks(term, time.Now()) {
 		return ""
 	}
 	reports := p.followers.recent(p.cfg.MaxHeartbeat)

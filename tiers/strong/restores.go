@@ -47,6 +47,7 @@ type restores struct {
 	*engine
 	tree   *tree.Tree
 	leases *leaseGate
+	sender senderWatch
 	opened time.Time // log entries from before this time are being replayed
 
 	mu     sync.Mutex
@@ -92,6 +93,20 @@ func (rs *restores) restore(
 		"restoring a backup", "zxid", info.Zxid, "taken", info.Time, "by", info.Member,
 		"bytes", info.Bytes,
 	)
+	done, err := rs.sendSteps(ctx, steps, r)
+	if err != nil {
+		// Even after the last step was sent, the leader may still be waiting for leases.
+		return Restored{}, errors.Join(fmt.Errorf("strong: restore a backup: %w", err), rs.abort(steps))
+	}
+	return Restored{Backup: info, Zxid: done.zxid, Ended: done.ended}, nil
+}
+
+// sendSteps commits the snapshot in r, and returns the result of the last step.
+func (rs *restores) sendSteps(
+	ctx context.Context, steps *restoreSteps, r io.Reader,
+) (stepResult, error) {
+	stop := rs.keepAlive(ctx, steps.id)
+	defer stop()
 	s := tree.Stage{ID: steps.id}
 	for piece, err := range tree.Pieces(r) {
 		s.Data = piece
@@ -99,9 +114,7 @@ func (rs *restores) restore(
 			_, err = rs.step(ctx, steps, &s)
 		}
 		if err != nil {
-			return Restored{}, errors.Join(
-				fmt.Errorf("strong: restore a backup: %w", err), rs.abort(steps),
-			)
+			return stepResult{}, err
 		}
 		s.Step++
 	}
@@ -109,15 +122,8 @@ func (rs *restores) restore(
 	// Count the sessions now, because lock holders may close theirs while the last step waits.
 	live := rs.tree.Stats().Sessions
 	done, err := rs.step(ctx, steps, &s)
-	if errors.Is(err, tiers.ErrUnknownOutcome) {
-		// Cancel the restore explicitly. The outcome of its final step is unknown, and the leader
-		// may still be waiting for sessions to time out before it commits that step.
-		err = errors.Join(err, rs.abort(steps))
-	}
-	if err != nil {
-		return Restored{}, fmt.Errorf("strong: restore a backup: %w", err)
-	}
-	return Restored{Backup: info, Zxid: done.zxid, Ended: max(live-done.kept, done.ended)}, nil
+	done.ended = max(live-done.kept, done.ended)
+	return done, err
 }
 
 // step commits one log entry of a backup restore and waits until this member has applied it. The
@@ -126,6 +132,9 @@ func (rs *restores) restore(
 func (rs *restores) step(
 	ctx context.Context, steps *restoreSteps, s *tree.Stage,
 ) (stepResult, error) {
+	if err := ctxerr.Of(ctx); err != nil {
+		return stepResult{}, fmt.Errorf("%w: %w", err, ErrNotRestored)
+	}
 	timeout := 2 * rs.cfg.Patience
 	if s.Last {
 		steps.waiting.Store(true)
@@ -153,8 +162,9 @@ func (rs *restores) step(
 			case d.step != s.Step:
 				continue
 			}
-			if s.Last && errors.Is(d.err, tree.ErrNotStaged) {
-				return d, fmt.Errorf("another restore has replaced this one: %w", ErrNotRestored)
+			if errors.Is(d.err, tree.ErrNotStaged) {
+				return d, fmt.Errorf("another restore has replaced this one, or the leader has discarded it after losing contact with this member: %w",
+					ErrNotRestored)
 			}
 			if d.err != nil {
 				return d, fmt.Errorf("%w: %w", d.err, ErrNotRestored)
@@ -162,8 +172,7 @@ func (rs *restores) step(
 			return d, nil
 		case cause = <-failed:
 			if errors.Is(cause, errLeaderCannotWait) {
-				return stepResult{}, errors.Join(fmt.Errorf("%w: %w", cause, ErrNotRestored),
-					rs.abort(steps))
+				return stepResult{}, fmt.Errorf("%w: %w", cause, ErrNotRestored)
 			}
 			if errors.Is(cause, errNoLeader) {
 				return stepResult{}, fmt.Errorf("%w: %w", rs.unavailable(), ErrNotRestored)
@@ -199,7 +208,7 @@ func (rs *restores) sendLastStep(ctx context.Context, s *tree.Stage) error {
 	leader, limit := rs.epoch().leader, restorewait.Limit(ctx)
 	switch {
 	case rs.leaderTerm() != 0:
-		return rs.leases.commitRestore(ctx, s, limit)
+		return rs.commitLastStep(ctx, s, limit)
 	case leader == "" || leader == rs.cfg.Name:
 		return errNoLeader
 	}
@@ -229,7 +238,14 @@ func (rs *restores) handleLastStep(ctx context.Context, body []byte) ([]byte, er
 	if err := wire.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("malformed request to complete a restore: %w", err)
 	}
-	return nil, rs.leases.commitRestore(ctx, &tree.Stage{ID: q.ID, Step: q.Step, Last: true}, q.Limit)
+	return nil, rs.commitLastStep(ctx, &tree.Stage{ID: q.ID, Step: q.Step, Last: true}, q.Limit)
+}
+
+// commitLastStep waits for leases and commits s on the leader; see leaseGate.commitRestore.
+func (rs *restores) commitLastStep(ctx context.Context, s *tree.Stage, limit time.Duration) error {
+	end := rs.sender.beginStep()
+	defer end()
+	return rs.leases.commitRestore(ctx, s, limit)
 }
 
 // send is like sendStep for any log entry of a restore.
@@ -263,23 +279,26 @@ func (rs *restores) handle(ctx context.Context, body []byte) ([]byte, error) {
 // commitStep commits one log entry of a backup restore on the leader. Only members of release 0.5.0
 // or earlier send the last step this way.
 func (rs *restores) commitStep(ctx context.Context, e *tree.Entry) error {
-	if e.Stage != nil && e.Stage.Last {
-		return rs.leases.commitRestore(ctx, e.Stage, restorewait.Short)
+	switch s := e.Stage; {
+	case s == nil:
+		return rs.commit(&tree.Entry{Graft: e.Graft})
+	case s.Last:
+		return rs.commitLastStep(ctx, s, restorewait.Short)
+	case s.Drop: // release 0.6.0 sends it as step 0, which could discard another restore
+		return rs.commit(discardEntry(s.ID))
 	}
-	return rs.commit(&tree.Entry{Stage: e.Stage, Graft: e.Graft})
+	end := rs.sender.beginStep()
+	defer end()
+	return rs.commit(&tree.Entry{Stage: e.Stage})
 }
 
-// abort tells all members to discard the partially transferred backup. It does nothing if there is
-// no leader.
+// abort makes all members discard the partially transferred backup. It does nothing if there is no
+// leader.
 func (rs *restores) abort(steps *restoreSteps) error {
-	// Send the cancellation as step 0 of the restore, which is always accepted and replaces any
-	// partly transferred backup. The next step number is unknown, because the last step sent may
-	// not have been applied yet.
-	drop := &tree.Stage{ID: steps.id, Drop: true}
 	ctx, cancel := context.WithTimeout(context.Background(), rs.cfg.Patience)
 	defer cancel()
-	if err := rs.sendStep(ctx, drop); err != nil && !errors.Is(err, errNoLeader) {
-		return fmt.Errorf("the partial restore will be discarded at the next election: %w", err)
+	if err := rs.send(ctx, discardEntry(steps.id)); err != nil && !errors.Is(err, errNoLeader) {
+		return fmt.Errorf("the leader has not confirmed that it discarded the partial restore: %w", err)
 	}
 	return nil
 }
@@ -361,6 +380,7 @@ func (rs *restores) apply(at int64, s *tree.Stage) {
 	err := rs.tree.Stage(at, s)
 	if s.Step == 0 {
 		rs.leases.latest.Store(new(s.ID))
+		rs.sender.restoreBegun()
 	}
 	d := stepResult{step: s.Step, err: err, zxid: rs.tree.Zxid()}
 	if err == nil && s.Last {

@@ -207,7 +207,8 @@ func (s *snapshotter) run(ctx context.Context) {
 			!worthSnapshot(left, s.tree.Stats(), s.cfg.Name, rests) {
 			continue
 		}
-		if s.backup.requestRelease() {
+		// A snapshot would fail during a restore, and the retry would come long after its end.
+		if s.tree.Staging() || s.backup.requestRelease() {
 			continue
 		}
 		// Set how many log entries compaction retains for lagging members: as many as were applied
