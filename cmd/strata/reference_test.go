@@ -59,6 +59,9 @@ names in a shell, load the script that ''strata completion SHELL'' prints.
 
 Scripts should use ''-o json'' and the exit code. Text output is meant for people and may change.
 
+A command that has waited seven seconds for a server, a lock or its input names that on stderr, and
+keeps waiting. To limit the wait, pass ''--timeout'', or ''--wait'' for ''strata lock''.
+
 ## Exit codes
 
 | Code | Meaning |

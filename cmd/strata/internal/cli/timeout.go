@@ -18,7 +18,8 @@ var longRunning = []string{
 	"strata services register",
 }
 
-// AddTimeouts adds --timeout to every command at or below cmd that sends requests to a cluster.
+// AddTimeouts adds --timeout to every command at or below cmd that sends requests to a cluster. It
+// also makes those commands report a long wait for stdin.
 func AddTimeouts(cmd *cobra.Command) {
 	if slices.Contains(longRunning, cmd.CommandPath()) {
 		return
@@ -34,6 +35,9 @@ func AddTimeouts(cmd *cobra.Command) {
 	DurationVar(cmd.Flags(), &limit, "timeout", 0,
 		"stop the command after this `DURATION`, such as 10s (default: no overall limit)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if stdin, ok := cmd.InOrStdin().(fs.File); ok {
+			cmd.SetIn(ReportInputWaits(cmd.ErrOrStderr(), "stdin", stdin))
+		}
 		if limit < 0 {
 			return fmt.Errorf("--timeout %v: want a positive duration, or 0 for no limit", limit)
 		} else if limit == 0 {

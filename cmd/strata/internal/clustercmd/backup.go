@@ -202,7 +202,7 @@ func newBackupVerify() *cobra.Command {
 stdin. Verification needs enough memory to hold the tree in the backup.`,
 		Args: cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			in, err := openInput(args[0], cmd.InOrStdin())
+			in, err := openInput(cmd, args[0])
 			if err != nil {
 				return err
 			}
@@ -229,15 +229,17 @@ func backupJSON(info *coord.BackupInfo) map[string]any {
 }
 
 // openInput opens a backup file for reading. The path "-" means stdin.
-func openInput(path string, stdin io.Reader) (io.ReadCloser, error) {
+func openInput(cmd *cobra.Command, path string) (io.ReadCloser, error) {
 	if path == "-" {
-		return io.NopCloser(stdin), nil
+		return io.NopCloser(cmd.InOrStdin()), nil
 	}
+	end := cli.BeginWait(cmd.Context(), "input from "+cli.Quote(path)) // it may be a named pipe
 	f, err := os.Open(path)
+	end()
 	if err != nil {
 		return nil, fmt.Errorf("open the backup: %w", err)
 	}
-	return f, nil
+	return cli.ReportInputWaits(cmd.ErrOrStderr(), cli.Quote(path), f), nil
 }
 
 func backupError(path string, err error) error {

@@ -67,7 +67,8 @@ a lock that another client has acquired.
 
 With --data-dir, the command initializes an empty directory for the first member of a new cluster.
 Start that member with "strata serve" and the same --name, or open the directory with Role Auto.
-Other members must join with empty data directories, never with those of the old cluster.
+Other members must join with empty data directories, never with those of the old cluster. If the
+command is interrupted, repeat it with the same backup, --name and --bind.
 
 No restore reuses fencing tokens, zxids, session IDs or sequence numbers. They continue above those
 in the backup and, assuming correct clocks, above all that were issued after it.`,
@@ -116,7 +117,7 @@ in the backup and, assuming correct clocks, above all that were issued after it.
 
 func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file string) error {
 	if file != "-" { // detect a corrupt backup before sending it
-		in, err := openInput(file, nil)
+		in, err := openInput(cmd, file)
 		if err != nil {
 			return err
 		}
@@ -140,7 +141,7 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	in, err := openInput(file, cmd.InOrStdin())
+	in, err := openInput(cmd, file)
 	if err != nil {
 		return err
 	}
@@ -221,7 +222,7 @@ func (s *restoreSettings) offline(cmd *cobra.Command, file string) error {
 		}
 		s.name = host
 	}
-	in, err := openInput(file, cmd.InOrStdin())
+	in, err := openInput(cmd, file)
 	if err != nil {
 		return err
 	}

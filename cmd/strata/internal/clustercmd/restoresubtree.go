@@ -44,7 +44,7 @@ func (s *restoreSettings) checkSubtreeFlags(cmd *cobra.Command) error {
 
 // restoreSubtree streams the backup to the member, which verifies it before the first write.
 func (s *restoreSettings) restoreSubtree(cmd *cobra.Command, c *cli.AdminClient, file string) error {
-	in, err := openInput(file, cmd.InOrStdin())
+	in, err := openInput(cmd, file)
 	if err != nil {
 		return err
 	}

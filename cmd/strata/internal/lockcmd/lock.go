@@ -210,7 +210,9 @@ func (o *options) acquire(
 		}
 	})
 	listening.Go(func() { node.reportOutages(ctx, path) })
+	end := cli.BeginWait(ctx, "the lock "+cli.Quote(path))
 	held, err := take(ctx)
+	end()
 	cancel(nil)
 	listening.Wait()
 	if interrupted != 0 {
