@@ -95,14 +95,23 @@ func (h *How) conditions() (all []stage.Condition, err error) {
 // The hosts of the first stage receive the release within seconds, and the others follow according
 // to the [How].
 //
-// After tiers.ErrUnknownOutcome, call [Get] to find out whether the rollout started. After any
-// other error, it has not started. Begin fails if the release or the How is invalid, with the
+// Begin can be repeated. If the same release and How have started a rollout that is unfinished, it
+// returns that rollout's Record. If that rollout has completed, it returns release.ErrNothing.
+//
+// After tiers.ErrUnknownOutcome, the rollout may have started, so repeat the call. After any other
+// error, this call has not started it. Begin fails if the release or the How is invalid, with the
 // errors of release.Prepare, or with release.ErrNothing, release.ErrNameTaken, [ErrBusy],
 // [ErrProtected], [ErrLevel] or tiers.ErrTooLarge. If a validation rule rejects a value, the error
 // is a *tiers.ValueError.
 func Begin(ctx context.Context, t Tree, r release.Release, how How) (Record, error) {
 	if err := how.check(); err != nil {
 		return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
+	}
+	switch earlier, err := findRepeated(ctx, t, r, &how); {
+	case err != nil:
+		return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
+	case earlier != nil:
+		return *earlier, nil
 	}
 	p, own, err := prepare(ctx, t, r)
 	if err != nil {

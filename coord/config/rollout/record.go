@@ -116,7 +116,7 @@ func Get(ctx context.Context, t Tree, name string) (Record, error) {
 }
 
 func read(ctx context.Context, t tiers.Tier, name string, fresh bool) (r Record, err error) {
-	if name == "" || strings.Contains(name, "/") {
+	if !tiers.ValidPath(recordPath(name)) || strings.Contains(name, "/") {
 		return r, fmt.Errorf("release %q: %w", name, ErrNoRollout)
 	}
 	v, err := t.Read(ctx, tiers.Query{Path: recordPath(name), Want: tiers.WantData, Fresh: fresh})

@@ -60,7 +60,8 @@ recorded.
 
 With --stage, the release first goes to a subset of the hosts, the canaries. If they stay healthy,
 the remaining hosts receive it. If they become unhealthy, the release is rolled back. The cluster
-drives this rollout; the command only reports its progress.
+drives this rollout; the command only reports its progress. If it is interrupted, repeat it to
+follow the rollout again.
 
 During a rollout, the new values reach only applications that use the Go package coord/config, and
 files synced by "strata agent" or "strata config sync". All other clients see the previous values

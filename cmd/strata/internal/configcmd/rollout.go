@@ -69,22 +69,28 @@ func (f *stageFlags) rolloutOptions(file rollout.How) (h rollout.How, err error)
 	return h, nil
 }
 
-// applyInStages prints the changes of a release, starts its rollout and follows it.
+// applyInStages prints the changes of a release, starts its rollout and follows it. If the same
+// command has already started the rollout, it only follows it.
 func (c *configCommand) applyInStages(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r release.Release, how rollout.How,
 	dry, detach bool,
 ) error {
-	p, err := rollout.Prepare(ctx, t, r)
-	if errors.Is(err, release.ErrNothing) {
-		return cli.PrintText(cmd.OutOrStdout(), "no changes\n")
-	}
-	if err == nil && c.Output == "text" {
-		err = cli.PrintText(cmd.OutOrStdout(), planText(p))
+	earlier, err := rollout.Get(ctx, t, r.Name)
+	// A repetition has no preview: the rollout itself may have changed the versions that it expects.
+	if dry || errors.Is(err, rollout.ErrNoRollout) {
+		var p *release.Plan
+		if p, err = rollout.Prepare(ctx, t, r); err == nil && c.Output == "text" {
+			err = cli.PrintText(cmd.OutOrStdout(), planText(p))
+		}
 	}
 	if err == nil && !dry {
 		_, err = rollout.Begin(ctx, t, r, how)
 	}
-	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) ||
+	if errors.Is(err, release.ErrNothing) {
+		return cli.PrintText(cmd.OutOrStdout(), "no changes\n")
+	}
+	rolledBack := earlier.State == rollout.Back && errors.Is(err, release.ErrNameTaken)
+	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) || rolledBack ||
 		errors.Is(err, tiers.ErrBadValue) || errors.Is(err, rollout.ErrBusy) {
 		cli.PrintError(cmd.ErrOrStderr(), err)
 		return cli.ExitRefused
@@ -128,7 +134,7 @@ func (c *configCommand) followRollout(
 		}
 		return cli.ExitRefused
 	}
-	return fmt.Errorf("stopped following the rollout, which continues in the cluster: see \"strata config release status %s\"",
+	return fmt.Errorf("stopped following the rollout, which continues in the cluster: repeat the command, or see \"strata config release status %s\"",
 		name)
 }
 
@@ -355,7 +361,9 @@ func (c *configCommand) leave(
 	if len(args) > 0 {
 		host = args[0]
 	}
+	end := cli.BeginWait(ctx, "the next heartbeats of the processes on "+oneLine(host))
 	names, err := rollout.Leave(ctx, t, host)
+	end()
 	switch {
 	case err != nil:
 		return err
