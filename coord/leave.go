@@ -24,6 +24,9 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 // If force is true, Leave does not verify that a majority of the remaining voters respond. Use it
 // only if they are slow: if they are down, the strong tier is unavailable until they return.
 //
+// If the member has already been removed, as by an interrupted call, Leave only marks the
+// directory.
+//
 // After the following errors, the membership is unchanged:
 //
 //   - [tiers.ErrNewConfigNoQuorum]: the remaining voters would have no quorum.
@@ -31,8 +34,9 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 //   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
 //   - [tiers.ErrUnavailable]: the cluster has no leader.
 //
-// [tiers.ErrUnknownOutcome] means that the leader failed during the change; it is safe to retry.
-// Leave also returns an error if the member has left but its directory could not be marked.
+// [tiers.ErrUnknownOutcome] means that ctx was done or the leader failed during the change; it is
+// safe to retry. Leave also returns an error if the member has left but its directory could not be
+// marked.
 func (n *Node) Leave(ctx context.Context, force bool) error {
 	if _, auto := n.backend.(*autoNode); auto { // the autopilot would promote it again
 		return fmt.Errorf("coord: leave the cluster: %w: an instance with Role Auto hands over its vote when it shuts down, so stop it instead", tiers.ErrBadArguments)
@@ -41,8 +45,13 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	if err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force); err != nil {
-		return err
+	// A removed member has no leader to ask, so the leader's notice of the removal is the only
+	// confirmation that it gets. That notice can also arrive during the call.
+	if m.removal.Err() == nil {
+		err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force)
+		if err != nil && m.removal.Err() == nil {
+			return err
+		}
 	}
 	m.log.Info("this member has permanently left the cluster")
 	err = m.dir.Update(func(d *datadir.Meta) bool {

@@ -109,3 +109,53 @@ func testMembersLeaveUntilOneVoterRemains(t *testing.T, w *testNetwork) {
 	}
 	do(t, survivor.Tier(), 0, create("/alone", tiers.Persistent))
 }
+
+// The leader completes a removal even if the caller of Leave has given up. The removed member then
+// has no leader, but a repeated Leave must still succeed.
+func TestLeaveCanBeRepeatedAfterInterruption(t *testing.T) {
+	t.Parallel()
+	for _, repetition := range []string{"immediately", "later", "after a restart"} {
+		t.Run(repetition, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				ns := w.startVoters(3)
+				leader, followers := leaderOf(t, ns)
+				leaving, cfg := followers[0], followers[0].member().cfg
+				// This is the part of Leave that survives an interruption.
+				failOnError(t, leader.member().changeMember(t.Context(), cfg.Name, leaveCluster, false))
+				if repetition != "immediately" {
+					until(t, "the member knows of its removal",
+						func() bool { return leaving.Expelled() != nil })
+				}
+				switch repetition {
+				case "later":
+					<-time.After(time.Minute)
+				case "after a restart":
+					failOnError(t, leaving.Abort())
+					leaving = openNode(t, cfg)
+				}
+				if err := leaving.Leave(t.Context(), false); err != nil {
+					t.Fatalf("repeated Leave = %v, want nil", err)
+				}
+				failOnError(t, leaving.Close())
+				if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrLeft) {
+					t.Errorf("Open of the member's directory = %v, want ErrLeft", err)
+				}
+			})
+		})
+	}
+}
+
+// A member that only lacks a leader must not conclude that it has left.
+func TestLeaveWithoutQuorumKeepsDirectoryUsable(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		leader, followers := leaderOf(t, w.startVoters(3))
+		failOnError(t, errors.Join(followers[1].Abort(), leader.Abort()))
+		n := followers[0]
+		if err := n.Leave(t.Context(), false); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("Leave = %v, want ErrUnavailable", err)
+		}
+		failOnError(t, n.Close())
+		openNode(t, n.member().cfg)
+	})
+}

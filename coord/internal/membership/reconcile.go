@@ -67,10 +67,11 @@ func (ms *Manager) admit(
 	switch {
 	case rank == strong.RankRemoved:
 		if m.Role == "" && time.Since(r.reminded[m.Name]) > removalReminderInterval {
+			if r.reminded[m.Name].IsZero() {
+				ms.log.Info("a member that was removed from the cluster is still running",
+					"member", m.Name, "address", m.Address)
+			}
 			r.reminded[m.Name] = time.Now()
-			ms.log.Info("a member that was removed from the cluster is still running",
-				"member", m.Name,
-				"address", m.Address)
 			ms.work.Go(func() {
 				ms.sendNotice(r.running, m.Address, &removalNotice{
 					Name: m.Name, Identity: m.Identity, Cluster: ms.affiliation.ClusterID(),
@@ -82,6 +83,7 @@ func (ms *Manager) admit(
 	case rank == strong.RankReplica:
 		voter = false
 	}
+	delete(r.reminded, m.Name)
 	if err := ms.checkEnrollment(ctx, registered, m); err != nil {
 		if ms.greeter.Rejections.Record(m.Name+" "+m.Address, err.Error(), true) {
 			ms.log.Warn("refusing to add a member to the cluster",

@@ -9,16 +9,19 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // ErrExpelled indicates that a reconfiguration has removed this member.
-var ErrExpelled = errors.New("removed from the cluster by a reconfiguration: stop this member, add it back with a reconfiguration, or restart it with an empty data directory to rejoin")
+var ErrExpelled = errors.New("removed from the cluster by a reconfiguration: stop this member (\"strata leave\"), add it back with a reconfiguration, or restart it with an empty data directory to rejoin")
 
 const (
 	// removalReminderInterval is how often the leader notifies a removed member that still runs.
-	removalReminderInterval = 10 * time.Second
+	// A member that restarts forgets the notice. If it then repeats an interrupted leave, it
+	// receives the next notice before that request times out.
+	removalReminderInterval = peerrpc.NoLeaderTimeout / 2
 	// readmissionDelay is how long a removed member must have a leader before it considers itself
 	// part of the cluster again.
 	readmissionDelay = time.Second

@@ -31,7 +31,7 @@ func NewLeave() *cobra.Command {
 		Long: `Remove a running member from its cluster permanently. The member transfers leadership
 if it is the leader, gives up its vote, and exits. Its clients fail over to other members and keep
 their sessions. Its data directory cannot be used again, but the member may rejoin with an empty
-one.
+one. If the command is interrupted and the member still runs, repeat the command.
 
 Without --yes, the command only previews the change. The last voter cannot leave. Neither can a
 voter whose departure would cost the quorum: first remove permanently failed members with "strata
