@@ -119,6 +119,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 		lines = append(lines, s.Quorum.warnings()...)
 	}
 	lines = append(lines, s.stopWarnings()...)
+	lines = append(lines, s.Unfinished...)
 	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
 		lines = append(lines,
 			fmt.Sprintf("member %s has no quorum: requests to strong paths fail", s.Member))

@@ -42,6 +42,10 @@ type Status struct {
 	// Notices describe problems that keep this member from reaching others and that need an
 	// operator, such as a join address that belongs to a different cluster.
 	Notices []string `json:"notices,omitempty"`
+	// Unfinished describes the procedures that have begun but are not complete: a restore, a route
+	// change, the removal or demotion of a member, and changed files that failed to reload. Agents
+	// report only their files. The text is for operators, and may change.
+	Unfinished []string `json:"unfinished,omitempty"`
 	// UDPBlocked names the members that respond over TCP, but whose UDP packets do not arrive.
 	UDPBlocked []string `json:"udp_blocked,omitempty"`
 	// StopDelay is the reason why a planned stop of this member is waiting, if there is one.
@@ -58,7 +62,7 @@ type Status struct {
 	Checksum *ChecksumStatus `json:"checksum,omitempty"`
 	// Warnings describe replicas that differ, this member's lag, unavailable voters, a nearly full
 	// memory budget, refused writes and expiring certificates, including those of connected
-	// clients. The handler derives them from the other fields.
+	// clients. They also repeat Unfinished. The handler derives them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Notes describe an unfinished migration or TLS rollout, queued writes and EventualKept. The
 	// handler derives them from the other fields.
@@ -90,7 +94,11 @@ type Status struct {
 
 	Upgrade *Upgrade `json:"upgrade,omitempty"` // nil until the data directory is open
 	Members []Member `json:"members"`
-	Routes  []Route  `json:"routes"` // the cluster's routes
+	// ClusterAddresses lists the addresses through which an agent knows that its cluster can be
+	// reached: those in its configuration, those that members have reported, and its own if it is a
+	// relay. It is available even while the cluster is down.
+	ClusterAddresses []string `json:"cluster_addresses,omitempty"`
+	Routes           []Route  `json:"routes"` // the cluster's routes
 	// RoutesSince is when the cluster adopted Routes. It is nil if the cluster has not committed
 	// any routes yet, in which case Routes are the locally configured ones.
 	RoutesSince *time.Time `json:"routes_since"`

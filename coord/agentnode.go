@@ -155,6 +155,9 @@ func (a *agentNode) status() Status {
 		Routes: a.settings().Routes,
 	}
 	s.CertificateExpiry, s.CAExpiry = a.conn.CertificateExpiry()
+	if err := a.conn.ReloadErr(); err != nil {
+		s.Unfinished = []string{err.Error()}
+	}
 	if err := a.readyErr(); err != nil {
 		s.Ready, s.Reason = false, err.Error()
 	}

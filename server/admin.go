@@ -39,6 +39,7 @@ type adminAPI struct {
 	requests      *httpapi.Traffic
 	limits        httpapi.Limits
 	queries       *clusterquery.Service // asks all members, and responds to them
+	reloads       reloadChecks
 }
 
 func (a *adminAPI) init(s *Server) {
@@ -102,7 +103,7 @@ func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) 
 		s.member = &memberBackend{srv: s, self: *self}
 	}
 	if asAgent {
-		s.agent = &agentBackend{srv: s, members: strings.Join(members, ",")}
+		s.agent = &agentBackend{srv: s, members: slices.Clone(members)}
 	}
 	if err := s.adminAuth.issueLocalToken(s.admin.listener, s.log); err != nil {
 		return fmt.Errorf("start the admin API: %w", err)
@@ -245,6 +246,10 @@ func (s *Server) status() (status admin.Status) {
 		status = s.agent.status()
 	}
 	status.UptimeMS, status.Files = time.Since(s.started).Milliseconds(), s.cfg.FileSync.Status()
+	if s.agent != nil {
+		status.ClusterAddresses = s.agent.clusterAddresses()
+	}
+	status.Unfinished = append(status.Unfinished, s.failedReloads()...)
 	status.ExpiringCertificates = s.expiringCertificates()
 	if clients := s.clients.Load(); clients != nil {
 		c := clients.Stats()

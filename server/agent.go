@@ -33,7 +33,7 @@ type agentOwner interface {
 // agentBackend implements the admin API and the ZooKeeper callbacks for an agentNode.
 type agentBackend struct {
 	srv     *Server
-	members string // the addresses to which the agent connects, for messages
+	members []string // the configured addresses to which the agent connects
 
 	node       atomic.Pointer[agentNode] // nil until the agent is open
 	openErr    atomic.Pointer[error]     // the last error of agent.Open
@@ -90,7 +90,7 @@ func (v *agentBackend) readyErr() error {
 	case openErr != nil:
 		return *openErr
 	}
-	return fmt.Errorf("connecting to %s", cmp.Or(v.members, "the cluster"))
+	return fmt.Errorf("connecting to %s", cmp.Or(strings.Join(v.members, ","), "the cluster"))
 }
 
 // status returns the agent's status.
@@ -109,10 +109,27 @@ func (v *agentBackend) status() admin.Status {
 	}
 	cert, ca := a.conn.CertificateExpiry()
 	s.ReadOnly, s.Certificates = a.conn.Client.Alone(), v.srv.certificates("agent", cert, ca)
+	if err := a.conn.ReloadErr(); err != nil {
+		s.Unfinished = []string{err.Error()}
+	}
 	if age, known := a.conn.Tier.Staleness(); known {
 		s.StalenessMS = new(age.Milliseconds())
 	}
 	return s
+}
+
+// clusterAddresses returns admin.Status.ClusterAddresses.
+func (v *agentBackend) clusterAddresses() []string {
+	all := slices.Clone(v.members)
+	if a := v.current(); a != nil {
+		_, reported := a.conn.Client.Whereabouts()
+		all = append(all, reported...)
+		if relay, ok := a.agentOwner.(*agent.Agent); ok && relay.Addr() != nil {
+			all = append(all, relay.Addr().String())
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // serverInfo adds the agent's state to i. To ZooKeeper tools, an agent is an observer.

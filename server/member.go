@@ -145,7 +145,7 @@ func (v *memberBackend) status() admin.Status {
 	s.EventualZnodes, s.EventualEphemerals, s.EventualDataBytes = d.Znodes, d.Ephemerals,
 		d.DataBytes
 	s.RefusalsTotal = n.RefusalsTotal
-	s.StopDelay, s.Demoted = n.StopDelay, n.Demoted
+	s.StopDelay, s.Demoted, s.Unfinished = n.StopDelay, n.Demoted, n.Unfinished
 	for _, r := range n.Refusals {
 		s.Refusals = append(s.Refusals, admin.Refusal(r))
 	}

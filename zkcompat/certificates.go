@@ -95,6 +95,9 @@ func (c *Certificates) Config() *tls.Config {
 // Reload reads the files now. After an error, the old certificates stay in use.
 func (c *Certificates) Reload() error { return c.value.Reload() }
 
+// ReloadErr returns an error while the files have changed but cannot be loaded.
+func (c *Certificates) ReloadErr() error { return c.value.ReloadErr() }
+
 // Expiry returns when the server's certificate and the earliest of the client CAs expire. It refers
 // to the certificates in use. ca is zero if clients are not verified.
 func (c *Certificates) Expiry() (cert, ca time.Time) {

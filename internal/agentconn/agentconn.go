@@ -170,6 +170,9 @@ func (c *Conn) From() netip.Addr { return remote.HostOf(c.Client) }
 // CertificateExpiry returns when the agent's certificate and the cluster's CA expire, or zero.
 func (c *Conn) CertificateExpiry() (cert, ca time.Time) { return c.certs.Expiry() }
 
+// ReloadErr returns an error while the agent's credential files have changed but cannot be loaded.
+func (c *Conn) ReloadErr() error { return c.certs.ReloadErr() }
+
 // AddStats fills in the fields of s that describe the connection and the cache.
 func (c *Conn) AddStats(s *tally.Stats) {
 	client := remote.StatsOf(c.Client)

@@ -158,8 +158,9 @@ func (p *Pair) check(f Files, member bool) error {
 // Source provides the current TLS credentials or token, reloading their files if it was created by
 // Follow. It is safe for concurrent use.
 type Source struct {
-	get func() *Pair
-	log *slog.Logger
+	get       func() *Pair
+	reloadErr func() error // nil if the credentials are fixed
+	log       *slog.Logger
 
 	mu     sync.Mutex
 	warned time.Time // when the last expiry warning was logged; guarded by mu
@@ -179,12 +180,20 @@ func Follow(f Files, member bool, log *slog.Logger) (*Source, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Source{get: v.Get, log: log}, nil
+	return &Source{get: v.Get, reloadErr: v.ReloadErr, log: log}, nil
 }
 
 // Fixed returns a Source that always provides p.
 func Fixed(p *Pair) *Source {
 	return &Source{get: func() *Pair { return p }, log: slog.New(slog.DiscardHandler)}
+}
+
+// ReloadErr returns an error while the files have changed but cannot be loaded. s may be nil.
+func (s *Source) ReloadErr() error {
+	if s == nil || s.reloadErr == nil {
+		return nil
+	}
+	return s.reloadErr()
 }
 
 const (

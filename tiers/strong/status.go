@@ -27,6 +27,8 @@ type Status struct {
 	Disk string `json:"disk,omitempty"`
 	// Lagging is set while this member reaches a quorum but is far behind it; see Tier.CatchUpErr.
 	Lagging bool `json:"lagging,omitempty"`
+	// Restoring is set from the first step of a backup restore until it is complete or discarded.
+	Restoring bool `json:"restoring,omitempty"`
 	// Patience is how long the leader may be unresponsive before this member considers it failed.
 	// RoundTrip is the longest round trip to the leader in the last 30 seconds.
 	Patience  time.Duration `json:"leader_patience_ns"`
@@ -66,7 +68,7 @@ func (t *Tier) Status() Status {
 		Zxid: t.tree.Zxid(), Number: number, Incarnation: incarnation, Servers: t.Servers(),
 		Disk: t.space.diskStatus(), Waiting: t.backlog.Waiting(), Checksum: t.checksums.status(),
 	}
-	s.Lagging = t.lag.lagging.Load()
+	s.Lagging, s.Restoring = t.lag.lagging.Load(), t.tree.Staging()
 	if !t.isLeader() { // Raft keeps the value from the time when this member was a follower
 		s.LastContact = t.raft.LastContact()
 	}

@@ -80,6 +80,11 @@ func (a *acceptor) Begin() zkcompat.SASLExchange { return &exchange{acceptor: a}
 // Reload implements [zkcompat.GSSAPI].
 func (a *acceptor) Reload() error { return a.keys.Reload() }
 
+var _ reload.Reporter = (*acceptor)(nil)
+
+// ReloadErr implements reload.Reporter.
+func (a *acceptor) ReloadErr() error { return a.keys.ReloadErr() }
+
 // errMalformed replaces the Kerberos library's panics. It also replaces the library's parse errors,
 // which may quote keys.
 var errMalformed = errors.New("malformed Kerberos data")

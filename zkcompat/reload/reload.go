@@ -25,3 +25,7 @@ func (v *Value[T]) Get() T { return v.of.Get() }
 // Reload loads the files immediately, even if they are unchanged. On error, the previous value is
 // kept.
 func (v *Value[T]) Reload() error { return v.of.Reload() }
+
+// ReloadErr returns an error while the files have changed but cannot be loaded. Like Get, it checks
+// the files for changes.
+func (v *Value[T]) ReloadErr() error { return v.of.ReloadErr() }

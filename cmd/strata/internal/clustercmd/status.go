@@ -36,7 +36,8 @@ func NewStatus() *cobra.Command {
 		Long: `Show the status of a member and its cluster: readiness, the leader, how many more
 voters may fail, replication lag, free disk space, fsync latency, certificate expiry, sessions and
 znodes. A stalled member still responds within a second, and reports the operation that is blocked.
-Warnings name what is open to clients without credentials, and how to close it.
+Warnings name what is open to clients without credentials, and how to close it. They also name
+unfinished work, such as a restore, a move of znodes, or a certificate that failed to reload.
 
 The status also shows the round trips to the other members. If one takes 10 ms or more, it advises
 readonly routes for local reads. Warnings and advice do not affect the exit code.

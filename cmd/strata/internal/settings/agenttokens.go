@@ -42,9 +42,11 @@ func ReadAgentTokens(path string) (agentTokens, error) {
 	return tokens, nil
 }
 
-// FollowAgentTokens returns a function for coord.Config.AgentByToken that reloads the token file
-// when it changes. It returns nil if path is empty.
-func FollowAgentTokens(path string, log *slog.Logger) (func(string) (string, bool), error) {
+// AgentTokenFile is a file of agent tokens that is reloaded when it changes.
+type AgentTokenFile struct{ *reload.Value[agentTokens] }
+
+// FollowAgentTokens loads a file of agent tokens. It returns nil if path is empty.
+func FollowAgentTokens(path string, log *slog.Logger) (*AgentTokenFile, error) {
 	if path == "" {
 		return nil, nil
 	}
@@ -53,8 +55,11 @@ func FollowAgentTokens(path string, log *slog.Logger) (func(string) (string, boo
 	if err != nil {
 		return nil, fmt.Errorf("--agent-tokens: %w", err)
 	}
-	return func(token string) (name string, ok bool) {
-		name, ok = v.Get()[sha256.Sum256([]byte(token))]
-		return name, ok
-	}, nil
+	return &AgentTokenFile{v}, nil
+}
+
+// AgentByToken implements coord.Config.AgentByToken.
+func (f *AgentTokenFile) AgentByToken(token string) (name string, ok bool) {
+	name, ok = f.Get()[sha256.Sum256([]byte(token))]
+	return name, ok
 }

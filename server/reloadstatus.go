@@ -1,0 +1,54 @@
+package server
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/strata-coord/strata/internal/sys/reload"
+	"github.com/strata-coord/strata/zkcompat"
+)
+
+// reloadChecks holds the arguments of Server.ReportReloadErr.
+type reloadChecks struct {
+	mu   sync.Mutex
+	list []func() error // guarded by mu
+}
+
+// ReportReloadErr includes a file that the application reloads itself in the server's status, such
+// as the tokens behind coord.Config.AgentByToken. While check returns an error, the status has a
+// warning with its text, which must not contain a secret. Probes are not affected. The server calls
+// check for each status request, possibly concurrently.
+func (s *Server) ReportReloadErr(check func() error) {
+	s.api.reloads.mu.Lock()
+	defer s.api.reloads.mu.Unlock()
+	s.api.reloads.list = append(s.api.reloads.list, check)
+}
+
+// failedReloads describes the changed files of the listeners and of the application that cannot be
+// loaded. The node reports its own.
+func (s *Server) failedReloads() (lines []string) {
+	s.api.reloads.mu.Lock()
+	checks := slices.Clone(s.api.reloads.list)
+	s.api.reloads.mu.Unlock()
+	for _, c := range []*zkcompat.Certificates{s.zkAuth.certs, s.adminAuth.certs} {
+		if c != nil {
+			checks = append(checks, c.ReloadErr)
+		}
+	}
+	if users := s.zkAuth.users; users != nil {
+		checks = append(checks, users.ReloadErr)
+	}
+	if users := s.adminAuth.users; users != nil {
+		checks = append(checks, users.ReloadErr)
+	}
+	if keytab, ok := s.zkAuth.kerberos.(reload.Reporter); ok {
+		checks = append(checks, keytab.ReloadErr)
+	}
+	for _, check := range checks {
+		// Both listeners may use the same files.
+		if err := check(); err != nil && !slices.Contains(lines, err.Error()) {
+			lines = append(lines, err.Error())
+		}
+	}
+	return lines
+}
