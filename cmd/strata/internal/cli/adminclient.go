@@ -41,10 +41,12 @@ type AdminClient struct {
 	key       string
 	members   []string
 
-	defaultHost string   // defaultAdminHost, except in tests
-	pinned      bool     // see PinMember
-	viaMembers  bool     // the listener is chosen from the list of members
-	chosen      *url.URL // the result of URL; nil until it succeeds
+	defaultHost string                                // defaultAdminHost, except in tests
+	envProxy    func(*http.Request) (*url.URL, error) // http.ProxyFromEnvironment, except in tests
+
+	pinned     bool     // see PinMember
+	viaMembers bool     // the listener is chosen from the list of members
+	chosen     *url.URL // the result of URL; nil until it succeeds
 
 	Flags *pflag.FlagSet
 }
@@ -56,7 +58,7 @@ func (c *AdminClient) Register(f *pflag.FlagSet) {
 
 // RegisterFor is like Register, with a custom description of --admin.
 func (c *AdminClient) RegisterFor(f *pflag.FlagSet, usage string) {
-	c.Flags, c.defaultHost = f, defaultAdminHost
+	c.Flags, c.defaultHost, c.envProxy = f, defaultAdminHost, http.ProxyFromEnvironment
 	f.StringSliceVar(&c.members, "members", nil, "`HOST:PORT,...` of one or more members (their --bind); without --admin, the command uses the admin API of the first that is ready (env STRATA_MEMBERS)")
 	registerTLSDir(f)
 	f.StringVar(&c.base, "admin", defaultAdmin, usage+" (env STRATA_ADMIN)")
@@ -135,7 +137,7 @@ func (c *AdminClient) Do(
 	if err != nil {
 		return nil, err
 	}
-	host := r.URL.Host
+	host := c.describeTarget(r.URL)
 	a, err := c.send(r)
 	if err != nil {
 		return nil, err
@@ -202,6 +204,8 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 	}
 	// The transport serves one request, so close its connection once that becomes idle.
 	defer transport.CloseIdleConnections()
+	proxy := c.proxyFor(r.URL)
+	transport.Proxy = http.ProxyURL(proxy)
 	if token != nil {
 		useLocalToken(r, transport, token)
 	}
@@ -211,7 +215,7 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	response, err := client.Do(r)
-	host := r.URL.Host
+	host := c.describeTarget(r.URL)
 	var unknown *tls.CertificateVerificationError
 	switch {
 	case err == nil:
@@ -219,13 +223,16 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 	case errors.Is(err, errForeignToken):
 		return nil, fmt.Errorf("authentication required at %s: see --admin-token-file and --admin-cert (%w)",
 			host, errors.Unwrap(err))
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case proxy == nil && errors.Is(err, syscall.ECONNREFUSED):
 		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the admin API of another member, or --members to a member's --bind address", host)
 	case errors.As(err, &unknown):
 		return nil, fmt.Errorf(
 			"the certificate of %s is not trusted: pass its CA with --admin-ca: %w", host, err)
 	case errors.Is(certs.Explain(err), certs.ErrRefused):
 		return nil, fmt.Errorf("admin API request to %s failed: %w", host, certs.Explain(err))
+	case proxy != nil:
+		return nil, fmt.Errorf("admin API request to %s failed: %w: to connect directly, add %s to NO_PROXY, or use --members",
+			host, err, r.URL.Hostname())
 	case r.Context().Err() == nil && r.Method == http.MethodGet:
 		return nil,
 			fmt.Errorf("admin API request to %s failed: %w: check that --admin is an --admin-listen address, not a --bind or ZooKeeper client address", host, err)

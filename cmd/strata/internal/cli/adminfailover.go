@@ -50,7 +50,7 @@ func (c *AdminClient) URL(ctx context.Context) (_ *url.URL, err error) {
 // NameCluster prints the chosen admin API and, if that responds in time, the member behind it. URL
 // must have succeeded.
 func (c *AdminClient) NameCluster(ctx context.Context, stderr io.Writer) {
-	if !anyListens(ctx, []string{c.chosen.Host}) {
+	if c.proxyFor(c.chosen) == nil && !anyListens(ctx, []string{c.chosen.Host}) {
 		return // the command is about to fail with this address
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
@@ -77,7 +77,10 @@ func (c *AdminClient) prefersMembers(ctx context.Context) bool {
 	if c.hasTLSDir() || !anyListens(ctx, []string{c.defaultHost}) {
 		return true
 	}
-	return commandOf(ctx).effect != Reads && !c.listedMemberHasDefaultAdmin(ctx)
+	if commandOf(ctx).effect == Reads {
+		return !c.defaultAdminIsInListedCluster(ctx)
+	}
+	return !c.listedMemberHasDefaultAdmin(ctx)
 }
 
 // listedMemberHasDefaultAdmin reports whether the default admin address belongs to a member in
@@ -101,13 +104,7 @@ func (c *AdminClient) chooseMember(ctx context.Context) (*url.URL, error) {
 	if c.pinned && len(members) > 1 {
 		return nil, errors.New("this command acts on one member: pass only its address in --members")
 	}
-	// Read the credentials first, because a pipe may take longer than probeTimeout.
-	if _, err := awaitInput(ctx, func() (string, error) {
-		if _, err := c.transport(""); err != nil {
-			return "", err
-		}
-		return c.token()
-	}); err != nil {
+	if err := c.readCredentials(ctx); err != nil {
 		return nil, err
 	}
 	var fallback *url.URL
@@ -127,6 +124,18 @@ func (c *AdminClient) chooseMember(ctx context.Context) (*url.URL, error) {
 		return nil, fmt.Errorf("cannot use the admin API of any member in --members or STRATA_MEMBERS: %w", errors.Join(errs...))
 	}
 	return fallback, nil
+}
+
+// readCredentials reads the credentials before a probe, because a pipe may take longer than
+// probeTimeout.
+func (c *AdminClient) readCredentials(ctx context.Context) error {
+	_, err := awaitInput(ctx, func() (string, error) {
+		if _, err := c.transport(""); err != nil {
+			return "", err
+		}
+		return c.token()
+	})
+	return err
 }
 
 // probe finds the admin API of the member at addr, and checks that it accepts the credentials.

@@ -21,8 +21,8 @@ const (
 	// on stderr before it acts.
 	Destroys
 	// Reads is for a command that only reads. It accepts a trailing slash in a PATH. Without a TLS
-	// directory, it prefers a process at the default admin address to STRATA_MEMBERS, so that a
-	// command in a container shows that container's member or agent.
+	// directory, it prefers a process at the default admin address if that belongs to the cluster
+	// in STRATA_MEMBERS, so that a command in a container shows that container's member or agent.
 	Reads
 )
 

@@ -11,7 +11,7 @@ import (
 )
 
 // An unrelated process has the default admin address, and the listed member is down.
-func TestOnlyReadsAndPinnedCommandsUseDefaultAddress(t *testing.T) {
+func TestOnlyPinnedCommandsUseDefaultAddress(t *testing.T) {
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
 	member, err := net.Listen("tcp", "127.0.0.1:0")
@@ -31,7 +31,7 @@ func TestOnlyReadsAndPinnedCommandsUseDefaultAddress(t *testing.T) {
 		effect                     Effect
 		pinned, usesDefault, named bool
 	}{
-		{Reads, false, true, false}, {Changes, false, false, false}, {Destroys, false, false, false},
+		{Reads, false, false, false}, {Changes, false, false, false}, {Destroys, false, false, false},
 		{Changes, true, true, false}, {Destroys, true, true, true},
 	} {
 		client := AdminClient{pinned: c.pinned}
