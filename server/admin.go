@@ -137,7 +137,7 @@ func (s *Server) adminConfig() admin.Config {
 		Metrics: []prometheus.Collector{
 			s.dns.metrics, &api.limits, trafficprom.New(api.requests.Recorder, api.requests.Advice),
 			&httpapi.ShardMetrics{Groups: api.shards.LabeledGroups},
-			&httpapi.SessionMetrics{Expired: api.sessions.Expired},
+			&httpapi.SessionMetrics{Expired: api.sessions.Expired}, s.logs.collector(),
 		},
 	}
 	if s.cfg.Registerer != nil {

@@ -58,7 +58,7 @@ func (s stamp) equal(o stamp) bool {
 		return s.info == o.info
 	}
 	return os.SameFile(s.info, o.info) && s.info.Size() == o.info.Size() &&
-		s.info.ModTime().Equal(o.info.ModTime())
+		s.info.ModTime().Equal(o.info.ModTime()) && s.info.Mode() == o.info.Mode()
 }
 
 // New calls load to obtain the initial value. The result of load must depend only on the listed
@@ -170,8 +170,7 @@ func (v *Value[T]) check(forced bool) {
 func (v *Value[T]) reload() (value T, err error) {
 	// A second read of a pipe would block, or return nothing.
 	if i := slices.IndexFunc(v.stamps, stamp.isPipe); i >= 0 {
-		return value, fmt.Errorf("reload %q: %s is a pipe, which is read only at startup", v.files,
-			v.files[i])
+		return value, fmt.Errorf("reload %q: %s %w", v.files, v.files[i], errPipe)
 	}
 	if value, err = v.load(); err != nil {
 		return value, fmt.Errorf("load %q: %w", v.files, err)

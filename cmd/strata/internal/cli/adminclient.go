@@ -211,7 +211,7 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 	}
 	// Do not follow redirects: members never send them, and the token must not reach another host.
 	client := &http.Client{
-		Transport:     transport,
+		Transport:     reportingTransport{transport},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	response, err := client.Do(r)

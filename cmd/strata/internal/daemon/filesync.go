@@ -61,6 +61,15 @@ func (f *fileSync) open(
 	return nil
 }
 
+// reloadErr returns an error while the changed --config file cannot be loaded. It omits the cause,
+// which may quote a secret in that file.
+func (f *fileSync) reloadErr() error {
+	if f.desired.ReloadErr() == nil {
+		return nil
+	}
+	return fmt.Errorf("failed to reload %s, so the previous sync settings stay in use and a restart would fail: the log has the cause", f.file)
+}
+
 // Start implements server.FileSync.
 func (f *fileSync) Start(node discovery.Reader) {
 	ctx, stop := context.WithCancel(context.Background())

@@ -76,6 +76,7 @@ func runProcess(
 	if err := p.files.open(s.Sync, s.SyncFile, s.SyncAgain, p.log); err != nil {
 		return err
 	}
+	p.srv.ReportReloadErr(p.files.reloadErr)
 	line, err := open(ctx, p)
 	switch {
 	case ctx.Err() != nil, errors.Is(p.srv.Err(), coord.ErrLeft):

@@ -134,8 +134,13 @@ func (p *process) openMember(
 	if cfg.Tracer, err = p.traces.open(s.TraceTo, s.Name, p.output); err != nil {
 		return nil, err
 	}
-	if cfg.AgentByToken, err = settings.FollowAgentTokens(s.AgentTokens, p.log); err != nil {
+	tokens, err := settings.FollowAgentTokens(s.AgentTokens, p.log)
+	if err != nil {
 		return nil, err
+	}
+	if tokens != nil {
+		cfg.AgentByToken = tokens.AgentByToken
+		p.srv.ReportReloadErr(tokens.ReloadErr)
 	}
 	if node, err = p.srv.OpenNode(ctx, cfg); err != nil {
 		if errors.Is(err, coord.ErrZooKeeperData) {
