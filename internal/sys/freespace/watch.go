@@ -3,14 +3,23 @@
 package freespace
 
 import (
+	"errors"
 	"fmt"
 	"sync"
+	"syscall"
 )
+
+// IsFull reports whether err was caused by a lack of free bytes or inodes, or by a disk quota.
+func IsFull(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
 
 // Room is a measurement of a disk's free space.
 type Room struct {
 	Free    uint64 // free bytes
 	Reserve uint64 // bytes to keep free; 0 if Free has not been measured
+	// NoInodes is set if Free is 0 because the disk has no free inodes.
+	NoInodes bool
 }
 
 // Short reports whether the disk has less free space than it should keep in reserve.
@@ -30,6 +39,9 @@ func (r Room) Less(n uint64) Room {
 }
 
 func (r Room) String() string {
+	if r.NoInodes {
+		return "no free inodes"
+	}
 	return fmt.Sprintf("%d MiB free, with a reserve of %d MiB", r.Free>>20, r.Reserve>>20)
 }
 
@@ -48,6 +60,8 @@ func reserveOf(total uint64) uint64 { return min(maxReserve, max(minReserve, tot
 type Watch struct {
 	// Space measures the disk. If it fails, the previous measurement is kept.
 	Space func() (free, total uint64, err error)
+	// Dir is a directory on the disk. If it is set, a measurement reports a lack of inodes as such.
+	Dir string
 	// Reserve is the number of bytes to keep free. If it is 0, it is derived from the size of the
 	// disk.
 	Reserve uint64
@@ -74,12 +88,13 @@ func (w *Watch) Measure() error {
 	if w.Holds != nil {
 		reserve = max(reserve, min(reserve+w.Holds()/8, total/4))
 	}
+	noInodes := free == 0 && w.Dir != "" && outOfInodes(w.Dir)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.now.Short() {
 		reserve += reserve / 4
 	}
-	w.now = Room{Free: free, Reserve: reserve}
+	w.now = Room{Free: free, Reserve: reserve, NoInodes: noInodes}
 	return nil
 }
 
