@@ -48,7 +48,9 @@ func newSpace(e *engine, m *metrics, holds func() uint64) *spaceMonitor {
 	cfg := &e.cfg
 	return &spaceMonitor{
 		engine: e, metrics: m,
-		free:      freespace.Watch{Space: cfg.Space, Reserve: cfg.DiskReserve, Holds: holds},
+		free: freespace.Watch{
+			Space: cfg.Space, Dir: cfg.Dir, Reserve: cfg.DiskReserve, Holds: holds,
+		},
 		own:       diskSpace{Member: cfg.Name},
 		remeasure: notify.NewSignal(), members: make(map[string]spaceReport),
 	}
@@ -60,9 +62,12 @@ type diskSpace struct {
 	Member   string
 	Free     uint64 // in bytes
 	Reserve  uint64 // in bytes; 0 if Free is unknown
+	noInodes bool   // see freespace.Room; not sent to other members
 }
 
-func (r diskSpace) of() freespace.Room { return freespace.Room{Free: r.Free, Reserve: r.Reserve} }
+func (r diskSpace) of() freespace.Room {
+	return freespace.Room{Free: r.Free, Reserve: r.Reserve, NoInodes: r.noInodes}
+}
 
 // short reports whether a member's free disk space is below the amount that it must keep free.
 func (r diskSpace) short() bool { return r.of().Short() }
@@ -74,15 +79,19 @@ type spaceReport struct {
 	at time.Time
 }
 
-// measure updates the record of this member's free disk space.
+// measure updates the record of this member's free disk space. It first checks that the member's
+// files still exist, so that a member without writes detects a deletion too.
 func (s *spaceMonitor) measure(member string) error {
+	if err := s.cfg.Files.CheckAll(); err != nil {
+		return err
+	}
 	if err := s.free.Measure(); err != nil {
 		return err
 	}
 	now := s.free.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own = diskSpace{Member: member, Free: now.Free, Reserve: now.Reserve}
+	s.own = diskSpace{Member: member, Free: now.Free, Reserve: now.Reserve, noInodes: now.NoInodes}
 	s.written = 0
 	return nil
 }

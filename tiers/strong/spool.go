@@ -22,7 +22,7 @@ type spool struct {
 
 func (s *spool) Write(b []byte) (int, error) {
 	if s.f == nil && s.s.backup.wanted.Load() && s.s.cfg.Dir != "" &&
-		s.s.space.lowSpaceWarning() == "" {
+		s.s.space.lowSpaceWarning() == "" && s.s.cfg.Files.Err() == nil {
 		f, err := os.CreateTemp(s.s.cfg.Dir, "backup-*.spool")
 		if err != nil {
 			return 0, fmt.Errorf("create a temporary file for the backup: %w", err)

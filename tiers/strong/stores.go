@@ -24,7 +24,7 @@ var ErrCorrupt = storage.ErrCorrupt
 func openStores(c *Config, segmentSize int) (*Stores, error) {
 	s, err := storage.Open(storage.Options{
 		Dir: c.Dir, Logger: newHCLog(c.Logger), Established: c.Established, Check: tree.Check,
-		SegmentSize: segmentSize,
+		SegmentSize: segmentSize, Files: c.Files,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("strong: %w", withRemedy(err))

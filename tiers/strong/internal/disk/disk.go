@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
@@ -103,7 +104,8 @@ func New(deadline time.Duration, log *slog.Logger, leads func(stalled time.Durat
 // a leader that another voter could replace.
 //
 // The write function can call Given before it starts, to skip work that was already abandoned, and
-// Land when it finishes, to learn whether its result will be used.
+// Land when it finishes, to learn whether its result will be used. If it returns
+// deletion.ErrDeleted, the member halts.
 func (d *Disk) Do(operation string, bounded bool, write func(f *Flight) error) error {
 	return d.DoSized(operation, 0, bounded, write)
 }
@@ -122,6 +124,9 @@ func (d *Disk) DoSized(operation string, size int, bounded bool, write func(f *F
 	// This goroutine cannot be joined, because a stalled system call cannot be interrupted.
 	go func() {
 		err := write(f)
+		if errors.Is(err, deletion.ErrDeleted) {
+			d.Spoil(err, deletedRemedy)
+		}
 		d.Land(f)
 		d.finish(f, err)
 		done <- err
@@ -260,6 +265,9 @@ var errSkipped = errors.New("the disk write timed out while waiting for earlier 
 // StartEmpty is the advice for a member whose data is corrupt but can be replicated from the other
 // members.
 const StartEmpty = "restart it with an empty directory to replicate from the cluster"
+
+// deletedRemedy is the advice for a member whose data directory was deleted.
+const deletedRemedy = StartEmpty + `; if no other member has the data, first save it with "strata backup --stale"`
 
 // ErrInvariant indicates that Raft attempted a write that its safety rules forbid.
 var ErrInvariant = errors.New("a Raft safety invariant was violated")

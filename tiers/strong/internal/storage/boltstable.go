@@ -1,11 +1,14 @@
 package storage
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
 // voteKey holds the last vote that SetVote has stored: its term in 8 bytes, and then the candidate.
@@ -16,7 +19,23 @@ const voteKey = "strata/vote"
 //
 // SetVote writes voteKey instead, which overrides those keys until they hold a later term. Releases
 // up to 0.4.0 ignore voteKey, so SetVote must not be used below feature level 4.
-type BoltStable struct{ *raftboltdb.BoltStore }
+type BoltStable struct {
+	*raftboltdb.BoltStore
+
+	path  string
+	watch *deletion.Watch
+}
+
+// Set implements raft.StableStore.
+func (s BoltStable) Set(key, value []byte) error {
+	err := s.BoltStore.Set(key, value)
+	return cmp.Or(s.watch.Check(s.path), err)
+}
+
+// SetUint64 implements raft.StableStore.
+func (s BoltStable) SetUint64(key []byte, value uint64) error {
+	return s.Set(key, binary.BigEndian.AppendUint64(nil, value))
+}
 
 // SetVote atomically raises the current term and stores a vote in it.
 func (s BoltStable) SetVote(term uint64, candidate []byte) error {

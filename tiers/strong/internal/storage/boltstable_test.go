@@ -25,7 +25,7 @@ func TestLatestVoteWinsInEitherFormat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := BoltStable{store}
+		s := BoltStable{BoltStore: store}
 		writeErr := step.write(s)
 		voteTerm, termErr := s.GetUint64([]byte(VoteTermKey))
 		candidate, candidateErr := s.Get([]byte(VoteCandidateKey))

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -9,15 +10,18 @@ import (
 
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
 // dataFS wraps raft-wal's file system to make syncs cheaper. It uses fdatasync, which skips file
 // metadata that is not needed to read a segment, and it zero-fills blocks ahead of the write
-// position.
+// position. It also watches the segments for their deletion.
 type dataFS struct {
 	types.VFS
 	removals *remover
 	marks    *markWriter
+	watch    *deletion.Watch
 }
 
 var _ types.VFS = dataFS{}
@@ -26,25 +30,39 @@ var _ types.VFS = dataFS{}
 // members compact their logs at about the same time, so a synchronous deletion would stall the
 // cluster.
 func (d dataFS) Delete(dir, name string) error {
+	d.watch.Forget(filepath.Join(dir, name))
 	d.removals.remove(filepath.Join(dir, name), func() error { return d.VFS.Delete(dir, name) })
 	return nil
 }
 
 func (d dataFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	f, err := d.VFS.Create(dir, name, size)
-	return d.segment(name, f, err)
+	return d.segment(dir, name, f, err)
 }
 
 func (d dataFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 	f, err := d.VFS.OpenWriter(dir, name)
-	return d.segment(name, f, err)
+	return d.segment(dir, name, f, err)
 }
 
-func (d dataFS) segment(name string, f types.WritableFile, err error) (types.WritableFile, error) {
+func (d dataFS) OpenReader(dir, name string) (types.ReadableFile, error) {
+	f, err := d.VFS.OpenReader(dir, name)
+	if err == nil {
+		d.watch.Pin(filepath.Join(dir, name))
+	}
+	return f, err
+}
+
+func (d dataFS) segment(
+	dir, name string, f types.WritableFile, err error,
+) (types.WritableFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &segmentFile{WritableFile: f, flush: dataSync(f)}
+	s := &segmentFile{
+		WritableFile: f, flush: dataSync(f), path: filepath.Join(dir, name), watch: d.watch,
+	}
+	d.watch.Pin(s.path)
 	if info, ok := segmentOf(name); ok {
 		s.onSync = func(end int64) { d.marks.flushed(info.ID, uint64(end)) }
 	}
@@ -62,6 +80,8 @@ func (d dataFS) segment(name string, f types.WritableFile, err error) (types.Wri
 // never changes and a sync can skip the file's metadata.
 type segmentFile struct {
 	types.WritableFile
+	path    string
+	watch   *deletion.Watch
 	flush   func() error // fdatasync; nil if the system does not support it
 	flushed atomic.Bool  // a full sync, including the directory, has succeeded
 	size    int64        // preallocated file size; 0 if unknown
@@ -99,7 +119,7 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // Sync makes the written data durable, and then records its end offset so that the next startup can
-// tell corruption from a torn write (see syncMark).
+// tell corruption from a torn write (see syncMark). It fails if the segment has been deleted.
 func (f *segmentFile) Sync() error {
 	flush := f.flush
 	if flush == nil || !f.flushed.Load() {
@@ -110,7 +130,7 @@ func (f *segmentFile) Sync() error {
 	if err == nil && f.onSync != nil {
 		f.onSync(f.end)
 	}
-	return err
+	return cmp.Or(f.watch.Check(f.path), err)
 }
 
 // segmentOf parses the file name of a log segment. ok is false if name is not a segment name.

@@ -5,15 +5,19 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"sync"
 
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/strata-coord/strata/internal/sys/freespace"
 )
 
-// filer wraps raft-wal's segment filer with two changes. It can open segments that have no index
-// because they were truncated before they were full. It also reads entries with a small buffer
-// instead of 64 KiB, which matters because startup reads every entry since the last snapshot twice.
+// filer wraps raft-wal's segment filer with three changes. It can open segments that have no index
+// because they were truncated before they were full, and a log whose last segment does not fit on
+// the disk. It also reads entries with a small buffer instead of 64 KiB, which matters because
+// startup reads every entry since the last snapshot twice.
 type filer struct {
 	*segment.Filer
 	dir string
@@ -76,8 +80,24 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 
 func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
 	w, err := f.Filer.RecoverTail(info)
+	if errors.Is(err, fs.ErrNotExist) && info.SealTime.IsZero() {
+		if w, err = f.Filer.Create(info); freespace.IsFull(err) {
+			return missingTail{err}, nil
+		}
+	}
 	return f.tail(info, w, err)
 }
+
+// missingTail stands in for an empty last segment that could not be created on a full disk. The
+// earlier entries are readable. Appends fail, which makes the caller reopen the log, and so retries
+// the creation.
+type missingTail struct{ cause error }
+
+func (t missingTail) Append([]types.LogEntry) error            { return t.cause }
+func (missingTail) GetLog(uint64) (*types.PooledBuffer, error) { return nil, types.ErrNotFound }
+func (missingTail) Sealed() (bool, uint64, error)              { return false, 0, nil }
+func (missingTail) LastIndex() uint64                          { return 0 }
+func (missingTail) Close() error                               { return nil }
 
 func (f filer) tail(
 	info types.SegmentInfo, w types.SegmentWriter, err error,

@@ -391,7 +391,7 @@ func FuzzScanSegment(f *testing.F) {
 // A segment records its first sync, which must be a full fsync. Synced data survives reopening.
 func TestSegmentSyncPersistsWrites(t *testing.T) {
 	dir := t.TempDir()
-	vfs := dataFS{fs.New(), new(remover), new(markWriter)}
+	vfs := dataFS{fs.New(), new(remover), new(markWriter), nil}
 	f, err := vfs.Create(dir, "segment", 1<<16)
 	if err != nil {
 		t.Fatal(err)
@@ -433,7 +433,7 @@ func TestSegmentSyncPersistsWrites(t *testing.T) {
 func TestZeroFillPreservesDataAndSize(t *testing.T) {
 	const size = 5*zeroFillSize/2 + 77
 	dir := t.TempDir()
-	vfs := dataFS{fs.New(), new(remover), new(markWriter)}
+	vfs := dataFS{fs.New(), new(remover), new(markWriter), nil}
 	f, err := vfs.Create(dir, "segment", size)
 	if err != nil {
 		t.Fatal(err)

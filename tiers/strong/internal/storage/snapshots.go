@@ -11,13 +11,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
 const (
-	snapshotsKept = 2
 	// unfinished is the name suffix of files and directories that are still being written or are
 	// being deleted.
 	unfinished = ".tmp"
@@ -25,27 +27,24 @@ const (
 	// after the snapshot's ID.
 	stateFile    = "state.bin"
 	snapshotMeta = "meta.json"
-	// flushEvery is the number of snapshot bytes written between two syncs. Raft's own store syncs
-	// only once at the end, and that large sync would stall log writes.
-	flushEvery = 8 << 20
 )
 
 // Snapshots is a file-based raft.SnapshotStore. The caller deletes old snapshots with Remove.
+//
+// It has the format of raft.FileSnapshotStore. That store cannot be opened without a free inode, and
+// recreates a deleted data directory with each snapshot.
 type Snapshots struct {
-	*raft.FileSnapshotStore
 	dir      string
+	watch    *deletion.Watch
+	log      hclog.Logger
 	removals *remover
 }
 
-func newSnapshots(parent string, log hclog.Logger) (*Snapshots, error) {
-	s := &Snapshots{dir: filepath.Join(parent, snapshotsDir), removals: &remover{log: log}}
-	// Use a high retention count. Otherwise Raft's store would delete old snapshots synchronously,
-	// before the new one has been verified.
-	store, err := raft.NewFileSnapshotStoreWithLogger(parent, 4*snapshotsKept, log)
-	if err != nil {
-		return nil, err
+func newSnapshots(parent string, watch *deletion.Watch, log hclog.Logger) (*Snapshots, error) {
+	s := &Snapshots{
+		dir: filepath.Join(parent, snapshotsDir), watch: watch, log: log, removals: &remover{log: log},
 	}
-	s.FileSnapshotStore = store
+	watch.Require(s.dir)
 	return s, removeUnfinished(s.dir)
 }
 
@@ -61,17 +60,38 @@ func removeUnfinished(dir string) error {
 // Create implements raft.SnapshotStore.
 func (s *Snapshots) Create(
 	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64,
-	trans raft.Transport,
+	_ raft.Transport,
 ) (raft.SnapshotSink, error) {
-	made, err := s.FileSnapshotStore.Create(v, index, term, c, configIndex, trans)
-	if err != nil {
+	if err := s.watch.CheckAll(); err != nil {
 		return nil, err
 	}
-	return &sink{SnapshotSink: made, dir: filepath.Join(s.dir, made.ID()+unfinished)}, nil
+	made, err := newSink(s.dir, raft.SnapshotMeta{
+		Version: v, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
+		Index: index, Term: term, Configuration: c, ConfigurationIndex: configIndex,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("create a snapshot: %w", err)
+	}
+	return made, nil
 }
 
-// Open opens a snapshot without verifying it. Raft's own store would read the whole file first to
-// check its CRC.
+// List returns the snapshots whose metadata is readable, newest first.
+func (s *Snapshots) List() (metas []*raft.SnapshotMeta, err error) {
+	all, err := listSnapshots(s.dir)
+	if len(all) == 0 {
+		err = cmp.Or(s.watch.Check(s.dir), err) // a missing directory lists as empty
+	}
+	for _, x := range all {
+		if x.err != nil {
+			s.log.Warn("ignoring a snapshot whose metadata is unreadable", "err", x.err)
+			continue
+		}
+		metas = append(metas, &x.meta)
+	}
+	return metas, err
+}
+
+// Open opens a snapshot without verifying it.
 func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	all, err := s.List()
 	if err != nil {
@@ -98,46 +118,6 @@ func (s *Snapshots) Remove(id string) error {
 		return fmt.Errorf("remove a snapshot: %w", err)
 	}
 	s.removals.remove(old+unfinished, func() error { return os.RemoveAll(old + unfinished) })
-	return nil
-}
-
-// sink is a snapshot that is being written. It syncs the data incrementally.
-type sink struct {
-	raft.SnapshotSink
-	dir   string
-	dirty int // bytes written since the last sync
-}
-
-func (s *sink) Write(b []byte) (int, error) {
-	n, err := s.SnapshotSink.Write(b)
-	s.dirty += n
-	if err != nil || s.dirty < flushEvery {
-		return n, err
-	}
-	s.dirty = 0
-	// Raft's sink does not expose its file, so open the file again to sync it.
-	f, err := os.OpenFile(filepath.Join(s.dir, stateFile), os.O_RDWR, 0)
-	if err != nil {
-		return n, fmt.Errorf("flush a snapshot: %w", err)
-	}
-	return n, errors.Join(f.Sync(), f.Close())
-}
-
-// Close commits the snapshot. It first syncs the snapshot's own directory, because Raft's sink
-// syncs only the files and the parent directory.
-func (s *sink) Close() error {
-	if err := syncDir(s.dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(err, s.Cancel())
-	}
-	return s.SnapshotSink.Close()
-}
-
-// Cancel deletes the partial snapshot. Raft's sink flushes before it deletes, and leaves the files
-// behind if the flush fails, as it does on a full disk.
-func (s *sink) Cancel() error {
-	if err := s.SnapshotSink.Cancel(); err != nil {
-		return os.RemoveAll(s.dir)
-	}
 	return nil
 }
 

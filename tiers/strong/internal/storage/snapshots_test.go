@@ -2,33 +2,32 @@ package storage
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
-	"syscall"
+	"reflect"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 )
 
-// fullSink is a snapshot sink on a full disk, where even Cancel fails.
-type fullSink struct{ raft.SnapshotSink }
-
-func (fullSink) ID() string    { return "1-2-3" }
-func (fullSink) Cancel() error { return syscall.ENOSPC }
-
 func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
-	half := filepath.Join(dir, "1-2-3.tmp")
 	other := filepath.Join(dir, "4-5-6.tmp")
-	for _, d := range []string{half, other, filepath.Join(dir, "1-1-1")} {
+	for _, d := range []string{other, filepath.Join(dir, "1-1-1")} {
 		if err := os.Mkdir(d, 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := (&sink{SnapshotSink: fullSink{}, dir: half}).Cancel(); err != nil {
+	half, err := newSink(dir, raft.SnapshotMeta{ID: "1-2-3"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := half.Cancel(); err != nil {
 		t.Error(err)
 	}
-	if _, err := os.Stat(half); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, "1-2-3.tmp")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Stat of the canceled snapshot = %v, want ErrNotExist", err)
 	}
 	if err := removeUnfinished(dir); err != nil {
@@ -37,5 +36,50 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	left, err := os.ReadDir(dir)
 	if err != nil || len(left) != 1 || left[0].Name() != "1-1-1" {
 		t.Errorf("remaining snapshots = %v, %v; want only 1-1-1", left, err)
+	}
+}
+
+// Releases up to 0.6.0 use raft.FileSnapshotStore.
+func TestSnapshotsHaveTheFormatOfRaftsStore(t *testing.T) {
+	dir := t.TempDir()
+	theirs, err := raft.NewFileSnapshotStoreWithLogger(dir, 8, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ours, err := newSnapshots(dir, nil, hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, transport := raft.NewInmemTransport("")
+	servers := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a:1"}}}
+	for i, c := range []struct{ writer, reader raft.SnapshotStore }{{theirs, ours}, {ours, theirs}} {
+		index := uint64(9 + i)
+		sink, err := c.writer.Create(1, index, 2, servers, 3, transport)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = io.WriteString(sink, "state")
+		if err := errors.Join(err, sink.Close(), sink.Close(), sink.Cancel()); err != nil {
+			t.Fatal(err)
+		}
+		if all, err := c.reader.List(); err != nil || len(all) != i+1 || all[0].ID != sink.ID() {
+			t.Fatalf("%T.List() = %v, %v; want %s first", c.reader, all, err, sink.ID())
+		}
+		meta, r, err := c.reader.Open(sink.ID())
+		if err != nil {
+			t.Fatal(err)
+		}
+		state, err := io.ReadAll(r)
+		if err := errors.Join(err, r.Close()); err != nil || string(state) != "state" {
+			t.Errorf("%T read %q, %v; want the state", c.reader, state, err)
+		}
+		want := raft.SnapshotMeta{
+			Version: 1, ID: sink.ID(), Index: index, Term: 2, Configuration: servers,
+			ConfigurationIndex: 3, Size: 5,
+		}
+		meta.Peers = nil // only for version 0
+		if !reflect.DeepEqual(*meta, want) {
+			t.Errorf("%T read %+v, want %+v", c.reader, *meta, want)
+		}
 	}
 }

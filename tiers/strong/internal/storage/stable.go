@@ -57,7 +57,7 @@ func readStable(path string) (x stableState, err error) {
 			IncarnationKey, ReachKey, JoinIndexKey,
 			[]byte(TermKey), []byte(VoteTermKey), []byte(VoteCandidateKey),
 		} {
-			b, err := BoltStable{s}.Get(key)
+			b, err := BoltStable{BoltStore: s}.Get(key)
 			if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 				return errors.Join(err, s.Close())
 			}

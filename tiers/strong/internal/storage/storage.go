@@ -6,7 +6,11 @@
 //	snapshots/ID/   state.bin and meta.json of each snapshot
 //	stable.db       Raft's term and vote, and the member's incarnation
 //
-// Open verifies the whole directory before it modifies anything (see scanDir).
+// Open verifies the whole directory before it modifies anything (see scanDir). It needs no free
+// space, unless the directory is new or the file system copies on write.
+//
+// A write to the log or the stable store succeeds only if its file is still in the directory after
+// the sync, and otherwise returns deletion.ErrDeleted. Only Open creates the directories.
 package storage
 
 import (
@@ -23,6 +27,7 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 
 	_ "github.com/strata-coord/strata/internal/logguard" // raft-wal takes over the standard logger
+	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
 // ErrCorrupt indicates that stored data was changed or lost since the member last stopped.
@@ -49,6 +54,8 @@ type Options struct {
 	Check func(io.Reader) error
 	// SegmentSize is the size in bytes of new log segments. The default is 16 MiB.
 	SegmentSize int
+	// Files receives the files of the stores. If it is nil, deletions are not detected.
+	Files *deletion.Watch
 }
 
 // Stores holds Raft's log, stable and snapshot stores on disk.
@@ -81,7 +88,7 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 	}
 	log := newWALFile(filepath.Join(o.Dir, logDir), o.Logger.Named("wal"))
-	log.size = cmp.Or(o.SegmentSize, log.size)
+	log.size, log.watch = cmp.Or(o.SegmentSize, log.size), o.Files
 	// Closing the log leaves its metadata database open and locked, so close that separately after
 	// the log.
 	s.closers = append(s.closers, log.meta)
@@ -91,17 +98,19 @@ func Open(o Options) (_ *Stores, err error) {
 	s.closers = append(s.closers, log)
 	s.Reopen = log.reopen
 
-	if s.Snapshots, err = newSnapshots(o.Dir, o.Logger.Named("snapshots")); err != nil {
+	if s.Snapshots, err = newSnapshots(o.Dir, o.Files, o.Logger.Named("snapshots")); err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", o.Dir, err)
 	}
 	s.closers = append(s.closers, s.Snapshots.removals)
 
 	// Create the stable store last, so that its presence proves that the other stores were created.
-	stable, err := openStable(filepath.Join(o.Dir, stableFile))
+	path := filepath.Join(o.Dir, stableFile)
+	stable, err := openStable(path)
 	if err != nil {
 		return nil, err
 	}
-	s.Stable = BoltStable{stable}
+	o.Files.Pin(path)
+	s.Stable = BoltStable{BoltStore: stable, path: path, watch: o.Files}
 	s.closers = append(s.closers, stable)
 	return s, errors.Join(syncDir(o.Dir), syncDir(filepath.Dir(o.Dir)))
 }

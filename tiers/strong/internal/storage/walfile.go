@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
@@ -11,6 +12,8 @@ import (
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
 // walFile manages the raft-wal log in a directory. It can reopen the log in place, which is
@@ -22,6 +25,7 @@ type walFile struct {
 	size  int                  // segment size in bytes
 	files types.VFS            // raft-wal's file system; tests replace it
 	flush func(*os.File) error // (*os.File).Sync; tests replace it
+	watch *deletion.Watch
 
 	mu       sync.Mutex
 	current  *segments   // guarded by mu
@@ -46,6 +50,7 @@ func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 	}); err != nil {
 		return nil, err
 	}
+	w.watch.Pin(filepath.Join(w.dir, metaFile))
 	if w.marks, err = openMarker(w.dir); err != nil {
 		w.log.Warn("cannot record how much of the Raft log is synced, so corruption of the last log write will not be detected at the next startup", "err", err)
 	}
@@ -60,6 +65,9 @@ func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 func (w *walFile) reopen() (raft.LogStore, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err := w.watch.CheckAll(); err != nil { // never continue with the files of another directory
+		return nil, err
+	}
 	old := w.current
 	old.awaitRotation() // the old instance must not rotate while the new one opens
 	w.removals.wait()
@@ -86,7 +94,7 @@ func (w *walFile) openWAL(found logScan) (raft.LogStore, error) {
 	if err := found.repair(w); err != nil {
 		return nil, err
 	}
-	files := newFiler(w.dir, dataFS{w.files, w.removals, w.marks})
+	files := newFiler(w.dir, dataFS{w.files, w.removals, w.marks, w.watch})
 	next, err := wal.Open(w.dir, wal.WithLogger(w.log), wal.WithSegmentSize(w.size),
 		wal.WithMetaStore(w.meta), wal.WithSegmentFiler(files))
 	// Wait until orphaned segments are deleted, because raft-wal may reuse their names.

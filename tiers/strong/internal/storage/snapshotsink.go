@@ -1,0 +1,106 @@
+package storage
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"hash/crc64"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+)
+
+// flushEvery is the number of snapshot bytes written between two syncs. A single large sync at the
+// end would stall log writes.
+const flushEvery = 8 << 20
+
+// sink is a snapshot that is being written. Its directory has the suffix unfinished until Close.
+type sink struct {
+	dir    string // path of the finished snapshot
+	meta   raft.SnapshotMeta
+	file   *os.File // nil after Close or Cancel
+	buffer *bufio.Writer
+	sum    hash.Hash64
+	dirty  int // bytes written since the last sync
+}
+
+// newSink starts a snapshot in the directory parent, which must exist.
+func newSink(parent string, meta raft.SnapshotMeta) (*sink, error) {
+	s := &sink{
+		dir: filepath.Join(parent, meta.ID), meta: meta, sum: crc64.New(crc64.MakeTable(crc64.ECMA)),
+	}
+	err := os.Mkdir(s.dir+unfinished, 0o755)
+	if err != nil {
+		return nil, err
+	}
+	if s.file, err = os.Create(filepath.Join(s.dir+unfinished, stateFile)); err != nil {
+		return nil, errors.Join(err, os.RemoveAll(s.dir+unfinished))
+	}
+	s.buffer = bufio.NewWriter(s.file)
+	return s, nil
+}
+
+func (s *sink) ID() string { return s.meta.ID }
+
+func (s *sink) Write(b []byte) (int, error) {
+	if s.file == nil {
+		return 0, fmt.Errorf("write snapshot %s: %w", s.meta.ID, os.ErrClosed)
+	}
+	n, err := s.buffer.Write(b)
+	s.sum.Write(b[:n])
+	s.meta.Size += int64(n)
+	s.dirty += n
+	if err != nil || s.dirty < flushEvery {
+		return n, err
+	}
+	s.dirty = 0
+	return n, s.file.Sync()
+}
+
+// Close durably commits the snapshot, or deletes it if it is incomplete. It does nothing after an
+// earlier Close or Cancel.
+func (s *sink) Close() error {
+	if s.file == nil {
+		return nil
+	}
+	err := errors.Join(s.buffer.Flush(), s.file.Sync(), s.file.Close())
+	s.file = nil
+	if err == nil {
+		err = s.writeMeta()
+	}
+	if err == nil {
+		err = os.Rename(s.dir+unfinished, s.dir)
+	}
+	if err != nil {
+		return fmt.Errorf("store snapshot %s: %w", s.meta.ID,
+			errors.Join(err, os.RemoveAll(s.dir+unfinished)))
+	}
+	return syncDir(filepath.Dir(s.dir))
+}
+
+// writeMeta durably writes the snapshot's metadata. The CRC is only for raft.FileSnapshotStore,
+// with which releases up to 0.6.0 read the directory.
+func (s *sink) writeMeta() error {
+	f, err := os.Create(filepath.Join(s.dir+unfinished, snapshotMeta))
+	if err != nil {
+		return err
+	}
+	err = json.NewEncoder(f).Encode(struct {
+		raft.SnapshotMeta
+		CRC []byte
+	}{s.meta, s.sum.Sum(nil)})
+	return errors.Join(err, f.Sync(), f.Close(), syncDir(s.dir+unfinished))
+}
+
+// Cancel deletes the partial snapshot. It does nothing after an earlier Close or Cancel.
+func (s *sink) Cancel() error {
+	if s.file == nil {
+		return nil
+	}
+	_ = s.file.Close() // the data is discarded
+	s.file = nil
+	return os.RemoveAll(s.dir + unfinished)
+}
