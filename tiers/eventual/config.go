@@ -52,6 +52,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -126,6 +127,9 @@ type Config struct {
 	// Space returns the free and total space of the disk, in bytes. By default, the file system
 	// that holds Dir is queried.
 	Space func() (free, total uint64, err error)
+	// Files detects a deleted data directory, after which all writes fail. Package coord sets it, so
+	// that the tiers of a member stop together. If it is nil, only the files in Dir are watched.
+	Files *deletion.Watch
 	// Memory is the budget that the tiers of a member share. Applications set it through
 	// coord.Config.MemoryLimit. If it is nil, this member has no memory limit.
 	Memory *membudget.Budget
@@ -184,6 +188,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.FixedTTLs == nil {
 		c.FixedTTLs = func() bool { return false }
+	}
+	if c.Files == nil {
+		c.Files = new(deletion.Watch)
 	}
 	if c.Space == nil {
 		c.Space = func() (free, total uint64, err error) { return freespace.Of(c.Dir) }

@@ -16,8 +16,13 @@ import (
 // writes.
 const smallData = 1 << 10
 
-// checkDiskSpace returns an error if op must be rejected because this member's disk is nearly full.
+// checkDiskSpace returns an error if op must be rejected because this member's disk is nearly full,
+// or its data directory was deleted.
 func (t *Tier) checkDiskSpace(op *tiers.Op) error {
+	if err := t.cfg.Files.Err(); err != nil {
+		return fmt.Errorf("%w: member %s cannot store writes: %w: write to another member",
+			tiers.ErrUnavailable, t.cfg.Name, err)
+	}
 	if t.disk == nil || op.Kind != tiers.OpCreate && op.Kind != tiers.OpSetData {
 		return nil
 	}

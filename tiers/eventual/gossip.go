@@ -90,6 +90,8 @@ type gossip struct {
 	tried   map[string]time.Time
 	leaving bool // this member is leaving the cluster; guarded by mu
 	closed  bool // guarded by mu
+
+	saveFailed bool // used only by saveOrWarn
 }
 
 // newGossip creates the gossip state and loads the members that were known before the restart.
@@ -393,7 +395,9 @@ func (g *gossip) close() error {
 	g.listLock <- struct{}{}
 	err := g.list.Shutdown()
 	<-g.listLock
-	return errors.Join(err, g.transport.Shutdown(), g.save())
+	err = errors.Join(err, g.transport.Shutdown())
+	g.saveOrWarn()
+	return err
 }
 
 // Members returns all known members, including this one and those that are dead or have left,

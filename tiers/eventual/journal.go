@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
+	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -69,6 +70,7 @@ type journal struct {
 	// syncs receives requests to flush immediately. The reply is whether the journal is healthy.
 	syncs chan chan<- bool
 	space *freespace.Watch
+	files *deletion.Watch // set by watch
 	// all returns every record to persist, and known returns the version vectors. The start method
 	// sets both functions. Call known before all, so that every record that the vectors cover is
 	// either already queued or included in the records.
@@ -120,12 +122,25 @@ func openJournal(
 	if size == 0 || j.replayed > len(rs)+len(rs)/4 && fits(sizeOf(rs), j.space.Now()) {
 		known := &message{known: into.Known(), relayed: into.Relayed(), dropped: into.Dropped(),
 			hold: j.evicted, time: j.last.UnixMilli()}
-		if err = j.rewrite(rs, known); err == nil || size == 0 {
+		switch err = j.rewrite(rs, known); {
+		case size == 0 && freespace.IsFull(err):
+			j.failed = time.Now() // flush creates the file once there is space
+			return j, nil
+		case size == 0, err == nil:
 			return j, err
 		}
 		log.Warn("failed to compact the eventual tier's journal", "file", j.path, "err", err)
 	}
 	return j, j.openForAppend(size, sizeOf(rs))
+}
+
+// watch adds the journal to files, and makes it stop writing once files reports a deletion. It must
+// be called before start.
+func (j *journal) watch(files *deletion.Watch) {
+	j.files = files
+	if j.file != nil {
+		files.Pin(j.path)
+	}
 }
 
 func recordsOf(m *crdt.Map) (rs []*crdt.Record) {
@@ -187,7 +202,25 @@ func nextIncarnation(path string, now time.Time) (uint64, error) {
 		return 0, err
 	}
 	n = max(n+1, uint64(now.UnixMilli()))
-	return n, replaceFile(path, []byte(strconv.FormatUint(n, 10)+"\n"))
+	b := []byte(strconv.FormatUint(n, 10) + "\n")
+	if err = replaceFile(path, b); freespace.IsFull(err) {
+		if updateErr := updateInPlace(path, b); updateErr != nil {
+			return 0, errors.Join(err, updateErr)
+		}
+		return n, nil
+	}
+	return n, err
+}
+
+// updateInPlace durably overwrites an existing file that is no longer than b. That needs no free
+// space, and is atomic if b fits in a disk sector.
+func updateInPlace(path string, b []byte) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(b)
+	return errors.Join(err, f.Sync(), f.Close())
 }
 
 // replaceFile atomically and durably replaces a private file.
@@ -295,6 +328,9 @@ func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 		return err
 	})
 	if err == nil {
+		if j.file != nil {
+			j.files.Require(j.path) // accept the replacement
+		}
 		err = temp.Commit()
 	}
 	if err != nil {
@@ -304,6 +340,7 @@ func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 	if err != nil {
 		return fmt.Errorf("eventual: open %s: %w", j.path, err)
 	}
+	j.files.Pin(j.path)
 	if j.file != nil {
 		err = j.file.Close()
 	}
@@ -355,7 +392,11 @@ func (j *journal) run() {
 		if healthy != nil {
 			healthy <- j.failed.IsZero()
 		}
-		if err != nil && was.IsZero() {
+		switch {
+		case err == nil || !was.IsZero():
+		case errors.Is(err, deletion.ErrDeleted):
+			j.log.Error("rejecting writes to eventual routes until this member is restarted", "err", err)
+		default:
 			j.log.Error("failed to write eventual tier records to disk; retrying (other members still have them)", "file", j.path, "err", err)
 		}
 	}
@@ -376,6 +417,8 @@ func (j *journal) flush(stopping bool) (err error) {
 	// The dequeued records can safely be dropped after a write failure: they are also in the
 	// in-memory map, from which the whole journal is rewritten.
 	switch due := stopping || time.Since(j.rewriteCheckedAt) >= retryDisk; {
+	case j.files.Check(j.path) != nil:
+		err = j.files.Err()
 	case !j.failed.IsZero() && !due:
 		return nil
 	case !j.failed.IsZero():
@@ -419,6 +462,9 @@ func (j *journal) close() error {
 	close(j.stop)
 	if j.all != nil {
 		<-j.done
+	}
+	if j.file == nil {
+		return nil
 	}
 	if err := j.file.Close(); err != nil {
 		return fmt.Errorf("eventual: close %s: %w", j.path, err)

@@ -76,7 +76,7 @@ func (t *Tier) saveSyncAge(ctx context.Context) {
 	defer tick.Stop()
 	saved, failed := int64(0), false
 	for stopping := false; ; {
-		if last := t.age.last.Load(); last != saved {
+		if last := t.age.last.Load(); last != saved && t.cfg.Files.CheckAll() == nil {
 			err := overwrite(filepath.Join(t.cfg.Dir, lastSyncFile), fmt.Appendf(nil, "%019d\n", last))
 			if err == nil {
 				saved = last

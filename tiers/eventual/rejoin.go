@@ -41,10 +41,7 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 			next.Reset(align.Jitter(t.cfg.JoinInterval))
 		case <-finished:
 			t.complete.triedAll.Store(true)
-			if err := t.gossip.save(); err != nil {
-				t.log.Warn("failed to save the list of known members; it may be lost on restart",
-					"err", err)
-			}
+			t.gossip.saveOrWarn()
 		}
 	}
 }
@@ -184,12 +181,26 @@ func (g *gossip) save() error {
 	dirty := g.dirty
 	g.dirty = false
 	g.mu.Unlock()
-	if !dirty || g.t.cfg.Dir == "" {
+	if !dirty || g.t.cfg.Dir == "" || g.t.cfg.Files.CheckAll() != nil {
 		return nil
 	}
 	b, err := json.MarshalIndent(known, "", "  ")
 	if err != nil {
 		return fmt.Errorf("eventual: encode the known members: %w", err)
 	}
-	return replaceFile(filepath.Join(g.t.cfg.Dir, membersFile), append(b, '\n'))
+	if err = replaceFile(filepath.Join(g.t.cfg.Dir, membersFile), append(b, '\n')); err != nil {
+		g.mu.Lock()
+		g.dirty = true
+		g.mu.Unlock()
+	}
+	return err
+}
+
+// saveOrWarn calls save, and logs the first of consecutive failures. Calls must not overlap.
+func (g *gossip) saveOrWarn() {
+	err := g.save()
+	if err != nil && !g.saveFailed {
+		g.t.log.Warn("failed to save the list of known members; will retry", "err", err)
+	}
+	g.saveFailed = err != nil
 }

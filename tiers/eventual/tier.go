@@ -90,10 +90,11 @@ func start(cfg Config) (_ *Tier, err error) {
 	t.origin = crdt.Origin{Name: cfg.Name, Incarnation: uint64(t.clocks.first.UnixMilli())}
 	records := crdt.New()
 	if cfg.Dir != "" {
-		space := &freespace.Watch{Space: cfg.Space, Reserve: cfg.DiskReserve}
+		space := &freespace.Watch{Space: cfg.Space, Dir: cfg.Dir, Reserve: cfg.DiskReserve}
 		if t.disk, err = openJournal(cfg.Dir, records, space, t.clocks, t.log); err != nil {
 			return nil, err
 		}
+		t.disk.watch(cfg.Files)
 		t.origin.Incarnation = t.disk.incarnation
 		t.evicted.Store(t.disk.evicted)
 	}
