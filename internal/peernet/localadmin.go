@@ -46,14 +46,12 @@ func (p *Port) issueLocalToken() {
 	}
 	token, err := localtoken.New(p.opts.LocalTokenDir, addr.AddrPort())
 	if err == nil {
-		err = token.Write()
+		p.localToken, err = token, token.Write()
 	}
 	if err != nil {
-		p.log.Error("failed to write the local admin token of the peer port: ACLs apply to root's commands until the next start",
+		p.log.Error("failed to write the local admin token of the peer port: ACLs apply to root's commands until a retry succeeds",
 			"err", err)
-		return
 	}
-	p.localToken = token
 }
 
 // admitLocalAdmin performs the listener's side of the handshake, after the first byte.

@@ -8,6 +8,7 @@
 package localtoken
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 )
 
 // Header is the response header in which the admin listener names its token file to local clients.
@@ -27,6 +29,8 @@ const (
 	prefix = "strata-local/"
 	// maxSize is the maximum size of a token file in bytes.
 	maxSize = 256
+	// retryInterval is the delay before a failed write of a token is retried.
+	retryInterval = time.Second
 )
 
 // Token is the local credential of one listener.
@@ -34,6 +38,8 @@ type Token struct {
 	Value string
 	File  string
 	addr  netip.AddrPort
+
+	stopRetrying func() // nil unless Write has failed
 }
 
 // New generates a token for the listener at addr, to be stored in dir. The file is named after the
@@ -54,8 +60,35 @@ func IsFile(name string) bool {
 
 // Write stores the token, and creates its directory if necessary. It does not sync the file, which
 // is useless after a crash.
+//
+// If Write fails, as it does on a full disk, it keeps retrying in the background until Remove is
+// called. The retries do not create the directory. Write may be called only once.
 func (t *Token) Write() error {
-	if err := errors.Join(os.MkdirAll(filepath.Dir(t.File), 0o700), t.Remove()); err != nil {
+	err := errors.Join(os.MkdirAll(filepath.Dir(t.File), 0o700), t.writeFile())
+	if err == nil {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	t.stopRetrying = func() { cancel(); <-done }
+	go func() {
+		defer close(done)
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(retryInterval):
+			}
+			if t.writeFile() == nil {
+				return
+			}
+		}
+	}()
+	return err
+}
+
+func (t *Token) writeFile() error {
+	if err := t.removeFile(); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(t.File, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -66,8 +99,15 @@ func (t *Token) Write() error {
 	return errors.Join(err, f.Close())
 }
 
-// Remove deletes the token's file, if it exists.
+// Remove stops the retries of Write, and deletes the token's file if it exists.
 func (t *Token) Remove() error {
+	if t.stopRetrying != nil {
+		t.stopRetrying()
+	}
+	return t.removeFile()
+}
+
+func (t *Token) removeFile() error {
 	if err := os.Remove(t.File); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
