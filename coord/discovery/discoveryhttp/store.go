@@ -18,6 +18,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -67,8 +68,9 @@ var errStoreClosed = errors.New("the directory that stores HTTP service registra
 type store struct {
 	Storage
 
-	lock   *flock.Flock
-	isOpen atomic.Bool
+	lock      *flock.Flock
+	isOpen    atomic.Bool
+	attempted bool // acquire has been called; used only by acquire
 
 	mu            sync.Mutex
 	sessions      []tiers.SessionID   // oldest first; guarded by mu
@@ -133,7 +135,12 @@ func (s *store) open() []*record {
 // acquire locks and lists the storage directory. It rejects a read-only directory, which may still
 // hold registrations that their clients have deleted.
 func (s *store) acquire() ([]fs.DirEntry, error) {
-	if err := os.MkdirAll(s.Dir, 0o700); err != nil {
+	mkdir := os.MkdirAll
+	if s.attempted {
+		mkdir = os.Mkdir // a retry must not recreate a data directory that has been deleted
+	}
+	s.attempted = true
+	if err := mkdir(s.Dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
 	switch locked, err := s.lock.TryLock(); {
@@ -143,10 +150,10 @@ func (s *store) acquire() ([]fs.DirEntry, error) {
 		return nil, errors.New("the HTTP registration directory is in use by another process")
 	}
 	probe, err := os.CreateTemp(s.Dir, ".probe"+recordSuffix+"-*")
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = errors.Join(probe.Close(), os.Remove(probe.Name()))
 	}
-	if err := errors.Join(probe.Close(), os.Remove(probe.Name())); err != nil {
+	if err != nil && !freespace.IsFull(err) { // a full disk still allows deletions
 		return nil, err
 	}
 	return os.ReadDir(s.Dir)

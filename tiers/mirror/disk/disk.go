@@ -14,10 +14,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gofrs/flock"
 
+	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -52,6 +54,8 @@ type Disk struct {
 	log  *slog.Logger
 	lock *flock.Flock
 	now  func() moment
+	// uncreated is set while a full disk has prevented the creation of dir.
+	uncreated atomic.Bool
 
 	// trusted means that the stored data matches the configuration, so it may be served before a
 	// member has been reached. It does not change after Open.
@@ -92,18 +96,24 @@ type Point struct {
 }
 
 // Open opens the cache directory in cfg.Dir, creating it if necessary. Unusable files are logged
-// and ignored rather than reported as errors.
+// and ignored rather than reported as errors. On a full disk, the directory is created later.
 func Open(cfg Config) (*Disk, error) {
 	dir := filepath.Join(cfg.Dir, Folder)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("create the disk cache directory: %w", err)
-	}
 	d := &Disk{
 		cfg: cfg, dir: dir, log: cfg.Logger, now: currentMoment, files: make(map[string]fileInfo),
 		lock: flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600)),
 	}
-	if !d.canWrite() {
+	if err := os.MkdirAll(dir, 0o700); freespace.IsFull(err) {
+		d.log.Warn("the disk cache cannot be created until the disk has space", "dir", dir, "err", err)
+		d.uncreated.Store(true)
+		return d, nil
+	} else if err != nil {
+		return nil, fmt.Errorf("create the disk cache directory: %w", err)
+	}
+	if err := d.acquire(); errors.Is(err, ErrBusy) {
 		d.log.Warn("disk cache is locked by another process; using it read-only until that process exits", "dir", dir)
+	} else if err != nil {
+		d.log.Warn("using the disk cache read-only until it can be locked", "dir", dir, "err", err)
 	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -136,12 +146,36 @@ func Open(cfg Config) (*Disk, error) {
 
 // canWrite reports whether this process holds the directory's write lock, and tries to acquire it
 // if not.
-func (d *Disk) canWrite() bool {
+func (d *Disk) canWrite() bool { return d.acquire() == nil }
+
+// acquire takes the directory's write lock unless this process holds it. It returns ErrBusy if
+// another process does.
+func (d *Disk) acquire() error {
 	if d.lock.Locked() {
-		return true
+		return nil
 	}
-	locked, err := d.lock.TryLock()
-	return err == nil && locked
+	if d.uncreated.Load() {
+		if err := os.MkdirAll(d.dir, 0o700); err != nil {
+			return fmt.Errorf("create the disk cache directory: %w", err)
+		}
+		d.uncreated.Store(false)
+	}
+	switch locked, err := d.lock.TryLock(); {
+	case err != nil:
+		return fmt.Errorf("lock the disk cache: %w", err)
+	case !locked:
+		return ErrBusy
+	}
+	return nil
+}
+
+// makeSubdir creates a directory unless it exists. Unlike os.MkdirAll, it never recreates a data
+// directory that has been deleted.
+func makeSubdir(path string) error {
+	if err := os.Mkdir(path, 0o700); !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return nil
 }
 
 // Close releases the write lock, so that another process can take over the directory.
@@ -203,7 +237,7 @@ func (d *Disk) readOrigin(name string, then func(*reader) error) (*origin, error
 func (d *Disk) quarantine(name string, why error) {
 	aside, err := filepath.Join(d.dir, asideDir), error(nil)
 	if d.canWrite() {
-		if err = os.MkdirAll(aside, 0o700); err == nil {
+		if err = makeSubdir(aside); err == nil {
 			err = os.Rename(filepath.Join(d.dir, name), filepath.Join(aside, name))
 		}
 	}

@@ -226,7 +226,7 @@ func (p *Pieces) write(store, name string, v *value, data []byte) error {
 		crc32.Checksum(data, castagnoli))
 	err := os.WriteFile(path, append(b, data...), 0o600)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = os.MkdirAll(filepath.Dir(path), 0o700); err == nil {
+		if err = errors.Join(makeSubdir(p.dir), makeSubdir(filepath.Dir(path))); err == nil {
 			err = os.WriteFile(path, append(b, data...), 0o600)
 		}
 	}

@@ -31,8 +31,8 @@ var ErrBusy = errors.New("disk cache is locked by another process")
 // different cluster or identity, it is moved aside. Meet returns true if the cluster's description
 // has changed, in which case the caller must save it with [Disk.Index].
 func (d *Disk) Meet(c *Cluster) (news bool, err error) {
-	if !d.canWrite() {
-		return false, ErrBusy
+	if err := d.acquire(); err != nil {
+		return false, err
 	}
 	// Store the configured addresses along with the members' own. They may belong to relays, so the
 	// member list need not contain them.
