@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -42,7 +44,7 @@ func newInstanceHost(template *Config, certificates *certs.Source) *instanceHost
 	}
 	return &instanceHost{
 		template: *template, certificates: certificates,
-		space: &freespace.Watch{Space: disk.Space, Reserve: disk.DiskReserve},
+		space: &freespace.Watch{Space: disk.Space, Dir: template.Dir, Reserve: disk.DiskReserve},
 	}
 }
 
@@ -129,6 +131,8 @@ func (h *instanceHost) StartMember(
 	if err != nil {
 		return nil, errors.Join(err, m.shutdown(ctx, new(shutdownSteps), false))
 	}
+	// The member cannot restart without the file of its instance.
+	m.dir.Files().Require(filepath.Join(filepath.Dir(c.Dir), datadir.InstanceFile))
 	return fleetMember{m}, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -107,6 +108,8 @@ func (m *member) readyErr() error {
 		return m.strong.DivergenceErr()
 	case m.agreement.Err() != nil:
 		return m.agreement.Err()
+	case errors.Is(m.strong.DiskErr(), deletion.ErrDeleted):
+		return m.strong.DiskErr()
 	case registered:
 	case conflict != nil:
 		return conflict
@@ -167,7 +170,7 @@ func (m *member) discoveryErr() error {
 	err := m.readyErr()
 	var disk *strong.DiskError
 	if err == nil || m.removal.Err() != nil || m.agreement.Err() != nil ||
-		errors.As(err, &disk) {
+		errors.As(err, &disk) || errors.Is(err, deletion.ErrDeleted) {
 		return err
 	}
 	r := m.replicated()

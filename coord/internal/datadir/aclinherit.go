@@ -20,7 +20,7 @@ func (d *Dir) ACLInherit() bool {
 // SaveACLInherit records whether the cluster's ACL inheritance is on.
 func (d *Dir) SaveACLInherit(on bool) error {
 	if on {
-		return WriteFile(d.path, aclInheritFile, nil)
+		return d.write(aclInheritFile, nil)
 	}
 	return os.RemoveAll(filepath.Join(d.path, aclInheritFile))
 }

@@ -34,11 +34,8 @@ func (d *Dir) Guests() []tiers.SessionID { return d.guests }
 func (d *Dir) RecordAlive(guests []tiers.SessionID) error {
 	path := filepath.Join(d.path, aliveFile)
 	now := time.Now()
-	err := fs.ErrNotExist
-	if slices.Equal(guests, d.recorded) {
-		err = os.Chtimes(path, now, now)
-	}
-	if errors.Is(err, fs.ErrNotExist) {
+	err := os.Chtimes(path, now, now) // works on a full disk
+	if errors.Is(err, fs.ErrNotExist) || !slices.Equal(guests, d.recorded) {
 		var b strings.Builder
 		for _, id := range guests {
 			fmt.Fprintln(&b, id)
@@ -47,7 +44,9 @@ func (d *Dir) RecordAlive(guests []tiers.SessionID) error {
 		if err = os.WriteFile(next, []byte(b.String()), 0o600); err == nil {
 			err = os.Rename(next, path)
 		}
-		d.recorded = guests
+		if err == nil {
+			d.recorded = guests
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("coord: save the member's liveness record: %w", err)

@@ -148,7 +148,7 @@ func (d *Dir) SaveIdentity(c *ClusterIdentity) error {
 	if err != nil {
 		return err
 	}
-	if err := WriteFile(d.path, ClusterFile, b); err != nil {
+	if err := d.write(ClusterFile, b); err != nil {
 		return err
 	}
 	d.cluster = c

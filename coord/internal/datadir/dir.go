@@ -19,6 +19,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
+	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -61,8 +62,9 @@ var (
 // Dir is an open data directory. Once the member runs, Meta and Update are safe for concurrent use.
 // The caller must serialize access to the cluster identity, and calls of RecordAlive.
 type Dir struct {
-	path string
-	lock *flock.Flock
+	path  string
+	lock  *flock.Flock
+	files deletion.Watch
 
 	mu    sync.Mutex // guards meta once the member runs
 	meta  Meta
@@ -140,19 +142,28 @@ func StoredName(path string) string {
 // Path returns the path that was passed to Open.
 func (d *Dir) Path() string { return d.path }
 
+// Files returns the Watch that detects the deletion of the directory after Claim. The tiers add
+// their files to it. The member writes nothing to the directory after a deletion, so that an
+// emptied directory stays empty.
+func (d *Dir) Files() *deletion.Watch { return &d.files }
+
 // IsNew reports whether the directory does not belong to a member yet.
 func (d *Dir) IsNew() bool { return d.isNew }
 
 // Claim makes the directory ready for its member: it durably initializes a new directory, and
 // removes temporary files from an existing one.
-func (d *Dir) Claim() error {
+func (d *Dir) Claim() (err error) {
 	if !d.isNew {
-		return d.removeSpools()
+		err = d.removeSpools()
+	} else if err = d.Reserve(); err == nil {
+		err = d.Save()
 	}
-	if err := d.Reserve(); err != nil {
+	if err != nil {
 		return err
 	}
-	return d.Save()
+	d.files.Pin(d.path)
+	d.files.Require(filepath.Join(d.path, MetaFile))
+	return nil
 }
 
 // Reserve creates and locks a new directory. It returns ErrDirInUse if another process has
@@ -260,7 +271,7 @@ func (d *Dir) Save() error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", MetaFile, err)
 	}
-	if err := WriteFile(d.path, MetaFile, append(b, '\n')); err != nil {
+	if err := d.write(MetaFile, append(b, '\n')); err != nil {
 		return err
 	}
 	d.isNew = false
@@ -309,6 +320,14 @@ func (d *Dir) Close() error {
 		return nil
 	}
 	return d.lock.Unlock()
+}
+
+// write is like WriteFile, but fails if the directory has been deleted.
+func (d *Dir) write(name string, data []byte) error {
+	if err := d.files.CheckAll(); err != nil {
+		return fmt.Errorf("coord: write %s: %w", name, err)
+	}
+	return WriteFile(d.path, name, data)
 }
 
 // WriteFile atomically and durably replaces a file in dir. Only the owner can read it.

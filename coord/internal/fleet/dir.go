@@ -15,6 +15,8 @@ import (
 	"github.com/gofrs/flock"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/sys/deletion"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 )
 
 const (
@@ -26,12 +28,18 @@ const (
 
 // Dir is the directory in which an instance stores its state and its member's data. It is locked
 // against other processes, and is safe for concurrent use.
+//
+// A new instance can start on a full disk, even if the directory or its lock cannot be created. It
+// makes no promise, and so never votes, until its state is saved. After the directory has been
+// deleted, nothing is saved again.
 type Dir struct {
-	path string
-	lock *flock.Flock
+	path  string
+	files deletion.Watch
 
-	mu    sync.Mutex
-	state State // guarded by mu
+	mu      sync.Mutex
+	lock    *flock.Flock // nil while a full disk prevents its creation; guarded by mu
+	state   State        // guarded by mu
+	unsaved bool         // state differs from the file; guarded by mu
 }
 
 // State is the persistent state of an instance, which is stored in instance.json.
@@ -59,16 +67,19 @@ type State struct {
 // starts with prefix. If an offline restore has filled the directory, the instance becomes the
 // restored cluster's only voter. The errors are those of package datadir.
 func OpenDir(path, prefix string) (_ *Dir, err error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("coord: create data directory %s: %w", path, err)
-	}
 	d := &Dir{path: path}
-	if err := d.checkOwnership(); err != nil {
+	if err = os.MkdirAll(path, 0o700); err != nil {
+		err = fmt.Errorf("coord: create data directory %s: %w", path, err)
+	} else if err = d.checkOwnership(); err == nil {
+		d.lock, err = datadir.Lock(path)
+	}
+	if freespace.IsFull(err) && !datadir.IsInstance(path) && datadir.StoredName(path) == "" {
+		d.state, d.unsaved = newState(prefix), true
+		return d, nil
+	} else if err != nil {
 		return nil, err
 	}
-	if d.lock, err = datadir.Lock(path); err != nil {
-		return nil, err
-	}
+	d.files.Pin(path)
 	if err = d.adoptRestored(); err == nil {
 		err = d.read(prefix)
 	}
@@ -113,6 +124,7 @@ func (d *Dir) read(prefix string) error {
 			file, datadir.ErrOldProgram, d.state.Format,
 			instanceFormat)
 	}
+	d.files.Require(file)
 	if d.state.Cluster == "" && !d.state.Votes {
 		return d.readMemberCluster()
 	}
@@ -148,6 +160,10 @@ func (d *Dir) checkOwnership() error {
 	if err != nil {
 		return fmt.Errorf("coord: list data directory %s: %w", d.path, err)
 	}
+	// The application's server may have created these while the disk was too full for instanceFile.
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
+		return e.Name() == "registrations" || e.Name() == "ownership"
+	})
 	own := func(e fs.DirEntry) bool { return e.Name() == instanceFile }
 	member := func(e fs.DirEntry) bool { return e.Name() == datadir.MetaFile }
 	_, restored := datadir.ReadRestored(d.path)
@@ -167,12 +183,21 @@ func (d *Dir) create(prefix string) error {
 	if err := d.checkOwnership(); err != nil {
 		return err
 	}
-	id := make([]byte, 5)
-	rand.Read(id)
-	return d.Update(func(s *State) bool {
-		*s = State{Format: instanceFormat, Name: prefix + "-" + hex.EncodeToString(id)}
+	err := d.remember(func(s *State) bool {
+		*s = newState(prefix)
 		return true
 	})
+	if freespace.IsFull(err) {
+		return nil
+	}
+	return err
+}
+
+// newState returns the state of a new instance, whose random name starts with prefix.
+func newState(prefix string) State {
+	id := make([]byte, 5)
+	rand.Read(id)
+	return State{Format: instanceFormat, Name: prefix + "-" + hex.EncodeToString(id)}
 }
 
 func (d *Dir) memberPath() string { return filepath.Join(d.path, MemberDir) }
@@ -190,6 +215,7 @@ func (d *Dir) Update(f func(*State) bool) error { return d.update(f, false) }
 
 // remember is like Update, but keeps the changes in memory even if the write fails. It is for facts
 // that the instance has learned, as opposed to promises, so that it keeps working on a full disk.
+// Every later call of Update or remember retries the write.
 func (d *Dir) remember(f func(*State) bool) error { return d.update(f, true) }
 
 func (d *Dir) update(f func(*State) bool, keepUnsaved bool) error {
@@ -197,17 +223,54 @@ func (d *Dir) update(f func(*State) bool, keepUnsaved bool) error {
 	defer d.mu.Unlock()
 	now := d.state
 	if !f(&now) {
+		d.unsaved = d.unsaved && d.save(&d.state) != nil // the first failure has been reported
 		return nil
 	}
-	b, err := json.MarshalIndent(&now, "", "  ")
+	err := d.save(&now)
+	if err == nil || keepUnsaved {
+		d.state, d.unsaved = now, err != nil
+	}
+	return err
+}
+
+// save durably writes s. The caller holds mu.
+func (d *Dir) save(s *State) error {
+	if err := d.files.CheckAll(); err != nil {
+		return fmt.Errorf("coord: write %s: %w", instanceFile, err)
+	}
+	if d.lock == nil {
+		if err := d.lockLate(); err != nil {
+			return err
+		}
+	}
+	b, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", instanceFile, err)
 	}
-	err = datadir.WriteFile(d.path, instanceFile, append(b, '\n'))
-	if err == nil || keepUnsaved {
-		d.state = now
+	if err := datadir.WriteFile(d.path, instanceFile, append(b, '\n')); err != nil {
+		return err
 	}
-	return err
+	d.files.Require(filepath.Join(d.path, instanceFile))
+	return nil
+}
+
+// lockLate creates and locks the directory of a new instance that has started on a full disk. The
+// caller holds mu.
+func (d *Dir) lockLate() error {
+	if err := os.MkdirAll(d.path, 0o700); err != nil {
+		return fmt.Errorf("coord: create data directory %s: %w", d.path, err)
+	}
+	lock, err := datadir.Lock(d.path)
+	if err != nil {
+		return err
+	}
+	if datadir.StoredName(d.path) != "" {
+		return errors.Join(fmt.Errorf("coord: %s: %w: it has begun to use the directory while the disk was full",
+			d.path, datadir.ErrDirInUse), lock.Unlock())
+	}
+	d.lock = lock
+	d.files.Pin(d.path)
+	return nil
 }
 
 // clearVote records that the instance is no longer a voter, so that the cluster does not rely on
@@ -222,7 +285,12 @@ func (d *Dir) clearVote() error {
 
 // Close releases the lock. d may be nil.
 func (d *Dir) Close() error {
-	if d == nil || d.lock == nil {
+	if d == nil {
+		return nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.lock == nil {
 		return nil
 	}
 	return d.lock.Unlock()

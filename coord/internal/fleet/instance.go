@@ -11,7 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 )
 
 // memberStopTimeout limits the shutdown of a member whose vote has moved to another instance.
@@ -40,6 +41,10 @@ type Instance struct {
 	seeds  *seedResolver
 
 	handover handover
+	// awaitsSpace is set while the instance has a vote, but a full disk keeps its member from
+	// starting.
+	awaitsSpace atomic.Bool
+	logDeletion sync.Once
 
 	running     context.Context // canceled by Stop
 	stop        context.CancelFunc
@@ -80,16 +85,57 @@ func NewInstance(c Config) *Instance {
 }
 
 // Open restarts the member if the instance had a vote, and otherwise starts listening.
+//
+// If the member cannot start on a full disk, the instance listens too, and retries after Start. It
+// keeps its vote and its data meanwhile, because the cluster may still need them.
 func (i *Instance) Open(ctx context.Context) error {
-	state := i.dir.State()
-	if !state.Votes {
+	if !i.dir.State().Votes {
 		return i.listen()
 	}
+	err := i.restartMember(ctx)
+	if freespace.IsFull(err) {
+		i.log.Error("this instance's member cannot start on a full disk; running as an agent until there is space",
+			"instance", i.name, "err", err)
+		i.awaitsSpace.Store(true)
+		return i.listen()
+	}
+	return err
+}
+
+// restartMember starts the member of an instance that has had a vote since before Open.
+func (i *Instance) restartMember(ctx context.Context) error {
+	state := i.dir.State()
 	err := i.startMember(ctx, assignment{founders: state.Founders, join: state.Members})
 	if err == nil {
 		i.recordCluster(i.Member()) // after a recovery, the agent connection needs the new ID
 	}
 	return err
+}
+
+// restartInterval is how often an instance tries to start a member that needs disk space.
+const restartInterval = 5 * time.Second
+
+// awaitSpace retries restartMember while awaitsSpace is set, until ctx is canceled.
+func (i *Instance) awaitSpace(ctx context.Context) {
+	for i.awaitsSpace.Load() && retry.Sleep(ctx, restartInterval) == nil {
+		if i.handover.stopping() {
+			return
+		}
+		err := i.CloseListener()
+		if err == nil {
+			err = i.restartMember(ctx)
+		}
+		if err == nil {
+			i.log.Info("this instance's member has started", "instance", i.name)
+			i.awaitsSpace.Store(false)
+			return
+		}
+		if !freespace.IsFull(err) && ctx.Err() == nil {
+			i.log.Warn("this instance's member failed to start; will retry",
+				"instance", i.name, "err", err)
+		}
+		i.resumeListening()
+	}
 }
 
 // Start starts the goroutines that send the instance's status to the leader, and that start a
@@ -156,6 +202,12 @@ const problemMemory = time.Minute
 
 // problem returns the reason why the instance is not, or would not be, a healthy voter, or "".
 func (i *Instance) problem() string {
+	if err := i.dir.files.CheckAll(); err != nil {
+		i.logDeletion.Do(func() {
+			i.log.Error("this instance cannot vote until it is restarted", "instance", i.name, "err", err)
+		})
+		return "disk: " + err.Error()
+	}
 	i.mu.Lock()
 	v, last, stopped := i.voter, i.lastProblem, i.lastStopped
 	i.mu.Unlock()
@@ -200,6 +252,9 @@ func (i *Instance) methods() map[byte]peernet.Method {
 
 // startMember starts the member in MemberDir, and its autopilot.
 func (i *Instance) startMember(ctx context.Context, t assignment) error {
+	if err := i.dir.files.CheckAll(); err != nil { // the member would recreate the directory
+		return err
+	}
 	c := &MemberConfig{
 		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
 		Methods: i.methods(), UpgradeWaits: i.upgradeWaits, Stopping: i.handover.stopping,
@@ -279,6 +334,7 @@ const memberCheckInterval = 200 * time.Millisecond
 
 // run starts and stops the member as votes are assigned and removed, until ctx is canceled.
 func (i *Instance) run(ctx context.Context) {
+	i.awaitSpace(ctx)
 	tick := align.NewTicker(memberCheckInterval)
 	defer tick.Stop()
 	for {
@@ -379,16 +435,16 @@ func (i *Instance) stopVoting(ctx context.Context, v *runningMember) {
 	}
 }
 
-// resumeWithoutVote records that the instance has no vote and reopens the listener. It retries
-// until it succeeds or the instance stops.
+// resumeWithoutVote records that the instance has no vote, and reopens the listener.
 func (i *Instance) resumeWithoutVote() {
-	err := i.dir.clearVote()
-	if errors.Is(err, syscall.ENOSPC) { // the member could not start again on a full disk
-		err = errors.Join(os.RemoveAll(i.dir.memberPath()), i.dir.clearVote())
-	}
-	if err != nil {
+	if err := i.dir.clearVote(); err != nil {
 		i.log.Warn("failed to persist that this instance is no longer a voter", "err", err)
 	}
+	i.resumeListening()
+}
+
+// resumeListening reopens the listener. It retries until it succeeds or the instance stops.
+func (i *Instance) resumeListening() {
 	for {
 		err := i.listen()
 		if err == nil {
