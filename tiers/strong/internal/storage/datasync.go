@@ -60,9 +60,9 @@ func (d dataFS) segment(
 		return nil, err
 	}
 	s := &segmentFile{
-		WritableFile: f, flush: dataSync(f), path: filepath.Join(dir, name), watch: d.watch,
+		WritableFile: f, flush: dataSync(f), metaPath: filepath.Join(dir, metaFile), watch: d.watch,
 	}
-	d.watch.Pin(s.path)
+	d.watch.Pin(filepath.Join(dir, name))
 	if info, ok := segmentOf(name); ok {
 		s.onSync = func(end int64) { d.marks.flushed(info.ID, uint64(end)) }
 	}
@@ -80,14 +80,14 @@ func (d dataFS) segment(
 // never changes and a sync can skip the file's metadata.
 type segmentFile struct {
 	types.WritableFile
-	path    string
-	watch   *deletion.Watch
-	flush   func() error // fdatasync; nil if the system does not support it
-	flushed atomic.Bool  // a full sync, including the directory, has succeeded
-	size    int64        // preallocated file size; 0 if unknown
-	cleared int64        // end of the zero-filled range; used only by the writer
-	end     int64        // end of the written data; used only by the writer
-	onSync  func(end int64)
+	metaPath string // of the metaFile beside the segment
+	watch    *deletion.Watch
+	flush    func() error // fdatasync; nil if the system does not support it
+	flushed  atomic.Bool  // a full sync, including the directory, has succeeded
+	size     int64        // preallocated file size; 0 if unknown
+	cleared  int64        // end of the zero-filled range; used only by the writer
+	end      int64        // end of the written data; used only by the writer
+	onSync   func(end int64)
 }
 
 // zeroFillSize is the granularity at which a segment is zero-filled ahead of its writes. The first
@@ -119,7 +119,8 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // Sync makes the written data durable, and then records its end offset so that the next startup can
-// tell corruption from a torn write (see syncMark). It fails if the segment has been deleted.
+// tell corruption from a torn write (see syncMark). It fails if the log's directory has been
+// deleted.
 func (f *segmentFile) Sync() error {
 	flush := f.flush
 	if flush == nil || !f.flushed.Load() {
@@ -130,7 +131,9 @@ func (f *segmentFile) Sync() error {
 	if err == nil && f.onSync != nil {
 		f.onSync(f.end)
 	}
-	return cmp.Or(f.watch.Check(f.path), err)
+	// Leave the segment itself to the periodic check. A stat of it makes Linux record a precise
+	// modification time at the next write, which slows every append.
+	return cmp.Or(f.watch.Check(f.metaPath), err)
 }
 
 // segmentOf parses the file name of a log segment. ok is false if name is not a segment name.

@@ -9,8 +9,8 @@
 // Open verifies the whole directory before it modifies anything (see scanDir). It needs no free
 // space, unless the directory is new or the file system copies on write.
 //
-// A write to the log or the stable store succeeds only if its file is still in the directory after
-// the sync, and otherwise returns deletion.ErrDeleted. Only Open creates the directories.
+// A write to the log or the stable store succeeds only if that store is still in the directory
+// after the sync, and otherwise returns deletion.ErrDeleted. Only Open creates the directories.
 package storage
 
 import (
