@@ -5,12 +5,13 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 func TestFailedWriteIsRetriedWithoutCreatingTheDirectory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		dir := filepath.Join(t.TempDir(), "data")
 		check := func(err error) {
 			t.Helper()
