@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -17,7 +16,6 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
-	"github.com/strata-coord/strata/tiers"
 )
 
 const (
@@ -51,11 +49,39 @@ type Agent struct {
 	// startErr and stopErr are the errors of the last attempts to start and to stop ZooKeeper or
 	// Strata on this server, or nil.
 	startErr, stopErr atomic.Pointer[error]
+	lease             lease
 
-	mu      sync.Mutex // serializes the steps
-	running bool       // the record's system has been started; guarded by mu
-	started time.Time  // when Host.Start last succeeded; guarded by mu
+	mu      stepLock  // serializes the steps
+	running bool      // the record's system has been started; guarded by mu
+	started time.Time // when Host.Start last succeeded; guarded by mu
 }
+
+// stepLock is a mutex whose waiters can give up, because a step can hold it for minutes. It must
+// have a capacity of 1.
+type stepLock chan struct{}
+
+func (l stepLock) tryLock() bool {
+	select {
+	case l <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (l stepLock) lock(ctx context.Context) error {
+	if l.tryLock() {
+		return nil
+	}
+	select {
+	case l <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the previous step: %w", ctx.Err())
+	}
+}
+
+func (l stepLock) unlock() { <-l }
 
 // NewAgent loads the agent's record. The caller must start Run.
 func NewAgent(cfg AgentConfig) (*Agent, error) {
@@ -71,8 +97,9 @@ func NewAgent(cfg AgentConfig) (*Agent, error) {
 	}
 	// After a restart of the agent, only ZooKeeper can still be running: it has its own supervisor,
 	// whereas Strata stops with the agent.
-	a := &Agent{cfg: cfg, running: r.Started && r.Plan.System == ZooKeeper}
+	a := &Agent{cfg: cfg, mu: make(stepLock, 1), running: r.Started && r.Plan.System == ZooKeeper}
 	a.record.Store(r)
+	a.lease.renew() // a coordinator may have sent heartbeats while this agent was down
 	return a, nil
 }
 
@@ -88,9 +115,13 @@ func (a *Agent) save(r Record) error {
 	return nil
 }
 
-// Run starts ZooKeeper or Strata, whichever the current plan names, and applies any switch that the
-// peers have completed without this agent. It returns when ctx is canceled.
+// Run starts ZooKeeper or Strata, whichever the current plan names, applies any switch that the
+// peers have completed without this agent, and takes over any that was abandoned. It returns when
+// ctx is canceled.
 func (a *Agent) Run(ctx context.Context) {
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	watcher.Go(func() { a.takeOverAbandonedSwitches(ctx) })
 	c := Coordinator{Peers: a.cfg.Peers, Transport: a.cfg.Transport}
 	for {
 		r := *a.record.Load()
@@ -99,6 +130,7 @@ func (a *Agent) Run(ctx context.Context) {
 		}
 		_, err := a.Handle(ctx, &Request{
 			Step: StepCommit, Peers: a.cfg.Peers, Generation: r.Generation, Plan: r.Plan,
+			Version: protocolVersion,
 		})
 		if err != nil && ctx.Err() == nil {
 			a.cfg.Logger.Warn("failed to start the server; will retry",
@@ -121,8 +153,14 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+	if q.Heartbeat {
+		a.lease.renew()
+	} else if q.drivesWithoutHeartbeats() {
+		release := a.lease.hold(q.Step)
+		defer release()
+	}
 	var err error
-	p := &Response{Version: protocolVersion}
+	p := &Response{Version: protocolVersion, Abandoned: a.lease.expiredFor()}
 	if stopped := a.record.Load().Stopped; !stopped.IsZero() {
 		p.StoppedFor = time.Since(stopped)
 	}
@@ -134,9 +172,10 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	case StepReady:
 		err = a.ready(ctx, q)
 	default:
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		err = a.step(ctx, q, p)
+		if err = a.mu.lock(ctx); err == nil {
+			defer a.mu.unlock()
+			err = a.step(ctx, q, p)
+		}
 	}
 	p.Record = *a.record.Load()
 	if failed := a.startErr.Load(); failed != nil {
@@ -148,11 +187,16 @@ func (a *Agent) Handle(ctx context.Context, q *Request) (*Response, error) {
 	return p, err
 }
 
-// ready waits until the system serves clients. It gives up as soon as a start has failed, or when
-// no server process has been observed for half of the wait.
+// ready waits until the system serves clients. It gives up as soon as a start has failed or a
+// later switch has replaced the system, or when no server process has been observed for half of the
+// wait.
 func (a *Agent) ready(ctx context.Context, q *Request) error {
 	start := time.Now()
 	for alive := start; ; {
+		// A request of release 0.6.0 or earlier has no generation.
+		if r := a.record.Load(); q.Version >= 2 && r.Generation > q.Generation && r.Plan.System != q.Plan.System {
+			return errSuperseded
+		}
 		if failed := a.startErr.Load(); failed != nil {
 			return fmt.Errorf("failed to start: %w", *failed)
 		}
@@ -176,10 +220,10 @@ func (a *Agent) ready(ctx context.Context, q *Request) error {
 func (a *Agent) observe(ctx context.Context, p *Plan) Observation {
 	o := a.cfg.Host.Observe(ctx, p.System)
 	// Do not wait for a step in progress: Run observes the plan again.
-	if r := a.record.Load(); !o.Serves() || !r.Tentative && !r.StartPending || !a.mu.TryLock() {
+	if r := a.record.Load(); !o.Serves() || !r.Tentative && !r.StartPending || !a.mu.tryLock() {
 		return o
 	}
-	defer a.mu.Unlock()
+	defer a.mu.unlock()
 	if r := *a.record.Load(); r.Plan.ID == p.ID {
 		r.Tentative, r.StartPending = false, false
 		if err := a.save(r); err != nil {
@@ -189,11 +233,11 @@ func (a *Agent) observe(ctx context.Context, p *Plan) Observation {
 	return o
 }
 
-// promise durably records a Paxos promise to reject lower ballots. The first promise also records
-// the time at which the switch began.
-func (a *Agent) promise(r *Record, ballot uint64) error {
-	if r.Promised == 0 {
-		r.Stopped = time.Now()
+// promise durably records a Paxos promise to reject lower ballots. If the server is about to be
+// stopped for the first time in this switch, it also records the time.
+func (a *Agent) promise(r *Record, ballot uint64, stopping bool) error {
+	if stopping && r.Stopped.IsZero() {
+		r.Stopped, r.Took = time.Now(), 0
 	}
 	r.Promised = ballot
 	return a.save(*r)
@@ -243,14 +287,14 @@ func (a *Agent) stepWhileServing(ctx context.Context, current *Plan, q *Request,
 	return nil
 }
 
-// prepare handles the Paxos prepare step: it promises the ballot, fences the running system and
-// reports the position of its log. The promise stands even if fencing fails, so that the switch can
-// still be aborted.
+// prepare handles the Paxos prepare step: it promises the ballot and, unless q.KeepRunning is set,
+// fences the running system and reports the position of its log. The promise stands even if fencing
+// fails, so that the switch can still be aborted.
 func (a *Agent) prepare(ctx context.Context, r Record, q *Request, p *Response) error {
 	if q.Ballot == r.Promised {
 		return errSuperseded // two coordinators must not share a ballot
 	}
-	if err := a.promise(&r, q.Ballot); err != nil {
+	if err := a.promise(&r, q.Ballot, !q.KeepRunning); err != nil || q.KeepRunning {
 		return err
 	}
 	var at Position
@@ -278,17 +322,22 @@ func (a *Agent) fence(ctx context.Context, current *Plan) error {
 }
 
 func (a *Agent) accept(ctx context.Context, r Record, q *Request) error {
-	if r.Promised < q.Ballot { // the agent missed the prepare step
-		if err := a.promise(&r, q.Ballot); err != nil {
+	isNew := q.Plan.ID != r.Plan.ID
+	// The agent may have missed the prepare step, or kept its server running in it.
+	if r.Promised < q.Ballot || isNew && r.Stopped.IsZero() {
+		if err := a.promise(&r, q.Ballot, isNew); err != nil {
 			return err
 		}
 	}
-	if q.Plan.ID != r.Plan.ID {
+	if isNew {
 		if err := a.fence(ctx, &r.Plan); err != nil {
 			return err
 		}
 		if err := a.cfg.Host.Stage(&q.Plan, a.fetcher(ctx, &q.Plan), q.Overrule); err != nil {
 			return err
+		}
+		if r.Took == 0 {
+			r.Took = time.Since(r.Stopped)
 		}
 	}
 	r.Accepted, r.AcceptedBallot = &q.Plan, q.Ballot
@@ -314,8 +363,8 @@ func (a *Agent) commit(ctx context.Context, r Record, q *Request) error {
 			}
 		}
 		r, a.running = Record{
-			Generation: q.Generation, Plan: q.Plan, Tentative: r.Tentative,
-			StopPending: q.Plan.ID == r.Plan.ID && (r.StopPending || r.Promised != 0),
+			Generation: q.Generation, Plan: q.Plan, Tentative: r.Tentative, Took: r.Took,
+			StopPending: q.Plan.ID == r.Plan.ID && (r.StopPending || !r.Stopped.IsZero()),
 		}, false
 		if err := a.save(r); err != nil {
 			return err
@@ -348,30 +397,3 @@ func (a *Agent) ensureRunning(ctx context.Context, r Record) error {
 	r.Started, r.StartPending = true, true
 	return a.save(r)
 }
-
-// fetcher returns the function that downloads the data of the plan next.
-func (a *Agent) fetcher(ctx context.Context, next *Plan) Fetch {
-	return func(after tiers.Zxid, read func(io.Reader) error) error {
-		from := []string{next.Source}
-		for _, p := range a.cfg.Peers {
-			if after == 0 && p.Name != next.Source && p.Name != a.cfg.Name {
-				from = append(from, p.Name)
-			}
-		}
-		var errs error
-		for _, name := range from {
-			body, err := a.cfg.Transport.Fetch(ctx, name, &Request{Plan: *next, After: after})
-			if err == nil {
-				err = errors.Join(read(body), body.Close())
-			}
-			if err == nil {
-				return nil
-			}
-			errs = errors.Join(errs, fmt.Errorf("fetch the state from %s: %w", name, err))
-		}
-		return errs
-	}
-}
-
-// Send writes the state from which q.Plan starts to w. It is the server side of Transport.Fetch.
-func (a *Agent) Send(w io.Writer, q *Request) error { return a.cfg.Host.Send(w, &q.Plan, q.After) }

@@ -24,6 +24,8 @@ const (
 	// verifyTimeout replaces readyTimeout when a command only checks that ZooKeeper or Strata
 	// serves clients, without having started it.
 	verifyTimeout = 10 * time.Second
+	// responseTimeout limits the wait for any response of an agent.
+	responseTimeout = 2 * stepTimeout
 )
 
 // Coordinator drives the agents through a switch.
@@ -38,6 +40,8 @@ type Coordinator struct {
 	// Warn, if not nil, is called with each warning of the rehearsal that precedes a switch, with
 	// each stop command that is slow to return, and with the reason for a fallback.
 	Warn func(text string)
+
+	heartbeats bool // see driving
 }
 
 // Result is one server's response to a step. Exactly one of Response and Err is set.
@@ -78,8 +82,12 @@ func (c *Coordinator) isMajority(results []Result, ok func(*Result) bool) bool {
 func responded(*Result) bool     { return true }
 func hasPosition(r *Result) bool { return r.Position != nil }
 
+// graceAfter returns how long to wait for the remaining servers if a majority took the given time.
+func graceAfter(took time.Duration) time.Duration { return max(minGrace, took) }
+
 // broadcast sends q to all servers. Once the results satisfy enough, which may be nil, it waits for
-// the others only for the duration that grace returns.
+// the others only for the duration that grace returns. Once a voter has failed to satisfy it, the
+// outcome may depend on a lost server, so broadcast gives up on those that are silent.
 func (c *Coordinator) broadcast(
 	ctx context.Context, q Request, enough func(*Result) bool,
 	grace func(took time.Duration) time.Duration,
@@ -92,19 +100,28 @@ func (c *Coordinator) multicast(
 	ctx context.Context, to []Peer, q Request, enough func(*Result) bool,
 	grace func(took time.Duration) time.Duration,
 ) []Result {
-	q.Peers = c.Peers
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	q.Peers, q.Version, q.Heartbeat = c.Peers, protocolVersion, c.heartbeats
 	var calls sync.WaitGroup
 	defer calls.Wait()
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	if c.heartbeats {
+		for _, p := range c.Peers {
+			calls.Go(func() { c.ping(ctx, p.Name, func() {}) })
+		}
+	}
 	start, arrived := time.Now(), make(chan Result, len(to))
+	watchPending := make(map[string]func()) // by server
 	for _, p := range to {
+		ctx, cancel := context.WithCancelCause(ctx)
+		watchPending[p.Name] = func() { c.cancelIfSilent(ctx, cancel, p.Name, &calls) }
 		calls.Go(func() {
+			defer cancel(nil)
 			r, err := c.Transport.Call(ctx, p.Name, &q)
 			if err != nil {
 				r = nil
 			}
-			arrived <- Result{p, r, err}
+			arrived <- Result{p, r, blameSilence(ctx, err)}
 		})
 	}
 	var results []Result
@@ -115,9 +132,16 @@ func (c *Coordinator) multicast(
 		if r.Voter && r.Err != nil {
 			remaining--
 		}
-		if q.Step == StepReady && remaining <= c.voters()/2 {
+		delete(watchPending, r.Name)
+		if enough != nil && r.Voter && (r.Err != nil || !enough(&r)) {
+			for _, watch := range watchPending {
+				watch()
+			}
+			clear(watchPending)
+		}
+		if (q.Step == StepCommit || q.Step == StepReady) && remaining <= c.voters()/2 {
 			enough = nil
-			defer time.AfterFunc(minGrace, cancel).Stop() // the others wait for a quorum in vain
+			defer time.AfterFunc(minGrace, cancel).Stop() // the others cannot form a quorum
 		}
 		if enough != nil && c.isMajority(results, enough) {
 			enough = nil
@@ -142,7 +166,7 @@ func (c *Coordinator) step(
 		if q.Step == StepReady {
 			return 0
 		}
-		return max(minGrace, took)
+		return graceAfter(took)
 	})
 	stopWatching()
 	watcher.Wait()
@@ -206,39 +230,62 @@ func newestRecord(results []Result) (newest Record, ok bool) {
 	return newest, ok
 }
 
-// current queries a majority of the agents and returns the newest of their records. It first
-// commits that record's plan on any agent that has missed the last switch or not started the plan.
-// The record is tentative until a majority has observed its plan serving.
-func (c *Coordinator) current(ctx context.Context) (Record, error) {
-	results := c.status(ctx, false)
-	if !c.isMajority(results, responded) {
-		return Record{}, fmt.Errorf("%s: %w: %s", StepStatus, ErrNoMajority, failures(results))
-	}
+// summarize returns the newest record as the state of the ensemble. That is tentative until a
+// majority has observed its plan serving, and its start is pending while that of a majority is.
+func (c *Coordinator) summarize(results []Result) Record {
 	r, _ := newestRecord(results)
 	r.Tentative = slices.ContainsFunc(results, func(x Result) bool {
 		return x.Err == nil && x.Record.Plan.ID == r.Plan.ID && x.Record.Tentative
 	}) && !c.isMajority(results, func(x *Result) bool {
 		return x.Record.Plan.ID == r.Plan.ID && !x.Record.Tentative
 	})
+	r.StartPending = c.isMajority(results, func(x *Result) bool {
+		return x.Record.Generation < r.Generation || !x.Record.Started || x.Record.StartPending
+	})
+	// Use the shortest time, because the others may include the wait for a lost coordinator.
+	for _, x := range results {
+		if x.Err == nil && x.Record.Generation == r.Generation && x.Record.Took != 0 &&
+			(r.Took == 0 || x.Record.Took < r.Took) {
+			r.Took = x.Record.Took
+		}
+	}
+	return r
+}
+
+// current queries a majority of the agents and summarizes their records. It first commits the
+// newest plan on any agent that has missed the last switch or not started the plan.
+func (c *Coordinator) current(ctx context.Context) (Record, error) {
+	results := c.status(ctx, false)
+	if !c.isMajority(results, responded) {
+		return Record{}, fmt.Errorf("%s: %w: %s", StepStatus, ErrNoMajority, failures(results))
+	}
+	r := c.summarize(results)
 	if slices.ContainsFunc(results, func(x Result) bool {
 		return x.Err == nil && (x.Record.Generation < r.Generation || !x.Record.Started)
 	}) {
-		// Ignore the error: a server that fails to catch up just does not count toward the majority
-		// in the next step.
-		_, _ = c.step(ctx, Request{Step: StepCommit, Generation: r.Generation, Plan: r.Plan}, responded)
+		c.commit(ctx, &r)
 	}
 	return r, nil
 }
 
+// commit makes the agents adopt the plan of r, and waits until a majority has started its system.
+func (c *Coordinator) commit(ctx context.Context, r *Record) {
+	// Ignore the error: agents catch up and retry a failed start by themselves, and the next step
+	// reports a server that has not.
+	_, _ = c.step(ctx, Request{Step: StepCommit, Generation: r.Generation, Plan: r.Plan}, responded)
+}
+
 // ready waits up to the given duration for a majority of the voters to serve clients. Otherwise it
 // returns ErrNotServing with each server's reason.
-func (c *Coordinator) ready(ctx context.Context, p *Plan, wait time.Duration) error {
+func (c *Coordinator) ready(ctx context.Context, r *Record, wait time.Duration) error {
+	p := &r.Plan
 	if c.Waiting != nil {
 		c.Waiting(p.System, wait)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait+statusTimeout)
 	defer cancel()
-	results, err := c.step(ctx, Request{Step: StepReady, Plan: *p, Wait: wait}, responded)
+	q := Request{Step: StepReady, Generation: r.Generation, Plan: *p, Wait: wait}
+	results, err := c.step(ctx, q, responded)
 	if err != nil {
 		return fmt.Errorf("%s is %w: %s", p.System, ErrNotServing, failures(results))
 	}

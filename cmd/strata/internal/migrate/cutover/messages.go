@@ -41,6 +41,12 @@ type Request struct {
 	Overrule  bool
 	Token     string              // see Rehearser
 	Addresses map[string][]string // see Rehearser
+	// Version is the sender's protocolVersion. Releases up to 0.6.0 send none.
+	Version int
+	// Heartbeat is set if the sender is driving a switch, so that no agent should take it over.
+	Heartbeat bool
+	// KeepRunning is set in StepPrepare if the coordinator needs no Position.
+	KeepRunning bool
 }
 
 // Response is an agent's response.
@@ -59,6 +65,8 @@ type Response struct {
 	// StoppedFor is how long ago the switch stopped this server (Record.Stopped), measured by the
 	// agent's clock when the request arrived.
 	StoppedFor time.Duration
+	// Abandoned is how long ago the coordinators' lease expired on this server, or 0; see lease.
+	Abandoned time.Duration
 }
 
 // Transport sends requests to the agent on any server, including the local one, by name.
@@ -80,10 +88,11 @@ var (
 	// ErrAborted indicates that a switch was aborted, and the previous system was restarted.
 	ErrAborted = errors.New("the switch was aborted")
 
-	// ErrUnresolved accompanies an error after which servers may be stopped. Coordinator.Abort
-	// recovers once the cause is fixed.
+	// ErrUnresolved accompanies an error after which servers may be stopped. The agents, or
+	// Coordinator.Abort, recover once the cause is fixed.
 	ErrUnresolved = errors.New("servers may be stopped")
 
-	errSwitching  = errors.New("a switch is in progress: repeat its command, or run \"strata migrate abort\"")
-	errSuperseded = errors.New("another command has taken over the switch")
+	errSwitching  = errors.New("a switch is in progress: wait until \"strata migrate status\" shows that it has ended, or repeat its command")
+	errSuperseded = errors.New("a server or another command has taken over the switch")
+	errOverruled  = errors.New("a server or another command had already decided the outcome of the switch")
 )

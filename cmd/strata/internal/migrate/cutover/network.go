@@ -151,7 +151,7 @@ func (n *Network) Serve(ctx context.Context, l net.Listener, a *Agent) error {
 		return fmt.Errorf("this address belongs to %s: check --peers", a.cfg.Name)
 	}
 	s := &http.Server{
-		ReadHeaderTimeout: dialTimeout, WriteTimeout: 2 * stepTimeout,
+		ReadHeaderTimeout: dialTimeout, WriteTimeout: responseTimeout,
 		ErrorLog: slog.NewLogLogger(a.cfg.Logger.Handler(), slog.LevelDebug),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if err := handle(w, r); err != nil {

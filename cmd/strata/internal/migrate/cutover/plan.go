@@ -1,6 +1,7 @@
 // Package cutover switches an ensemble between ZooKeeper and Strata. An [Agent] runs beside each
 // server and keeps a durable [Record]. A [Coordinator] has no state, so any number may run, and a
-// later one resumes the work of one that crashed.
+// later one resumes the work of one that crashed. If no command does so, an agent runs a
+// coordinator of its own; see takeover.go.
 //
 // # Protocol
 //
@@ -9,7 +10,8 @@
 // generation is chosen among the voters by single-decree Paxos:
 //
 //  1. Prepare. The agent records the ballot, stops the current system, fences its directories, and
-//     reports the position of its log and the plan that it has accepted, if any.
+//     reports the position of its log and the plan that it has accepted, if any. A ballot that is
+//     meant to abort needs no position, and stops nothing.
 //  2. Choose. With responses from a majority, the coordinator adopts an accepted plan that may have
 //     been chosen. Otherwise it proposes a new plan whose source is the most advanced log, or, to
 //     abort, the current plan again.
@@ -147,4 +149,7 @@ type Record struct {
 	Accepted       *Plan
 	// Stopped is when the switch in progress first asked this agent to stop its server.
 	Stopped time.Time `json:",omitzero"`
+	// Took is how long this server needed from Stopped until it had stored the data of a new plan.
+	// It is kept after the commit, so that any coordinator knows how long to wait for that plan.
+	Took time.Duration `json:",omitempty"`
 }

@@ -23,7 +23,7 @@ func (c *Coordinator) Preflight(ctx context.Context) ([]Result, error) {
 	results, err := c.rehearse(ctx, &r, false)
 	if r.Plan.System == Strata {
 		// This does not prevent a rollback, which is the remedy for a cluster that has failed.
-		err = errors.Join(err, c.ready(ctx, &r.Plan, verifyTimeout))
+		err = errors.Join(err, c.ready(ctx, &r, verifyTimeout))
 	}
 	return results, err
 }
@@ -45,6 +45,9 @@ func (c *Coordinator) rehearse(ctx context.Context, r *Record, partial bool) ([]
 			s.Report.Warnings = append(s.Report.Warnings, noRehearsalWarning)
 		} else if s.Err == nil {
 			s.Position = s.Report.Position
+			if !takesOver(s) {
+				s.Report.Warnings = append(s.Report.Warnings, noTakeoverWarning)
+			}
 		}
 	}
 	if r.Plan.System == Strata {
@@ -62,7 +65,7 @@ func (c *Coordinator) rehearse(ctx context.Context, r *Record, partial bool) ([]
 	next := newPlan(RehearsalID, &r.Plan, mostAdvanced(x.results))
 	x.round(ctx, Request{Step: StepRehearse, Plan: next})
 	err := x.verdict(x.compareContents(next.Source), partial)
-	return x.results, errors.Join(err, c.ready(ctx, &r.Plan, verifyTimeout))
+	return x.results, errors.Join(err, c.ready(ctx, r, verifyTimeout))
 }
 
 func (x *rehearsal) send(ctx context.Context, q Request) []Result {
