@@ -21,8 +21,8 @@ func NewMigrate() *cobra.Command {
 Clients keep their sessions, ephemeral znodes, locks and watches, and see one disconnection.
 
 Start "strata migrate run" beside every server. Then, on any server, run "check" and "cutover", and
-later either "rollback" or "finalize". If a cutover or rollback is interrupted, repeat the command
-to resume it, or run "abort".`,
+later either "rollback" or "finalize". If a cutover or rollback is interrupted, the servers finish or
+undo it by themselves, and repeating the command completes it.`,
 		Example: `  strata migrate check   --config zoo.cfg --key-file strata.key
   strata migrate cutover --config zoo.cfg --key-file strata.key
   strata migrate finalize --config zoo.cfg --key-file strata.key --yes`,
@@ -50,17 +50,24 @@ problem prevents the cutover or rollback, or if the current system is not servin
 stops all ZooKeeper servers, and fences them: it replaces their data directories with dangling
 symbolic links, so that they cannot restart. It then starts Strata from the most up-to-date data
 among a majority of the voting ZooKeeper servers. If Strata does not serve, the command returns to
-ZooKeeper. Repeat the command to resume an interrupted cutover.`),
+ZooKeeper.
+
+If the command is interrupted, the servers finish or undo the cutover. Repeat it to be sure that
+Strata serves.`),
 		switching("rollback", cutover.ZooKeeper, "Stop Strata and start ZooKeeper from its state",
 			`Switch the ensemble from Strata back to ZooKeeper. The command stops all Strata
 members, and fences them: it replaces their data directories with dangling symbolic links, so that
 they cannot restart. It then starts ZooKeeper from the most up-to-date data among a majority of the
 voting members. ZooKeeper clients keep their sessions. If ZooKeeper does not serve, the command
-returns to Strata. Repeat the command to resume an interrupted rollback.`),
+returns to Strata.
+
+If the command is interrupted, the servers finish or undo the rollback. Repeat it to be sure that
+ZooKeeper serves.`),
 		coordinating("abort", "Abort an interrupted cutover or rollback",
 			`Cancel an interrupted cutover or rollback, and restart the system (ZooKeeper or Strata)
 that served clients before it. This includes a switch whose new system was started but has never
-served. The exit code is 1 if neither system serves clients afterwards.
+served. The exit code is 1 if neither system serves clients afterwards. The servers do the same by
+themselves after a few seconds, unless they run release 0.6.0 or earlier.
 
 If a majority of the servers may already have agreed to start the new system, canceling is unsafe.
 The command then completes the switch instead, and exits with 1. To switch back, run
@@ -72,8 +79,7 @@ The command then completes the switch instead, and exits with 1. To switch back,
 		coordinating("status", "Show the migration state of each server",
 			`Probe each server, and show whether its system serves clients, whether a switch is in
 progress, and whether the migration can be rolled back. The exit code is 1 if a server is
-unreachable, has failed to start or stop its system, or is not serving, either outside of a switch
-or while its stop or start command has not returned.`, printStatus),
+unreachable, has failed to start or stop its system, or is not serving, even during a switch.`, printStatus),
 		newFinalize(),
 	)
 	return cmd
@@ -118,7 +124,7 @@ func coordinate(cmd *cobra.Command, s *site, run func(*cobra.Command, *cutover.C
 func withRemedy(err error, cmd *cobra.Command) error {
 	switch {
 	case errors.Is(err, cutover.ErrUnresolved):
-		return fmt.Errorf("%w: fix the cause, and then run: %s", err, abortCommand(cmd))
+		return fmt.Errorf("%w: fix the cause, and the servers end the switch by themselves; to wait for that, or if they run release 0.6.0 or earlier, run: %s", err, abortCommand(cmd))
 	case errors.Is(err, cutover.ErrAborted):
 	case errors.Is(err, cutover.ErrNotServing):
 		return fmt.Errorf("%w: see the logs of the servers and of \"strata migrate run\", which keeps starting a server that a switch has stopped; start any other server yourself", err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -17,7 +18,8 @@ import (
 func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 	rows := [][]string{{"SERVER", "SYSTEM", "GENERATION", "STATE", "MIGRATION"}}
 	var failures []string
-	for _, r := range c.Status(cmd.Context()) {
+	results := c.Status(cmd.Context())
+	for _, r := range results {
 		if r.Err != nil {
 			rows = append(rows, []string{r.Name, "-", "-", "unreachable", "-"})
 			failures = append(failures, fmt.Sprintf("%s: %v", r.Name, r.Err))
@@ -35,6 +37,9 @@ func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 	if err := cli.PrintTable(cmd.OutOrStdout(), rows); err != nil || len(failures) == 0 {
 		return err
 	}
+	if unfinished := c.DescribeUnfinished(results); unfinished != "" {
+		failures = slices.Insert(failures, 0, unfinished)
+	}
 	return errors.New(strings.Join(failures, "; "))
 }
 
@@ -44,9 +49,11 @@ func describeState(r *cutover.Response) (state string, failures []string) {
 	startError := r.StartError
 	if o := r.Observed; o != nil {
 		state, startError = string(o.State), cmp.Or(startError, o.StartError)
-		if !o.Serves() && (r.Record.Promised == 0 || o.Command != "") && startError == "" {
+		if !o.Serves() && startError == "" {
 			failures = append(failures, state+": "+o.Detail)
 		}
+	} else if !r.Record.Stopped.IsZero() {
+		failures = append(failures, "stopped for a switch")
 	}
 	if startError != "" {
 		state, failures = state+", failed to start", append(failures, "failed to start: "+startError)
@@ -60,6 +67,8 @@ func describeState(r *cutover.Response) (state string, failures []string) {
 // describeProgress returns the stage of the migration on a server.
 func describeProgress(r *cutover.Response) string {
 	switch {
+	case r.Record.Tentative && r.Record.Promised == 0 && (r.Observed == nil || !r.Observed.Serves()):
+		return "switch in progress, waiting for " + string(r.Record.Plan.System) + " to serve"
 	case r.Record.Accepted != nil:
 		return "switch in progress, ready to start " + string(r.Record.Accepted.System)
 	case r.Record.Promised != 0:
