@@ -93,6 +93,7 @@ func TestCutoverAndRollbackKeepWritesAndLocks(t *testing.T) {
 			step, victim := steps[trip%len(steps)], e.servers[trip%3]
 			if step != "none" {
 				crash(t, e, victim, command, step)
+				verify() // the servers end the switch without a command
 			}
 			out := strings.Split(strings.TrimSpace(run(t, e.binary, e.args(victim, command)...)), "\n")
 			t.Logf("%s, trip %d, crash after %s: %s", *version, trip+1, step, strings.Join(out, "; "))
