@@ -6,7 +6,7 @@ import "slices"
 // 0.4.0 to 0.6.0 send 1 in responses only.
 const protocolVersion = 2
 
-// takesOver reports whether a server has responded, keeps a lease and takes over abandoned switches.
+// takesOver reports whether a server has responded, and can take over an abandoned switch.
 func takesOver(r *Result) bool { return r.Err == nil && r.Version >= 2 }
 
 const noTakeoverWarning = "this server runs release 0.6.0 or earlier, which cannot take over an interrupted switch: restart \"strata migrate run\" with the current release"
