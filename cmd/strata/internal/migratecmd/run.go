@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -105,7 +106,9 @@ func (h *host) run(cmd *cobra.Command) (err error) {
 	if err := h.configure(cmd); err != nil {
 		return err
 	}
-	h.log = h.member.Logger(cmd.ErrOrStderr())
+	logs := logqueue.Open(h.member.Logger(cli.ProtectServerOutput(cmd)))
+	defer logs.Close(context.Background())
+	h.log = logs.Logger
 	// Holding this port also keeps a second "strata migrate run" from using the same progress file.
 	listener, err := netlisten.TCP("--peers", h.listenAddress())
 	if err != nil {
