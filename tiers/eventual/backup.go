@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -107,7 +106,7 @@ func (v *view) atOrBelowEphemeral(path string) bool {
 }
 
 // restoredRecord returns the record that restores saved, or nil if the znode is unchanged. The
-// versions of an existing znode increase. The caller must hold view.mu.
+// versions of an existing znode advance. The caller must hold view.mu.
 func (w *writer) restoredRecord(saved *Imported, now time.Time) *crdt.Record {
 	z, acl, ttl := w.t.view.znodes[saved.Path], storedACL(saved.ACL), saved.TTL.Milliseconds()
 	var old *crdt.Record
@@ -123,9 +122,9 @@ func (w *writer) restoredRecord(saved *Imported, now time.Time) *crdt.Record {
 	r.Ctime, r.Mtime = saved.Stat.Ctime, saved.Stat.Mtime
 	r.Version, r.Aversion = max(saved.Stat.Version, 0), max(saved.Stat.Aversion, 0)
 	if old != nil {
-		above := func(a, b int32) int32 { return min(max(a, b), math.MaxInt32-1) + 1 }
 		r.Created, _ = z.clocks()
-		r.Version, r.Aversion = above(r.Version, old.Version), above(r.Aversion, old.Aversion)
+		r.Version = restoredVersion(r.Version, old.Version)
+		r.Aversion = restoredVersion(r.Aversion, old.Aversion)
 	}
 	return r
 }

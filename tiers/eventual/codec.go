@@ -14,7 +14,10 @@ import (
 // format. Records are encoded as msgpack arrays, both on the network and on disk.
 const version = 1
 
-var errVersion = errors.New("a record of the eventual tier has an unsupported format version")
+var (
+	errVersion   = errors.New("a record of the eventual tier has an unsupported format version")
+	errBadRecord = errors.New("a record of the eventual tier is malformed")
+)
 
 type wireOrigin struct {
 	_msgpack    struct{} `msgpack:",as_array"`
@@ -121,6 +124,8 @@ type message struct {
 	hold uint64
 	// ignoresDropped means that the sender runs release 0.2.0 or 0.3.0.
 	ignoresDropped bool
+	// repaired means that a record had a negative version; see wrapVersion.
+	repaired bool
 }
 
 // maxNumber is the maximum clock value or sequence number accepted from another member, so that
@@ -157,22 +162,45 @@ func (o wireOrigin) origin() crdt.Origin {
 	return crdt.Origin{Name: unique.Make(o.Name).Value(), Incarnation: o.Incarnation}
 }
 
-func fromWire(w *wireRecord, x *wireExtra) (*crdt.Record, error) {
+// invalidField describes the first field of a record that no member writes, or returns "".
+func invalidField(w *wireRecord, x *wireExtra) string {
 	switch {
-	case !tiers.ValidPath(w.Path), w.Origin.Name == "", w.Version < 0, w.Timeout < 0, w.Timeout > maxTimeout,
-		w.Seq == 0, w.Seq > maxNumber, w.Clock > maxNumber, w.Epoch > w.Clock, w.Attached > w.Epoch,
-		x.Created > w.Clock, x.Changed > w.Clock, x.Ended != 0 && (!w.Deleted || w.Session != 0),
-		x.TTL < -1, x.TTL > tiers.MaxTTL.Milliseconds(), len(x.ACL) > tiers.MaxACL, x.Aversion < 0:
-		return nil, fmt.Errorf("the eventual tier's record of znode %q is malformed", w.Path)
+	case !tiers.ValidPath(w.Path):
+		return "the path is invalid"
+	case w.Origin.Name == "":
+		return "the member's name is empty"
+	case w.Seq == 0, w.Seq > maxNumber:
+		return "the sequence number is out of range"
+	case w.Clock > maxNumber:
+		return "the clock is out of range"
+	case w.Epoch > w.Clock, w.Attached > w.Epoch, x.Created > w.Clock, x.Changed > w.Clock:
+		return "the clocks are out of order"
+	case w.Timeout < 0, w.Timeout > maxTimeout:
+		return "the session timeout is out of range"
+	case x.Ended != 0 && (!w.Deleted || w.Session != 0):
+		return "a deleted znode's owner is set in another kind of record"
+	case x.TTL < -1, x.TTL > tiers.MaxTTL.Milliseconds():
+		return "the TTL is out of range"
+	case len(x.ACL) > tiers.MaxACL:
+		return "the ACL has too many entries"
+	}
+	return ""
+}
+
+// fromWire validates and converts a record. It repairs negative versions; see wrapVersion.
+func fromWire(w *wireRecord, x *wireExtra) (*crdt.Record, error) {
+	if cause := invalidField(w, x); cause != "" {
+		return nil, fmt.Errorf("%w: znode %.200q, number %d from member %.200q: %s",
+			errBadRecord, w.Path, w.Seq, w.Origin.Name, cause)
 	}
 	r := &crdt.Record{Path: w.Path, Epoch: w.Epoch, Clock: w.Clock, Origin: w.Origin.origin(),
-		Seq: w.Seq, Deleted: w.Deleted, Data: w.Data, Version: w.Version, Ctime: w.Ctime,
+		Seq: w.Seq, Deleted: w.Deleted, Data: w.Data, Version: wrapVersion(w.Version), Ctime: w.Ctime,
 		Mtime: w.Mtime, Session: w.Session, Timeout: w.Timeout, Host: w.Host.origin(),
 		Attached: w.Attached}
 	if x.Whole {
 		r.Whole, r.Ended, r.ListChange, r.Cause = true, x.Ended, x.ListChange, crdt.Cause(x.Cause)
 		r.Created, r.Changed = w.Clock-x.Created, w.Clock-x.Changed
-		r.Container, r.TTL, r.Aversion = x.TTL < 0, max(x.TTL, 0), x.Aversion
+		r.Container, r.TTL, r.Aversion = x.TTL < 0, max(x.TTL, 0), wrapVersion(x.Aversion)
 		for _, a := range x.ACL {
 			who := tiers.Identity{Scheme: a.Scheme, ID: a.ID}
 			r.ACL = append(r.ACL, tiers.ACL{Perms: tiers.Perm(a.Perms), Who: who})
@@ -241,7 +269,9 @@ func checkVersion(b []byte) error {
 	return nil
 }
 
-// decode parses a message. It rejects the whole message if any part of it is malformed.
+// decode parses a message. It rejects the whole message if any part of it is malformed. Omitting
+// only the malformed record would be unsafe: the message's version vector would mark it as
+// received, and a reconciliation would take its absence for a deletion.
 func decode(b []byte) (*message, error) {
 	var m wireMessage
 	var more wireTrailer
@@ -270,6 +300,7 @@ func decode(b []byte) (*message, error) {
 			return nil, err
 		}
 		p.records[i] = r
+		p.repaired = p.repaired || m.Records[i].Version < 0 || more.Extras[i].Aversion < 0
 	}
 	var err error
 	if p.known, err = fromWireVector(m.Known); err != nil {

@@ -31,7 +31,7 @@ func (v *view) deriveACLs(path string, z *znode, old versionedACL) {
 		x.acl, x.derivedVersion = nil, 0
 		if above.List != openList && !v.mounts[path] {
 			x.acl = access.New(above.Inherited(tiers.InheritShared, nil))
-			x.derivedVersion = above.version + 1
+			x.derivedVersion = nextVersion(above.version)
 		}
 	}
 	if now := z.versionedACL(); now.version == old.version && slices.Equal(now.Entries, old.Entries) {

@@ -128,14 +128,14 @@ func (w *writer) set(op *tiers.Op, acl []tiers.ACL, now time.Time) *crdt.Record 
 	}
 	if op.Kind == tiers.OpSetData {
 		r.Data = bytes.Clone(op.Data)
-		r.Version++
+		r.Version = nextVersion(r.Version)
 		// Members of earlier releases store the record with its TTL, and expire it accordingly.
 		if r.TTL != 0 && op.Mode.IsTTL() && !w.t.cfg.FixedTTLs() {
 			r.TTL = op.TTL.Milliseconds()
 		}
 		return r
 	}
-	r.Data, r.ACL, r.Aversion = z.data(), acl, r.Aversion+1
+	r.Data, r.ACL, r.Aversion = z.data(), acl, nextVersion(r.Aversion)
 	if z.record != nil {
 		r.Mtime = z.record.Mtime
 		_, r.Changed = z.clocks()

@@ -294,6 +294,7 @@ func (p *peer) fetch(request *message) (*message, error) {
 	}
 	x, err := decode(b)
 	if err != nil {
+		p.s.reportRejected(p.addr, err)
 		return nil, err
 	}
 	p.legacy.Store(x.legacy)

@@ -194,7 +194,7 @@ func (r *rehearsal) update(op *tiers.Op, acl []tiers.ACL) error {
 	if r.overlay == nil || op.Kind == tiers.OpCheck {
 		return nil
 	}
-	*version++
+	*version = nextVersion(*version)
 	if op.Kind == tiers.OpSetACL {
 		z.acl = compileACL(acl)
 	}

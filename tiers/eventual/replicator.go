@@ -36,6 +36,9 @@ const (
 	maxOutbox = 16 << 20
 	// syncFanout is the number of peers with which anti-entropy runs in each SyncInterval.
 	syncFanout = 4
+	// repeatRejection is how often the same cause for rejecting a peer's message is logged, and
+	// maxRejections is the number of causes that are remembered for that.
+	repeatRejection, maxRejections = time.Minute, 64
 )
 
 var errClosed = errors.New("eventual tier is closed")
@@ -100,11 +103,14 @@ type replicator struct {
 	longAbsent    bool
 	pullSemaphore chan struct{} // semaphore that allows one large pull at a time
 	syncQueue     []string      // members not yet synced in the current round; guarded by mu
+	// rejected holds the time at which each cause of a rejection was logged. Guarded by mu.
+	rejected map[string]time.Time
 }
 
 func newReplicator(t *Tier) *replicator {
 	s := &replicator{t: t, peers: make(map[string]*peer), outboxGrew: notify.NewSignal(),
-		lastSync: make(map[string]time.Time), pullSemaphore: make(chan struct{}, 1)}
+		lastSync: make(map[string]time.Time), pullSemaphore: make(chan struct{}, 1),
+		rejected: make(map[string]time.Time)}
 	if t.disk != nil && !t.disk.last.IsZero() {
 		s.longAbsent = t.clocks.first.Sub(t.disk.last) > t.tombstoneHorizon()
 	}
@@ -132,11 +138,35 @@ func (s *replicator) handle(f func(*message) ([]byte, error)) peernet.Handler {
 				p.from, p.label, s.t.cfg.Label)
 		}
 		if err != nil {
-			s.t.log.Warn("rejected eventual tier records from a peer", "from", from, "err", err)
+			s.reportRejected(from.String(), err)
 			return nil, err
 		}
 		return f(p)
 	}
+}
+
+// reportRejected logs that a peer's request or response was rejected. The peer sends the same
+// records again in every sync, so a repeated error is logged only once per repeatRejection.
+func (s *replicator) reportRejected(from string, err error) {
+	now, cause := time.Now(), err.Error()
+	s.mu.Lock()
+	maps.DeleteFunc(s.rejected, func(_ string, at time.Time) bool {
+		return now.Sub(at) >= repeatRejection
+	})
+	_, repeated := s.rejected[cause]
+	if !repeated && len(s.rejected) < maxRejections {
+		s.rejected[cause] = now
+	}
+	s.mu.Unlock()
+	if repeated {
+		return
+	}
+	attrs := []any{"from", from, "err", err}
+	if errors.Is(err, errBadRecord) {
+		attrs = append(attrs, "effect",
+			"the peer's writes on eventual routes do not replicate while it holds this record")
+	}
+	s.t.log.Warn("rejected eventual tier records from a peer", attrs...)
 }
 
 func (s *replicator) handleDelta(p *message) ([]byte, error) {

@@ -50,8 +50,8 @@ type Record struct {
 	// it has no children.
 	Container bool
 	Cause     Cause // why a tombstone was written
-	Version   int32 // number of data changes since creation; kept in tombstones
-	Aversion  int32 // number of ACL changes
+	Version   int32 // number of data changes since creation, modulo 2³¹; kept in tombstones
+	Aversion  int32 // number of ACL changes, modulo 2³¹
 	// ListChange is the total number of changes that the member Origin.Name has made to the
 	// parent's child list, including this record. It is 0 if this record did not change the list.
 	ListChange uint32
