@@ -34,7 +34,9 @@ const (
 	// rollout that creates a protected znode. It adds the Terminate command and the operation
 	// seqgap.OpRaise, and keeps the name of a digest login without a password out of histories.
 	Level5 Level = 5
-	// Level6 lets a setData replace the TTL of a TTL znode; see tiers.Op.TTL.
+	// Level6 lets a setData replace the TTL of a TTL znode; see tiers.Op.TTL. It also keeps a
+	// history from starting at a negative version, and a restore from advancing the negative
+	// sequence counter of a parent to 0.
 	Level6 Level = 6
 	// NewestLevel is the highest feature level that this release supports.
 	NewestLevel Level = 6

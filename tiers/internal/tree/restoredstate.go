@@ -174,6 +174,10 @@ func (c *content) updateAll(f func(path string, z *state)) {
 		var z state
 		c.unpack(path, p, &z)
 		f(path, &z)
+		// Advancing a negative imported counter can yield 0, which means that there are no children.
+		if z.creates == 0 && z.kids.len() > 0 && !isReserved(path) && c.level >= Level6 {
+			z.creates = 1
+		}
 		now := z.pack(c.acls.keyOf(z.acl))
 		if !bytes.Equal(now, p) { // otherwise keep p, which may be shared; see decoder.base
 			c.znodes.put(path, now)

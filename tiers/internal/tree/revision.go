@@ -80,7 +80,7 @@ func (f packedRevision) revision(next string) (r revision, delta []byte, ok bool
 		return r, nil, false
 	}
 	u := checkedReader{b: f[1:]}
-	r.number = int64(u.number(math.MaxInt64))
+	r.number = int64(u.number(math.MaxUint64)) // can be negative below Level6; see addVersion
 	r.zxid, r.at = tiers.Zxid(u.number(math.MaxInt64)), int64(u.number(math.MaxInt64))
 	r.size = int(u.number(maxChunkBytes))
 	if f[0]&flagSame != 0 {

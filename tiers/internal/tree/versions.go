@@ -84,6 +84,9 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 	if !known {
 		if x.was == nil {
 			next.number = int64(now.version)
+			if c.level >= Level6 { // a version that has wrapped is negative; see initialRevision
+				next.number = max(0, next.number)
+			}
 			c.pasts.put(x.path, &pathHistory{current: next, bytes: pastBytes + int64(len(x.path))})
 			return
 		}
