@@ -95,12 +95,13 @@ func (r *Revocations) addCRL(der []byte) error {
 // derSequence is the tag with which a CRL, and its first element, begin.
 const derSequence = 0x30
 
-// addDER adds the CRLs in DER, which is how CAs publish them, from anywhere in a file.
+// addDER adds the CRLs in DER, which is how CAs publish them, from anywhere in a file. It blanks
+// them out in left.
 //
 // It tries every offset, because a truncated list states a length that includes whatever follows
 // it. The tag is also the character 0, so only a multi-byte length, which is not valid text, proves
 // that a list was intended.
-func (r *Revocations) addDER(file []byte) {
+func (r *Revocations) addDER(file []byte, left unparsed) {
 	end, corrupt := 0, false // end is the offset after the lists that have been added
 	for i := 0; i+2 <= len(file); i++ {
 		if file[i] != derSequence {
@@ -117,6 +118,7 @@ func (r *Revocations) addDER(file []byte) {
 		}
 		if err == nil {
 			end = max(end, i+len(list.FullBytes))
+			left.blank(i, i+len(list.FullBytes))
 			r.checkDERBounds(i, list.FullBytes, rest)
 		} else if binary && i >= end && !corrupt {
 			corrupt = true // the elements of this list would only repeat the report
@@ -165,19 +167,23 @@ func (r *Revocations) report(format string, args ...any) {
 // readmitting revoked certificates. Rejecting such a file instead would also block the renewal of
 // certificates. The zero value is ready for the first load. It is not safe for concurrent use.
 type RevocationGuard struct {
-	intact []*pem.Block // the revocations of the last version of the file that had no fault
+	// intact holds the revocations of the last version of the file with the fewest faults. Requiring
+	// none would leave a file unprotected that always has a harmless one, such as an unknown block.
+	intact []*pem.Block
+	faults int
+	loaded bool
 }
 
-// Apply completes r, the revocations that were just loaded from path. If part of the file has no
-// effect, Apply logs a warning, and adds the revocations of the last version without a fault.
+// Apply completes r, the revocations that were just loaded from path. It logs a warning if part of
+// the file has no effect. If the file has gained a fault, Apply adds the earlier revocations.
 func (g *RevocationGuard) Apply(r *Revocations, log *slog.Logger, path string) {
-	if len(r.problems) == 0 {
-		g.intact = r.blocks
-		return
-	}
 	for _, problem := range r.problems {
 		log.Warn("part of a CA file is ignored, so revoked certificates may be accepted",
 			"file", path, "problem", problem)
+	}
+	if !g.loaded || len(r.problems) <= g.faults {
+		g.intact, g.faults, g.loaded = r.blocks, len(r.problems), true
+		return
 	}
 	for _, block := range g.intact {
 		_ = r.add(block) // cannot fail, because the block has been parsed before

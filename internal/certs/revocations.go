@@ -56,11 +56,16 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 		remaining[kind] = bytes.Count(file, []byte("BEGIN "+kind))
 	}
 	var authorities []*pem.Block
+	left := unparsed(bytes.Clone(file))
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
+		end := len(file) - len(rest)
+		start := max(0, bytes.LastIndex(file[:end], []byte("-----BEGIN ")))
+		left.blank(start, end)
 		if block.Type == "CERTIFICATE" {
 			authorities = append(authorities, block)
 		}
 		if remaining[block.Type] == 0 {
+			r.checkBlock(block, left, start)
 			continue
 		}
 		if err := r.add(block); err != nil {
@@ -73,7 +78,11 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 			return Revocations{}, fmt.Errorf("invalid %s block: truncated, not base64, or not at the start of a line", kind)
 		}
 	}
-	r.addDER(file)
+	before := len(r.problems)
+	r.addDER(file, left)
+	if len(r.problems) == before { // otherwise the remains of a list would be reported again
+		r.checkUnparsed(left)
+	}
 	r.checkSigners(authorities)
 	return r, nil
 }
