@@ -18,7 +18,8 @@ import (
 
 const wantAdminUsers = "want lines like alice: {role: change, token: SECRET}"
 
-// readAdminUsers reads AdminConfig.UsersFile. Its errors contain no token.
+// readAdminUsers reads AdminConfig.UsersFile. Its errors contain no token. It also returns the users
+// if the error is an authfile.Ignored.
 func readAdminUsers(path string) ([]admin.User, error) {
 	if err := authfile.CheckPrivate(path); err != nil {
 		return nil, err
@@ -29,13 +30,13 @@ func readAdminUsers(path string) ([]admin.User, error) {
 	}
 	users, err := parseAdminUsers(src)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
+		return users, fmt.Errorf("%s: %w", path, err)
 	}
 	return users, nil
 }
 
 func parseAdminUsers(src []byte) ([]admin.User, error) {
-	file, err := parser.ParseBytes(src, 0)
+	file, err := parser.ParseBytes(authfile.Normalize(src), 0)
 	if err != nil {
 		var at yaml.Error // do not return its message, which may quote a token
 		if errors.As(err, &at) && at.GetToken() != nil {
@@ -45,27 +46,34 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 		return nil, errors.New("the file is not valid YAML: " + wantAdminUsers)
 	}
 	var users []admin.User
+	var ignored authfile.Ignored
 	for _, doc := range file.Docs {
-		entries, err := confparse.YAMLMapping(doc.Body)
+		entries, err := confparse.YAMLEntries(doc)
 		if err != nil {
 			return nil, errors.New(wantAdminUsers)
 		}
 		for _, e := range entries {
-			u, err := adminUser(e)
+			u, err := adminUser(e.MappingValueNode)
+			if e.Err != nil && err != nil {
+				return nil, fmt.Errorf("line %d: %w", e.Line, e.Err)
+			} else if e.Err != nil {
+				ignored.Add(e.Line, e.Err)
+				continue
+			}
 			if err == nil {
 				err = checkDuplicate(users, &u)
 			}
 			if err != nil {
-				return nil, fmt.Errorf("line %d: user %q: %w", e.Key.GetToken().Position.Line,
-					u.Name, err)
+				return nil, fmt.Errorf("line %d: user %q: %w", e.Line, u.Name, err)
 			}
 			users = append(users, u)
 		}
 	}
 	if len(users) == 0 {
-		return nil, fmt.Errorf("the file has %w: %s", authfile.ErrNoUsers, wantAdminUsers)
+		return nil, errors.Join(
+			fmt.Errorf("the file has %w: %s", authfile.ErrNoUsers, wantAdminUsers), ignored.Err())
 	}
-	return users, nil
+	return users, ignored.Err()
 }
 
 // checkDuplicate rejects a user who shares a name, token or certificate with an earlier one.

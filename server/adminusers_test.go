@@ -1,11 +1,14 @@
 package server
 
 import (
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/auth/authfile"
 )
 
 func TestInvalidAdminUsersAreRejectedWithoutLeakingTokens(t *testing.T) {
@@ -65,5 +68,17 @@ func TestRemovingLastAdminUserKeepsListenerClosed(t *testing.T) {
 	err = files.reload()
 	if users := files.users.Get(); err != nil || len(users) != 1 || users[0].Token != "" {
 		t.Errorf("users = %v, %v, want one without credentials", users, err)
+	}
+}
+
+func TestAdminUserWithUnsupportedTagIsIgnored(t *testing.T) {
+	users, err := parseAdminUsers([]byte("a: {role: &r read, token: !!str 1234567890123456}\n" +
+		"b: {role: *r, certificate: !ENV SUBJECT}\n"))
+	if len(users) != 1 || users[0].Token != "1234567890123456" {
+		t.Errorf("users = %+v, want only a, with its token", users)
+	}
+	var ignored authfile.Ignored
+	if !errors.As(err, &ignored) || !strings.Contains(err.Error(), "line 2") {
+		t.Errorf("error = %v, want an Ignored for line 2", err)
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/goccy/go-yaml/ast"
 )
 
-// YAMLMapping returns the entries of a mapping. An empty document has no entries.
+// YAMLMapping returns the entries of a mapping, which may be empty. For a whole document, use
+// [YAMLEntries].
 func YAMLMapping(body ast.Node) ([]*ast.MappingValueNode, error) {
 	switch n := body.(type) {
 	case nil, *ast.NullNode, *ast.CommentGroupNode:
@@ -21,7 +22,8 @@ func YAMLMapping(body ast.Node) ([]*ast.MappingValueNode, error) {
 		body.GetToken().Position.Line, strings.ToLower(body.Type().String()))
 }
 
-// YAMLScalars returns a scalar's text as one value, or the texts of a list of scalars.
+// YAMLScalars returns a scalar's text as one value, or the texts of a list of scalars. n must come
+// from [YAMLEntries], which applies its tags and aliases.
 func YAMLScalars(n ast.Node) (values []string, list bool, err error) {
 	switch n := n.(type) {
 	case *ast.SequenceNode:

@@ -18,6 +18,51 @@ import (
 
 var ErrNoUsers = errors.New("no users")
 
+// Ignored describes the entries of a credentials file that were left out, because they cannot be
+// read as their author intended. As an error, it accompanies the file's other entries, which are
+// valid. Earlier releases started with such files, so they are not rejected.
+type Ignored []string
+
+func (e Ignored) Error() string { return strings.Join(e, "; ") }
+
+// Add records the cause for ignoring an entry.
+func (e *Ignored) Add(line int, cause error) {
+	*e = append(*e, fmt.Sprintf("line %d: %v", line, cause))
+}
+
+// Err returns e, or nil if e is empty.
+func (e Ignored) Err() error {
+	if len(e) == 0 {
+		return nil
+	}
+	return e
+}
+
+// LogIgnored logs the Ignored in err, if there is one. It returns nil if that is the only error.
+func LogIgnored(err error, path string, log *slog.Logger) error {
+	var ignored Ignored
+	if !errors.As(err, &ignored) {
+		return err
+	}
+	for _, problem := range ignored {
+		log.Warn("an entry of the credentials file is ignored, so it authenticates no client",
+			"file", path, "problem", problem)
+	}
+	if errors.Is(err, ErrNoUsers) {
+		return err
+	}
+	return nil
+}
+
+// Normalize removes a byte-order mark from a credentials file, and converts UTF-16 with such a mark
+// to UTF-8. It leaves other files to the parser.
+func Normalize(src []byte) []byte {
+	if text, err := confparse.NormalizeText(src); err == nil {
+		return text
+	}
+	return src
+}
+
 // Follow loads a credentials file, and reloads it when it changes. A file without users yields the
 // value none, so that removing the last user revokes that user.
 func Follow[T any](
@@ -25,6 +70,7 @@ func Follow[T any](
 ) (*reload.Value[T], error) {
 	return reload.New([]string{path}, func() (T, error) {
 		users, err := read(path)
+		err = LogIgnored(err, path, log)
 		if errors.Is(err, ErrNoUsers) {
 			log.Warn("the credentials file has no users, so it authenticates no client", "file", path)
 			return none, nil
@@ -34,13 +80,13 @@ func Follow[T any](
 }
 
 // ReadUsers reads a YAML file with lines of the form "USER: PASSWORD". Its errors never contain a
-// password.
+// password. It also returns the users if the error is an [Ignored].
 func ReadUsers(path string) (map[string]string, error) {
 	src, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	file, err := parser.ParseBytes(src, 0)
+	file, err := parser.ParseBytes(Normalize(src), 0)
 	if err != nil {
 		var at yaml.Error // use only its position, because its text may quote a password
 		if errors.As(err, &at) && at.GetToken() != nil {
@@ -50,14 +96,19 @@ func ReadUsers(path string) (map[string]string, error) {
 		return nil, fmt.Errorf("%s: invalid YAML: want lines of USER: PASSWORD", path)
 	}
 	users := make(map[string]string)
+	var ignored Ignored
 	for _, doc := range file.Docs {
-		entries, err := confparse.YAMLMapping(doc.Body)
+		entries, err := confparse.YAMLEntries(doc)
 		if err != nil {
 			return nil, fmt.Errorf("%s: want lines of USER: PASSWORD", path)
 		}
 		for _, e := range entries {
+			if e.Err != nil {
+				ignored.Add(e.Line, e.Err)
+				continue
+			}
 			user := e.Key.GetToken().Value
-			at := fmt.Sprintf("%s:%d: user %q", path, e.Key.GetToken().Position.Line, user)
+			at := fmt.Sprintf("%s:%d: user %q", path, e.Line, user)
 			password, list, err := confparse.YAMLScalars(e.Value)
 			_, twice := users[user]
 			switch {
@@ -69,14 +120,18 @@ func ReadUsers(path string) (map[string]string, error) {
 				return nil, fmt.Errorf("%s is listed twice", at)
 			case user == "" || strings.ContainsAny(user, "/@"):
 				return nil, fmt.Errorf("%s: a name must not be empty or contain a slash or an at sign", at)
+			case strings.ContainsAny(user+password[0], "\x00\ufffd"): // the parser replaces invalid bytes
+				ignored.Add(e.Line, errors.New("the entry is not valid UTF-8: save the file as UTF-8"))
+				continue
 			}
 			users[user] = password[0]
 		}
 	}
 	if len(users) == 0 {
-		return nil, fmt.Errorf("%s has %w: want lines of USER: PASSWORD", path, ErrNoUsers)
+		return nil, errors.Join(
+			fmt.Errorf("%s has %w: want lines of USER: PASSWORD", path, ErrNoUsers), ignored.Err())
 	}
-	return users, nil
+	return users, ignored.Err()
 }
 
 // minTokenLength makes tokens infeasible to guess.
