@@ -2,7 +2,6 @@ package server
 
 import (
 	"fmt"
-	"log/slog"
 	"os"
 	"strings"
 	"time"
@@ -54,13 +53,13 @@ func (c Config) Validate() error {
 }
 
 // CheckFiles reads the certificate and user files that c names, and reports every unusable one.
+// It logs a warning to c.Logger for each part of a file that has no effect.
 func (c Config) CheckFiles() error {
 	c = c.withDefaults()
-	log := slog.New(slog.DiscardHandler)
 	var wrong confparse.Errors
-	_, err := loadZKAuth(&c, log)
+	_, err := loadZKAuth(&c, c.Logger)
 	wrong.Add(err)
-	_, err = loadAdminAuth(&c, log)
+	_, err = loadAdminAuth(&c, c.Logger)
 	wrong.Add(err)
 	wrong.Add(c.checkDir())
 	return wrong.Err()

@@ -156,8 +156,9 @@ func FuzzConfigFile(f *testing.F) {
 			return
 		}
 		flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-		new(settings.Member).Register(flags)
-		if err := settings.ReadYAML("strata.yaml", src, flags); err != nil &&
+		s := new(settings.Member)
+		s.Register(flags)
+		if err := s.ReadYAML("strata.yaml", src, flags); err != nil &&
 			slices.Contains([]string{"", "strata.yaml: "}, err.Error()) {
 			t.Errorf("ReadYAML(%q) returned an error without a message", src)
 		}

@@ -2,9 +2,9 @@ package settings
 
 import (
 	"cmp"
-	"crypto/x509"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"net"
 	"os"
@@ -63,7 +63,11 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 // Read applies the configuration file and validates the settings.
 func (s *Agent) Read(flags *pflag.FlagSet) error {
 	if s.config != "" {
-		if err := readAgentFile(s.config, flags); err != nil {
+		if err := s.readFile(s.config, flags); err != nil {
+			return err
+		}
+		s.keepMisreadDir(flags, "dir", &s.Dir, hasAgentData)
+		if err := s.checkUnapplied(s.Dir != "" && hasAgentData(s.Dir)); err != nil {
 			return err
 		}
 		if !flags.Changed("sync") {
@@ -71,7 +75,7 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 				var again Agent
 				flags := pflag.NewFlagSet("agent", pflag.ContinueOnError)
 				again.Register(flags)
-				return again.Sync, readAgentFile(s.config, flags)
+				return again.reloadedSync(again.readFile(s.config, flags))
 			}
 		}
 	}
@@ -101,7 +105,14 @@ func (s *Agent) AgentConfig() (agent.Config, error) {
 	return c, err
 }
 
-func readAgentFile(path string, flags *pflag.FlagSet) error {
+// LogNotes logs the warnings about the configuration file.
+func (s *Agent) LogNotes(log *slog.Logger) {
+	for _, note := range s.Notes {
+		log.Warn(note, "file", s.config)
+	}
+}
+
+func (s *Agent) readFile(path string, flags *pflag.FlagSet) error {
 	src, err := os.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
@@ -109,7 +120,7 @@ func readAgentFile(path string, flags *pflag.FlagSet) error {
 	if src, err = confparse.NormalizeText(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	return ReadYAML(path, src, flags)
+	return s.ReadYAML(path, src, flags)
 }
 
 // Check implements "strata agent --check". It opens no port and contacts no member.
@@ -119,8 +130,9 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	cfg, err := s.Cluster.Config()
 	errs.Add(err)
 	if len(errs) == 0 {
-		errs.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
-		errs.Add(checkAgentCredentials(cfg))
+		log := warningLogger(stderr)
+		errs.Add(s.checkListenerFiles(log))
+		errs.Add(checkAgentCredentials(cfg, log))
 		info, err := os.Stat(s.Dir)
 		errs.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)
 		errs.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && isPublicIP(s.Listen),
@@ -129,6 +141,7 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	if len(errs) > 0 {
 		return reportAll(stderr, errs)
 	}
+	s.printNotes(stderr, s.config)
 	// Print the effective values, which may have come from environment variables.
 	s.Cluster.Members, s.Cluster.TLS = cfg.Members, cfg.TLS
 	var all yaml.MapSlice
@@ -152,7 +165,7 @@ func isPublicIP(addr string) bool {
 }
 
 // checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded.
-func checkAgentCredentials(cfg agent.Config) error {
+func checkAgentCredentials(cfg agent.Config, log *slog.Logger) error {
 	t := cfg.TLS
 	var errs confparse.Errors
 	if t.Cert != "" {
@@ -163,11 +176,6 @@ func checkAgentCredentials(cfg agent.Config) error {
 		_, err := os.ReadFile(t.Token)
 		errs.AddIf(err != nil, "--member-token-file: %w", err)
 	}
-	if t.CA != "" {
-		text, err := os.ReadFile(t.CA)
-		errs.AddIf(err != nil, "--member-tls-ca: %w", err)
-		errs.AddIf(err == nil && !x509.NewCertPool().AppendCertsFromPEM(text),
-			"--member-tls-ca %s: no PEM certificate found", t.CA)
-	}
+	errs.Add(checkRevocations(t.CA, log))
 	return errs.Err()
 }

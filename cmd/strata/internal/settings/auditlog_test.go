@@ -9,7 +9,7 @@ func TestAuditWritesIsReadFromEverySource(t *testing.T) {
 	const zoo = "clientPort=2181\n"
 	for _, c := range []struct {
 		file, flags string
-		want        bool
+		want, warns bool
 	}{
 		{},
 		{flags: "--audit-writes", want: true},
@@ -18,7 +18,7 @@ func TestAuditWritesIsReadFromEverySource(t *testing.T) {
 		{file: zoo + "audit.enable: TRUE", want: true},
 		{file: zoo + "zookeeper.audit.enable=true", want: true},
 		{file: zoo + "audit.enable=false"},
-		{file: zoo + "audit.enable=yes"}, // ZooKeeper reads this as false
+		{file: zoo + "audit.enable=yes", warns: true}, // ZooKeeper reads this as false
 		{file: zoo + "audit.enable=true", flags: "--audit-writes=false"},
 	} {
 		s, routes, err := parse(t, c.file, strings.Fields(c.flags)...)
@@ -29,8 +29,9 @@ func TestAuditWritesIsReadFromEverySource(t *testing.T) {
 		if got := s.NodeConfig(routes).AuditWrites; got != c.want {
 			t.Errorf("%+v: AuditWrites = %v", c, got)
 		}
-		if len(s.Findings) > 0 || strings.Contains(strings.Join(s.Notes, " "), "audit") {
-			t.Errorf("%+v: findings = %v, notes = %q, want none", c, s.Findings, s.Notes)
+		if len(s.Findings) > 0 || strings.Contains(strings.Join(s.Notes, " "), "audit") != c.warns {
+			t.Errorf("%+v: findings = %v, notes = %q, want no finding, and a note only with warns",
+				c, s.Findings, s.Notes)
 		}
 	}
 }

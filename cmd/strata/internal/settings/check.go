@@ -2,9 +2,11 @@ package settings
 
 import (
 	"bytes"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
@@ -33,12 +36,17 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 			var again Member
 			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 			again.Register(flags)
-			err := again.readFile(s.ConfigFile, flags)
-			return again.Sync, err
+			return again.reloadedSync(again.readFile(s.ConfigFile, flags))
 		}
 	}
 	s.recordGiven(flags)
+	s.keepMisreadDir(flags, "data-dir", &s.DataDir, hasMemberData)
 	errs.Add(s.adoptExistingData(flags))
+	s.keepMisreadName(flags)
+	if err := s.checkUnapplied(hasMemberData(s.DataDir)); err != nil {
+		errs.Add(err)
+		return nil, errs
+	}
 	s.applyMigratedDefaults(flags)
 	errs.Add(s.completeSecurity(flags))
 	if s.zoo != nil {
@@ -51,19 +59,72 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 	return routes, errs.Err()
 }
 
+// checkListenerFiles verifies that the files of the listeners can be loaded, and logs the parts of
+// them that have no effect.
+func (s *Common) checkListenerFiles(log *slog.Logger) error {
+	c := s.ServerConfig()
+	c.Logger = log
+	return WithFlagNames(c.CheckFiles())
+}
+
+// warningLogger returns the logger with which --check prints the warnings that a start would log.
+func warningLogger(stderr io.Writer) *slog.Logger {
+	omitTime := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.TimeKey {
+			return slog.Attr{}
+		}
+		return a
+	}
+	return slog.New(slog.NewTextHandler(stderr,
+		&slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: omitTime}))
+}
+
 // checkFiles verifies that the files named by the settings can be loaded.
-func (s *Member) checkFiles() error {
+func (s *Member) checkFiles() error { return s.loadFiles(slog.New(slog.DiscardHandler)) }
+
+// loadFiles is like checkFiles, and logs the parts of the files that have no effect.
+func (s *Member) loadFiles(log *slog.Logger) error {
 	var errs confparse.Errors
-	errs.Add(WithFlagNames(s.ServerConfig().CheckFiles()))
+	errs.Add(s.checkListenerFiles(log))
 	if err := coord.CheckKey(s.Bind, s.keyFile, s.insecureMembers); err != nil {
 		errs.Add(ExplainMemberError(err, s))
 	}
-	_, err := FollowAgentTokens(s.AgentTokens, slog.New(slog.DiscardHandler))
+	_, err := FollowAgentTokens(s.AgentTokens, log)
 	errs.Add(err)
 	if err := coord.CheckTLS(s.memberTLS); err != nil {
 		errs.Add(ExplainMemberError(err, s))
+	} else {
+		errs.Add(checkRevocations(s.memberTLS.CA, log))
 	}
 	return errs.Err()
+}
+
+// checkRevocations validates the revocations in --member-tls-ca, which may be empty, and logs the
+// parts of the file that have no effect.
+func checkRevocations(path string, log *slog.Logger) error {
+	if path == "" {
+		return nil
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return fmt.Errorf("--member-tls-ca: %w", err)
+	}
+	if !x509.NewCertPool().AppendCertsFromPEM(text) {
+		return fmt.Errorf("--member-tls-ca %s: no PEM certificate found", path)
+	}
+	revoked, err := certs.ParseRevocations(text)
+	if err != nil {
+		return fmt.Errorf("--member-tls-ca %s: %w", path, err)
+	}
+	new(certs.RevocationGuard).Apply(&revoked, log, path)
+	return nil
+}
+
+// printNotes prints the warnings about the configuration file at path.
+func (s *Common) printNotes(stderr io.Writer, path string) {
+	for _, note := range s.Notes {
+		fmt.Fprintf(stderr, "strata: %s: %s\n", path, note)
+	}
 }
 
 // Check implements "strata serve --check". It prints the effective settings as a configuration
@@ -73,14 +134,12 @@ func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	if _, err := s.Read(flags); err != nil {
 		errs.Add(err)
 	} else {
-		errs.Add(s.checkFiles())
+		errs.Add(s.loadFiles(warningLogger(stderr)))
 	}
 	if len(errs) > 0 {
 		return reportAll(stderr, errs)
 	}
-	for _, note := range s.Notes {
-		fmt.Fprintf(stderr, "strata: %s: %s\n", s.ConfigFile, note)
-	}
+	s.printNotes(stderr, s.ConfigFile)
 	if err := netlisten.CheckLoopback(s.Bind, s.advertise, s.join); err != nil {
 		fmt.Fprintf(stderr, "strata: warning: %v\n", err)
 	}

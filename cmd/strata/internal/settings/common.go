@@ -32,6 +32,9 @@ type Common struct {
 	// list. Both are zero if there is no configuration file, or if --sync overrides it.
 	SyncFile  string
 	SyncAgain func() (FileSets, error)
+
+	Notes []string // warnings about the --config file
+	file  yamlFile // zero unless the --config file is YAML
 }
 
 func (s *Common) registerSync(f *pflag.FlagSet) {

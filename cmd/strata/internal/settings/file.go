@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"slices"
@@ -33,37 +34,55 @@ func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 		}
 		return err
 	}
-	if confparse.IsBlank(src) {
-		s.Notes = append(s.Notes, "the configuration file contains no settings")
-	}
-	return ReadYAML(path, src, flags)
+	return s.ReadYAML(path, src, flags)
 }
 
 // ReadYAML sets the flags that are not on the command line from src, the content of a YAML file.
-func ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
+// The caller must then call checkUnapplied.
+func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	if err := confparse.CheckUTF8(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
-	var errs confparse.Errors
-	file, err := parser.ParseBytes(src, 0)
+	// Without a final newline, the parser would silently drop a tag at the end of the file.
+	file, err := parser.ParseBytes(slices.Concat(src, []byte("\n")), 0)
 	if err != nil {
 		return fmt.Errorf("%s is not YAML: %s", path,
 			strings.TrimSpace(yaml.FormatError(err, false, false)))
 	}
+	s.file = yamlFile{path: path}
 	for i, doc := range file.Docs {
 		if i > 0 {
 			return fmt.Errorf("%s has several YAML documents: keep one", path)
 		}
-		entries, err := confparse.YAMLMapping(doc.Body)
-		if err != nil {
+		if s.file.entries, err = confparse.YAMLEntries(doc); err != nil {
 			return fmt.Errorf("%s: %w", path, err)
 		}
-		for _, e := range entries {
-			err := setFromFile(e, flags)
-			errs.AddIf(err != nil, "%s:%d: %w", path, e.Key.GetToken().Position.Line, err)
+	}
+	switch {
+	case len(s.file.entries) > 0:
+	case bytes.Count(src, []byte("---")) > 1 && !confparse.IsBlank(src):
+		// The parser stops at an empty document.
+		s.Notes = append(s.Notes, `the configuration file's first YAML document contains no settings, and the rest is ignored: remove the lines "---"`)
+	default:
+		s.Notes = append(s.Notes, "the configuration file contains no settings")
+	}
+	var errs confparse.Errors
+	for _, e := range s.file.entries {
+		err := setFromFile(e.MappingValueNode, flags)
+		if err != nil && e.Err != nil { // report the cause
+			err = fmt.Errorf("%s: %w", e.Key.GetToken().Value, e.Err)
 		}
+		errs.AddIf(err != nil, "%s:%d: %w", path, e.Line, err)
 	}
 	return errs.Err()
+}
+
+// reloadedSync returns the sync setting of a file that was just read again, with the result err.
+func (s *Common) reloadedSync(err error) (FileSets, error) {
+	if e := s.file.entry("sync"); err == nil && e.Err != nil {
+		err = fmt.Errorf("%s:%d: sync: %w", s.file.path, e.Line, e.Err)
+	}
+	return s.Sync, err
 }
 
 // yamlValue is a flag value whose YAML form is richer than its command line form.
@@ -103,7 +122,7 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 	cli.MarkInFile(flag)
 	if repeatable, ok := flag.Value.(pflag.SliceValue); ok {
 		if !list && flag.Value.Type() == "stringSlice" {
-			values = strings.FieldsFunc(values[0], func(r rune) bool { return r == ',' })
+			values = splitList(values[0])
 		}
 		return repeatable.Replace(values)
 	}

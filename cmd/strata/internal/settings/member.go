@@ -56,7 +56,6 @@ type Member struct {
 	autoUpgrade     bool
 	auditWrites     bool
 	ConfigFile      string
-	Notes           []string  // warnings about the --config file
 	Findings        []Finding // about the --config file, if it is a zoo.cfg
 	Accepted        []string  // the findings and ACL schemes that do not block a cutover
 	Migrating       bool      // set before Read by "strata migrate run"

@@ -75,6 +75,9 @@ const (
 	zooSchemes       = "enforce.auth.schemes"
 )
 
+// zooWords is the zoo.cfg key that lists the enabled four-letter commands.
+const zooWords = "4lw.commands.whitelist"
+
 // zooFile holds the state of translating a zoo.cfg into flags.
 type zooFile struct {
 	path  string

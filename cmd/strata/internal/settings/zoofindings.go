@@ -47,6 +47,7 @@ func (s *Member) classifyZooKeys() {
 		s.Notes = append(s.Notes,
 			"ignoring zoo.cfg keys that Strata does not need: "+strings.Join(harmless, " "))
 	}
+	s.Notes = append(s.Notes, s.zoo.ineffectiveValues()...)
 	algorithm, err := identity.ParseAlgorithm(zk.DigestAlgorithm)
 	if size := identity.HashSize(zk.SuperDigest); err == nil && size != 0 && size != algorithm.Size() {
 		s.Notes = append(s.Notes, fmt.Sprintf(

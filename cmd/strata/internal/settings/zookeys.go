@@ -26,6 +26,8 @@ type zooRule struct {
 	strict bool
 	// prefixed lets a key that is not strict set its flag despite a "zookeeper." prefix.
 	prefixed bool
+	// isSwitch is set if every value but true is accepted, and means false.
+	isSwitch bool
 	// guards is set if the key determines which clients have access.
 	guards bool
 }
@@ -45,7 +47,7 @@ var zooRules = []zooRule{
 	{strict: true, keys: "maxClientCnxns", flag: "max-client-connections"},
 	{strict: true, keys: "maxCnxns", flag: "max-connections"},
 	{strict: true, keys: "jute.maxbuffer", flag: "max-frame", value: integer},
-	{strict: true, keys: "4lw.commands.whitelist", flag: "four-letter-words", value: knownWords},
+	{strict: true, keys: zooWords, flag: "four-letter-words", value: knownWords},
 	{strict: true, keys: "znode.container.checkIntervalMs", flag: "container-check-interval",
 		value: milliseconds},
 	{strict: true, keys: "enforceQuota", flag: "enforce-quota", value: boolean},
@@ -56,7 +58,7 @@ var zooRules = []zooRule{
 		guards: true},
 	{strict: true, keys: "DigestAuthenticationProvider.superDigest", flag: "super-digest",
 		guards: true},
-	{keys: "audit.enable", flag: "audit-writes", value: javaBoolean, prefixed: true},
+	{keys: "audit.enable", flag: "audit-writes", value: javaBoolean, prefixed: true, isSwitch: true},
 	{keys: "DigestAuthenticationProvider.digestAlg", flag: "digest-algorithm", value: knownAlgorithm,
 		problem: func(_ *Member, name string) string {
 			if _, err := identity.ParseAlgorithm(name); err != nil {
@@ -102,9 +104,9 @@ var zooRules = []zooRule{
 	{keys: "ssl.authProvider",
 		problem: unlessValue("x509", "Strata authenticates certificates only with the x509 scheme")},
 	{keys: "ssl.context.supplier.class", problem: always("Strata cannot load Java classes")},
-	{keys: "ssl.crl ssl.ocsp",
+	{keys: "ssl.crl ssl.ocsp", isSwitch: true,
 		problem: ifValue("true", "Strata does not fetch revocations: append the revocation lists to a PEM file for --tls-ca")},
-	{keys: "ssl.clientHostnameVerification",
+	{keys: "ssl.clientHostnameVerification", isSwitch: true,
 		problem: ifValue("true", "Strata does not compare a client's certificate with its address")},
 	{keys: "ssl.enabledProtocols", problem: func(_ *Member, list string) string {
 		if slices.Contains(splitList(list), "TLSv1.2") {
@@ -112,13 +114,13 @@ var zooRules = []zooRule{
 		}
 		return "Strata always accepts TLS 1.2 and 1.3, and no other version"
 	}},
-	{keys: "sslQuorum", problem: func(s *Member, value string) string {
+	{keys: "sslQuorum", isSwitch: true, problem: func(s *Member, value string) string {
 		if s.memberTLS.Cert != "" || !strings.EqualFold(value, "true") {
 			return ""
 		}
 		return `members would not use TLS with each other: create certificates with "strata ca", and set --member-tls-cert`
 	}},
-	{keys: "admin.forceHttps admin.needClientAuth", problem: func(s *Member, value string) string {
+	{keys: "admin.forceHttps admin.needClientAuth", isSwitch: true, problem: func(s *Member, value string) string {
 		c := &s.listeners
 		if c.AdminListen == "" || c.Admin.CertFile != "" || !strings.EqualFold(value, "true") {
 			return ""
