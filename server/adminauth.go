@@ -86,7 +86,7 @@ func (a *adminAuth) issueLocalToken(l net.Listener, log *slog.Logger) (err error
 		return err
 	}
 	if err := a.local.Write(); err != nil {
-		log.Error("failed to write the local admin token: local commands cannot authenticate until the next start",
+		log.Error("failed to write the local admin token: local commands cannot authenticate until a retry succeeds",
 			"err", err)
 	}
 	return nil

@@ -166,6 +166,9 @@ func (c Config) withDefaults() Config {
 		}
 	}
 	c.DNS.Domain = cmp.Or(c.DNS.Domain, "services.strata")
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
+	}
 	return c
 }
 

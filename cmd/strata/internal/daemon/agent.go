@@ -77,6 +77,7 @@ func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer
 		if s.ServerConfig().ZK.Kerberos != nil && cfg.TLS != (agent.TLS{}) {
 			p.log.Warn("members do not accept Kerberos identities from an agent with credentials: its clients have the agent's permissions, so connect clients that need sasl ACLs directly to members")
 		}
+		s.LogNotes(p.log)
 		a, err := p.openAgent(ctx, cfg)
 		if err != nil {
 			return "", err

@@ -15,13 +15,14 @@ import (
 type agentTokens map[[sha256.Size]byte]string
 
 // ReadAgentTokens reads a possibly empty YAML file of NAME: TOKEN entries. Its errors never include
-// a token.
+// a token. It also returns the tokens if the error is an authfile.Ignored.
 func ReadAgentTokens(path string) (agentTokens, error) {
 	if err := authfile.CheckPrivate(path); err != nil {
 		return nil, err
 	}
 	users, err := authfile.ReadUsers(path)
-	if err != nil && !errors.Is(err, authfile.ErrNoUsers) {
+	var ignored authfile.Ignored
+	if !errors.As(err, &ignored) && err != nil && !errors.Is(err, authfile.ErrNoUsers) {
 		return nil, err
 	}
 	tokens := make(agentTokens, len(users))
@@ -39,7 +40,7 @@ func ReadAgentTokens(path string) (agentTokens, error) {
 		}
 		tokens[hash] = name
 	}
-	return tokens, nil
+	return tokens, ignored.Err()
 }
 
 // AgentTokenFile is a file of agent tokens that is reloaded when it changes.
@@ -50,8 +51,10 @@ func FollowAgentTokens(path string, log *slog.Logger) (*AgentTokenFile, error) {
 	if path == "" {
 		return nil, nil
 	}
-	v, err := reload.New([]string{path},
-		func() (agentTokens, error) { return ReadAgentTokens(path) }, log)
+	v, err := reload.New([]string{path}, func() (agentTokens, error) {
+		tokens, err := ReadAgentTokens(path)
+		return tokens, authfile.LogIgnored(err, path, log)
+	}, log)
 	if err != nil {
 		return nil, fmt.Errorf("--agent-tokens: %w", err)
 	}
