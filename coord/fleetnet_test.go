@@ -111,7 +111,7 @@ func (c *fleetConn) Read(b []byte) (int, error) {
 // filter implements legacyStatus by renaming JSON keys, which preserves frame lengths.
 func (e *fleetEnv) filter(b []byte) []byte {
 	if e.legacyStatus {
-		for _, key := range []string{"remaining", "released", "peers", "missing"} {
+		for _, key := range []string{"remaining", "waited", "released", "peers", "missing"} {
 			b = bytes.ReplaceAll(b, []byte(`"`+key+`":`), []byte(`"_`+key[1:]+`":`))
 		}
 	}

@@ -40,6 +40,8 @@ type Status struct {
 	Leaves bool `json:"leaves,omitempty"`
 	// Remaining is how much longer a stopping voter will wait for another instance to replace it.
 	Remaining time.Duration `json:"remaining,omitempty"`
+	// Waited is how long it has waited so far. Releases up to 0.6.0 do not report it.
+	Waited time.Duration `json:"waited,omitempty"`
 	// Stays announces that no instance can replace the stopping voters, so they all exit but remain
 	// in the Raft configuration. Missing then names the unreachable instances that may still be
 	// running.
@@ -48,6 +50,8 @@ type Status struct {
 	// Members and Leader are the last known addresses of the members and of the leader.
 	Members []string `json:"members,omitempty"`
 	Leader  string   `json:"leader,omitempty"`
+	// Voters is the latest list of voters that the instance knows. Releases up to 0.6.0 send none.
+	Voters VoterList `json:"voters,omitzero"`
 
 	// Only the leader sets the remaining fields.
 
@@ -85,6 +89,8 @@ type exchange struct {
 	pool       *peerrpc.Pool // for status exchanges
 	reportSoon notify.Signal // shortens the wait for the next report
 
+	votersChanged notify.Signal // wakes recordAlive
+
 	bootstrap bootstrapState
 
 	mu     sync.Mutex // guards the fields below
@@ -95,12 +101,17 @@ type exchange struct {
 	unsettled       string    // see Instance.UnsettledErr
 	successor       string    // a cluster that supersedes the one in which this instance votes
 	rivalLogged     time.Time // see reportRival
+
+	voters     VoterList     // may belong to a previous cluster; see knownVoters
+	absent     []ListedVoter // the result of absentVoters for the last failed search
+	waitLogged time.Time     // see reportWait
 }
 
 func newExchange(i *Instance) *exchange {
 	return &exchange{
 		instance: i, cfg: &i.cfg, process: strconv.FormatUint(rand.Uint64(), 36),
 		pool: peerrpc.NewPool(i.dialer), reportSoon: notify.NewSignal(), unsettled: noLeader,
+		votersChanged: notify.NewSignal(), voters: i.dir.savedVoters(),
 	}
 }
 
@@ -132,6 +143,7 @@ func (e *exchange) status() Status {
 	c.Leader = e.leader
 	e.mu.Unlock()
 	c.Remaining, c.Leaves = e.instance.handover.remaining()
+	c.Waited = e.instance.handover.waited()
 	if h := e.instance.handover.halted(); h != nil {
 		c.Stays, c.Missing = true, h.missing
 	}
@@ -145,7 +157,11 @@ func (e *exchange) status() Status {
 			}
 			c.Leader = addr
 		}
+		if m.Raft().Leads() {
+			e.learnVoters(VoterList{Cluster: c.Cluster, Time: time.Now(), Voters: votersOf(m)}, true)
+		}
 	}
+	c.Voters = e.knownVoters()
 	return c
 }
 
@@ -188,6 +204,7 @@ func (e *exchange) observe(x *Status) {
 	if err := e.instance.dir.remember(func(s *State) bool { return s.learn(x, v != nil) }); err != nil {
 		e.instance.log.Warn("failed to save the addresses of the cluster's members", "err", err)
 	}
+	e.learnVoters(x.Voters, x.Again > 0)
 }
 
 // learn copies what a peer knows about the cluster, and reports whether s has changed. An instance
@@ -239,12 +256,16 @@ func (e *exchange) callJSON(ctx context.Context, method byte, addr string, req, 
 }
 
 // run periodically sends this instance's status to the leader until ctx is canceled. While no
-// cluster is known, it attempts a bootstrap.
+// cluster is known, it attempts a bootstrap. It also runs recordAlive.
 func (e *exchange) run(ctx context.Context) {
 	defer e.pool.Close()
+	var work sync.WaitGroup
+	defer work.Wait()
+	work.Go(func() { e.recordAlive(ctx) })
 	for ctx.Err() == nil {
 		reply := e.report(ctx)
 		e.recordReply(&reply)
+		e.reportWait()
 		again := reply.Again
 		if again == 0 {
 			again = retryInterval
@@ -288,6 +309,8 @@ func (e *exchange) report(ctx context.Context) Status {
 		once   sync.Once
 		leader string
 		reply  Status
+
+		responded = []Status{me} // guarded by e.mu
 	)
 	follow := func(addr string) {
 		for range maxTries {
@@ -303,6 +326,9 @@ func (e *exchange) report(ctx context.Context) Status {
 				cancel()
 				return
 			}
+			e.mu.Lock()
+			responded = append(responded, x)
+			e.mu.Unlock()
 			addr = x.Leader
 		}
 	}
@@ -317,12 +343,17 @@ func (e *exchange) report(ctx context.Context) Status {
 	<-headStart.Done()
 	if ctx.Err() == nil {
 		work.Go(func() { forEachAddress(ctx, sampleAddresses(me.Members), follow) })
+		work.Go(func() { forEachAddress(ctx, sampleAddresses(me.Voters.addresses()), follow) })
 		forEachAddress(ctx, sampleAddresses(e.instance.seeds.resolve(ctx).addrs), follow)
 	}
 	work.Wait()
+	var absent []ListedVoter
+	if leader == "" {
+		absent = e.absentVoters(responded)
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.leader = leader
+	e.leader, e.absent = leader, absent
 	return reply
 }
 

@@ -41,7 +41,8 @@ const (
 // handover tracks a stopping instance while it waits for another instance to take over its vote.
 type handover struct {
 	mu       sync.Mutex
-	deadline time.Time // zero until the instance starts stopping
+	began    time.Time // zero until the instance starts stopping
+	deadline time.Time // likewise
 	halt     *halt     // nil until a leader has decided it
 	complete bool      // the handover succeeded or was unnecessary
 }
@@ -64,6 +65,16 @@ func (h *handover) remaining() (left time.Duration, stopping bool) {
 		return 0, false
 	}
 	return max(time.Until(h.deadline), 1), true
+}
+
+// waited returns how long the instance has been stopping, or 0 if it is not.
+func (h *handover) waited() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.began.IsZero() {
+		return 0
+	}
+	return time.Since(h.began)
 }
 
 func (h *handover) stopping() bool {
@@ -110,7 +121,8 @@ func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, aw
 	}
 	h := &i.handover
 	h.mu.Lock()
-	h.deadline = time.Now().Add(limit)
+	h.began = time.Now()
+	h.deadline = h.began.Add(limit)
 	h.mu.Unlock()
 	return limit + farewellTimeout, func() error {
 		ctx, cancel := context.WithTimeout(ctx, limit)

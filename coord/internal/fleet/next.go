@@ -6,9 +6,15 @@ import (
 	"time"
 )
 
-// shrinkMargin is how long before a stopping voter exits the leader gives up on replacing it, and
-// removes it without a replacement.
-const shrinkMargin = 5 * time.Second
+const (
+	// shrinkDelay is how long a stopping voter keeps its vote if no instance can succeed it. The
+	// other voters may be about to stop too, and the next start would otherwise depend on the disk
+	// of the one that stops last.
+	shrinkDelay = 8 * time.Second
+	// minShrinkMargin and maxShrinkMargin bound the result of shrinkMargin. The minimum allows for a
+	// leadership transfer, shutdownWindow and two removals.
+	minShrinkMargin, maxShrinkMargin = 1500 * time.Millisecond, 5 * time.Second
+)
 
 // Voter is the leader's view of one voting instance.
 type Voter struct {
@@ -26,9 +32,10 @@ type Voter struct {
 	// Leaves is set if the voter is stopping and waiting for its removal. Late is set once it has
 	// waited long enough for the leader to know whether other instances are stopping too.
 	Leaves, Late bool
-	// Remaining is the time until a stopping voter exits, with or without its vote.
-	Remaining time.Duration
-	Leads     bool
+	// Waited is the time since a stopping voter began to stop. Remaining is the time until it exits,
+	// with or without its vote.
+	Waited, Remaining time.Duration
+	Leads             bool
 }
 
 // Candidate is a healthy non-voting instance that supports the cluster's feature level.
@@ -82,6 +89,9 @@ func Next(v *View) Step {
 	missing := v.Want - len(serving) - v.Joining
 	best, found := choose(v.Candidates, zones)
 	urgent := slices.DeleteFunc(slices.Clone(leaving), func(x Voter) bool { return !mustRemove(v, x) })
+	overdue := slices.DeleteFunc(slices.Clone(leaving), func(x Voter) bool {
+		return !x.Late || x.Waited < shrinkDelay
+	})
 	// An unreachable voter may have just crashed, so removing another could cost the quorum. Until
 	// it returns or is replaced, remove a live voter only if that voter is about to exit.
 	healthy := all(serving, up) && all(leaving, up)
@@ -94,14 +104,16 @@ func Next(v *View) Step {
 		return Step{Recruit: best.Name}
 	case v.Joining > 0:
 		return Step{}
-	case len(gone) > 0 && (missing <= 0 || len(leaving) > 0 && slices.ContainsFunc(serving, up)):
+	case len(gone) > 0 && (missing <= 0 || len(overdue) > 0 && slices.ContainsFunc(serving, up)):
 		// A failed voter without a replacement is normally kept, because the quorum needs it when
 		// it returns. It is removed anyway if it would block other voters from leaving.
 		return Step{Remove: gone[0].Name}
 	case len(leaving) > 0 && !healthy:
 		return Step{}
-	case len(leaving) > 0 && (missing <= 0 || len(serving) > 0 && all(leaving, late)):
+	case len(leaving) > 0 && missing <= 0:
 		return Step{Remove: nextToRemove(leaving).Name}
+	case len(overdue) > 0 && len(serving) > 0:
+		return Step{Remove: nextToRemove(overdue).Name}
 	case missing < 0:
 		return Step{Remove: surplus(serving, zones).Name}
 	case missing == 0 && found && best.Settled && best.Zone != "" && zones[""] == 0 &&
@@ -115,9 +127,19 @@ func Next(v *View) Step {
 // so if it is about to exit and another voter can keep the cluster running: one that is not
 // stopping, or one that can wait longer for a successor that is catching up.
 func mustRemove(v *View, x Voter) bool {
-	return x.Late && x.Remaining < shrinkMargin && slices.ContainsFunc(v.Voters, func(o Voter) bool {
-		return up(o) && (!o.Leaves || v.Joining > 0 && o.Remaining > x.Remaining+shrinkMargin)
-	})
+	outlasts := func(o Voter) bool {
+		return up(o) && (!o.Leaves || v.Joining > 0 && o.Remaining > x.Remaining+maxShrinkMargin)
+	}
+	return x.Late && x.Remaining < shrinkMargin(x.Waited+x.Remaining) &&
+		slices.ContainsFunc(v.Voters, outlasts)
+}
+
+// shrinkMargin returns how long before a stopping voter exits the leader removes it without a
+// replacement, given the total time that the voter can wait. The margin shortens shrinkDelay only
+// as far as needed to leave a quarter of that time for the removal. For example, voters that can
+// wait 4 s, 8 s, 13 s and 60 s are removed after 2.5 s, 6 s, 8 s and 55 s at the latest.
+func shrinkMargin(total time.Duration) time.Duration {
+	return min(max(total-shrinkDelay, total/4, minShrinkMargin), maxShrinkMargin)
 }
 
 // canSpareOne reports whether a quorum is reachable after the removal of one reachable voter.
@@ -176,8 +198,6 @@ func Stays(v *View) bool {
 func all(vs []Voter, is func(Voter) bool) bool {
 	return !slices.ContainsFunc(vs, func(x Voter) bool { return !is(x) })
 }
-
-func late(x Voter) bool { return x.Late }
 
 // choose selects the next voter from the zone with the fewest voters, preferring candidates that
 // have run for a while. Candidates that failed to become a voter before come last.

@@ -11,7 +11,8 @@ import (
 
 // view parses voters and candidates such as "a1* b2! c3-". The letter is the zone, or x if it is
 // unknown. A voter's suffixes are * (Leads), ~ (Down), ! (Down and Gone), ? (Displaced), _
-// (Leaves), - (Leaves and Late) and ^ (close to its deadline). A candidate with + is Settled.
+// (Leaves), - (Leaves and Late), % (has waited for shrinkDelay) and ^ (close to its deadline). A
+// candidate with + is Settled.
 func view(want int, voters, candidates string, joining int) *View {
 	v := &View{Want: want, Joining: joining}
 	for _, s := range strings.Fields(voters) {
@@ -19,8 +20,12 @@ func view(want int, voters, candidates string, joining int) *View {
 		if strings.Contains(s, "^") {
 			remaining = time.Second
 		}
+		var waited time.Duration
+		if strings.Contains(s, "%") {
+			waited = shrinkDelay
+		}
 		v.Voters = append(v.Voters, Voter{
-			Name: strings.Trim(s, "!?-_*~^"), Zone: strings.Trim(s[:1], "x"),
+			Name: strings.Trim(s, "!?-_*~^%"), Zone: strings.Trim(s[:1], "x"), Waited: waited,
 			Down: strings.ContainsAny(s, "!~"), Remaining: remaining, Gone: strings.Contains(s, "!"),
 			Displaced: strings.Contains(s, "?"), Leaves: strings.ContainsAny(s, "-_"),
 			Late: strings.Contains(s, "-"), Leads: strings.Contains(s, "*"),
@@ -52,15 +57,21 @@ func TestNextChoosesVoterToRecruitOrRemove(t *testing.T) {
 		{"displaced voter is removed", 3, "a1* b2 c3?", "", 0, "remove c3"},
 		{"leaving voter is replaced first", 3, "a1* b2 c3_", "b4", 0, "recruit b4"},
 		{"leaving voter is removed after its replacement", 3, "a1* b2 c3_ b4", "", 0, "remove c3"},
-		{"leaving voter without a candidate is removed late", 3, "a1* b2 c3-", "", 0, "remove c3"},
+		{"leaving voter without a candidate is removed late", 3, "a1* b2 c3-%", "", 0, "remove c3"},
+		{"wait in case the last voter stops too", 3, "a1* b2- c3-", "", 0, ""},
+		{"each leaving voter has its own delay", 3, "a1* b2-% c3-", "", 0, "remove b2"},
+		{"a deadline shortens the delay", 3, "a1* b2 c3-^", "", 0, "remove c3"},
+		{"a late candidate is still recruited", 3, "a1* b2 c3-%", "d4", 0, "recruit d4"},
+		{"failed voter stays during the delay", 3, "a1* b2- c3!", "", 0, ""},
+		{"all stop after the delay", 3, "a1*-% b2-% c3-", "", 0, ""},
 		{"wait in case all voters stop", 3, "a1* b2 c3_", "", 0, ""},
 		{"all stop", 3, "a1*- b2- c3-", "", 0, ""},
-		{"failed voter is removed before the leaving one", 3, "a1* b2- c3!", "", 0, "remove c3"},
-		{"the leader leaves last", 3, "a1*- b2- c3", "", 0, "remove b2"},
-		{"the leader leaves", 3, "a1*- c3", "", 0, "remove a1"},
-		{"a crashed voter is not a successor", 3, "a1*- b2- c3~", "", 0, ""},
+		{"failed voter is removed before the leaving one", 3, "a1* b2-% c3!", "", 0, "remove c3"},
+		{"the leader leaves last", 3, "a1*-% b2-% c3", "", 0, "remove b2"},
+		{"the leader leaves", 3, "a1*-% c3", "", 0, "remove a1"},
+		{"a crashed voter is not a successor", 3, "a1*-% b2-% c3~", "", 0, ""},
 		{"no removal just after a crash", 3, "a1* b2- c3~ d4", "", 0, ""},
-		{"wait for a slow successor", 3, "a1* b2- c3", "", 1, ""},
+		{"wait for a slow successor", 3, "a1* b2-% c3", "", 1, ""},
 		{"shrink before the deadline", 3, "a1* b2-^ c3", "", 1, "remove b2"},
 		{"shrink by the crashed voter first", 3, "a1* b2-^ c3!", "", 1, "remove c3"},
 		{"a deadline does not override the quorum", 3, "a1* b2-^ c3~", "", 1, ""},
@@ -109,6 +120,7 @@ func TestVoterChangesConverge(t *testing.T) {
 			v.Voters = append(v.Voters, Voter{
 				Name: fmt.Sprint("v", i), Zone: string('a' + rune(r.IntN(3))), Leads: i == 0,
 				Gone: i > 0 && r.IntN(4) == 0, Leaves: r.IntN(5) == 0, Late: true,
+				Waited:    time.Duration(r.IntN(16)) * time.Second,
 				Remaining: time.Duration(r.IntN(20)) * time.Second,
 			})
 		}

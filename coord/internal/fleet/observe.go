@@ -49,6 +49,7 @@ type record struct {
 
 	// These fields are zero unless the instance is stopping.
 	leavingSince time.Time // when the leader learned of the shutdown
+	began        time.Time // when the instance began the handover, possibly under another leader
 	deadline     time.Time // when the instance abandons the handover
 	released     bool      // its removal is committed
 }
@@ -94,9 +95,11 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 	}
 	switch {
 	case !x.Leaves:
-		r.leavingSince, r.deadline, r.released = time.Time{}, time.Time{}, false
+		r.leavingSince, r.began, r.deadline = time.Time{}, time.Time{}, time.Time{}
+		r.released = false
 	case r.leavingSince.IsZero():
-		r.leavingSince, r.deadline = now, now.Add(cmp.Or(x.Remaining, LegacyHandover))
+		r.leavingSince, r.began = now, now.Add(-x.Waited)
+		r.deadline = now.Add(cmp.Or(x.Remaining, LegacyHandover))
 		ap.wake.Set()
 	}
 	resp.Released = !isMember && r.released
@@ -273,7 +276,7 @@ func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
 		x.Zone, x.Leaves = r.Zone, r.Leaves
 		if r.Leaves {
 			x.Late = time.Since(r.leavingSince) >= shutdownWindow
-			x.Remaining = time.Until(r.deadline)
+			x.Waited, x.Remaining = time.Since(r.began), time.Until(r.deadline)
 		}
 		// The voter cannot return if its instance reports that it runs no Raft member. Trust only a
 		// report received well after it became a voter, because an earlier one may predate the

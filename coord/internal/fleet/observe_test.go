@@ -19,6 +19,7 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 		for _, name := range names {
 			r := rs[name]
 			r.Leaves, r.leavingSince, r.deadline = true, time.Now(), time.Now().Add(time.Hour)
+			r.began = time.Now()
 		}
 	}
 	fill := func(rs reports, names ...string) {
@@ -52,9 +53,14 @@ func TestAutopilotDecidesFromReports(t *testing.T) {
 		{"a successor is starting", "",
 			func(rs reports) { stop(rs, "c"); rs["d"].recruited = time.Now() }, time.Second, ""},
 		{"a voter stops without a successor", "",
-			func(rs reports) { stop(rs, "c", "d") }, shutdownWindow, "remove c"},
+			func(rs reports) { stop(rs, "c", "d") }, shrinkDelay, "remove c"},
+		{"a stopping voter waits for the others", "",
+			func(rs reports) { stop(rs, "c", "d") }, shrinkDelay - time.Millisecond, ""},
 		{"a crashed voter is replaced sooner during a handover", "c",
-			func(rs reports) { stop(rs, "b", "d") }, defaultReplaceAfter, "remove c"},
+			func(rs reports) { stop(rs, "b"); rs["d"].recruited = time.Now().Add(-successorGrace) },
+			defaultReplaceAfter, "recruit d"},
+		{"a crashed voter is removed before a stopping one", "c",
+			func(rs reports) { stop(rs, "b", "d") }, shrinkDelay, "remove c"},
 		{"a stopping instance has started a member", "",
 			func(rs reports) { stop(rs, "d"); rs["d"].Votes = true }, 0, "evict d"},
 		{"all instances stop", "",

@@ -98,8 +98,8 @@ func (e *exchange) reportRival(x *Status) {
 	}
 }
 
-// LeaderErr returns an error with the remedy if the instance knows a cluster, but its last search
-// for the leader has failed.
+// LeaderErr returns an error with the absent voters and the remedy if the instance knows a cluster,
+// but its last search for the leader has failed.
 func (i *Instance) LeaderErr() error {
 	state, e := i.dir.State(), i.peers
 	e.mu.Lock()
@@ -111,6 +111,35 @@ func (i *Instance) LeaderErr() error {
 		return fmt.Errorf("cluster %s was recovered or restored as cluster %s: restart this instance with an empty directory in place of %s",
 			state.Cluster, e.successor, i.dir.path)
 	}
-	return fmt.Errorf("no leader of cluster %s is reachable: start its voters with their directories, or repair the network; if most voters are permanently lost, run strata recover or strata restore as described in docs/backup.md#recover-a-fleet",
-		state.Cluster)
+	return fmt.Errorf("no leader of cluster %s is reachable: %s, or repair the network; if most voters are permanently lost, run strata recover or strata restore as described in docs/backup.md#recover-a-fleet",
+		state.Cluster, describeWait(e.absent))
+}
+
+// LostErr is like LeaderErr, but returns nil until the search has failed for longer than an election
+// takes.
+func (i *Instance) LostErr() error {
+	if !i.peers.isLost() {
+		return nil
+	}
+	return i.LeaderErr()
+}
+
+// waitLogInterval is the interval at which an instance logs that it has no leader.
+const waitLogInterval = time.Minute
+
+// reportWait logs LostErr, unless the instance is stopping.
+func (e *exchange) reportWait() {
+	err := e.instance.LostErr()
+	if err == nil || e.instance.handover.stopping() {
+		return
+	}
+	e.mu.Lock()
+	due := time.Since(e.waitLogged) >= waitLogInterval
+	if due {
+		e.waitLogged = time.Now()
+	}
+	e.mu.Unlock()
+	if due {
+		e.instance.log.Warn("this instance's fleet has no leader", "err", err)
+	}
 }
