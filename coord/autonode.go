@@ -52,6 +52,9 @@ func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 	if a.dir, err = fleet.OpenDir(cfg.Dir, cfg.Name); err != nil {
 		return a, err
 	}
+	if err := resumeRecovery(cfg.Dir, a.dir, cfg.Logger); err != nil {
+		return a, err
+	}
 	state := a.dir.State()
 	cfg.Name = state.Name
 	template.Name, template.Role, template.BootstrapExpect = state.Name, Voter, 0
@@ -142,16 +145,29 @@ func (a *autoNode) waitingFor() error {
 }
 
 // status returns the member's status while the instance is a voter, and the agent's otherwise.
-func (a *autoNode) status() Status {
+func (a *autoNode) status() (s Status) {
 	if m := a.member(); m != nil {
-		return m.status()
+		s = m.status()
+	} else {
+		s = a.agentNode.status()
+		s.Address = a.host.Address()
+		if err := a.readyErr(); err != nil {
+			s.Reason = err.Error()
+		}
 	}
-	s := a.agentNode.status()
-	s.Address = a.host.Address()
-	if err := a.readyErr(); err != nil {
-		s.Reason = err.Error()
+	if err := a.instance.LostErr(); err != nil {
+		s.Notices = append(s.Notices, err.Error())
 	}
 	return s
+}
+
+// settings returns the member's settings while the instance is a voter, because the agent connection
+// receives only a part of them.
+func (a *autoNode) settings() ClusterSettings {
+	if m := a.member(); m != nil && m.readyErr() == nil {
+		return m.settings()
+	}
+	return a.agentNode.settings()
 }
 
 // shutdown stops the node. In a graceful shutdown, a voter first waits for another instance to

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -25,6 +23,8 @@ var (
 	ErrNotEmpty = errors.New("data directory is not empty")
 	// ErrNoState indicates that the data directory contains no state to recover.
 	ErrNoState = strong.ErrNoState
+	// ErrOutdatedData indicates that a recovery needs [RecoverOptions.AllowOutdated].
+	ErrOutdatedData = errors.New("the data is outdated")
 )
 
 // RestoreDir initializes the empty directory cfg.Dir from the backup in r, as the first member of a
@@ -94,7 +94,7 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	return done, d.SaveRestored(datadir.Lineage{Ancestors: []string{seed.Info.Cluster}, Time: time.Now()})
 }
 
-// Remains describes the cluster state that [Recover] found in a data directory.
+// Remains describes the cluster state that [RecoverDir] found in a data directory.
 type Remains struct {
 	Member   string    // name of the member that owns the directory
 	Members  []Member  // last known membership; Role identifies the voters
@@ -110,12 +110,38 @@ type Remains struct {
 	Damage []string
 	// Kept is the path at which recovery left the original files. They are no longer needed.
 	Kept string
+
+	// PreviousVoter is set if the directory belongs to an instance with Role Auto that had lost its
+	// vote when it stopped. Only then are the remaining fields set.
+	PreviousVoter bool
+	// AsOf is the leader's timestamp of the last log entry. The directory lacks all later writes.
+	AsOf time.Time
+	// Stopped is when the instance last ran. It is zero if that is unknown, because the instance ran
+	// a release up to 0.6.0.
+	Stopped time.Time
+	// Outdated is set if AsOf is more than a minute before Stopped or, if that is unknown, before now.
+	Outdated bool
 }
 
-// Recover rewrites the data directory of a stopped member so that it starts as the only member of a
-// new cluster with the same data. Use it when the quorum is permanently lost, or when the only
+// RecoverOptions configures [RecoverDir].
+type RecoverOptions struct {
+	// DryRun only inspects the directory. It also accepts outdated data.
+	DryRun bool
+	// AllowOutdated permits the recovery of data that is [Remains.Outdated].
+	AllowOutdated bool
+	// Logger receives the storage's messages. If nil, they are discarded.
+	Logger *slog.Logger
+}
+
+// Recover is [RecoverDir] with the options DryRun and Logger.
+func Recover(dir string, dry bool, log *slog.Logger) (found Remains, zxid tiers.Zxid, err error) {
+	return RecoverDir(dir, RecoverOptions{DryRun: dry, Logger: log})
+}
+
+// RecoverDir rewrites the data directory of a stopped member so that it starts as the only member of
+// a new cluster with the same data. Use it when the quorum is permanently lost, or when the only
 // member's files are corrupt. It returns the state that it found and the zxid at which the tree
-// continues. If dry is true, it only inspects the directory.
+// continues. After an interruption, call it again on the same directory.
 //
 // Writes that were committed without this member are lost, as is any unreadable data, which
 // Remains.Damage lists. All sessions end. Zxids, fencing tokens, sequence numbers and member
@@ -123,113 +149,126 @@ type Remains struct {
 // entry. All other members, including survivors, must join with empty directories. The lost members
 // must never run again.
 //
-// dir may also be the Config.Dir of a voter with Role Auto. Instances without a vote then join the
-// new cluster by themselves. If the process runs as root, the new files get the owner of the
-// directory.
+// dir may also be the Config.Dir of an instance with Role Auto that is a voter or has been one.
+// Instances without a vote then join the new cluster by themselves. If the process runs as root, the
+// new files get the owner of the directory.
 //
-// If Recover returns [ErrDirInUse], [ErrForeignDir], [ErrCorruptDir], [ErrNoState] or
-// [ErrLostState], the directory is unchanged.
-func Recover(dir string, dry bool, log *slog.Logger) (found Remains, zxid tiers.Zxid, err error) {
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
+// If RecoverDir returns [ErrDirInUse], [ErrForeignDir], [ErrCorruptDir], [ErrNoState],
+// [ErrLostState] or [ErrOutdatedData], the directory is unchanged.
+func RecoverDir(dir string, o RecoverOptions) (found Remains, zxid tiers.Zxid, err error) {
+	if o.Logger == nil {
+		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	parent, name := filepath.Split(filepath.Clean(dir))
-	nested := name == fleet.MemberDir && !datadir.IsInstance(dir) && datadir.IsInstance(parent)
-	if nested {
+	if name == fleet.MemberDir && !datadir.IsInstance(dir) && datadir.IsInstance(parent) {
 		dir = filepath.Clean(parent)
 	}
 	err = fileowner.Adopt(dir, func() (err error) {
 		if datadir.IsInstance(dir) {
-			found, zxid, err = recoverInstance(dir, nested, dry, log)
+			found, zxid, err = recoverInstance(dir, o)
 		} else {
-			found, zxid, err = recoverMember(dir, dry, log)
+			found, zxid, err = recoverMember(dir, o)
 		}
 		return err
 	})
 	return found, zxid, err
 }
 
-// recoverMember implements Recover for a member's data directory.
-func recoverMember(dir string, dry bool, log *slog.Logger) (_ Remains, zxid tiers.Zxid, err error) {
-	d, err := datadir.Open(dir, "")
+// recoverMember implements RecoverDir for a member's data directory.
+func recoverMember(dir string, o RecoverOptions) (_ Remains, _ tiers.Zxid, err error) {
+	s, err := openSurvivor(dir, o.Logger)
 	if err != nil {
 		return Remains{}, 0, err
 	}
-	defer func() { err = errors.Join(err, d.Close()) }()
+	defer func() { err = errors.Join(err, s.dir.Close()) }()
+	if !o.DryRun {
+		if err := s.rewrite(); err != nil {
+			return Remains{}, 0, err
+		}
+	}
+	return s.remains(), s.zxid, nil
+}
+
+// survivor is the locked data directory of a stopped member.
+type survivor struct {
+	dir   *datadir.Dir
+	self  strong.Alone
+	found strong.Remains
+	zxid  tiers.Zxid // set by rewrite
+}
+
+// openSurvivor locks and inspects a member's data directory. The caller must close survivor.dir.
+func openSurvivor(dir string, log *slog.Logger) (*survivor, error) {
+	d, err := datadir.Open(dir, "")
+	if err != nil {
+		return nil, err
+	}
 	if d.IsNew() {
-		return Remains{}, 0, fmt.Errorf("coord: %s: %w", dir, ErrNoState)
+		return nil, fmt.Errorf("coord: %s: %w", dir, ErrNoState)
 	}
-	a := strong.Alone{Name: d.Meta().Name, Identity: d.ID(), Time: time.Now(), Logger: log}
-	r, _, err := strong.Recover(filepath.Join(dir, datadir.StrongDir), a, true)
-	if err == nil && !dry {
-		for _, s := range r.Servers {
-			if s.Name == a.Name {
-				a.Address = s.Address
-			}
-		}
-		if a.Address == "" {
-			a.Address = a.Name // the member had been removed; its address is resolved by name
-		}
-		r, zxid, err = strong.Recover(filepath.Join(dir, datadir.StrongDir), a, false)
-		if err == nil && d.Cluster() != nil {
-			// Clear the old cluster identity. The member saves the new one at its next start.
-			err = d.SaveIdentity(&datadir.ClusterIdentity{Settings: d.Cluster().Settings})
-		}
+	s := &survivor{
+		dir:  d,
+		self: strong.Alone{Name: d.Meta().Name, Identity: d.ID(), Time: time.Now(), Logger: log},
 	}
-	if errors.Is(err, ErrNoState) && d.Cluster() != nil {
-		if lost := d.CheckState(); lost != nil {
-			return Remains{}, 0, lost
+	if s.found, _, err = strong.Recover(s.raftDir(), s.self, true); err != nil {
+		return nil, errors.Join(s.explain(err), d.Close())
+	}
+	return s, nil
+}
+
+func (s *survivor) raftDir() string { return filepath.Join(s.dir.Path(), datadir.StrongDir) }
+
+// rewrite turns the directory into that of a new cluster's only member.
+func (s *survivor) rewrite() (err error) {
+	s.self.Address = s.self.Name // if the member had been removed, its address is resolved by name
+	for _, x := range s.found.Servers {
+		if x.Name == s.self.Name && x.Address != "" {
+			s.self.Address = x.Address
 		}
 	}
-	switch {
-	case errors.Is(err, strong.ErrCorrupt):
-		return Remains{}, 0, fmt.Errorf("coord: %s: %w: %w: recover another survivor, or restore a backup", dir, ErrCorruptDir, err)
-	case err != nil:
-		return Remains{}, 0, fmt.Errorf("coord: %s: %w", dir, err)
+	if s.found, s.zxid, err = strong.Recover(s.raftDir(), s.self, false); err != nil {
+		return s.explain(err)
 	}
+	return s.clearIdentity()
+}
+
+// clearIdentity discards the previous cluster's identity. The member saves the new one at its next
+// start.
+func (s *survivor) clearIdentity() error {
+	if s.dir.Cluster() == nil {
+		return nil
+	}
+	return s.dir.SaveIdentity(&datadir.ClusterIdentity{Settings: s.dir.Cluster().Settings})
+}
+
+// explain converts an error of strong.Recover to one that RecoverDir documents.
+func (s *survivor) explain(err error) error {
+	if errors.Is(err, ErrNoState) && s.dir.Cluster() != nil {
+		if lost := s.dir.CheckState(); lost != nil {
+			return lost
+		}
+	}
+	if errors.Is(err, strong.ErrCorrupt) {
+		return fmt.Errorf("coord: %s: %w: %w: recover another survivor, or restore a backup", s.dir.Path(), ErrCorruptDir, err)
+	}
+	return fmt.Errorf("coord: %s: %w", s.dir.Path(), err)
+}
+
+func (s *survivor) remains() Remains {
+	r := &s.found
 	x := Remains{
-		Member: a.Name, Index: r.LastIndex, LogTerm: r.LastTerm, Term: r.Term, Snapshot: r.Snapshot,
-		Changed: r.LastEntry, Zxid: r.Zxid, Unread: r.Unread,
+		Member: s.self.Name, Index: r.LastIndex, LogTerm: r.LastTerm, Term: r.Term,
+		Snapshot: r.Snapshot, Changed: r.LastEntry, Zxid: r.Zxid, Unread: r.Unread,
 		Damage: r.Damage, Kept: r.Kept,
 		Tree: TreeStatus{Znodes: r.Tree.Znodes, Ephemerals: r.Tree.Ephemerals,
 			Sessions: r.Tree.Sessions, DataBytes: r.Tree.DataBytes},
 	}
-	for _, s := range r.Servers {
-		m := Member{Name: s.Name, Address: s.Address, Role: string(Replica)}
-		if s.Voter {
+	for _, server := range r.Servers {
+		m := Member{Name: server.Name, Address: server.Address, Role: string(Replica)}
+		if server.Voter {
 			m.Role = string(Voter)
 		}
 		x.Members = append(x.Members, m)
 	}
-	return x, zxid, nil
-}
-
-// recoverInstance implements Recover for the directory of an instance with Role Auto. An instance
-// that is no longer a voter has outdated data, which is recovered only if allowOutdated is true.
-func recoverInstance(
-	dir string, allowOutdated, dry bool, log *slog.Logger,
-) (_ Remains, _ tiers.Zxid, err error) {
-	d, err := fleet.OpenDir(dir, "")
-	if err != nil {
-		return Remains{}, 0, err
-	}
-	defer func() { err = errors.Join(err, d.Close()) }()
-	state := d.State()
-	if !state.Votes && !allowOutdated {
-		return Remains{}, 0, fmt.Errorf("coord: %s: %w: instance %s was not a voter when it stopped: recover the directory of a voter", dir, ErrNoState, state.Name)
-	}
-	found, zxid, err := recoverMember(filepath.Join(dir, fleet.MemberDir), dry, log)
-	if err != nil || dry || !state.Votes {
-		return found, zxid, err
-	}
-	// The recovered cluster has a new ID, so the instance must discard the saved cluster ID and the
-	// cache of its agent connection.
-	if err := os.RemoveAll(filepath.Join(dir, disk.Folder)); err != nil {
-		return found, zxid, fmt.Errorf("coord: delete the cache of the previous cluster: %w", err)
-	}
-	return found, zxid, d.Update(func(s *fleet.State) bool {
-		s.Lineage = datadir.Lineage{Time: time.Now()}.Replacing(s.Cluster, s.Lineage)
-		s.Cluster, s.Members, s.Founders = "", nil, nil
-		return true
-	})
+	return x
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func NewRecover() *cobra.Command {
-	dir, output, dry, yes := "", "", false, false
+	dir, output, dry, yes, allowOutdated := "", "", false, false, false
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
 		Short: "Recover from one surviving member after permanent quorum loss",
@@ -27,7 +27,11 @@ Stop all survivors and inspect each with --dry-run. Recover the one whose last l
 highest term, using the highest index to break ties. It becomes a single-member cluster: start it as
 before. All other members, including other survivors, must join it with empty data directories.
 Never restart the lost members with their old directories, because their logs cannot be merged.
-In a service with Role Auto, instances without a vote join the recovered one by themselves.
+If the command is interrupted, repeat it on the same directory.
+
+In a service with Role Auto, the command also accepts the directory of a previous voter, and shows
+how old its data is. Data that is more than a minute older than the instance's last stop requires
+--allow-outdated. Instances without a vote join the recovered one by themselves.
 
 Writes that reached only the lost members are lost, and all sessions expire. Fencing tokens, zxids
 and sequence numbers skip ahead so that none is reused.
@@ -62,10 +66,13 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 			switch {
 			case dry:
 				return nil
+			case !yes && r.Outdated && !allowOutdated:
+				return errors.New("recovery discards all writes that this outdated directory lacks: if no directory or backup is more recent, pass --allow-outdated and --yes to confirm")
 			case !yes:
 				return errors.New("recovery discards writes that reached only the lost members: if the quorum cannot be restored, pass --yes to confirm")
 			}
-			done, zxid, err := coord.Recover(dir, false, log)
+			done, zxid, err := coord.RecoverDir(dir,
+				coord.RecoverOptions{AllowOutdated: allowOutdated, Logger: log})
 			if err != nil {
 				return err
 			}
@@ -86,6 +93,8 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 	f.BoolVar(&dry, "dry-run", false,
 		"describe the member's data and what recovery would discard, without changing anything")
 	f.BoolVar(&yes, "yes", false, "confirm the recovery, which can discard writes")
+	f.BoolVar(&allowOutdated, "allow-outdated", false,
+		"accept a previous voter's data that is more than a minute older than its last stop")
 	cli.OutputFlag(f, &output)
 	return cmd
 }
@@ -109,6 +118,9 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 	fmt.Fprintf(&b, "term       %d\nzxid       %v\nchanged    %s\n"+
 		"holds      %d znodes (%d ephemeral); %d sessions\n", r.Term, r.Zxid, changed,
 		r.Tree.Znodes, r.Tree.Ephemerals, r.Tree.Sessions)
+	if r.PreviousVoter {
+		fmt.Fprintf(&b, "age        %s\n", describeAge(r, time.Now()))
+	}
 	if r.Unread > 0 {
 		fmt.Fprintf(&b, "unread     %d log entries that this version cannot decode: use the version that wrote them\n", r.Unread)
 	}
@@ -127,16 +139,40 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 	return err
 }
 
+// describeAge says how old the data of a previous voter is.
+func describeAge(r *coord.Remains, now time.Time) string {
+	before := func(t time.Time) time.Duration { return max(t.Sub(r.AsOf), 0).Round(time.Second) }
+	text := fmt.Sprintf("no longer a voter; its data is from %s, %v ago",
+		r.AsOf.Format(time.RFC3339), before(now))
+	if r.Stopped.IsZero() {
+		text += ", and its last stop is unknown"
+	} else {
+		text += fmt.Sprintf(", and %v older than its last stop", before(r.Stopped))
+	}
+	if r.Outdated {
+		text += ": recovery requires --allow-outdated"
+	}
+	return text
+}
+
 // survivorJSON returns the fields that "strata recover -o json" prints.
 func survivorJSON(r *coord.Remains) map[string]any {
 	members := []string{}
 	for _, m := range r.Members {
 		members = append(members, m.Name)
 	}
-	return map[string]any{
+	fields := map[string]any{
 		"member": r.Member, "members": members, "last_term": r.LogTerm, "last_index": r.Index,
 		"term": r.Term, "zxid": r.Zxid.String(), "znodes": r.Tree.Znodes,
 		"ephemerals": r.Tree.Ephemerals, "sessions": r.Tree.Sessions, "unread": r.Unread,
-		"damage": append([]string{}, r.Damage...),
+		"damage": append([]string{}, r.Damage...), "previous_voter": r.PreviousVoter,
+		"outdated": r.Outdated,
 	}
+	if r.PreviousVoter {
+		fields["as_of"] = r.AsOf
+	}
+	if !r.Stopped.IsZero() {
+		fields["stopped"] = r.Stopped
+	}
+	return fields
 }
