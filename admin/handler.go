@@ -80,6 +80,10 @@ type Config struct {
 	PrepareStop func(context.Context) error
 	// Upgrade implements POST /v1/upgrade, which raises the cluster's feature level.
 	Upgrade func(context.Context) error
+	// UpgradeStatus and Routes implement GET /v1/upgrade and GET /v1/routes while Status has the role
+	// [RoleAgent]. With any other role, the responses come from Status.
+	UpgradeStatus func(context.Context) (*Upgrade, error)
+	Routes        func(context.Context) (RoutesAnswer, error)
 	// EndSession implements DELETE /v1/sessions/{id}; see coord.Node.EndSession.
 	EndSession func(ctx context.Context, id tiers.SessionID, wait bool) (SessionEnd, error)
 	// Finalize implements POST /v1/finalize, which finalizes a migration from ZooKeeper.
@@ -231,6 +235,22 @@ func (h handler) notImplemented(w http.ResponseWriter, reason string) {
 	httpjson.Text(w, http.StatusNotImplemented, reason)
 }
 
+// respondWith responds with the result of get, which an agent may lack.
+func respondWith[T any](
+	h handler, w http.ResponseWriter, r *http.Request, get func(context.Context) (T, error),
+) {
+	if get == nil {
+		h.notImplemented(w, "")
+		return
+	}
+	result, err := get(r.Context())
+	if err != nil {
+		httpjson.Error(w, err)
+		return
+	}
+	httpjson.WriteIndented(w, result)
+}
+
 // optional returns next, or a handler that responds with 501 and the given message if next is nil.
 func (h handler) optional(next http.Handler, lacking string) http.HandlerFunc {
 	if next == nil {
@@ -267,7 +287,7 @@ func (h handler) index(w http.ResponseWriter, _ *http.Request) {
 /v1/prepare-stop  POST to wait until this member can stop without losing the quorum
 /v1/sessions/ID  DELETE to end a session and free its locks
 /v1/leave      POST to remove this member from the cluster permanently
-/v1/upgrade    POST to raise the cluster's feature level
+/v1/upgrade    the cluster's feature level; POST to raise it
 /v1/finalize   POST to finalize a migration from ZooKeeper
 /v1/outcome    look up whether a write was applied
 /commands      ZooKeeper AdminServer commands`)

@@ -86,6 +86,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		operators("POST /v1/restore/subtree", always(Changes), h.restoreSubtree),
 		operators("GET /v1/routes", always(Reads), h.routes),
 		operators("POST /v1/routes", always(Changes), h.changeRoutes),
+		operators("GET /v1/upgrade", always(Reads), h.upgrade),
 		operators("GET /v1/members", always(Reads), h.members),
 		operators("DELETE /v1/sessions/{id}", always(Changes), h.endSession),
 		h.operation("POST /v1/members/{name}", operation{

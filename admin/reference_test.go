@@ -62,6 +62,7 @@ var endpoints = [][2]string{
 	{"POST /v1/leave", "Permanently removes this member from the cluster and stops it. 'force=true' skips the check that a quorum remains. Requires the header 'Strata-Confirm: leave NAME' with the member's own name."},
 	{"DELETE /v1/sessions/{id}", "Ends a session, whose ephemeral znodes are deleted once its lease has run out ('admin.SessionEnd'). 'wait=true' delays the response until then. The status is 410 if the session does not exist or has expired, and 409 below feature level 5. Requires the header 'Strata-Confirm: end-session'."},
 	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header `Strata-Confirm: finalize`."},
+	{"GET /v1/upgrade", "Returns the cluster's feature level, and the members that block raising it ('admin.Upgrade')."},
 	{"POST /v1/upgrade", "Raises the cluster's feature level. Requires the header 'Strata-Confirm: upgrade'."},
 	{"GET /v1/routes", "Lists the routes from path prefixes to tiers."},
 	{"POST /v1/routes", "Changes routes with 'set=PREFIX=TIER' and 'remove=PREFIX', which may be repeated. 'hide=true' permits a change that hides existing znodes, and 'move=true' moves them to or from the eventual tier instead. 'discard-hidden=true' permits a move that deletes hidden znodes in its destination. Requires the header 'Strata-Confirm: routes', unless 'dry=true' requests only a preview."},

@@ -75,10 +75,10 @@ type RouteChange struct {
 }
 
 // routes serves GET /v1/routes.
-func (h handler) routes(w http.ResponseWriter, _ *http.Request) {
+func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 	s := h.monitor.currentStatus()
 	if s.Role == RoleAgent {
-		h.notImplemented(w, "")
+		respondWith(h, w, r, h.cfg.Routes)
 		return
 	}
 	httpjson.WriteIndented(w,

@@ -1,5 +1,11 @@
 package admin
 
+import (
+	"net/http"
+
+	"github.com/strata-coord/strata/internal/api/httpjson"
+)
+
 // Upgrade is the cluster's progress in a rolling upgrade. The features of a new release are enabled
 // when the cluster's feature level is raised.
 type Upgrade struct {
@@ -8,4 +14,17 @@ type Upgrade struct {
 	// Waits explains, for each member that holds up the upgrade, why the feature level cannot be
 	// raised to the newest one. If it is empty, the level can be raised now.
 	Waits []string `json:"waits"`
+}
+
+// upgrade serves GET /v1/upgrade.
+func (h handler) upgrade(w http.ResponseWriter, r *http.Request) {
+	switch s := h.monitor.currentStatus(); {
+	case s.Role == RoleAgent:
+		respondWith(h, w, r, h.cfg.UpgradeStatus)
+	case s.Upgrade == nil:
+		httpjson.Text(w, http.StatusServiceUnavailable,
+			"the feature level is unknown until this member has opened its data directory")
+	default:
+		httpjson.WriteIndented(w, s.Upgrade)
+	}
 }

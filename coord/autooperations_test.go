@@ -60,6 +60,9 @@ func TestAutoNonVoterForwardsOperations(t *testing.T) {
 		if list := n.MemberList(ctx); len(list) != 3 || list[0].Name == "" {
 			t.Errorf("MemberList = %+v", list)
 		}
+		if c, err := n.CompareMembers(ctx, 10); err != nil || len(c.Members) != 3 || c.Differs() {
+			t.Errorf("CompareMembers = %+v, %v; want three identical members", c, err)
+		}
 		if u, err := n.Upgrade(ctx); err != nil || u.Level == 0 {
 			t.Errorf("Upgrade = %+v, %v", u, err)
 		}

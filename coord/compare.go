@@ -11,9 +11,12 @@ import (
 // maxPaths paths that differ, regardless of their ACLs. It needs no quorum, does not pause writes,
 // and works on a quarantined member. Members that cannot be compared are reported in the result.
 //
-// It returns [ErrNotMember] on a node without a replica, and otherwise the errors of
-// [strong.Tier.Compare].
+// It returns [ErrNotMember] on an agent, and otherwise the errors of [strong.Tier.Compare].
 func (n *Node) CompareMembers(ctx context.Context, maxPaths int) (*strong.Comparison, error) {
+	if n.forwards() && n.member() == nil { // a member that is not ready can still compare
+		r, err := n.forward(ctx, forwardRequest{Op: forwardCompare, MaxPaths: maxPaths}, nil)
+		return r.Comparison, err
+	}
 	m, err := n.asMember(ctx, "compare the members")
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // An instance with Role Auto and no vote forwards cluster operations to a voter, so that the
@@ -33,6 +34,7 @@ const (
 	forwardOutcome      forwardOp = "outcome"
 	forwardQuery        forwardOp = "query"
 	forwardEndSession   forwardOp = "end-session"
+	forwardCompare      forwardOp = "compare"
 
 	forwardRestoreSubtree forwardOp = "restore-subtree"
 )
@@ -41,7 +43,7 @@ const (
 // its outcome unknown.
 func (op forwardOp) changesCluster() bool {
 	return !slices.Contains([]forwardOp{
-		forwardProbe, forwardBackup, forwardMemberList, forwardOutcome, forwardQuery,
+		forwardProbe, forwardBackup, forwardMemberList, forwardOutcome, forwardQuery, forwardCompare,
 	}, op)
 }
 
@@ -65,6 +67,7 @@ type forwardRequest struct {
 	Query    clusterquery.Request
 	Session  tiers.SessionID
 	Wait     bool
+	MaxPaths int
 }
 
 // forwardResult is a voter's response to a forwardRequest. Only the fields for the requested
@@ -84,6 +87,7 @@ type forwardResult struct {
 	OutcomeErr *forwardError
 	Responses  []clusterquery.Response
 	SessionEnd SessionEnd
+	Comparison *strong.Comparison
 }
 
 // forwardedErrors lists the sentinel errors that errors.Is still matches after a voter has sent

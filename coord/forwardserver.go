@@ -136,6 +136,8 @@ func (s *forwardServer) execute(
 		r.Responses, err = m.broadcast(ctx, &q.Query)
 	case forwardEndSession:
 		r.SessionEnd, err = n.EndSession(ctx, q.Session, q.Wait)
+	case forwardCompare:
+		r.Comparison, err = n.CompareMembers(ctx, q.MaxPaths)
 	default:
 		err = fmt.Errorf("coord: %w: voter %s does not support the operation %q: upgrade it",
 			tiers.ErrBadArguments, m.cfg.Name, q.Op)

@@ -33,8 +33,11 @@ func (v *memberBackend) changeRoutes(
 	}
 	a.Routes = adminRoutes(plan.Routes)
 	if !c.Dry {
-		since := node.Settings().Since
-		a.Since = &since
+		a.Since = new(node.Settings().Since)
+		if v.srv.nonVoter() != nil {
+			o, _ := v.askOverview(ctx) // the change has succeeded, even if its time stays unknown
+			a.Since = o.Routes.Since
+		}
 	}
 	for _, e := range plan.Effects {
 		x := admin.RouteEffect{Prefix: e.Prefix, From: e.From, To: e.To, Hidden: e.Hidden,

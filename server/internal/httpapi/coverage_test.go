@@ -56,6 +56,7 @@ var endpointPolicies = map[string]string{
 	"GET /v1/members": exemptAdmin, "POST /v1/members/{name}": exemptAdmin, "POST /v1/leave": exemptAdmin,
 	"POST /v1/prepare-stop": exemptAdmin, "POST /v1/restore/subtree": exemptAdmin,
 	"POST /v1/finalize": exemptAdmin,
+	"GET /v1/upgrade":   exemptAdmin,
 	"POST /v1/upgrade":  exemptAdmin, "GET /v1/traffic": exemptAdmin, "GET /v1/traffic/": exemptAdmin,
 	"/v1/limits": exemptAdmin, "/v1/limits/": exemptAdmin, "GET /commands": exemptAdmin,
 	"GET /commands/{$}": exemptAdmin, "/commands/{name}": exemptAdmin,

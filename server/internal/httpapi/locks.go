@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 	"github.com/strata-coord/strata/zkcompat"
@@ -42,6 +43,9 @@ type Locks struct {
 	// Clients describes the local clients if the members cannot be queried, as on an agent. It holds
 	// nil without a ZooKeeper listener.
 	Clients *atomic.Pointer[zkcompat.Server]
+
+	queries    *clusterquery.Service // nil before Connect
+	identities func(*http.Request) []tiers.Identity
 
 	mu    sync.Mutex
 	known map[scanKey]cachedScan // guarded by mu
@@ -121,34 +125,48 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 
 // ServeHTTP serves /v1/locks?like=TEXT: the locks whose path contains TEXT, longest wait first.
 func (l *Locks) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	like := r.URL.Query().Get("like")
-	all, err := l.cachedSurvey(r, like)
+	list, err := l.search(r, lockQuery{Like: r.URL.Query().Get("like"), Limit: maxLocks})
 	if err != nil {
 		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
 		return
-	}
-	found := []api.Lock{}
-	for i := range all.Locks {
-		if strings.Contains(all.Locks[i].Path+"/", like) {
-			found = append(found, all.Locks[i])
-		}
-	}
-	list := api.LockList{
-		Locks: found[:min(len(found), maxLocks)], Count: len(found), Note: all.Note,
-		Hidden: all.Hidden,
 	}
 	l.describeClaimants(r.Context(), &list)
 	httpjson.Write(w, list)
 }
 
-// cachedSurvey returns the result of a recent scan for locks, or runs a new one. Concurrent callers
-// with the same permissions share the result.
-func (l *Locks) cachedSurvey(r *http.Request, like string) (api.LockList, error) {
+// search returns the locks that match q and that the caller of r may read.
+func (l *Locks) search(r *http.Request, q lockQuery) (api.LockList, error) {
 	find := l.find.Load()
 	if find == nil {
 		return api.LockList{}, errNoCluster
 	}
-	ids := admin.IdentitiesOf(r)
+	if reply, ok := l.askVoter(r, q); ok && reply.Error != "" {
+		return api.LockList{}, errors.New(reply.Error)
+	} else if ok {
+		return reply.List, nil
+	}
+	all, err := l.cachedSurvey(r.Context(), find, admin.IdentitiesOf(r), q.Like)
+	return q.selectFrom(&all), err
+}
+
+// selectFrom returns the part of a survey that matches q.
+func (q lockQuery) selectFrom(all *api.LockList) api.LockList {
+	found := []api.Lock{}
+	for i := range all.Locks {
+		if strings.Contains(all.Locks[i].Path+"/", q.Like) {
+			found = append(found, all.Locks[i])
+		}
+	}
+	return api.LockList{
+		Locks: found[:min(len(found), q.Limit)], Count: len(found), Note: all.Note, Hidden: all.Hidden,
+	}
+}
+
+// cachedSurvey returns the result of a recent scan for locks, or runs a new one. Concurrent callers
+// with the same permissions share the result.
+func (l *Locks) cachedSurvey(
+	ctx context.Context, find *ContenderFinder, ids []tiers.Identity, like string,
+) (api.LockList, error) {
 	key := scanKey{permissions: permissionKey(ids)}
 	if find.within != nil {
 		key.within = find.within(like)
@@ -163,7 +181,7 @@ func (l *Locks) cachedSurvey(r *http.Request, like string) (api.LockList, error)
 	if find.within != nil && len(l.known) == maxSurveys {
 		return api.LockList{}, errSurveys
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), surveyTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), surveyTimeout)
 	defer cancel()
 	var s cachedScan
 	s.LockList, s.err = l.survey(ctx, find, key.within, ids)

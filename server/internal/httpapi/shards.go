@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"slices"
 	"strings"
@@ -55,7 +56,7 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Shards) list(r *http.Request) (*api.ShardGroups, error) {
-	all, err := s.Locks.cachedSurvey(r, "")
+	all, err := s.Locks.search(r, lockQuery{Like: coordinatorSuffix, Limit: math.MaxInt32})
 	if err != nil {
 		return nil, httpjson.WithStatus(http.StatusServiceUnavailable, err)
 	}

@@ -24,10 +24,10 @@ func NewLocks() *cobra.Command {
 		Long: `List the locks whose path contains TEXT, with their holders and waiters. Locks with the
 longest wait come first. At most 100 locks are shown, each with up to 100 holders and 100 waiters.
 
-If --admin points to a member, the command searches the whole tree, and describes the clients of all
-members and agents as "strata sessions" does. If it points to an agent, the command searches only
-below /locks, and describes only that agent's clients. To make an agent search another subtree, pass
-its path with a trailing slash as TEXT, as in "strata locks /jobs/".
+If --admin points to a member or to an instance of a fleet, the command searches the whole tree, and
+describes the clients of all members and agents as "strata sessions" does. If it points to an agent,
+the command searches only below /locks, and describes only that agent's clients. To make an agent
+search another subtree, pass its path with a trailing slash as TEXT, as in "strata locks /jobs/".
 
 SINCE is the time since a client joined the lock's queue, also for a holder.
 

@@ -1,0 +1,143 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// An instance with Role Auto and no vote serves the same admin requests as a voter. Its own listener
+// checks the caller's role. Its node then forwards operations to a voter, and the code in this file
+// fetches the facts that a voter would take from its own status.
+
+const kindOverview clusterquery.Kind[struct{}, overview] = "overview"
+
+// overview holds the facts about the cluster that only members know.
+type overview struct {
+	Leads       bool               `json:"leads"`
+	Routes      admin.RoutesAnswer `json:"routes"`
+	Upgrade     *admin.Upgrade     `json:"upgrade"`
+	Quarantined map[string]bool    `json:"quarantined"`
+}
+
+// errAgent is the response of an agent to a request that needs a member or an instance.
+var errAgent = httpjson.WithStatus(http.StatusNotImplemented,
+	errors.New("this is an agent: send the request to a member"))
+
+// serveInstances adds the callbacks and the query that instances with Role Auto need.
+func (v *memberBackend) serveInstances(c *admin.Config) {
+	clusterquery.Handle(v.srv.api.queries, kindOverview, v.respondOverview)
+	c.Routes = func(ctx context.Context) (admin.RoutesAnswer, error) {
+		o, err := v.askOverview(ctx)
+		return o.Routes, err
+	}
+	c.UpgradeStatus = func(ctx context.Context) (*admin.Upgrade, error) {
+		o, err := v.askOverview(ctx)
+		return o.Upgrade, err
+	}
+}
+
+// nonVoter returns the server's node if it has Role Auto and no vote, and otherwise nil.
+func (s *Server) nonVoter() *coord.Node {
+	if s.member == nil || s.actsAsMember() {
+		return nil
+	}
+	if node := s.member.node.Load(); node != nil && entryOf(node).Cluster != nil {
+		return node
+	}
+	return nil
+}
+
+func (v *memberBackend) respondOverview(
+	context.Context, []tiers.Identity, struct{},
+) (overview, error) {
+	node, err := v.opened()
+	if err != nil {
+		return overview{}, err
+	}
+	s := v.status()
+	if s.Role == admin.RoleAgent {
+		return overview{}, errors.New("this instance is not a voter")
+	}
+	return overview{
+		Leads: s.Leader == s.Member, Routes: admin.RoutesAnswer{Routes: s.Routes, Since: s.RoutesSince},
+		Upgrade: s.Upgrade, Quarantined: v.quarantinedMembers(node),
+	}, nil
+}
+
+// askOverview returns a voter's overview to an instance without a vote. It prefers the leader's,
+// because only the leader knows which instances block an upgrade.
+func (v *memberBackend) askOverview(ctx context.Context) (overview, error) {
+	node, err := v.opened()
+	if err != nil {
+		return overview{}, err
+	}
+	if entryOf(node).Cluster == nil {
+		return overview{}, errAgent
+	}
+	result, err := clusterquery.Ask(ctx, v.srv.api.queries, kindOverview, clusterquery.Query[struct{}]{})
+	switch {
+	case err != nil && ctx.Err() == nil:
+		return overview{}, noVoterError(node, err)
+	case err != nil:
+		return overview{}, err
+	case len(result.Replies) == 0:
+		return overview{}, fmt.Errorf("query the voters: %w: %s", tiers.ErrUnavailable,
+			strings.Join(result.Coverage.Lines(), " "))
+	}
+	leader := slices.IndexFunc(result.Replies,
+		func(r clusterquery.Reply[overview]) bool { return r.Value.Leads })
+	return result.Replies[max(leader, 0)].Value, nil
+}
+
+// noVoterError returns the error for a request that an instance could not pass to a voter. The node
+// names the absent voters if it has no quorum.
+func noVoterError(node *coord.Node, cause error) error {
+	return fmt.Errorf("%w: this instance has no vote, and no voter responded: %w",
+		tiers.ErrUnavailable, cmp.Or(node.QuorumErr(), cause))
+}
+
+// memberList returns the members, and the names of those that are known to be quarantined.
+func (v *memberBackend) memberList(
+	ctx context.Context, node *coord.Node,
+) ([]coord.MemberProgress, map[string]bool, error) {
+	if v.srv.actsAsMember() {
+		return node.MemberList(ctx), v.quarantinedMembers(node), nil
+	}
+	if entryOf(node).Cluster == nil {
+		return nil, nil, coord.ErrNotMember
+	}
+	list := node.MemberList(ctx)
+	if len(list) == 0 {
+		return nil, nil, noVoterError(node, errors.New("retry later"))
+	}
+	o, _ := v.askOverview(ctx) // voters up to release 0.6.0 send none, and the list is still useful
+	return list, o.Quarantined, nil
+}
+
+// userIdentities returns the ACL identities that the caller of r has at a member.
+func (a *adminAuth) userIdentities(r *http.Request) []tiers.Identity {
+	if !admin.SignedIn(r) {
+		return nil
+	}
+	name := admin.UserOf(r)
+	for _, u := range a.currentUsers() {
+		if u.Name == name {
+			return a.identitiesOf(u)
+		}
+	}
+	if name == "local-admin" { // the holder of admin.Access.LocalToken
+		return a.identitiesOf(admin.User{Role: admin.Changes})
+	}
+	return nil
+}
