@@ -145,7 +145,7 @@ func stopSteps() []stopStep {
 func TestInterruptedFleetStopCanBeCompleted(t *testing.T) {
 	t.Parallel()
 	steps := stopSteps()
-	for _, step := range longtest.Pick(steps[:2], steps) {
+	for _, step := range longtest.Pick(steps[:1], steps) {
 		for _, loss := range []string{"process", "host"} {
 			t.Run(step.name+"/"+loss, func(t *testing.T) {
 				withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {

@@ -51,6 +51,11 @@ func TestFleetNamesLostVoterAndRecoversFromPreviousOne(t *testing.T) {
 		s.start(order[1])
 		s.awaitVoters(3)
 		s.requireValue(t, "yes")
+
+		// The recovered voter was not in its own Raft configuration, which thus had no address for it.
+		s.each(order, s.kill)
+		s.each(order[:2], s.start)
+		s.requireValue(t, "yes")
 	})
 }
 
@@ -97,6 +102,7 @@ func TestRecoveryOfOutdatedDataNeedsOption(t *testing.T) {
 
 // Releases up to 0.6.0 record neither an instance's last stop nor the names of the voters.
 func TestPreviousVoterOfOlderReleaseIsOutdatedAfterOneMinute(t *testing.T) {
+	longtest.Require(t)
 	t.Parallel()
 	withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {
 		order, _ := s.stopOneByOne()
