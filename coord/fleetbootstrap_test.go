@@ -97,7 +97,7 @@ func TestFleetDemotedFoundersDoNotBootstrapAgain(t *testing.T) {
 		withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 			s.boot(3)
 			s.stopStaggered(upTo(3), 10*time.Second) // instance 2 keeps the only vote
-			for i := 0; legacy && i < 2; i++ {      // release 0.2.0 did not write these fields
+			for i := 0; legacy && i < 2; i++ {       // release 0.2.0 did not write these fields
 				d, err := fleet.OpenDir(filepath.Join(s.disks, fmt.Sprint(i, "-0")), "")
 				if err != nil {
 					t.Fatal(err)

@@ -94,7 +94,7 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	return done, d.SaveRestored(datadir.Lineage{Ancestors: []string{seed.Info.Cluster}, Time: time.Now()})
 }
 
-// Remains describes the cluster state that [RecoverDir] found in a data directory.
+// Remains describes the cluster state that [Recover] found in a data directory.
 type Remains struct {
 	Member   string    // name of the member that owns the directory
 	Members  []Member  // last known membership; Role identifies the voters
