@@ -14,6 +14,9 @@ type Status struct {
 	Address string `json:"address"`          // the address at which other members reach this one
 	Ready   bool   `json:"ready"`            // whether the process serves clients
 	Reason  string `json:"reason,omitempty"` // why the process is not ready
+	// Instance is the process's own name if it is an instance with Role Auto that has no vote. Its
+	// Role is then [RoleAgent], but it forwards the requests for members to a voter.
+	Instance string `json:"instance,omitempty"`
 	// Hangs describes each stalled operation and, if known, what it is blocked on.
 	//
 	// AsOf is normally nil. If a stall prevents reading the status, the other fields are old, and

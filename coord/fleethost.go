@@ -105,7 +105,8 @@ func (h *instanceHost) Listen(
 	}
 	port, err := peernet.Open(cfg.Network, cfg.Bind, peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: cfg.TLS.Optional, Logger: cfg.Logger,
-		Only: []peernet.Protocol{peernet.Hello, peernet.Agents},
+		Only:  []peernet.Protocol{peernet.Hello, peernet.Agents},
+		Admin: peernet.AdminLocation{Member: cfg.Name, URL: cfg.AdminURL},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("coord: %w", err)

@@ -3,6 +3,8 @@ package coord
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -36,6 +38,9 @@ var (
 // cluster. Zxids, fencing tokens, sequence numbers and member numbers skip past any value that the
 // original cluster could have reached since the backup.
 //
+// If RestoreDir is interrupted, call it again with the same backup, name and address. It then
+// replaces the earlier restore, even a complete one, unless a member has started in the directory.
+//
 // If the backup is corrupt, nothing is written. RestoreDir fails if cfg is invalid, or with
 // [ErrBackup], [ErrNotEmpty], [ErrDirInUse] or the error of r.
 // If the process runs as root, the new files get the owner of the directory.
@@ -58,7 +63,7 @@ func RestoreDir(ctx context.Context, r io.Reader, cfg Config) (done Restored, er
 }
 
 func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
-	d, err := datadir.Open(cfg.Dir, cfg.Name)
+	d, err := datadir.OpenForRestore(cfg.Dir, cfg.Name)
 	if errors.Is(err, ErrForeignDir) || errors.Is(err, ErrOtherName) || err == nil && !d.IsNew() {
 		err = fmt.Errorf("coord: %s: %w: restore into an empty directory, so that no data is overwritten", cfg.Dir,
 			errors.Join(ErrNotEmpty, err))
@@ -69,14 +74,20 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	if err != nil {
 		return Restored{}, err
 	}
-	seed, err := strong.ReadSeed(r)
+	digest := sha256.New()
+	seed, err := strong.ReadSeed(io.TeeReader(r, digest))
 	if err == nil {
 		err = describeAttachment(&seed.Info)
 	}
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
-	if err := d.Reserve(); err != nil {
+	input := datadir.RestoreInput{Backup: hex.EncodeToString(digest.Sum(nil)), Name: cfg.Name, Address: cfg.Bind}
+	err = d.BeginRestore(input, datadir.Lineage{Ancestors: []string{seed.Info.Cluster}, Time: time.Now()})
+	if errors.Is(err, datadir.ErrOtherRestore) {
+		err = fmt.Errorf("coord: %s: %w: %w: repeat that restore, or restore into an empty directory", cfg.Dir, ErrNotEmpty, err)
+	}
+	if err != nil {
 		return Restored{}, err
 	}
 	done, err := seed.Plant(filepath.Join(cfg.Dir, datadir.StrongDir), strong.Alone{
@@ -89,9 +100,7 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	if err := d.SavePendingZnodes(strong.BackupAttachment(&seed.Info)); err != nil {
 		return Restored{}, err
 	}
-	// Mark the directory as a member's only after the restore is complete. Otherwise, an
-	// interrupted restore could later start as an empty cluster.
-	return done, d.SaveRestored(datadir.Lineage{Ancestors: []string{seed.Info.Cluster}, Time: time.Now()})
+	return done, d.FinishRestore()
 }
 
 // Remains describes the cluster state that [Recover] found in a data directory.

@@ -53,8 +53,9 @@ func (n *Node) Close() error {
 // A voter with Role Auto first hands its vote to an instance that is not stopping, which may have
 // to copy all data. The handover may last until shortly before ctx's deadline. Without a deadline
 // it is limited to five minutes, or ten seconds without a leader. If it fails, the node still stops
-// and the error matches [ErrHandoverFailed]. If the whole fleet is stopping, the last voters keep
-// their votes and Shutdown returns nil.
+// and the error matches [ErrHandoverFailed]. If no instance can take over, the voter waits up to
+// eight seconds for the rest of the fleet to stop. If it does, the voters keep their votes and
+// Shutdown returns nil.
 func (n *Node) Shutdown(ctx context.Context) error {
 	err := n.stopping.run(ctx, n.name, func() error { return n.shutdown(ctx, true) })
 	if !errors.Is(err, ErrStillStopping) {

@@ -53,6 +53,9 @@ func (a *adminAPI) init(s *Server) {
 	a.limits.Init(a.requests, adminConnections()/8, s.log)
 	a.requests.Connect(a.queries)
 	a.limits.Connect(a.queries)
+	a.locks.Connect(a.queries, func(r *http.Request) []tiers.Identity {
+		return s.adminAuth.userIdentities(r)
+	})
 }
 
 // adminFrontend is the admin handler and its optional listener.
@@ -155,6 +158,7 @@ func (s *Server) adminConfig() admin.Config {
 		c.PrepareStop, c.EndSession = m.prepareStop, m.endSession
 		c.Upgrade, c.ChangeRoutes, c.Outcome = m.upgrade, m.changeRoutes, m.outcome
 		c.Finalize, c.Verify = m.finalize, m.verify
+		m.serveInstances(&c)
 		if !s.cfg.Admin.DisableBackup {
 			c.Backup = m.backup
 		}
@@ -244,6 +248,13 @@ func (s *Server) status() (status admin.Status) {
 		status = s.member.status()
 	} else {
 		status = s.agent.status()
+		if node := s.nonVoter(); node != nil { // the node knows which voters it is waiting for
+			n := node.Status()
+			status.Instance, status.Notices = n.Member, n.Notices
+			if !status.Ready && n.Reason != "" {
+				status.Reason = strings.ReplaceAll(n.Reason, "\n", "; ")
+			}
+		}
 	}
 	status.UptimeMS, status.Files = time.Since(s.started).Milliseconds(), s.cfg.FileSync.Status()
 	if s.agent != nil {

@@ -71,15 +71,14 @@ func (v *memberBackend) members(ctx context.Context) (list []admin.MemberStatus,
 	if err != nil {
 		return nil, err
 	}
-	if !v.srv.actsAsMember() {
-		return nil, fmt.Errorf("list members: %w", coord.ErrNotMember)
+	ms, quarantined, err := v.memberList(ctx, node)
+	if err != nil {
+		return nil, fmt.Errorf("list members: %w", err)
 	}
-	ms := node.MemberList(ctx)
 	var last uint64
 	for _, m := range ms {
 		last = max(last, m.Applied)
 	}
-	quarantined := v.quarantinedMembers(node)
 	for _, m := range ms {
 		x := admin.MemberStatus{
 			Member: memberOf(m.Member), Leader: m.Leads, Quarantined: quarantined[m.Name],

@@ -5,7 +5,6 @@
 package datadir
 
 import (
-	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -107,9 +106,7 @@ func Open(path, name string) (*Dir, error) {
 		return nil, err
 	}
 	if d.isNew {
-		id := make([]byte, 16)
-		rand.Read(id)
-		d.meta = Meta{Format: baseFormat, Name: name, Identity: hex.EncodeToString(id)}
+		d.meta = newMeta(name)
 		return d, nil
 	}
 	if err := d.takeLock(); err != nil {
@@ -222,6 +219,9 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 	path := filepath.Join(d.path, MetaFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		if err := CheckRestoreFinished(d.path); err != nil {
+			return err
+		}
 		if IsInstance(d.path) {
 			return RoleError(d.path, "an instance with Role Auto",
 				"open it with Role Auto, or give this member another directory")

@@ -46,12 +46,6 @@ func (l Lineage) Replacing(cluster string, of Lineage) Lineage {
 	return merged
 }
 
-// SaveRestored is like Save for a directory that an offline restore has filled.
-func (d *Dir) SaveRestored(l Lineage) error {
-	d.meta.Lineage = l
-	return d.Save()
-}
-
 // ReadRestored returns the metadata of the directory at path, if an offline restore has filled it
 // and no member has run in it since. It neither locks nor modifies the directory.
 func ReadRestored(path string) (meta Meta, ok bool) {

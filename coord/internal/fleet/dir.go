@@ -156,6 +156,9 @@ func (d *Dir) readMemberCluster() error {
 // checkOwnership returns datadir.ErrForeignDir unless the directory is empty, belongs to an
 // instance, or has just been restored.
 func (d *Dir) checkOwnership() error {
+	if err := datadir.CheckRestoreFinished(d.path); err != nil {
+		return err
+	}
 	entries, err := os.ReadDir(d.path)
 	if err != nil {
 		return fmt.Errorf("coord: list data directory %s: %w", d.path, err)

@@ -160,6 +160,8 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		}
 		m := i.Member()
 		switch {
+		case m == nil && i.awaitsSpace.Load():
+			return nil // the cluster already runs without this member
 		case m == nil: // run is starting or stopping the member
 		case reply.Released, m.Removed(), time.Since(lastMember) >= legacyConfirm:
 			i.recordCluster(m)

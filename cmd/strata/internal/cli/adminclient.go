@@ -280,6 +280,10 @@ func (c *AdminClient) UpgradeStatus(ctx context.Context) (*admin.Upgrade, error)
 	if err := c.Get(ctx, "/v1/status", &s); err != nil {
 		return nil, err
 	}
+	if s.Instance != "" { // it has no vote, and asks a voter
+		u := new(admin.Upgrade)
+		return u, c.Get(ctx, "/v1/upgrade", u)
+	}
 	if s.Role == admin.RoleAgent {
 		return nil, errors.New("--admin points to an agent: this command requires a member")
 	}

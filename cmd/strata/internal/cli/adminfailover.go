@@ -153,10 +153,10 @@ func (c *AdminClient) probe(ctx context.Context, addr string) (u *url.URL, healt
 		return nil, false, err
 	}
 	// Behind a port mapping, the same port number can belong to another process.
-	if name != "" && s.Member != name || name == "" && !samePort(s.Address, addr) {
+	if name != "" && cmp.Or(s.Instance, s.Member) != name || name == "" && !samePort(s.Address, addr) {
 		return nil, false, fmt.Errorf("the admin API at %s belongs to another process: pass the member's with --admin", u.Host)
 	}
-	return u, s.Ready && !s.ReadOnly, nil
+	return u, s.Ready && !s.ReadOnly && s.Instance == "", nil // a fleet's voters are preferred
 }
 
 func samePort(a, b string) bool { return (&url.URL{Host: a}).Port() == (&url.URL{Host: b}).Port() }

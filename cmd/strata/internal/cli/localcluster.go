@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -50,7 +51,7 @@ func (c *AdminClient) defaultAdminIsInListedCluster(ctx context.Context) bool {
 		check(func() bool { return resolvesToAny(ctx, addr, known) })
 		check(func() bool {
 			u, name, err := c.locate(ctx, addr)
-			return err == nil && u.Host == c.defaultHost && name == s.Member
+			return err == nil && u.Host == c.defaultHost && name == cmp.Or(s.Instance, s.Member)
 		})
 	}
 	checks.Wait()

@@ -98,7 +98,7 @@ func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error 
 		}
 	}
 	// Skip the member list for agents, which have none, and for stalled members, which would block.
-	if s.Status.Role != admin.RoleAgent && s.Status.AsOf == nil {
+	if (s.Status.Role != admin.RoleAgent || s.Status.Instance != "") && s.Status.AsOf == nil {
 		s.Members, err = c.admin.Members(ctx)
 	}
 	if err != nil && s.Status.Ready && len(s.Status.Hangs) == 0 {
@@ -113,6 +113,8 @@ func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error 
 	switch {
 	case c.output == "json":
 		err = cli.PrintJSON(out, s)
+	case s.Status.Instance != "":
+		err = printInstanceStatus(out, &s.Status, s.Members)
 	case s.Status.Role == admin.RoleAgent:
 		err = printAgentStatus(out, &s.Status)
 	case s.Status.AsOf != nil:

@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -124,6 +125,21 @@ func printAgentStatus(w io.Writer, s *admin.Status) error {
 		s.Version,
 		ready, stallLines(s)+healthLines(s), s.Zxid, memory, s.Connections, s.Agents,
 		filesText(s.Files))
+	return err
+}
+
+// printInstanceStatus prints the status of a fleet's instance that has no vote.
+func printInstanceStatus(w io.Writer, s *admin.Status, voters []admin.MemberStatus) error {
+	err := errors.Join(cli.PrintText(w, "instance  "+cli.Quote(s.Instance)+", without a vote\n"),
+		printAgentStatus(w, s))
+	for _, notice := range s.Notices {
+		if !strings.Contains(s.Reason, notice) {
+			err = errors.Join(err, cli.PrintText(w, "notice    "+notice+"\n"))
+		}
+	}
+	if len(voters) > 0 {
+		err = errors.Join(err, cli.PrintText(w, "\n"), printMembers(w, voters))
+	}
 	return err
 }
 
