@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -39,11 +40,20 @@ func ParseAddresses(items []string) (addrs []string, err error) {
 	return addrs, nil
 }
 
+// openResolver sets the node's resolver and its default network, and starts to look up all
+// configured names concurrently. The caller closes the result.
+func (c *Config) openResolver() *resolver.Resolver {
+	c.names, c.Network = peernet.NewResolver(c.Network)
+	join, _ := ParseAddresses(c.Join) // complete reports the error
+	peernet.Prefetch(c.Network, append(join, c.Bind, c.Advertise)...)
+	return c.names
+}
+
 // completeAdvertise derives Advertise from the bound address unless it is set, and logs a warning
 // if the peers in Join cannot reach this member.
 func (c *Config) completeAdvertise(bound net.Addr) (err error) {
-	if c.Network == peernet.System() {
-		if err := netlisten.CheckLoopback(c.Bind, c.Advertise, c.Join); err != nil {
+	if peernet.IsSystem(c.Network) {
+		if err := netlisten.CheckLoopback(c.names, c.Bind, c.Advertise, c.Join); err != nil {
 			c.Logger.Warn("members on other hosts cannot reach this member", "err", err)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -34,6 +35,8 @@ type failover struct {
 	stop   context.CancelFunc
 	work   sync.WaitGroup
 
+	closeResolver func()
+
 	// ruledOut is the start of the outage, or the last time at which no quorum could exist.
 	ruledOut  time.Time
 	sent      map[tiers.SessionID]struct{} // the sessions that have been disconnected
@@ -52,8 +55,9 @@ type search struct {
 // newFailover starts to probe the other voters. The caller must call close.
 func newFailover(s *Server, now time.Time) *failover {
 	ctx, stop := context.WithCancel(s.ctx)
+	ctx, closeResolver := resolver.NewContext(ctx, resolver.System) // for Config.DialMember
 	f := &failover{
-		srv: s, stop: stop, ruledOut: now,
+		srv: s, stop: stop, closeResolver: closeResolver, ruledOut: now,
 		sent: make(map[tiers.SessionID]struct{}), searching: make(map[tiers.SessionID]search),
 	}
 	if s.cfg.DialMember == nil {
@@ -85,6 +89,7 @@ func (f *failover) close() {
 	if f != nil {
 		f.stop()
 		f.work.Wait()
+		f.closeResolver()
 	}
 }
 

@@ -56,7 +56,8 @@ func (p Protocol) betweenMembers() bool {
 	return slices.Contains([]Protocol{Raft, Gossip, Strong, Records, Sessions, Hello}, p)
 }
 
-// System returns the operating system's network.
+// System returns the operating system's network. A lookup on it ends with its dial, so nodes and
+// agents use it through [NewResolver].
 func System() Network { return system{} }
 
 type system struct{}
@@ -90,57 +91,4 @@ func (system) ListenPacket(addr string) (net.PacketConn, error) {
 func (system) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := dialer.DialContext(ctx, "tcp", addr)
 	return rawsock.Wrap(c), err
-}
-
-// Reachable reports whether other machines could connect to a listener on addr, that is, whether
-// addr is a wildcard or resolves to a non-loopback address. It returns false if the name cannot be
-// resolved or the network is simulated.
-func Reachable(n Network, addr string) bool {
-	host, _, err := net.SplitHostPort(addr)
-	if n != System() || err != nil {
-		return false
-	}
-	if host == "" {
-		return true
-	}
-	ips := []net.IP{net.ParseIP(host)}
-	if ips[0] == nil {
-		if ips, err = net.LookupIP(host); err != nil {
-			return false
-		}
-	}
-	return slices.ContainsFunc(ips, func(ip net.IP) bool { return !ip.IsLoopback() })
-}
-
-// hostResolver is implemented by a Network that has its own DNS, as simulated networks do.
-type hostResolver interface {
-	LookupHost(ctx context.Context, host string) ([]string, error)
-}
-
-// LookupHostOf returns the function with which a network resolves host names, or nil if that is
-// unknown.
-func LookupHostOf(n Network) func(ctx context.Context, host string) ([]string, error) {
-	if resolver, ok := n.(hostResolver); ok {
-		return resolver.LookupHost
-	}
-	if n == System() {
-		return net.DefaultResolver.LookupHost
-	}
-	return nil
-}
-
-// Resolve expands the host name in addr if the Network has its own LookupHost method, as simulated
-// networks do. Otherwise it returns addr unchanged, for the system resolver.
-func (p *Port) Resolve(ctx context.Context, addr string) ([]string, error) {
-	resolver, ok := p.network.(hostResolver)
-	host, port, err := net.SplitHostPort(addr)
-	if !ok || err != nil || net.ParseIP(host) != nil {
-		return []string{addr}, nil
-	}
-	ips, err := resolver.LookupHost(ctx, host)
-	var addrs []string
-	for _, ip := range ips {
-		addrs = append(addrs, net.JoinHostPort(ip, port))
-	}
-	return addrs, err
 }

@@ -1,10 +1,12 @@
 package eventual
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"strconv"
 	"sync"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // transport implements memberlist's transport on the member's shared peer port.
@@ -139,11 +142,18 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	if ip := net.ParseIP(host); ip != nil {
 		return ip, p, nil
 	}
-	ips, err := net.DefaultResolver.LookupIP(context.Background(), "ip", host)
-	if err != nil {
-		return nil, 0, fmt.Errorf("advertised address %q: %w", t.advertise, err)
+	lookup := peernet.LookupHostOf(t.port.Network())
+	if lookup == nil {
+		lookup = resolver.System
 	}
-	return ips[0], p, nil
+	ips, err := lookup(t.ctx, host)
+	for _, text := range ips {
+		if ip, err := netip.ParseAddr(text); err == nil {
+			return ip.AsSlice(), p, nil
+		}
+	}
+	return nil, 0, fmt.Errorf("advertised address %q: %w", t.advertise,
+		cmp.Or(err, errors.New("the name has no IP address")))
 }
 
 // usesSystemNetwork reports whether packets travel through the operating system, rather than a

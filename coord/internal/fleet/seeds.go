@@ -11,28 +11,21 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 const (
-	// seedLookupTimeout limits one DNS lookup of a name in Config.Join. Callers wait only for
-	// seedLookupWait and then use the previous result, so that a slow name does not delay contact
-	// with the other addresses.
-	seedLookupTimeout = 30 * time.Second
-	seedLookupWait    = 250 * time.Millisecond
+	// seedLookupWait is how long callers wait for the lookups of the names in Config.Join. They then
+	// use the previous result, so that a slow name does not delay contact with the other addresses.
+	seedLookupWait = 250 * time.Millisecond
 	// seedRetention is how long an address resolved from Config.Join stays in use after DNS
 	// responses stop listing it.
 	seedRetention = time.Minute
 )
 
-// HostResolver resolves host names.
-type HostResolver interface {
-	LookupHost(ctx context.Context, host string) ([]string, error)
-}
-
-// seedResolver resolves the entries of Config.Join to IP addresses, and caches the results.
+// seedResolver expands the entries of Config.Join to the addresses that DNS has recently listed.
 type seedResolver struct {
-	resolver HostResolver
+	resolver *resolver.Resolver
 	literals []string // entries that are IP addresses
 	names    []*seedName
 
@@ -42,11 +35,7 @@ type seedResolver struct {
 // seedName is an entry of Config.Join that needs a DNS lookup.
 type seedName struct {
 	host, port string
-	refresh    notify.Signal // requests a lookup
-
-	done chan struct{}        // closed and replaced after each lookup
-	seen map[string]time.Time // when each address was last listed
-	err  error                // result of the last lookup
+	seen       map[string]time.Time // when each address was last listed
 }
 
 // seedSet is the resolved form of Config.Join.
@@ -60,62 +49,32 @@ type seedSet struct {
 }
 
 func newSeedResolver(cfg *Config) *seedResolver {
-	r := &seedResolver{resolver: net.DefaultResolver}
-	if cfg.Resolver != nil {
-		r.resolver = cfg.Resolver
-	}
+	r := &seedResolver{resolver: cfg.Resolver}
 	for _, addr := range cfg.Join {
 		host, port, _ := net.SplitHostPort(addr) // validated by the caller
 		if net.ParseIP(host) != nil {
 			r.literals = append(r.literals, addr)
 			continue
 		}
-		r.names = append(r.names, &seedName{
-			host: host, port: port, refresh: notify.NewSignal(), done: make(chan struct{}),
-			seen: make(map[string]time.Time), err: errors.New("no DNS response yet"),
-		})
+		r.names = append(r.names, &seedName{host, port, make(map[string]time.Time)})
 	}
 	return r
 }
 
-// run performs DNS lookups whenever the resolve method asks for them, until ctx is done.
-func (r *seedResolver) run(ctx context.Context) {
-	var work sync.WaitGroup
-	for _, name := range r.names {
-		work.Go(func() {
-			for {
-				select {
-				case <-ctx.Done():
-					return
-				case <-name.refresh:
-					r.lookup(ctx, name)
-				}
-			}
-		})
+// record adds the result of the name's last lookup to seen, or returns its error.
+func (n *seedName) record(s resolver.State) error {
+	if s.Err != nil {
+		return s.Err
+	} else if len(s.IPs) == 0 { // the resolver is closed or full
+		return errors.New("the lookup has not started")
 	}
-	work.Wait()
-}
-
-func (r *seedResolver) lookup(ctx context.Context, name *seedName) {
-	ctx, cancel := context.WithTimeout(ctx, seedLookupTimeout)
-	defer cancel()
-	ips, err := r.resolver.LookupHost(ctx, name.host)
-	if err == nil && len(ips) == 0 {
-		err = errors.New("the DNS response has no addresses")
+	for _, ip := range s.IPs {
+		n.seen[net.JoinHostPort(ip, n.port)] = s.Finished
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	name.err = err
-	if err == nil {
-		for _, ip := range ips {
-			name.seen[net.JoinHostPort(ip, name.port)] = time.Now()
-		}
-		maps.DeleteFunc(name.seen, func(_ string, listed time.Time) bool {
-			return time.Since(listed) > seedRetention
-		})
-	}
-	close(name.done)
-	name.done = make(chan struct{})
+	maps.DeleteFunc(n.seen, func(_ string, listed time.Time) bool {
+		return s.Finished.Sub(listed) > seedRetention
+	})
+	return nil
 }
 
 // resolve looks up all names in Config.Join and returns their addresses. It blocks for at most
@@ -123,13 +82,12 @@ func (r *seedResolver) lookup(ctx context.Context, name *seedName) {
 func (r *seedResolver) resolve(ctx context.Context) seedSet {
 	ctx, cancel := context.WithTimeout(ctx, seedLookupWait)
 	defer cancel()
-	var lookups []chan struct{}
-	r.mu.Lock()
+	var lookups []<-chan struct{}
 	for _, name := range r.names {
-		lookups = append(lookups, name.done)
-		name.refresh.Set()
+		if done := r.resolver.Refresh(name.host, 0).Done; done != nil {
+			lookups = append(lookups, done)
+		}
 	}
-	r.mu.Unlock()
 	for _, done := range lookups {
 		select {
 		case <-done:
@@ -140,8 +98,8 @@ func (r *seedResolver) resolve(ctx context.Context) seedSet {
 	defer r.mu.Unlock()
 	var set seedSet
 	for _, name := range r.names {
-		if name.err != nil {
-			set.err = errors.Join(set.err, fmt.Errorf("resolve %s: %w", name.host, name.err))
+		if err := name.record(r.resolver.Peek(name.host)); err != nil {
+			set.err = errors.Join(set.err, fmt.Errorf("resolve %s: %w", name.host, err))
 		}
 		var v4, v6 []string
 		for addr := range name.seen {

@@ -12,7 +12,6 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
-	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -80,6 +79,7 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 		b.bootstrapFounders(b.cfg.Founders)
 		return
 	}
+	b.awaitJoinNames(ctx)
 	attempt := b.tryBootstrap
 	switch {
 	case b.cfg.BootstrapExpect > 1:
@@ -141,12 +141,14 @@ func (b *Bootstrapper) awaitCluster(ctx context.Context) error {
 }
 
 // joinsOthers reports whether any Join address may belong to another member. An address can also be
-// an alias of this member, or a name that resolves to both this member and others.
+// an alias of this member, or a name that resolves to both this member and others. A name that does
+// not resolve may belong to anyone.
 func (b *Bootstrapper) joinsOthers(ctx context.Context) bool {
-	addrs := slices.Clone(b.cfg.Join)
-	for _, addr := range b.cfg.Join {
-		addrs = append(addrs, b.resolve(ctx, addr)...)
+	addrs, err := b.resolveJoin(ctx, peerrpc.Timeout)
+	if err != nil {
+		return true
 	}
+	addrs = append(addrs, b.cfg.Join...)
 	slices.Sort(addrs)
 	addrs = slices.Compact(addrs)
 	greetings := b.greeter.greetAll(ctx, addrs, b.greeter.Greeting())
@@ -156,22 +158,6 @@ func (b *Bootstrapper) joinsOthers(ctx context.Context) bool {
 		}
 		return slices.Contains(b.cfg.Join, a) // a host may have addresses that no member binds
 	})
-}
-
-// resolve returns the IP addresses and port of a Join address, or nil if the lookup fails.
-func (b *Bootstrapper) resolve(ctx context.Context, addr string) (addrs []string) {
-	ctx, cancel := context.WithTimeout(ctx, peerrpc.Timeout)
-	defer cancel()
-	if b.cfg.Network != peernet.System() {
-		addrs, _ = b.greeter.port.Resolve(ctx, addr)
-		return addrs
-	}
-	host, port, _ := net.SplitHostPort(addr)
-	ips, _ := net.DefaultResolver.LookupHost(ctx, host)
-	for _, ip := range ips {
-		addrs = append(addrs, net.JoinHostPort(ip, port))
-	}
-	return addrs
 }
 
 func (b *Bootstrapper) server() strong.Server {

@@ -14,7 +14,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -63,7 +62,6 @@ type Config struct {
 	// AutoUpgrade raises the feature level as soon as all members support it.
 	AutoUpgrade bool
 
-	Network  peernet.Network
 	Raft     *strong.Tier
 	Greeter  *Greeter
 	Lock     *ChangeLock

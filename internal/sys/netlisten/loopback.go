@@ -7,21 +7,34 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
-// lookupTimeout limits the DNS lookups of one CheckLoopback call.
-const lookupTimeout = 2 * time.Second
+// peerLookupWait is how long one CheckLoopback call waits for the names of peers.
+const peerLookupWait = 2 * time.Second
 
 // CheckLoopback returns an error if a member's own address resolves only to loopback addresses
 // while one of its peers is remote, as when Debian and Ubuntu map the host's name to 127.0.1.1. It
 // also returns one if the member binds to loopback but advertises another address. advertise may be
 // empty. Peers that cannot be resolved are ignored.
-func CheckLoopback(bind, advertise string, peers []string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
+func CheckLoopback(names *resolver.Resolver, bind, advertise string, peers []string) error {
+	own := []string{bind, advertise}
+	names.Prefetch(slices.Concat(own, peers)...)
+	for _, addr := range own { // the member cannot start without these
+		host, _, _ := net.SplitHostPort(addr)
+		_, _ = names.LookupHost(context.Background(), host) // the result is read below
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), peerLookupWait)
 	defer cancel()
-	return checkLoopback(bind, advertise, peers, func(host string) []netip.Addr {
-		ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-		return ips
+	return checkLoopback(bind, advertise, peers, func(host string) (addrs []netip.Addr) {
+		ips, _ := names.LookupHost(ctx, host)
+		for _, text := range ips {
+			if ip, err := netip.ParseAddr(text); err == nil {
+				addrs = append(addrs, ip)
+			}
+		}
+		return addrs
 	})
 }
 

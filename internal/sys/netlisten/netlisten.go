@@ -7,12 +7,20 @@ import (
 	"fmt"
 	"net"
 	"syscall"
+
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // Listen opens a TCP listener with the options in c. All of Strata's listeners use it, because it
 // disables Multipath TCP, which Go enables by default: kernels such as Linux 5.15 reject
-// TCP_NODELAY and TCP_USER_TIMEOUT on MPTCP sockets.
-func Listen(ctx context.Context, c net.ListenConfig, addr string) (net.Listener, error) {
+// TCP_NODELAY and TCP_USER_TIMEOUT on MPTCP sockets. It resolves a name with the Resolver of ctx,
+// if there is one.
+func Listen(ctx context.Context, c net.ListenConfig, addr string) (_ net.Listener, err error) {
+	if names := resolver.FromContext(ctx); names != nil {
+		if addr, err = names.ListenAddress(ctx, addr); err != nil {
+			return nil, err
+		}
+	}
 	c.SetMultipathTCP(false)
 	return c.Listen(ctx, "tcp", addr)
 }
