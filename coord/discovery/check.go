@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -178,7 +180,10 @@ func get(ctx context.Context, url string, config *tls.Config, header http.Header
 	// Use a new connection for each probe, which verifies that the instance accepts connections and
 	// leaves nothing open between probes. Do not use a proxy, which could respond in place of the
 	// instance.
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: config}
+	transport := &http.Transport{
+		DisableKeepAlives: true, TLSClientConfig: config,
+		DialContext: new(resolver.Dialer).DialContext, ForceAttemptHTTP2: config == nil,
+	}
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("check %s: %w", url, err)
@@ -208,8 +213,7 @@ func TCP(addr string, every time.Duration) Check {
 }
 
 func connect(ctx context.Context, addr string) error {
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", addr)
+	conn, err := new(resolver.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return fmt.Errorf("check: %w", err)
 	}
@@ -220,12 +224,20 @@ func connect(ctx context.Context, addr string) error {
 // certificate. config may be nil; see [HTTPS].
 func TLS(config *tls.Config, every time.Duration) Check {
 	return Check{Every: every, Ask: func(ctx context.Context, addr string) error {
-		d := tls.Dialer{Config: config.Clone()}
-		conn, err := d.DialContext(ctx, "tcp", addr)
+		conn, err := new(resolver.Dialer).DialContext(ctx, "tcp", addr)
 		if err != nil {
 			return fmt.Errorf("check: %w", err)
 		}
-		return conn.Close()
+		c := cmp.Or(config.Clone(), new(tls.Config))
+		if c.ServerName == "" {
+			c.ServerName, _, _ = net.SplitHostPort(addr) // the dial has validated it
+		}
+		secure := tls.Client(conn, c)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			conn.Close()
+			return fmt.Errorf("check: %w", err)
+		}
+		return secure.Close()
 	}}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -67,6 +68,8 @@ func (a *confirmer) take() map[string]string {
 
 // run probes the instances until ctx is done, and then waits for the probes in flight.
 func (a *confirmer) run(ctx context.Context) {
+	ctx, closeResolver := resolver.NewContext(ctx, resolver.System) // lookups outlive a probe
+	defer closeResolver()
 	defer a.work.Wait()
 	known := make(map[string]*probeState)
 	slots := make(chan struct{}, maxConcurrentProbes)

@@ -1,12 +1,9 @@
 package discoverydns
 
-import (
-	"context"
-	"net/netip"
-)
+import "github.com/strata-coord/strata/internal/resolver"
 
 // SetResolver replaces the system resolver. Call it before the first query.
-func (s *Server) SetResolver(f func(context.Context, string, string) ([]netip.Addr, error)) {
+func (s *Server) SetResolver(f resolver.LookupFunc) {
 	s.hosts.resolve = f
 }
 

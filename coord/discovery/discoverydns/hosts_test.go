@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"net/netip"
 	"strings"
 	"sync"
 	"testing"
@@ -19,25 +18,26 @@ import (
 // unresponsive, as the addresses of a host, makes its lookups time out.
 const unresponsive = "unresponsive"
 
+// nameServerTimeout is how long the system's resolver waits for a silent name server.
+const nameServerTimeout = 5 * time.Second
+
 // fakeResolver maps host names to space-separated addresses. The zero value knows no hosts.
 type fakeResolver struct {
 	hosts sync.Map
 }
 
-func (r *fakeResolver) lookup(ctx context.Context, _, host string) ([]netip.Addr, error) {
+func (r *fakeResolver) lookup(ctx context.Context, host string) ([]string, error) {
 	text, ok := r.hosts.Load(host)
 	if !ok {
 		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 	}
 	if text == unresponsive {
+		ctx, cancel := context.WithTimeout(ctx, nameServerTimeout)
+		defer cancel()
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	var addrs []netip.Addr
-	for addr := range strings.FieldsSeq(text.(string)) {
-		addrs = append(addrs, netip.MustParseAddr(addr))
-	}
-	return addrs, nil
+	return strings.Fields(text.(string)), nil
 }
 
 func useResolver(s *discoverydns.Server, pairs ...string) *fakeResolver {
@@ -110,6 +110,23 @@ func TestHostNamesInOwnDomainResolveWithoutLooping(t *testing.T) {
 		<-time.After(time.Second)
 		expect(t, s, "b", dns.TypeA, "A 10.0.1.1")
 		expect(t, s, "a", dns.TypeA, "A 10.0.1.1")
+	})
+}
+
+func TestHostNamesAreResolvedWhileFirstNameServerIsDown(t *testing.T) {
+	withServer(t, discoverydns.Config{}, func(t *testing.T, x tree, s *discoverydns.Server) {
+		s.SetResolver(func(ctx context.Context, _ string) ([]string, error) {
+			select {
+			case <-time.After(nameServerTimeout + time.Millisecond):
+				return []string{"10.0.1.1"}, nil
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		})
+		x.put("api", "", "api/one.example:1", "", "api/10.0.0.1:1", "")
+		expect(t, s, "api", dns.TypeA, "A 10.0.0.1")
+		<-time.After(nameServerTimeout)
+		expect(t, s, "api", dns.TypeA, "A 10.0.0.1; A 10.0.1.1")
 	})
 }
 
