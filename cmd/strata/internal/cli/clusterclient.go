@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"os"
 	"strings"
 	"syscall"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
@@ -23,7 +23,8 @@ import (
 const (
 	// defaultMember is the default --bind address of "strata serve".
 	defaultMember = "127.0.0.1:7400"
-	// connectTimeout bounds how long a command waits for a member to accept its connection.
+	// connectTimeout bounds how long a command waits for a member to accept its connection, once
+	// its name has been resolved.
 	connectTimeout = 5 * time.Second
 )
 
@@ -103,8 +104,9 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 		return nil, err
 	}
 	config.Tag = LocalUser().ID
+	config.Network = Network(ctx)
 	if login := c.flags.Lookup("login"); login == nil || login.Value.String() == "" {
-		config.Network = peernet.AsLocalAdmin(peernet.System())
+		config.Network = peernet.AsLocalAdmin(config.Network)
 	}
 	at := strings.Join(config.Members, ", ")
 	if !anyListens(ctx, config.Members) {
@@ -113,7 +115,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 		}
 		return nil, fmt.Errorf("no member listens at %s: check that --members or STRATA_MEMBERS has the --bind address of a running member", at)
 	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	ctx, cancel := resolver.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if c.Warnings != nil {
 		var level slog.LevelVar
@@ -123,11 +125,14 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 			&slog.HandlerOptions{Level: &level}))
 	}
 	a, err := agent.Open(ctx, config)
+	lookupErr := unresolved(ctx, config.Members...)
 	switch late := errors.Is(err, context.DeadlineExceeded); {
 	case late && errors.Is(err, agent.ErrCutOff):
 		return nil, fmt.Errorf("the agent at %s cannot reach any member and has no cached data: start a member, or set --members to other addresses (%w)", at, err)
 	case late && errors.Is(err, agent.ErrNotServing):
 		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be forming: retry, or run \"strata status\" (%w)", err)
+	case late && lookupErr != nil:
+		return nil, fmt.Errorf("cannot resolve any name in --members or STRATA_MEMBERS: %w", lookupErr)
 	case late:
 		return nil, fmt.Errorf("no Strata member responded at %s: --members takes --bind addresses, not client or admin addresses; only commands with --admin use the admin listener (%w)", at, err)
 	case err != nil:
@@ -157,8 +162,8 @@ func (c *ClusterClient) Wait(ctx context.Context, reporter *ErrorReporter) (*age
 
 // anyListens reports false if every address refuses connections, so that commands can fail fast.
 func anyListens(ctx context.Context, addrs []string) bool {
-	dialer := net.Dialer{Timeout: time.Second}
-	for _, addr := range addrs {
+	dialer := resolver.Dialer{Timeout: time.Second}
+	for addr := range resolver.ResolvedFirst(ctx, addrs, time.Second) {
 		conn, err := dialer.DialContext(ctx, "tcp", addr)
 		if err == nil {
 			_ = conn.Close() // the connection was only a probe

@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -101,7 +102,7 @@ type stopReporter struct {
 // poll prints what has changed since the previous call. It ignores errors, because a preStop hook
 // that fails lets the member stop immediately.
 func (r *stopReporter) poll(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, stopReportTimeout)
+	ctx, cancel := resolver.WithTimeout(ctx, stopReportTimeout)
 	defer cancel()
 	var s admin.Status
 	if r.client.Get(ctx, "/v1/status", &s) != nil {

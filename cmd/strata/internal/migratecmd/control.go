@@ -63,7 +63,7 @@ func (h *host) awaitExit(ctx context.Context, c *command) error {
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
 	for {
-		err := checkFree(h.zooKeeperAddrs())
+		err := checkFree(ctx, h.zooKeeperAddrs())
 		if err == nil {
 			return nil
 		} else if !isInUse(err) {
@@ -91,7 +91,7 @@ func (h *host) startZooKeeper(ctx context.Context) error {
 	case o.State != cutover.NotRunning:
 		return nil
 	}
-	if err := checkFree(h.zooKeeperAddrs()); isInUse(err) {
+	if err := checkFree(ctx, h.zooKeeperAddrs()); isInUse(err) {
 		return fmt.Errorf("another process holds a port of ZooKeeper: %w: stop it", err)
 	}
 	h.starting.Swap(nil).kill() // it has not opened the client port within startTimeout

@@ -74,7 +74,7 @@ func (h *host) Fence(ctx context.Context, current *cutover.Plan) error {
 	dirs := h.dirs(current.System)
 	if current.System == cutover.Strata {
 		if !dirs[0].Fenced() {
-			if err := checkFree(h.clientAddrs()); err != nil {
+			if err := checkFree(ctx, h.clientAddrs()); err != nil {
 				return fmt.Errorf("another process may be serving from %s: %w: stop that process", dirs[0], err)
 			}
 		}
@@ -92,7 +92,7 @@ func (h *host) Fence(ctx context.Context, current *cutover.Plan) error {
 	}
 	// A process supervisor may have restarted ZooKeeper before its data directories were fenced
 	// (made inaccessible), so check again that it is stopped.
-	if checkFree(h.zooKeeperAddrs()) != nil {
+	if checkFree(ctx, h.zooKeeperAddrs()) != nil {
 		return h.stopZooKeeper(ctx)
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/server"
 )
@@ -33,7 +34,8 @@ const (
 func (h *host) checkListeners(ctx context.Context) error {
 	c := h.member.MemberServerConfig()
 	for _, addr := range []*string{&c.ZKListen, &c.ZKTLSListen, &c.AdminListen} {
-		if *addr != "" && isInUse(tryBind(*addr)) && (addr != &c.AdminListen || h.isAdminServer(ctx, *addr)) {
+		if *addr != "" && isInUse(tryBind(ctx, *addr)) &&
+			(addr != &c.AdminListen || h.isAdminServer(ctx, *addr)) {
 			host, _, _ := net.SplitHostPort(*addr)
 			*addr = net.JoinHostPort(host, "0")
 		}
@@ -54,12 +56,12 @@ func (h *host) checkListeners(ctx context.Context) error {
 }
 
 // checkZooKeeperPorts verifies that ZooKeeper could bind the ports that the member does not hold.
-func (h *host) checkZooKeeperPorts() error {
+func (h *host) checkZooKeeperPorts(ctx context.Context) error {
 	_, own, _ := net.SplitHostPort(h.member.Bind)
 	addrs := slices.DeleteFunc(h.zooKeeperAddrs()[len(h.clientAddrs()):], func(a string) bool {
 		return strings.HasSuffix(a, ":"+own)
 	})
-	if err := checkFree(addrs); isInUse(err) {
+	if err := checkFree(ctx, addrs); isInUse(err) {
 		return fmt.Errorf("another process holds a port of ZooKeeper: %w: stop it", err)
 	}
 	return nil
@@ -194,7 +196,7 @@ func (h *host) Probe(ctx context.Context, token string, addresses map[string][]s
 
 // probe verifies that addr accepts TCP connections, and that the named server responds over UDP.
 func probe(ctx context.Context, addr, token, name string) error {
-	dialer := net.Dialer{Timeout: probeTimeout}
+	dialer := resolver.Dialer{Timeout: probeTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return err

@@ -48,7 +48,7 @@ func (h *host) Preflight(ctx context.Context, current *cutover.Plan) (r cutover.
 	addProblem(&r, checkSyntax(ctx, "--start-command", h.startCommand))
 	if current.System == cutover.Strata {
 		h.checkCluster(&r)
-		addProblem(&r, h.checkZooKeeperPorts())
+		addProblem(&r, h.checkZooKeeperPorts(ctx))
 		return r
 	}
 	h.checkSettings(&r)

@@ -116,11 +116,11 @@ func TestPortCheckTestsLocalPortIfAddressIsNotLocal(t *testing.T) {
 	defer l.Close()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	behindNAT := []string{"192.0.2.1:" + port} // only bound, never contacted
-	if err := checkFree(behindNAT); runtime.GOOS == "linux" && !isInUse(err) {
+	if err := checkFree(t.Context(), behindNAT); runtime.GOOS == "linux" && !isInUse(err) {
 		t.Errorf("checkFree with a listener = %v, want an address in use", err)
 	}
 	check(t, l.Close())
-	check(t, checkFree(behindNAT))
+	check(t, checkFree(t.Context(), behindNAT))
 }
 
 func TestAvailableMemoryHonorsCgroupLimits(t *testing.T) {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -42,8 +43,8 @@ func (h *host) zooKeeperAddrs() []string {
 	return addrs
 }
 
-func tryBind(addr string) error {
-	l, err := netlisten.Listen(context.Background(), net.ListenConfig{}, addr)
+func tryBind(ctx context.Context, addr string) error {
+	l, err := netlisten.Listen(context.WithoutCancel(ctx), net.ListenConfig{}, addr)
 	if err != nil {
 		return err
 	}
@@ -54,13 +55,13 @@ func isInUse(err error) bool { return errors.Is(err, syscall.EADDRINUSE) }
 
 // checkFree binds each address, which proves that no process listens there. Only an error for which
 // isInUse is true shows that one does.
-func checkFree(addrs []string) error {
+func checkFree(ctx context.Context, addrs []string) error {
 	for _, addr := range addrs {
-		err := tryBind(addr)
+		err := tryBind(ctx, addr)
 		if err != nil && !isInUse(err) {
 			// The host is not local, as behind NAT, so a server can only have bound the wildcard.
 			_, port, _ := net.SplitHostPort(addr)
-			err = tryBind(":" + port)
+			err = tryBind(ctx, ":"+port)
 		}
 		if err != nil {
 			return err
@@ -82,7 +83,7 @@ func (h *host) observeZooKeeper(ctx context.Context) (_ cutover.Observation, mod
 		return observed(cutover.NotRunning, "zoo.cfg has no client port: set --zk-listen")
 	}
 	// Ignore the end of ctx, so that the result describes the server even after a wait has expired.
-	dialer := net.Dialer{Deadline: time.Now().Add(observeTimeout)}
+	dialer := resolver.Dialer{Timeout: observeTimeout}
 	conn, err := dialer.DialContext(context.WithoutCancel(ctx), "tcp", addrs[0])
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return observed(cutover.NotRunning, "no process listens on "+addrs[0])
@@ -94,7 +95,7 @@ func (h *host) observeZooKeeper(ctx context.Context) (_ cutover.Observation, mod
 		return observed(cutover.Listening, "the only client port requires TLS, so srvr cannot be used")
 	}
 	var response []byte
-	if err = conn.SetDeadline(dialer.Deadline); err == nil {
+	if err = conn.SetDeadline(time.Now().Add(observeTimeout)); err == nil {
 		if _, err = io.WriteString(conn, "srvr"); err == nil {
 			response, err = io.ReadAll(io.LimitReader(conn, 4096))
 		}
@@ -119,9 +120,12 @@ func (h *host) observeZooKeeper(ctx context.Context) (_ cutover.Observation, mod
 // that stopping ZooKeeper frees the address.
 func (h *host) isAdminServer(ctx context.Context, addr string) bool {
 	// The request carries nothing, and the response only identifies a local process.
-	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	transport := &http.Transport{
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+		DialContext:     new(resolver.Dialer).DialContext,
+	}
 	defer transport.CloseIdleConnections()
-	ctx, cancel := context.WithTimeout(ctx, 5*observeTimeout)
+	ctx, cancel := resolver.WithTimeout(ctx, 5*observeTimeout)
 	defer cancel()
 	path := cmp.Or(h.zoo.Keys["admin.commandURL"], "/commands") + "/conf"
 	for _, scheme := range []string{"http://", "https://"} {

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -112,10 +113,10 @@ var errNoResponse = errors.New("the member did not respond: repeat the command a
 func (c *endCommand) request(
 	ctx context.Context, id tiers.SessionID, lease time.Duration,
 ) (admin.SessionEnd, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, lease+responseTimeout, errNoResponse)
+	limited, cancel := resolver.WithTimeout(ctx, lease+responseTimeout)
 	defer cancel()
-	end, err := c.send(ctx, id, lease > 0)
-	if err != nil && errors.Is(context.Cause(ctx), errNoResponse) {
+	end, err := c.send(limited, id, lease > 0)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
 		err = errNoResponse
 	}
 	return end, err

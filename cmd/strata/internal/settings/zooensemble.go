@@ -2,6 +2,7 @@ package settings
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,11 +12,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // ZooKeeper describes the server that a zoo.cfg configures.
@@ -210,7 +211,7 @@ func (z *zooFile) ownAddresses(
 // sourceAddress returns the local address from which this host would connect to p, or nil. It sends
 // no packet to p.
 func sourceAddress(p ensemble.Peer) net.IP {
-	conn, err := net.DialTimeout("udp", p.Addr(), 5*time.Second)
+	conn, err := new(resolver.Dialer).DialContext(context.Background(), "udp", p.Addr())
 	if err != nil {
 		return nil
 	}

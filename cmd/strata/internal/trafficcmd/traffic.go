@@ -17,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/advice"
 	"github.com/strata-coord/strata/traffic/book"
@@ -85,7 +86,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 	out := cmd.OutOrStdout()
 	if c.length > 0 {
 		var end context.CancelFunc
-		ctx, end = context.WithTimeout(ctx, c.length)
+		ctx, end = resolver.WithTimeout(ctx, c.length)
 		defer end()
 	}
 	if c.file == "" && c.device == "" {
