@@ -2,6 +2,7 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync/atomic"
@@ -22,6 +23,10 @@ type slowDNS struct {
 
 func (s *slowDNS) open(cfg Config, ip string) *Node {
 	s.t.Helper()
+	return openNode(s.t, s.config(cfg, ip))
+}
+
+func (s *slowDNS) config(cfg Config, ip string) Config {
 	host := s.net.Host(ip)
 	names := resolver.New(func(ctx context.Context, name string) ([]string, error) {
 		select {
@@ -39,7 +44,7 @@ func (s *slowDNS) open(cfg Config, ip string) *Node {
 		cfg.Dir = s.t.TempDir()
 		cfg.Bind = ip + ":7400"
 	}
-	return openNode(s.t, cfg)
+	return cfg
 }
 
 func TestClusterFormsAndFailsOverWithSlowDNS(t *testing.T) {
@@ -69,13 +74,30 @@ func TestClusterFormsAndFailsOverWithSlowDNS(t *testing.T) {
 	}
 }
 
+func TestTakenNameIsRejectedWithSlowDNS(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		w.net.SetName("m1", "10.0.0.1")
+		ready(t, w.start("m1", "10.0.0.1", t.TempDir(), 0))
+		dns := &slowDNS{testNetwork: w, delay: 5 * time.Second}
+		cfg := dns.config(Config{Name: "m1", Join: []string{"m1:7400"}}, "10.0.0.2")
+		n, err := Open(t.Context(), cfg)
+		if err == nil {
+			n.Close()
+		}
+		if !errors.Is(err, ErrNameTaken) {
+			t.Errorf("Open = %v, want ErrNameTaken", err)
+		}
+	})
+}
+
 // The member can greet itself by the name before it learns that the name lists another host too.
 func TestMemberDoesNotBootstrapAloneWhileJoinNameIsResolved(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		w.net.SetName("members", "10.0.0.1", "10.0.0.2")
 		w.open(Config{Name: "other", Dir: t.TempDir(), BootstrapExpect: 3}, "10.0.0.2")
-		dns := &slowDNS{testNetwork: w, delay: 3 * time.Second}
+		dns := &slowDNS{testNetwork: w, delay: 17 * time.Second}
 		n := dns.open(Config{Name: "m", Join: []string{"members:7400"}}, "10.0.0.1")
 		assertNoBootstrap(t, "", n)
 	})

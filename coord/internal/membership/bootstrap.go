@@ -144,7 +144,7 @@ func (b *Bootstrapper) awaitCluster(ctx context.Context) error {
 // an alias of this member, or a name that resolves to both this member and others. A name that does
 // not resolve may belong to anyone.
 func (b *Bootstrapper) joinsOthers(ctx context.Context) bool {
-	addrs, err := b.resolveJoin(ctx, peerrpc.Timeout)
+	addrs, err := b.greeter.resolveJoin(ctx, peerrpc.Timeout)
 	if err != nil {
 		return true
 	}

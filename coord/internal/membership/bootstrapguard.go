@@ -1,14 +1,12 @@
 package membership
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
@@ -72,7 +70,7 @@ func (b *Bootstrapper) checkJoinAddresses(ctx context.Context) error {
 		return err
 	}
 	// A greeting may have reached an address from an earlier lookup, which rules nothing out.
-	_, lookupErr := b.resolveJoin(ctx, peerrpc.Timeout)
+	_, lookupErr := b.greeter.resolveJoin(ctx, peerrpc.Timeout)
 	if err := checkAllEmpty(b.cfg.Join, greetings); err != nil && lookupErr != nil {
 		return fmt.Errorf("%w; %w", err, lookupErr)
 	} else if err != nil {
@@ -88,25 +86,8 @@ const maxNameWait = 30 * time.Second
 // that time. An existing cluster probably needs as long to resolve this member's name.
 func (b *Bootstrapper) awaitJoinNames(ctx context.Context) {
 	start := time.Now()
-	_, _ = b.resolveJoin(ctx, maxNameWait) // each bootstrap attempt reports a failure
+	_, _ = b.greeter.resolveJoin(ctx, maxNameWait) // each bootstrap attempt reports a failure
 	b.notBefore = b.notBefore.Add(time.Since(start))
-}
-
-// resolveJoin returns the addresses that the Join addresses stand for. It fails unless the last
-// lookup of every name has succeeded.
-func (b *Bootstrapper) resolveJoin(ctx context.Context, timeout time.Duration) ([]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	addrs, errs := make([][]string, len(b.cfg.Join)), make([]error, len(b.cfg.Join))
-	var lookups sync.WaitGroup
-	for i, addr := range b.cfg.Join {
-		lookups.Go(func() { addrs[i], errs[i] = b.greeter.port.Resolve(ctx, addr) })
-	}
-	lookups.Wait()
-	if err := cmp.Or(errs...); err != nil {
-		return nil, fmt.Errorf("every name in --join must resolve before a cluster is created: %w", err)
-	}
-	return slices.Concat(addrs...), nil
 }
 
 // checkAllEmpty returns an error unless an empty member has responded at every Join address. A

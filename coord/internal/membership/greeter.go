@@ -67,6 +67,9 @@ func (g *Greeter) Preflight(ctx context.Context) (map[string]Greeting, error) {
 	if !me.Fresh { // an empty member must not miss the contact of an existing cluster
 		defer g.refuseCalls()()
 	}
+	if g.affiliation.dir.Cluster() == nil { // a restart must not wait for DNS
+		g.awaitPreflightNames(ctx)
+	}
 	greetings := g.greetAll(ctx, g.joinAddrs, me)
 	if err := checkName(me, greetings); err != nil {
 		return nil, err
