@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -68,7 +69,25 @@ func (b *Bootstrapper) checkJoinAddresses(ctx context.Context) error {
 	if err := b.affiliation.JoinConflict(); err != nil {
 		return err
 	}
-	return checkAllEmpty(b.cfg.Join, greetings)
+	// A greeting may have reached an address from an earlier lookup, which rules nothing out.
+	_, lookupErr := b.greeter.resolveJoin(ctx, peerrpc.Timeout)
+	if err := checkAllEmpty(b.cfg.Join, greetings); err != nil && lookupErr != nil {
+		return fmt.Errorf("%w; %w", err, lookupErr)
+	} else if err != nil {
+		return err
+	}
+	return lookupErr
+}
+
+// maxNameWait limits awaitJoinNames.
+const maxNameWait = 30 * time.Second
+
+// awaitJoinNames waits for the first lookups of the Join addresses, and extends bootstrapDelay by
+// that time. An existing cluster probably needs as long to resolve this member's name.
+func (b *Bootstrapper) awaitJoinNames(ctx context.Context) {
+	start := time.Now()
+	_, _ = b.greeter.resolveJoin(ctx, maxNameWait) // each bootstrap attempt reports a failure
+	b.notBefore = b.notBefore.Add(time.Since(start))
 }
 
 // checkAllEmpty returns an error unless an empty member has responded at every Join address. A
