@@ -56,6 +56,7 @@ import (
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/session"
@@ -139,6 +140,7 @@ type Agent struct {
 	cfg   Config
 	certs *certs.Source // nil without TLS
 	conn  *agentconn.Conn
+	names *resolver.Resolver
 	meter *tally.Meter
 	front tiers.Tier // conn.Tier wrapped by meter, for the application
 	own   *session.Keeper
@@ -193,9 +195,8 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if cfg.SessionTimeout == 0 {
 		cfg.SessionTimeout = defaultSessionTimeout
 	}
-	if cfg.Network == nil {
-		cfg.Network = peernet.System()
-	}
+	var names *resolver.Resolver // has no lookup in flight until Prefetch
+	names, cfg.Network = peernet.NewResolver(cfg.Network)
 	own, err := cfg.TLS.open(cfg.Logger)
 	if err != nil {
 		return nil, err
@@ -221,7 +222,8 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
 	}
-	a.cfg, a.certs, a.conn = cfg, own, conn
+	a.cfg, a.certs, a.conn, a.names = cfg, own, conn, names
+	peernet.Prefetch(cfg.Network, cfg.Members...)
 	a.running, a.stop = context.WithCancel(context.Background())
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
@@ -343,6 +345,7 @@ func (a *Agent) Done() <-chan struct{} { return a.running.Done() }
 
 func (a *Agent) disconnect() error {
 	a.stop()
+	defer a.names.Close()
 	return errors.Join(a.conn.Close(), a.relay.close())
 }
 

@@ -64,11 +64,10 @@ func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 		return a, err
 	}
 	a.host = newInstanceHost(&template, dialer.Certificates())
-	resolver, _ := cfg.Network.(fleet.HostResolver) // simulated networks have their own DNS
 	a.instance = fleet.NewInstance(fleet.Config{
 		Bind: cfg.Bind, Join: cfg.Join, BootstrapExpect: cfg.BootstrapExpect, Voters: cfg.Voters,
 		Zone: cfg.Zone, ReplaceAfter: cfg.ReplaceAfter, Newest: cfg.release().Newest,
-		Dir: a.dir, Dialer: dialer, Resolver: resolver, Host: a.host, Logger: cfg.Logger,
+		Dir: a.dir, Dialer: dialer, Resolver: cfg.names, Host: a.host, Logger: cfg.Logger,
 	})
 	if err := a.instance.Open(ctx); err != nil {
 		return a, err

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -296,7 +297,8 @@ type Config struct {
 	// the members replace a crashed leader immediately.
 	//
 	// With a Network, Open does not reject a reachable Bind without KeyFile, so call [CheckKey]
-	// first. The node also leaves TCP options, such as keep-alives, to the Network.
+	// first. The node also leaves TCP options, such as keep-alives, to the Network. Dial receives
+	// host names unresolved, so it should cache them if a lookup can take 2 s or more.
 	Network peernet.Network
 	// strongParts, gossipParts and sessionParts let tests modify the configurations of the strong
 	// tier, the eventual tier and the session table.
@@ -308,6 +310,8 @@ type Config struct {
 	fleet *fleet.MemberConfig
 	// queries responds to the diagnostic queries of members. Open sets it.
 	queries *fanout.Responder
+	// names resolves host names for all parts of the node. Open sets it.
+	names *resolver.Resolver
 	// releaseOverride lets tests advertise a different release to other members.
 	releaseOverride *membership.Release
 }

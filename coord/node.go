@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/logqueue"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/session"
@@ -37,6 +38,7 @@ type Node struct {
 	spans   *logqueue.Tracer // nil without Config.Tracer
 	backend backend          // immutable after Open
 
+	names    *resolver.Resolver
 	entry    *apptier.Entry
 	meter    *tally.Meter
 	tier     tiers.Tier // serves all routes; wrapped by meter if requests are counted
@@ -105,6 +107,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.logs = logqueue.Open(cfg.Logger)
 	cfg.Logger = n.logs.Logger
 	n.spans = logqueue.OpenTracer(&cfg.Tracer, cfg.Logger)
+	n.names = cfg.openResolver()
 	var err error
 	switch cfg.Role {
 	case Agent:

@@ -94,6 +94,7 @@ func (n *Node) shutdown(ctx context.Context, orderly bool) error {
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
 	}
+	defer n.names.Close()
 	s := &n.stopping.steps
 	if n.own != nil {
 		const timeout = lease.MaxHandoverTimeout + stepTimeout

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
@@ -60,7 +61,7 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 
 // dialClientPort implements zkcompat.Config.DialMember.
 func dialClientPort(ctx context.Context, addr string) (net.Conn, error) {
-	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{
+	d := resolver.Dialer{KeepAliveConfig: net.KeepAliveConfig{
 		Enable: true, Idle: time.Second, Interval: time.Second, Count: 3,
 	}}
 	return d.DialContext(ctx, "tcp", addr)

@@ -20,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/servicescmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/sessioncmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/trafficcmd"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 func main() {
@@ -38,6 +39,8 @@ func execute(
 	ctx context.Context, root *cobra.Command, args []string, stdout, stderr io.Writer,
 ) int {
 	stdout, stderr = cli.EscapeIfTerminal(stdout), cli.EscapeIfTerminal(stderr)
+	ctx, closeResolver := resolver.NewContext(ctx, resolver.System)
+	defer closeResolver()
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)

@@ -75,7 +75,7 @@ func (p *Port) admitLocalAdmin(c net.Conn) (net.Conn, error) {
 
 // dialLocalAdmin opens an [Agents] stream with the local admin token of the member at addr.
 func dialLocalAdmin(ctx context.Context, n Network, addr string) (net.Conn, error) {
-	if Reachable(n, addr) {
+	if reachable(ctx, n, addr) {
 		return nil, errNoLocalToken
 	}
 	c, err := n.Dial(ctx, addr)

@@ -66,6 +66,8 @@ func (g *gossip) join(ctx context.Context, addr string) error {
 	if err := g.checkActive(); err != nil {
 		return err
 	}
+	// Resolve first, so that a slow name does not count as an address at which no member responds.
+	addrs, err := g.t.cfg.Port.Resolve(ctx, addr)
 	if vet := g.t.cfg.Vet; vet != nil {
 		ctx, cancel := context.WithTimeout(ctx, vetTimeout)
 		defer cancel()
@@ -75,8 +77,7 @@ func (g *gossip) join(ctx context.Context, addr string) error {
 			return err
 		}
 	}
-	addrs, err := g.t.cfg.Port.Resolve(ctx, addr)
-	if err == nil {
+	if len(addrs) > 0 { // even if they are from an earlier lookup
 		_, err = g.list.Join(addrs)
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -30,8 +31,8 @@ type Config struct {
 	Dir *Dir
 	// Dialer connects to other instances.
 	Dialer *peernet.Port
-	// Resolver looks up the names in Join. If nil, the system's resolver is used.
-	Resolver HostResolver
+	// Resolver looks up the names in Join. The caller closes it.
+	Resolver *resolver.Resolver
 	Host     Host
 	Logger   *slog.Logger
 }

@@ -141,7 +141,7 @@ func (i *Instance) awaitSpace(ctx context.Context) {
 // Start starts the goroutines that send the instance's status to the leader, and that start a
 // member when the instance is chosen as a voter.
 func (i *Instance) Start() {
-	for _, run := range []func(context.Context){i.run, i.peers.run, i.seeds.run} {
+	for _, run := range []func(context.Context){i.run, i.peers.run} {
 		i.work.Go(func() { run(i.running) })
 	}
 }

@@ -67,6 +67,7 @@ func (c *AdminClient) tlsFiles() certs.Files {
 // transport returns a transport to host with the configured CA and client certificate.
 func (c *AdminClient) transport(host string) (*http.Transport, error) {
 	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.DialContext = dialAdmin
 	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12}
 	f := c.tlsFiles()
 	if f.Cert != "" || f.Key != "" {
@@ -153,7 +154,7 @@ func useLocalToken(r *http.Request, t *http.Transport, token *localtoken.Token) 
 	r.Header.Set("Authorization", "Bearer "+token.Value)
 	t.Proxy = nil
 	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		conn, err := dialAdmin(ctx, network, addr)
 		if err == nil && !token.IsFor(conn.RemoteAddr().(*net.TCPAddr).AddrPort()) {
 			return nil, errors.Join(fmt.Errorf("%w: %q", errForeignToken, token.File), conn.Close())
 		}

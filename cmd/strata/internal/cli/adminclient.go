@@ -223,6 +223,10 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 	case errors.Is(err, errForeignToken):
 		return nil, fmt.Errorf("authentication required at %s: see --admin-token-file and --admin-cert (%w)",
 			host, errors.Unwrap(err))
+	case errors.As(err, new(*net.DNSError)):
+		return nil, fmt.Errorf("admin API request to %s failed: %w", host, errors.Unwrap(err))
+	case r.Context().Err() != nil && unresolved(r.Context(), r.URL.Host) != nil:
+		return nil, fmt.Errorf("admin API request to %s failed: %w: %w", host, r.Context().Err(), unresolved(r.Context(), r.URL.Host))
 	case proxy == nil && errors.Is(err, syscall.ECONNREFUSED):
 		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the admin API of another member, or --members to a member's --bind address", host)
 	case errors.As(err, &unknown):

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // probeTimeout bounds each of the two steps of trying a member: finding its admin listener, and
@@ -109,7 +110,7 @@ func (c *AdminClient) chooseMember(ctx context.Context) (*url.URL, error) {
 	}
 	var fallback *url.URL
 	var errs []error
-	for _, addr := range members {
+	for addr := range resolver.ResolvedFirst(ctx, members, probeTimeout) {
 		u, healthy, err := c.probe(ctx, addr)
 		switch {
 		case err != nil:
@@ -165,9 +166,9 @@ func samePort(a, b string) bool { return (&url.URL{Host: a}).Port() == (&url.URL
 // release. The member's response is not authenticated, so it can neither disable TLS to another
 // host, nor select another host unless the user's CA verifies that.
 func (c *AdminClient) locate(ctx context.Context, addr string) (_ *url.URL, name string, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := resolver.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	conn, err := dialAdmin(ctx, "tcp", addr)
 	if err != nil {
 		return nil, "", err
 	}

@@ -10,9 +10,10 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
-// matchTimeout bounds the lookups and connections that compare STRATA_MEMBERS with the addresses of
+// matchTimeout bounds the connections that compare STRATA_MEMBERS with the addresses of
 // the local process. After it, the command uses a listed member, which is always correct.
 const matchTimeout = time.Second
 
@@ -35,7 +36,7 @@ func (c *AdminClient) defaultAdminIsInListedCluster(ctx context.Context) bool {
 
 	// The same listener can have several names, and a member can listen on more addresses than it
 	// advertises. Check concurrently, because any listed host may be unreachable.
-	ctx, cancel := context.WithTimeout(ctx, matchTimeout)
+	ctx, cancel := resolver.WithTimeout(ctx, matchTimeout)
 	defer cancel()
 	var checks sync.WaitGroup
 	var found atomic.Bool
@@ -100,7 +101,14 @@ func resolvesToAny(ctx context.Context, addr string, known []string) bool {
 func hostIPs(ctx context.Context, addr string) (ips []net.IP) {
 	host, _, _ := net.SplitHostPort(addr) // an invalid address has no IP addresses
 	if !net.ParseIP(host).IsUnspecified() {
-		ips, _ = net.DefaultResolver.LookupIP(ctx, "ip", host)
+		lookup := resolver.System
+		if names := resolver.FromContext(ctx); names != nil {
+			lookup = names.LookupHost
+		}
+		found, _ := lookup(ctx, host)
+		for _, ip := range found {
+			ips = append(ips, net.ParseIP(ip))
+		}
 		return ips
 	}
 	local, _ := net.InterfaceAddrs()

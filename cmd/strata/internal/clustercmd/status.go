@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // statusTimeout bounds the status requests. Even a stalled member responds within a second.
@@ -63,7 +64,7 @@ func (c *statusCommand) run(cmd *cobra.Command, _ []string) error {
 	if err := cli.CheckOutput(c.output); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), statusTimeout)
+	ctx, cancel := resolver.WithTimeout(cmd.Context(), statusTimeout)
 	defer cancel()
 	err := c.queryAndPrint(ctx, cmd.OutOrStdout())
 	if errors.Is(err, context.DeadlineExceeded) && cmd.Context().Err() == nil {

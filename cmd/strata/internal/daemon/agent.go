@@ -93,6 +93,7 @@ func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer
 
 // openAgent retries until a member responds, and periodically reports that none does.
 func (p *process) openAgent(ctx context.Context, cfg agent.Config) (*agent.Agent, error) {
+	cfg.Network = cli.Network(ctx) // a lookup can outlast an attempt
 	// Halve the first timeout, so that a user who starts the agent interactively soon sees that no
 	// member responds.
 	for timeout := reminderInterval / 2; ; timeout = reminderInterval {

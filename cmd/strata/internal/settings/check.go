@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -140,7 +141,9 @@ func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 		return reportAll(stderr, errs)
 	}
 	s.printNotes(stderr, s.ConfigFile)
-	if err := netlisten.CheckLoopback(s.Bind, s.advertise, s.join); err != nil {
+	names := resolver.New(resolver.System)
+	defer names.Close()
+	if err := netlisten.CheckLoopback(names, s.Bind, s.advertise, s.join); err != nil {
 		fmt.Fprintf(stderr, "strata: warning: %v\n", err)
 	}
 	return s.print(stdout, flags)

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/retry"
 )
 
@@ -214,7 +215,7 @@ func (c *Coordinator) warn(text string) {
 func (c *Coordinator) Status(ctx context.Context) []Result { return c.status(ctx, true) }
 
 func (c *Coordinator) status(ctx context.Context, observe bool) []Result {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	ctx, cancel := resolver.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	return c.broadcast(ctx, Request{Step: StepStatus, Observe: observe}, nil, nil)
 }

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 const (
@@ -75,7 +76,7 @@ func NewNetwork(keyFile string, addrs map[string]string) (*Network, error) {
 	}}
 	n.client = &http.Client{Transport: &http.Transport{
 		TLSClientConfig: n.tls.Clone(), TLSHandshakeTimeout: dialTimeout,
-		DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		DialContext: (&resolver.Dialer{Timeout: dialTimeout}).DialContext,
 	}}
 	return n, nil
 }
