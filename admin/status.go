@@ -47,7 +47,7 @@ type Status struct {
 	Notices []string `json:"notices,omitempty"`
 	// Unfinished describes the procedures that have begun but are not complete: a restore, a route
 	// change, the removal or demotion of a member, and changed files that failed to reload. Agents
-	// report only their files. The text is for operators, and may change.
+	// outside a fleet report only their files. The text is for operators, and may change.
 	Unfinished []string `json:"unfinished,omitempty"`
 	// UDPBlocked names the members that respond over TCP, but whose UDP packets do not arrive.
 	UDPBlocked []string `json:"udp_blocked,omitempty"`

@@ -150,6 +150,7 @@ func (a *autoNode) status() (s Status) {
 	} else {
 		s = a.agentNode.status()
 		s.Address = a.host.Address()
+		s.Unfinished = append(a.instance.Unfinished(), s.Unfinished...)
 		if err := a.readyErr(); err != nil {
 			s.Reason = err.Error()
 		}

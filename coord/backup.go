@@ -203,8 +203,12 @@ func (n *Node) RestoreNow(ctx context.Context, r io.Reader) (Restored, error) {
 }
 
 // LockHolders returns the timeout of each session that [Node.Restore] would wait for: the owners of
-// ephemeral znodes on strong and readonly routes. It requires a member and a quorum.
+// ephemeral znodes on strong and readonly routes. It requires a quorum, and fails on an agent.
 func (n *Node) LockHolders(ctx context.Context) (map[tiers.SessionID]time.Duration, error) {
+	if n.forwards() {
+		r, err := n.forward(ctx, forwardRequest{Op: forwardLockHolders}, nil)
+		return r.Holders, err
+	}
 	m, err := n.asMember(ctx, "list the lock holders")
 	if err != nil {
 		return nil, err

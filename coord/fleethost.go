@@ -161,6 +161,8 @@ func (m fleetMember) Problem() string              { return m.problem() }
 func (m fleetMember) Started() time.Time           { return m.opened }
 func (m fleetMember) JoinGossip(addr string) error { return m.eventual.Join(addr) }
 
+func (m fleetMember) Unfinished() []string { return m.procedures(m.strong.Status().Restoring) }
+
 func (m fleetMember) Close(ctx context.Context) error {
 	return m.shutdown(ctx, new(shutdownSteps), true)
 }

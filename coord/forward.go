@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
@@ -35,6 +36,7 @@ const (
 	forwardQuery        forwardOp = "query"
 	forwardEndSession   forwardOp = "end-session"
 	forwardCompare      forwardOp = "compare"
+	forwardLockHolders  forwardOp = "lock-holders"
 
 	forwardRestoreSubtree forwardOp = "restore-subtree"
 )
@@ -44,6 +46,7 @@ const (
 func (op forwardOp) changesCluster() bool {
 	return !slices.Contains([]forwardOp{
 		forwardProbe, forwardBackup, forwardMemberList, forwardOutcome, forwardQuery, forwardCompare,
+		forwardLockHolders,
 	}, op)
 }
 
@@ -88,6 +91,7 @@ type forwardResult struct {
 	Responses  []clusterquery.Response
 	SessionEnd SessionEnd
 	Comparison *strong.Comparison
+	Holders    map[tiers.SessionID]time.Duration
 }
 
 // forwardedErrors lists the sentinel errors that errors.Is still matches after a voter has sent

@@ -136,6 +136,8 @@ func (s *forwardServer) execute(
 		r.Responses, err = m.broadcast(ctx, &q.Query)
 	case forwardEndSession:
 		r.SessionEnd, err = n.EndSession(ctx, q.Session, q.Wait)
+	case forwardLockHolders:
+		r.Holders, err = n.LockHolders(ctx)
 	case forwardCompare:
 		r.Comparison, err = n.CompareMembers(ctx, q.MaxPaths)
 	default:

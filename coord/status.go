@@ -41,7 +41,7 @@ type Status struct {
 	Notices []string `json:"notices,omitempty"`
 	// Unfinished describes the procedures that have begun but are not complete: a restore, a route
 	// change, the removal or demotion of a member, and a failed reload of the files of Config.TLS.
-	// An agent reports only the last. The text is for operators, and may change.
+	// Role Agent reports only the last. The text is for operators, and may change.
 	Unfinished []string `json:"unfinished,omitempty"`
 	// UDPBlocked names the members that respond over TCP, but whose UDP packets do not arrive.
 	UDPBlocked []string `json:"udp_blocked,omitempty"`
@@ -195,7 +195,10 @@ func (m *member) status() Status {
 	s.Slow, s.LeaderRoundTrip = r.Slow, r.RoundTrip
 	s.RoundTrips, s.QuorumRoundTrip = r.RoundTrips, r.QuorumRoundTrip
 	s.StopDelay, s.Demoted = m.stopGuard.Delay(), m.demoted()
-	s.Unfinished = m.unfinished(r.Restoring)
+	s.Unfinished = m.procedures(r.Restoring)
+	if err := m.port.Certificates().ReloadErr(); err != nil {
+		s.Unfinished = append(s.Unfinished, err.Error())
+	}
 	s.Refusals, s.RefusalsTotal = m.reportRefusals()
 	s.Migration = string(m.agreement.Migration().Phase)
 	s.CertificateExpiry, s.CAExpiry = m.port.Certificates().Expiry()
@@ -211,9 +214,9 @@ func (m *member) status() Status {
 	return s
 }
 
-// unfinished returns Status.Unfinished. The cluster's procedures are read from replicated state, so
+// procedures describes the cluster's unfinished procedures. They are read from replicated state, so
 // every member reports them, whichever member has started them.
-func (m *member) unfinished(restoring bool) (lines []string) {
+func (m *member) procedures(restoring bool) (lines []string) {
 	if restoring {
 		lines = append(lines, "a restore of a backup is in progress: members take no snapshots, and its last step blocks new locks until the leases of the current holders have run out")
 	}
@@ -221,9 +224,5 @@ func (m *member) unfinished(restoring bool) (lines []string) {
 	if text := settings.Unfinished(); text != "" {
 		lines = append(lines, text)
 	}
-	lines = append(lines, m.roster.Unfinished()...)
-	if err := m.port.Certificates().ReloadErr(); err != nil {
-		lines = append(lines, err.Error())
-	}
-	return lines
+	return append(lines, m.roster.Unfinished()...)
 }

@@ -250,7 +250,7 @@ func (s *Server) status() (status admin.Status) {
 		status = s.agent.status()
 		if node := s.nonVoter(); node != nil { // the node knows which voters it is waiting for
 			n := node.Status()
-			status.Instance, status.Notices = n.Member, n.Notices
+			status.Instance, status.Notices, status.Unfinished = n.Member, n.Notices, n.Unfinished
 			if !status.Ready && n.Reason != "" {
 				status.Reason = strings.ReplaceAll(n.Reason, "\n", "; ")
 			}

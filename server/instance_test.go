@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -136,5 +137,30 @@ func TestInstanceWithoutVoteServesSameAdminRequestsAsVoter(t *testing.T) {
 		for _, path := range []string{"/v1/status", "/v1/members", "/v1/routes", "/v1/upgrade"} {
 			other.expect(t, "read", "GET", path, `waiting for voters .*`+voter.Name()+`.*#recover-a-fleet`)
 		}
+	})
+}
+
+func TestInstanceWithoutVoteReportsRestoreAndItsLockHolders(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		all, stop := startServedFleet(t, simnet.New(1))
+		defer stop()
+		voter, other := all[0], all[3]
+		_, err := lock.New(voter, "/locks/job").Acquire(t.Context())
+		mustDo(t, "acquire a lock", err)
+		if holders, err := other.LockHolders(t.Context()); len(holders) != 1 {
+			t.Errorf("LockHolders = %v, %v, want one session", holders, err)
+		}
+		var backup bytes.Buffer
+		_, err = voter.Backup(t.Context(), &backup, false)
+		mustDo(t, "take a backup", err)
+		var restore sync.WaitGroup
+		defer restore.Wait()
+		restore.Go(func() {
+			if _, err := voter.Restore(t.Context(), &backup); err != nil {
+				t.Errorf("Restore = %v, want nil", err)
+			}
+		})
+		<-time.After(5 * time.Second) // half of the holder's lease
+		other.expect(t, "read", "GET", "/v1/status", `"unfinished":[^]]*blocks new locks`)
 	})
 }

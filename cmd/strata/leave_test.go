@@ -28,6 +28,6 @@ func TestLeaveCommandRemovesMemberUnlessItIsLastVoter(t *testing.T) {
 		"--name", "two", "--data-dir", dir, "--bind", "127.0.0.1:0", "--zk-listen", "",
 		"--admin-listen", "")
 	expectFailureOnLastLine(t, "last voter", "leave", "--admin", m.addrs["admin"], "--yes")
-	expectFailure(t, []string{"no member listens", "start the member"}, "leave", "--admin",
+	expectFailure(t, []string{"no member listens", "start the member", "nothing is left to do"}, "leave", "--admin",
 		two.addrs["admin"])
 }

@@ -345,7 +345,7 @@ func (rs *restores) begin() (*restoreSteps, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.active != nil {
-		return nil, ErrRestoring
+		return nil, fmt.Errorf("%w: wait for it, or use another member; an upload that has stalled fails within a minute", ErrRestoring)
 	}
 	rs.active = &restoreSteps{done: make(chan stepResult, 16), ended: make(chan struct{})}
 	rand.Read(rs.active.id[:])

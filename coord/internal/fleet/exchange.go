@@ -66,6 +66,8 @@ type Status struct {
 	Peers []string `json:"peers,omitempty"`
 	// Unsettled is the reason why a deployment must not stop another instance yet, if any.
 	Unsettled string `json:"unsettled,omitempty"`
+	// Unfinished is the leader's Member.Unfinished. Releases up to 0.6.0 send none.
+	Unfinished []string `json:"unfinished,omitempty"`
 }
 
 // memberAddresses returns as many of the member addresses as an instance stores.
@@ -99,6 +101,7 @@ type exchange struct {
 	// succeeded.
 	leaderlessSince time.Time
 	unsettled       string    // see Instance.UnsettledErr
+	unfinished      []string  // see Instance.Unfinished
 	successor       string    // a cluster that supersedes the one in which this instance votes
 	rivalLogged     time.Time // see reportRival
 
@@ -286,11 +289,19 @@ func (e *exchange) run(ctx context.Context) {
 func (e *exchange) recordReply(reply *Status) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.unfinished = reply.Unfinished
 	if reply.Again > 0 {
 		e.leaderlessSince, e.unsettled, e.successor = time.Time{}, reply.Unsettled, ""
 	} else {
 		e.leaderlessSince, e.unsettled = cmp.Or(e.leaderlessSince, time.Now()), noLeader
 	}
+}
+
+// Unfinished returns the cluster's unfinished procedures, according to the leader's last response.
+func (i *Instance) Unfinished() []string {
+	i.peers.mu.Lock()
+	defer i.peers.mu.Unlock()
+	return slices.Clone(i.peers.unfinished)
 }
 
 // report sends this instance's status to the leader and returns the response. It returns the zero

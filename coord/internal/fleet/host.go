@@ -91,6 +91,8 @@ type Member interface {
 	Removed() bool
 	// Problem returns the reason why the member is not a healthy voter, such as a full disk, or "".
 	Problem() string
+	// Unfinished describes the procedures that the cluster has begun, such as a restore.
+	Unfinished() []string
 	// Started returns when the member was started.
 	Started() time.Time
 	// JoinGossip connects the member to the gossip peer at addr.

@@ -72,6 +72,7 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
 	resp.Again, resp.Unsettled = ap.reportInterval(), ap.verdict.unsettled
+	resp.Unfinished = ap.verdict.unfinished
 	r := ap.reports[x.Name]
 	if r == nil {
 		maps.DeleteFunc(ap.reports,

@@ -17,8 +17,9 @@ import (
 
 // verdict is the result of Unsettled for one observation.
 type verdict struct {
-	observed  time.Time // when the observation began
-	unsettled string
+	unfinished []string  // see Member.Unfinished
+	observed   time.Time // when the observation began
+	unsettled  string
 }
 
 // unchecked is the verdict for an instance that no complete observation covers yet.
@@ -41,9 +42,10 @@ func Unsettled(v *View) string {
 
 // recordVerdict stores the verdict for an observation that began at the given time.
 func (ap *autopilot) recordVerdict(observed time.Time, v *View) {
+	unfinished := ap.member.Unfinished()
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
-	ap.verdict = verdict{observed, Unsettled(v)}
+	ap.verdict = verdict{observed: observed, unsettled: Unsettled(v), unfinished: unfinished}
 	if ap.verdict.unsettled == "" && ap.census.outstanding() { // a candidate may be missing
 		ap.verdict.unsettled = unchecked
 	}

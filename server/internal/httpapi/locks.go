@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/divergence"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
@@ -113,6 +114,9 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 		if s := node.Status(); s.Checksum != nil && s.Checksum.State == divergence.Diverged {
 			return nil, fmt.Errorf("list the locks: %w", node.ReadyErr())
 		}
+		if err := checkCaughtUp(apptier.EntryOf(tally.Below(node.Tier()))); err != nil {
+			return nil, err
+		}
 		c := &contenders{tier: tally.Below(node.Tier()), at: make(map[tiers.SessionID]string)}
 		list := node.SessionList()
 		for i := range list {
@@ -121,6 +125,18 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 		}
 		return c, nil
 	}}
+}
+
+// checkCaughtUp returns an error until a member has caught up after its start. Its tree may be empty
+// until then, which would look like a cluster without locks.
+func checkCaughtUp(e *apptier.Entry) error {
+	if e.Startup.Started() {
+		return nil
+	}
+	if err := e.Startup.StartErr(tiers.Contract{ReplicatedZxids: true}, false); err != nil {
+		return fmt.Errorf("list the locks: %w", err)
+	}
+	return nil
 }
 
 // ServeHTTP serves /v1/locks?like=TEXT: the locks whose path contains TEXT, longest wait first.

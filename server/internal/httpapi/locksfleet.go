@@ -82,6 +82,9 @@ func (l *Locks) respond(
 		return lockReply{}, d.Err()
 	}
 	find := &ContenderFinder{at: func(context.Context, string) (*contenders, error) {
+		if err := checkCaughtUp(l.Sessions.entry.Load()); err != nil {
+			return nil, err
+		}
 		c := &contenders{tier: d.Tier(), at: make(map[tiers.SessionID]string)}
 		for _, id := range d.IDs() {
 			if paths := d.Ephemerals(id); len(paths) > 0 {

@@ -61,3 +61,24 @@ func TestLocksOnReadonlyRoutesAreListed(t *testing.T) {
 		}
 	})
 }
+
+func TestRestartedMemberWithoutQuorumDoesNotReportNoLocks(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := coordtest.NewCluster(t, 3)
+		if _, err := lock.New(c.Agent(c.AddAgent()), "/locks/job").Acquire(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for i := range 3 {
+			c.Crash(i)
+		}
+		c.Restart(0)
+		time.Sleep(time.Second)
+		if found, err := MemberContenders(c.Node(0)).at(t.Context(), ""); err == nil {
+			t.Errorf("contenders = %q, want an error until the member has caught up", found.paths)
+		}
+		c.Restart(1)
+		time.Sleep(3 * time.Second)
+		expectLocks(t, MemberContenders(c.Node(0)), "/locks/job")
+	})
+}
