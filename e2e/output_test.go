@@ -55,6 +55,11 @@ func TestOnlyServersOutliveTheirOutput(t *testing.T) {
 			if code, err := run("serve", "--config", m.dir+"/missing").Wait(waitTimeout); code != 1 {
 				t.Errorf("failed start: exit code = %d, %v, want 1", code, err)
 			}
+			// The session timeout is out of range, which the command reports before it takes the lock.
+			locker := run("lock", "/locks/job", "--members", bind, "--session-timeout", "1000h", "--", "true")
+			if code, err := locker.Wait(waitTimeout); code != 0 || err != nil {
+				t.Errorf("lock: exit code = %d, %v, want 0", code, err)
+			}
 			if readerExits {
 				ls := run("ls", "/", "--members", bind)
 				_, err := ls.Wait(waitTimeout)

@@ -94,7 +94,11 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	}
 	// Give commands the real stderr. A wrapper would need a pipe, and a daemon started by --exec
 	// would keep writing to that pipe after it is closed.
-	c.Output = cli.Unescaped(cmd.ErrOrStderr())
+	stderr := cmd.ErrOrStderr()
+	c.Output = cli.Unescaped(stderr)
+	if !c.once && !c.dry {
+		cli.ProtectServerOutput(cmd)
+	}
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	reporter := &cli.ErrorReporter{Out: cmd.ErrOrStderr()}
@@ -121,7 +125,7 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	ctx = cli.ShowProgress(ctx, cmd.ErrOrStderr(), "config sync")
+	ctx = cli.ShowProgress(ctx, stderr, "config sync")
 	out := cmd.OutOrStdout()
 	var text string
 	switch {

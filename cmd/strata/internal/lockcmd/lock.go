@@ -89,6 +89,7 @@ COMMAND was not found, and 1 on any other failure.`,
 				return err
 			}
 			o.timeoutGiven = cmd.Flags().Changed("session-timeout")
+			cli.ProtectServerOutput(cmd)
 			return o.run(cmd.Context(), args[0], args[1:], cmd.ErrOrStderr())
 		},
 	}

@@ -250,6 +250,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
+	cli.ProtectServerOutput(cmd)
 	a, err := r.cluster.Wait(ctx, &cli.ErrorReporter{Out: cmd.ErrOrStderr()})
 	if err != nil || a == nil {
 		return err
