@@ -57,6 +57,7 @@ type detector struct {
 	ackedPromptly bool      // the leader promptly confirmed the probe of the tick before that one
 	resting       bool      // the next tick is due after two intervals
 	rtts          window.Max
+	minRTT        window.Min
 	lastRTT       time.Duration
 }
 
@@ -135,6 +136,7 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 	if err == nil && sent.After(d.resumedAt) && now.Sub(d.lastTick) <= 2*d.interval {
 		d.lastRTT = now.Sub(sent)
 		d.rtts.Observe(d.lastRTT, now)
+		d.minRTT.Observe(d.lastRTT, window.MinLength, now)
 	}
 	switch {
 	case dead:
@@ -163,11 +165,11 @@ func (d *detector) lastLeader() string {
 	return d.latestLeader
 }
 
-// roundTrip returns the duration of the latest probe.
-func (d *detector) roundTrip() time.Duration {
+// roundTrips returns the duration of the latest probe, and the minimum of the recent ones.
+func (d *detector) roundTrips() (latest, minimum time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.lastRTT
+	return d.lastRTT, d.minRTT.Get()
 }
 
 // leaderFailed reports whether the leader is considered failed, with a reason for the log. A

@@ -32,7 +32,8 @@
 //     writes.
 //  4. See how a leader is replaced: detector.go suspects it, election.go starts the election, and
 //     terms.go begins the new term. slowness.go decides whether a slow leader is replaced, and
-//     placement.go whether a distant one is.
+//     placement.go whether a distant one is. successors.go ranks the voters for handover.go. All of
+//     them use the records in peerview.go.
 //  5. See how a member behaves without a quorum, in freshness.go, readonlymode.go and lag.go.
 //  6. Read heartbeats.go, sessiontimes.go and expiry.go for the renewal and expiry of sessions.
 //     outages.go keeps an outage of the cluster from expiring them, and terminate.go lets an
@@ -41,7 +42,7 @@
 // The other mechanisms can be read in any order:
 //
 //   - precheck.go rejects a write that is certain to fail, and notify.go and sendahead.go shorten a
-//     commit. distances.go and internal/window decide how many requests may be in flight.
+//     commit. roundtrips.go and internal/window decide how many requests may be in flight.
 //   - outcome.go, seals.go and sealgate.go resolve writes whose outcome is unknown.
 //   - membership.go and members.go change the Raft configuration. admission.go, campaignguard.go
 //     and revertguard.go keep a member that has lost or reverted its data from harming the cluster.

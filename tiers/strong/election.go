@@ -51,7 +51,7 @@ type elections struct {
 }
 
 func newElections(e *engine, s *spaceMonitor, m *memoryMonitor) *elections {
-	return &elections{engine: e, space: s, memory: m, placement: newPlacement(e, s)}
+	return &elections{engine: e, space: s, memory: m, placement: &placement{engine: e, space: s}}
 }
 
 // preVote is a voter's response to a pre-vote request.
@@ -200,7 +200,8 @@ func (el *elections) leaderFailed(e epoch) (failed bool, reason string) {
 
 // electionTime estimates the time that an election spends on the network.
 func (el *elections) electionTime() time.Duration {
-	rtt := max(el.detector.roundTrip(), time.Duration(el.preVoteTime.Load()))
+	rtt, _ := el.detector.roundTrips()
+	rtt = max(rtt, time.Duration(el.preVoteTime.Load()))
 	return min(max(el.cfg.Heartbeat, 5*rtt), el.cfg.stallTimeout())
 }
 
@@ -393,7 +394,8 @@ func (el *elections) handlePreVote(ctx context.Context, _ []byte) ([]byte, error
 		el.detector.tick(e, time.Now()) {
 		seen := make(chan struct{})
 		el.probeLeader(e, time.Now(), func() { close(seen) })
-		timeout := time.NewTimer(el.cfg.Heartbeat/8 + min(el.detector.roundTrip(), el.cfg.Heartbeat))
+		rtt, _ := el.detector.roundTrips()
+		timeout := time.NewTimer(el.cfg.Heartbeat/8 + min(rtt, el.cfg.Heartbeat))
 		defer timeout.Stop()
 		select {
 		case <-seen:

@@ -42,8 +42,8 @@ type engine struct {
 	peers     *transport.Peers
 	lag       *lagMonitor
 	detector  *detector
-	followers followerReports
-	distances distances
+	view      peerView
+	estimates estimates
 	outages   outages
 	quorums   quorumHistory
 	guard     *campaignGuard // set before Raft starts
@@ -65,7 +65,7 @@ type engine struct {
 
 func newEngine(cfg Config) *engine {
 	e := &engine{
-		cfg: cfg, log: cfg.Logger, lead: newLeadership(),
+		cfg: cfg, log: cfg.Logger, lead: newLeadership(), view: peerView{byName: make(map[string]*peer)},
 		detector: newDetector(cfg.Heartbeat, cfg.MaxHeartbeat, time.Now()),
 		started:  make(chan struct{}), ended: make(chan struct{}),
 		diverged: func() error { return nil }, restoring: func() bool { return false },

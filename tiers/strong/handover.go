@@ -13,15 +13,14 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
-// Handover transfers leadership to the reachable voter with a healthy disk and the longest log. It
-// does nothing if this member is not the leader or is the only voter. It fails if no other voter is
-// caught up, the transfer fails or ctx is canceled.
+// Handover transfers leadership to a reachable voter with a healthy disk. It prefers one that is
+// healthy and not about to stop, and then the longest log. If a transfer fails, it tries the next
+// voter. It does nothing if this member is not the leader or is the only voter.
 func (t *Tier) Handover(ctx context.Context) error {
-	voters, _ := t.voters()
-	if len(voters) == 0 {
-		return nil
+	if voters, _ := t.voters(); len(voters) > 0 {
+		return t.handOver(ctx, voters)
 	}
-	return t.HandoverTo(ctx, voters)
+	return nil
 }
 
 // HandoverTo is like Handover but chooses the new leader from the given voters.
@@ -30,8 +29,8 @@ func (t *Tier) HandoverTo(ctx context.Context, voters []string) error {
 }
 
 // SetStopping registers a function that reports whether this member is about to stop. While it
-// returns true, no leader hands over to this member merely because it is nearer to a quorum. It is
-// called every few seconds, and must not block.
+// returns true, a leader hands over to this member only if it must, and has no better successor.
+// The function is called frequently, and must not block.
 func (t *Tier) SetStopping(stopping func() bool) {
 	if stopping == nil {
 		t.elections.placement.stopping.Store(nil)
@@ -46,23 +45,21 @@ func (e *engine) handOver(ctx context.Context, voters []string) error {
 	if e.raft.State() != raft.Leader {
 		return nil
 	}
-	var best string
-	var bestIndex uint64
-	for _, v := range voters {
-		callCtx, cancel := context.WithTimeout(ctx, e.extended(5*e.cfg.Heartbeat))
-		s, err := e.statusOf(callCtx, v)
-		cancel()
-		if err == nil && s.Disk == "" && (best == "" || s.LastIndex > bestIndex) {
-			best, bestIndex = v, s.LastIndex
+	failures := ""
+	for _, s := range rankSuccessors(e.pollSuccessors(ctx, voters)) {
+		err := errors.New(s.reason)
+		if s.fitness != unable {
+			e.log.Debug("transferring leadership", "to", s.name, "reason", s.reason)
+			err = e.transferLeadership(ctx, term, s.name, s.status.LastIndex)
 		}
+		if err == nil {
+			return nil
+		} else if ctx.Err() != nil || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+			return fmt.Errorf("strong: transfer leadership to %s: %w", s.name, err)
+		}
+		failures += fmt.Sprintf("; %s: %v", s.name, err)
 	}
-	if best == "" {
-		return errors.New("strong: cannot transfer leadership: no other healthy voter is reachable")
-	}
-	if err := e.transferLeadership(ctx, term, best, bestIndex); err != nil {
-		return fmt.Errorf("strong: transfer leadership to %s: %w", best, err)
-	}
-	return nil
+	return fmt.Errorf("strong: cannot transfer leadership: no other healthy voter can take over%s", failures)
 }
 
 // transferLeadership makes target, whose log ended at index has, start an election that it can win.

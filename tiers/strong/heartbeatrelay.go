@@ -19,8 +19,6 @@ import (
 // over to a voter that relays. If that does not help, the member stops relaying, as a lagging one
 // stops renewing.
 type relays struct {
-	handover func(ctx context.Context, voters []string) error
-
 	mu          sync.Mutex
 	first, last time.Time // the current series of batches relayed to this leader; guarded by mu
 }
@@ -68,7 +66,7 @@ func (h *heartbeats) handleRelay(ctx context.Context, body []byte) ([]byte, erro
 	if err == nil && h.relays.lasted(h.peerTimeout()) {
 		h.log.Warn("transferring leadership, because a member reaches this leader only through another voter",
 			"to", r.Via)
-		if err := h.relays.handover(ctx, []string{r.Via}); err != nil {
+		if err := h.handOver(ctx, []string{r.Via}); err != nil {
 			h.log.Warn("failed to transfer leadership", "err", err)
 		}
 	}

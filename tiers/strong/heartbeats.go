@@ -133,7 +133,8 @@ func (h *heartbeats) run(ctx context.Context) {
 
 // send starts replicating the heartbeats that arrived since the previous batch.
 func (h *heartbeats) send(ctx context.Context) {
-	flow := window.Flow{Base: baseBatches, RoundTrip: h.roundDistance()} // run spaces the batches
+	// run spaces the batches.
+	flow := window.Flow{Base: baseBatches, RoundTrip: h.estimates.minRoundTime()}
 	if h.lag.abandonsSessions() || int(h.inFlight.Load()) >= flow.Size() {
 		return
 	}

@@ -33,18 +33,12 @@ type memoryMonitor struct {
 
 	// historyMu serializes the log entries that replace the version history configuration.
 	historyMu sync.Mutex
-
-	mu sync.Mutex
-	// caps holds the latest cap of each member. It outlasts the member's downtime, so that the
-	// member can catch up within its limit. It is guarded by mu.
-	caps map[string]int64
 }
 
 func newMemoryMonitor(t *Tier) (*memoryMonitor, error) {
 	m := &memoryMonitor{
 		engine: t.engine, budget: t.cfg.Memory, tree: t.tree, outbox: t.outbox,
 		stable: disk.Stable{StableStore: t.stores.Stable, Disk: t.disk},
-		caps:   make(map[string]int64),
 	}
 	m.budget.Track(membudget.Replicated, t.tree.Footprint)
 	b, err := m.stable.Get(storage.MemoryLimitKey)
@@ -75,31 +69,26 @@ func (m *memoryMonitor) checkWrite(txn *tiers.Txn) error {
 	return m.budget.Admit(inFlight+growth, urgent(m.tree, txn) && !m.tree.LacksAncestors(txn))
 }
 
-// handleReport records the cap that another member enforces.
-func (m *memoryMonitor) handleReport(c membudget.Cap) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.caps[c.Member] = c.Bytes
-}
-
 // adopt records the lowest cap of the voters, as reported by the leader. It also applies if this
 // member becomes the leader while that voter is down.
 func (m *memoryMonitor) adopt(c membudget.Cap) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	clear(m.caps)
-	m.caps[c.Member] = c.Bytes
+	m.view.retain(func(name string, p *peer) bool {
+		if name != c.Member {
+			p.memoryCap = 0
+		}
+		return true
+	})
+	m.view.update(c.Member, func(p *peer) { p.memoryCap = c.Bytes })
 	m.budget.SetCluster(c)
 }
 
-// evaluate determines the lowest cap of the voters on the leader.
+// evaluate determines the lowest cap of the voters on the leader. A voter's cap outlasts its
+// downtime, so that it can catch up within its limit.
 func (m *memoryMonitor) evaluate() {
 	others, _ := m.voters()
 	lowest := m.budget.Own()
-	m.mu.Lock()
-	defer m.mu.Unlock()
 	for _, name := range others {
-		if bytes := m.caps[name]; bytes > 0 {
+		if bytes := m.view.get(name).memoryCap; bytes > 0 {
 			lowest = lowest.Min(membudget.Cap{Member: name, Bytes: bytes})
 		}
 	}

@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"context"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
@@ -44,11 +45,12 @@ func (t *Tier) methods() map[byte]peernet.Method {
 	}
 	// Answer status requests even before this member's identity is verified, because the leader
 	// polls a member before adding it.
-	methods[methodStatus] = peernet.Method{Handle: replyHandler(t.handleStatus)}
+	methods[methodStatus] = peernet.Method{Handle: blockingHandler(t.handleStatus)}
 	return methods
 }
 
-func (t *Tier) handleStatus([]byte) ([]byte, error) {
+func (t *Tier) handleStatus(ctx context.Context, _ []byte) ([]byte, error) {
+	t.elections.reportUnhealthy(ctx)
 	s := t.peerStatus()
 	return wire.Marshal(s, s.CertificateExpired, s.Diverged, t.cfg.Clock().UnixMilli())
 }

@@ -58,13 +58,11 @@ const (
 type placement struct {
 	*engine
 	space    *spaceMonitor
-	pinger   pinger
 	unsent   atomic.Pointer[survey]      // this member's latest survey, until a probe carries it
 	stopping atomic.Pointer[func() bool] // see Tier.SetStopping
 
-	mu      sync.Mutex
-	surveys map[string]receivedSurvey // by member; guarded by mu
-	latest  relocation                // guarded by mu
+	mu     sync.Mutex
+	latest relocation // guarded by mu
 
 	// The remaining fields belong to run.
 	term      uint64         // the term in which rounds were counted
@@ -99,13 +97,6 @@ type receivedSurvey struct {
 	at      time.Time
 }
 
-func newPlacement(e *engine, s *spaceMonitor) *placement {
-	return &placement{
-		engine: e, space: s, pinger: pinger{engine: e, links: make(map[string]*link)},
-		surveys: make(map[string]receivedSurvey),
-	}
-}
-
 // run measures the distances and, on the leader, applies the rule, until ctx is canceled.
 func (p *placement) run(ctx context.Context) {
 	tick := align.NewTicker(pingInterval)
@@ -118,7 +109,7 @@ func (p *placement) run(ctx context.Context) {
 		}
 		p.unsent.Store(p.ownSurvey())
 		target := p.chooseSuccessor()
-		p.pinger.measure(p.loaded())
+		p.pingPeers(p.loaded())
 		if target != "" {
 			p.relocate(ctx, target)
 		}
@@ -138,7 +129,7 @@ func (p *placement) loaded() bool {
 
 func (p *placement) ownSurvey() *survey {
 	s := &survey{Healthy: p.healthy(), Fsync: p.space.metrics.recentFsync()}
-	for name, rtt := range p.pinger.get((*link).median) {
+	for name, rtt := range p.pingTimes((*link).median) {
 		s.Reached = append(s.Reached, distance{Member: name, RoundTrip: rtt})
 	}
 	if r := p.latestRelocation(); r.count > 0 {
@@ -148,6 +139,7 @@ func (p *placement) ownSurvey() *survey {
 }
 
 // healthy reports whether this member could lead without having to give up the leadership again.
+// Both placement and rankSuccessors use this one definition.
 func (p *placement) healthy() bool {
 	if stopping := p.stopping.Load(); stopping != nil && (*stopping)() {
 		return false
@@ -156,32 +148,27 @@ func (p *placement) healthy() bool {
 		!p.guard.replaying() && !p.certificateExpired()
 }
 
-// record stores the survey in a member's probe. It ignores the empty one of a probe that has none.
+// record stores the survey in a member's probe.
 func (p *placement) record(member string, s *survey) {
-	if len(s.Reached) == 0 {
-		return
-	}
 	now, reached := time.Now(), make(roundTrips, len(s.Reached))
 	for _, d := range s.Reached {
 		reached[d.Member] = d.RoundTrip
 	}
+	received := receivedSurvey{reached: reached, healthy: s.Healthy, fsync: s.Fsync, at: now}
+	p.view.update(member, func(x *peer) { x.survey = received })
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.surveys[member] = receivedSurvey{reached: reached, healthy: s.Healthy, fsync: s.Fsync, at: now}
 	r := relocation{term: s.RelocationTerm, count: s.RelocationCount, at: now.Add(-s.RelocationAge)}
 	if r.supersedes(p.latest) {
 		p.latest = r
 	}
 }
 
-// recentSurveys returns the surveys that still count, and discards the others.
+// recentSurveys returns the recent surveys, except those of members that have no measurement yet.
 func (p *placement) recentSurveys() map[string]receivedSurvey {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	maps.DeleteFunc(p.surveys, func(_ string, s receivedSurvey) bool {
-		return time.Since(s.at) > surveyLifetime
+	return collect(&p.view, func(x *peer) (receivedSurvey, bool) {
+		return x.survey, time.Since(x.survey.at) <= surveyLifetime && len(x.survey.reached) > 0
 	})
-	return maps.Clone(p.surveys)
 }
 
 // latestRelocation returns the latest relocation, or the zero value if it is no longer relevant.
@@ -204,14 +191,14 @@ func (p *placement) chooseSuccessor() (target string) {
 	if term == 0 || p.restoring() || p.latestRelocation().blocks(term, time.Now()) {
 		return ""
 	}
-	reports := p.followers.recent(p.cfg.MaxHeartbeat)
-	nearer := p.nearerVoters(surveys, reports)
+	followers := p.followers()
+	nearer := p.nearerVoters(surveys, followers)
 	p.rounds = make(map[string]int, len(nearer))
 	own := diskTimes{average: p.space.metrics.recentFsync(), slowest: p.disk.Activity().Slowest}
 	measureDisks := false
 	for _, name := range slices.Sorted(maps.Keys(nearer)) {
 		p.rounds[name] = previous[name] + 1
-		disk := diskTimes{average: surveys[name].fsync, slowest: reports[name].SlowestWrite}
+		disk := diskTimes{average: surveys[name].fsync, slowest: followers[name].report.SlowestWrite}
 		switch {
 		case time.Duration(previous[name])*pingInterval < nearerPeriod:
 			measureDisks = true
@@ -227,19 +214,19 @@ func (p *placement) chooseSuccessor() (target string) {
 }
 
 // nearerVoters returns the voters that currently meet the conditions on distance, health and
-// reachability, with their round trips to a quorum. reports has the members that reach the leader.
+// reachability, with their round trips to a quorum.
 func (p *placement) nearerVoters(
-	surveys map[string]receivedSurvey, reports map[string]receivedReport,
+	surveys map[string]receivedSurvey, followers map[string]*peer,
 ) roundTrips {
 	configuration := p.configuration()
 	voters, members := votersOf(configuration), []string{p.cfg.Name}
-	own := p.pinger.get((*link).withoutLoad)
+	own := p.pingTimes((*link).withoutLoad)
 	current, ok := own.toQuorum(p.cfg.Name, voters)
 	if !ok || current < nearerMargin {
 		return nil
 	}
 	for _, s := range serversOf(configuration) {
-		if _, probes := reports[s.Name]; probes {
+		if _, probes := followers[s.Name]; probes {
 			members = append(members, s.Name)
 		}
 	}
@@ -284,7 +271,7 @@ func (p *placement) relocate(ctx context.Context, target string) {
 	p.latest = relocation{term: p.term, count: p.latest.count + 1, at: time.Now()}
 	p.mu.Unlock()
 	p.log.Info("transferring leadership to a voter that is nearer to a quorum", "to", target,
-		"round_trips", p.pinger.get((*link).shortest))
+		"round_trips", p.pingTimes((*link).shortest))
 	if err := p.handOver(ctx, []string{target}); err != nil && ctx.Err() == nil {
 		p.log.Warn("failed to transfer leadership to a nearer voter", "to", target, "err", err)
 	}

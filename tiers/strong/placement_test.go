@@ -262,7 +262,7 @@ func TestMemberWithoutSurveyIsNeitherChosenNorAnObstacle(t *testing.T) {
 		el, old, current := far.currentTier().elections, c.others(far)[0], c.others(far)[1]
 		surveys := el.placement.recentSurveys()
 		delete(surveys, old.name)
-		nearer := el.placement.nearerVoters(surveys, el.followers.recent(time.Minute))
+		nearer := el.placement.nearerVoters(surveys, el.followers())
 		if _, ok := nearer[current.name]; !ok || len(nearer) != 1 {
 			t.Errorf("nearer voters = %v, want only %s", nearer, current.name)
 		}
@@ -274,7 +274,7 @@ func TestMemberWithoutSurveyIsNeitherChosenNorAnObstacle(t *testing.T) {
 		if _, err := el.handleProbe(probe); err != nil {
 			t.Errorf("handleProbe(probe without a survey) = %v, want success", err)
 		}
-		if s, ok := el.placement.recentSurveys()["old"]; ok {
+		if s := el.view.get("old").survey; !s.at.IsZero() {
 			t.Errorf("survey after a probe without one = %v, want none", s)
 		}
 	})

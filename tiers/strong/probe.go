@@ -1,13 +1,16 @@
 package strong
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
 // A leader probe carries the follower's diskSpace, the value true, its memory cap in bytes and a
@@ -31,6 +34,20 @@ func (el *elections) encodeProbe() []byte {
 	return b
 }
 
+// reportUnhealthy sends the leader a new survey if this member is not healthy. The leader polls the
+// status of the voters before a handover, and the periodic survey may be seconds old by then. The
+// wait is short, because the survey only has to arrive ahead of the status.
+func (el *elections) reportUnhealthy(ctx context.Context) {
+	leader := el.epoch().leader
+	if leader == "" || leader == el.cfg.Name || el.placement.healthy() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, el.cfg.Heartbeat/8)
+	defer cancel()
+	el.placement.unsent.Store(el.placement.ownSurvey())
+	_, _ = el.peers.Get(leader).Call(ctx, methodProbe, el.encodeProbe()) // it only improves a ranking
+}
+
 // handleProbe records the resources that a follower reports in a probe, and responds.
 func (el *elections) handleProbe(body []byte) ([]byte, error) {
 	var (
@@ -38,16 +55,23 @@ func (el *elections) handleProbe(body []byte) ([]byte, error) {
 		knowsCap bool
 		capBytes int64
 		report   followerReport
-		measured survey
+		measured *survey
 	)
 	if len(body) > 0 {
 		if err := wire.Unmarshal(body, &space, &knowsCap, &capBytes, &report, &measured); err != nil {
 			return nil, fmt.Errorf("malformed disk space report: %w", err)
 		}
-		el.space.handleReport(space)
-		el.followers.record(space.Member, report)
-		el.placement.record(space.Member, &measured)
-		el.memory.handleReport(membudget.Cap{Member: space.Member, Bytes: capBytes})
+		now := time.Now()
+		el.view.update(space.Member, func(p *peer) {
+			p.probed, p.report, p.space, p.memoryCap = now, report, space, capBytes
+			if report.RoundTrip > 0 { // otherwise the follower has not completed a probe yet
+				p.minRoundTrip.Observe(report.RoundTrip, window.MinLength, now)
+			}
+		})
+		if measured != nil {
+			el.placement.record(space.Member, measured)
+		}
+		el.estimateQuorum()
 	}
 	var term uint64
 	if el.raft.State() == raft.Leader {

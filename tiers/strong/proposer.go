@@ -107,9 +107,8 @@ func (p *proposer) run(ctx context.Context) {
 // flow returns the window of uncommitted entries. It depends only on the leader's own disk, because
 // each follower's pipeline combines entries as that follower's disk requires.
 func (p *proposer) flow() window.Flow {
-	return window.Flow{
-		Base: baseEntries, RoundTrip: p.quorumDistance(), Disk: p.metrics.recentFsync(),
-	}
+	_, minimum := p.commitRoundTrips()
+	return window.Flow{Base: baseEntries, RoundTrip: minimum, Disk: p.metrics.recentFsync()}
 }
 
 // passGates waits until the log entry e may be proposed. A backup restore can delay it (see

@@ -2,7 +2,6 @@ package strong
 
 import (
 	"errors"
-	"sync"
 	"syscall"
 	"time"
 )
@@ -14,12 +13,7 @@ const (
 	refusalAge = 250 * time.Millisecond
 )
 
-// refusals records which voters refuse connections.
-type refusals struct {
-	mu     sync.Mutex
-	probes map[string]*refusalProbe // by voter; guarded by mu, as are the values
-}
-
+// refusalProbe records whether a voter refuses connections.
 type refusalProbe struct {
 	inFlight bool
 	finished time.Time
@@ -36,33 +30,25 @@ func QuorumDown(t *Tier) bool {
 			continue
 		}
 		voters++
-		if s.Name != t.cfg.Name && t.refusals.check(t.elections, s.Name) {
+		if s.Name != t.cfg.Name && t.refuses(s.Name) {
 			down++
 		}
 	}
 	return down > 0 && voters-down <= voters/2
 }
 
-// check reports whether a voter has just refused a connection, and probes it again if that is due.
-func (r *refusals) check(el *elections, voter string) bool {
-	r.mu.Lock()
-	if r.probes == nil {
-		r.probes = make(map[string]*refusalProbe)
-	}
-	p := r.probes[voter]
-	if p == nil {
-		p = new(refusalProbe)
-		r.probes[voter] = p
-	}
-	age := time.Since(p.finished)
-	refused, due := p.refused && age < refusalAge, !p.inFlight && age >= refusalProbeInterval
-	p.inFlight = p.inFlight || due
-	r.mu.Unlock()
+// refuses reports whether a voter has just refused a connection, and probes it again if that is due.
+func (e *engine) refuses(voter string) (refused bool) {
+	due := false
+	e.view.update(voter, func(p *peer) {
+		r, age := &p.refusal, time.Since(p.refusal.finished)
+		refused, due = r.refused && age < refusalAge, !r.inFlight && age >= refusalProbeInterval
+		r.inFlight = r.inFlight || due
+	})
 	if due {
-		el.peers.Get(voter).Go(methodProbe, nil, func(_ []byte, err error) {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			*p = refusalProbe{finished: time.Now(), refused: errors.Is(err, syscall.ECONNREFUSED)}
+		e.peers.Get(voter).Go(methodProbe, nil, func(_ []byte, err error) {
+			result := refusalProbe{finished: time.Now(), refused: errors.Is(err, syscall.ECONNREFUSED)}
+			e.view.update(voter, func(p *peer) { p.refusal = result })
 		})
 	}
 	return refused

@@ -39,7 +39,7 @@ func (x *readIndex) handleLeaderState([]byte) ([]byte, error) {
 // runFastest is like runRound, but runs a direct round if that saves time. A direct round costs a
 // request to every voter, so it is not used where the leader is near or responds by itself.
 func (x *readIndex) runFastest(ctx context.Context, moved <-chan struct{}) (uint64, error) {
-	if x.raft.State() == raft.Leader || x.leaderDistance() < window.MinStep {
+	if _, rtt := x.detector.roundTrips(); x.raft.State() == raft.Leader || rtt < window.MinStep {
 		return x.runRound(ctx, moved)
 	}
 	e, old := x.epoch(), x.oldLeader.Load()
@@ -146,7 +146,8 @@ func (x *readIndex) runDirect(
 			case err != nil:
 				return 0, err
 			default:
-				overdue = time.After(x.leaderDistance())
+				_, rtt := x.detector.roundTrips()
+				overdue = time.After(rtt)
 			}
 			timeout.Reset(x.peerTimeout()) // leave the fallback its usual time
 		case <-overdue:

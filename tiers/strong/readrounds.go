@@ -70,7 +70,6 @@ type readRounds struct {
 	awaitingApply map[*readGroup]struct{}
 	closed        bool // guarded by mu
 
-	rtt           quorumRTT
 	lastSucceeded atomic.Bool // the last round succeeded
 	wake          notify.Signal
 	refreshDue    notify.Signal // wakes refresh
@@ -361,7 +360,7 @@ func (r *readRounds) runInline(ctx context.Context, c *readGroup) {
 	r.endRound()
 	switch {
 	case err == nil:
-		r.observeRound(begun)
+		r.estimates.observeRound(begun)
 		r.handleSuccess(c, nil, index, begun)
 	case ctx.Err() == nil:
 		r.handleFailure(c, begun, err)
@@ -408,8 +407,7 @@ func (r *readRounds) refresh(ctx context.Context) {
 			r.refreshWithRetries(time.Now())
 			continue
 		}
-		r.rtt.observe(begun, time.Now())
-		r.observeRound(begun)
+		r.estimates.observeRound(begun)
 		r.handleSuccess(nil, nil, index, begun)
 	}
 }

@@ -53,7 +53,7 @@ func newRoundRunner(r *readRounds) *roundRunner {
 // run starts rounds until ctx is canceled. It then leaves their waiters in the queue.
 func (r *roundRunner) run(ctx context.Context) {
 	for {
-		flow := window.Flow{Base: baseRounds, RoundTrip: r.roundDistance()}
+		flow := window.Flow{Base: baseRounds, RoundTrip: r.estimates.minRoundTime()}
 		var wake <-chan struct{}
 		var due <-chan time.Time
 		switch d, full := r.gate.Delay(flow); {
@@ -109,8 +109,7 @@ func (r *roundRunner) finish(ctx context.Context, x *round) {
 		return
 	}
 	if x.err == nil {
-		r.rtt.observe(x.begun, time.Now())
-		r.observeRound(x.begun)
+		r.estimates.observeRound(x.begun)
 		r.highest = max(r.highest, x.index)
 		for _, served := range r.open[:at+1] {
 			r.handleSuccess(served.group, served.waiters, r.highest, served.begun)

@@ -121,7 +121,8 @@ func (s *sender) run(ctx context.Context) {
 
 // flow returns the window of forwarded batches. The leader acknowledges them before it stores them.
 func (s *sender) flow() window.Flow {
-	return window.Flow{Base: baseForwards, RoundTrip: s.leaderDistance()}
+	_, minimum := s.detector.roundTrips() // 0 on the leader
+	return window.Flow{Base: baseForwards, RoundTrip: minimum}
 }
 
 // resendSoon schedules a resend of all pending transactions after a short delay. Failures during

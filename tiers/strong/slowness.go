@@ -1,14 +1,11 @@
 package strong
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/align"
@@ -39,48 +36,12 @@ type followerReport struct {
 	Lagging      bool
 }
 
-// followerReports holds the latest report of each follower. It is safe for concurrent use.
-type followerReports struct {
-	mu     sync.Mutex
-	byName map[string]receivedReport // guarded by mu
-
-	// quorumRTT is the round trip to a quorum according to the reports, or 0 on a follower.
-	quorumRTT atomic.Int64
-}
-
-type receivedReport struct {
-	followerReport
-	at time.Time
-}
-
-func (f *followerReports) record(name string, r followerReport) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.byName == nil {
-		f.byName = make(map[string]receivedReport)
-	}
-	f.byName[name] = receivedReport{r, time.Now()}
-}
-
-// recent returns the reports that are at most maxAge old, and discards the others.
-func (f *followerReports) recent(maxAge time.Duration) map[string]receivedReport {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	maps.DeleteFunc(f.byName, func(_ string, r receivedReport) bool { return time.Since(r.at) > maxAge })
-	return maps.Clone(f.byName)
-}
-
-// voterReports returns the reports of the other voters that are in contact, and the size of a
-// quorum.
-func (e *engine) voterReports() (reports []receivedReport, quorum int) {
-	recent := e.followers.recent(e.cfg.MaxHeartbeat)
+// followingVoters returns the other voters that are in contact, and the size of a quorum.
+func (e *engine) followingVoters() (voters map[string]*peer, quorum int) {
+	voters = e.followers()
 	others, self := e.voters()
-	for _, name := range others {
-		if r, ok := recent[name]; ok {
-			reports = append(reports, r)
-		}
-	}
-	return reports, (len(others)+boolInt(self))/2 + 1
+	maps.DeleteFunc(voters, func(name string, _ *peer) bool { return !slices.Contains(others, name) })
+	return voters, (len(others)+boolInt(self))/2 + 1
 }
 
 // isReplaceableLeader reports whether this member leads, and a quorum of other voters has disks
@@ -89,13 +50,14 @@ func (e *engine) isReplaceableLeader(stalled time.Duration) bool {
 	if !e.isLeader() {
 		return false
 	}
-	reports, quorum := e.voterReports()
+	voters, quorum := e.followingVoters()
 	if stalled >= e.cfg.stallTimeout() && quorum > 1 {
 		return true // Raft is blocked, and cannot even notice that it has been deposed
 	}
-	for _, r := range reports {
+	for _, p := range voters {
 		// The report must show that the voter is still running, and has not stalled since.
-		quorum -= boolInt(fasterFactor*max(r.SlowestWrite, time.Since(r.at), r.RoundTrip/2) <= stalled)
+		delay := max(p.report.SlowestWrite, time.Since(p.probed), p.report.RoundTrip/2)
+		quorum -= boolInt(fasterFactor*delay <= stalled)
 	}
 	return quorum <= 0
 }
@@ -103,7 +65,8 @@ func (e *engine) isReplaceableLeader(stalled time.Duration) bool {
 // extended adds to a timeout what a ReadIndex round takes on the current network: up to three round
 // trips. An unreachable peer yields no new measurement, so a partition does not extend it.
 func (e *engine) extended(timeout time.Duration) time.Duration {
-	return timeout + 3*min(e.roundTrip(), e.cfg.MaxHeartbeat)
+	latest, _ := e.commitRoundTrips()
+	return timeout + 3*min(latest, e.cfg.MaxHeartbeat)
 }
 
 // peerTimeout is how long a small request to other members may take.
@@ -127,18 +90,11 @@ func (el *elections) monitorCommits(ctx context.Context) {
 		}
 		term, previous := el.raft.CurrentTerm(), committed
 		if !el.isLeader() {
-			el.followers.quorumRTT.Store(0)
 			stalled = 0
 			continue
 		}
-		reports, quorum := el.voterReports()
-		slices.SortFunc(reports, func(a, b receivedReport) int {
-			return cmp.Compare(a.RoundTrip, b.RoundTrip)
-		})
-		if quorum > 1 && len(reports) >= quorum-1 {
-			el.followers.quorumRTT.Store(int64(reports[quorum-2].RoundTrip))
-		}
-		idle := slices.DeleteFunc(reports, func(r receivedReport) bool { return !r.Idle })
+		idle, quorum := el.followingVoters()
+		maps.DeleteFunc(idle, func(_ string, p *peer) bool { return !p.report.Idle })
 		committed = el.raft.CommitIndex()
 		if committed != previous || committed >= el.raft.LastIndex() || len(idle) < quorum ||
 			el.disk.Activity().Writing {
@@ -158,16 +114,17 @@ func (el *elections) monitorCommits(ctx context.Context) {
 // ownReport describes this member's speed.
 func (el *elections) ownReport() followerReport {
 	disk := el.disk.Activity()
+	rtt, _ := el.detector.roundTrips()
 	return followerReport{
-		SlowestWrite: disk.Slowest, RoundTrip: el.detector.roundTrip(), Lagging: el.lag.lagging.Load(),
+		SlowestWrite: disk.Slowest, RoundTrip: rtt, Lagging: el.lag.lagging.Load(),
 		Idle: !disk.Writing && !el.transport.Receiving(el.cfg.Heartbeat),
 	}
 }
 
 // slowness names this member's slow disk or link and, on the leader, those of the followers.
 func (el *elections) slowness() (notices []string) {
-	reports := map[string]receivedReport{el.cfg.Name: {followerReport: el.ownReport()}}
-	maps.Copy(reports, el.followers.recent(el.cfg.MaxHeartbeat))
+	reports := collect(&el.view, func(p *peer) (followerReport, bool) { return p.report, el.follows(p) })
+	reports[el.cfg.Name] = el.ownReport()
 	for _, name := range slices.Sorted(maps.Keys(reports)) {
 		r := reports[name]
 		if r.SlowestWrite >= slowThreshold { // "strata status" recognizes this text
@@ -190,10 +147,6 @@ func (el *elections) slowness() (notices []string) {
 // member then spends round trips and messages to avoid waiting for consecutive writes.
 func (e *engine) diskBound() bool {
 	slowest := e.disk.Activity().Slowest
-	return slowest >= diskBoundWrite && slowest >= diskBoundRoundTrips*e.roundTrip()
-}
-
-// roundTrip returns the latest round-trip time to the leader or, on the leader, to a quorum.
-func (e *engine) roundTrip() time.Duration {
-	return max(e.detector.roundTrip(), time.Duration(e.followers.quorumRTT.Load()))
+	latest, _ := e.commitRoundTrips()
+	return slowest >= diskBoundWrite && slowest >= diskBoundRoundTrips*latest
 }

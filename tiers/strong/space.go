@@ -26,19 +26,15 @@ import (
 type spaceMonitor struct {
 	*engine
 	metrics   *metrics
-	handover  func(context.Context) error
 	free      freespace.Watch
 	remeasure notify.Signal // requests an immediate measurement
 	// reclaiming is set while a snapshot is taken to reclaim space. That snapshot may use the
 	// reserve.
 	reclaiming atomic.Bool
 
-	mu  sync.Mutex
-	own diskSpace // guarded by mu
-	// members holds the latest report from each member, mostly received while this member was the
-	// leader. It is guarded by mu.
-	members map[string]spaceReport
-	written uint64 // bytes proposed since the last measurement; guarded by mu
+	mu      sync.Mutex
+	own     diskSpace // guarded by mu
+	written uint64    // bytes proposed since the last measurement; guarded by mu
 	// refusal is the leader's reason for rejecting writes, or empty if writes are accepted. It is
 	// guarded by mu.
 	refusal string
@@ -52,7 +48,7 @@ func newSpace(e *engine, m *metrics, holds func() uint64) *spaceMonitor {
 			Space: cfg.Space, Dir: cfg.Dir, Reserve: cfg.DiskReserve, Holds: holds,
 		},
 		own:       diskSpace{Member: cfg.Name},
-		remeasure: notify.NewSignal(), members: make(map[string]spaceReport),
+		remeasure: notify.NewSignal(),
 	}
 }
 
@@ -73,11 +69,6 @@ func (r diskSpace) of() freespace.Room {
 func (r diskSpace) short() bool { return r.of().Short() }
 
 func (r diskSpace) String() string { return r.Member + " has " + r.of().String() }
-
-type spaceReport struct {
-	diskSpace
-	at time.Time
-}
 
 // measure updates the record of this member's free disk space. It first checks that the member's
 // files still exist, so that a member without writes detects a deletion too.
@@ -116,13 +107,6 @@ func (s *spaceMonitor) report() diskSpace {
 	return s.own
 }
 
-// handleReport records the free disk space that another member has reported.
-func (s *spaceMonitor) handleReport(r diskSpace) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.members[r.Member] = spaceReport{r, time.Now()}
-}
-
 // setRefusal records the leader's reason for rejecting writes. An empty reason means that writes
 // are accepted.
 func (s *spaceMonitor) setRefusal(refusal string) {
@@ -149,6 +133,7 @@ func (s *spaceMonitor) refusalReason() string {
 func (s *spaceMonitor) evaluate(
 	others []string, now time.Time, timeout time.Duration, settled bool,
 ) (refusal string, roomier bool) {
+	probed := collect(&s.view, func(p *peer) (peer, bool) { return *p, !p.probed.IsZero() })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	enough, unheard, need, names := 0, 0, (len(others)+1)/2+1, ""
@@ -159,15 +144,15 @@ func (s *spaceMonitor) evaluate(
 		enough++
 	}
 	for _, name := range others {
-		r, known := s.members[name]
+		p, known := probed[name]
 		switch {
-		case known && now.Sub(r.at) < timeout && !r.short():
+		case known && now.Sub(p.probed) < timeout && !p.space.short():
 			enough++
 		case !known && !settled:
 			unheard++
-		case known && now.Sub(r.at) < timeout:
+		case known && now.Sub(p.probed) < timeout:
 			short = true
-			names += "; " + r.String()
+			names += "; " + p.space.String()
 		case settled:
 			names += "; " + name + " is unreachable"
 		}
@@ -220,7 +205,7 @@ func (s *spaceMonitor) run(ctx context.Context) {
 				next = now.Add(s.cfg.Patience)
 				s.log.Warn("disk is nearly full; transferring leadership", "dir", s.cfg.Dir)
 				callCtx, cancel := context.WithTimeout(ctx, s.cfg.Patience)
-				if err := s.handover(callCtx); err != nil {
+				if err := s.handOver(callCtx, others); err != nil {
 					s.log.Warn("leadership transfer failed", "err", err)
 				}
 				cancel()

@@ -73,7 +73,7 @@ func (t *Tier) Status() Status {
 		s.LastContact = t.raft.LastContact()
 	}
 	s.Patience, s.RoundTrip = t.detector.timings()
-	measured := t.elections.placement.pinger.get((*link).shortest)
+	measured := t.pingTimes((*link).shortest)
 	s.RoundTrips = measured
 	s.QuorumRoundTrip, _ = measured.toQuorum(t.cfg.Name, votersOf(t.configuration()))
 	s.Slow = t.elections.slowness()

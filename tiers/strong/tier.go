@@ -37,7 +37,6 @@ type Tier struct {
 	notifier  *notifier
 
 	elections *elections
-	refusals  refusals
 	terms     *terms
 	members   *members
 	self      *registration

@@ -41,7 +41,7 @@ func TestMinIgnoresSpikesAndFollowsLongerRoute(t *testing.T) {
 		{time.Minute, 40 * ms, 40 * ms},
 	} {
 		now = now.Add(step.after)
-		m.Observe(step.sample, now)
+		m.Observe(step.sample, MinLength, now)
 		if got := m.Get(); got != step.want {
 			t.Errorf("step %d: Get() = %v, want %v", i, got, step.want)
 		}

@@ -30,8 +30,8 @@ func (m *Max) Get(now time.Time) time.Duration {
 	return max(m.current, m.previous)
 }
 
-// MinLength is the Length of a Min. It is short, so that a Min soon follows a route that has become
-// longer, but still spans tens of probes.
+// MinLength is the usual length of a Min. It is short, so that a Min soon follows a route that has
+// become longer, but still spans tens of probes.
 const MinLength = time.Second
 
 // Min is a sliding minimum of round trips. Unlike an average, it ignores the time that messages
@@ -42,13 +42,13 @@ type Min struct {
 	current, previous time.Duration
 }
 
-// Observe records a duration.
-func (m *Min) Observe(d time.Duration, now time.Time) {
+// Observe records a duration that counts for at least length, which is the same in each call.
+func (m *Min) Observe(d, length time.Duration, now time.Time) {
 	switch age := now.Sub(m.start); {
-	case age >= 2*MinLength:
+	case age >= 2*length:
 		*m = Min{start: now, current: d, previous: d}
-	case age >= MinLength:
-		*m = Min{start: m.start.Add(MinLength), current: d, previous: m.current}
+	case age >= length:
+		*m = Min{start: m.start.Add(length), current: d, previous: m.current}
 	default:
 		m.current = min(m.current, d)
 	}
