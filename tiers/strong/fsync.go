@@ -46,3 +46,7 @@ func FsyncLatency(t *Tier) (recent time.Duration, histogram map[float64]uint64) 
 	t.metrics.mu.Unlock()
 	return l.recent, l.histogram()
 }
+
+// diskBound reports whether this member's log writes determine the latency of a commit. It then
+// spends messages to avoid waiting for consecutive writes.
+func (t *Tier) diskBound() bool { return t.proposer.flow().DiskBound() }

@@ -14,7 +14,7 @@ import (
 )
 
 // baseEntries is the window of proposed but uncommitted entries on a local network. Two to four
-// keep the disks busy when they are slow; a higher limit only produces smaller entries.
+// keep the disks busy; a higher limit only produces smaller entries.
 const baseEntries = 3
 
 // proposer runs on the leader and proposes the transactions that members have forwarded as Raft log
@@ -38,7 +38,6 @@ func (p *proposer) run(ctx context.Context) {
 	uncommitted := window.NewGate()
 	held := time.NewTimer(order.HoldTime)
 	defer held.Stop()
-	var proposed time.Time // when Raft accepted the last entry
 	for {
 		select {
 		case <-ctx.Done():
@@ -47,18 +46,15 @@ func (p *proposer) run(ctx context.Context) {
 		case <-held.C:
 		}
 		for {
-			rest := p.queue.Hold(time.Now())
-			entries, _ := uncommitted.InFlight()
-			if rest == 0 && entries > 0 && p.diskBound() && !p.queue.HasFullEntry() {
-				// Writing another entry would delay the commit of the previous one.
-				rest = 3*p.disk.Activity().Slowest - time.Since(proposed)
-			}
-			if rest > 0 {
-				held.Reset(rest)
+			flow := p.flow()
+			flow.Serial = !p.queue.HasFullEntry() // holding a full entry back would only lower the throughput
+			rest, full := uncommitted.Delay(flow)
+			if ctx.Err() != nil || full { // the next commit wakes this loop
 				break
 			}
-			if ctx.Err() != nil || !uncommitted.Wait(ctx, nil, p.flow) {
-				return
+			if rest = max(rest, p.queue.Hold(time.Now(), flow.DiskBound())); rest > 0 {
+				held.Reset(rest)
+				break
 			}
 			e, size := p.queue.Next()
 			if e == nil {
@@ -86,7 +82,6 @@ func (p *proposer) run(ctx context.Context) {
 			_, bytes := uncommitted.InFlight() // the entry commits only after the earlier ones
 			begun := time.Now()
 			f := p.appendEntry(b)
-			proposed = time.Now()
 			release()
 			flights.Go(func() {
 				err := p.awaitFor(f, order.Longer(bytes))

@@ -104,11 +104,12 @@ func TestFollowerBehindQuorumAppliesStoredEntries(t *testing.T) {
 		follower := c.others(leader)[0]
 		leader.write(t, "/a")
 		time.Sleep(time.Second)
-		follower.disk.Set(simdisk.Faults{Slow: diskBoundWrite - time.Millisecond})
+		const fsync = 40 * time.Millisecond
+		follower.disk.Set(simdisk.Faults{Slow: fsync})
 		leader.write(t, "/b")
 		tier := leader.currentTier()
 		want := tier.commitIndex()
-		time.Sleep(diskBoundWrite / 4)
+		time.Sleep(fsync / 4)
 		// The follower learns of a later commit, but does not receive that entry.
 		c.isolate(follower)
 		later := *tier.notifier.last.Load()

@@ -17,12 +17,6 @@ const fasterFactor = 3
 // slowThreshold is the duration from which the status reports a write or a round trip as slow.
 const slowThreshold = 500 * time.Millisecond
 
-// A member is disk-bound if a recent write has reached both of these limits.
-const (
-	diskBoundWrite      = 50 * time.Millisecond
-	diskBoundRoundTrips = 10
-)
-
 var errCannotCommit = errors.New("this member could not commit entries while it was the leader")
 
 // followerReport is what a follower's probe says about its speed. It lets the leader distinguish
@@ -140,13 +134,4 @@ func (el *elections) slowness() (notices []string) {
 		}
 	}
 	return notices
-}
-
-// diskBound reports whether recent disk writes were so slow that they, and not the network or the
-// CPU, determine the latency of a commit. Raft's main loop commits nothing while it writes, so the
-// member then spends round trips and messages to avoid waiting for consecutive writes.
-func (e *engine) diskBound() bool {
-	slowest := e.disk.Activity().Slowest
-	latest, _ := e.commitRoundTrips()
-	return slowest >= diskBoundWrite && slowest >= diskBoundRoundTrips*latest
 }

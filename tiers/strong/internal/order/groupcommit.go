@@ -12,6 +12,9 @@ const (
 	// mergeTxns is the number of transactions per commit from which fewer entries matter more than
 	// the latency of one.
 	mergeTxns = 2 * busyTxns
+	// On a disk-bound leader, diskMergeTxns replaces mergeTxns, and the wait may take one
+	// diskMergeShare of a commit. After a wait in vain, diskMergeRest entries do without it.
+	diskMergeTxns, diskMergeShare, diskMergeRest = 8, 3, 16
 )
 
 // groupCommit decides how long to delay an entry, while none is in flight, for transactions that
@@ -23,10 +26,12 @@ type groupCommit struct {
 	lastProposal time.Time // when the last entry was proposed
 	// commitLatency is the most recent time from a proposal to the next commit. It underestimates
 	// the latency of an entry when several are in flight.
-	commitLatency time.Duration
-	round         int // transactions in the last entry, plus those that arrived during it
-	earlierRound  int // an earlier, larger number of transactions that may recur; 0 if none
-	misses        int // number of smaller entries since then
+	commitLatency  time.Duration
+	round          int  // transactions in the last entry, plus those that arrived during it
+	earlierRound   int  // an earlier, larger number of transactions that may recur; 0 if none
+	misses         int  // number of smaller entries since then
+	mergingForDisk bool // the next entry has waited because the leader is disk-bound
+	rest           int  // the number of entries until it may do so again
 }
 
 // expected returns how many transactions are likely to arrive together.
@@ -35,6 +40,11 @@ func (g *groupCommit) expected() int { return max(g.round, g.earlierRound) }
 // proposed updates the estimate of how many transactions arrive together, given the number in the
 // log entry that is being proposed.
 func (g *groupCommit) proposed(txns int, now time.Time) {
+	g.rest = max(0, g.rest-1)
+	if g.mergingForDisk && txns < g.round*3/4 { // the clients do not wait for their previous writes
+		g.rest = diskMergeRest
+	}
+	g.mergingForDisk = false
 	if e := g.expected(); txns < e && g.misses+1 < gatherMisses {
 		g.earlierRound = e
 		g.misses++
@@ -55,15 +65,21 @@ func (g *groupCommit) committed(now time.Time) { g.commitLatency = now.Sub(g.las
 // wait returns how much longer to delay the next log entry so that more transactions can join it,
 // given how many it has and when the oldest arrived. The delay after the previous commit never
 // exceeds the commit latency.
-func (g *groupCommit) wait(txns int, since, now time.Time) time.Duration {
+func (g *groupCommit) wait(txns int, since, now time.Time, diskBound bool) time.Duration {
 	if txns >= g.expected() {
 		return 0
 	}
+	limit := min(g.commitLatency, gatherTime)
+	g.mergingForDisk = diskBound && g.round >= diskMergeTxns && g.rest == 0 && txns < g.round
+	if g.mergingForDisk {
+		limit = max(limit, min(g.commitLatency/diskMergeShare, busyHoldTime))
+	}
 	// Under heavy load, wait for the clients of the previous entry even if other transactions have
 	// been waiting since before it committed. The clients would otherwise form two groups that
-	// take turns, which doubles the number of entries.
-	if commit := g.lastProposal.Add(g.commitLatency); g.round >= mergeTxns && commit.After(since) {
+	// take turns, which doubles the number of entries and, on a slow disk, halves the throughput.
+	if commit := g.lastProposal.Add(g.commitLatency); commit.After(since) &&
+		(g.round >= mergeTxns || g.mergingForDisk) {
 		since = commit
 	}
-	return max(0, min(g.commitLatency, gatherTime)-now.Sub(since))
+	return max(0, limit-now.Sub(since))
 }

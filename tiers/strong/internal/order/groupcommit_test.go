@@ -25,7 +25,7 @@ func simulateEntries(g *groupCommit, now time.Time, entries int, after ...time.D
 			}
 			rest := time.Duration(0)
 			if queued > 0 {
-				rest = g.wait(queued, since, now)
+				rest = g.wait(queued, since, now, false)
 			}
 			if queued > 0 && rest == 0 {
 				break
@@ -64,7 +64,7 @@ func TestGroupCommitBatchesConcurrentWriters(t *testing.T) {
 		var g groupCommit
 		now := time.Unix(1, 0)
 		for range 10 {
-			if w := g.wait(1, now, now); w != 0 {
+			if w := g.wait(1, now, now, false); w != 0 {
 				t.Fatalf("wait = %v, want 0", w)
 			}
 			g.proposed(1, now)
@@ -94,7 +94,7 @@ func TestGroupCommitBatchesConcurrentWriters(t *testing.T) {
 		simulateEntries(&g, now, 12, 200*us, 600*us)
 		waits := 0
 		for range 20 {
-			if w := g.wait(1, now, now); w > min(flightTime, gatherTime) {
+			if w := g.wait(1, now, now, false); w > min(flightTime, gatherTime) {
 				t.Fatalf("wait = %v, want at most %v", w, min(flightTime, gatherTime))
 			} else if w > 0 {
 				waits++
@@ -112,10 +112,10 @@ func TestGroupCommitBatchesConcurrentWriters(t *testing.T) {
 		now := time.Unix(1, 0)
 		g.proposed(1000, now.Add(-flightTime))
 		g.committed(now)
-		if w := g.wait(1000, now, now); w != 0 {
+		if w := g.wait(1000, now, now, false); w != 0 {
 			t.Errorf("wait with all expected transactions = %v, want 0", w)
 		}
-		if w := g.wait(999, now, now); w != flightTime {
+		if w := g.wait(999, now, now, false); w != flightTime {
 			t.Errorf("999 of 1000 txns wait %v, want %v", w, flightTime)
 		}
 	})
@@ -134,13 +134,13 @@ func TestGroupCommitWaitsForPreviousClientsUnderHeavyLoad(t *testing.T) {
 		g.arrivedLate(test.group)
 		commit := proposed.Add(flightTime)
 		g.committed(commit)
-		if got := g.wait(test.group, proposed, commit); got != test.want {
+		if got := g.wait(test.group, proposed, commit, false); got != test.want {
 			t.Errorf("a group of %d waits %v after the commit, want %v", test.group, got, test.want)
 		}
-		if got := g.wait(2*test.group, proposed, commit); got != 0 {
+		if got := g.wait(2*test.group, proposed, commit, false); got != 0 {
 			t.Errorf("both groups of %d wait %v, want 0", test.group, got)
 		}
-		if got := g.wait(test.group, proposed, commit.Add(flightTime)); got != 0 {
+		if got := g.wait(test.group, proposed, commit.Add(flightTime), false); got != 0 {
 			t.Errorf("a group of %d waits %v after the limit, want 0", test.group, got)
 		}
 	}

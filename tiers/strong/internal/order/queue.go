@@ -100,15 +100,15 @@ func (q *Queue) Landed() {
 }
 
 // Hold returns how much longer the next entry should wait for more transactions, or 0 if it should
-// be proposed now.
-func (q *Queue) Hold(now time.Time) time.Duration {
+// be proposed now. diskBound is window.Flow.DiskBound for the leader.
+func (q *Queue) Hold(now time.Time, diskBound bool) time.Duration {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.queue) == 0 || q.queued >= holdTxns {
 		return 0
 	}
 	if !q.inFlight {
-		return q.group.wait(q.queued, q.since, now)
+		return q.group.wait(q.queued, q.since, now, diskBound)
 	}
 	hold := HoldTime
 	if q.lastTxns >= busyTxns {

@@ -20,6 +20,9 @@ func TestFlowSpacesRequestsBeyondBase(t *testing.T) {
 		"at the size":         {distant, 10, 0, 0, true},
 		"at the byte limit":   {distant, 2, MaxBytes, 0, true},
 		"on a local network":  {Flow{Base: 2, RoundTrip: ms}, 2, 0, 0, true},
+		"serial, slow disk":   {Flow{Base: 3, RoundTrip: ms, Disk: 2 * ms, Serial: true}, 1, 0, 0, true},
+		"serial, fast disk":   {Flow{Base: 3, Disk: ms, Serial: true}, 2, 0, 0, false},
+		"serial, distant":     {Flow{Base: 3, RoundTrip: 80 * ms, Disk: 10 * ms, Serial: true}, 2, 0, 0, false},
 		"on a very long link": {Flow{Base: 2, RoundTrip: time.Minute}, 2 + MaxExtra, 0, 0, true},
 	} {
 		delay, full := test.flow.Delay(test.requests, test.bytes, ms)
