@@ -65,7 +65,7 @@ func runComparison(ctx context.Context, commit string, args []string) error {
 	if run == nil {
 		return err
 	}
-	return errors.Join(err, report.WriteComparison(os.Stdout, run, commit))
+	return errors.Join(err, report.WriteComparison(os.Stdout, run, commit, env.baseline.kind()))
 }
 
 // execute runs the plan of a mode in a temporary directory. The returned run is nil if the plan
@@ -83,7 +83,7 @@ func execute(ctx context.Context, mode string, o options, env environment,
 		return nil, err
 	}
 	run := &report.Run{When: time.Now(), Mode: mode, Machine: describeMachine(),
-		Commit: env.commit, Peers: env.peers}
+		Commit: env.commit, Build: env.strata.kind(), Peers: env.peers}
 	r := &runner{plan: p, env: env, work: work, port: o.port, progress: os.Stderr}
 	collect := func() { run.Samples, run.Notes, run.Took = r.samples, r.notes, time.Since(r.began) }
 	if save != nil {

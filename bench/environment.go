@@ -1,6 +1,7 @@
 package main
 
 import (
+	"debug/buildinfo"
 	"errors"
 	"fmt"
 	"os"
@@ -30,6 +31,20 @@ type environment struct {
 type build struct {
 	server string
 	driver string // native/driver, which uses the Go API
+}
+
+// kind returns report.ProfileGuided or report.Plain, as the server's binary records it.
+func (b build) kind() string {
+	info, err := buildinfo.ReadFile(b.server)
+	if err != nil {
+		return "unknown" // STRATA_BIN may be a script
+	}
+	for _, s := range info.Settings {
+		if s.Key == "-pgo" && s.Value != "off" {
+			return report.ProfileGuided
+		}
+	}
+	return report.Plain
 }
 
 // buildOf returns the binaries of report.Strata or report.Baseline.

@@ -29,11 +29,11 @@ import (
 )
 
 const usage = `Usage:
-  bench/run [flags]                  compare Strata with ZooKeeper and etcd (about 23 minutes)
-  bench/run full [flags]             also run the slow workloads (about 50 minutes)
-  bench/run quick [flags]            run one round of the throughput workloads (about 7 minutes)
+  bench/run [flags]                  compare Strata with ZooKeeper and etcd (about 28 minutes)
+  bench/run full [flags]             also run the slow workloads (about 60 minutes)
+  bench/run quick [flags]            run one round of the throughput workloads (about 10 minutes)
   bench/run smoke [flags]            run the default workloads at tiny sizes, to test the setup
-  bench/run compare COMMIT [flags]   compare the working tree with COMMIT (about 19 minutes)
+  bench/run compare COMMIT [flags]   compare the working tree with COMMIT (about 6 minutes)
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
@@ -44,14 +44,19 @@ The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. T
 and runs with -only but without -update, print to standard output instead.
 
 Flags:
-  -only TEXT       run only the workloads whose name contains TEXT; separate alternatives with
-                   commas. With compare, a TEXT that matches no default workload selects from
-                   the others, such as tls or overload
+  -only TEXT       run only the workloads whose name contains TEXT, or the group named TEXT, such
+                   as 'one client'; separate alternatives with commas. With compare, a TEXT that
+                   matches no default workload selects from the others, such as failover or tls
   -update          replace the measured workloads in the stored results, and keep all others
-  -rounds N        number of rounds (default 3, or 4 with compare)
-  -duration TIME   length of each throughput measurement (default 2.5s)
+  -rounds N        number of rounds (default 3)
+  -duration TIME   length of each throughput measurement (default 2.5s, or 1s with compare)
   -limit TIME      skip workloads that would not finish within TIME (default: no limit)
-  -port PORT       first of the 40 loopback ports that servers use (default 27000)
+  -port PORT       first of the 60 loopback ports that servers use (default 27000)
+
+Environment:
+  STRATA_BENCH_BUILD   plain or profile-guided (default: plain with compare and scenarios,
+                       otherwise profile-guided if packaging/strata.pgo exists)
+  STRATA_BIN           measure this server instead of building the working tree
 
 ` + availability.Usage
 

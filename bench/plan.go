@@ -42,6 +42,13 @@ type step struct {
 	goClient bool
 	library  string // the client library whose driver runs the workload, if any
 	atLeader bool   // a single client uses the leader instead of a follower
+	viaAgent bool   // clients connect to the agents instead of the members
+	// fsyncDelay is added to each fsync. It requires a group with slowDisks.
+	fsyncDelay time.Duration
+	// burst is the length of one burst. If it is zero, the step cannot be divided.
+	burst time.Duration
+	// alternatesWith names the step whose bursts alternate with those of this one, if any.
+	alternatesWith string
 	// If overloads is set, the offered load is twice the throughput of that earlier step.
 	overloads string
 }
@@ -50,9 +57,10 @@ type step struct {
 type group struct {
 	name      string
 	members   int
-	agents    int // if not zero, clients connect only to the agents
+	agents    int // Strata agents, for the steps with viaAgent
 	tls       bool
 	roundTrip time.Duration // latency added between members
+	slowDisks bool          // steps can delay fsyncs
 	admin     bool          // Strata members have an admin listener
 	embedded  bool          // Strata members run inside the driver process
 	systems   []string
@@ -61,6 +69,8 @@ type group struct {
 	// Interleaved groups run first and alternate their rounds, so that a row can pair the results
 	// of two groups. At most one of them has ZooKeeper, whose warm cluster serves all rounds.
 	interleaved bool
+	// inBursts runs all systems at the same time, on one cluster each for all rounds. See runBursts.
+	inBursts bool
 
 	once        bool        // the group has only one round
 	indivisible bool        // the steps depend on each other, so -only selects all or none
@@ -68,17 +78,18 @@ type group struct {
 	jitWarmup   []load.Spec // additional warm-up workloads for ZooKeeper's JIT compiler
 }
 
-// plan is the schedule of a run. In each of its rounds, a group runs its systems one at a time.
+// plan is the schedule of a run. In each of its rounds, a group runs its systems one at a time,
+// unless it is measured in bursts.
 type plan struct {
 	groups []group
 	rounds int
 	limit  time.Duration // if not zero, groups that would finish later are skipped
 }
 
-// groupRound is one round of one group.
+// groupRound is one round of one group, or all rounds of a group that is measured in bursts.
 type groupRound struct {
 	group
-	round int
+	round int // in bursts, the number of rounds
 }
 
 // schedule returns the rounds of all groups in the order in which they run.
@@ -91,6 +102,10 @@ func (p plan) schedule() (rounds []groupRound) {
 		}
 	}
 	for _, g := range p.groups {
+		if g.inBursts {
+			rounds = append(rounds, groupRound{g, p.rounds})
+			continue
+		}
 		for round := 1; round <= p.rounds; round++ {
 			if !g.interleaved && (round == 1 || !g.once) {
 				rounds = append(rounds, groupRound{g, round})
@@ -105,7 +120,7 @@ func newPlan(mode string, o options) (plan, error) {
 	w := workloads{duration: cmp.Or(o.duration, 2500*time.Millisecond), znodes: million,
 		watchers: watcherCount, failovers: 5, restarts: 3}
 	p := plan{rounds: 3, limit: o.limit}
-	var optional []group // groups that run only if -only matches none of p.groups
+	var optional []group // for the patterns of -only that match none of p.groups
 	switch mode {
 	case modeDefault:
 		p.groups = w.defaultGroups()
@@ -122,17 +137,18 @@ func newPlan(mode string, o options) (plan, error) {
 			p.groups[i].noWarmup = true
 		}
 	case modeCompare:
-		p.rounds = 4 // an even number, so that each build runs first equally often
+		w.duration = cmp.Or(o.duration, time.Second)
 		p.groups, optional = w.comparisonGroups()
 	}
 	p.rounds = cmp.Or(o.rounds, p.rounds)
 	if o.only == "" {
 		return p, nil
 	}
-	all := p.groups
-	if p.groups = selectWorkloads(all, o.only); len(p.groups) == 0 {
-		p.groups = selectWorkloads(optional, o.only)
-	}
+	all, patterns := p.groups, strings.Split(o.only, ",")
+	unmatched := slices.DeleteFunc(slices.Clone(patterns), func(pattern string) bool {
+		return len(selectWorkloads(all, pattern)) > 0
+	})
+	p.groups = append(selectWorkloads(all, patterns...), selectWorkloads(optional, unmatched...)...)
 	if len(p.groups) == 0 {
 		return p, fmt.Errorf("-only %q matches no workload; the workloads are %s", o.only,
 			strings.Join(workloadNames(slices.Concat(all, optional)), ", "))
@@ -140,16 +156,16 @@ func newPlan(mode string, o options) (plan, error) {
 	return p, nil
 }
 
-// selectWorkloads reduces groups to the steps whose name contains one of the comma-separated
-// patterns. It drops the systems and groups that have no step left.
-func selectWorkloads(groups []group, patterns string) []group {
-	matches := func(s step) bool {
-		return slices.ContainsFunc(strings.Split(patterns, ","), func(pattern string) bool {
-			return pattern != "" && strings.Contains(s.name, pattern)
-		})
-	}
+// selectWorkloads reduces groups to the steps whose name contains one of the patterns, or whose
+// group's name equals one. It drops the systems and groups that have no step left.
+func selectWorkloads(groups []group, patterns ...string) []group {
 	var selected []group
 	for _, g := range groups {
+		matches := func(s step) bool {
+			return slices.ContainsFunc(patterns, func(pattern string) bool {
+				return pattern == g.name || pattern != "" && strings.Contains(s.name, pattern)
+			})
+		}
 		all := g.steps
 		g.systems = slices.DeleteFunc(slices.Clone(g.systems), func(system string) bool {
 			return !slices.ContainsFunc(all(system), matches)
@@ -190,6 +206,9 @@ func (g group) order(round int) []string {
 	return systems
 }
 
+// distant reports whether the delay between members dominates every request.
+func (g group) distant() bool { return g.roundTrip >= wanRoundTrip }
+
 // runsInDriver reports whether the system runs inside the driver process instead of as a cluster.
 func (g group) runsInDriver(system string) bool {
 	return system == report.Machine || g.embedded && system != report.Etcd
@@ -209,7 +228,8 @@ func (s step) estimate(system string) time.Duration {
 		}
 		return others * time.Second
 	}
-	d := s.spec.Warmup + s.spec.Duration + 300*time.Millisecond
+	setup := 100*time.Millisecond + 10*s.fsyncDelay // of the driver and its sessions
+	d := s.spec.Warmup + s.spec.Duration + setup
 	switch {
 	case s.action == freezeLeader:
 		return seconds(16, 4)
@@ -238,6 +258,13 @@ func (g groupRound) estimateSystem(system string) (d time.Duration) {
 	steps := g.steps(system)
 	for _, s := range steps {
 		d += s.estimate(system)
+	}
+	if g.inBursts {
+		d = 0
+		for _, s := range steps {
+			n, burst := s.bursts()
+			d += time.Duration(n*g.round) * burst.estimate(system)
+		}
 	}
 	if g.round > 1 && g.reusesCluster(system) {
 		return d

@@ -35,7 +35,7 @@ func plannedSamples(p plan) map[string]bool {
 func TestPlansMeasureEveryRow(t *testing.T) {
 	for mode, rows := range map[string][]report.Row{
 		modeDefault: slices.Concat(report.DefaultRows(), report.LatencyRows()),
-		modeCompare: report.DefaultRows(),
+		modeCompare: slices.Concat(report.SummaryRows(), report.DiskRows()),
 		modeFull:    report.AdditionalRows(),
 	} {
 		planned := plannedSamples(mustPlan(t, mode, options{}))
@@ -63,6 +63,15 @@ func TestPlansMeasureEveryRow(t *testing.T) {
 	}
 }
 
+func TestComparisonCanSelectEveryRow(t *testing.T) {
+	for _, row := range slices.Concat(report.DefaultRows(), report.AdditionalRows()) {
+		planned := plannedSamples(mustPlan(t, modeCompare, options{only: row.Workload}))
+		if !planned[report.Baseline+" "+row.Workload] || !planned[report.Strata+" "+row.Workload] {
+			t.Errorf("compare -only %s does not measure it on both builds", row.Workload)
+		}
+	}
+}
+
 func TestDefaultPlanFitsItsBudgetWithoutSkipping(t *testing.T) {
 	for _, mode := range []string{modeDefault, modeFull, modeQuick, modeCompare} {
 		t.Logf("%s: %v", mode, mustPlan(t, mode, options{}).estimate())
@@ -71,8 +80,8 @@ func TestDefaultPlanFitsItsBudgetWithoutSkipping(t *testing.T) {
 	for _, g := range p.schedule() {
 		t.Logf("%s, round %d: %v", g.name, g.round, g.estimate())
 	}
-	if d := p.estimate(); d > 23*time.Minute {
-		t.Errorf("estimated duration = %v, want at most 23m", d)
+	if d := p.estimate(); d > 29*time.Minute {
+		t.Errorf("estimated duration = %v, want at most 29m", d)
 	}
 	if p.limit != 0 {
 		t.Errorf("time limit = %v, want none", p.limit)
@@ -112,6 +121,9 @@ func TestOnlySelectsWorkloads(t *testing.T) {
 		{modeFull, "idle-1,sigstop", "failover-sigstop idle-1"},
 		{modeDefault, "million-restart", "million-catch-up million-memory million-restart"},
 		{modeCompare, "get-64x32,lock-go", "agent-get-64x32 get-64x32 lock-go"},
+		{modeDefault, "one client", "agent-get-1x1 agent-set-1x1 get-1x1 set-1x1"},
+		{modeCompare, "connect,sigkill", "connect failover-sigkill"},
+		{modeCompare, "16 clients", "disk10-set-16x1 disk2-set-16x1"},
 		{modeCompare, "tls-set", "tls-set-1x1 tls-set-64x32"},
 	} {
 		p := mustPlan(t, c.mode, options{only: c.only})

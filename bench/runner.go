@@ -20,9 +20,16 @@ import (
 // stepTimeout is how much longer than its estimate a step may take.
 const stepTimeout = 90 * time.Second
 
-// zookeeperPortOffset separates ZooKeeper's ports from those of the other systems, which run while
-// its cluster waits for the next round.
-const zookeeperPortOffset = 20
+// portOffset separates the ports of the systems that can run at the same time.
+func portOffset(system string) int {
+	switch system {
+	case report.ZooKeeper, report.Baseline:
+		return 20
+	case report.Etcd:
+		return 40
+	}
+	return 0
+}
 
 var (
 	errTimeout  = errors.New("workload timed out")
@@ -49,7 +56,7 @@ type runner struct {
 // run executes the plan. A workload that fails is recorded as a failed sample and does not stop the
 // run. run returns an error if ctx is canceled or a data directory cannot be removed.
 func (r *runner) run(ctx context.Context) (err error) {
-	r.began = time.Now()
+	r.began, r.rates = time.Now(), make(map[string]float64)
 	r.logf("estimated duration: %v", r.plan.estimate().Round(time.Second))
 	defer func() { err = errors.Join(err, r.stopKept()) }()
 	for _, g := range r.plan.schedule() {
@@ -61,8 +68,17 @@ func (r *runner) run(ctx context.Context) (err error) {
 		if r.plan.limit > 0 && time.Since(r.began)+g.estimate() > r.plan.limit {
 			note := fmt.Sprintf("Round %d of the group %q was skipped to meet the time limit.",
 				g.round, g.name)
+			if g.inBursts {
+				note = fmt.Sprintf("The group %q was skipped to meet the time limit.", g.name)
+			}
 			r.notes = append(r.notes, note)
 			r.logf("%s", note)
+			continue
+		}
+		if g.inBursts {
+			if err := errors.Join(r.runBursts(ctx, g), ctx.Err()); err != nil {
+				return err
+			}
 			continue
 		}
 		for _, system := range g.order(g.round) {
@@ -99,10 +115,10 @@ func (r *runner) logf(format string, args ...any) {
 type deployment struct {
 	*cluster.Cluster
 	system   string
-	servers  []string // the agents if there are any, otherwise the members
-	pids     []int    // the processes of servers at startup
-	follower int      // the member that populate has stopped
-	ca       string   // the CA certificate file, if clients use TLS
+	servers  []string // the members, with the leader last
+	agents   []string
+	follower int    // the member that populate has stopped
+	ca       string // the CA certificate file, if clients use TLS
 
 	populated    bool          // populate has run, so another call needs a reset
 	warm         bool          // the warm-up workloads have run
@@ -121,31 +137,37 @@ func (r *runner) deploy(ctx context.Context, g group, system string) (*deploymen
 			return nil, err
 		}
 	}
-	d.servers, d.pids = d.Servers(), d.PIDs()
-	if g.agents > 0 {
-		d.servers, d.pids = d.servers[g.members:], d.pids[g.members:]
-		return d, nil
-	}
-	// List the leader last, so that a single client uses a follower in every system.
-	leader, err := d.Leader(ctx)
-	if err != nil {
+	if err := d.findLeader(ctx); err != nil {
 		return nil, errors.Join(err, d.Stop())
 	}
-	d.servers = append(d.Survivors(leader), d.servers[leader])
 	return d, nil
+}
+
+// findLeader lists the leader last, so that a single client uses a follower in every system.
+func (d *deployment) findLeader(ctx context.Context) error {
+	leader, err := d.Leader(ctx)
+	if err != nil {
+		return err
+	}
+	followers := d.Survivors(leader)
+	d.servers = append(followers[:len(followers)-len(d.agents)], d.Servers()[leader])
+	return nil
 }
 
 func (r *runner) startCluster(ctx context.Context, g group, system string) (*deployment, error) {
 	var kind cluster.Kind
-	port := r.port
+	agents := 0
 	switch system {
 	case report.ZooKeeper:
 		kind = cluster.ZooKeeper(r.env.jar, zookeeperHeapMiB()).WithoutContainerCleanup()
-		port += zookeeperPortOffset
 	case report.Etcd:
 		kind = cluster.Etcd(r.env.etcd)
 	default:
 		kind = cluster.StrataWithAgents(r.env.buildOf(system).server, g.members)
+		agents = g.agents
+	}
+	if g.slowDisks {
+		kind = kind.WithSlowDisk()
 	}
 	if g.admin {
 		kind = kind.WithAdmin()
@@ -159,11 +181,12 @@ func (r *runner) startCluster(ctx context.Context, g group, system string) (*dep
 		kind, d.ca = kind.WithTLS(certs), certs.CA()
 	}
 	kind = kind.WithRoundTrip(g.roundTrip)
-	c, err := cluster.Start(ctx, kind, g.members+g.agents, port, filepath.Join(r.work, system))
+	c, err := cluster.Start(ctx, kind, g.members+agents, r.port+portOffset(system),
+		filepath.Join(r.work, system))
 	if err != nil {
 		return nil, err
 	}
-	d.Cluster = c
+	d.Cluster, d.agents = c, c.Servers()[g.members:]
 	return d, nil
 }
 
@@ -178,14 +201,18 @@ func (r *runner) runOnCluster(ctx context.Context, g groupRound, system string) 
 	r.runSteps(ctx, d, g)
 	switch {
 	case slices.ContainsFunc(r.samples[earlier:], failed):
-		dir := filepath.Join(r.env.work, "failed-"+system)
-		r.logf("  saving the servers' logs in %s", dir)
-		return errors.Join(d.SaveLogs(dir), d.Stop())
+		return errors.Join(r.saveLogs(d), d.Stop())
 	case g.reusesCluster(system):
 		r.kept = d
 		return nil
 	}
 	return d.Stop()
+}
+
+func (r *runner) saveLogs(d *deployment) error {
+	dir := filepath.Join(r.env.work, "failed-"+d.system)
+	r.logf("  saving the servers' logs in %s", dir)
+	return d.SaveLogs(dir)
 }
 
 // runSteps runs and records the steps of a group.
@@ -249,6 +276,10 @@ func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ measured
 	defer cancel()
 	spec := s.spec
 	spec.Servers, spec.CA, spec.Command = d.servers, d.ca, r.env.libraryDriver(s.library)
+	d.SetFsyncDelay(s.fsyncDelay)
+	if s.viaAgent {
+		spec.Servers = d.agents
+	}
 	if s.atLeader {
 		leader, err := d.Leader(ctx)
 		if err != nil {
@@ -263,16 +294,20 @@ func (r *runner) runStep(ctx context.Context, d *deployment, s step) (_ measured
 	}
 	pids := d.PIDs()
 	if s.goClient {
-		spec.Servers = d.Members()[:len(pids)-len(d.servers)]
+		spec.Servers = d.Members()[:len(d.servers)]
 	}
 	var failLeader func() error
 	switch s.action {
 	case measureIdle:
-		share, err := cluster.IdleCPU(ctx, d.pids, spec.Warmup, spec.Duration)
+		idle := pids[:len(d.servers)]
+		if s.viaAgent {
+			idle = pids[len(d.servers):]
+		}
+		share, err := cluster.IdleCPU(ctx, idle, spec.Warmup, spec.Duration)
 		if err != nil {
 			return measured{}, err
 		}
-		values := map[string]float64{"idle": share / float64(len(d.pids))}
+		values := map[string]float64{"idle": share / float64(len(idle))}
 		return measured{Result: load.Result{Values: values}}, nil
 	case populate:
 		return r.populate(ctx, d, spec)
@@ -409,7 +444,7 @@ func (r *runner) record(s step, system string, round int, m measured, err error)
 		r.fillSample(&sample, s, m)
 	}
 	r.samples = append(r.samples, sample)
-	r.logf("  %-22s %s", s.name, sample.Summary())
+	r.logf("  %-24s %-9s %s", s.name, system, sample.Summary())
 	if r.checkpoint != nil {
 		if err := r.checkpoint(); err != nil {
 			r.logf("  cannot save the samples: %v", err)

@@ -28,7 +28,7 @@ func (g group) warmup(system string) []load.Spec {
 	}
 	mixed := load.Spec{Kind: "closed", Op: "mixed", Root: strongRoot, Sessions: 16, Depth: 16,
 		Keys: keyCount, Size: valueSize, Duration: time.Second}
-	if g.roundTrip > 0 { // the delay dominates, so a short warm-up is enough
+	if g.distant() { // the delay dominates, so a short warm-up is enough
 		mixed.Keys, mixed.Duration = wanKeyCount, 3*time.Second
 		return []load.Spec{mixed}
 	}
@@ -53,10 +53,11 @@ func (g group) warmup(system string) []load.Spec {
 // may still change its leader.
 func (r *runner) warmUp(ctx context.Context, d *deployment, g group) error {
 	for _, spec := range g.warmup(d.system) {
-		_, err := r.runStep(ctx, d, step{spec: spec})
+		s := step{spec: spec, viaAgent: len(d.agents) > 0}
+		_, err := r.runStep(ctx, d, s)
 		if err != nil {
 			if err = d.Wait(ctx); err == nil {
-				_, err = r.runStep(ctx, d, step{spec: spec})
+				_, err = r.runStep(ctx, d, s)
 			}
 		}
 		if err != nil {
@@ -67,11 +68,14 @@ func (r *runner) warmUp(ctx context.Context, d *deployment, g group) error {
 }
 
 // awaitsCompiler reports whether s is repeated until the system's JIT compiler is idle. That
-// excludes the workloads that grow the tree or inject faults.
+// excludes the workloads that grow the tree or inject faults, and those that mostly wait for a
+// delay, whose few requests would keep the compiler's share high for minutes.
 func (g group) awaitsCompiler(system string, s step) bool {
 	repeatable := s.spec.Kind == "locks" || s.spec.Kind == "new-locks" || s.spec.Kind == "connect" ||
 		s.spec.Kind == "closed" && s.spec.Op != "create"
-	return repeatable && system == report.ZooKeeper && !g.noWarmup && !g.once
+	delayed := g.distant() || s.fsyncDelay > 0 && s.spec.Sessions == 1 ||
+		s.fsyncDelay >= slowCloudDisk.fsync
+	return repeatable && !delayed && system == report.ZooKeeper && !g.noWarmup && !g.once
 }
 
 // runUntilWarm repeats s until the JVMs are warm, and returns the last measurement. No fixed

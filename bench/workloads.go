@@ -23,6 +23,12 @@ const (
 	wanTraffic   = 100   // writes per second, and as many reads, beside each workload with distant members
 	offeredLoad  = 4_000 // writes per second: about half of ZooKeeper's maximum on two cores
 
+	zoneRoundTrip   = time.Millisecond      // between members with cloud disks
+	regionRoundTrip = 80 * time.Millisecond // between distant members with cloud disks
+
+	shortBurst = 250 * time.Millisecond // for one client on a fast disk
+	longBurst  = 500 * time.Millisecond
+
 	rampUp     = 300 * time.Millisecond  // unmeasured time at the start of each workload
 	idleSettle = 1500 * time.Millisecond // time for startup work to finish
 )
@@ -47,6 +53,10 @@ func (w workloads) defaultGroups() []group {
 			systems: []string{report.Strata}, steps: w.goLock},
 		{name: "agent", members: 3, agents: 1, interleaved: true, systems: []string{report.Strata},
 			steps: w.agent},
+		{name: "one client", members: 3, agents: 1, inBursts: true, systems: all,
+			steps: w.oneClient},
+		{name: "cloud disks", members: 3, roundTrip: zoneRoundTrip, slowDisks: true, inBursts: true,
+			systems: all, steps: w.cloudDisks},
 		{name: "failover", members: 3, once: true, systems: all, steps: w.failover},
 		{name: "one million znodes", members: 3, admin: true, once: true, indivisible: true,
 			noWarmup: true, systems: zk, steps: w.millionZnodes},
@@ -66,6 +76,10 @@ func (w workloads) slowGroups() []group {
 		{name: "standalone", members: 1, systems: all, steps: w.standalone},
 		{name: "other operations", members: 3, systems: zk, steps: w.otherOperations,
 			jitWarmup: []load.Spec{lockWarmup()}},
+		{name: "16 clients", members: 3, roundTrip: zoneRoundTrip, slowDisks: true, inBursts: true,
+			systems: all, steps: w.sixteenClients},
+		{name: "80 ms between members", members: 3, roundTrip: regionRoundTrip, slowDisks: true,
+			inBursts: true, systems: all, steps: w.distantDisks},
 		{name: "overload", members: 3, indivisible: true, systems: zk, steps: w.overload},
 		{name: "Go API operations", members: 3, embedded: true,
 			systems: []string{report.Strata, report.Etcd}, steps: w.goOperations},
@@ -80,20 +94,31 @@ func (w workloads) slowGroups() []group {
 }
 
 // comparisonGroups returns the groups of the compare command: those that run by default, and those
-// that -only can select instead.
+// that only -only selects.
 func (w workloads) comparisonGroups() (standard, optional []group) {
-	onBothBuilds := func(groups []group) (both []group) {
-		for _, g := range groups {
-			if slices.Contains(g.systems, report.Strata) {
-				steps := g.steps
-				g.systems = []string{report.Baseline, report.Strata}
-				g.steps = func(string) []step { return steps(report.Strata) }
-				both = append(both, g)
-			}
+	for _, g := range w.defaultGroups() {
+		if g.once {
+			optional = append(optional, g.onBothBuilds())
+		} else {
+			standard = append(standard, g.onBothBuilds())
 		}
-		return both
 	}
-	return onBothBuilds(w.defaultGroups()), onBothBuilds(w.slowGroups())
+	for _, g := range w.slowGroups() {
+		if slices.Contains(g.systems, report.Strata) {
+			optional = append(optional, g.onBothBuilds())
+		}
+	}
+	return standard, optional
+}
+
+// onBothBuilds returns a group that runs Strata's steps on the baseline and on the working tree. It
+// uses bursts, unless the steps are trials, depend on each other or start their own members.
+func (g group) onBothBuilds() group {
+	steps := g.steps
+	g.systems = []string{report.Baseline, report.Strata}
+	g.steps = func(string) []step { return steps(report.Strata) }
+	g.interleaved, g.inBursts = false, !g.once && !g.indivisible && !g.embedded
+	return g
 }
 
 func lockWarmup() load.Spec {
@@ -106,7 +131,7 @@ func watchWarmup() load.Spec {
 }
 
 func (w workloads) idle(name string) step {
-	return step{name: name, action: measureIdle,
+	return step{name: name, action: measureIdle, burst: 2 * w.duration,
 		spec: load.Spec{Warmup: idleSettle, Duration: 2 * w.duration}}
 }
 
@@ -120,12 +145,12 @@ func (w workloads) closedLoop(prefix, op string, sessions, depth int) step {
 	return step{name: fmt.Sprintf("%s%s-%dx%d", prefix, op, sessions, depth), spec: load.Spec{
 		Kind: "closed", Op: op, Root: root, Sessions: sessions, Depth: depth, Keys: keyCount,
 		Size: valueSize, Warmup: rampUp, Duration: w.duration,
-	}}
+	}, burst: longBurst}
 }
 
 func (w workloads) lockRecipe(name string, clients, locks int) step {
 	return step{name: name, spec: load.Spec{Kind: "locks", Root: strongRoot, Sessions: clients,
-		Locks: locks, Warmup: rampUp, Duration: w.duration}}
+		Locks: locks, Warmup: rampUp, Duration: w.duration}, burst: longBurst}
 }
 
 // newLocks returns a step in which jobCallers callers share the given number of sessions, and
@@ -135,18 +160,15 @@ func (w workloads) newLocks(sessions int) step {
 	return step{name: fmt.Sprintf("lock-new-%dx%d", sessions, depth), spec: load.Spec{
 		Kind: "new-locks", Root: strongRoot, Sessions: sessions, Depth: depth, Warmup: rampUp,
 		Duration: w.duration,
-	}}
+	}, burst: longBurst}
 }
 
-// threeMembers starts with the idle measurement, which needs a fresh cluster. Pipelined workloads
-// follow, so that the JVM has compiled its hot paths before single requests are timed.
+// threeMembers starts with the idle measurement, which needs a fresh cluster.
 func (w workloads) threeMembers(system string) (steps []step) {
 	// A new JVM is busy compiling, so its idle CPU use would be misleading.
 	if system != report.ZooKeeper {
 		steps = append(steps, w.idle("idle-3"))
 	}
-	single := w.closedLoop("", "set", 1, 1)
-	single.spec.Duration *= 2 // a p99 needs thousands of samples
 	steps = append(steps,
 		w.closedLoop("", "set", 64, 32), w.closedLoop("", "get", 64, 32),
 		w.closedLoop("", "set", 100, 1), w.closedLoop("", "get", 100, 1),
@@ -155,7 +177,6 @@ func (w workloads) threeMembers(system string) (steps []step) {
 	if system != report.Strata {
 		steps = append(steps, w.newLocks(1))
 	}
-	steps = append(steps, single, w.closedLoop("", "get", 1, 1))
 	if system == report.Etcd {
 		return steps // the etcd driver has none of the remaining workloads
 	}
@@ -163,7 +184,7 @@ func (w workloads) threeMembers(system string) (steps []step) {
 	paced.name, paced.spec.Kind, paced.spec.Rate = "write-p99", "paced", offeredLoad
 	return append(steps, paced, w.closedLoop("", "mixed-watch", 64, 32),
 		step{name: "connect", spec: load.Spec{Kind: "connect", Sessions: 64, Warmup: rampUp,
-			Duration: w.duration}},
+			Duration: w.duration}, burst: longBurst},
 		step{name: "watchers-fanout", spec: load.Spec{Kind: "watchers", Root: strongRoot,
 			Sessions: w.watchers, Rounds: 5, Size: valueSize}})
 }
@@ -173,16 +194,93 @@ func (w workloads) agent(string) []step {
 		return step{name: name, goClient: true, spec: load.Spec{Kind: kind, Sessions: callers,
 			Keys: keyCount, Size: valueSize, Duration: w.duration,
 			Warmup: time.Second, // the agent starts with the driver
-		}}
+		}, burst: longBurst}
 	}
-	return []step{
+	steps := []step{
 		w.idle("agent-idle"),
 		w.closedLoop("agent-", "set", 64, 32), w.closedLoop("agent-", "get", 64, 32),
-		w.closedLoop("agent-", "set", 1, 1), w.closedLoop("agent-", "get", 1, 1),
 		goClient("agent-go-set", "write", 64*32), goClient("agent-go-get", "read", 64*32),
 		// This step is last, because the members delete its locks in the background.
 		goClient("lock-new-go", "new-locks", jobCallers),
 	}
+	for i := range steps {
+		steps[i].viaAgent = true
+	}
+	return steps
+}
+
+// oneClient returns sequential writes and reads at a follower, and for Strata also at an agent.
+func (w workloads) oneClient(system string) (steps []step) {
+	for _, op := range []string{"set", "get"} {
+		s := w.closedLoop("", op, 1, 1)
+		s.burst, s.spec.Warmup = shortBurst, rampUp/2
+		if op == "set" {
+			s.spec.Duration *= 2 // a p99 needs thousands of samples
+		}
+		steps = append(steps, s)
+		if system == report.Strata {
+			s.name, s.alternatesWith, s.viaAgent = "agent-"+s.name, s.name, true
+			steps = append(steps, s)
+		}
+	}
+	return steps
+}
+
+// cloudDisk describes a network disk, and the writes that keep it busy.
+type cloudDisk struct {
+	prefix string // of the names of its workloads
+	fsync  time.Duration
+	writes float64 // per second
+}
+
+var (
+	fastCloudDisk = cloudDisk{"disk2-", 2 * time.Millisecond, 300}
+	slowCloudDisk = cloudDisk{"disk10-", 10 * time.Millisecond, 100}
+)
+
+// diskWrites returns a step in which each client sends one write at a time. The delay makes such
+// results steady, so a measurement can be shorter than others.
+func (w workloads) diskWrites(d cloudDisk, clients int) step {
+	s := w.closedLoop(d.prefix, "set", clients, 1)
+	s.fsyncDelay, s.spec.Duration = d.fsync, w.duration*3/5
+	return s
+}
+
+// busyDisk returns the writes of one client beside other writes, at the leader and at a follower.
+func (w workloads) busyDisk(d cloudDisk) []step {
+	follower := w.diskWrites(d, 1)
+	follower.name = d.prefix + "busy-follower"
+	follower.spec.Kind, follower.spec.Rate, follower.spec.Pause = "probe", d.writes, d.fsync
+	follower.spec.Duration = w.duration // the latency varies with the time of arrival
+	leader := follower
+	leader.name, leader.atLeader = d.prefix+"busy-leader", true
+	return []step{leader, follower}
+}
+
+// cloudDisks starts with the heaviest workload, during which the JVM finishes compiling.
+func (w workloads) cloudDisks(string) (steps []step) {
+	for _, d := range []cloudDisk{fastCloudDisk, slowCloudDisk} {
+		steps = append(steps, w.diskWrites(d, 100), w.diskWrites(d, 1))
+		steps = append(steps, w.busyDisk(d)...)
+	}
+	return steps
+}
+
+func (w workloads) sixteenClients(string) []step {
+	return []step{w.diskWrites(fastCloudDisk, 16), w.diskWrites(slowCloudDisk, 16)}
+}
+
+// distantDisks uses long bursts, because a write takes up to 200 ms.
+func (w workloads) distantDisks(string) []step {
+	d := slowCloudDisk
+	d.prefix = "far-" + d.prefix
+	steps := append(w.busyDisk(d), w.diskWrites(d, 100))
+	for i := range steps {
+		s := &steps[i]
+		s.burst = max(w.duration, 2*time.Second)
+		s.spec.Keys, s.spec.Warmup, s.spec.Duration = wanKeyCount, 4*rampUp, s.burst
+	}
+	return steps
 }
 
 // wan returns the requests of one client whose member is far from the other members, beside

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/bench/degrade"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
@@ -43,6 +44,8 @@ type Kind struct {
 	certs Certificates
 	// roundTrip is the latency that proxies add between members.
 	roundTrip time.Duration
+	// slowDisk enables Cluster.SetFsyncDelay.
+	slowDisk bool
 }
 
 // Cluster is a set of server processes of one Kind. It is not safe for concurrent use.
@@ -52,6 +55,7 @@ type Cluster struct {
 	port    int
 	members []*process.Process
 	proxies []*delayProxy
+	disk    *degrade.Disk // nil unless the Kind has a slow disk
 }
 
 // portsPerMember is the number of consecutive ports that are reserved for each member.
@@ -74,6 +78,11 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 			return nil, fmt.Errorf("port %d is in use; choose another range with -port: %w", p, err)
 		}
 		l.Close()
+	}
+	if k.slowDisk {
+		if c.disk, err = degrade.NewDisk(0); err != nil {
+			return nil, err
+		}
 	}
 	if err := c.startProxies(); err != nil {
 		return nil, errors.Join(err, c.Stop())
@@ -147,8 +156,11 @@ func (c *Cluster) run(i int) error {
 	// A separate process group keeps Ctrl-C from reaching the servers, which Stop kills.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	start := process.Start
-	if c.kind.hosts != nil {
+	switch {
+	case c.kind.hosts != nil:
 		start = c.kind.hosts[i].Start
+	case c.disk != nil:
+		start = c.disk.Start
 	}
 	p, err := start(cmd, process.Options{Name: c.kind.Name, LogFile: filepath.Join(dir, "log")})
 	if err == nil {
@@ -310,5 +322,10 @@ func (c *Cluster) Stop() error {
 	for _, p := range c.proxies {
 		p.close()
 	}
-	return os.RemoveAll(c.dir)
+	var err error
+	if c.disk != nil {
+		err = c.disk.Close()
+		c.disk = nil
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
 }

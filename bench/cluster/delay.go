@@ -18,7 +18,7 @@ const (
 )
 
 // WithRoundTrip returns a Kind whose members reach each other through proxies that add the given
-// round-trip time. Client connections are not delayed. Strata and ZooKeeper support it.
+// round-trip time. Client connections are not delayed.
 func (k Kind) WithRoundTrip(d time.Duration) Kind {
 	k.roundTrip = d
 	return k
@@ -92,6 +92,11 @@ func (p *delayProxy) copy(read, write func([]byte) (int, error)) {
 		data []byte
 		due  time.Time
 	}
+	timer, err := newPreciseTimer()
+	if err != nil {
+		return // out of file descriptors: the peer sees a broken link
+	}
+	defer timer.close()
 	chunks := make(chan chunk, maxDelayedChunks)
 	p.wg.Go(func() {
 		defer close(chunks)
@@ -104,7 +109,7 @@ func (p *delayProxy) copy(read, write func([]byte) (int, error)) {
 		}
 	})
 	for c := range chunks {
-		time.Sleep(time.Until(c.due))
+		timer.sleepUntil(c.due)
 		_, _ = write(c.data) // the opposite direction detects a broken connection
 	}
 }

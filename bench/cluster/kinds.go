@@ -202,10 +202,11 @@ func Etcd(binary string) Kind {
 			var clients, peers []string
 			for k := range c.members {
 				clients, peers = append(clients, c.addr(k, portClients)),
-					append(peers, c.addr(k, portPeers))
+					append(peers, c.peerAddr(k, portPeers))
 			}
 			args := []string{"serve", "-member", strconv.Itoa(i), "-dir", filepath.Join(dir, "data"),
-				"-clients", strings.Join(clients, ","), "-peers", strings.Join(peers, ",")}
+				"-clients", strings.Join(clients, ","), "-peers", strings.Join(peers, ","),
+				"-peer-listen", c.addr(i, portPeers)}
 			if c.kind.certs != "" {
 				args = append(args, "-tls-listen", c.addr(i, portTLSClients),
 					"-tls-dir", c.kind.certs.file(i, ""))

@@ -20,6 +20,8 @@ func drive(ctx context.Context, spec Spec, out *output, input io.Reader) error {
 	switch spec.Kind {
 	case "closed":
 		return closed(ctx, spec, out)
+	case "probe":
+		return probe(ctx, spec, out)
 	case "locks":
 		return locks(ctx, spec, out)
 	case "new-locks":

@@ -13,7 +13,8 @@ type Spec struct {
 	Kind, Op, CA                               string
 	Servers                                    []string
 	Sessions, Depth, Keys, Size, Locks, Rounds int
-	Warmup, Duration                           time.Duration
+	Warmup, Duration, Pause                    time.Duration
+	Rate                                       float64
 }
 
 // Result mirrors load.Result.

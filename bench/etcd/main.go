@@ -4,6 +4,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -63,6 +64,7 @@ func serve(ctx context.Context, args []string) error {
 	member := flags.Int("member", 0, "index of this member in -clients and -peers")
 	clients := flags.String("clients", "", "comma-separated client addresses of all members")
 	peers := flags.String("peers", "", "comma-separated peer addresses of all members")
+	listen := flags.String("peer-listen", "", "host:port for peers, if -peers lists proxies")
 	dir := flags.String("dir", "", "data directory")
 	tlsDir := flags.String("tls-dir", "", "directory with cert.pem, key.pem and ca.pem; enables TLS")
 	tlsListen := flags.String("tls-listen", "", "host:port for TLS clients, with -tls-dir")
@@ -88,8 +90,9 @@ func serve(ctx context.Context, args []string) error {
 		config.PeerTLSInfo.TrustedCAFile = filepath.Join(*tlsDir, "ca.pem")
 		config.PeerTLSInfo.ClientCertAuth = true
 	}
-	config.ListenPeerUrls = []url.URL{{Scheme: peerScheme, Host: peer[*member]}}
-	config.AdvertiseClientUrls, config.AdvertisePeerUrls = config.ListenClientUrls, config.ListenPeerUrls
+	config.ListenPeerUrls = []url.URL{{Scheme: peerScheme, Host: cmp.Or(*listen, peer[*member])}}
+	config.AdvertisePeerUrls = []url.URL{{Scheme: peerScheme, Host: peer[*member]}}
+	config.AdvertiseClientUrls = config.ListenClientUrls
 	var initial []string
 	for i, p := range peer {
 		initial = append(initial, fmt.Sprintf("m%d=%s://%s", i, peerScheme, p))

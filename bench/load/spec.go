@@ -24,6 +24,7 @@ type Spec struct {
 
 	Warmup   time.Duration `json:",omitempty"` // unmeasured time before the measurement
 	Duration time.Duration `json:",omitempty"` // the length of the measurement
+	Pause    time.Duration `json:",omitempty"` // probe: the longest pause before a request
 	Rate     float64       `json:",omitempty"` // total requests per second in an open loop
 	Since    int64         `json:",omitempty"` // recover: the restart time in Unix nanoseconds
 	Dir      string        `json:",omitempty"` // the data directory of in-process members

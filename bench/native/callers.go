@@ -123,6 +123,7 @@ func (m *Members) locks(ctx context.Context, spec load.Spec, out *load.Out) erro
 
 func (m *Members) newLocks(ctx context.Context, spec load.Spec, out *load.Out) error {
 	var jobs atomic.Int64
+	jobs.Store(time.Now().UnixMicro()) // skips the names that earlier bursts have used
 	return load.RunCallers(spec, out, func(i int, _ *rand.Rand) (time.Duration, error) {
 		began := time.Now()
 		path := fmt.Sprintf("/locks/jobs/%d", jobs.Add(1))

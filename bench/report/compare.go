@@ -12,12 +12,12 @@ import (
 const tolerancePercent = 5
 
 // WriteComparison writes a plain-text table that compares the Strata samples of a run with its
-// Baseline samples, which were built from the named commit.
-func WriteComparison(w io.Writer, r *Run, commit string) error {
+// Baseline samples, which come from the given build of a commit.
+func WriteComparison(w io.Writer, r *Run, commit, build string) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "Each ratio is the working tree (%s) divided by %s in the same round.\n"+
+	fmt.Fprintf(&b, "Each ratio is the working tree (%s, %s) divided by %s (%s) in the same round.\n"+
 		"Higher is better for throughput; lower is better for all other metrics.\n\n",
-		r.Commit, commit)
+		r.Commit, r.origin().Build, commit, build)
 	table := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(table, "workload\tmetric\t%s\tworking tree\tmedian ratio\trange\n", commit)
 	var workloads []string

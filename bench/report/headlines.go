@@ -34,6 +34,14 @@ var plainTitles = map[string]string{
 	"watchers-fanout last":     "Time until 10,000 watchers have read a change",
 	"idle-3 idle":              "CPU use of an idle member",
 	"agent-idle idle":          "CPU use of an idle agent",
+	"disk2-set-1x1 p50":        "One client's write, with 2 ms fsyncs",
+	"disk2-busy-leader p50":    "A write at the leader beside others, with 2 ms fsyncs",
+	"disk2-busy-follower p50":  "A write beside other writes, with 2 ms fsyncs",
+	"disk2-set-100x1 rate":     "Writes from 100 clients, with 2 ms fsyncs",
+	"disk10-set-1x1 p50":       "One client's write, with 10 ms fsyncs",
+	"disk10-busy-leader p50":   "A write at the leader beside others, with 10 ms fsyncs",
+	"disk10-busy-follower p50": "A write beside other writes, with 10 ms fsyncs",
+	"disk10-set-100x1 rate":    "Writes from 100 clients, with 10 ms fsyncs",
 	"failover-sigkill gap":     "Pause in writes when the leader crashes",
 	"failover-sigstop gap":     "Pause in writes when the leader hangs",
 	"million-memory live":      "Memory per znode of 100 bytes",
@@ -61,7 +69,7 @@ func (r *Run) headlineRows() (rows []Row) {
 	}
 	for _, alternatives := range [][]string{
 		{"set-64x32 rate"}, {"get-64x32 rate"}, {"set-100x1 rate", "set-1x1 rate"},
-		{"lock-new-go rate"}, {"failover-sigkill gap"},
+		{"disk10-busy-follower p50"}, {"lock-new-go rate"}, {"failover-sigkill gap"},
 	} {
 		for _, key := range alternatives {
 			if row, ok := measured[key]; ok {

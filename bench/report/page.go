@@ -33,6 +33,10 @@ median of the rounds, with the range in parentheses.
 - **Mixed** is 50% get, 20% get with a watch, 10% list, 10% set and 10% multi.
 - **Idle CPU** is the mean share of one core per process, without clients.`
 
+const diskIntro = `Each fsync takes 2 ms or 10 ms longer, and members are 1 ms apart. Clients send one write at a time.
+A single client uses a follower unless noted, and its cells are median latencies. On a busy disk, other
+clients send 300 writes per second at 2 ms, and 100 at 10 ms.`
+
 const failoverIntro = `A trial measures the longest gap between acknowledged writes after the leader receives the signal.
 Each cell shows the median and the range of the trials, and each ratio compares the medians.`
 
@@ -60,16 +64,17 @@ func WritePage(w io.Writer, r *Run) error {
 	if r.Mode != "default" {
 		command += " " + r.Mode
 	}
-	fmt.Fprintf(&b, "# Benchmark results\n\n`%s` generated this page on %s from commit %s in %v.\n"+
+	fmt.Fprintf(&b, "# Benchmark results\n\n`%s` generated this page on %s in %v, with %s.\n"+
 		"It compares Strata with %s.\nMachine: %s.\n"+
 		"[Benchmarks](README.md) describes the method.\n",
-		command, r.When.UTC().Format(time.DateOnly), r.Commit, r.Took.Round(time.Second), r.Peers,
+		command, r.origin().Date, r.Took.Round(time.Second), r.origin().binary(), r.Peers,
 		r.Machine)
-	for _, note := range r.Notes {
+	for _, note := range slices.Concat(r.rerunNotes(), r.Notes) {
 		fmt.Fprintf(&b, "\n> %s\n", note)
 	}
 	const ratioHeader = "| Workload | Strata | ZooKeeper | etcd | vs ZooKeeper | vs etcd |\n|---|--:|--:|--:|--:|--:|"
 	writeSection(&b, "Summary", summaryIntro, ratioHeader, r.ratioLines(SummaryRows()))
+	writeSection(&b, "Cloud disks", diskIntro, ratioHeader, r.ratioLines(DiskRows()))
 	writeSection(&b, "Failover", failoverIntro, ratioHeader, r.ratioLines(FailoverRows()))
 	writeSection(&b, "One million znodes", largeTreeIntro, zooKeeperHeader,
 		r.zooKeeperLines(LargeTreeRows()))

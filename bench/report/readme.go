@@ -50,10 +50,15 @@ func (a Availability) text() string {
 }
 
 // readmeTable returns the rows with plain titles. A peer's result is bold if Strata loses to it.
+// If the rows come from several binaries, each title has the number of its binary.
 func (r *Run) readmeTable(rows []Row) string {
 	lines := []string{"| Workload | Strata | ZooKeeper | etcd |", "|---|--:|--:|--:|"}
+	binaries := r.binariesOf(rows)
 	for _, row := range rows {
 		row.Title = plainTitles[row.key()]
+		if len(binaries) > 1 {
+			row.Title += fmt.Sprintf(" (%d)", 1+slices.Index(binaries, r.binaryOf(row)))
+		}
 		cells := r.cells(row, r.cell)
 		for i, peer := range []string{ZooKeeper, Etcd} {
 			if s, ok := summarize(r.advantage(row, peer)); ok && isLoss(s.Median) {
@@ -65,6 +70,20 @@ func (r *Run) readmeTable(rows []Row) string {
 	return strings.Join(lines, "\n")
 }
 
+// readmeBinaries returns a line that names the binaries of readmeTable.
+func (r *Run) readmeBinaries(rows []Row) string {
+	binaries := r.binariesOf(rows)
+	if len(binaries) == 0 {
+		return ""
+	}
+	if len(binaries) > 1 {
+		for i := range binaries {
+			binaries[i] = fmt.Sprintf("(%d) %s", i+1, binaries[i])
+		}
+	}
+	return "Strata's results are from " + strings.Join(binaries, " and ") + ".\n"
+}
+
 // UpdateReadme replaces the text between the README's markers with the run's main results and
 // losses. It returns false if a marker is missing.
 func UpdateReadme(readme string, r *Run, faults Availability) (string, bool) {
@@ -74,11 +93,13 @@ func UpdateReadme(readme string, r *Run, faults Availability) (string, bool) {
 		return readme, false
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n%s\n\n", r.readmeTable(slices.Concat(r.headlineRows(), r.mainLosses())))
+	rows := slices.Concat(r.headlineRows(), r.mainLosses())
+	fmt.Fprintf(&b, "\n%s\n\n", r.readmeTable(rows))
 	if lost, compared := r.losses(); len(lost) > 0 {
 		fmt.Fprintf(&b, "Strata loses %d of the benchmark's %d comparisons. The table includes its largest losses, with the winner in **bold**.\n",
 			len(lost), compared)
 	}
+	b.WriteString(r.readmeBinaries(rows))
 	fmt.Fprintf(&b, "Measured against %s on %s.\n\n", r.Peers, r.Machine)
 	b.WriteString("![The same results as ratios to ZooKeeper's](bench/results.svg)\n\n" + faults.text())
 	return before + readmeBegin + b.String() + readmeEnd + after, true

@@ -134,7 +134,7 @@ func TestComparisonShowsRatiosToBaseline(t *testing.T) {
 		{Row: "agent-idle", System: Baseline, Round: 1, Failed: "unknown command"},
 	}}
 	var b strings.Builder
-	if err := WriteComparison(&b, r, "abc"); err != nil {
+	if err := WriteComparison(&b, r, "abc", Plain); err != nil {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(b.String()), " ")
@@ -206,11 +206,13 @@ func TestUpdatedWithReplacesOnlyRerunWorkloads(t *testing.T) {
 	stored := &Run{Samples: []Sample{{Row: "million-restart", System: Strata, Failed: "timeout"}, kept}}
 	rerun := value("million-restart", Strata, "write", 2)
 	got := stored.UpdatedWith(&Run{Commit: "abc", Samples: []Sample{rerun}})
+	rerun.Rerun = Origin{Date: "0001-01-01", Commit: "abc", Build: Plain}
 	if want := []Sample{kept, rerun}; !reflect.DeepEqual(got.Samples, want) {
 		t.Errorf("samples = %+v, want %+v", got.Samples, want)
 	}
-	if len(got.Notes) != 1 || !strings.Contains(got.Notes[0], "abc, measured million-restart") {
-		t.Errorf("notes = %q, want one that names the commit and the workload", got.Notes)
+	notes := got.rerunNotes()
+	if len(notes) != 1 || !strings.Contains(notes[0], "abc, measured million-restart") {
+		t.Errorf("notes = %q, want one that names the commit and the workload", notes)
 	}
 	if stored.Samples[0].Failed == "" {
 		t.Errorf("stored samples = %+v, want them unchanged", stored.Samples)
@@ -249,7 +251,7 @@ func TestComparisonListsRowsBeyondTolerance(t *testing.T) {
 		value("failover-sigkill", Baseline, "gap", 2), value("failover-sigkill", Strata, "gap", 1),
 	}}
 	var b strings.Builder
-	if err := WriteComparison(&b, r, "abc"); err != nil {
+	if err := WriteComparison(&b, r, "abc", Plain); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"2 of 4 compared rows", "-only idle-3,lock-go\n"} {

@@ -64,6 +64,20 @@ func SummaryRows() []Row {
 	}
 }
 
+// DiskRows returns the rows that are measured with slow fsyncs.
+func DiskRows() []Row {
+	return []Row{
+		newRow("2 ms fsync: one client", "disk2-set-1x1", "p50"),
+		newRow("2 ms fsync: busy disk, at the leader", "disk2-busy-leader", "p50"),
+		newRow("2 ms fsync: busy disk, at a follower", "disk2-busy-follower", "p50"),
+		newRow("2 ms fsync: 100 clients", "disk2-set-100x1", "rate"),
+		newRow("10 ms fsync: one client", "disk10-set-1x1", "p50"),
+		newRow("10 ms fsync: busy disk, at the leader", "disk10-busy-leader", "p50"),
+		newRow("10 ms fsync: busy disk, at a follower", "disk10-busy-follower", "p50"),
+		newRow("10 ms fsync: 100 clients", "disk10-set-100x1", "rate"),
+	}
+}
+
 // FailoverRows returns the rows that are measured by making the leader fail.
 func FailoverRows() []Row {
 	return []Row{
@@ -98,7 +112,7 @@ func WANRows() []Row {
 
 // DefaultRows returns every row that compares a result of the default plan.
 func DefaultRows() []Row {
-	return slices.Concat(SummaryRows(), FailoverRows(), LargeTreeRows(), WANRows())
+	return slices.Concat(SummaryRows(), DiskRows(), FailoverRows(), LargeTreeRows(), WANRows())
 }
 
 // LatencyRows returns the rows of the single-request latency table.
@@ -127,6 +141,11 @@ func AdditionalRows() []Row {
 		newRow("create 16×16", "create-16x16", "rate"),
 		newRow("90% get and 10% set, 64×32", "mixed-64x32", "rate"),
 		newRow("Lock recipe, 64 clients on 16 locks", "lock-recipe-64x16", "rate"),
+		newRow("2 ms fsync: 16 clients", "disk2-set-16x1", "rate"),
+		newRow("10 ms fsync: 16 clients", "disk10-set-16x1", "rate"),
+		newRow("10 ms fsync, 80 ms apart: busy disk, at the leader", "far-disk10-busy-leader", "p50"),
+		newRow("10 ms fsync, 80 ms apart: busy disk, at a follower", "far-disk10-busy-follower", "p50"),
+		newRow("10 ms fsync, 80 ms apart: 100 clients", "far-disk10-set-100x1", "rate"),
 		newRow("Share of peak throughput at twice the load", "overload", "kept"),
 		newRow("Fan-out to 97,500 watchers, five members", "watchers-97500", "last"),
 		newRow("Slowest write during snapshots of 1M znodes", "snapshot-set-16x16", "max"),

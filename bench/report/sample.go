@@ -6,7 +6,6 @@ import (
 	"io"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/bench/load"
@@ -26,6 +25,8 @@ type Sample struct {
 	Row    string // the name of the workload
 	System string
 	Round  int
+	// Rerun is set if the sample comes from a later run than the one that holds it.
+	Rerun Origin `json:",omitzero"`
 
 	Failed  string             `json:",omitempty"` // the error, if the workload failed
 	Count   int64              `json:",omitempty"` // successful operations
@@ -43,6 +44,7 @@ type Run struct {
 	Mode    string // default, full, quick, smoke or compare
 	Machine string
 	Commit  string
+	Build   string   `json:",omitempty"` // of Strata's server; empty means Plain
 	Peers   string   // the versions of ZooKeeper and etcd
 	Notes   []string `json:",omitempty"` // explanations of skipped workloads
 	Took    time.Duration
@@ -65,20 +67,17 @@ func (r *Run) Write(w io.Writer) error {
 }
 
 // UpdatedWith returns a copy of r in which the samples of rerun replace those of the same workloads
-// and systems. A note on the page discloses the replacement.
+// and systems. Each sample keeps the origin of the run that measured it.
 func (r *Run) UpdatedWith(rerun *Run) *Run {
 	updated := *r
-	updated.Samples = append(slices.DeleteFunc(slices.Clone(r.Samples), func(s Sample) bool {
+	updated.Samples = slices.DeleteFunc(slices.Clone(r.Samples), func(s Sample) bool {
 		return len(rerun.samplesOf(s.Row, s.System)) > 0
-	}), rerun.Samples...)
-	workloads := make(map[string]bool)
+	})
 	for _, s := range rerun.Samples {
-		workloads[s.Row] = true
+		s.Rerun = rerun.origin()
+		updated.Samples = append(updated.Samples, s)
 	}
-	note := fmt.Sprintf("A separate run on %s, from commit %s, measured %s.",
-		rerun.When.UTC().Format(time.DateOnly), rerun.Commit,
-		strings.Join(slices.Sorted(maps.Keys(workloads)), ", "))
-	updated.Notes = slices.Concat(r.Notes, []string{note}, rerun.Notes)
+	updated.Notes = slices.Concat(r.Notes, rerun.Notes)
 	return &updated
 }
 

@@ -18,17 +18,24 @@ const (
 	backgroundSize = 100
 )
 
-// withBackground calls workload while other clients send spec.Background writes and as many reads
-// per second. Each server has one writer and one reader, which do not wait for replies. It fails if
-// any of their requests fails, because the workload has then not run beside that traffic.
-func withBackground(ctx context.Context, spec load.Spec, workload func() error) error {
-	spec = load.Spec{Servers: spec.Servers, CA: spec.CA, Rate: spec.Background,
+// traffic describes the requests that other clients send beside a workload.
+type traffic struct {
+	ops    []string
+	rate   float64 // requests per second of each operation
+	random bool    // requests arrive as a Poisson process, instead of at fixed intervals
+}
+
+// withBackground calls workload while other clients send traffic. Each server has one client per
+// operation, which does not wait for replies. It fails if any of their requests fails, because the
+// workload has then not run beside that traffic.
+func withBackground(ctx context.Context, spec load.Spec, t traffic, workload func() error) error {
+	spec = load.Spec{Servers: spec.Servers, CA: spec.CA, Rate: t.rate,
 		Root: backgroundRoot, Keys: backgroundKeys, Size: backgroundSize}
 	if err := prepare(ctx, spec); err != nil {
 		return fmt.Errorf("prepare the background traffic: %w", err)
 	}
 	servers := len(spec.Servers)
-	conns, err := open(ctx, spec, 2*servers, 0)
+	conns, err := open(ctx, spec, len(t.ops)*servers, 0)
 	if err != nil {
 		return fmt.Errorf("start the background traffic: %w", err)
 	}
@@ -40,9 +47,9 @@ func withBackground(ctx context.Context, spec load.Spec, workload func() error) 
 	for i, c := range conns {
 		s := &paced{
 			c: c, window: window{start, start.Add(24 * time.Hour)}, stop: stop, seen: newStats(),
-			inFlight: make(chan arrival, maxPacedInFlight), interval: interval,
+			inFlight: make(chan arrival, maxPacedInFlight), interval: interval, random: t.random,
 			due: start.Add(interval * time.Duration(i) / time.Duration(servers)),
-			mix: &mix{op: []string{"set", "get"}[i/servers], keys: keys(spec.Root, spec.Keys),
+			mix: &mix{op: t.ops[i/servers], keys: keys(spec.Root, spec.Keys),
 				value: value(spec.Size), rng: rand.New(rand.NewPCG(uint64(i), 7))},
 		}
 		wg.Go(func() {

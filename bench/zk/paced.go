@@ -78,6 +78,7 @@ type paced struct {
 	seen        *stats          // owned by the receiver
 	inFlight    chan arrival
 	interval    time.Duration
+	random      bool      // intervals are exponentially distributed, and interval is their mean
 	due         time.Time // the due time of the next request; owned by the sender
 	fromDueTime bool      // latency counts from the due time
 	shed        int64     // owned by the sender
@@ -109,7 +110,7 @@ func (s *paced) send() error {
 		if !now.Before(s.window.until) {
 			return nil
 		}
-		for ; !s.due.After(now); s.due = s.due.Add(s.interval) {
+		for ; !s.due.After(now); s.due = s.due.Add(s.nextInterval()) {
 			a := arrival{now}
 			if s.fromDueTime {
 				a.due = s.due
@@ -131,6 +132,13 @@ func (s *paced) send() error {
 		default:
 		}
 	}
+}
+
+func (s *paced) nextInterval() time.Duration {
+	if s.random {
+		return time.Duration(rand.ExpFloat64() * float64(s.interval))
+	}
+	return s.interval
 }
 
 // receive reads one reply per arrival, until the sender exits.

@@ -12,7 +12,10 @@ import (
 // input.
 func Run(ctx context.Context, spec load.Spec, out *load.Out, input io.Reader) error {
 	if spec.Background > 0 {
-		return withBackground(ctx, spec, func() error { return runWorkload(ctx, spec, out, input) })
+		others := traffic{ops: []string{"set", "get"}, rate: spec.Background}
+		return withBackground(ctx, spec, others, func() error {
+			return runWorkload(ctx, spec, out, input)
+		})
 	}
 	return runWorkload(ctx, spec, out, input)
 }
@@ -23,6 +26,8 @@ func runWorkload(ctx context.Context, spec load.Spec, out *load.Out, input io.Re
 		return Closed(ctx, spec, out)
 	case "paced", "overload":
 		return Paced(ctx, spec, out)
+	case "probe":
+		return Probe(ctx, spec, out)
 	case "connect":
 		return Connect(ctx, spec, out)
 	case "locks":
