@@ -28,6 +28,9 @@ func (g group) warmup(system string) []load.Spec {
 	}
 	mixed := load.Spec{Kind: "closed", Op: "mixed", Root: strongRoot, Sessions: 16, Depth: 16,
 		Keys: keyCount, Size: valueSize, Duration: time.Second}
+	if system == report.Etcd { // its driver has no mixed workload
+		mixed.Op = "set"
+	}
 	if g.distant() { // the delay dominates, so a short warm-up is enough
 		mixed.Keys, mixed.Duration = wanKeyCount, 3*time.Second
 		return []load.Spec{mixed}
@@ -41,8 +44,6 @@ func (g group) warmup(system string) []load.Spec {
 			specs = append(specs, mixed)
 		}
 		return specs
-	case report.Etcd:
-		mixed.Op = "set"
 	case report.Strata, report.Baseline:
 		mixed.Op, mixed.Sessions, mixed.Depth, mixed.Duration = "set", 64, 32, 2*time.Second
 	}
