@@ -61,6 +61,9 @@ func TestCleanupWorksWithDoneContext(t *testing.T) {
 			must(new(data.Txn).CreateEphemeral("/shutdown/a", nil).Commit(ctx, n))
 			_ = n.Shutdown(done)
 			wantEmpty("/shutdown")
+			if err := n.Close(); err != nil { // a fleet's voter is still waiting for a successor
+				t.Errorf("Close = %v, want nil", err)
+			}
 		}
 	})
 }

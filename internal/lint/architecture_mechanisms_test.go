@@ -29,6 +29,7 @@ var mechanisms = []mechanism{
 			"tiers/mirror/disk",               // quarantines cache files
 			"tiers/strong/internal/storage",   // moves directories and databases in its own order
 			"coord/internal/datadir/alive.go", // a liveness hint that must not wait for an fsync
+			"coord/internal/fleet/alive.go",   // the same for an instance
 			// Runs inside atomicfile's CommitFunc.
 			"cmd/strata/internal/clustercmd/backupfile.go",
 		},

@@ -380,7 +380,7 @@ func (rs *restores) apply(at int64, s *tree.Stage) {
 	err := rs.tree.Stage(at, s)
 	if s.Step == 0 {
 		rs.leases.latest.Store(new(s.ID))
-		rs.sender.restoreBegun()
+		rs.sender.begun.Set()
 	}
 	d := stepResult{step: s.Step, err: err, zxid: rs.tree.Zxid()}
 	if err == nil && s.Last {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
@@ -39,7 +40,7 @@ const (
 // for the sender's silence. Safety does not depend on the timeout: the log orders the discard with
 // the steps, and a sender that returns finds its next step rejected.
 type senderWatch struct {
-	begun      chan struct{} // signaled when a restore begins in the log; capacity 1
+	begun      notify.Signal // set when a restore begins in the log
 	committing atomic.Int32  // the number of steps that this member is committing
 	heard      atomic.Bool   // there was a sign of life since the previous check
 }
@@ -50,14 +51,6 @@ func (w *senderWatch) beginStep() (end func()) {
 	return func() {
 		w.heard.Store(true)
 		w.committing.Add(-1)
-	}
-}
-
-// restoreBegun wakes watchSender. It never blocks.
-func (w *senderWatch) restoreBegun() {
-	select {
-	case w.begun <- struct{}{}:
-	default:
 	}
 }
 
@@ -76,13 +69,8 @@ func discardEntry(id [16]byte) *tree.Entry {
 
 // watchSender discards abandoned restores while this member leads, until ctx is canceled.
 func (rs *restores) watchSender(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-rs.sender.begun:
-			rs.watchStaged(ctx)
-		}
+	for rs.sender.begun.Wait(ctx) == nil {
+		rs.watchStaged(ctx)
 	}
 }
 
