@@ -63,22 +63,24 @@ func (d *dispatcher) init(c *Client) {
 	d.c, d.calls, d.changed, d.lostAt = c, make(map[uint64]*call), make(chan struct{}), time.Now()
 }
 
-// call is an outstanding request.
+// call is an outstanding request. Every request allocates one, so the one-byte fields are adjacent,
+// which avoids padding.
 type call struct {
 	kind      protocol.Kind
+	urgent    bool
+	relayable bool // a relay may answer instead of the member
+	resent    bool // the request was also sent on an earlier connection
+
 	record    any // the request body
 	extension any // an optional second value of the body, which older members ignore
 	// done is called once with the response or an error. Responses are delivered in the inbox
 	// goroutine, or in the connection's reading goroutine if urgent is set.
 	done      func(body []byte, err error)
-	urgent    bool
 	link      *protocol.Link // if set, the request is valid only on this connection
-	relayable bool           // a relay may answer instead of the member
 	write     *write
 	pending   *tiers.Pending     // if set, its Place is set to the request number
 	number    uint64             // set by start
 	sent      time.Time          // time of the latest transmission; zero if none
-	resent    bool               // the request was also sent on an earlier connection
 	departure protocol.Departure // of the latest transmission
 	owner     *dispatcher        // set by start
 	// abandonedAt is dispatcher.last at the time when the caller stopped waiting, or 0.

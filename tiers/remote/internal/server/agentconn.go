@@ -22,7 +22,8 @@ type agentConn struct {
 	quota  *quota
 	ctx    context.Context // canceled when the connection closes
 	cancel context.CancelFunc
-	// detached is the context of writes and ordered reads, which always run to completion.
+	// detached is the context of writes and ordered reads, which always run to completion. It is not
+	// context.WithoutCancel(ctx): ctx has no values, and each lookup in that wrapper allocates.
 	detached context.Context
 	work     sync.WaitGroup
 	feeds    feedTable
@@ -49,7 +50,7 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 		held: make(map[tiers.SessionID]uint64),
 	}
 	ac.ctx, ac.cancel = context.WithCancel(s.ctx)
-	ac.detached = context.WithoutCancel(ac.ctx)
+	ac.detached = context.Background()
 	return ac
 }
 
