@@ -159,6 +159,11 @@ func (c *Codec) String(v *string) {
 }
 
 // Strings encodes or decodes a list of strings.
+//
+// It must not be inlined. In a profile-guided build, the compiler would then assume that the
+// arguments of List escape, and allocate the caller's record and codec on the heap.
+//
+//go:noinline
 func (c *Codec) Strings(v *[]string) {
 	for i := range List(c, v) {
 		c.String(&(*v)[i])

@@ -52,6 +52,9 @@ func (c *content) znode(path string) *state { return c.lookup(path, new(state)) 
 
 // lookup unpacks the znode at path into z and returns z, or nil if it does not exist. It is
 // separate from znode so that znode can be inlined and its result can stay on the caller's stack.
+// A profile-guided build would otherwise inline lookup, and make znode too large for that.
+//
+//go:noinline
 func (c *content) lookup(path string, z *state) *state {
 	p, ok := c.znodes.get(path)
 	if !ok {
