@@ -14,8 +14,8 @@ import (
 )
 
 // Handover transfers leadership to a reachable voter with a healthy disk. It prefers one that is
-// healthy and not about to stop, and then the longest log. If a transfer fails, it tries the next
-// voter. It does nothing if this member is not the leader or is the only voter.
+// healthy and not about to stop, and then one that is up to date and near. If a transfer fails, it
+// tries the next voter. It does nothing if this member is not the leader or is the only voter.
 func (t *Tier) Handover(ctx context.Context) error {
 	if voters, _ := t.voters(); len(voters) > 0 {
 		return t.handOver(ctx, voters)
@@ -45,8 +45,8 @@ func (e *engine) handOver(ctx context.Context, voters []string) error {
 	if e.raft.State() != raft.Leader {
 		return nil
 	}
-	failures := ""
-	for _, s := range rankSuccessors(e.pollSuccessors(ctx, voters)) {
+	failures, committed := "", e.raft.CommitIndex()
+	for _, s := range rankSuccessors(e.pollSuccessors(ctx, voters), committed) {
 		err := errors.New(s.reason)
 		if s.fitness != unable {
 			e.log.Debug("transferring leadership", "to", s.name, "reason", s.reason)

@@ -21,17 +21,21 @@ const (
 // successor is a voter to which the leader could hand over.
 type successor struct {
 	name      string
-	status    *PeerStatus // nil if the voter is unreachable
-	unhealthy bool        // according to a recent survey
+	status    *PeerStatus   // nil if the voter is unreachable
+	roundTrip time.Duration // to the leader
+	unhealthy bool          // according to a recent survey
 
 	fitness fitness // set by rankSuccessors, as is reason
 	reason  string
 }
 
 // rankSuccessors sorts the voters from the best successor to the worst, and gives the reason for
-// each rank. Among equally fit voters, the longest log wins, and then the caller's order. It omits
-// no voter, because a leader that must leave needs even an unhealthy successor.
-func rankSuccessors(voters []successor) []successor {
+// each rank. It omits no voter, because a leader that must leave needs even an unhealthy successor.
+//
+// Among equally fit voters, it prefers the one that lacks the fewest entries up to committed, then
+// one that is clearly nearer, and then the caller's order. Later entries do not count: under load,
+// the voter that responds last reports the longest log, and that is the most distant one.
+func rankSuccessors(voters []successor, committed uint64) []successor {
 	ranked := slices.Clone(voters)
 	for i := range ranked {
 		switch s := &ranked[i]; {
@@ -49,7 +53,8 @@ func rankSuccessors(voters []successor) []successor {
 		if a.fitness != b.fitness || a.fitness == unable {
 			return cmp.Compare(a.fitness, b.fitness)
 		}
-		return cmp.Compare(b.status.LastIndex, a.status.LastIndex)
+		return cmp.Or(cmp.Compare(min(b.status.LastIndex, committed), min(a.status.LastIndex, committed)),
+			cmp.Compare(a.roundTrip/nearerMargin, b.roundTrip/nearerMargin))
 	})
 	return ranked
 }
@@ -64,9 +69,9 @@ func (e *engine) pollSuccessors(ctx context.Context, names []string) []successor
 	for i, name := range names {
 		calls.Go(func() {
 			status, _ := e.statusOf(ctx, name) // an error counts as unreachable
-			s := e.view.get(name).survey
-			unhealthy := !s.healthy && time.Since(s.at) <= surveyLifetime
-			voters[i] = successor{name: name, status: status, unhealthy: unhealthy}
+			p := e.view.get(name)
+			voters[i] = successor{name: name, status: status, roundTrip: p.minRoundTrip.Get(),
+				unhealthy: !p.survey.healthy && time.Since(p.survey.at) <= surveyLifetime}
 		})
 	}
 	calls.Wait()

@@ -6,22 +6,24 @@ import (
 	"time"
 )
 
-func TestSuccessorsAreRankedByFitnessAndThenByLog(t *testing.T) {
+func TestSuccessorsAreRankedByFitnessLogAndDistance(t *testing.T) {
 	var got []string
 	for _, s := range rankSuccessors([]successor{
 		{name: "unreachable"},
 		{name: "full disk", status: &PeerStatus{LastIndex: 9, Disk: "no space"}},
 		{name: "stopping", status: &PeerStatus{LastIndex: 9}, unhealthy: true},
 		{name: "short log", status: &PeerStatus{LastIndex: 7}},
+		{name: "distant", status: &PeerStatus{LastIndex: 20}, roundTrip: time.Second},
 		{name: "listed first", status: &PeerStatus{LastIndex: 8}},
-		{name: "listed later", status: &PeerStatus{LastIndex: 8}},
-	}) {
+		{name: "listed later", status: &PeerStatus{LastIndex: 9}},
+	}, 8) {
 		got = append(got, s.name)
 		if s.reason == "" {
 			t.Errorf("the rank of %q has no reason", s.name)
 		}
 	}
-	want := []string{"listed first", "listed later", "short log", "stopping", "unreachable", "full disk"}
+	want := []string{"listed first", "listed later", "distant",
+		"short log", "stopping", "unreachable", "full disk"}
 	if !slices.Equal(got, want) {
 		t.Errorf("ranking = %q, want %q", got, want)
 	}
