@@ -187,6 +187,11 @@ func (r *runner) startCluster(ctx context.Context, g group, system string) (*dep
 		return nil, err
 	}
 	d.Cluster, d.agents = c, c.Servers()[g.members:]
+	if agents > 0 {
+		if err := c.MoveAgentsToFollower(ctx, g.members); err != nil {
+			return nil, errors.Join(err, c.Stop())
+		}
+	}
 	return d, nil
 }
 

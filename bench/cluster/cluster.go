@@ -50,12 +50,13 @@ type Kind struct {
 
 // Cluster is a set of server processes of one Kind. It is not safe for concurrent use.
 type Cluster struct {
-	kind    Kind
-	dir     string // holds one directory per member; Stop removes it
-	port    int
-	members []*process.Process
-	proxies []*delayProxy
-	disk    *degrade.Disk // nil unless the Kind has a slow disk
+	kind     Kind
+	dir      string // holds one directory per member; Stop removes it
+	port     int
+	members  []*process.Process
+	proxies  []*delayProxy
+	upstream []string      // if set, replaces the members to which Strata agents connect
+	disk     *degrade.Disk // nil unless the Kind has a slow disk
 }
 
 // portsPerMember is the number of consecutive ports that are reserved for each member.

@@ -66,6 +66,9 @@ func StrataWithAgents(binary string, members int) Kind {
 				join = append(join, c.peerAddr(k, portPeers))
 			}
 			if i >= n {
+				if c.upstream != nil {
+					join = c.upstream
+				}
 				return exec.Command(binary, "agent", "--members", strings.Join(join, ","),
 					"--zk-listen", c.addr(i, portClients), "--admin-listen=", "--log-level", "warn"), nil
 			}
@@ -237,4 +240,21 @@ func parseStatusReply(b []byte) (serves, leads bool) {
 	}
 	serves = s.Leader != "" && s.Leader != "0"
 	return serves, serves && s.Leader == s.Header.Member
+}
+
+// MoveAgentsToFollower restarts the Strata agents, which follow the given number of members, so that
+// they use a follower. An agent otherwise picks a member at random, and the leader is faster.
+func (c *Cluster) MoveAgentsToFollower(ctx context.Context, members int) error {
+	leader, err := c.Leader(ctx)
+	if err != nil {
+		return err
+	}
+	c.upstream = []string{c.peerAddr((leader+1)%members, portPeers)}
+	for i := members; i < len(c.members); i++ {
+		c.Kill(i)
+		if err := c.Restart(i); err != nil {
+			return err
+		}
+	}
+	return c.Wait(ctx)
 }
