@@ -12,9 +12,11 @@ const (
 	// mergeTxns is the number of transactions per commit from which fewer entries matter more than
 	// the latency of one.
 	mergeTxns = 2 * busyTxns
-	// On a disk-bound leader, diskMergeTxns replaces mergeTxns, and the wait may take one
-	// diskMergeShare of a commit. After a wait in vain, diskMergeRest entries do without it.
-	diskMergeTxns, diskMergeShare, diskMergeRest = 8, 3, 16
+	// On a disk-bound leader, diskMergeTxns replaces mergeTxns, and the wait may take half a commit.
+	diskMergeTxns = 8
+	// Two groups need a few such waits to merge. If mergeAttempts more fail than succeed, the clients
+	// evidently do not wait for their previous writes, so mergeRest entries do without a wait.
+	mergeAttempts, mergeRest = 4, 40
 )
 
 // groupCommit decides how long to delay an entry, while none is in flight, for transactions that
@@ -26,12 +28,14 @@ type groupCommit struct {
 	lastProposal time.Time // when the last entry was proposed
 	// commitLatency is the most recent time from a proposal to the next commit. It underestimates
 	// the latency of an entry when several are in flight.
-	commitLatency  time.Duration
-	round          int  // transactions in the last entry, plus those that arrived during it
-	earlierRound   int  // an earlier, larger number of transactions that may recur; 0 if none
-	misses         int  // number of smaller entries since then
+	commitLatency time.Duration
+	round         int // transactions in the last entry, plus those that arrived during it
+	earlierRound  int // an earlier, larger number of transactions that may recur; 0 if none
+	misses        int // number of smaller entries since then
+
 	mergingForDisk bool // the next entry has waited because the leader is disk-bound
-	rest           int  // the number of entries until it may do so again
+	failedMerges   int  // such waits that gathered much less than round, minus the others
+	rest           int  // the number of entries until the next such wait
 }
 
 // expected returns how many transactions are likely to arrive together.
@@ -41,8 +45,15 @@ func (g *groupCommit) expected() int { return max(g.round, g.earlierRound) }
 // log entry that is being proposed.
 func (g *groupCommit) proposed(txns int, now time.Time) {
 	g.rest = max(0, g.rest-1)
-	if g.mergingForDisk && txns < g.round*3/4 { // the clients do not wait for their previous writes
-		g.rest = diskMergeRest
+	switch {
+	case !g.mergingForDisk:
+	case txns >= g.round*3/4:
+		g.failedMerges = max(0, g.failedMerges-1)
+	default:
+		g.failedMerges++
+	}
+	if g.failedMerges == mergeAttempts {
+		g.failedMerges, g.rest = 0, mergeRest
 	}
 	g.mergingForDisk = false
 	if e := g.expected(); txns < e && g.misses+1 < gatherMisses {
@@ -72,7 +83,7 @@ func (g *groupCommit) wait(txns int, since, now time.Time, diskBound bool) time.
 	limit := min(g.commitLatency, gatherTime)
 	g.mergingForDisk = diskBound && g.round >= diskMergeTxns && g.rest == 0 && txns < g.round
 	if g.mergingForDisk {
-		limit = max(limit, min(g.commitLatency/diskMergeShare, busyHoldTime))
+		limit = max(limit, min(g.commitLatency/2, busyHoldTime))
 	}
 	// Under heavy load, wait for the clients of the previous entry even if other transactions have
 	// been waiting since before it committed. The clients would otherwise form two groups that
