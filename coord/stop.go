@@ -32,8 +32,8 @@ const (
 var ErrStillStopping = errors.New("the member is still shutting down")
 
 // Close calls Shutdown with a deadline of 15 seconds. With Role Auto, use Shutdown if copying the
-// data to another instance can take more than about eight seconds. The node does not log after
-// Close has returned.
+// data to another instance can take more than about eight seconds. Close then waits up to five
+// seconds each for a slow Logger and Tracer, and the node does not log after it has returned.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -73,7 +73,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 func (n *Node) Done() <-chan struct{} { return n.running.Done() }
 
 // Abort stops the node immediately, as a crash would: it does not transfer leadership or notify
-// other members. Like Close, it waits at most 15 seconds.
+// other members. It has the same time limits as Close.
 func (n *Node) Abort() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
