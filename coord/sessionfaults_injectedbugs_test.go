@@ -81,14 +81,15 @@ func flawedLogs(f flawedLog) func(*Config) {
 type forgetfulPeers struct{ sessions.Peers }
 
 func (f forgetfulPeers) Take(
-	ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(sessions.Answer),
-) map[string]sessions.Answer {
-	answers := f.Peers.Take(ctx, id, asOf, late)
-	for name, a := range answers {
-		a.Ended = !a.Held && !a.Logged
-		answers[name] = a
-	}
-	return answers
+	ctx context.Context, requests []sessions.Handover,
+	answered func(int, []sessions.Answer), late func(int, sessions.Answer),
+) {
+	f.Peers.Take(ctx, requests, func(i int, answers []sessions.Answer) {
+		for j, a := range answers {
+			answers[j].Ended = !a.Held && !a.Logged
+		}
+		answered(i, answers)
+	}, late)
 }
 
 // flawedRegister injects bugs into the eventual tier's view of the session register.

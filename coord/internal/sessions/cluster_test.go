@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -196,6 +197,7 @@ type strong struct {
 	key        []byte
 	onEnd      func(tiers.SessionID)
 	onMove     func(sessions.Move)
+	catchUps   atomic.Int64 // calls of Read
 
 	mu      sync.Mutex
 	log     []string                      // guarded by mu; the submitted operations, in order
@@ -284,6 +286,7 @@ func (s *strong) Owns(id tiers.SessionID) bool {
 // Read serves only freshness checks. Without a quorum it blocks for five seconds, or until
 // read-only mode begins if q.Local is set.
 func (s *strong) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	s.catchUps.Add(1)
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	for {

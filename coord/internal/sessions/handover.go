@@ -10,6 +10,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
+// takeTimeout limits how long a reconnecting client waits while this member asks the other members
+// to hand over its session.
+const takeTimeout = time.Second
+
 // handoverRetryWindow is how long a member that has handed over a session gives the same response
 // to the requester again. The requester retries if a broken connection loses the first response.
 const handoverRetryWindow = 2 * takeTimeout
@@ -19,14 +23,15 @@ const handoverRetryWindow = 2 * takeTimeout
 type Peers interface {
 	// Self returns this member's name.
 	Self() string
-	// Take requests the session from all reachable members concurrently. The member that holds it
-	// hands it over and removes it from its table. Take returns the responses by member name,
-	// omitting members that did not respond in time. If the session is handed over after Take has
-	// returned, the late callback is called. Manager.Give describes asOf. If an agent is
-	// reattaching the session, ctx carries its writeorder.Connection.
+	// Take requests the sessions from all reachable members concurrently. The member that holds a
+	// session hands it over and removes it from its table. Take calls answered once for each
+	// request, with its index and the responses so far: as soon as one of them settles it or all
+	// members have responded, and otherwise when ctx is done. Those calls are sequential, and
+	// precede the return. If a session is handed over after its call, late is called.
 	Take(
-		ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
-	) map[string]Answer
+		ctx context.Context, requests []Handover,
+		answered func(i int, answers []Answer), late func(i int, a Answer),
+	)
 	// ReportClosed notifies all reachable members that a session was closed. It calls done exactly
 	// once: with true when a majority of the members, including this one, has the report, and with
 	// false when no more responses can arrive, or after a timeout.
@@ -36,6 +41,17 @@ type Peers interface {
 	// Absence returns how long a member has been unreachable, or 0 if it is reachable. known is
 	// false if there is no information about the member.
 	Absence(name string) (absent time.Duration, known bool)
+}
+
+// Handover is a request to hand over one session. Its fields are part of the wire format.
+type Handover struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Session  tiers.SessionID
+	AsOf     tiers.Zxid // see Manager.Give
+	// Connection and ConnectedAt are the fields of the writeorder.Connection that an agent is
+	// reattaching, or zero.
+	Connection  uint64
+	ConnectedAt tiers.Zxid
 }
 
 // Answer is a member's response to a request to hand over a session.
@@ -51,11 +67,10 @@ type Answer struct {
 	Away time.Duration
 	// Ended is set if the responder knows that the session has ended. Release 0.1.0 never sets it.
 	Ended bool
-	// Gone is set by the requester if the connection was refused, which shows that the member is
-	// not running. It is not serialized.
-	Gone bool `msgpack:"-"`
+	// From is the responder's name. It is set by the requester, and is not serialized.
+	From string `msgpack:"-"`
 	// Superseded is set if the responder holds the session for another connection than the one that
-	// an agent is reattaching. It is serialized in an answerExtension.
+	// an agent is reattaching. It is serialized after the Answer.
 	Superseded bool `msgpack:"-"`
 }
 
@@ -66,13 +81,12 @@ type Answer struct {
 // Give returns ErrClosed after Stop. It returns ErrUnavailable if this member does not know its own
 // number yet, or if the request is outdated because the client has attached here since.
 func (m *Manager) Give(id tiers.SessionID, to string, asOf tiers.Zxid) (Answer, error) {
-	return m.give(id, to, asOf, writeorder.Connection{})
+	return m.give(Handover{Session: id, AsOf: asOf}, to)
 }
 
-// give implements Give. The connection is the one that an agent is reattaching, or zero.
-func (m *Manager) give(
-	id tiers.SessionID, to string, asOf tiers.Zxid, c writeorder.Connection,
-) (Answer, error) {
+// give implements Give, also for a session that an agent is reattaching.
+func (m *Manager) give(h Handover, to string) (Answer, error) {
+	id, asOf, c := h.Session, h.AsOf, writeorder.Connection{ID: h.Connection, AsOf: h.ConnectedAt}
 	member, incarnation, ok := m.cfg.Replicated.Number()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -119,27 +133,39 @@ func (m *Manager) give(
 	}
 }
 
-// take requests the session from the other members, and returns their responses by name.
-func (m *Manager) take(ctx context.Context, c *attachRequest) (map[string]Answer, error) {
-	if m.cfg.Peers == nil {
-		return map[string]Answer{}, nil
-	}
-	ctx, cancel := context.WithTimeout(writeorder.WithConnection(ctx, c.reattached()), takeTimeout)
-	defer cancel()
-	answers := m.cfg.Peers.Take(ctx, c.id, c.asOf, c.lateHandler(m))
-	for _, a := range answers {
-		if a.Superseded {
-			return nil, writeorder.ErrSuperseded
+// take requests the sessions from the other members. It finishes the requests whose connection has
+// been superseded, and calls then with the responses for each of the others.
+func (m *Manager) take(
+	ctx context.Context, batch []*attachRequest, then func(*attachRequest, []Answer),
+) {
+	if m.cfg.Peers == nil || len(batch) == 0 {
+		for _, c := range batch {
+			then(c, nil)
 		}
+		return
 	}
-	return answers, nil
-}
-
-// lateHandler returns the callback for a handover that arrives after the client's attach has
-// stopped waiting.
-func (c *attachRequest) lateHandler(m *Manager) func(Answer) {
-	id, asOf, connection := c.id, c.asOf, c.connection
-	return func(a Answer) { m.installLate(id, a.Timeout, asOf, connection) }
+	requests := make([]Handover, len(batch))
+	connections := make([]writeorder.Connection, len(batch)) // copied, because late runs at any time
+	for i, c := range batch {
+		named := c.reattached()
+		requests[i] = Handover{
+			Session: c.id, AsOf: c.asOf, Connection: named.ID, ConnectedAt: named.AsOf,
+		}
+		connections[i] = c.connection
+	}
+	answered := func(i int, answers []Answer) {
+		if slices.ContainsFunc(answers, func(a Answer) bool { return a.Superseded }) {
+			m.finish(batch[i], tiers.Lease{}, writeorder.ErrSuperseded)
+			return
+		}
+		then(batch[i], answers)
+	}
+	late := func(i int, a Answer) {
+		m.installLate(requests[i].Session, a.Timeout, requests[i].AsOf, connections[i])
+	}
+	ctx, cancel := context.WithTimeout(ctx, takeTimeout)
+	defer cancel()
+	m.cfg.Peers.Take(ctx, requests, answered, late)
 }
 
 // installLate adds a session to the table that was handed over after its client's attach timed out.

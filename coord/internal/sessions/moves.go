@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -68,31 +69,45 @@ func (s *session) arrivalZxid(r Replicated) tiers.Zxid {
 	return s.asOf
 }
 
-// attachThroughLog moves a registered session to this member by committing a log entry. After that
-// entry, the replicated tree rejects the session's transactions from its previous host.
-func (m *Manager) attachThroughLog(ctx context.Context, c *attachRequest) (tiers.Lease, error) {
-	if c.asOf == 0 {
-		c.asOf = caughtUpZxid(m.cfg.Replicated)
+// attachThroughLog moves registered sessions to this member by committing a log entry for each.
+// After that entry, the replicated tree rejects the session's transactions from its previous host.
+func (m *Manager) attachThroughLog(ctx context.Context, batch []*attachRequest) {
+	if err := ctxerr.Of(ctx); err != nil {
+		for _, c := range batch {
+			m.finish(c, tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err))
+		}
+		return
 	}
-	if !c.reattach {
-		c.connection.AsOf = 0 // the client is waiting for this handshake
+	sent, moves := time.Now(), make([]*tiers.Pending, len(batch))
+	for i, c := range batch {
+		if c.asOf == 0 {
+			c.asOf = caughtUpZxid(m.cfg.Replicated)
+		}
+		if !c.reattach {
+			c.connection.AsOf = 0 // the client is waiting for this handshake
+		}
+		moves[i] = m.cfg.Replicated.Submit(ctx, registerTxn(c.id, c.timeout, c.asOf, c.connection))
 	}
-	for {
-		sent := time.Now()
-		txn := registerTxn(c.id, c.timeout, c.asOf, c.connection)
-		r, err := tiers.Do(ctx, m.cfg.Replicated, txn)
+	var again []*attachRequest
+	for i, c := range batch {
+		var l tiers.Lease
+		r, err := moves[i].Wait(ctx)
 		switch {
 		case err == nil:
-			return m.install(ctx, c, arrival{logged: sent, since: r.Zxid})
+			l, err = m.install(ctx, c, arrival{logged: sent, since: r.Zxid})
 		case errors.Is(err, writeorder.ErrSuperseded):
 		case errors.Is(err, tiers.ErrSessionMoved) && time.Since(c.arrived) < minClientWait:
 			// the local replica lagged behind the last move; retry
 			c.asOf = caughtUpZxid(m.cfg.Replicated)
+			again = append(again, c)
 			continue
 		case errors.Is(err, tiers.ErrSessionMoved):
 			err = fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 		}
-		return tiers.Lease{}, err
+		m.finish(c, l, err)
+	}
+	if len(again) > 0 {
+		m.attachThroughLog(ctx, again)
 	}
 }
 

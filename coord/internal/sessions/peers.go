@@ -2,20 +2,13 @@ package sessions
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
-	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/wire"
-	"github.com/strata-coord/strata/internal/writeorder"
-	"github.com/strata-coord/strata/tiers"
 )
 
 const (
@@ -23,29 +16,8 @@ const (
 	methodReportHosted  byte = 2 // the request is a hostedReport, and the response is empty
 	methodReportClosed  byte = 3 // the request is a closedReport, and the response is empty
 	methodReportClients byte = 4 // the request is a clientReport, and the response is empty
+	methodTakeAll       byte = 5 // the request is a takeAllRequest, and the response a []takeAllAnswer
 )
-
-type takeRequest struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Session  tiers.SessionID
-	Asker    string
-}
-
-// takeExtension is encoded after a takeRequest. Members of release 0.1.0 neither send nor read it.
-type takeExtension struct {
-	_msgpack struct{}   `msgpack:",as_array"`
-	AsOf     tiers.Zxid // see Manager.Give
-	// Connection and ConnectedAt are the fields of the writeorder.Connection that an agent is
-	// reattaching. Release 0.3.0 neither sends nor reads them.
-	Connection  uint64
-	ConnectedAt tiers.Zxid
-}
-
-// answerExtension is encoded after an Answer. Release 0.3.0 neither sends nor reads it.
-type answerExtension struct {
-	_msgpack   struct{} `msgpack:",as_array"`
-	Superseded bool
-}
 
 // Member describes a cluster member and its reachability.
 type Member struct {
@@ -94,19 +66,8 @@ func NewNetwork(
 // failed over to this member to the members that opened them. Both continue until Close.
 func (n *Network) Serve(m *Manager) {
 	n.server = peernet.Serve(n.port.Listener(peernet.Sessions), map[byte]peernet.Method{
-		methodTake: {Handle: func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
-			var q takeRequest
-			var at takeExtension
-			if err := wire.Unmarshal(body, &q, &at); err != nil {
-				return nil, fmt.Errorf("malformed session handover request: %w", err)
-			}
-			a, err := m.give(q.Session, q.Asker, at.AsOf,
-				writeorder.Connection{ID: at.Connection, AsOf: at.ConnectedAt})
-			if err != nil {
-				return nil, err
-			}
-			return wire.Marshal(&a, &answerExtension{Superseded: a.Superseded})
-		}},
+		methodTake:          {Handle: handleTake(m)},
+		methodTakeAll:       {Handle: handleTakeAll(m)},
 		methodReportHosted:  {Handle: handleHostedReport(m)},
 		methodReportClosed:  {Handle: handleClosedReport(m)},
 		methodReportClients: {Handle: handleClientReport(m)},
@@ -152,84 +113,6 @@ func (n *Network) recipients() (members []Member, needed int) {
 		return all, needed
 	}
 	return members, needed
-}
-
-// Take implements Peers. If the connection to a member breaks, Take retries once on a new
-// connection, where a refusal shows that the member is no longer running.
-func (n *Network) Take(
-	ctx context.Context, id tiers.SessionID, asOf tiers.Zxid, late func(Answer),
-) map[string]Answer {
-	answers := make(map[string]Answer)
-	c := writeorder.ConnectionOf(ctx)
-	body, err := wire.Marshal(&takeRequest{Session: id, Asker: n.self},
-		&takeExtension{AsOf: asOf, Connection: c.ID, ConnectedAt: c.AsOf})
-	if err != nil {
-		n.log.Error("failed to encode a session handover request", "err", err)
-		return answers
-	}
-	var mu sync.Mutex // guards answers, left and over
-	left, fetched := 0, false
-	enough := notify.NewSignal()
-	var ask func(x Member, again bool)
-	answered := func(x Member, again bool, b []byte, err error) {
-		var a Answer
-		if err == nil {
-			var more answerExtension
-			err = wire.Unmarshal(b, &a, &more)
-			a.Superseded = more.Superseded
-		}
-		var remote *peernet.RemoteError
-		broken := err != nil && !errors.Is(err, syscall.ECONNREFUSED) && !errors.As(err, &remote) &&
-			!errors.Is(err, peernet.ErrClientClosed)
-		mu.Lock()
-		if broken && !again && !fetched {
-			mu.Unlock() // unlock first, because ask may invoke this callback before it returns
-			ask(x, true)
-			return
-		}
-		defer mu.Unlock()
-		switch {
-		case fetched:
-			left--
-			if err == nil && a.Held {
-				late(a)
-			}
-			return
-		case err == nil:
-			answers[x.Name] = a
-		case errors.Is(err, syscall.ECONNREFUSED):
-			answers[x.Name] = Answer{Gone: true}
-		default:
-			n.log.Debug("session handover request to a member failed",
-				"member", x.Name, "session", id, "err", err)
-		}
-		left--
-		if left == 0 || a.Held || a.Superseded {
-			enough.Set()
-		}
-	}
-	ask = func(x Member, again bool) {
-		n.client(x).Go(
-			methodTake,
-			body,
-			func(b []byte, err error) { answered(x, again, b, err) },
-		)
-	}
-	members, _ := n.recipients()
-	left = len(members)
-	for _, x := range members {
-		ask(x, false)
-	}
-	if len(members) > 0 {
-		select {
-		case <-enough:
-		case <-ctx.Done():
-		}
-	}
-	mu.Lock()
-	fetched = true
-	mu.Unlock()
-	return answers
 }
 
 // endpoint is the key of a cached peer connection. It includes the member's name because another

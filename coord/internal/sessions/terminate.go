@@ -1,7 +1,6 @@
 package sessions
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/strata-coord/strata/tiers"
@@ -28,24 +27,17 @@ func Terminate(m *Manager, id tiers.SessionID) {
 	}
 }
 
-// attachUnlessTerminating is like attach, but refuses a terminating session.
+// checkTerminating returns the error for c if its session is terminating, and otherwise nil.
 //
 // A handshake is refused as unavailable, because a ZooKeeper client that learns of its expiry
 // expects its ephemeral znodes to be deleted, and may create them again. An agent that reattaches
 // the session is told of the expiry instead, so that it disconnects the holder and stops retrying.
-func (m *Manager) attachUnlessTerminating(
-	ctx context.Context, c *attachRequest, fetch fetcher,
-) (tiers.Lease, error) {
-	terminating := func() bool { return m.cfg.Terminating != nil && m.cfg.Terminating(c.id) }
-	if !terminating() {
-		l, err := m.attach(ctx, c, fetch)
-		if !terminating() { // otherwise Terminate may have missed the new holder
-			return l, err
-		}
-		m.Detach(l)
+func (m *Manager) checkTerminating(c *attachRequest) error {
+	switch {
+	case m.cfg.Terminating == nil || !m.cfg.Terminating(c.id):
+		return nil
+	case c.reattach:
+		return errTerminated
 	}
-	if c.reattach {
-		return tiers.Lease{}, errTerminated
-	}
-	return tiers.Lease{}, errTerminating
+	return errTerminating
 }

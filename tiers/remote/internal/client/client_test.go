@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
@@ -53,7 +54,8 @@ type testCluster struct {
 	quarantined atomic.Pointer[string]
 	attachFault atomic.Pointer[attachFault]
 	submitFault atomic.Pointer[submitFault]
-	editOutcome atomic.Pointer[func(*tiers.Outcome)] // changes the response to an outcome query
+	onBatch     atomic.Pointer[func([]resume.Request)] // runs before a member resumes a batch
+	editOutcome atomic.Pointer[func(*tiers.Outcome)]   // changes the response to an outcome query
 }
 
 // faultyTier counts reads, and delays or fails them as the testCluster specifies.

@@ -54,7 +54,7 @@ func (t *sessionTable) admit(w *write) error {
 	if err := w.refusal(); err != nil {
 		return err
 	}
-	w.holder = h
+	w.holder, h.mayOwn = h, h.mayOwn || w.ephemeral()
 	if w.replicated {
 		w.record.Restart = h.writes.inFlight == 0
 		h.writes.inFlight++

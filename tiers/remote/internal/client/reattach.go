@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -26,6 +25,9 @@ const (
 	// unresolvedRetry is the interval between attempts to attach a session that the member could
 	// not confirm as alive.
 	unresolvedRetry = 500 * time.Millisecond
+	// maxReattaching limits the attach requests in flight. A member stops reading at its own limit.
+	// It would then miss the client's pings, and seem dead while the moves wait for a commit.
+	maxReattaching = protocol.MaxRequests / 2
 )
 
 // undecided reports whether a member's error leaves open what became of a session. The client then
@@ -38,10 +40,14 @@ func undecided(err error) bool { return retry.Transient(err) || errors.Is(err, t
 // reattachAll attaches all sessions to a new member and notifies the holders of sessions that have
 // ended. If the member has no quorum (alone is set), sessions that it does not know are marked as
 // unresolved and retried later.
+//
+// Sessions that may own ephemeral znodes go first, because the leader expires them if they arrive
+// too late. Any other session can resume at any time after its member has crashed.
 func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool) error {
 	begun := time.Now()
 	t.mu.Lock()
 	all := make([]*heldSession, 0, len(t.byGrip))
+	var local []*heldSession    // sessions without ephemeral znodes
 	var replaced []*heldSession // entries superseded by a newer local holder of the same session
 	for _, h := range t.byGrip {
 		if t.byID[h.lease.ID] != h {
@@ -52,9 +58,14 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 		if h.tried || alone {
 			h.recordLostAttempt()
 		}
-		h.tried, h.unresolved = true, false
-		all = append(all, h)
+		h.tried, h.unresolved = false, false
+		if h.mayOwn {
+			all = append(all, h)
+		} else {
+			local = append(local, h)
+		}
 	}
+	all = append(all, local...)
 	clear(t.byAttachment)
 	t.mu.Unlock()
 	for _, h := range replaced {
@@ -84,7 +95,6 @@ func (t *sessionTable) reattachAll(ctx context.Context, rc *recovery, alone bool
 		case <-ctx.Done():
 			return ctxerr.Of(ctx)
 		}
-		all = slices.DeleteFunc(all, t.dropIfNotHolder)
 	}
 	return nil
 }
@@ -114,6 +124,9 @@ func (h *heldSession) reattachment() protocol.Attach {
 // reattach attaches one session to the member on connection l, and passes the result to the
 // callback.
 func (t *sessionTable) reattach(l *protocol.Link, h *heldSession, then func(error)) {
+	t.mu.Lock()
+	h.tried = true
+	t.mu.Unlock()
 	q := h.reattachment()
 	q.Seen, q.Counts = int64(t.c.Zxid()), h.counts
 	x := &call{kind: protocol.KindAttach, link: l, record: &q}
@@ -189,7 +202,6 @@ func (t *sessionTable) reclaimOn(l *protocol.Link, h *heldSession) {
 		return
 	}
 	t.mu.Lock()
-	h.tried = true
 	delay := retryDelay
 	if h.unresolved {
 		delay = unresolvedRetry
@@ -222,7 +234,7 @@ func (t *sessionTable) retryUnresolved() {
 	}
 }
 
-// reattachRound tries once to attach each session, and returns those that remain undecided.
+// reattachRound tries once to attach each session, in order, and returns those that remain undecided.
 func (t *sessionTable) reattachRound(
 	ctx context.Context, rc *recovery, all []*heldSession,
 ) ([]*heldSession, error) {
@@ -231,12 +243,18 @@ func (t *sessionTable) reattachRound(
 		err error
 	}
 	l := rc.link
-	ch := make(chan result, len(all))
-	for _, h := range all {
-		t.reattach(l, h, func(err error) { ch <- result{h, err} })
-	}
+	window := min(len(all), maxReattaching)
+	ch := make(chan result, window)
 	var left []*heldSession
-	for range all {
+	for sent, answered := 0, 0; answered < len(all); answered++ {
+		for ; sent < min(len(all), answered+window); sent++ {
+			h := all[sent]
+			if t.dropIfNotHolder(h) {
+				ch <- result{h: h}
+				continue
+			}
+			t.reattach(l, h, func(err error) { ch <- result{h, err} })
+		}
 		select {
 		case r := <-ch:
 			if undecided(r.err) {

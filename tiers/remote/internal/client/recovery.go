@@ -54,10 +54,7 @@ type write struct {
 func (w *write) prepare(d *dispatcher, l *protocol.Link) *protocol.Txn {
 	r := w.record
 	r.Attachment = d.c.sessions.attachmentFor(w, l)
-	ephemeral := slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
-		return o.Kind == tiers.OpCreate && o.Mode.IsEphemeral()
-	})
-	if r.Session == 0 && !ephemeral {
+	if r.Session == 0 && !w.ephemeral() {
 		r.Session = int64(d.ownSession)
 	}
 	r.Request = uint64(w.nextID(d, tiers.SessionID(r.Session)))
@@ -207,6 +204,13 @@ func runAll[T any](all []T, do func(T) error) error {
 	work.Wait()
 	close(errs)
 	return <-errs
+}
+
+// ephemeral reports whether w creates an ephemeral znode.
+func (w *write) ephemeral() bool {
+	return slices.ContainsFunc(w.txn.Ops, func(o tiers.Op) bool {
+		return o.Kind == tiers.OpCreate && o.Mode.IsEphemeral()
+	})
 }
 
 // sequential reports whether w creates a sequential znode, which makes it unsafe to send twice.

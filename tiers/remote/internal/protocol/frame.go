@@ -131,3 +131,7 @@ func appendMessage(b []byte, m *Message, c *wire.Codec) ([]byte, error) {
 	binary.BigEndian.PutUint32(b[begin:], uint32(len(b)-begin-4))
 	return b, nil
 }
+
+// MaxRequests is the number of blocking requests that a member executes concurrently for one agent.
+// At this limit, it stops reading from the connection.
+const MaxRequests = 1 << 14

@@ -20,11 +20,12 @@ var busyBuffers = sync.Pool{New: func() any { return new([busyBuffer]byte) }}
 // reader is a buffered reader that holds only a small buffer while the connection is idle. It is
 // not safe for concurrent use.
 type reader struct {
-	from io.Reader
-	idle []byte            // the small buffer used while the connection is idle
-	busy *[busyBuffer]byte // nil while idle is in use
-	left []byte            // unconsumed bytes of the current buffer
-	full bool              // the last read filled the buffer, so more data is likely
+	from       io.Reader
+	beforeWait func()            // see Link.BeforeWait; may be nil
+	idle       []byte            // the small buffer used while the connection is idle
+	busy       *[busyBuffer]byte // nil while idle is in use
+	left       []byte            // unconsumed bytes of the current buffer
+	full       bool              // the last read filled the buffer, so more data is likely
 }
 
 func newReader(from io.Reader, size int) *reader {
@@ -53,7 +54,7 @@ func (in *reader) Read(b []byte) (int, error) {
 	if len(in.left) == 0 {
 		if len(b) >= busyBuffer || !in.full && len(b) >= len(in.idle) {
 			in.full = false
-			return in.from.Read(b)
+			return in.receive(b)
 		}
 		if err := in.fill(); err != nil {
 			return 0, err
@@ -82,10 +83,18 @@ func (in *reader) fill() error {
 	if was != nil && in.busy == nil {
 		busyBuffers.Put(was)
 	}
-	n, err := in.from.Read(buffer[kept:])
+	n, err := in.receive(buffer[kept:])
 	in.left, in.full = buffer[:kept+n], kept+n == len(buffer)
 	if n > 0 {
 		return nil // the next read returns the error again
 	}
 	return err
+}
+
+// receive reads from the connection, which may block.
+func (in *reader) receive(b []byte) (int, error) {
+	if in.beforeWait != nil {
+		in.beforeWait()
+	}
+	return in.from.Read(b)
 }

@@ -48,6 +48,10 @@ func (l *Link) Read() (Frame, error) {
 	}
 }
 
+// BeforeWait makes Read call f whenever it has used up the data that it has received, and may block
+// for more. Only the reading goroutine may call it.
+func (l *Link) BeforeWait(f func()) { l.in.beforeWait = f }
+
 // readPrefix returns the next frame without its body, and the size of that body.
 func (l *Link) readPrefix() (f Frame, size int, err error) {
 	head, err := l.in.next(prefixSize)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -31,6 +32,9 @@ type agentConn struct {
 	description sessioninfo.Description
 
 	pending inFlight
+	// resuming is the batch of KindAttach requests that has not started; see attach.go. It is owned
+	// by the reading goroutine.
+	resuming []resume.Request
 
 	mu sync.Mutex
 	// cancels holds the cancel functions of the blocking reads in flight and of the large queued
@@ -58,6 +62,7 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 // returns the cause.
 func (ac *agentConn) run() error {
 	ac.link.Borrow = true // handle decodes each body before it returns
+	ac.link.BeforeWait(ac.startResuming)
 	var err error
 	for err == nil {
 		var f protocol.Frame
@@ -67,6 +72,7 @@ func (ac *agentConn) run() error {
 	}
 	ac.link.Fail(err)
 	ac.cancel()
+	ac.startResuming() // releases the quota of a batch that precedes an invalid request
 	ac.mu.Lock()
 	watches, leases := ac.watches, ac.leases
 	ac.watches, ac.leases = nil, nil
@@ -88,6 +94,9 @@ func (ac *agentConn) run() error {
 
 // handle dispatches a request. It does not wait for the tier. An error closes the connection.
 func (ac *agentConn) handle(f protocol.Frame) error {
+	if f.Kind != protocol.KindAttach {
+		ac.startResuming()
+	}
 	if f.Oversize > 0 {
 		return ac.rejectOversize(f)
 	}

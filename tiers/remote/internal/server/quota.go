@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
 // Limits for one agent, across all its connections. They are far above the needs of one host.
 const (
 	maxConns        = 1 << 10
-	maxRequests     = 1 << 14 // requests in flight; further requests wait
+	maxRequests     = protocol.MaxRequests
 	maxRequestBytes = 128 << 20
 	maxWatches      = 1 << 19
 	maxSessions     = 1 << 17 // including detached sessions until they expire
@@ -37,9 +38,7 @@ type quota struct {
 func (a *quota) acquire(n int, done <-chan struct{}) bool {
 	for {
 		a.mu.Lock()
-		if a.requests == 0 || a.requests < maxRequests && a.bytes+n <= maxRequestBytes {
-			a.requests++
-			a.bytes += n
+		if a.take(n) {
 			a.mu.Unlock()
 			return true
 		}
@@ -54,6 +53,23 @@ func (a *quota) acquire(n int, done <-chan struct{}) bool {
 			return false
 		}
 	}
+}
+
+// tryAcquire is like acquire, but returns false instead of waiting.
+func (a *quota) tryAcquire(n int) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.take(n)
+}
+
+// take admits a request of n bytes if it fits. Callers hold mu.
+func (a *quota) take(n int) bool {
+	if a.requests > 0 && (a.requests >= maxRequests || a.bytes+n > maxRequestBytes) {
+		return false
+	}
+	a.requests++
+	a.bytes += n
+	return true
 }
 
 // release returns the quota that a finished request of n bytes had acquired.

@@ -1,0 +1,254 @@
+package sessions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"syscall"
+
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/tiers"
+)
+
+type takeRequest struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Session  tiers.SessionID
+	Asker    string
+}
+
+// takeExtension is encoded after a takeRequest, and has the other fields of a Handover. Members of
+// release 0.1.0 neither send nor read it.
+type takeExtension struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	AsOf     tiers.Zxid
+	// Release 0.3.0 neither sends nor reads Connection and ConnectedAt.
+	Connection  uint64
+	ConnectedAt tiers.Zxid
+}
+
+// answerExtension is encoded after an Answer. Release 0.3.0 neither sends nor reads it.
+type answerExtension struct {
+	_msgpack   struct{} `msgpack:",as_array"`
+	Superseded bool
+}
+
+// takeAllRequest replaces one takeRequest per session. Release 0.6.0 rejects it.
+type takeAllRequest struct {
+	_msgpack  struct{} `msgpack:",as_array"`
+	Asker     string
+	Handovers []Handover
+}
+
+// takeAllAnswer is the response for one session of a takeAllRequest.
+type takeAllAnswer struct {
+	_msgpack   struct{} `msgpack:",as_array"`
+	Failed     bool     // Manager.Give returned an error, so there is no answer
+	Answer     Answer
+	Superseded bool
+}
+
+// Take implements Peers.
+func (n *Network) Take(
+	ctx context.Context, requests []Handover,
+	answered func(i int, answers []Answer), late func(i int, a Answer),
+) {
+	members, _ := n.recipients()
+	q := &takeQuery{
+		n: n, requests: requests, late: late, changed: notify.NewSignal(),
+		states: make([]takeState, len(requests)),
+	}
+	each := len(members) + 1 // the caller adds its own answer
+	answers := make([]Answer, each*len(requests))
+	for i := range q.states {
+		q.states[i] = takeState{answers: answers[i*each : i*each : (i+1)*each], awaited: len(members)}
+	}
+	for _, x := range members {
+		q.ask(x, 0, len(requests), false)
+	}
+	for open := len(requests); ; {
+		for _, i := range q.closeSettled(ctx.Err() != nil) {
+			answered(i, q.states[i].answers)
+			open--
+		}
+		if open == 0 {
+			return
+		}
+		select {
+		case <-q.changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// takeQuery collects the members' responses for one call of Take, which it can outlive.
+type takeQuery struct {
+	n        *Network
+	requests []Handover
+	late     func(i int, a Answer)
+	changed  notify.Signal // set after each response
+
+	mu     sync.Mutex
+	states []takeState // by index in requests; each is guarded by mu until it is closed
+}
+
+// takeState is the progress of one request of a takeQuery.
+type takeState struct {
+	answers []Answer
+	awaited int  // members that have neither responded nor failed
+	settled bool // an answer makes the remaining ones unnecessary
+	closed  bool // the answers belong to the caller of Take
+}
+
+// closeSettled closes the requests that need no further response, or all, and returns their indexes.
+func (q *takeQuery) closeSettled(all bool) (indexes []int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i := range q.states {
+		if s := &q.states[i]; !s.closed && (all || s.settled || s.awaited == 0) {
+			s.closed = true
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// isOpen reports whether Take still waits for one of requests[from:to].
+func (q *takeQuery) isOpen(from, to int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i := from; i < to; i++ {
+		if !q.states[i].closed {
+			return true
+		}
+	}
+	return false
+}
+
+// ask sends requests[from:to] to member x. If the connection breaks, ask retries once on a new
+// connection, where a refusal shows that the member is not running and so holds no session.
+func (q *takeQuery) ask(x Member, from, to int, retried bool) {
+	callTake(q.n.client(x), q.n.self, q.requests[from:to], func(got []takeAllAnswer, err error) {
+		var rejected *peernet.RemoteError
+		switch {
+		case err == nil:
+		case errors.Is(err, syscall.ECONNREFUSED):
+			got = make([]takeAllAnswer, to-from)
+		case errors.As(err, &rejected) && to-from > 1 && q.isOpen(from, to): // an older release
+			for i := from; i < to; i++ {
+				q.ask(x, i, i+1, retried)
+			}
+			return
+		case rejected == nil && !retried && !errors.Is(err, peernet.ErrClientClosed) &&
+			q.isOpen(from, to):
+			q.ask(x, from, to, true)
+			return
+		default:
+			q.n.log.Debug("session handover request to a member failed",
+				"member", x.Name, "sessions", to-from, "err", err)
+		}
+		q.record(x.Name, from, to, got)
+	})
+}
+
+// record stores a member's response for requests[from:to]. got is nil if the call has failed.
+func (q *takeQuery) record(member string, from, to int, got []takeAllAnswer) {
+	defer q.changed.Set()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i := from; i < to; i++ {
+		s := &q.states[i]
+		s.awaited--
+		if got == nil || got[i-from].Failed {
+			continue
+		}
+		a := got[i-from].Answer
+		a.From, a.Superseded = member, got[i-from].Superseded
+		switch {
+		case !s.closed:
+			s.answers = append(s.answers, a)
+			s.settled = s.settled || a.Held || a.Superseded
+		case a.Held:
+			q.late(i, a)
+		}
+	}
+}
+
+// callTake sends the requests in one call, and passes done either an answer for each or an error. A
+// single request uses the method that all releases have.
+func callTake(
+	c *peernet.Client, asker string, requests []Handover, done func([]takeAllAnswer, error),
+) {
+	method, records := methodTakeAll, []any{&takeAllRequest{Asker: asker, Handovers: requests}}
+	if len(requests) == 1 {
+		h := &requests[0]
+		method, records = methodTake, []any{
+			&takeRequest{Session: h.Session, Asker: asker},
+			&takeExtension{AsOf: h.AsOf, Connection: h.Connection, ConnectedAt: h.ConnectedAt},
+		}
+	}
+	body, err := wire.Marshal(records...)
+	if err != nil {
+		done(nil, fmt.Errorf("encode a session handover request: %w", err))
+		return
+	}
+	c.Go(method, body, func(b []byte, err error) {
+		var got []takeAllAnswer
+		switch {
+		case err != nil:
+		case method == methodTake:
+			var more answerExtension
+			got = make([]takeAllAnswer, 1)
+			err = wire.Unmarshal(b, &got[0].Answer, &more)
+			got[0].Superseded = more.Superseded
+		default:
+			err = wire.Unmarshal(b, &got)
+		}
+		if err == nil && len(got) != len(requests) {
+			err = fmt.Errorf("malformed session handover response: %d answers for %d sessions",
+				len(got), len(requests))
+		}
+		if err != nil {
+			got = nil
+		}
+		done(got, err)
+	})
+}
+
+// handleTake returns the handler of methodTake.
+func handleTake(m *Manager) peernet.Handler {
+	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+		var q takeRequest
+		var more takeExtension
+		if err := wire.Unmarshal(body, &q, &more); err != nil {
+			return nil, fmt.Errorf("malformed session handover request: %w", err)
+		}
+		a, err := m.give(Handover{
+			Session: q.Session, AsOf: more.AsOf,
+			Connection: more.Connection, ConnectedAt: more.ConnectedAt,
+		}, q.Asker)
+		if err != nil {
+			return nil, err
+		}
+		return wire.Marshal(&a, &answerExtension{Superseded: a.Superseded})
+	}
+}
+
+// handleTakeAll returns the handler of methodTakeAll.
+func handleTakeAll(m *Manager) peernet.Handler {
+	return func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+		var q takeAllRequest
+		if err := wire.Unmarshal(body, &q); err != nil {
+			return nil, fmt.Errorf("malformed session handover request: %w", err)
+		}
+		answers := make([]takeAllAnswer, len(q.Handovers))
+		for i, h := range q.Handovers {
+			a, err := m.give(h, q.Asker)
+			answers[i] = takeAllAnswer{Failed: err != nil, Answer: a, Superseded: a.Superseded}
+		}
+		return wire.Marshal(&answers)
+	}
+}
