@@ -1,7 +1,8 @@
 package eventual
 
 import (
-	"cmp"
+	"iter"
+	"maps"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -28,10 +29,8 @@ func (w *writer) open(
 	for _, old := range w.t.view.ephemerals(int64(id)) {
 		rs = append(rs, w.claim(old, s, now))
 	}
-	for path := range w.suspended[id] {
-		if old := w.t.view.records.Of(path, int64(id)); old != nil && suspended(old) {
-			rs = append(rs, w.claim(old, s, now))
-		}
+	for old := range w.restorable(id) {
+		rs = append(rs, w.claim(old, s, now))
 	}
 	delete(w.suspended, id)
 	return rs
@@ -73,18 +72,13 @@ func (w *writer) touch(id tiers.SessionID, now time.Time) []*crdt.Record {
 // timeoutOf returns the session timeout stored in the session's ephemeral records, including
 // provisionally deleted ones, or 0 if it has none. The caller must hold view.mu.
 func (w *writer) timeoutOf(id tiers.SessionID) time.Duration {
-	var r *crdt.Record
 	for path := range w.t.view.owned.by(int64(id)) {
-		r = w.t.view.records.Of(path, int64(id))
-		break
+		return time.Duration(w.t.view.records.Of(path, int64(id)).Timeout) * time.Millisecond
 	}
-	for path := range w.suspended[id] {
-		r = cmp.Or(r, w.t.view.records.Of(path, int64(id)))
+	for r := range w.restorable(id) {
+		return time.Duration(r.Timeout) * time.Millisecond
 	}
-	if r == nil {
-		return 0
-	}
-	return time.Duration(r.Timeout) * time.Millisecond
+	return 0
 }
 
 // reclaimContested returns records that take back ephemeral znodes from other members that claim
@@ -141,20 +135,22 @@ func (w *writer) trackSuspended(r *crdt.Record) {
 	w.suspended[id][r.Path] = struct{}{}
 }
 
-// forgetSuspended stops tracking provisionally deleted ephemeral znodes that can no longer be
-// restored. The caller must hold view.mu.
-func (w *writer) forgetSuspended() {
-	for id, paths := range w.suspended {
-		for path := range paths {
-			if r := w.t.view.records.Of(path, int64(id)); r == nil || !suspended(r) ||
-				w.t.sessionEnded(int64(id)) {
-				delete(paths, path)
+// restorable yields the provisional deletions that the session can still undo. The caller must hold
+// view.mu.
+func (w *writer) restorable(id tiers.SessionID) iter.Seq[*crdt.Record] {
+	return func(yield func(*crdt.Record) bool) {
+		for path := range w.suspended[id] {
+			if r := w.t.view.records.Of(path, int64(id)); w.canRestore(r) && !yield(r) {
+				return
 			}
 		}
-		if len(paths) == 0 {
-			delete(w.suspended, id)
-		}
 	}
+}
+
+// canRestore reports whether r, which may be nil, is a provisional deletion whose session has not
+// ended.
+func (w *writer) canRestore(r *crdt.Record) bool {
+	return r != nil && suspended(r) && !w.t.sessionEnded(r.Session)
 }
 
 // end closes a session on this member and returns tombstones for the ephemeral znodes that this
@@ -200,6 +196,9 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 	id := tiers.SessionID(r.Session)
 	s := w.sessions[id]
 	_, hasMoved := w.moved[id]
+	if hasMoved {
+		w.movedOwners[id] = struct{}{}
+	}
 	switch {
 	case s == nil && w.t.decidedLive(id):
 		return nil // only the quorum may end this session
@@ -245,7 +244,7 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 		w.contested[id] = struct{}{}
 	case later && r.Host != w.t.origin:
 		delete(w.sessions, id)
-		w.moved[id] = now
+		w.moved[id], w.movedOwners[id] = now, struct{}{}
 	case r.Deleted && old != nil && !old.Deleted && old.Session == r.Session &&
 		old.Host == w.t.origin:
 		// Another member deleted the ephemeral znode because it considered this member permanently
@@ -318,7 +317,8 @@ func undoesDelete(old, r *crdt.Record) bool {
 
 // expire performs periodic session cleanup. If Config.Expire is set, it ends the local sessions
 // that have timed out. It also deletes the znodes that moved sessions left here and that no member
-// has taken over. The caller must hold view.mu and commit the returned records.
+// has taken over. It runs every hostsInterval, so it must not visit the sessions that are only
+// remembered; see forgetSessions. The caller must hold view.mu and commit the returned records.
 func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 	if w.t.cfg.Expire {
 		for id, s := range w.sessions {
@@ -327,20 +327,18 @@ func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 			}
 		}
 	}
-	for id, e := range w.ended {
-		if now.Sub(e.at) > endedRetention {
-			delete(w.ended, id)
+	for id := range w.movedOwners {
+		at, hasMoved := w.moved[id]
+		hostsZnodes := w.t.view.hosted[w.t.origin][int64(id)] > 0
+		if !hasMoved || !hostsZnodes && w.timeoutOf(id) == 0 {
+			delete(w.movedOwners, id)
+			continue
 		}
-	}
-	for id, at := range w.moved {
-		if r := w.t.cfg.Register; r != nil && r.Heard(id).Sub(at) >= moveGracePeriod {
+		if w.hasReturned(id, at) {
 			rs = append(rs, w.touch(id, now)...)
 			continue
 		}
-		if w.t.view.hosted[w.t.origin][int64(id)] == 0 {
-			if now.Sub(at) > endedRetention {
-				delete(w.moved, id)
-			}
+		if !hostsZnodes {
 			continue
 		}
 		if life := w.t.life(id); life == LifeLive || life == LifeHere {
@@ -352,6 +350,41 @@ func (w *writer) expire(now time.Time) (rs []*crdt.Record) {
 			}
 		}
 	}
-	w.forgetSuspended()
 	return append(rs, w.reclaimContested(now)...)
+}
+
+// hasReturned reports whether the client of a session that moved away at the given time has since
+// been active on this member.
+func (w *writer) hasReturned(id tiers.SessionID, moved time.Time) bool {
+	r := w.t.cfg.Register
+	return r != nil && r.Heard(id).Sub(moved) >= moveGracePeriod
+}
+
+// forgetSessions discards the ended and moved sessions whose retention is over, and stops tracking
+// the provisional deletions that can no longer be undone. The caller must hold view.mu.
+func (w *writer) forgetSessions(now time.Time) {
+	w.ended = sweep(w.ended, func(_ tiers.SessionID, e ended) bool {
+		return now.Sub(e.at) > endedRetention
+	})
+	w.moved = sweep(w.moved, func(id tiers.SessionID, at time.Time) bool {
+		return now.Sub(at) > endedRetention && w.t.view.hosted[w.t.origin][int64(id)] == 0 &&
+			!w.hasReturned(id, at)
+	})
+	w.suspended = sweep(w.suspended, func(id tiers.SessionID, paths map[string]struct{}) bool {
+		maps.DeleteFunc(paths, func(path string, _ struct{}) bool {
+			return !w.canRestore(w.t.view.records.Of(path, int64(id)))
+		})
+		return len(paths) == 0
+	})
+}
+
+// sweep deletes the obsolete entries of m. It returns m, or a copy if most entries were deleted,
+// because a Go map never releases the memory of deleted entries.
+func sweep[K comparable, V any](m map[K]V, obsolete func(K, V) bool) map[K]V {
+	before := len(m)
+	maps.DeleteFunc(m, obsolete)
+	if len(m) < before/2 {
+		return maps.Collect(maps.All(m))
+	}
+	return m
 }

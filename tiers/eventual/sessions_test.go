@@ -230,7 +230,7 @@ func TestMovedAndClosedSessionsLeaveNoState(t *testing.T) {
 			b.do(t, s, tiers.Op{Kind: tiers.OpCloseSession})
 			c.until("the znode is deleted", func() bool { return !a.has(t, "/services/e") })
 		}
-		<-time.After(endedRetention + time.Minute)
+		<-time.After(endedRetention + 2*time.Minute)
 		for _, m := range c.members {
 			v, w := m.tier.view, m.tier.writer
 			v.mu.Lock()

@@ -114,8 +114,7 @@ func (t *Tier) dropTombstones() {
 		// members and in the journals that still have it. Its clock is the current time, and its
 		// epoch is the time of its session's attachment.
 		superseded := r.Clock < written && (r.Epoch <= r.Attached || t.sessionEnded(r.Owner()))
-		restorable := suspended(r) && !t.sessionEnded(r.Session)
-		return superseded && !restorable && !supportsLoss(r)
+		return superseded && !t.writer.canRestore(r) && !supportsLoss(r)
 	})
 	v.shrink()
 }
@@ -168,14 +167,15 @@ func (v *view) shrink() {
 	}
 }
 
-// forget discards tombstones older than TombstoneAge, and members that have been unreachable for
-// that long.
+// forget discards tombstones older than TombstoneAge, members that have been unreachable for that
+// long, and past sessions. It scans all that is retained, so it runs only about once a minute.
 func (t *Tier) forget(now time.Time) {
 	before := now.Add(-t.cfg.TombstoneAge)
 	v := t.view
 	v.mu.Lock()
 	v.records.ForgetHidden(t.clocks.at()-millisToClock(t.cfg.TombstoneAge.Milliseconds()), v.shown)
 	v.shrink()
+	t.writer.forgetSessions(now)
 	v.mu.Unlock()
 	t.replicator.prune(t.clock.Now().Add(-100 * t.cfg.TombstoneAge))
 	for _, m := range t.Members() {

@@ -22,10 +22,13 @@ type writer struct {
 	ended map[tiers.SessionID]ended
 	// moved holds the time at which each session was seen to move to another member. The new host
 	// takes over the znodes that the session left here; otherwise they are deleted after a timeout.
-	moved       map[tiers.SessionID]time.Time
+	moved map[tiers.SessionID]time.Time
+	// movedOwners includes every moved session that has an ephemeral znode, or can restore one. The
+	// other moved sessions need no periodic check.
+	movedOwners map[tiers.SessionID]struct{}
 	lockWarning sync.Once // see checkLock; does not need view.mu
 	// suspended holds, by session, the paths of ephemeral znodes that were provisionally deleted
-	// while no quorum was reachable.
+	// while no quorum was reachable. It includes obsolete paths until forgetSessions has run.
 	suspended map[tiers.SessionID]map[string]struct{}
 	// contested holds the sessions whose ownership is disputed: the quorum says that they are
 	// attached to this member, but other members' records claim them.
@@ -47,7 +50,7 @@ type ended struct {
 }
 
 const (
-	// endedRetention is how long ended and moved sessions are remembered.
+	// endedRetention is how long ended and moved sessions are remembered, at least.
 	endedRetention = time.Hour
 	// moveGracePeriod is how long after a session has moved its previous host may still receive
 	// delayed heartbeats.
@@ -71,6 +74,7 @@ func newWriter(t *Tier) (*writer, error) {
 		ended: make(map[tiers.SessionID]ended), moved: make(map[tiers.SessionID]time.Time)}
 	w.salt = uint16(crc32.Checksum([]byte(t.cfg.Name), castagnoli) >> 17)
 	w.suspended = make(map[tiers.SessionID]map[string]struct{})
+	w.movedOwners = make(map[tiers.SessionID]struct{})
 	w.contested = make(map[tiers.SessionID]struct{})
 	w.seq = t.view.records.Known()[t.origin]
 	rs := t.view.records
