@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,7 +34,7 @@ const (
 	countBlock = 1000
 	// suffixDigits is the length of a sequence number.
 	suffixDigits = 10
-	// maxDeletedParents is the number of deleted parents whose reservations survive a restart.
+	// maxDeletedParents is the number of deleted parents whose counters survive pruning.
 	maxDeletedParents = 1000
 	// allParents is the key of the reservation that applies to every parent.
 	allParents = ""
@@ -59,6 +60,12 @@ const (
 // if the children have the values 7, maxCount-1 and maxCount. A member that did not see the wrap
 // can still issue a high value. The others then follow it and wrap once more, so all agree again.
 //
+// The counters of deleted parents are pruned at startup, and whenever the number of reservations
+// has doubled. Only the maxDeletedParents highest are kept. The others are merged into one
+// reservation for all parents, from which each counter starts, so a recreated parent still repeats
+// no value. That reservation is at most halfCount, so that no new parent wraps early. A parent
+// whose pruned counter was higher can therefore repeat values, as it would after a wrap.
+//
 // All fields are guarded by view.mu.
 type sequences struct {
 	// path is the file that stores the reservations. If it is empty, nothing is persisted, because
@@ -66,36 +73,52 @@ type sequences struct {
 	path     string
 	reserved map[string]uint32 // the end of the block reserved on disk, by parent
 	next     map[string]uint32 // the lowest value that may be issued, by parent used since startup
+	live     func(parent string) bool
+	pruneAt  int // the size of reserved at which it is next pruned
 }
 
 // openSequences loads the reserved counter values from dir. The function live reports whether a
 // parent still exists.
-//
-// To limit the file, only the highest reservations of deleted parents are kept. One reservation for
-// all parents replaces the others. It is at most halfCount, so that no new parent wraps early.
 func openSequences(dir string, live func(parent string) bool) (*sequences, error) {
-	s := &sequences{reserved: make(map[string]uint32), next: make(map[string]uint32)}
-	if dir == "" {
-		return s, nil
+	s := &sequences{reserved: make(map[string]uint32), next: make(map[string]uint32), live: live}
+	if dir != "" {
+		s.path = filepath.Join(dir, sequencesFile)
+		marks, err := readSequences(s.path)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(s.reserved, marks)
 	}
-	s.path = filepath.Join(dir, sequencesFile)
-	marks, err := readSequences(s.path)
-	if err != nil {
-		return nil, err
-	}
+	s.prune()
+	return s, nil
+}
+
+// prune merges the lowest counters of deleted parents into the reservation for all parents. It does
+// not save the result, because the file's reservations remain valid.
+func (s *sequences) prune() {
 	var deleted []string
-	for parent, m := range marks {
-		s.reserved[parent] = m
-		if parent != allParents && !live(parent) {
+	for parent := range s.reserved {
+		if parent != allParents && !s.live(parent) {
 			deleted = append(deleted, parent)
 		}
 	}
-	slices.SortFunc(deleted, func(a, b string) int { return cmp.Compare(marks[b], marks[a]) })
+	slices.SortFunc(deleted, func(a, b string) int { return cmp.Compare(s.unused(b), s.unused(a)) })
 	for _, parent := range deleted[min(len(deleted), maxDeletedParents):] {
-		s.reserved[allParents] = max(s.reserved[allParents], min(marks[parent], halfCount))
+		s.reserved[allParents] = max(s.reserved[allParents], min(s.unused(parent), halfCount))
 		delete(s.reserved, parent)
+		delete(s.next, parent)
 	}
-	return s, nil
+	s.pruneAt = 2 * max(len(s.reserved), maxDeletedParents)
+}
+
+// unused returns a value from which this member has issued none below parent. It prefers the
+// counter to the end of the reserved block. Otherwise each pruning could raise the reservation for
+// all parents by countBlock, which would reach halfCount after one or two million parents.
+func (s *sequences) unused(parent string) uint32 {
+	if next, used := s.next[parent]; used {
+		return min(next, s.reserved[parent])
+	}
+	return s.reserved[parent]
 }
 
 // readSequences reads the reserved counter values by parent. It returns nil if the file does not
@@ -182,6 +205,9 @@ func (s *sequences) reserve(parent string, count uint32) error {
 		return nil
 	}
 	s.reserved[parent] = count + countBlock
+	if len(s.reserved) >= s.pruneAt {
+		s.prune()
+	}
 	if err := s.save(); err != nil {
 		s.reserved[parent] = old
 		return fmt.Errorf("%w: a sequence number could not be reserved: %w",

@@ -86,7 +86,7 @@ func newWriter(t *Tier) (*writer, error) {
 	})
 	var err error
 	t.view.sequences, err = openSequences(t.cfg.Dir, func(parent string) bool {
-		return t.view.mounts[parent] || t.view.records.Get(parent) != nil
+		return t.view.znodes[parent] != nil
 	})
 	return w, err
 }
