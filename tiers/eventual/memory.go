@@ -31,22 +31,26 @@ func (t *Tier) checkMemory(op *tiers.Op) error {
 }
 
 // admit applies the memory budget to a write that adds growth bytes. Deleting znodes does not free
-// the tombstones that are held for an absent member. This tier therefore leaves as much of the
-// budget unused as they take, up to an eighth, so that they cannot stop writes on other routes. The
-// caller must hold t.view.mu.
+// the memory that is retained for deleted ones: their tombstones, and the child list change
+// counters of deleted parents. This tier therefore leaves as much of the budget unused as they
+// take, up to an eighth, so that they cannot stop writes on other routes. The caller must hold
+// t.view.mu.
 func (t *Tier) admit(growth int64, urgent bool) error {
-	budget, tombstones := t.cfg.Memory, int64(t.view.records.Tombstones())
-	reserve := min(tombstones*new(crdt.Record).Footprint(), budget.Cap().Bytes/8)
-	if growth <= 0 || reserve == 0 {
-		return budget.Admit(growth, urgent)
+	if growth <= 0 {
+		return nil
 	}
-	absent := t.membership().absent
-	if absent == "" {
-		return budget.Admit(growth, urgent)
+	v, budget := t.view, t.cfg.Memory
+	retained, capacity := v.records.Footprint()-v.totals.footprint, budget.Cap().Bytes
+	err := budget.Admit(growth+min(retained, capacity/8), urgent)
+	if err == nil {
+		return nil
 	}
-	if err := budget.Admit(growth+reserve, urgent); err != nil {
-		return fmt.Errorf("%w; to free up to %d tombstones, start or remove member %s",
-			err, tombstones, absent)
+	if absent, n := t.membership().absent, v.records.Tombstones(); absent != "" && n > 0 {
+		return fmt.Errorf("%w; to free up to %d tombstones, start or remove member %s", err, n, absent)
 	}
-	return nil
+	if retained < capacity/100 { // too little to be the cause
+		return err
+	}
+	return fmt.Errorf("%w; deleted znodes of eventual routes take %.1f MiB, and a deleted parent is retained for %v",
+		err, float64(retained)/(1<<20), t.cfg.TombstoneAge)
 }

@@ -3,7 +3,9 @@ package eventual
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -42,6 +44,76 @@ func TestFullMemoryBudgetRejectsOnlyWritesThatAddData(t *testing.T) {
 			if err := try(x.op, x.size); !errors.Is(err, x.want) {
 				t.Errorf("step %d = %v, want %v", i, err, x.want)
 			}
+		}
+	})
+}
+
+func TestDeletedParentsCountTowardMemoryBudget(t *testing.T) {
+	disks := withDataDirs(t)
+	faketime.Test(t, func(t *testing.T) {
+		const (
+			limit = 8 << 20 // a budget of 1 MiB
+			jobs  = 3000
+			age   = 10 * time.Minute
+		)
+		budget := membudget.New("m1", 0)
+		c := newCluster(t, 1, disks, func(cfg *Config) {
+			cfg.Memory, cfg.TombstoneAge = budget, age
+			cfg.DropTombstones = func() bool { return true }
+		})
+		m := c.members[0]
+		try := func(op tiers.Op) error {
+			_, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Ops: []tiers.Op{op}})
+			return err
+		}
+		runJob := func(i int) error {
+			parent := fmt.Sprint("/services/job-", i)
+			if err := try(create(parent, tiers.Persistent)); err != nil {
+				return err
+			}
+			err := try(create(parent+"/a", tiers.Persistent))
+			if err == nil {
+				m.do(t, 0, remove(parent+"/a"))
+			}
+			m.do(t, 0, remove(parent))
+			return err
+		}
+		dropTombstones := func() {
+			c.until("the tombstones are dropped", func() bool { return m.tier.Stats().Tombstones == 0 })
+		}
+		m.do(t, 0, create("/services/kept", tiers.Persistent))
+		for i := range jobs {
+			if err := runJob(i); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		// A member whose deleted parents exceed its budget starts, and accepts deletes.
+		c.stop(m)
+		budget = membudget.New("m1", limit)
+		c.start(m)
+		m.do(t, 0, remove("/services/kept"))
+		dropTombstones()
+		err := runJob(jobs)
+		if !errors.Is(err, tiers.ErrNoSpace) {
+			t.Fatalf("create with %d deleted parents = %v, want ErrNoSpace", jobs, err)
+		}
+		if want := "a deleted parent is retained for 10m"; !strings.Contains(err.Error(), want) {
+			t.Errorf("error = %q, want it to contain %q", err, want)
+		}
+		<-time.After(age + 2*time.Minute)
+		if got := budget.Used(); got > 1000 {
+			t.Errorf("used budget after the retention = %d bytes, want only the mount's counter", got)
+		}
+
+		// New deleted parents leave an eighth of the budget to the other routes.
+		for i := 0; runJob(i) == nil; i++ {
+			if i == jobs {
+				t.Fatalf("%d jobs fit in the budget, want fewer", jobs)
+			}
+		}
+		if err := budget.Admit(budget.Cap().Bytes/9, false); err != nil {
+			t.Errorf("write on another route = %v, want nil", err)
 		}
 	})
 }

@@ -62,10 +62,12 @@ type view struct {
 	sequences   *sequences // nil until newWriter has loaded them; guarded by mu
 }
 
-// totals counts the visible ephemeral znodes and the bytes of visible data.
+// totals counts the visible ephemeral znodes, the bytes of visible data, and the footprint of the
+// visible records.
 type totals struct {
 	ephemerals int
 	bytes      int64
+	footprint  int64
 }
 
 func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
@@ -385,6 +387,7 @@ func (v *view) count(r *crdt.Record, by int) {
 		return
 	}
 	v.totals.bytes += int64(by * len(r.Data))
+	v.totals.footprint += int64(by) * r.Footprint()
 	if r.Session != 0 {
 		v.totals.ephemerals += by
 	}

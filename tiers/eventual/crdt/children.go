@@ -15,6 +15,7 @@ type children struct {
 	clock   uint64    // highest clock of the records in last
 	at      uint64    // arrival time of the latest change; see Map.At
 	last    []*Record // each member's record with the highest ListChange
+	charged int64     // the counter's share of Map.Footprint; see Map.chargeCounter
 }
 
 // Changes summarizes the known changes to a znode's child list.
@@ -108,5 +109,6 @@ func (m *Map) count(r *Record) (before *Record) {
 		c.clock = max(c.clock, r.Clock)
 	}
 	c.at = m.arrivalTime(r)
+	m.chargeCounter(parent)
 	return before
 }

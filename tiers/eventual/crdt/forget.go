@@ -17,10 +17,14 @@ func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (d
 		dropped = append(dropped, r.Path)
 	}
 	for parent, c := range m.children {
-		if _, visible := shown(parent); visible || c.at >= before {
+		if c.at >= before {
+			continue
+		}
+		if _, visible := shown(parent); visible {
 			continue
 		}
 		delete(m.children, parent)
+		m.footprint.Add(-c.charged)
 		for _, r := range c.last {
 			m.reindex(r)
 		}

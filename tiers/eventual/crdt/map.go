@@ -267,6 +267,7 @@ func (m *Map) place(r, old *Record) {
 		others[slices.Index(others, old)] = r
 	}
 	m.promoteGreatest(r.Path)
+	m.chargeCounter(r.Path)
 }
 
 // promoteGreatest moves the path's highest-sorting record into m.records, where Get expects it, if
