@@ -30,9 +30,13 @@ func Sequential() CreateOption { return func(c *options) { c.sequential = true }
 // given time. The time must be positive and at most tiers.MaxTTL, and is rounded up to whole
 // milliseconds. The value must fit in one transaction.
 //
-// The deletion is never early. On a strong or readonly route, it follows within two seconds plus
-// 0.1% of the TTL, except that expiry pauses for 30 seconds after an outage. On an eventual route,
-// it follows within a minute. coord.Config.ContainerCheckInterval overrides both bounds.
+// On a strong or readonly route, the deletion follows within two seconds plus 0.1% of the TTL,
+// except that expiry pauses for 30 seconds after an outage. On an eventual route, it follows within
+// a minute. coord.Config.ContainerCheckInterval overrides both bounds.
+//
+// The deletion can be early in two cases. After all members were down, the TTLs of older znodes are
+// measured on the wall clock, which may be wrong. On an eventual route, a member that has missed a
+// renewal deletes the znode, which is restored when the members exchange both changes.
 //
 // To keep such a znode alive, call [Put] with this option: it renews the znode and replaces its
 // TTL, or recreates it if it has expired. Put adds no TTL to an existing znode that has none. Below
