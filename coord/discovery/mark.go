@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -46,10 +48,15 @@ func fetchInstance(
 // updates and re-registration, and works for znode data in any format. Ending it restores the
 // instance's own state, and does not require the instance to be registered.
 //
+// If a drain does not fit into the settings, Mark drops the oldest drains of unregistered
+// instances, as few as needed, but none that was made with [MarkOptions.Force]. If that frees too
+// little space, or if the instances cannot be listed, it changes nothing and fails with
+// tiers.ErrTooLarge.
+//
 // The state is also written to the instance's znode, for readers that do not know settings. That
 // copy lasts until the instance's process sets another state or registers anew. For states other
 // than Draining, Mark writes only this copy. It also falls back to the copy if the settings cannot
-// be written: use [MarkWith] to detect that case.
+// be written for another reason than their size: use [MarkWith] to detect that case.
 //
 // Mark retries until ctx ends. It fails with tiers.ErrNoNode if the instance is unknown, and with
 // tiers.ErrBadArguments if the state can be stored neither in the settings nor in the instance's
@@ -65,7 +72,8 @@ func Mark(
 type MarkOptions struct {
 	By  string // the operator, truncated to 64 bytes
 	Why string // the reason, truncated to 256 bytes
-	// Force records a drain even if the instance is not registered.
+	// Force records a drain even if the instance is not registered. A forced drain is never dropped
+	// to free space, and stays forced if it is repeated without this option.
 	Force bool
 }
 
@@ -120,12 +128,11 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	if public, err := steps.AnyoneMay(ctx, m.tier, m.dir, tiers.PermRead, 0); err == nil && public {
 		record.ID = m.id
 	}
-	recordErr := m.updateSettings(ctx, func(s *settings) bool {
-		if s.drains == nil {
-			s.drains = make(map[string]drainRecord)
-		}
-		s.drains[drainKey(m.id)] = record
-		return true
+	if force {
+		record.setForced()
+	}
+	recordErr := m.updateSettings(ctx, func(ctx context.Context) error {
+		return m.settings().addDrain(ctx, drainKey(m.id), record)
 	})
 	switch {
 	case recordErr == nil:
@@ -136,6 +143,8 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 			return !i.State.TakesCalls() && i.By == ""
 		})
 		return MarkResult{}, nil
+	case errors.Is(recordErr, tiers.ErrTooLarge):
+		return MarkResult{}, fmt.Errorf("drain instance %s: %w", m.path, ctxerr.Add(ctx, recordErr))
 	case i == nil, i.Form == FormOther && !errors.Is(recordErr, tiers.ErrContract):
 		return MarkResult{}, fmt.Errorf("drain instance %s: %w", m.path, recordErr)
 	}
@@ -149,12 +158,14 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 // and resets the state in the instance's znode.
 func (m *marking) lift(ctx context.Context) (MarkResult, error) {
 	recorded := false
-	err := m.updateSettings(ctx, func(s *settings) bool {
-		before := len(s.drains)
-		delete(s.drains, drainKey(m.id))
-		delete(s.drains, m.id) // the hash that GetSettings lists
-		recorded = recorded || len(s.drains) < before
-		return len(s.drains) < before
+	err := m.updateSettings(ctx, func(ctx context.Context) error {
+		return m.settings().update(ctx, func(s *settings) bool {
+			before := len(s.drains)
+			delete(s.drains, drainKey(m.id))
+			delete(s.drains, m.id) // the hash that GetSettings lists
+			recorded = recorded || len(s.drains) < before
+			return len(s.drains) < before
+		})
 	})
 	switch {
 	case errors.Is(err, tiers.ErrNoAuth):
@@ -190,7 +201,7 @@ func (m *marking) override(ctx context.Context, cause error) (MarkResult, error)
 				return MarkResult{}, fmt.Errorf(
 					"undrain instance %s: update the service's settings: %w", m.path, cause)
 			}
-			m.after = record.Since
+			m.after = record.since()
 			skip = func(i *Instance) bool { return !i.State.TakesCalls() && !i.hasDrainMark() }
 		}
 	}
@@ -204,16 +215,15 @@ func (m *marking) settings() settingsStore {
 	return settingsStore{tiers.Uncached(m.tier), m.dir}
 }
 
-// updateSettings applies the given function to the service's settings, which requires a quorum. If
+// updateSettings calls a function that updates the service's settings, which requires a quorum. If
 // the instance's znode is writable without a quorum, updateSettings waits for one only briefly, so
 // that the caller can fall back to writing that znode.
-func (m *marking) updateSettings(ctx context.Context, change func(*settings) bool) (err error) {
+func (m *marking) updateSettings(ctx context.Context, update func(context.Context) error) (err error) {
 	defer func() {
 		if retry.Transient(err) {
 			m.attempts.Record(ctx, err)
 		}
 	}()
-	update := func(ctx context.Context) error { return m.settings().update(ctx, change) }
 	if !m.tier.Contract(m.path).MinorityWritable {
 		return update(ctx)
 	}
@@ -232,6 +242,9 @@ func (m *marking) readInstance(ctx context.Context) (*Instance, error) {
 
 // isRetained reports whether watchers still list the instance although its znode is gone.
 func (m *marking) isRetained(ctx context.Context) bool {
+	if l, ok := m.node.(servicedir.InstanceLister); ok && l.ListsInstance(ctx, m.id) {
+		return true
+	}
 	w, err := Follow(ctx, m.node, m.dir)
 	if err != nil {
 		return false

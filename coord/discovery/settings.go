@@ -35,11 +35,25 @@ type settingsDocument struct {
 type drainRecord struct {
 	// ID is the drained instance's ID. It is omitted unless the service is world-readable, because
 	// every client can read the settings.
-	ID    string    `json:"id,omitempty"`
+	ID string `json:"id,omitempty"`
+	// Since is the time of the drain in whole milliseconds, plus forcedOffset if it was forced.
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"`
 	Why   string    `json:"why,omitempty"`
 }
+
+// forcedOffset marks a forced drain in drainRecord.Since. The mark is not a field of its own,
+// because clients up to release 0.6.0 discard unknown fields whenever they update the settings,
+// whereas they preserve nanoseconds.
+const forcedOffset = time.Nanosecond
+
+// since returns the time of the drain.
+func (d *drainRecord) since() time.Time { return d.Since.Truncate(time.Millisecond) }
+
+// isForced reports whether the drain was made with [MarkOptions.Force].
+func (d *drainRecord) isForced() bool { return d.Since.Sub(d.since()) == forcedOffset }
+
+func (d *drainRecord) setForced() { d.Since = d.since().Add(forcedOffset) }
 
 // drainKey identifies an instance in the settings without disclosing its ID.
 func drainKey(id string) string {
@@ -70,7 +84,7 @@ func (s *settings) apply(i *Instance) *Instance {
 		return i
 	}
 	drained := *i
-	drained.State, drained.Since = Draining, d.Since
+	drained.State, drained.Since = Draining, d.since()
 	drained.By, drained.Why = short(d.By, maxBy), short(d.Why, maxWhy)
 	return &drained
 }

@@ -15,7 +15,7 @@ import (
 
 // Settings are an operator's decisions about a service. They are replicated, and outlive the
 // instances and the service's znode. One service's settings are limited to 256 KiB, which holds
-// about 1,500 drains with short reasons.
+// about 1,500 drains with short reasons. [Mark] describes what happens when they are full.
 type Settings struct {
 	// FailClosed disables stale and fallback results: callers get no instance rather than one that
 	// may be dead. The default is to fail open.
@@ -95,7 +95,7 @@ func (s *settings) listDrains(registered []string) []Drain {
 		if drainKey(d.ID) == key {
 			ids[key] = d.ID
 		}
-		drains = append(drains, Drain{ID: cmp.Or(ids[key], key), Since: d.Since,
+		drains = append(drains, Drain{ID: cmp.Or(ids[key], key), Since: d.since(),
 			By: short(d.By, maxBy), Why: short(d.Why, maxWhy)})
 	}
 	slices.SortFunc(drains, func(a, b Drain) int { return cmp.Compare(a.ID, b.ID) })

@@ -69,11 +69,21 @@ func (st settingsStore) hasControlPlane() bool {
 // update modifies the service's settings by compare-and-set, and retries until ctx ends. The given
 // function may be called several times, and reports whether it modified the settings.
 func (st settingsStore) update(ctx context.Context, change func(*settings) bool) error {
+	return st.modify(ctx, func(s *settings) (bool, error) { return change(s), nil })
+}
+
+// modify is like update, but the given function can fail, in which case nothing is written.
+func (st settingsStore) modify(ctx context.Context, change func(*settings) (bool, error)) error {
 	return retry.Do(ctx, retry.Transient, func() error {
 		s, stat, err := st.read(ctx)
-		if err == nil && change(s) {
-			err = st.write(ctx, s, stat)
+		if err != nil {
+			return err
 		}
+		changed, err := change(s)
+		if err != nil || !changed {
+			return err
+		}
+		err = st.write(ctx, s, stat)
 		if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNodeExists) ||
 			errors.Is(err, tiers.ErrNoNode) {
 			return fmt.Errorf("%w: another client changed the service's settings at the same time", tiers.ErrUnavailable)
@@ -180,6 +190,9 @@ func tryWithQuorum(ctx context.Context, node Reader, f func(context.Context) err
 	defer cancel()
 	err := f(bounded)
 	if err == nil || bounded.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+	if errors.Is(err, tiers.ErrTooLarge) { // a quorum has responded, and the settings are full
 		return err
 	}
 	// err must not be wrapped, because its deadline is not the caller's.

@@ -7,6 +7,8 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -33,12 +35,8 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	if h.caller != nil {
 		opts.By = h.caller(r)
 	}
-	node, dir := h.asOperator(r), h.dir+"/"+at.service
-	result, err := discovery.MarkWith(ctx, node, dir, at.id, state, opts)
-	if errors.Is(err, tiers.ErrNoNode) && state == discovery.Draining && h.lists(ctx, at) {
-		opts.Force = true
-		result, err = discovery.MarkWith(ctx, node, dir, at.id, state, opts)
-	}
+	node := watchingNode{h.asOperator(r), h, at.service}
+	result, err := discovery.MarkWith(ctx, node, h.dir+"/"+at.service, at.id, state, opts)
 	switch {
 	case errors.Is(err, tiers.ErrNoNode):
 		httpjson.Text(w, http.StatusNotFound,
@@ -56,6 +54,20 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// watchingNode is an operator's node together with the handler's watcher of one service.
+type watchingNode struct {
+	operatorNode
+	handler *Handler
+	service string
+}
+
+var _ servicedir.InstanceLister = watchingNode{}
+
+// ListsInstance implements [servicedir.InstanceLister].
+func (n watchingNode) ListsInstance(ctx context.Context, id string) bool {
+	return n.handler.lists(ctx, instanceKey{service: n.service, id: id})
+}
+
 // lists reports whether this handler's watcher lists the instance. During a partition, it can list
 // last known instances that a new watcher would not find.
 func (h *Handler) lists(ctx context.Context, at instanceKey) bool {
@@ -68,9 +80,9 @@ func (h *Handler) lists(ctx context.Context, at instanceKey) bool {
 }
 
 // asOperator returns the node with the identities of the operator who sent r.
-func (h *Handler) asOperator(r *http.Request) discovery.Reader {
+func (h *Handler) asOperator(r *http.Request) operatorNode {
 	if h.operator == nil {
-		return h.node
+		return operatorNode{h.node, h.node.Tier()}
 	}
 	return operatorNode{h.node, tiers.As(h.node.Tier(), h.operator(r)...)}
 }
@@ -83,4 +95,4 @@ type operatorNode struct {
 func (n operatorNode) Tier() tiers.Tier { return n.tier }
 
 // Alone reports whether the node is known to have no quorum.
-func (n operatorNode) Alone() bool { return tiers.Alone(n.node) }
+func (n operatorNode) Alone() bool { return tiers.Alone(steps.NodeOf(n.node)) }

@@ -164,12 +164,13 @@ paths:
       summary: Drain an instance
       description: >-
         The instance finishes its current calls and receives no new ones, even if it registers
-        again, until a DELETE request to the same path lifts the drain. Requires an admin user with
-        the role named `change`.
+        again, until a DELETE request to the same path lifts the drain. If the service's stored
+        drains are full, the oldest drains of unregistered instances are dropped, except forced
+        ones. Requires an admin user with the role named `change`.
       operationId: drainInstance
       parameters:
         - {name: why, in: query, description: "The reason for the drain, which any client can read.", schema: {type: string}}
-        - {name: force, in: query, description: Drain the ID even if it is not registered., schema: {type: boolean}}
+        - {name: force, in: query, description: "Drain the ID even if it is not registered, and never drop the drain to free space.", schema: {type: boolean}}
       responses:
         "200": {$ref: "#/components/responses/Marked"}
         "400": {$ref: "#/components/responses/Bad"}
@@ -317,8 +318,9 @@ components:
       content: {text/plain: {schema: {type: string}}}
     SettingsFull:
       description: >-
-        The service's stored drains and policy would exceed 256 KiB. To free space, lift the drains
-        of instances that no longer exist, with DELETE /v1/services/{service}/{id}/drain.
+        The service's stored drains and policy would exceed 256 KiB, so nothing was changed. The text
+        gives the cause. To free space, lift obsolete drains with
+        DELETE /v1/services/{service}/{id}/drain.
       content: {text/plain: {schema: {type: string}}}
     Forbidden:
       description: The user's role or the service's ACL denies the request.

@@ -1,7 +1,9 @@
 package discoveryhttp_test
 
 import (
+	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -41,6 +43,42 @@ func TestDrainSurvivesRenewals(t *testing.T) {
 		f.wantResponse(200, "", "PUT", api+"/b:1/drain?force=true", "")
 		f.wantResponse(200, "", "DELETE", api+"/b:1/drain", "")
 		f.wantResponse(404, "", "DELETE", api+"/b:1/drain", "")
+	})
+}
+
+// The drain of a lost instance needs no force, so it can be dropped once the instance is replaced.
+func TestFullSettingsDropOnlyUnforcedDrains(t *testing.T) {
+	withControlPlane(t, discoveryhttp.Config{}, func(t *testing.T, f *frontend) {
+		other, stop := f.frontend(t, discoveryhttp.Config{})
+		other.wantResponse(201, "", "PUT", api+"/a:1", "")
+		stop()
+		advance(time.Minute) // its session expires
+		f.wantResponse(200, "", "PUT", api+"/forced:1/drain?force=true", "")
+		advance(time.Second)
+		f.wantResponse(200, "", "PUT", api+"/a:1/drain", "")
+		f.wantResponse(201, "", "PUT", api+"/b:1", "")
+
+		// Fill the settings with one forced drain, which leaves ten bytes free.
+		path := tiers.OwnPath + "/services/%2Fservices%2Fapi"
+		v, err := f.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})
+		if err != nil {
+			t.Fatal(err)
+		}
+		const format = `{"drains":{"pad":{"since":"2000-01-01T00:00:00.000000001Z","why":"%s"},%s`
+		rest := strings.TrimPrefix(string(v.Data), `{"drains":{`)
+		free := 256<<10 - len(`"fail_closed":true,`) - len(fmt.Sprintf(format, "", rest))
+		if _, err := tiers.Do(t.Context(), f.Tier(), tiers.Txn{Ops: []tiers.Op{{
+			Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion,
+			Data: fmt.Appendf(nil, format, strings.Repeat("x", free-10), rest),
+		}}}); err != nil {
+			t.Fatal(err)
+		}
+
+		f.wantResponse(413, "settings are full", "PUT",
+			api+"/b:1/drain?why="+strings.Repeat("x", 100), "")
+		f.wantResponse(200, "", "PUT", api+"/b:1/drain", "")
+		f.wantResponse(200, `"drains":[{"id":"b:1",`, "GET", api+"/-/settings", "")
+		f.wantResponse(200, `{"id":"forced:1",`, "GET", api+"/-/settings", "")
 	})
 }
 

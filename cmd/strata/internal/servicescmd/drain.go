@@ -26,6 +26,9 @@ func newServicesDrain(c *servicesCommand) *cobra.Command {
 lasts until you lift it with --undo, even if the instance's health changes or it restarts and
 registers again under the same ID. "strata services drains NAME" lists the drains of a service.
 
+A service stores about 1,500 drains. If a new one does not fit, the command drops the oldest drains
+of unregistered instances, except those made with --force. It fails if that frees too little space.
+
 The command records a drain in two places: in a durable record that is replicated through Raft, and
 as a flag in the instance's znode. Clients that use Curator, Finagle's ServerSet format or Strata
 0.2.0 see only the flag, which is lost when the instance rewrites its znode.
@@ -72,7 +75,7 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 	}
 	cmd.Flags().StringVar(&opts.Why, "why", "", "`REASON` for the drain, visible to all clients")
 	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives calls again")
-	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered")
+	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered, and never drop the drain to free space")
 	return cmd
 }
 
@@ -82,7 +85,7 @@ func newServicesDrains(c *servicesCommand) *cobra.Command {
 		Use:   "drains NAME",
 		Short: "List the drains of a service",
 		Long: `List the instance IDs of a service that were drained with "strata services drain". A
-drain is stored until it is lifted, so the list can include instances that are not currently
+drain outlives its instance's registration, so the list can include instances that are not currently
 registered.
 
 Every client can read the stored drains, so if the service's ACL restricts reading, a drain stores
