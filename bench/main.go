@@ -58,13 +58,16 @@ Environment:
                        otherwise profile-guided if packaging/strata.pgo exists)
   STRATA_BIN           measure this server instead of building the working tree
 
-` + availability.Usage
+` + availability.Usage + "\n" + watchers.Usage
 
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
 	"agents": agents.Run, "config": config.Run, "discovery": discovery.Run, "fair": fair.Run,
 	"gossip": gossip.Run, "index": index.Run, "overload": overload.Run, "relays": relays.Run,
-	"shards": shards.Run, "watchers": watchers.Run,
+	"shards": shards.Run,
+	"watchers": func(ctx context.Context, args []string, w io.Writer) error {
+		return watchers.Run(ctx, args, describeMachine(), w)
+	},
 	"availability": func(ctx context.Context, args []string, w io.Writer) error {
 		return availability.Run(ctx, args, describeMachine(), w)
 	},
@@ -117,6 +120,8 @@ func runCommand(ctx context.Context, args []string) error {
 		return member.Serve(ctx, args, os.Stdin, os.Stdout)
 	case availability.DriverCommand:
 		return availability.ServeDriver(ctx, os.Stdin, os.Stdout)
+	case watchers.HelperCommand:
+		return watchers.ServeHelper(ctx, os.Stdin, os.Stdout)
 	case "help":
 		return flag.ErrHelp
 	}

@@ -20,6 +20,9 @@ import (
 // startLimit is the time that members may take to become ready.
 const startLimit = 3 * time.Minute
 
+// stopLimit is the time that a member may take to exit after SIGTERM.
+const stopLimit = time.Minute
+
 // Kind describes how to run one of the measured systems.
 type Kind struct {
 	Name string
@@ -34,6 +37,8 @@ type Kind struct {
 	liveHeap func(ctx context.Context, c *Cluster, i int) (int64, error)
 	// admin enables the admin listener of Strata members on loopback.
 	admin bool
+	// maxAgents replaces the default agent limit of Strata members, unless it is 0.
+	maxAgents int
 	// jvmFlags are additional flags for ZooKeeper's JVM.
 	jvmFlags []string
 	// hosts has the host of each member. If it is nil, all members use loopback.
@@ -277,6 +282,15 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 
 // Kill sends SIGKILL to member i and waits for it to exit.
 func (c *Cluster) Kill(i int) { c.members[i].Kill() }
+
+// Terminate sends SIGTERM to member i and waits for it to exit.
+func (c *Cluster) Terminate(i int) error {
+	_, err := c.members[i].Stop(syscall.SIGTERM, stopLimit)
+	return err
+}
+
+// Running reports whether the process of member i is running.
+func (c *Cluster) Running(i int) bool { return c.members[i].Running() }
 
 // Pause sends SIGSTOP to member i, which keeps its connections open but stops responding.
 func (c *Cluster) Pause(i int) error { return c.members[i].Signal(syscall.SIGSTOP) }

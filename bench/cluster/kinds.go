@@ -90,6 +90,9 @@ func StrataWithAgents(binary string, members int) Kind {
 			if c.kind.tick > 0 {
 				args = append(args, "--tick", c.kind.tick.String())
 			}
+			if c.kind.maxAgents > 0 {
+				args = append(args, "--max-agents", strconv.Itoa(c.kind.maxAgents))
+			}
 			if c.kind.roundTrip > 0 {
 				args = append(args, "--advertise", c.peerAddr(i, portPeers))
 			}

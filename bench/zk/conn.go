@@ -137,6 +137,7 @@ func (c *Conn) Flush() error {
 type Reply struct {
 	Xid  int32
 	Code jute.Code
+	Zxid int64
 	Body []byte // the record; valid until the next Receive
 }
 
@@ -155,7 +156,7 @@ func (c *Conn) Receive() (Reply, error) {
 			continue
 		}
 		if r.Xid != jute.XidEvent {
-			c.id.Seen = max(c.id.Seen, int64(binary.BigEndian.Uint64(b[4:])))
+			c.id.Seen = max(c.id.Seen, r.Zxid)
 		}
 		return r, nil
 	}
@@ -167,7 +168,7 @@ func parseReply(b []byte) (Reply, error) {
 	if len(b) < 16 {
 		return Reply{}, fmt.Errorf("reply too short (%d bytes)", len(b))
 	}
-	return Reply{Xid: int32(binary.BigEndian.Uint32(b)),
+	return Reply{Xid: int32(binary.BigEndian.Uint32(b)), Zxid: int64(binary.BigEndian.Uint64(b[4:])),
 		Code: jute.Code(binary.BigEndian.Uint32(b[12:])), Body: b[16:]}, nil
 }
 

@@ -4,5 +4,5 @@
 // time from the servers.
 //
 // Sessions request a timeout of 40 seconds. Only the watcher workloads stay idle long enough to
-// need pings.
+// need pings. [RunClients] is the exception: its clients imitate the Java client.
 package zk

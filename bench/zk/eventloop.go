@@ -29,6 +29,13 @@ type eventLoop struct {
 	// onLost is called when a slot's connection fails, and stops run if it returns an error. If
 	// onLost is nil, any failure stops run.
 	onLost func(slot int, cause error) error
+	// connectRequest returns the first frame of a slot's connection. If it is nil, each connection
+	// opens a new session.
+	connectRequest func(slot int) []byte
+	// granted is the server's connect response. It is valid only during onOpen.
+	granted jute.ConnectResponse
+	// reportPings makes run also pass the replies to pings to onReply.
+	reportPings bool
 }
 
 // socket is one connection of an event loop.
@@ -175,7 +182,11 @@ func (s *eventLoop) serve(slot int, events uint32) error {
 	}
 	if !p.hasSession && p.in == nil && events&syscall.EPOLLOUT != 0 {
 		p.in = []byte{} // not nil once the connect request is sent
-		if err := s.write(slot, connectFrame); err != nil {
+		request := connectFrame
+		if s.connectRequest != nil {
+			request = s.connectRequest(slot)
+		}
+		if err := s.write(slot, request); err != nil {
 			return fmt.Errorf("connect: %w", err)
 		}
 	}
@@ -232,11 +243,11 @@ func (s *eventLoop) frame(slot int, b []byte) error {
 		if r.SessionID == 0 || r.Timeout <= 0 {
 			return zkclient.ErrExpired
 		}
-		p.hasSession = true
+		p.hasSession, s.granted = true, r
 		return s.onOpen(slot)
 	}
 	r, err := parseReply(b)
-	if err != nil || r.Xid == jute.XidPing {
+	if err != nil || r.Xid == jute.XidPing && !s.reportPings {
 		return err
 	}
 	return s.onReply(slot, r)
