@@ -72,7 +72,7 @@ func (r capacity) clients(p *plan, of part) (n int, reason string) {
 // perHelper returns the number of clients that one helper process runs.
 func (r capacity) perHelper(system string) int {
 	if system == goClients { // a Go client connects to several members while it fails over
-		return min(r.files/4, 5000)
+		return min(r.files/8, 2500)
 	}
 	return min(r.files*3/4, 15_000)
 }

@@ -21,11 +21,11 @@ const (
 	pollPeriod     = 100 * time.Millisecond
 	progressPeriod = 5 * time.Second
 	// openLimit is the timeout for starting all clients.
-	openLimit = 3 * time.Minute
+	openLimit = 5 * time.Minute
 	// waitLimit is the timeout of every other wait, such as for the delivery of a change.
 	waitLimit = time.Minute
 	// requestLimit is the timeout of this process's own requests.
-	requestLimit = 20 * time.Second
+	requestLimit = 10 * time.Second
 )
 
 var errTimeout = errors.New("timed out")
