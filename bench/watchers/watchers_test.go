@@ -91,6 +91,9 @@ func checkLosses(t *testing.T, o outcome, clients, first int) {
 
 // freezeClients stops the first helper until the cluster has deleted its clients' znodes.
 func freezeClients(ctx context.Context, m *measurement, _ *fleet, _ *outcome) (time.Time, error) {
+	// A session without znodes stays resumable if its last heartbeat came just after a time without
+	// a quorum, such as the cluster's start. Let every client send later heartbeats first.
+	sleep(ctx, m.timeout)
 	s, err := m.watchers.status(query{Details: true})
 	if err != nil {
 		return time.Time{}, err
