@@ -129,6 +129,8 @@ func TestNearlyFullMemoryBudgetIsReported(t *testing.T) {
 		{Data: 79, Budget: 100}:                   "",
 		{Data: 80, Budget: 100, LimitedBy: "two"}: "raise the memory limit of member two",
 		{Data: 200, Budget: 100, Exempt: true}:    "not enforced",
+
+		{Data: 9 << 20, Budget: 10 << 20, History: 7 << 20}: "7 MiB of the data are version history",
 	} {
 		status := leaderStatus()
 		status.MemoryBudget = &budget

@@ -13,6 +13,9 @@ type MemoryBudget struct {
 	// Exempt reports that this member's limit is not enforced, because it was derived from the
 	// environment and the existing data is too large for it.
 	Exempt bool `json:"exempt,omitempty"`
+	// History is the part of Data that holds previous versions of znodes, including the chunks of
+	// old large values.
+	History int64 `json:"history_bytes"`
 }
 
 // memoryNoticePercent is the use of the budget from which the status has a warning.
@@ -24,13 +27,17 @@ func (m *MemoryBudget) warnings() []string {
 		return nil
 	}
 	percent := 100 * m.Data / m.Budget
+	history := ""
+	if mib := m.History >> 20; mib > 0 {
+		history = fmt.Sprintf("; %d MiB of the data are version history", mib)
+	}
 	switch {
 	case m.Exempt:
-		return []string{fmt.Sprintf("the data uses %d%% of the memory budget of %d MiB, which is therefore not enforced: raise this member's memory limit or delete znodes, or it may run out of memory",
-			percent, m.Budget>>20)}
+		return []string{fmt.Sprintf("the data uses %d%% of the memory budget of %d MiB, which is therefore not enforced: raise this member's memory limit or delete znodes, or it may run out of memory%s",
+			percent, m.Budget>>20, history)}
 	case percent >= memoryNoticePercent:
-		return []string{fmt.Sprintf("the data uses %d%% of the memory budget of %d MiB, above which writes that add data are rejected: raise the memory limit of member %s or delete znodes",
-			percent, m.Budget>>20, m.LimitedBy)}
+		return []string{fmt.Sprintf("the data uses %d%% of the memory budget of %d MiB, above which writes that add data are rejected: raise the memory limit of member %s or delete znodes%s",
+			percent, m.Budget>>20, m.LimitedBy, history)}
 	}
 	return nil
 }

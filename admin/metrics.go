@@ -111,7 +111,7 @@ func newCollector(d *monitor) *collector {
 	gauge(&c.memberOnly, "data_bytes", "Total size of the znode values in the replicated tree, in bytes.",
 		func(s *sample) float64 { return float64(s.DataBytes) })
 	gauge(&c.memberOnly, "version_bytes",
-		"Approximate memory used by the version history of znodes.",
+		"Approximate memory used by the version history of znodes, including old large values.",
 		func(s *sample) float64 { return float64(s.VersionBytes) })
 	gauge(&c.memberOnly, "eventual_znodes", "Number of znodes on eventual routes at this member.",
 		func(s *sample) float64 { return float64(s.EventualZnodes) })

@@ -117,7 +117,8 @@ type Status struct {
 	Znodes     int   `json:"znodes"`     // znodes in the replicated tree
 	Ephemerals int   `json:"ephemerals"` // ephemeral znodes in the replicated tree
 	DataBytes  int64 `json:"data_bytes"` // size of the replicated tree's data
-	// VersionBytes is the approximate memory used by the version history of znodes.
+	// VersionBytes is the approximate memory used by the version history of znodes, including the
+	// chunks of old large values.
 	VersionBytes int64 `json:"version_bytes"`
 	// These fields describe this member's replica of the gossip-replicated (eventual) paths.
 	EventualZnodes     int   `json:"eventual_znodes"`

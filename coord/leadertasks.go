@@ -6,16 +6,16 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config/rollout"
-	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/internal/chunkgc"
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 )
 
 const (
-	// collectInterval is how often the leader deletes unreferenced chunks of large values.
-	collectInterval = time.Minute
+	// cleanInterval is how often the leader deletes empty services by default.
+	cleanInterval = time.Minute
 	// rolloutInterval is how often the leader checks whether a staged configuration rollout should
 	// advance or roll back.
 	rolloutInterval = time.Second
@@ -46,8 +46,8 @@ func (m *member) whileLeading(
 // collectChunks garbage-collects unreferenced chunks of large values while this member is the
 // leader.
 func (m *member) collectChunks(ctx context.Context) {
-	c := large.NewCollector(m.strong)
-	m.whileLeading(ctx, collectInterval, func(ctx context.Context) {
+	c := chunkgc.NewCollector(m.strong, func() int64 { return m.memory.Cluster().Bytes })
+	m.whileLeading(ctx, chunkgc.Interval, func(ctx context.Context) {
 		switch n, err := c.Collect(ctx); {
 		case err != nil && ctx.Err() == nil:
 			m.log.Warn("failed to delete unreferenced chunks of large values; will retry",
@@ -72,7 +72,7 @@ func (m *member) cleanServices(ctx context.Context) {
 			return w.Set().Len() > 0 || w.Set().Rule() != discovery.Live, nil
 		},
 	}
-	interval := cmp.Or(m.cfg.ContainerCheckInterval, collectInterval)
+	interval := cmp.Or(m.cfg.ContainerCheckInterval, cleanInterval)
 	m.whileLeading(ctx, interval, func(ctx context.Context) {
 		if err := c.Clean(ctx); err != nil && ctx.Err() == nil {
 			m.log.Debug("failed to delete empty services; will retry", "err", err)

@@ -1,6 +1,9 @@
 package coord
 
-import "github.com/strata-coord/strata/internal/membudget"
+import (
+	"github.com/strata-coord/strata/coord/internal/chunkgc"
+	"github.com/strata-coord/strata/internal/membudget"
+)
 
 // AutoMemoryLimit is the value of Config.MemoryLimit that derives the limit from the cgroups of the
 // process and from GOMEMLIMIT, whichever is lowest.
@@ -17,6 +20,9 @@ type MemoryStatus struct {
 	// Exempt reports that this member's limit is not enforced, because it was derived from the
 	// environment and the existing data is too large for it.
 	Exempt bool
+	// History is the part of Data that holds previous versions of znodes. It includes the chunks of
+	// old large values, which are counted once a minute.
+	History int64
 }
 
 // Memory returns the status of the member's memory budget. On an agent, it returns the zero value.
@@ -25,9 +31,18 @@ func (n *Node) Memory() MemoryStatus {
 		s := m.memory.Status()
 		return MemoryStatus{
 			Limit: s.Limit, Data: s.Used, Budget: s.Cap.Bytes, LimitedBy: s.Cap.Member,
-			Exempt: s.Exempt,
+			Exempt: s.Exempt, History: m.strong.Status().Tree.VersionBytes + m.chunks.HistoryBytes(),
 		}
 	})
+}
+
+// monitorChunks lets old versions of large values make room when the memory budget is short.
+func (m *member) monitorChunks() {
+	m.chunks = chunkgc.NewMonitor(chunkgc.MonitorConfig{
+		Tree: m.strong, Budget: m.memory, LeaderChanged: m.strong.LeaderChanged, Logger: m.log,
+		LeaderMayIgnore: func() bool { return m.strong.Level() < 6 && !m.strong.Leads() },
+	})
+	m.memory.SetReclaimer(m.chunks)
 }
 
 func (c *Config) memoryBudget() *membudget.Budget {

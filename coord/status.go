@@ -149,7 +149,8 @@ type TreeStatus struct {
 	Ephemerals int   `json:"ephemerals"`
 	Sessions   int   `json:"sessions"`
 	DataBytes  int64 `json:"data_bytes"`
-	// VersionBytes is the approximate memory used by previous versions of znodes.
+	// VersionBytes is the approximate memory used by previous versions of znodes, including the
+	// chunks of old large values.
 	VersionBytes int64 `json:"version_bytes,omitempty"`
 	// Tombstones is the number of deletion records. Only the eventual tier has them.
 	Tombstones int `json:"tombstones,omitempty"`
@@ -186,7 +187,7 @@ func (m *member) status() Status {
 		Watches: m.clientWatches(r.Watches.Watches + gossip.Watches),
 		Tree: TreeStatus{Znodes: r.Tree.Znodes, Ephemerals: r.Tree.Ephemerals,
 			Sessions: r.Tree.Sessions, DataBytes: r.Tree.DataBytes,
-			VersionBytes: r.Tree.VersionBytes},
+			VersionBytes: r.Tree.VersionBytes + m.chunks.HistoryBytes()},
 		Writes: WritesStatus{r.Waiting.Writes, r.Waiting.Refused},
 		// The root znode is not counted.
 		Discovery: TreeStatus{Znodes: gossip.Znodes - 1, Ephemerals: gossip.Ephemerals,

@@ -213,7 +213,10 @@ const memory = (m) =>
     "memory",
     "Memory for data",
     bytes(m.data_bytes),
-    m.budget_bytes ? `budget ${bytes(m.budget_bytes)}` : "no memory limit",
+    lines(
+      m.budget_bytes ? `budget ${bytes(m.budget_bytes)}` : "no memory limit",
+      `history ${bytes(m.history_bytes || 0)}`,
+    ),
   );
 
 function local() {

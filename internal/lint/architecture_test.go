@@ -39,7 +39,8 @@ var layers = []layer{
 	{
 		name: "recipes",
 		packages: []string{
-			".!", "session", "coord", "coord/internal/revert", "coord/internal/servicedir",
+			".!", "session", "coord", "coord/internal/chunkgc",
+			"coord/internal/revert", "coord/internal/servicedir",
 			"coord/internal/sharding", "coord/internal/stage", "coord/internal/steps",
 		},
 		uses: []string{"interfaces", "shared", "traffic"},

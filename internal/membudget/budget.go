@@ -62,6 +62,8 @@ type Budget struct {
 	cluster  atomic.Pointer[Cap] // the lowest cap that a voter enforces
 	sizes    [parts]atomic.Pointer[func() int64]
 	loaded   [parts]atomic.Bool
+
+	reclaimer atomic.Pointer[Reclaimer]
 }
 
 // New returns the budget of a member with a configured memory limit in bytes. A limit of 0 means
@@ -145,10 +147,20 @@ func (b *Budget) Used() (n int64) {
 	return n
 }
 
+// Fits reports whether growth more bytes of data fit in the budget.
+func (b *Budget) Fits(growth int64) bool {
+	c := b.Cap().Bytes
+	return c == 0 || b.Used()+growth <= c
+}
+
 // Admit returns an error that matches tiers.ErrNoSpace and tiers.ErrUnavailable if growth more
 // bytes of data would exceed the budget. Urgent writes, such as those of locks, may exceed it by a
 // sixteenth.
-func (b *Budget) Admit(growth int64, urgent bool) error {
+func (b *Budget) Admit(growth int64, urgent bool) error { return b.AdmitLarge(growth, urgent, nil) }
+
+// AdmitLarge is like Admit for a write that may be a step in writing a large value. If it refuses
+// the write, it calls identify, which returns nil for any other write. identify may be nil.
+func (b *Budget) AdmitLarge(growth int64, urgent bool, identify func() *LargeWrite) error {
 	c := b.Cap()
 	if c.Bytes == 0 || growth <= 0 {
 		return nil
@@ -157,21 +169,35 @@ func (b *Budget) Admit(growth int64, urgent bool) error {
 	if urgent {
 		allowed += allowed / 16
 	}
-	if size := b.Used() + growth; size > allowed {
-		return &fullError{Cap: c, Size: size}
+	used := b.Used()
+	if used+growth <= allowed {
+		return nil
 	}
-	return nil
+	err := &fullError{Cap: c, Size: used + growth}
+	if r := b.reclaimer.Load(); r != nil {
+		refusal := Refusal{Growth: growth, Free: allowed - used}
+		if identify != nil {
+			refusal.Large = identify()
+		}
+		err.Outlook = (*r).Refused(refusal)
+	}
+	return err
 }
 
 // fullError reports that data does not fit in the budget.
 type fullError struct {
-	Cap  Cap
-	Size int64 // the size that the data would have
+	Cap     Cap
+	Size    int64  // the size that the data would have
+	Outlook string // the result of Reclaimer.Refused
 }
 
 func (e *fullError) Error() string {
-	return fmt.Sprintf("memory budget exhausted: the data would need %.1f MiB, but the memory limit of member %s allows %.1f MiB: delete znodes or raise that limit",
+	text := fmt.Sprintf("memory budget exhausted: the data would need %.1f MiB, but the memory limit of member %s allows %.1f MiB: delete znodes or raise that limit",
 		float64(e.Size)/(1<<20), e.Cap.Member, float64(e.Cap.Bytes)/(1<<20))
+	if e.Outlook != "" {
+		text += "; " + e.Outlook
+	}
+	return text
 }
 
 // Unwrap makes callers treat a full budget like a full disk.

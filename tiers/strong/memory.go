@@ -58,15 +58,18 @@ func (m *memoryMonitor) checkWrite(txn *tiers.Txn) error {
 		return nil
 	}
 	inFlight := m.outbox.Growth()
-	if m.budget.Admit(inFlight+tree.MaxGrowth(txn), false) == nil {
+	if m.budget.Fits(inFlight + tree.MaxGrowth(txn)) {
 		return nil // the usual case needs no lock
 	}
 	growth := m.tree.Growth(txn)
-	if growth <= 0 {
+	if growth <= 0 || requestsDrop(txn) {
 		return nil
 	}
 	// The reserve is not for the parents of new locks, which are persistent.
-	return m.budget.Admit(inFlight+growth, urgent(m.tree, txn) && !m.tree.LacksAncestors(txn))
+	useReserve := urgent(m.tree, txn) && !m.tree.LacksAncestors(txn)
+	return m.budget.AdmitLarge(inFlight+growth, useReserve, func() *membudget.LargeWrite {
+		return m.largeWrite(txn)
+	})
 }
 
 // adopt records the lowest cap of the voters, as reported by the leader. It also applies if this

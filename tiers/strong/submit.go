@@ -86,6 +86,7 @@ func (t *Tier) enter(
 	}
 	p := t.enqueue(txn, size, now, t.self.origin())
 	t.traces.register(ctx, p)
+	t.memory.observe(&txn, p)
 	p.EndWith(ctx)
 	return p
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/restic/chunker"
 
+	"github.com/strata-coord/strata/coord/internal/chunkgc"
 	"github.com/strata-coord/strata/internal/manifest"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // Chunks average about 40 KiB. All writers must use the same chunking parameters; otherwise a small
@@ -36,18 +36,11 @@ type (
 	name  = manifest.ID
 )
 
-// storePath returns the path of the znode below which a large value's chunks are stored.
-func storePath(m *manifest.Manifest) string {
-	return tiers.PiecesPath + "/" + hex.EncodeToString(m.Store[:])
-}
+func storePath(m *manifest.Manifest) string { return chunkgc.StorePath(m) }
 
-const turnName = "turn"
+func turnPath(m *manifest.Manifest) string { return storePath(m) + "/" + chunkgc.TurnName }
 
-func turnPath(m *manifest.Manifest) string { return storePath(m) + "/" + turnName }
-
-func listPath(m *manifest.Manifest) string {
-	return storePath(m) + "/" + manifest.ListPrefix + hex.EncodeToString(m.List[:])
-}
+func listPath(m *manifest.Manifest) string { return chunkgc.ListPath(m) }
 
 func chunkPath(m *manifest.Manifest, n name) string {
 	return storePath(m) + "/" + hex.EncodeToString(n[:])

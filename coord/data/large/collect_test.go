@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/chunkgc"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -28,12 +29,12 @@ func TestCollectorBudgetCoversAllChunkStoresOfPath(t *testing.T) {
 				}
 			}
 			c := NewCollector(x)
-			c.budget = 2 * size
+			c.gc.PathLimit = 2 * size
 			for range 4 {
 				if _, err := c.Collect(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				<-time.After(grace)
+				<-time.After(chunkgc.Grace)
 			}
 			for i, data := range versions {
 				var want error

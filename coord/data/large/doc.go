@@ -31,4 +31,8 @@
 // Every transaction that adds a reference increments the version of the turn znode, and every
 // deletion is conditional on the version that the collector read. A newly referenced chunk is
 // therefore never deleted.
+//
+// Previous versions in a znode's history keep their chunks too. If a write of a large value leaves
+// less than half of the cluster's memory budget free, or is refused, the oldest versions lose their
+// chunks ten minutes later, until the rest fit into a quarter of the budget.
 package large

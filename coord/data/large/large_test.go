@@ -29,6 +29,12 @@ type tree struct {
 	read    func(tiers.Query) // called before each read; may be nil
 }
 
+var super = []tiers.Identity{{Scheme: "super"}}
+
+func remove(path string) tiers.Op {
+	return tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
+}
+
 func withTree(t *testing.T, f func(t *testing.T, x *tree)) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {

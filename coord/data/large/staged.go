@@ -2,9 +2,7 @@ package large
 
 import (
 	"context"
-	"errors"
 
-	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -37,21 +35,4 @@ func Needs(path string, data []byte) []tiers.Op {
 	}
 	p := &put{m: m}
 	return []tiers.Op{check(listPath(&m)), p.invalidateCollection()}
-}
-
-// staged returns the paths of the chunk lists that belong to new values of path that are still
-// being rolled out to canaries.
-func (c *Collector) staged(path string) (lists []string, err error) {
-	releases, err := c.read(stage.ValuesPath, tiers.WantChildren)
-	if err != nil {
-		return nil, ignoreNoNode(err)
-	}
-	for _, name := range releases.Children {
-		v, err := c.read(stage.ValuePath(name, path), tiers.WantData)
-		if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-			return nil, err
-		}
-		lists = append(lists, listOf(path, v.Data))
-	}
-	return lists, nil
 }

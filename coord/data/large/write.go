@@ -230,7 +230,15 @@ func (p *put) probeWrite(ctx context.Context) error {
 		if p.skipParents && p.op().Kind == tiers.OpCreate && errors.Is(err, tiers.ErrNoNode) {
 			return nil
 		}
-		if again, failed := p.adjustOp(ctx, err); !again || failed != nil {
+		again, failed := p.adjustOp(ctx, err)
+		if errors.Is(failed, tiers.ErrNoSpace) {
+			// Only the refusal of a large value makes room, so probe it together with its parents.
+			ops := []tiers.Op{steps.WithParents(p.op(), tiers.InheritOwned), never}
+			if _, err := tiers.Do(ctx, p.tier, tiers.Txn{Ops: ops}); errors.Is(err, tiers.ErrNoSpace) {
+				return err
+			}
+		}
+		if !again || failed != nil {
 			return errors.Join(failed, err)
 		}
 	}

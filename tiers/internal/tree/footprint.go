@@ -1,6 +1,7 @@
 package tree
 
 import (
+	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/autocreate"
 	"github.com/strata-coord/strata/tiers/internal/duequeue"
@@ -18,22 +19,12 @@ const (
 	aclEntryFactor = 5   // memory per byte of an interned ACL's encoding
 )
 
-// allocated estimates how much heap an allocation of n bytes takes. Go rounds small allocations up
-// to a size class, and large ones to whole pages.
-func allocated(n int) int64 {
-	const maxSmall, page = 32 << 10, 8 << 10
-	if n > maxSmall {
-		return int64(n+page-1) / page * page
-	}
-	return int64(n + n/16 + 8)
-}
-
 // znodeFootprint estimates the memory of a znode. It is 0 if p is nil.
 func znodeFootprint(path string, p packed) int64 {
 	if p == nil {
 		return 0
 	}
-	n := slotBytes + allocated(len(path)) + allocated(len(p))
+	n := slotBytes + membudget.Allocated(len(path)) + membudget.Allocated(len(p))
 	switch p.kind() {
 	case ephemeral:
 		n += ownedBytes
@@ -71,7 +62,7 @@ const maxAncestorFootprint = 2 * autocreate.MaxCost
 
 // ancestorFootprint estimates the memory of a znode that tiers.AutoCreate creates without data.
 func ancestorFootprint(path string) int64 {
-	return slotBytes + allocated(len(path)) + allocated(headerBytes)
+	return slotBytes + membudget.Allocated(len(path)) + membudget.Allocated(headerBytes)
 }
 
 // opFootprint estimates the memory of the znode that op writes, counting only the parts that op
@@ -80,8 +71,8 @@ func opFootprint(op *tiers.Op) int64 {
 	if op.Kind != tiers.OpCreate && op.Kind != tiers.OpSetData && op.Kind != tiers.OpSetACL {
 		return 0
 	}
-	return slotBytes + allocated(len(op.Path)) +
-		allocated(headerBytes+len(op.Data)+encodedACLSize(op.ACL))
+	return slotBytes + membudget.Allocated(len(op.Path)) +
+		membudget.Allocated(headerBytes+len(op.Data)+encodedACLSize(op.ACL))
 }
 
 // encodedACLSize estimates the size of an ACL in a packed znode.

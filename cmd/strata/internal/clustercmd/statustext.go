@@ -40,8 +40,12 @@ func healthLines(s *admin.Status) string {
 			time.Duration(d.RecentMS).Seconds()*1000, time.Duration(d.MaxMS).Seconds()*1000)
 	}
 	if m := s.MemoryBudget; m != nil && m.Budget > 0 {
-		fmt.Fprintf(&b, "memory    %s of data, with a budget of %s\n", cli.FormatBytes(m.Data),
+		fmt.Fprintf(&b, "memory    %s of data, with a budget of %s", cli.FormatBytes(m.Data),
 			cli.FormatBytes(m.Budget))
+		if m.History > 0 {
+			fmt.Fprintf(&b, "; version history uses %s", cli.FormatBytes(m.History))
+		}
+		b.WriteString("\n")
 	}
 	label := "expiry"
 	for _, c := range s.Certificates {
