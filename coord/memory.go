@@ -3,6 +3,7 @@ package coord
 import (
 	"github.com/strata-coord/strata/coord/internal/chunkgc"
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/sys/memlimit"
 )
 
 // AutoMemoryLimit is the value of Config.MemoryLimit that derives the limit from the cgroups of the
@@ -47,7 +48,7 @@ func (m *member) monitorChunks() {
 
 func (c *Config) memoryBudget() *membudget.Budget {
 	if c.MemoryLimit == AutoMemoryLimit {
-		return membudget.NewDerived(c.Name, membudget.Detect())
+		return membudget.NewDerived(c.Name, memlimit.Detect())
 	}
 	return membudget.New(c.Name, c.MemoryLimit)
 }

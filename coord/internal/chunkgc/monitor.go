@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
@@ -39,7 +40,7 @@ type MonitorConfig struct {
 // that the member receives, and explains refusals. It is safe for concurrent use.
 type Monitor struct {
 	cfg    MonitorConfig
-	wake   chan struct{}
+	wake   notify.Signal
 	wanted atomic.Int64 // the zxid of the last large write that calls for a drop, until it is handled
 	report atomic.Pointer[report]
 
@@ -53,7 +54,7 @@ var _ membudget.Reclaimer = (*Monitor)(nil)
 
 // NewMonitor returns a Monitor. The caller must call Run.
 func NewMonitor(cfg MonitorConfig) *Monitor {
-	m := &Monitor{cfg: cfg, wake: make(chan struct{}, 1), index: newIndex(cfg.Tree)}
+	m := &Monitor{cfg: cfg, wake: notify.NewSignal(), index: newIndex(cfg.Tree)}
 	m.report.Store(new(report))
 	return m
 }
@@ -67,7 +68,7 @@ func (m *Monitor) Written(zxid tiers.Zxid) {
 	if capacity := m.cfg.Budget.Cluster().Bytes; capacity > 0 && m.cfg.Budget.Used() > capacity/2 {
 		m.want(zxid)
 	}
-	m.notify()
+	m.wake.Set()
 }
 
 // Refused implements membudget.Reclaimer.
@@ -75,7 +76,7 @@ func (m *Monitor) Refused(r membudget.Refusal) string {
 	if r.Large != nil {
 		m.want(r.Large.Zxid)
 	}
-	m.notify()
+	m.wake.Set()
 	return m.report.Load().outlook(r, time.Now(), m.cfg.LeaderMayIgnore())
 }
 
@@ -85,13 +86,6 @@ func (m *Monitor) want(zxid tiers.Zxid) {
 		if was >= int64(zxid) || m.wanted.CompareAndSwap(was, int64(zxid)) {
 			return
 		}
-	}
-}
-
-func (m *Monitor) notify() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
 	}
 }
 
@@ -122,7 +116,7 @@ func (m *Monitor) Run(ctx context.Context) {
 		} else {
 			m.cfg.Logger.Debug("failed to fit old versions of large values to the memory budget; will retry",
 				"err", err)
-			m.notify()
+			m.wake.Set()
 		}
 		if retry.Sleep(ctx, pause) != nil {
 			return

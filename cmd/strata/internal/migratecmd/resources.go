@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
-	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/sys/freespace"
+	"github.com/strata-coord/strata/internal/sys/memlimit"
 )
 
 // logSegment is the space that a member's Raft log allocates at its start.
@@ -75,7 +75,7 @@ func availableMemory(root fs.FS) (available uint64, ok bool) {
 		return 0, false
 	}
 	available = kib << 10
-	for _, g := range membudget.Cgroups(root) {
+	for _, g := range memlimit.Cgroups(root) {
 		available = min(available, uint64(max(0, g.Limit-g.Used)))
 	}
 	return available, true

@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/membudget"
+	"github.com/strata-coord/strata/internal/sys/memlimit"
 )
 
 // memoryLimit is the value of --memory-limit, with the meaning of coord.Config.MemoryLimit.
@@ -48,7 +49,7 @@ func (s *Common) registerMemory(f *pflag.FlagSet) {
 // MemoryLimit returns the memory limit of the process in bytes, or 0 if there is none.
 func (s *Common) MemoryLimit() int64 {
 	if s.memoryLimit == coord.AutoMemoryLimit {
-		return membudget.Detect()
+		return memlimit.Detect()
 	}
 	return int64(s.memoryLimit)
 }

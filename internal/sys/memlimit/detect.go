@@ -1,4 +1,5 @@
-package membudget
+// Package memlimit detects the memory limit of the process.
+package memlimit
 
 import (
 	"io/fs"
