@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"sync"
 
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/sys/align"
@@ -31,14 +30,17 @@ type memoryMonitor struct {
 	outbox *order.Outbox
 	stable disk.Stable
 
-	// historyMu serializes the log entries that replace the version history configuration.
-	historyMu sync.Mutex
+	// historyTurn is a semaphore that serializes the log entries that replace the version history
+	// configuration. It is held during a commit, and waiting for a mutex would stop fake time.
+	historyTurn chan struct{}
 }
 
 func newMemoryMonitor(t *Tier) (*memoryMonitor, error) {
 	m := &memoryMonitor{
 		engine: t.engine, budget: t.cfg.Memory, tree: t.tree, outbox: t.outbox,
 		stable: disk.Stable{StableStore: t.stores.Stable, Disk: t.disk},
+
+		historyTurn: make(chan struct{}, 1),
 	}
 	m.budget.Track(membudget.Replicated, t.tree.Footprint)
 	b, err := m.stable.Get(storage.MemoryLimitKey)
@@ -105,8 +107,8 @@ func (m *memoryMonitor) resizeHistory(term uint64) error {
 	if h := m.tree.HistoryConfig(); room == 0 || h == nil || h.Room == room {
 		return nil
 	}
-	m.historyMu.Lock()
-	defer m.historyMu.Unlock()
+	m.historyTurn <- struct{}{}
+	defer func() { <-m.historyTurn }()
 	// The entry repeats the rules, so first wait for earlier entries, which may change them.
 	if err := m.commit(new(tree.Entry)); err != nil || m.leaderTerm() != term {
 		return err

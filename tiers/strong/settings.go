@@ -42,8 +42,8 @@ func (t *Tier) SetSettings(b []byte, h *History) error {
 	if t.Level() == tree.FirstLevel {
 		return fmt.Errorf("strong: cluster settings require feature level 1, but the cluster is at level %d", t.Level())
 	}
-	t.memory.historyMu.Lock()
-	defer t.memory.historyMu.Unlock()
+	t.memory.historyTurn <- struct{}{}
+	defer func() { <-t.memory.historyTurn }()
 	if err := t.commit(&tree.Entry{Settings: b, History: h}); err != nil {
 		return fmt.Errorf("strong: replace the cluster's settings: %w", err)
 	}
