@@ -82,13 +82,15 @@ type forgetfulPeers struct{ sessions.Peers }
 
 func (f forgetfulPeers) Take(
 	ctx context.Context, requests []sessions.Handover,
-	answered func(int, []sessions.Answer), late func(int, sessions.Answer),
+	answered func([]sessions.Taken), late func(int, sessions.Answer),
 ) {
-	f.Peers.Take(ctx, requests, func(i int, answers []sessions.Answer) {
-		for j, a := range answers {
-			answers[j].Ended = !a.Held && !a.Logged
+	f.Peers.Take(ctx, requests, func(taken []sessions.Taken) {
+		for _, t := range taken {
+			for i, a := range t.Answers {
+				t.Answers[i].Ended = !a.Held && !a.Logged
+			}
 		}
-		answered(i, answers)
+		answered(taken)
 	}, late)
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -28,6 +29,10 @@ func (m *Manager) fetch(ctx context.Context, batch []*attachRequest) {
 	applied, now := caughtUpZxid(m.cfg.Replicated), time.Now()
 	var registered, unknown []*attachRequest
 	for _, c := range batch {
+		if err := ctxerr.Of(ctx); err != nil { // the client has gone to another member
+			m.finish(c, tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err))
+			continue
+		}
 		if fresh && now.Sub(c.arrived) < minClientWait {
 			c.asOf = max(c.asOf, applied)
 		}

@@ -24,14 +24,11 @@ type Peers interface {
 	// Self returns this member's name.
 	Self() string
 	// Take requests the sessions from all reachable members concurrently. The member that holds a
-	// session hands it over and removes it from its table. Take calls answered once for each
-	// request, with its index and the responses so far: as soon as one of them settles it or all
-	// members have responded, and otherwise when ctx is done. Those calls are sequential, and
-	// precede the return. If a session is handed over after its call, late is called.
-	Take(
-		ctx context.Context, requests []Handover,
-		answered func(i int, answers []Answer), late func(i int, a Answer),
-	)
+	// session hands it over and removes it from its table. Take passes each request to answered
+	// once, with the responses so far: as soon as one of them settles it or all members have
+	// responded, and otherwise when ctx is done. Those calls are sequential, and precede the
+	// return. If the session of requests[i] is handed over after that, late is called.
+	Take(ctx context.Context, requests []Handover, answered func([]Taken), late func(i int, a Answer))
 	// ReportClosed notifies all reachable members that a session was closed. It calls done exactly
 	// once: with true when a majority of the members, including this one, has the report, and with
 	// false when no more responses can arrive, or after a timeout.
@@ -52,6 +49,12 @@ type Handover struct {
 	// reattaching, or zero.
 	Connection  uint64
 	ConnectedAt tiers.Zxid
+}
+
+// Taken holds the responses to one request of a call of Peers.Take.
+type Taken struct {
+	Index   int
+	Answers []Answer
 }
 
 // Answer is a member's response to a request to hand over a session.
@@ -134,14 +137,12 @@ func (m *Manager) give(h Handover, to string) (Answer, error) {
 }
 
 // take requests the sessions from the other members. It finishes the requests whose connection has
-// been superseded, and calls then with the responses for each of the others.
+// been superseded, and calls then with the responses for each of the others; see inTurn.
 func (m *Manager) take(
 	ctx context.Context, batch []*attachRequest, then func(*attachRequest, []Answer),
 ) {
 	if m.cfg.Peers == nil || len(batch) == 0 {
-		for _, c := range batch {
-			then(c, nil)
-		}
+		m.inTurn(batch, func(_ int, c *attachRequest) { then(c, nil) })
 		return
 	}
 	requests := make([]Handover, len(batch))
@@ -153,12 +154,18 @@ func (m *Manager) take(
 		}
 		connections[i] = c.connection
 	}
-	answered := func(i int, answers []Answer) {
-		if slices.ContainsFunc(answers, func(a Answer) bool { return a.Superseded }) {
-			m.finish(batch[i], tiers.Lease{}, writeorder.ErrSuperseded)
-			return
+	answered := func(taken []Taken) {
+		group := make([]*attachRequest, len(taken))
+		for i, t := range taken {
+			group[i] = batch[t.Index]
 		}
-		then(batch[i], answers)
+		m.inTurn(group, func(i int, c *attachRequest) {
+			if slices.ContainsFunc(taken[i].Answers, func(a Answer) bool { return a.Superseded }) {
+				m.finish(c, tiers.Lease{}, writeorder.ErrSuperseded)
+				return
+			}
+			then(c, taken[i].Answers)
+		})
 	}
 	late := func(i int, a Answer) {
 		m.installLate(requests[i].Session, a.Timeout, requests[i].AsOf, connections[i])

@@ -88,24 +88,29 @@ func (m *Manager) attachThroughLog(ctx context.Context, batch []*attachRequest) 
 		}
 		moves[i] = m.cfg.Replicated.Submit(ctx, registerTxn(c.id, c.timeout, c.asOf, c.connection))
 	}
+	zxids, errs := make([]tiers.Zxid, len(batch)), make([]error, len(batch))
+	for i, p := range moves {
+		r, err := p.Wait(ctx)
+		zxids[i], errs[i] = r.Zxid, err
+	}
 	var again []*attachRequest
-	for i, c := range batch {
+	m.inTurn(batch, func(i int, c *attachRequest) {
 		var l tiers.Lease
-		r, err := moves[i].Wait(ctx)
+		err := errs[i]
 		switch {
 		case err == nil:
-			l, err = m.install(ctx, c, arrival{logged: sent, since: r.Zxid})
+			l, err = m.install(ctx, c, arrival{logged: sent, since: zxids[i]})
 		case errors.Is(err, writeorder.ErrSuperseded):
 		case errors.Is(err, tiers.ErrSessionMoved) && time.Since(c.arrived) < minClientWait:
 			// the local replica lagged behind the last move; retry
 			c.asOf = caughtUpZxid(m.cfg.Replicated)
 			again = append(again, c)
-			continue
+			return
 		case errors.Is(err, tiers.ErrSessionMoved):
 			err = fmt.Errorf("%w: %w", tiers.ErrUnavailable, err)
 		}
 		m.finish(c, l, err)
-	}
+	})
 	if len(again) > 0 {
 		m.attachThroughLog(ctx, again)
 	}

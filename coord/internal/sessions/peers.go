@@ -66,8 +66,9 @@ func NewNetwork(
 // failed over to this member to the members that opened them. Both continue until Close.
 func (n *Network) Serve(m *Manager) {
 	n.server = peernet.Serve(n.port.Listener(peernet.Sessions), map[byte]peernet.Method{
-		methodTake:          {Handle: handleTake(m)},
-		methodTakeAll:       {Handle: handleTakeAll(m)},
+		// Handovers run one at a time, for the same reason as Manager.inTurn.
+		methodTake:          {Handle: handleTake(m), Ordered: true},
+		methodTakeAll:       {Handle: handleTakeAll(m), Ordered: true},
 		methodReportHosted:  {Handle: handleHostedReport(m)},
 		methodReportClosed:  {Handle: handleClosedReport(m)},
 		methodReportClients: {Handle: handleClientReport(m)},

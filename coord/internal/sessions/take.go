@@ -53,8 +53,7 @@ type takeAllAnswer struct {
 
 // Take implements Peers.
 func (n *Network) Take(
-	ctx context.Context, requests []Handover,
-	answered func(i int, answers []Answer), late func(i int, a Answer),
+	ctx context.Context, requests []Handover, answered func([]Taken), late func(i int, a Answer),
 ) {
 	members, _ := n.recipients()
 	q := &takeQuery{
@@ -70,9 +69,9 @@ func (n *Network) Take(
 		q.ask(x, 0, len(requests), false)
 	}
 	for open := len(requests); ; {
-		for _, i := range q.closeSettled(ctx.Err() != nil) {
-			answered(i, q.states[i].answers)
-			open--
+		if taken := q.closeSettled(ctx.Err() != nil); len(taken) > 0 {
+			answered(taken)
+			open -= len(taken)
 		}
 		if open == 0 {
 			return
@@ -103,17 +102,17 @@ type takeState struct {
 	closed  bool // the answers belong to the caller of Take
 }
 
-// closeSettled closes the requests that need no further response, or all, and returns their indexes.
-func (q *takeQuery) closeSettled(all bool) (indexes []int) {
+// closeSettled closes and returns the requests that need no further response, or all.
+func (q *takeQuery) closeSettled(all bool) (taken []Taken) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for i := range q.states {
 		if s := &q.states[i]; !s.closed && (all || s.settled || s.awaited == 0) {
 			s.closed = true
-			indexes = append(indexes, i)
+			taken = append(taken, Taken{Index: i, Answers: s.answers})
 		}
 	}
-	return indexes
+	return taken
 }
 
 // isOpen reports whether Take still waits for one of requests[from:to].
