@@ -3,6 +3,7 @@ package sessions_test
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -161,6 +162,39 @@ func TestBatchKeepsSessionsThatAreHandedOverLate(t *testing.T) {
 		<-time.After(10 * time.Second)
 		if hosted, _ := to.Stats(); hosted != 2 {
 			t.Errorf("the new host has %d sessions, want 2", hosted)
+		}
+	})
+}
+
+func TestConcurrentBatchesTakeTurns(t *testing.T) {
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
+		from, to := c.members[0], c.members[1]
+		leases := make([]tiers.Lease, 20)
+		for i := range leases {
+			leases[i], _ = from.open(10 * time.Second)
+			if i%2 == 0 {
+				from.mustCreate(leases[i].ID, fmt.Sprint("/locks/", i))
+			}
+		}
+		var active, overlaps atomic.Int32
+		to.eventual.beforeOpen = func() {
+			if active.Add(1) > 1 {
+				overlaps.Add(1)
+			}
+			<-time.After(time.Millisecond) // the CPU is busy
+			active.Add(-1)
+		}
+		var clients sync.WaitGroup
+		for _, l := range leases {
+			clients.Go(func() {
+				if err := to.attachAll(l)[0].Err; err != nil {
+					t.Errorf("attach session %v: %v", l.ID, err)
+				}
+			})
+		}
+		clients.Wait()
+		if n := overlaps.Load(); n > 0 {
+			t.Errorf("%d attaches used the eventual tier concurrently with another, want 0", n)
 		}
 	})
 }
