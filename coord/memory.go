@@ -30,9 +30,11 @@ type MemoryStatus struct {
 func (n *Node) Memory() MemoryStatus {
 	return fromMember(n, func(m *member) MemoryStatus {
 		s := m.memory.Status()
+		// The count of old chunks can predate their deletion.
+		history := min(m.strong.Status().Tree.VersionBytes+m.chunks.HistoryBytes(), s.Used)
 		return MemoryStatus{
 			Limit: s.Limit, Data: s.Used, Budget: s.Cap.Bytes, LimitedBy: s.Cap.Member,
-			Exempt: s.Exempt, History: m.strong.Status().Tree.VersionBytes + m.chunks.HistoryBytes(),
+			Exempt: s.Exempt, History: history,
 		}
 	})
 }

@@ -6,6 +6,7 @@ package membudget
 
 import (
 	"fmt"
+	"math"
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/tiers"
@@ -147,32 +148,60 @@ func (b *Budget) Used() (n int64) {
 	return n
 }
 
-// Fits reports whether growth more bytes of data fit in the budget.
+// Class determines how much of the budget a write may use.
+type Class uint8
+
+const (
+	// Ordinary writes may use the whole budget.
+	Ordinary Class = iota
+	// Urgent writes may exceed the budget by a sixteenth.
+	Urgent
+	// Bulk writes, which upload large values, must leave a thirty-second free. An upload that is
+	// refused halfway cannot be deleted for ten minutes, and would block all other writes meanwhile.
+	Bulk
+)
+
+// limit returns the size that the data may reach with a write of class c.
+func (c Class) limit(budget int64) int64 {
+	switch c {
+	case Urgent:
+		return budget + budget/16
+	case Bulk:
+		return budget - budget/32
+	default:
+		return budget
+	}
+}
+
+// Fits reports whether growth more bytes of data fit in the budget, whatever their class.
 func (b *Budget) Fits(growth int64) bool {
 	c := b.Cap().Bytes
-	return c == 0 || b.Used()+growth <= c
+	return c == 0 || b.Used()+growth <= Bulk.limit(c)
 }
 
 // Admit returns an error that matches tiers.ErrNoSpace and tiers.ErrUnavailable if growth more
 // bytes of data would exceed the budget. Urgent writes, such as those of locks, may exceed it by a
 // sixteenth.
-func (b *Budget) Admit(growth int64, urgent bool) error { return b.AdmitLarge(growth, urgent, nil) }
+func (b *Budget) Admit(growth int64, urgent bool) error {
+	if urgent {
+		return b.AdmitClass(growth, Urgent, nil)
+	}
+	return b.AdmitClass(growth, Ordinary, nil)
+}
 
-// AdmitLarge is like Admit for a write that may be a step in writing a large value. If it refuses
-// the write, it calls identify, which returns nil for any other write. identify may be nil.
-func (b *Budget) AdmitLarge(growth int64, urgent bool, identify func() *LargeWrite) error {
+// AdmitClass is like Admit for a write of any class. If it refuses the write, it calls identify,
+// which returns nil unless the write is a step in writing a large value. identify may be nil.
+func (b *Budget) AdmitClass(growth int64, class Class, identify func() *LargeWrite) error {
 	c := b.Cap()
 	if c.Bytes == 0 || growth <= 0 {
 		return nil
 	}
-	allowed := c.Bytes
-	if urgent {
-		allowed += allowed / 16
-	}
+	allowed := class.limit(c.Bytes)
 	used := b.Used()
 	if used+growth <= allowed {
 		return nil
 	}
+	c.Bytes = min(c.Bytes, allowed)
 	err := &fullError{Cap: c, Size: used + growth}
 	if r := b.reclaimer.Load(); r != nil {
 		refusal := Refusal{Growth: growth, Free: allowed - used}
@@ -192,12 +221,15 @@ type fullError struct {
 }
 
 func (e *fullError) Error() string {
-	text := fmt.Sprintf("memory budget exhausted: the data would need %.1f MiB, but the memory limit of member %s allows %.1f MiB: delete znodes or raise that limit",
-		float64(e.Size)/(1<<20), e.Cap.Member, float64(e.Cap.Bytes)/(1<<20))
+	remedy := ": delete znodes or raise that limit"
 	if e.Outlook != "" {
-		text += "; " + e.Outlook
+		remedy = "; " + e.Outlook + "; for more room, delete znodes or raise that limit"
 	}
-	return text
+	// Round the sizes apart, so that they never look equal.
+	const tenthMiB = (1 << 20) / 10.0
+	return fmt.Sprintf("memory budget exhausted: the data would need %.1f MiB, but the memory limit of member %s allows %.1f MiB%s",
+		math.Ceil(float64(e.Size)/tenthMiB)/10, e.Cap.Member,
+		math.Floor(float64(e.Cap.Bytes)/tenthMiB)/10, remedy)
 }
 
 // Unwrap makes callers treat a full budget like a full disk.

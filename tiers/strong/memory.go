@@ -67,9 +67,14 @@ func (m *memoryMonitor) checkWrite(txn *tiers.Txn) error {
 	if growth <= 0 || requestsDrop(txn) {
 		return nil
 	}
-	// The reserve is not for the parents of new locks, which are persistent.
-	useReserve := urgent(m.tree, txn) && !m.tree.LacksAncestors(txn)
-	return m.budget.AdmitLarge(inFlight+growth, useReserve, func() *membudget.LargeWrite {
+	class := membudget.Ordinary
+	switch {
+	case len(txn.Ops) == 1 && inChunkStore(&txn.Ops[0]):
+		class = membudget.Bulk
+	case urgent(m.tree, txn) && !m.tree.LacksAncestors(txn):
+		class = membudget.Urgent // but not the parents of new locks, which are persistent
+	}
+	return m.budget.AdmitClass(inFlight+growth, class, func() *membudget.LargeWrite {
 		return m.largeWrite(txn)
 	})
 }

@@ -69,6 +69,25 @@ func TestRewritingLargeValueLevelsOff(t *testing.T) {
 	})
 }
 
+func TestRefusedUploadLeavesRoomForSmallWrites(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		n := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+			c.MemoryLimit = membudget.MinLimit
+		})).Node(0)
+		var err error
+		for i := 0; err == nil; i++ {
+			err = putLarge(t, n.Tier(), clusterPath, i)
+		}
+		wantRefusal(t, err, "freed within 12 minutes")
+		for i := range 200 {
+			if _, err := n.Put(t.Context(), fmt.Sprint("/small/", i), make([]byte, 1<<10)); err != nil {
+				t.Fatalf("small write %d after the refusal: %v", i, err)
+			}
+		}
+	})
+}
+
 // The member restarts with a limit that its history already exceeds, so not even the reserve of the
 // budget has room for the drop request, or for the parent of a new value.
 func TestFullBudgetDropsVersionsOnlyForAuthorizedLargeWrite(t *testing.T) {
@@ -152,7 +171,7 @@ func TestDropOutlastsChangeOfLeader(t *testing.T) {
 		<-time.After(9 * time.Minute)
 		n := c.Node(c.Leader())
 		wantVersions(t, n, written)
-		_, err = n.Put(t.Context(), "/config/small", make([]byte, 200<<10))
+		_, err = n.Put(t.Context(), "/config/small", make([]byte, 600<<10))
 		wantRefusal(t, err, "freed within 4 minutes")
 		<-time.After(4 * time.Minute)
 		wantVersions(t, n, 3)
