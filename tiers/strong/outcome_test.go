@@ -46,7 +46,9 @@ func TestOutcomeSurvivesElectionsAndRestarts(t *testing.T) {
 		origin, other := c.others(leader)[0], c.others(leader)[1]
 		origin.do(t, 0, create("/x", "", tiers.Persistent))
 
-		// The leader stops while the write is in flight, so the write is retried.
+		// The leader stops while the write is in flight, so the write is retried. Without a delay,
+		// the write could commit before Submit notices the cancellation.
+		c.net.SetDelay(time.Millisecond, time.Millisecond)
 		id := submitCanceled(t, origin, tiers.Txn{Request: 1, Ops: []tiers.Op{set("/x", "1")}})
 		c.stop(leader)
 		c.leader(leader.name)
