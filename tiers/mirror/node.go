@@ -46,6 +46,9 @@ func (n *node) readableBy(caller []tiers.Identity) bool {
 	return n != nil && (n.acl == nil || n.acl.Allows(tiers.PermRead, caller))
 }
 
+// minPending is the number of pending changes that a list may have, however few children it has.
+const minPending = 16
+
 // list holds the names of a znode's cached children. It is guarded by Copy.mu; readers that share
 // that lock also take list.mu.
 type list struct {
@@ -68,6 +71,9 @@ func (l *list) recordChild(name string, exists bool) {
 		l.pending = make(map[string]bool)
 	}
 	l.pending[name] = exists
+	if len(l.pending) > 2*l.count+minPending {
+		l.sorted() // discards the removed names, even if no client ever lists the znode
+	}
 }
 
 func (l *list) sorted() []string {
