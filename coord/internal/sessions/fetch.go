@@ -137,7 +137,7 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 	}
 	s := m.setHolder(c.id, c.timeout, c.disconnect)
 	s.setConnection(c.connection, true)
-	s.silentHost, s.movedAt = how.silentHost, s.lastHeartbeat
+	s.silentHost, s.movedAt, s.unconfirmed = how.silentHost, s.lastHeartbeat, c.contested
 	s.ownership.Attach(c.arrived, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// Initialize the entry completely before releasing mu, because the client may attach again on

@@ -198,3 +198,29 @@ func TestConcurrentBatchesTakeTurns(t *testing.T) {
 		}
 	})
 }
+
+// A client gives up on a busy member and resumes at another. The busy member still installs the
+// session. That copy times out, which must not end the session.
+func TestAbandonedAttachDoesNotEndSession(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
+		home, busy, host := c.members[0], c.members[1], c.members[2]
+		other, _ := busy.open(40 * time.Second)
+		busy.mustCreate(other.ID, "/services/a")
+		l, _ := home.open(10 * time.Second)
+		c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+		go busy.attachAll(l)
+		<-time.After(time.Millisecond)
+		busy.eventual.beforeOpen = func() { <-time.After(3 * time.Second) }
+		go busy.attachAll(other)
+		<-time.After(2 * time.Second)
+		host.mustAttach(l)
+		for range 30 {
+			host.Touch(l.ID)
+			<-time.After(time.Second)
+		}
+		host.crash()
+		if _, _, err := home.attach(l); err != nil {
+			t.Errorf("attach after the host's crash = %v, want success", err)
+		}
+	})
+}

@@ -101,6 +101,9 @@ func (m *Manager) give(h Handover, to string) (Answer, error) {
 	case m.closedIDs.has(id):
 		return Answer{Ended: true}, nil
 	case s == nil:
+		if r := m.attaching[id]; r != nil && m.cfg.Peers != nil && to != m.cfg.Peers.Self() {
+			r.contested = true
+		}
 		was := m.moved[id]
 		if to != "" && was.to == to && !was.reported && time.Since(was.at) < handoverRetryWindow {
 			return Answer{Held: true, Timeout: was.timeout}, nil
@@ -187,7 +190,7 @@ func (m *Manager) installLate(
 	}
 	s := m.setHolder(id, m.clamp(timeout), nil)
 	s.setConnection(c, true)
-	s.asOf = asOf
+	s.asOf, s.unconfirmed = asOf, true
 	s.opened |= m.all | replicated
 	s.needsRegistration, s.uncertainSince = true, time.Now()
 	m.enqueue(func() {
