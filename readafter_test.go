@@ -105,6 +105,7 @@ func TestWaiterReadsWritesThatPrecededHandover(t *testing.T) {
 	onEachTopology(t, func(t *testing.T, top *topology) {
 		fastLinks(top.Cluster)
 		putAfterSibling(t, top.other, "")
+		<-time.After(time.Second) // the first read is local, and nothing orders it after that write
 		round := 0
 		for name, h := range handovers {
 			for _, dir := range []string{"/locks/", "/config/lock"} {
