@@ -139,12 +139,21 @@ func (s *Server) broadcast(m protocol.Message) {
 	}
 }
 
+// disconnectAll closes the current connections. Closing a socket waits until its reader has been
+// scheduled, which is slow on a busy host. The connections are therefore closed concurrently, and
+// without holding mu, which the agents need to reconnect.
 func (s *Server) disconnectAll() {
+	var closing sync.WaitGroup
+	defer closing.Wait()
+	for _, ac := range s.connections() {
+		closing.Go(func() { ac.link.Fail(protocol.ErrReconnect) })
+	}
+}
+
+func (s *Server) connections() []*agentConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for ac := range s.conns {
-		ac.link.Fail(protocol.ErrReconnect)
-	}
+	return slices.Collect(maps.Keys(s.conns))
 }
 
 // serve performs the handshake and serves one connection. It returns the reason for its end.
@@ -275,10 +284,7 @@ func (s *Server) contracts() (all []protocol.Contract) {
 // EachAgent calls f for each connection with its tier and its numbers of sessions and watches.
 // Sessions that are exempt from limits are not counted.
 func (s *Server) EachAgent(f func(t tiers.Tier, sessions, watches int)) {
-	s.mu.Lock()
-	all := slices.Collect(maps.Keys(s.conns))
-	s.mu.Unlock()
-	for _, ac := range all {
+	for _, ac := range s.connections() {
 		ac.mu.Lock()
 		sessions, watches := ac.counted, ac.live
 		ac.mu.Unlock()
