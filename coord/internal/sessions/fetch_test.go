@@ -224,3 +224,30 @@ func TestAbandonedAttachDoesNotEndSession(t *testing.T) {
 		}
 	})
 }
+
+// The previous host's response reaches a member after its client has resumed at another. The copy
+// that it installs times out, which must not end the session.
+func TestLateHandoverDoesNotEndSession(t *testing.T) {
+	runCluster(t, 3, func(t *testing.T, c *cluster) {
+		home, slow, host := c.members[0], c.members[1], c.members[2]
+		other, _ := home.open(40 * time.Second)
+		slow.mustAttach(other) // connects the members before the delay begins
+		l, _ := home.open(10 * time.Second)
+		c.net.SetDelay(600*time.Millisecond, 600*time.Millisecond)
+		wantErr(t, slow.attachAll(l)[0].Err, tiers.ErrUnavailable)
+		c.net.SetDelay(0, 0)
+		host.mustAttach(l)
+		<-time.After(time.Second)
+		if hosted, _ := slow.Stats(); hosted != 2 {
+			t.Fatalf("the slow member has %d sessions, want 2 with the copy", hosted)
+		}
+		for range 30 {
+			host.Touch(l.ID)
+			<-time.After(time.Second)
+		}
+		host.crash()
+		if _, _, err := home.attach(l); err != nil {
+			t.Errorf("attach after the host's crash = %v, want success", err)
+		}
+	})
+}
