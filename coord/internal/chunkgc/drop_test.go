@@ -275,3 +275,35 @@ func TestRefusalCountsDownToTheDeletion(t *testing.T) {
 		wantOutlook(f.refuseLarge(), "within its share")
 	})
 }
+
+// unavailableTree fails all transactions while down is set.
+type unavailableTree struct {
+	replica
+
+	down bool
+}
+
+func (u *unavailableTree) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	if u.down {
+		return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)
+	}
+	return u.replica.Submit(ctx, txn)
+}
+
+func TestFailedDeletionDoesNotRestartGrace(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		tree := &unavailableTree{replica: f.tree}
+		f.collector = chunkgc.NewCollector(tree, func() int64 { return capacity })
+		f.put("/a", "/a", "/a", "/a")
+		f.refuseLarge()
+		f.collect(10)
+		tree.down = true
+		<-time.After(chunkgc.Interval)
+		if _, err := f.collector.Collect(f.Context()); !errors.Is(err, tiers.ErrUnavailable) {
+			f.Fatalf("Collect = %v, want ErrUnavailable", err)
+		}
+		tree.down = false
+		f.collect(1)
+		f.wantReadable(1, 2, 3)
+	})
+}
