@@ -180,3 +180,22 @@ func TestDropOutlastsChangeOfLeader(t *testing.T) {
 		}
 	})
 }
+
+func TestRetriedLargeWriteSeesCountdown(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		n := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+			c.MemoryLimit = membudget.MinLimit
+		})).Node(0)
+		written := 0
+		for written < 20 && putLarge(t, n.Tier(), clusterPath, written) == nil {
+			written++
+		}
+		// Each attempt is retried for half a minute, and returns its last error.
+		<-time.After(15 * time.Second)
+		for _, want := range []string{"9 minutes", "6 minutes", "3 minutes"} {
+			<-time.After(150 * time.Second)
+			wantRefusal(t, putLarge(t, n.Tier(), clusterPath, written), "freed within "+want)
+		}
+	})
+}

@@ -38,6 +38,7 @@ type charge struct {
 type usage struct {
 	store      string
 	incomplete bool  // some of its chunks are missing
+	hasChunks  bool  // some chunks are stored, and not only the list
 	bytes      int64 // the memory that it holds
 	need       int64 // an estimate of the memory that it would hold if it were complete
 }
@@ -101,9 +102,11 @@ func (c *Index) surveyPath(s *survey, path string, p *pathChunks) {
 		return cmp.Or(cmp.Compare(p.lists[b].created, p.lists[a].created), cmp.Compare(a, b))
 	}
 	for _, list := range slices.SortedFunc(maps.Keys(p.lists), newestFirst) {
+		// A retried upload takes over the chunks of the previous attempt. The list that remains frees
+		// almost nothing, so it must not postpone the time at which room is expected.
 		if u := l.measure(list); u.incomplete {
 			s.uploads = append(s.uploads, u)
-		} else if u.bytes > 0 {
+		} else if u.hasChunks {
 			s.expiring = append(s.expiring, charge{version{list: list}, path, u.bytes})
 		}
 	}
@@ -147,8 +150,8 @@ func (l *ledger) measure(list string) usage {
 		stored += size
 		u.bytes += znodeOverhead + membudget.Allocated(headerBytes+int(v.Stat.DataLength))
 	}
-	u.need, u.incomplete = u.bytes, missing > 0
-	if stored > 0 {
+	u.need, u.incomplete, u.hasChunks = u.bytes, missing > 0, stored > 0
+	if u.hasChunks {
 		u.need += int64(float64(u.bytes) * float64(missing) / float64(stored))
 	}
 	return u
