@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
@@ -24,7 +25,7 @@ func (c slowCloseConn) Close() error {
 }
 
 func TestSlowCloseDelaysNoOtherAgent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
 		const agents = 10
 		closing, release := make(chan struct{}, agents), make(chan struct{})
 		s := &Server{conns: make(map[*agentConn]struct{})}
