@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"runtime/debug"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/testkit/ramdisk"
@@ -9,6 +8,5 @@ import (
 
 func TestMain(m *testing.M) {
 	ramdisk.Use()
-	debug.SetGCPercent(400) // simulations allocate much, and retain little
 	m.Run()
 }

@@ -7,9 +7,11 @@ package faketime
 
 import (
 	"fmt"
+	"os"
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,6 +31,7 @@ func Test(t *testing.T, test func(*testing.T)) {
 // panics with the test's stack, as it does when go test times out.
 func TestWithin(t *testing.T, limit time.Duration, test func(*testing.T)) {
 	t.Helper()
+	relaxGC()
 	defer serializeTimers()()
 	synctest.Test(t, func(t *testing.T) {
 		header, _, _ := strings.Cut(string(debug.Stack()), "[") // such as "goroutine 7 "
@@ -40,6 +43,14 @@ func TestWithin(t *testing.T, limit time.Duration, test func(*testing.T)) {
 		test(t)
 	})
 }
+
+// relaxGC trades memory for CPU time in the rest of the process, unless GOGC is set. Simulations
+// allocate much and retain little, so the default setting would collect almost constantly.
+var relaxGC = sync.OnceFunc(func() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(400)
+	}
+})
 
 // stackOf returns the stack trace that starts with header.
 func stackOf(header string) string {
