@@ -43,7 +43,7 @@ func TestCallsTakeFewestRoundTrips(t *testing.T) {
 		}
 	}
 	few := []regions{{5, 10 * ms, ms}, {5, 80 * ms, 2 * ms}, {3, 200 * ms, ms}}
-	for _, r := range longtest.Pick(few, all) {
+	for _, r := range longtest.Pick(longtest.PickQuick(few[2:], few), all) {
 		t.Run(fmt.Sprintf("%d voters/%v apart/fsync %v", r.voters, r.roundTrip, r.fsync), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				callers, members := r.start(t)

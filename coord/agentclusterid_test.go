@@ -97,6 +97,9 @@ func TestAgentIgnoresOtherClusterAtCrashedMembersAddress(t *testing.T) {
 func TestAgentAdoptsRebuiltCluster(t *testing.T) {
 	t.Parallel()
 	for _, topology := range []string{"direct", "relay"} {
+		if longtest.Level1() && topology != "relay" {
+			continue
+		}
 		t.Run(topology, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { testAdoption(t, topology == "relay") })
 		})

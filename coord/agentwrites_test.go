@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,9 +21,12 @@ func appendTxn(session tiers.SessionID, xid tiers.RequestID) tiers.Txn {
 // stages of that write.
 func TestAgentAppliesWriteExactlyOnceDespiteReusedXid(t *testing.T) {
 	t.Parallel()
-	for _, from := range []string{"same agent", "other agent", "member"} {
+	for i, from := range []string{"same agent", "other agent", "member"} {
 		for _, xid := range []tiers.RequestID{0, 1} {
-			for _, delay := range []time.Duration{5, 25, 45} {
+			for j, delay := range []time.Duration{5, 25, 45} {
+				if longtest.Level1() && (i != j || xid == 0) {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s/xid %d/%d ms", from, xid, delay), func(t *testing.T) {
 					faketime.Test(t, func(t *testing.T) {
 						testWriteAfterReconnect(t, from, xid, delay*time.Millisecond)

@@ -14,6 +14,7 @@ import (
 	"testing/iotest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -152,6 +153,7 @@ func TestAutoInstanceReportsWhyItIsNotReady(t *testing.T) {
 
 // A rolling deployment promotes and demotes instances. None of that is an error.
 func TestAutoRoutineTransitionsLogNoErrors(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		var mu sync.Mutex

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -67,9 +68,10 @@ func TestRestoreReturnsEventualZnodesAndKeepsRegistrations(t *testing.T) {
 	})
 }
 
-func TestBackupRestores100000EventualZnodes(t *testing.T) {
+func TestBackupRestoresManyEventualZnodes(t *testing.T) {
 	t.Parallel()
-	const count = 100_000
+	count := longtest.PickQuick(2500, 100_000)
+	last := fmt.Sprint(count - 1)
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		source := w.addNode(Config{Name: "source", Dir: t.TempDir()})
 		ready(t, source)
@@ -90,7 +92,7 @@ func TestBackupRestores100000EventualZnodes(t *testing.T) {
 		for _, n := range append(ns, openNode(t, cfg)) {
 			ready(t, n)
 			until(t, "the member has all znodes", func() bool { return n.Status().Discovery.Znodes > count })
-			awaitRestoredValue(t, n, "/services/99999", "99999")
+			awaitRestoredValue(t, n, "/services/"+last, last)
 		}
 	})
 }

@@ -67,6 +67,9 @@ func TestScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
 	t.Parallel()
 	for _, downtime := range []time.Duration{0, time.Minute} {
+		if longtest.Level1() && downtime > 0 {
+			continue
+		}
 		t.Run(downtime.String(), func(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 3, "plain")

@@ -9,12 +9,16 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // A neighbour with the same key has taken over the first Join address of a wiped member.
 func TestEmptyMemberRejectsConflictingJoinAddresses(t *testing.T) {
 	t.Parallel()
 	for _, reachable := range []string{"at start", "later"} {
+		if longtest.Level1() && reachable != "at start" {
+			continue
+		}
 		t.Run(reachable, func(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 3, "key")

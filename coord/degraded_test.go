@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -41,14 +42,15 @@ func TestVoterWithExpiredCertificateIsUnavailable(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		x := &credentials{t, newCA(t)}
 		secure := x.members()
-		shortLived := tlsFiles(t, x.ca, certs.Holder{Name: "m3", Member: true}, 30*time.Second)
+		lifetime := longtest.PickQuick(10*time.Second, 30*time.Second)
+		shortLived := tlsFiles(t, x.ca, certs.Holder{Name: "m3", Member: true}, lifetime)
 		c := newTestCluster(t, 1, 3, func(cfg *Config) {
 			if secure(cfg); cfg.Name == "m3" {
 				cfg.TLS = shortLived
 			}
 		})
 		defer c.close()
-		<-time.After(31 * time.Second)
+		<-time.After(lifetime + time.Second)
 		expired := c.members[2].current()
 		if voters := expired.Voters(t.Context()); len(voters) != 3 || expired.QuorumErr() == nil ||
 			voters[2].Problem != "expired certificate" {

@@ -8,6 +8,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // namedWatcher is a discovery watcher and the name of its node.
@@ -20,6 +21,7 @@ type namedWatcher struct {
 // instances to pick, reports the rule that selected them, and sees all instances after healing.
 // This holds on eventual and strong routes, and behind a relay.
 func TestWatchersKeepInstancesDuringPartition(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 5, 3, nil)

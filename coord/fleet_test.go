@@ -57,6 +57,7 @@ func TestFleetSurvivesRollingRestart(t *testing.T) {
 
 // A fleet shrinks to one instance, grows again, and then restarts as a whole.
 func TestFleetScalesDownAndUp(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 		s.each(upTo(6), s.start)

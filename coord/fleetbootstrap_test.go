@@ -34,7 +34,7 @@ func (s *testFleet) requireNoBootstrap(instances ...int) {
 
 func TestFleetWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
 	t.Parallel()
-	for _, hang := range []bool{false, true} {
+	for _, hang := range longtest.PickQuick([]bool{true}, []bool{false, true}) {
 		withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 			env := s.withEnv(nil)
 			s.nameSeeds(env)
@@ -93,7 +93,7 @@ func TestFleetScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 
 func TestFleetDemotedFoundersDoNotBootstrapAgain(t *testing.T) {
 	t.Parallel()
-	for _, legacy := range []bool{false, true} {
+	for _, legacy := range longtest.PickQuick([]bool{false}, []bool{false, true}) {
 		withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 			s.boot(3)
 			s.stopStaggered(upTo(3), 10*time.Second) // instance 2 keeps the only vote

@@ -148,6 +148,7 @@ func TestVoterHandoverSucceedsEvenIfSnapshotTransferExceedsJoinTimeout(t *testin
 // Without the status fields that release 0.2.0 lacks, the leader assumes that release's deadline,
 // and the stopping voters rely on Status.Out and the removal notice.
 func TestVoterHandoverSucceedsWithStatusFormatOfOlderRelease(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)
@@ -166,6 +167,7 @@ func TestVoterHandoverSucceedsWithStatusFormatOfOlderRelease(t *testing.T) {
 // Two of three voters shut down before the spare instance can catch up. The data must stay
 // readable.
 func TestVoterHandoverShrinksClusterIfSuccessorIsTooSlow(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 5, 3, func(t *testing.T, s *testFleet) {
 		env := s.withEnv(nil)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -115,6 +116,9 @@ func testMembersLeaveUntilOneVoterRemains(t *testing.T, w *testNetwork) {
 func TestLeaveCanBeRepeatedAfterInterruption(t *testing.T) {
 	t.Parallel()
 	for _, repetition := range []string{"immediately", "later", "after a restart"} {
+		if longtest.Level1() && repetition == "later" {
+			continue
+		}
 		t.Run(repetition, func(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				ns := w.startVoters(3)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -15,6 +16,9 @@ import (
 // healing.
 func TestMinorityClientIsNotifiedOfExpiryAfterHealing(t *testing.T) {
 	for name, leads := range map[string]bool{"of the leader": true, "of a follower": false} {
+		if longtest.Level1() && leads {
+			continue
+		}
 		t.Run(name, func(t *testing.T) { testMinorityExpiry(t, leads) })
 	}
 }

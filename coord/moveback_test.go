@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 )
@@ -55,6 +56,9 @@ func TestMoveBackKeepsZnodesSessionsAndWatches(t *testing.T) {
 		"removed route": {Remove: []string{"/services"}, Move: true},
 		"subdirectory":  moveTo("/services/app", TierReadonly),
 	} {
+		if longtest.Level1() && name != "prefix" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			withMoveCluster(t, func(t *testing.T, _ *testCluster, ns []*Node) {
 				testMoveBack(t, ns[1], change)

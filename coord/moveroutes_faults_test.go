@@ -47,8 +47,8 @@ func TestMoveSurvivesFaults(t *testing.T) {
 	for i, step := range moveSteps {
 		for j, fault := range []string{"leader crash", "follower crash", "partition", "outage"} {
 			seed++
-			// The default run covers each step and each fault once. The long run covers all pairs.
-			if i != j && longtest.Pick(true, false) {
+			// Level 2 covers each step and each fault once, and level 3 covers all pairs.
+			if i != j && longtest.Pick(true, false) || longtest.Level1() && i%2 == 1 {
 				continue
 			}
 			t.Run(fmt.Sprint(step.name, " ", fault, " ", seed), func(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 // and interrupts every move with a fault. Clients use all members, an agent and a relay.
 func TestMovesInBothDirectionsSurviveFaultSchedules(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(longtest.Pick(6, 200)) {
+	for seed := range uint64(longtest.Pick(longtest.PickQuick(1, 6), 200)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { runMoveSchedule(t, seed) })
 		})

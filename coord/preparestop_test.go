@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/plannedstop"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -57,6 +58,9 @@ func (c *podCluster) expectVoters(name string, want int) {
 
 func TestPrepareStopScalesDownAndBackUp(t *testing.T) {
 	for _, x := range []struct{ from, to int }{{2, 1}, {3, 1}, {4, 3}, {5, 3}, {5, 1}} {
+		if longtest.Level1() && x.from != 3 {
+			continue
+		}
 		t.Run(fmt.Sprint(x.from, " to ", x.to), func(t *testing.T) {
 			withPods(t, x.from, func(_ *testing.T, c *podCluster) {
 				c.Stop("m0") // so that a departing member can be the leader
@@ -94,6 +98,9 @@ func TestPrepareStopKeepsVotersDuringRollingUpdate(t *testing.T) {
 func TestPrepareStopWaitsWhileAnotherMemberIsDown(t *testing.T) {
 	for _, x := range [][2]string{{"m0", "m2"}, {"m1", "m2"}, {"m2", "m0"}} {
 		down, stopping := x[0], x[1]
+		if longtest.Level1() && down != "m0" {
+			continue
+		}
 		t.Run(down, func(t *testing.T) {
 			withPods(t, 3, func(t *testing.T, c *podCluster) {
 				c.kill(down)
@@ -171,6 +178,7 @@ func TestFirstPodBootstrapsOnlyWithoutOtherPods(t *testing.T) {
 }
 
 func TestPrepareStopScalesDownOnlyAfterSurvivorReturns(t *testing.T) {
+	longtest.Slow(t)
 	withPods(t, 3, func(t *testing.T, c *podCluster) {
 		c.kill("m0")
 		wait := c.terminate("m1", "m2")
@@ -185,6 +193,7 @@ func TestPrepareStopScalesDownOnlyAfterSurvivorReturns(t *testing.T) {
 }
 
 func TestPrepareStopInfersScaleDownOnlyInPod(t *testing.T) {
+	longtest.Slow(t)
 	for host, wantVoters := range map[string]int{"": 3, "10.96.0.1": 1} {
 		t.Setenv("KUBERNETES_SERVICE_HOST", host)
 		withNetwork(t, 1, func(t *testing.T, w *testNetwork) {

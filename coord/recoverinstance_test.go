@@ -30,6 +30,7 @@ func (s *testFleet) stopOneByOne() (order []int, last string) {
 }
 
 func TestFleetNamesLostVoterAndRecoversFromPreviousOne(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		order, last := s.stopOneByOne()
@@ -76,6 +77,9 @@ func TestRecoveryOfOutdatedDataNeedsOption(t *testing.T) {
 			s.stop(i)
 		},
 	} {
+		if longtest.Level1() && name != "learned of its removal late" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 2, 3, func(t *testing.T, s *testFleet) {
 				s.withEnv(nil)
@@ -173,6 +177,9 @@ func TestInterruptedFleetRecoveryCanBeCompleted(t *testing.T) {
 			"previous voter/process/start", "previous voter/host/start", "previous voter/host/repeat",
 			"voter/process/repeat", "voter/host/start",
 		}) {
+			if longtest.Level1() && step != "moved aside" {
+				continue
+			}
 			t.Run(step+"/"+c, func(t *testing.T) {
 				withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 					s.withEnv(func(c *Config) { c.Voters = 1 })

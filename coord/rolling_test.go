@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,7 +27,7 @@ func TestLocalSessionsOutliveARollingRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		do(t, ns[0].Tier(), l.ID, create("/services/api", tiers.Ephemeral))
-		for i := range 5 { // the client moves to the next member at each restart
+		for i := range longtest.PickQuick(2, 5) { // the client moves to the next member at each restart
 			at, next := i%3, (i+1)%3
 			if err := ns[at].Close(); err != nil {
 				t.Fatal(err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -50,6 +51,9 @@ func (s *slowDNS) config(cfg Config, ip string) Config {
 func TestClusterFormsAndFailsOverWithSlowDNS(t *testing.T) {
 	t.Parallel()
 	for _, role := range []Role{Voter, Auto} {
+		if longtest.Level1() && role == Auto {
+			continue
+		}
 		t.Run(string(role), func(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				dns := &slowDNS{testNetwork: w, delay: 5 * time.Second}

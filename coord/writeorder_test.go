@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -158,9 +159,13 @@ func (c *orderFixture) expectValue(m *testMember, want string) {
 // applied.
 func TestPipelinedWritesAreAppliedWithoutGapsAcrossPartition(t *testing.T) {
 	t.Parallel()
-	for _, kind := range []string{"member", "agent", "relay"} {
+	for k, kind := range []string{"member", "agent", "relay"} {
 		for _, strict := range []bool{true, false} {
 			for i, outage := range []time.Duration{6500 * time.Millisecond, 7200 * time.Millisecond} {
+				// Level 1 has one case for each kind, and covers each other value.
+				if longtest.Level1() && (strict != (k == 1) || i != min(k, 1)) {
+					continue
+				}
 				name := fmt.Sprintf("%s/strict %v/%v", kind, strict, outage)
 				withOrderFixture(t, name, strong.Level(2+i), func(t *testing.T, c *orderFixture) {
 					testPrefix(t, c, c.open(c.entry(kind)), strict, outage)
@@ -232,6 +237,9 @@ func TestDelayedWriteOfOldConnectionDoesNotOverwriteNewerWrite(t *testing.T) {
 	t.Parallel()
 	for _, level := range []strong.Level{2, 3} {
 		for _, resumed := range []bool{false, true} {
+			if longtest.Level1() && resumed != (level == 2) {
+				continue
+			}
 			name := fmt.Sprint("resumed ", resumed)
 			withOrderFixture(t, name, level, func(t *testing.T, c *orderFixture) {
 				h := c.open(c.follower.endpoint())
@@ -386,6 +394,9 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 	}
 	for name, scenario := range scenarios {
 		for i, kind := range []string{"agent", "member"} {
+			if longtest.Level1() && (kind == "agent") != (name == "closed without a quorum") {
+				continue
+			}
 			withOrderFixture(t, name+"/"+kind, strong.Level(2+i),
 				func(t *testing.T, c *orderFixture) {
 					h := c.open(c.entry(kind))
@@ -407,6 +418,9 @@ func TestSessionCloseIsConfirmedOnlyWithQuorum(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"agent", "member"} {
 		for _, outage := range []time.Duration{0, time.Millisecond, 4 * time.Second} {
+			if longtest.Level1() && outage == 4*time.Second {
+				continue
+			}
 			withOrderFixture(t, fmt.Sprint(kind, "/", outage), 3,
 				func(t *testing.T, c *orderFixture) {
 					entry := c.entry(kind)

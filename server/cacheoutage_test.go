@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -187,8 +188,11 @@ var memberFaults = map[string]struct {
 
 func TestCacheThatLostBatchIsServedSoonAfterMembersFail(t *testing.T) {
 	for name, fault := range memberFaults {
-		for _, path := range []string{instancePath, settingPath} {
+		for i, path := range []string{instancePath, settingPath} {
 			for _, failed := range []int{2, 3} {
+				if longtest.Level1() && (failed != 2+i || (failed == 2) != (name == "silent")) {
+					continue
+				}
 				runOutage(t, fmt.Sprint(name, failed, path), func(o *outage) {
 					first := o.memberOf(o.agent)
 					o.fire(path)
@@ -204,8 +208,11 @@ func TestCacheThatLostBatchIsServedSoonAfterMembersFail(t *testing.T) {
 
 func TestCachedReadAfterUnansweredWriteIsServedSoonAfterMembersFail(t *testing.T) {
 	for name, fault := range memberFaults {
-		for _, path := range []string{"/services/api/b", "/strong/b"} {
+		for i, path := range []string{"/services/api/b", "/strong/b"} {
 			for _, failed := range []int{2, 3} {
+				if longtest.Level1() && (failed != 2+i || (failed == 2) != (name == "refused")) {
+					continue
+				}
 				runOutage(t, fmt.Sprint(name, failed, path), func(o *outage) {
 					first := o.memberOf(o.agent)
 					for i := range failed {

@@ -24,6 +24,7 @@ func TestStartSharesDefaultGateOfMember(t *testing.T) {
 }
 
 func TestRoleAutoKeepsHTTPRegistrationsAcrossRestart(t *testing.T) {
+	t.Parallel()
 	cfg := memberConfig(t)
 	cfg.Role, cfg.Voters = coord.Auto, 1
 	const instance = "10.0.0.5:9090"

@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -150,6 +151,9 @@ func TestSessionEndedWithSlowDiskKeepsItsLease(t *testing.T) {
 		for kind, faults := range map[string]simdisk.Faults{
 			"slow": {Slow: 1500 * time.Millisecond}, "stalled": {Stall: true},
 		} {
+			if longtest.Level1() && name != "host" {
+				continue
+			}
 			withEndingCluster(t, kind+" "+name, func(t *testing.T, c *endingCluster) {
 				s, waiter := c.open(c.follower), c.Node(c.other)
 				held := c.acquire(s, "/locks/a")

@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
@@ -80,6 +81,9 @@ func TestLeaderCountsOnlyLearnersInContact(t *testing.T) {
 		}},
 	} {
 		for _, role := range []coord.Role{coord.Voter, coord.Replica} {
+			if longtest.Level1() && (role == coord.Voter) != (name == "partition") {
+				continue
+			}
 			t.Run(name+" of a "+string(role), func(t *testing.T) {
 				faketime.Test(t, func(t *testing.T) {
 					c := coordtest.NewCluster(t, 3)

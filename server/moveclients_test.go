@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
@@ -207,6 +208,9 @@ func (s simulation) wantOwnerLeavesFirst(t *testing.T, member int, owner *zkclie
 
 func TestOwnerOfMovedZnodeStaysConnectedUntilItsLeaseEnds(t *testing.T) {
 	for kind, node := range moveEndpoints {
+		if longtest.Level1() && kind == "relay" {
+			continue
+		}
 		t.Run(kind, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				s := newMoveSimulation(t)

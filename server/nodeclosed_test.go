@@ -19,6 +19,7 @@ func probeStatus(srv *Server, path string) int {
 }
 
 func TestServerReportsClosedNode(t *testing.T) {
+	t.Parallel()
 	member := openNode(t, memberConfig(t))
 	join := []string{member.Addr().String()}
 	a, err := agent.Open(t.Context(), agent.Config{Members: join})

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -128,6 +129,9 @@ func TestInstanceThatExitsDuringOutageIsHidden(t *testing.T) {
 // The registration shares its session with a lock, whose lease ends during the outage.
 func TestGoInstanceWithLockStaysListedThroughOutage(t *testing.T) {
 	for name, down := range map[string][]int{"two members": {1, 2}, "the whole network": {0, 1, 2}} {
+		if longtest.Level1() && name != "two members" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				s, ctx := newOutageSimulation(t), t.Context()

@@ -33,6 +33,7 @@ func storeQuarantine(t *testing.T, dir string) {
 }
 
 func TestAutoInstanceReportsItsQuarantinedMember(t *testing.T) {
+	t.Parallel()
 	var (
 		cfg   coord.Config
 		join  []string

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
@@ -42,6 +43,9 @@ func forEachOutage(t *testing.T, test func(t *testing.T, s simulation, node int,
 		},
 	} {
 		for place, node := range map[string]int{"member": 1, "agent": agentIndex} {
+			if longtest.Level1() && (kind == "all silent" || (kind == "all crash") != (place == "member")) {
+				continue
+			}
 			t.Run(kind+"/"+place, func(t *testing.T) {
 				faketime.Test(t, func(t *testing.T) {
 					s := newOutageSimulation(t)
@@ -179,6 +183,9 @@ func TestMemberServesSavedListOnlyIfItSyncedRecently(t *testing.T) {
 			stopFor(15 * time.Second)(s)
 		}, false},
 	} {
+		if longtest.Level1() && !strings.HasPrefix(name, "stopped") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				s := newOutageSimulation(t)

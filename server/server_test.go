@@ -84,6 +84,7 @@ func await(t *testing.T, url, pattern string) {
 }
 
 func TestStartServesEveryRole(t *testing.T) {
+	t.Parallel()
 	member := openNode(t, memberConfig(t))
 	join := []string{member.Addr().String()}
 	a, err := agent.Open(t.Context(), agent.Config{Members: join})

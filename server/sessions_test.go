@@ -371,13 +371,16 @@ func TestOnlyExpiredSessionsAreCountedAndLogged(t *testing.T) {
 }
 
 func TestAutoInstanceListsItsOwnSession(t *testing.T) {
+	t.Parallel()
 	cfg := memberConfig(t)
 	cfg.Role, cfg.Voters, cfg.Tag = coord.Auto, 1, "fleet"
 	node := openNode(t, cfg)
 	base := "http://" + start(t, node, Config{AdminListen: "127.0.0.1:0"}).Addrs().Admin.String()
-	if _, err := lock.New(node, "/locks/auto").Acquire(t.Context()); err != nil {
+	held, err := lock.New(node, "/locks/auto").Acquire(t.Context())
+	if err != nil {
 		t.Fatal(err)
 	}
+	defer held.Release(t.Context()) // Close would wait for it
 	await(t, base+"/v1/sessions?path=/locks",
 		`^200.*"client":"127.0.0.1:\d+","tag":"fleet".*"member":"one-.*"/locks/auto/`)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -42,6 +43,9 @@ func (s simulation) wantListedAtAgent(t *testing.T, conn *zkclient.Conn, d time.
 
 func TestAgentKeepsInstancesWhenStaleMemberReturnsWithoutQuorum(t *testing.T) {
 	for name, fault := range staleMemberFaults {
+		if longtest.Level1() && name != "crashed" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				s := newOutageSimulation(t)
@@ -72,6 +76,9 @@ func TestAgentKeepsInstancesWhenStaleMemberReturnsWithoutQuorum(t *testing.T) {
 // The agent caches nothing, so it has no reason to avoid the member.
 func TestAgentKeepsSessionsThatStaleMemberDoesNotKnow(t *testing.T) {
 	for name, fault := range staleMemberFaults {
+		if longtest.Level1() && name != "partitioned" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				s := newOutageSimulation(t)

@@ -54,7 +54,8 @@ db: {role: backup, certificate: "CN=db"}`)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := lock.New(a, "/locks/db/job").Acquire(t.Context()); err != nil {
+	held, err := lock.New(a, "/locks/db/job").Acquire(t.Context())
+	if err != nil {
 		t.Fatal(err)
 	}
 
@@ -88,6 +89,7 @@ db: {role: backup, certificate: "CN=db"}`)
 	check("alice", "PUT", "/v1/config/value?path=/config/db", "2", 200)
 	check("alice", "DELETE", "/v1/tree?path=/config/db&version=1", "", 200)
 
+	held.Release(t.Context()) // Close would wait for it
 	a.Close()
 	_, before, _ := runStrata(strings.Fields("stat /services/web/a" + as("web"))...)
 	m.stop()

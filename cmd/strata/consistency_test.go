@@ -96,9 +96,11 @@ func TestLocksCommandListsLocksMatchingFilter(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer a.Close()
-	if _, err := lock.NewRW(a, "/locks/billing").Lock(t.Context()); err != nil {
+	held, err := lock.NewRW(a, "/locks/billing").Lock(t.Context())
+	if err != nil {
 		t.Fatal(err)
 	}
+	defer held.Release(t.Context()) // Close would wait for it
 	t.Setenv("STRATA_ADMIN", m.addrs["admin"])
 	for filter, want := range map[string]bool{"bill": true, "other": false} {
 		code, stdout, stderr := runStrata("locks", filter)

@@ -284,7 +284,7 @@ func TestFullSettingsKeepHashedDrainsOfRegisteredInstances(t *testing.T) {
 }
 
 func TestFullSettingsDropDrainsThroughMembersAndAgents(t *testing.T) {
-	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+	onBothTiersAtLevel2(t, "eventual", func(t *testing.T, f *lossFixture) {
 		d := drainFixture{t, f.Node(0), f.dir}
 		f.each(f.register, "pad 0 1 2")
 		d.wantStored("forced", forced)
@@ -299,7 +299,7 @@ func TestFullSettingsDropDrainsThroughMembersAndAgents(t *testing.T) {
 
 // Without its drain, the lost instance would become the callers' last resort.
 func TestFullSettingsKeepDrainOfLastResort(t *testing.T) {
-	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+	onBothTiersAtLevel2(t, "strong", func(t *testing.T, f *lossFixture) {
 		d := drainFixture{t, f.Node(0), f.dir}
 		f.register("lost")
 		// Write the service's znode, so that it is not deleted together with the list of losses.

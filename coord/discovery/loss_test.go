@@ -77,9 +77,19 @@ func withLossFixture(t *testing.T, dir string, test func(*testing.T, *lossFixtur
 }
 
 func onBothTiers(t *testing.T, test func(*testing.T, *lossFixture)) {
+	onTiers(t, []string{"eventual", "strong"}, test)
+}
+
+// onBothTiersAtLevel2 is like onBothTiers, but level 1 runs the test only on the given tier.
+func onBothTiersAtLevel2(t *testing.T, quick string, test func(*testing.T, *lossFixture)) {
+	onTiers(t, longtest.PickQuick([]string{quick}, []string{"eventual", "strong"}), test)
+}
+
+func onTiers(t *testing.T, names []string, test func(*testing.T, *lossFixture)) {
 	t.Parallel()
-	for tier, dir := range map[string]string{"eventual": "/services/api", "strong": "/strong/api"} {
-		t.Run(tier, func(t *testing.T) { withLossFixture(t, dir, test) })
+	dirs := map[string]string{"eventual": "/services/api", "strong": "/strong/api"}
+	for _, tier := range names {
+		t.Run(tier, func(t *testing.T) { withLossFixture(t, dirs[tier], test) })
 	}
 }
 
@@ -207,7 +217,7 @@ func TestDeliberatelyRemovedInstancesAreDroppedImmediately(t *testing.T) {
 }
 
 func TestInstancesClosedDuringPartitionAreDroppedAfterHealing(t *testing.T) {
-	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+	onBothTiersAtLevel2(t, "eventual", func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b c d e")
 		f.expect("a b c d e")
 		f.Partition([]int{lossRelay, lossAgent})
@@ -268,7 +278,7 @@ func TestOnlyExpiryRevivesExpiredInstance(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onBothTiers(t, func(t *testing.T, f *lossFixture) {
+			onBothTiersAtLevel2(t, "eventual", func(t *testing.T, f *lossFixture) {
 				f.each(f.register, "a b drained")
 				f.expect("a b drained")
 				f.drain("drained")
@@ -284,7 +294,7 @@ func TestOnlyExpiryRevivesExpiredInstance(t *testing.T) {
 
 // The watchers learn of the expiry and of the later drain together.
 func TestDrainDuringPartitionDoesNotReviveExpiredInstance(t *testing.T) {
-	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+	onBothTiersAtLevel2(t, "strong", func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b")
 		f.expect("a b")
 		f.Partition([]int{lossRelay, lossAgent})
@@ -401,7 +411,8 @@ func TestMemberRestartDoesNotReviveExpiredInstance(t *testing.T) {
 				f.register(successor)
 				f.expect(successor)
 				f.close(successor)
-				<-time.After(15 * time.Minute) // the members discard tombstones
+				// The members discard their tombstones within 15 minutes.
+				<-time.After(longtest.PickQuick(time.Second, 15*time.Minute))
 				f.expect("")
 				defer f.restartMembers().Close()
 				f.expect("")

@@ -6,12 +6,14 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // A pool is a copy-on-write set of instances. Random edits must give the same result as on a map,
 // and leave the previous version unchanged.
 func TestPoolMatchesMapAndPreservesOldVersions(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range longtest.PickQuick[uint64](11, 20) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		p, want := new(pool), make(map[string]*Instance)
 		maxIDs := 1 << (seed % 13)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -18,7 +19,7 @@ func TestPartitionedHolderStopsBeforeNextGrant(t *testing.T) {
 		ctx := t.Context()
 		const timeout, margin = 10 * time.Second, time.Second // the defaults for a node's session
 		last := int64(0)
-		for round := range 3 {
+		for round := range longtest.PickQuick(1, 3) {
 			holder, next := nodes[round%3], nodes[(round+1)%3]
 			held, err := lock.New(holder, path).Acquire(ctx)
 			if err != nil {

@@ -181,7 +181,8 @@ func TestBytesPerAcquisitionDoNotGrowWithQueue(t *testing.T) {
 		index := c.AddAgent()
 		network, agent := c.Network(index).(*clustertest.Machine).Net, c.Agent(index)
 		traffic := func() int64 { return network.Sent(c.Host(0)) + network.Sent(c.Host(index)) }
-		for _, waiters := range longtest.Pick([]int{100, 1000}, []int{100, 1000, 10000}) {
+		sizes := []int{100, longtest.PickQuick(300, 1000)}
+		for _, waiters := range longtest.Pick(sizes, append(sizes, 10000)) {
 			mutex, before := lock.New(agent, fmt.Sprint("/locks/", waiters)), traffic()
 			first, err := mutex.Acquire(t.Context())
 			if err != nil {

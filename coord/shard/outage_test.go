@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // copyLog counts the copies that Replica callbacks have loaded and unloaded.
@@ -113,6 +114,9 @@ func TestOutageUnloadsNoCopy(t *testing.T) {
 
 func TestReturningCopyIsDroppedOnlyIfPlacedElsewhere(t *testing.T) {
 	for grace, wantUnloads := range map[time.Duration]int{0: 1, time.Hour: 0} {
+		if longtest.Level1() && grace > 0 {
+			continue
+		}
 		withAgents(t, func(t *testing.T, g *agentGroup) {
 			for _, name := range []string{"a", "b", "c"} {
 				g.join(name, shard.Config{Spec: shard.Spec{Shards: 1, Secondaries: 1}, RestartGrace: grace})
@@ -149,6 +153,9 @@ func TestReturningCopyIsDroppedOnlyIfPlacedElsewhere(t *testing.T) {
 
 func TestRollingReplacementLoadsFewCopies(t *testing.T) {
 	for _, pause := range []time.Duration{0, 10 * time.Second} {
+		if longtest.Level1() && pause > 0 {
+			continue
+		}
 		withGroup(t, shard.Spec{Shards: 120, Secondaries: 1}, func(t *testing.T, g *group) {
 			var log copyLog
 			var old []*shard.Instance

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // The test measures CPU time, which other processes do not affect. No test in this package may
@@ -33,8 +35,9 @@ func TestDecodingTimeIsLinearInDocumentSize(t *testing.T) {
 			}
 			return cpuTime() - start
 		}
-		small, large := cost(100, 400), cost(1, 40_000)
-		t.Logf("%s: 100 documents of 400 keys: %v; one of 40,000 keys: %v", f, small, large)
+		keys := longtest.PickQuick(12_000, 40_000)
+		small, large := cost(100, keys/100), cost(1, keys)
+		t.Logf("%s: %d keys take %v in 100 documents, and %v in one", f, keys, small, large)
 		if large > 10*small {
 			t.Errorf("%s: the cost per key grows with the size of the document", f)
 		}

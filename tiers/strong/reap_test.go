@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -177,6 +178,9 @@ func TestExpiryKeepsUpWithoutStarvingWrites(t *testing.T) {
 		"slow disks":      {100 * ms, ms},
 		"distant members": {ms, 200 * ms},
 	} {
+		if longtest.Level1() && name != "slow disks" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				m := delayedCluster(t, c.fsync, c.roundTrip).leader("")

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 )
@@ -154,6 +155,9 @@ func TestInterruptedRestoreIsDiscardedAndRepeatable(t *testing.T) {
 	for name, interrupt := range interruptions {
 		for _, at := range []string{"follower", "leader"} {
 			for steps := 1; steps < stagedPieces; steps++ {
+				if longtest.Level1() && (at == "leader") != (steps == 1) {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s after %d steps at the %s", name, steps, at), func(t *testing.T) {
 					runRestoreFixture(t, func(t *testing.T, f *restoreFixture) {
 						sender := map[string]*member{"follower": f.follower, "leader": f.leading}[at]

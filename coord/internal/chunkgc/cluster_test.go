@@ -182,6 +182,7 @@ func TestDropOutlastsChangeOfLeader(t *testing.T) {
 }
 
 func TestRetriedLargeWriteSeesCountdown(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		n := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // owners checks that no shard is assigned twice. It returns the index of each shard's owner, or -1.
@@ -51,7 +53,7 @@ func checkBalance(t *testing.T, n int, members []share, lists [][]int) {
 // Members join, leave and change their weights at random.
 func TestAssignIsBalancedStickyAndDeterministic(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(100) {
+	for seed := range longtest.PickQuick[uint64](20, 100) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		n := rng.IntN(200)
 		var members []share

@@ -74,6 +74,9 @@ func TestRollingReplacementLoadsFewExtraReplicas(t *testing.T) {
 		{120, 0, 6, 0}, {60, 0, 3, 0}, {120, 0, 12, 0}, {120, 1, 6, 0}, {120, 1, 6, 3}, {120, 1, 6, 2},
 		{120, 2, 6, 0}, {120, 2, 6, 3}, {60, 1, 3, 0}, {64, 1, 4, 2}, {256, 1, 12, 3},
 	} {
+		if longtest.Level1() && c.shards > 64 {
+			continue
+		}
 		for _, pause := range []time.Duration{0, 20 * time.Second, time.Minute} {
 			var ratios []string
 			for order := range longtest.Pick[uint64](1, 3) {
@@ -132,7 +135,7 @@ func TestScaleUpAfterReplacementIsDelayedBriefly(t *testing.T) {
 }
 
 func TestRestartWithinGraceLoadsOnlyOwnCopies(t *testing.T) {
-	forSeeds(t, 60, func(s *simulation) {
+	forSeeds(t, longtest.PickQuick[uint64](20, 60), func(s *simulation) {
 		s.grace = time.Minute
 		s.startGroup(3+s.rng.IntN(5), []int{0, 3}[s.rng.IntN(2)])
 		for _, p := range slices.Clone(s.processes) {

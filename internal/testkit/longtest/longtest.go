@@ -2,7 +2,8 @@
 // build tag "long". With that tag, the flag -short selects only the quick searches, which can also
 // run under the race detector.
 //
-// The safety checks of some searches also gate every change; see [SafetySearch].
+// Two kinds of tests are not default tests, but gate every change: the slow cases of scripted tests
+// (see [Level1]), and the safety checks of some searches (see [SafetySearch]).
 package longtest
 
 import (

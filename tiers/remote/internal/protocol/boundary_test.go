@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/boundary"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -66,7 +67,7 @@ func TestLongListsOfEmptyRecordsDecode(t *testing.T) {
 }
 
 func TestConversionsKeepCountersAtLimits(t *testing.T) {
-	for seed := range uint64(boundarySeeds) {
+	for seed := range longtest.PickQuick[uint64](boundarySeeds/4, boundarySeeds) {
 		s := boundary.New(seed)
 
 		op := boundary.Fill[tiers.Op](s)

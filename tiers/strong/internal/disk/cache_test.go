@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // The cache must agree with a model log under appends, overwrites and gaps.
 func TestEntryCacheMatchesStoredLog(t *testing.T) {
 	buffer := make([]byte, recentBytes)
-	for seed := range uint64(100) {
+	for seed := range longtest.PickQuick[uint64](25, 100) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		var r entryCache
 		stored, last := map[uint64]raft.Log{}, uint64(0)

@@ -1,0 +1,5 @@
+//go:build integration || long
+
+package longtest
+
+const level1 = false
