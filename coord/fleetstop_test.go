@@ -67,17 +67,24 @@ func TestFleetRestartsWithoutInstanceThatStoppedLast(t *testing.T) {
 // The leader is among the stopping voters, so its successor must not restart the delay.
 func TestScaleDownToOneVoterEndsAfterDelayOrBeforeDeadline(t *testing.T) {
 	t.Parallel()
+	// After the delay, the successor is elected, checks the voters and removes its predecessor,
+	// which takes up to 1.4 s. The predecessor then announces its departure through gossip, which in
+	// rare schedules waits for its timeout of 1 s.
+	const maxStopTime = 3 * time.Second
 	for _, c := range []struct{ deadline, want time.Duration }{
 		{time.Hour, 8 * time.Second}, {closeTimeout, 8 * time.Second},
 		{5 * time.Second, 2500 * time.Millisecond},
 	} {
+		if longtest.Level1() && c.deadline == closeTimeout {
+			continue
+		}
 		t.Run(c.deadline.String(), func(t *testing.T) {
 			withFleet(t, 2, 3, func(t *testing.T, s *testFleet) {
 				s.withEnv(nil)
 				order, began := s.boot(3), time.Now()
 				s.each(order[:2], func(i int) {
 					err := s.shutdown(i, c.deadline)
-					if took := time.Since(began); err != nil || took < c.want || took > c.want+2*time.Second {
+					if took := time.Since(began); err != nil || took < c.want || took > c.want+maxStopTime {
 						t.Errorf("Shutdown of instance %d = %v after %v, want nil after %v", i, err, took, c.want)
 					}
 				})
@@ -147,6 +154,9 @@ func TestInterruptedFleetStopCanBeCompleted(t *testing.T) {
 	steps := stopSteps()
 	for _, step := range longtest.Pick(steps[:1], steps) {
 		for _, loss := range []string{"process", "host"} {
+			if longtest.Level1() && loss != "host" {
+				continue
+			}
 			t.Run(step.name+"/"+loss, func(t *testing.T) {
 				withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {
 					s.withEnv(nil)
