@@ -34,11 +34,18 @@ func Sequential() CreateOption { return func(c *options) { c.sequential = true }
 // except that expiry pauses for 30 seconds after an outage. On an eventual route, it follows within
 // a minute. coord.Config.ContainerCheckInterval overrides both bounds.
 //
-// The deletion can be early in two cases. After all members were down, the TTLs of older znodes are
-// measured on the wall clock, which may be wrong. On an eventual route, a member that has missed a
-// renewal deletes the znode, which is restored when the members exchange both changes.
+// The deletion can be early in these cases:
 //
-// To keep such a znode alive, call [Put] with this option: it renews the znode and replaces its
+//   - After all members were down, the TTLs of older znodes are measured on the wall clock, which
+//     may be wrong.
+//   - On an eventual route, every member measures TTLs on its own wall clock. If one member's clock
+//     is ahead of that of the member that accepted the write, the deletion can be early by the
+//     difference, even if the znode is renewed in time. The znode is not restored. Synchronize the
+//     clocks, or use a strong or readonly route.
+//   - On an eventual route, a member that has missed a renewal deletes the znode, which is restored
+//     when the members exchange both changes.
+//
+// To keep a TTL znode alive, call [Put] with this option: it renews the znode and replaces its
 // TTL, or recreates it if it has expired. Put adds no TTL to an existing znode that has none. Below
 // feature level 6, it also keeps the previous TTL.
 func TTL(ttl time.Duration) CreateOption {
