@@ -278,6 +278,48 @@ var cases = []struct {
 		c.watch(jute.OpRemoveWatches, watch{dataWatch, either(violate, a, b)})
 		c.get(a, c.change(jute.OpSetData, a))
 	}},
+	{"late event needs the removed watch", eventsAreTrue, func(c scripted, violate bool) {
+		c.getAndWatch(a, nil)
+		c.change(jute.OpSetData, a, b)
+		c.remove(a)
+		c.remove(b)
+		c.event(nodeDataChanged, either(violate, a, b))
+	}},
+	{"late event precedes the watch", eventsAreTrue, func(c scripted, violate bool) {
+		write := c.change(jute.OpSetData, a)
+		c.getAndWatch(a, either(violate, nil, write))
+		c.remove(a)
+		c.event(nodeDataChanged, a)
+	}},
+	{"only one write has late events", eventsAreTrue, func(c scripted, violate bool) {
+		c.watch(jute.OpAddWatch, watch{recursiveWatch, dir})
+		c.get(a, nil)
+		c.change(jute.OpSetData, a)
+		c.change(jute.OpSetData, b)
+		c.remove(dir)
+		c.event(nodeDataChanged, a)
+		if violate {
+			c.event(nodeDataChanged, b)
+		}
+	}},
+	{"late event of a multi is repeated", eventsAreTrue, func(c scripted, violate bool) {
+		c.watch(jute.OpAddWatch, watch{recursiveWatch, dir})
+		c.get(a, nil)
+		c.change(jute.OpSetData, a, b)
+		c.event(nodeDataChanged, a)
+		c.remove(dir)
+		c.event(nodeDataChanged, either(violate, b, a))
+	}},
+	{"removal excuses no other watch", watchFires, func(c scripted, violate bool) {
+		c.watch(jute.OpAddWatch, watch{recursiveWatch, dir})
+		c.getAndWatch(a, nil)
+		write := c.change(jute.OpSetData, a)
+		c.remove(a)
+		if !violate {
+			c.event(nodeDataChanged, a)
+		}
+		c.get(a, write)
+	}},
 	{"new persistent watch misses a later write", watchFires, func(c scripted, violate bool) {
 		c.watch(jute.OpAddWatch, watch{persistentWatch, a})
 		c.change(jute.OpSetData, a)
@@ -424,18 +466,22 @@ var cases = []struct {
 
 func TestCheckDetectsEachSessionOrderViolation(t *testing.T) {
 	for _, tc := range cases {
-		t.Run(tc.name, func(t *testing.T) {
-			valid, invalid := newScript(), newScript()
-			tc.build(valid.connect(1), false)
-			if got := check(&valid.history); len(got) > 0 {
-				t.Errorf("check(valid history) = %v, want no violation", got)
-			}
-			tc.build(invalid.connect(1), true)
-			got := check(&invalid.history)
-			if len(got) != 1 || got[0].rule != tc.rule || len(got[0].excerpt) == 0 {
-				t.Errorf("check(invalid history) = %v, want one violation of %v", got, tc.rule)
-			}
-		})
+		t.Run(tc.name, func(t *testing.T) { checkBothVariants(t, tc.rule, tc.build) })
+	}
+}
+
+// checkBothVariants checks that a history violates a rule if and only if it is built with violate.
+func checkBothVariants(t *testing.T, want rule, build func(c scripted, violate bool)) {
+	t.Helper()
+	valid, invalid := newScript(), newScript()
+	build(valid.connect(1), false)
+	if got := check(&valid.history); len(got) > 0 {
+		t.Errorf("check(valid history) = %v, want no violation", got)
+	}
+	build(invalid.connect(1), true)
+	got := check(&invalid.history)
+	if len(got) != 1 || got[0].rule != want || len(got[0].excerpt) == 0 {
+		t.Errorf("check(invalid history) = %v, want one violation of %v", got, want)
 	}
 }
 

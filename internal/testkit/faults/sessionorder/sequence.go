@@ -16,7 +16,7 @@ import (
 type cursor struct {
 	position int
 	unsent   uint // a bit for each event of the write at position that the server has yet to send
-	optional uint // likewise for the events that it may omit; see sequence.pending
+	optional uint // likewise for the events that it may omit; see sequence.pending and removal
 }
 
 // span bounds the position up to which a one-shot watch had not fired on an earlier connection.
@@ -46,6 +46,8 @@ type sequence struct {
 	// pending holds new persistent watches. Their responses show no state, so they may take effect
 	// at any position up to the next response that does.
 	pending watchSet
+	// removed holds the removed watches that may still deliver an event.
+	removed map[watch]removal
 	// uncertain is when the server's watches last became unknown, through an error or a violation.
 	// If it is not 0, the server may have more watches than the set.
 	uncertain time.Duration
@@ -84,7 +86,7 @@ func (s *sequence) begin(c *connection) {
 	}
 	s.conn, s.messages, s.uncertain, s.streamed = c, nil, 0, 0
 	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
-	s.pending = watchSet{}
+	s.pending, s.removed = watchSet{}, map[watch]removal{}
 	if len(c.requests) == 0 {
 		s.restored = previous
 	} else if r := c.requests[0]; r.op == jute.OpSetWatches2 {
@@ -183,7 +185,7 @@ func (s *sequence) reachable(limit int) []cursor {
 			for i, e := range s.t.writes[c.position].events {
 				if s.watches.covers(e) {
 					c.unsent |= 1 << i
-				} else if s.pending.covers(e) {
+				} else if s.pending.covers(e) || s.matchedBeforeRemoval(e, c.position) {
 					c.optional |= 1 << i
 				}
 			}
@@ -245,8 +247,13 @@ func (s *sequence) checkResponse(m message, limit int) {
 	if len(r.shown) > 0 || r.writes() {
 		s.confirmPending()
 		s.checkRestored(m)
+		s.expireRemovals()
 	}
-	s.updateWatches(m)
+	if r.op == jute.OpRemoveWatches {
+		s.removeWatches(m, limit)
+	} else {
+		s.addWatches(m)
+	}
 	if !atomic {
 		s.dropUnwatched()
 	}
@@ -262,14 +269,10 @@ func (s *sequence) confirmPending() {
 	s.cursors = normalize(s.cursors)
 }
 
-func (s *sequence) updateWatches(m message) {
+func (s *sequence) addWatches(m message) {
 	r := m.request
 	for _, w := range r.watches {
 		switch {
-		case r.op == jute.OpRemoveWatches:
-			s.watches.update(m)
-			s.pending.update(m)
-			maps.DeleteFunc(s.restored, func(old watch, _ span) bool { return old.path == w.path })
 		case r.sent < s.uncertain || !s.t.contains(w.path):
 		case w.oneShot():
 			s.watches.update(m)
@@ -319,14 +322,16 @@ func (s *sequence) checkEvent(m message) {
 		}
 	}
 	since, restored := s.restored[e.oneShotWatch()]
-	if restored && s.missedWhileDisconnected(e, since, limit) {
+	_, removed := s.removed[e.oneShotWatch()]
+	if restored && s.missedWhileDisconnected(e, since, limit) || s.missedBeforeRemoval(e) {
 		next = append(next, s.cursors...)
 	}
 	delete(s.restored, e.oneShotWatch())
+	delete(s.removed, e.oneShotWatch())
 	switch {
 	case len(next) > 0:
 		s.cursors = normalize(next)
-		if !restored && !s.watches[e.oneShotWatch()] {
+		if !restored && !removed && !s.watches[e.oneShotWatch()] {
 			s.streamed = s.cursors[0].position
 		}
 		s.watches.update(m)
@@ -454,5 +459,6 @@ func (s *sequence) forgetWatches() {
 	clear(s.watches)
 	clear(s.pending)
 	clear(s.restored)
+	clear(s.removed)
 	s.cursors, s.uncertain = []cursor{{position: s.floor}}, s.messages[s.index].at
 }
