@@ -31,6 +31,7 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 			members = w.startCluster()
 			w.checkSessions(when, members)
 			w.checkEndedSessions(when, members)
+			w.checkQuorumHistory(when, members)
 			for _, member := range members {
 				w.awaitTree(when, member, want)
 			}
@@ -52,6 +53,9 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 			w.checkStoredFeatures()
 			w.checkUnfinishedReleases()
 			w.checkHiddenZnodes()
+		}
+		if w.level6 {
+			w.checkReplacedTTLs()
 		}
 		w.stop(members...)
 	})
@@ -84,6 +88,9 @@ func TestBackupsOfEarlierReleasesCanBeRestored(t *testing.T) {
 		w.checkStoredFeatures()
 		if w.staged { // In later backups, the restore withdraws unfinished releases.
 			w.checkUnfinishedReleases()
+		}
+		if w.level6 {
+			w.checkReplacedTTLs()
 		}
 	})
 }
@@ -261,6 +268,9 @@ func (w *workspace) checkStoredFeatures() {
 		}
 		if w.level5 {
 			w.checkSubtreeRestore(part)
+		}
+		if w.level6 {
+			w.checkForcedDrain(part)
 		}
 	}
 }

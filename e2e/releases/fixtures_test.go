@@ -39,6 +39,8 @@ type fixture struct {
 	level4 bool
 	// level5 means that the fixture has the content of level5_test.go and migration_test.go.
 	level5 bool
+	// level6 means that the fixture has the content of level6_test.go.
+	level6 bool
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
 	// surfaces lists the releases whose runtime surface is probed on this cluster.
@@ -119,6 +121,26 @@ var fixtures = []*fixture{
 			"restore backup.strata --path /undone-early",
 		},
 	},
+	{
+		version: "0.7.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
+		level6: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.7.0"},
+		probes: []string{
+			"config release resume late-paused", "config release pause late-paused",
+			"services drains shop-late", "services policy primary-late", "acl get /config/app",
+			"locks", "shards", "routes set /app=eventual --move --dry-run",
+			"verify", "ls -r /config/late", "acl get -r /config/late",
+			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
+			"acl inherit", "routes set /services/api=strong --move --dry-run",
+			"backup verify backup.strata", "token " + tokenDir,
+			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
+			"restore backup.strata --path /undone-early --dry-run",
+			"restore backup.strata --path /undone-early",
+		},
+	},
 }
 
 // parts names the two uses of each feature: before the snapshot, and in the log after it.
@@ -143,6 +165,7 @@ type expected struct {
 
 	Ended           []storedSession `json:"ended"` // by an administrator; their leases still run
 	MigratedAddress string          `json:"migrated_address"`
+	Fleet           storedFleet     `json:"fleet"`
 }
 
 // ephemerals returns the paths of all ephemeral znodes.
@@ -151,6 +174,12 @@ func (e *expected) ephemerals() (paths []string) {
 		paths = append(paths, session.Ephemerals...)
 	}
 	return paths
+}
+
+// storedAddresses returns the addresses that the fixture's directories contain. Some may be empty.
+func (e *expected) storedAddresses() []string {
+	others := []string{e.AutoAddress, e.MigratedAddress, e.Fleet.Address, e.Fleet.VoterAddress}
+	return append(others, e.Addresses...)
 }
 
 // recountRoot sets the root's number of children to that of its recorded children. Releases up to
@@ -210,8 +239,10 @@ func loadFixtures() error {
 		if err != nil {
 			return fmt.Errorf("read %s: %w", file.Name(), err)
 		}
-		f.want.recountRoot()
-		for _, addr := range append([]string{f.want.AutoAddress, f.want.MigratedAddress}, f.want.Addresses...) {
+		if !f.level6 {
+			f.want.recountRoot()
+		}
+		for _, addr := range f.want.storedAddresses() {
 			if !reserved[addr] {
 				if err := reserve(addr); err != nil {
 					return fmt.Errorf("reserve %s, which is stored in %s: %w", addr, f.version, err)

@@ -51,7 +51,7 @@ var (
 		"GET /v1/verify", "POST /v1/backup/stored",
 		"POST /v1/routes?set=/services/api=strong&move=true&dry=true",
 		"GET /v1/sessions", "GET /v1/restore", "GET /v1/traffic/cluster?last=1h", "GET /v1/limits/cluster",
-		"GET /v1/limits/cluster/trial?tag=probe&rate=1&during=1s",
+		"GET /v1/limits/cluster/trial?tag=probe&rate=1&during=1s", "GET /v1/upgrade",
 	}
 	// adminServerCommands are the routes below /commands.
 	adminServerCommands = []string{
@@ -170,6 +170,9 @@ func (p *prober) probeCluster() {
 
 	if p.level5 {
 		p.probeLevel5(leader)
+	}
+	if p.level6 {
+		p.probeLevel6(leader)
 	}
 
 	// These requests come last, because they dismantle the cluster.

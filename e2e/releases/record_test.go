@@ -43,6 +43,7 @@ func TestRecordFixture(t *testing.T) {
 	f.want = expected{Members: []string{"one", "two", "three"}, Answers: map[string]any{}}
 	r.recordCluster()
 	r.recordAutoRole()
+	r.recordPreviousVoter()
 	r.recordMigration()
 
 	// Each znode and each answer gets a line.
@@ -60,7 +61,7 @@ func TestRecordFixture(t *testing.T) {
 	if out, err := exec.Command("tar", "--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
 		"three", "agent", registrarDir, securedDir, autoDir, recoveredDir, reseededDir, migratedDir,
-		"backup.strata", version2Backup, "ca", "joe.login",
+		previousVoterDir, "backup.strata", version2Backup, "ca", "joe.login",
 	).CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
@@ -128,6 +129,7 @@ func (r *recorder) recordCluster() {
 	})
 	r.stop(agent)
 	r.stop(r.members...)
+	r.requireQuorumHistory()
 	if got := r.snapshots(); !maps.Equal(got, snapshots) {
 		r.t.Fatalf("snapshots = %v, want %v, so that only the log has the late part", got, snapshots)
 	}

@@ -122,6 +122,7 @@ func (r *recorder) useFeatures(part string) {
 	r.useReleases(part)
 	r.useSubtreeRestore(part)
 	r.useGrantedContainer(part)
+	r.useReplacedTTLs(part)
 
 	r.run("routes set /jobs-%s=eventual --yes --hide", part)
 	r.run("routes set /moved-%s=eventual --yes --move", part)

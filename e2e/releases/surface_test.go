@@ -22,6 +22,7 @@ func (s surface) add(format string, args ...any) { s[fmt.Sprintf(format, args...
 var unstable = regexp.MustCompile(strings.Join([]string{
 	`\.(advice|hangs|notices)\[\]`, `status\S* .*\.(hangs|notices|as_of|reason) `,
 	`debug.*\.locks\[\]`, `\.(minutes|cut|trouble|limit_bytes) `, `v1/traffic\S* \.sessions\[\]\.tag`,
+	`v1/traffic \.sessions\[\]\.via\.agents`,
 	`strata traffic .*: \.(error|watch) `, `strata_traffic_habits`, ` null$`,
 }, "|"))
 
