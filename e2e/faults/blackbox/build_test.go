@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const previousRelease = "f270d3b0" // 0.6.0
+const previousRelease = "65fc9554" // 0.7.0
 
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }
