@@ -21,8 +21,9 @@ import (
 
 // Members, a relay and agents move between an earlier release and this build one process at a time,
 // under load. The upgrade and the downgrade use the same order, so old agents run with new members
-// and new agents with old members. Finally, the feature level is raised, unless the earlier release
-// already has the highest one.
+// and new agents with old members. Finally, "strata upgrade" raises the feature level, which must
+// exclude the earlier release. If that release already has the highest level, the command must
+// instead succeed beside its members, and leave a downgrade possible.
 func TestRollingUpgradeWithAgents(t *testing.T) {
 	for line := range strings.Lines(readText(t, "../.ci/releases")) {
 		version, _, _ := strings.Cut(line, " ")
@@ -90,8 +91,12 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 	raises := oldLevel < int(strong.NewestLevel)
 	for _, program := range []string{binary, old, binary} {
 		for _, m := range slices.Concat(members, agents) {
-			if raises && program == binary && m == last {
-				expectUpgradeRefused(t, binary, members[0], last.name+" runs version")
+			if program == binary && m == last { // the only old member
+				if raises {
+					expectUpgradeRefused(t, binary, members[0], last.name+" runs version")
+				} else {
+					raiseToNewestLevel(t, members)
+				}
 			}
 			runStep(fmt.Sprintf("%s runs %s", m.name, filepath.Base(program)),
 				func() { restartWith(t, m, program) })
@@ -104,6 +109,8 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 	if raises {
 		runStep("after the old binary was rejected",
 			func() { expectOldBinaryRejected(t, last, old, "too old for the cluster") })
+	} else {
+		runStep("after a downgrade at the same level", func() { restartWith(t, last, old) })
 	}
 	mustRun(binary, "verify", "--admin", members[0].admin)
 	mustRun(binary, backup...)
