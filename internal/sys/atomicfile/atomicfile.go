@@ -111,13 +111,16 @@ func (s FS) SyncDir(dir string) error {
 	return nil
 }
 
-// SyncAndClose syncs f and closes it, even if the sync fails.
-func (s FS) SyncAndClose(f *os.File) error {
+// Sync makes the content of f durable.
+func (s FS) Sync(f *os.File) error {
 	if s.Fsync != nil {
-		return errors.Join(s.Fsync(f), f.Close())
+		return s.Fsync(f)
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return f.Sync()
 }
+
+// SyncAndClose syncs f and closes it, even if the sync fails.
+func (s FS) SyncAndClose(f *os.File) error { return errors.Join(s.Sync(f), f.Close()) }
 
 // File is a pending replacement. The embedded file is the temporary one; callers must not close
 // it. A File is not safe for concurrent use.

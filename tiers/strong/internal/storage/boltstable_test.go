@@ -4,6 +4,8 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // A restarted member writes Raft's own keys until it knows the feature level, so the formats
@@ -21,7 +23,7 @@ func TestLatestVoteWinsInEitherFormat(t *testing.T) {
 		{func(s BoltStable) error { return s.SetUint64([]byte(VoteTermKey), 3) }, 3, 3, "b"},
 		{func(s BoltStable) error { return s.SetVote(4, []byte("c")) }, 4, 4, "c"},
 	} {
-		store, err := openStable(path)
+		store, err := openStable(atomicfile.FS{}, path)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
@@ -35,16 +36,19 @@ const (
 // recreates a deleted data directory with each snapshot.
 type Snapshots struct {
 	dir      string
+	fs       atomicfile.FS
 	watch    *deletion.Watch
 	log      hclog.Logger
 	removals *remover
 }
 
-func newSnapshots(parent string, watch *deletion.Watch, log hclog.Logger) (*Snapshots, error) {
+func newSnapshots(o Options) (*Snapshots, error) {
+	log := o.Logger.Named("snapshots")
 	s := &Snapshots{
-		dir: filepath.Join(parent, snapshotsDir), watch: watch, log: log, removals: &remover{log: log},
+		dir: filepath.Join(o.Dir, snapshotsDir), fs: o.fs, watch: o.Files, log: log,
+		removals: &remover{log: log},
 	}
-	watch.Require(s.dir)
+	s.watch.Require(s.dir)
 	return s, removeUnfinished(s.dir)
 }
 
@@ -65,7 +69,7 @@ func (s *Snapshots) Create(
 	if err := s.watch.CheckAll(); err != nil {
 		return nil, err
 	}
-	made, err := newSink(s.dir, raft.SnapshotMeta{
+	made, err := newSink(s.fs, s.dir, raft.SnapshotMeta{
 		Version: v, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
 		Index: index, Term: term, Configuration: c, ConfigurationIndex: configIndex,
 	})

@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
@@ -20,7 +22,7 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	half, err := newSink(dir, raft.SnapshotMeta{ID: "1-2-3"})
+	half, err := newSink(atomicfile.FS{}, dir, raft.SnapshotMeta{ID: "1-2-3"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +48,7 @@ func TestSnapshotsHaveTheFormatOfRaftsStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours, err := newSnapshots(dir, nil, hclog.NewNullLogger())
+	ours, err := newSnapshots(Options{Dir: dir, Logger: hclog.NewNullLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}

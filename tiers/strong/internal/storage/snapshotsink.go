@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // flushEvery is the number of snapshot bytes written between two syncs. A single large sync at the
@@ -19,6 +21,7 @@ const flushEvery = 8 << 20
 
 // sink is a snapshot that is being written. Its directory has the suffix unfinished until Close.
 type sink struct {
+	fs     atomicfile.FS
 	dir    string // path of the finished snapshot
 	meta   raft.SnapshotMeta
 	file   *os.File // nil after Close or Cancel
@@ -28,9 +31,10 @@ type sink struct {
 }
 
 // newSink starts a snapshot in the directory parent, which must exist.
-func newSink(parent string, meta raft.SnapshotMeta) (*sink, error) {
+func newSink(fs atomicfile.FS, parent string, meta raft.SnapshotMeta) (*sink, error) {
 	s := &sink{
-		dir: filepath.Join(parent, meta.ID), meta: meta, sum: crc64.New(crc64.MakeTable(crc64.ECMA)),
+		fs: fs, dir: filepath.Join(parent, meta.ID), meta: meta,
+		sum: crc64.New(crc64.MakeTable(crc64.ECMA)),
 	}
 	err := os.Mkdir(s.dir+unfinished, 0o755)
 	if err != nil {
@@ -57,7 +61,7 @@ func (s *sink) Write(b []byte) (int, error) {
 		return n, err
 	}
 	s.dirty = 0
-	return n, s.file.Sync()
+	return n, s.fs.Sync(s.file)
 }
 
 // Close durably commits the snapshot, or deletes it if it is incomplete. It does nothing after an
@@ -66,7 +70,7 @@ func (s *sink) Close() error {
 	if s.file == nil {
 		return nil
 	}
-	err := errors.Join(s.buffer.Flush(), s.file.Sync(), s.file.Close())
+	err := errors.Join(s.buffer.Flush(), s.fs.SyncAndClose(s.file))
 	s.file = nil
 	if err == nil {
 		err = s.writeMeta()
@@ -78,7 +82,7 @@ func (s *sink) Close() error {
 		return fmt.Errorf("store snapshot %s: %w", s.meta.ID,
 			errors.Join(err, os.RemoveAll(s.dir+unfinished)))
 	}
-	return syncDir(filepath.Dir(s.dir))
+	return s.fs.SyncDir(filepath.Dir(s.dir))
 }
 
 // writeMeta durably writes the snapshot's metadata. The CRC is only for raft.FileSnapshotStore,
@@ -92,7 +96,7 @@ func (s *sink) writeMeta() error {
 		raft.SnapshotMeta
 		CRC []byte
 	}{s.meta, s.sum.Sum(nil)})
-	return errors.Join(err, f.Sync(), f.Close(), syncDir(s.dir+unfinished))
+	return errors.Join(err, s.fs.SyncAndClose(f), s.fs.SyncDir(s.dir+unfinished))
 }
 
 // Cancel deletes the partial snapshot. It does nothing after an earlier Close or Cancel.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"runtime/debug"
 	"time"
 
@@ -14,6 +13,8 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // These are Strata's own keys in the Raft stable store.
@@ -87,7 +88,7 @@ func uintOf(b []byte) uint64 {
 
 // openStable opens the stable store for writing. If the file does not exist, it is created
 // atomically.
-func openStable(path string) (*raftboltdb.BoltStore, error) {
+func openStable(files atomicfile.FS, path string) (*raftboltdb.BoltStore, error) {
 	open := func(path string) (s *raftboltdb.BoltStore, err error) {
 		err = catchCorruption(func() error {
 			// Keep the freelist on disk, which is the default. Without it, bbolt scans for free
@@ -113,9 +114,7 @@ func openStable(path string) (*raftboltdb.BoltStore, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(
-		s.Close(), os.Rename(half, path), syncDir(filepath.Dir(path)),
-	); err != nil {
+	if err := errors.Join(s.Close(), files.Rename(half, path)); err != nil {
 		return nil, fmt.Errorf("create %s: %w", path, err)
 	}
 	return open(path)

@@ -25,8 +25,10 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/metadb"
+	"github.com/hashicorp/raft-wal/types"
 
 	_ "github.com/strata-coord/strata/internal/logguard" // raft-wal takes over the standard logger
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
@@ -56,6 +58,10 @@ type Options struct {
 	SegmentSize int
 	// Files receives the files of the stores. If it is nil, deletions are not detected.
 	Files *deletion.Watch
+
+	// Tests set these fields to observe every sync, except those of bbolt, or to make it fail.
+	fs        atomicfile.FS
+	segmentFS types.VFS // if nil, raft-wal's file system is used
 }
 
 // Stores holds Raft's log, stable and snapshot stores on disk.
@@ -89,6 +95,7 @@ func Open(o Options) (_ *Stores, err error) {
 	}
 	log := newWALFile(filepath.Join(o.Dir, logDir), o.Logger.Named("wal"))
 	log.size, log.watch = cmp.Or(o.SegmentSize, log.size), o.Files
+	log.files, log.flush = cmp.Or(o.segmentFS, log.files), o.fs.Sync
 	// Closing the log leaves its metadata database open and locked, so close that separately after
 	// the log.
 	s.closers = append(s.closers, log.meta)
@@ -98,21 +105,21 @@ func Open(o Options) (_ *Stores, err error) {
 	s.closers = append(s.closers, log)
 	s.Reopen = log.reopen
 
-	if s.Snapshots, err = newSnapshots(o.Dir, o.Files, o.Logger.Named("snapshots")); err != nil {
+	if s.Snapshots, err = newSnapshots(o); err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", o.Dir, err)
 	}
 	s.closers = append(s.closers, s.Snapshots.removals)
 
 	// Create the stable store last, so that its presence proves that the other stores were created.
 	path := filepath.Join(o.Dir, stableFile)
-	stable, err := openStable(path)
+	stable, err := openStable(o.fs, path)
 	if err != nil {
 		return nil, err
 	}
 	o.Files.Pin(path)
 	s.Stable = BoltStable{BoltStore: stable, path: path, watch: o.Files}
 	s.closers = append(s.closers, stable)
-	return s, errors.Join(syncDir(o.Dir), syncDir(filepath.Dir(o.Dir)))
+	return s, errors.Join(o.fs.SyncDir(o.Dir), o.fs.SyncDir(filepath.Dir(o.Dir)))
 }
 
 // Close closes the stores in the reverse order of opening.
@@ -124,13 +131,4 @@ func (s *Stores) Close() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// syncDir syncs a directory, which makes the creation, renaming and deletion of its files durable.
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return fmt.Errorf("flush a directory: %w", err)
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

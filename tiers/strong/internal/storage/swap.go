@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // Replace swaps a directory atomically. It builds the new directory under partialSuffix, renames it
@@ -32,14 +33,14 @@ func Replace(dir string, o Options, f func(*Stores) error) (old string, err erro
 	if err := errors.Join(f(s), s.Close()); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir+partialSuffix))
 	}
-	if err := rename(dir+partialSuffix, dir+readySuffix); err != nil {
+	if err := rename(o.fs, dir+partialSuffix, dir+readySuffix); err != nil {
 		return "", err
 	}
 	old = dir + time.Now().UTC().Format(".20060102T150405.000")
-	if err := rename(dir, old); err != nil {
+	if err := rename(o.fs, dir, old); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir+readySuffix))
 	}
-	return old, rename(dir+readySuffix, dir)
+	return old, rename(o.fs, dir+readySuffix, dir)
 }
 
 // Settle finishes replacing a data directory if a crash interrupted Replace just before its final
@@ -52,13 +53,13 @@ func Settle(dir string) error {
 	if _, err := os.Stat(dir + readySuffix); err != nil {
 		return nil // no Replace was interrupted
 	}
-	return rename(dir+readySuffix, dir)
+	return rename(atomicfile.FS{}, dir+readySuffix, dir)
 }
 
 // rename renames a directory and syncs its parent.
-func rename(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
+func rename(files atomicfile.FS, from, to string) error {
+	if err := files.Rename(from, to); err != nil {
 		return fmt.Errorf("rename the state directory: %w", err)
 	}
-	return syncDir(filepath.Dir(to))
+	return nil
 }
