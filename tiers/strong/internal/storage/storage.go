@@ -119,7 +119,11 @@ func Open(o Options) (_ *Stores, err error) {
 	o.Files.Pin(path)
 	s.Stable = BoltStable{BoltStore: stable, path: path, watch: o.Files}
 	s.closers = append(s.closers, stable)
-	return s, errors.Join(o.fs.SyncDir(o.Dir), o.fs.SyncDir(filepath.Dir(o.Dir)))
+	// A killed process may have renamed a snapshot without syncing its directory. Raft relies on
+	// every snapshot that it finds, and deletes the log entries that it covers.
+	return s, errors.Join(
+		o.fs.SyncDir(s.Snapshots.dir), o.fs.SyncDir(o.Dir), o.fs.SyncDir(filepath.Dir(o.Dir)),
+	)
 }
 
 // Close closes the stores in the reverse order of opening.
