@@ -76,3 +76,36 @@ func TestCompactionAndReopenAreNotDeletions(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestDeletionOfAnyStoreFileIsDetected(t *testing.T) {
+	for _, restarted := range []bool{false, true} {
+		for name, pattern := range map[string]string{
+			"full segment":       "log/*-0000000000000000.wal",
+			"last segment":       "log/*-0000000000000001.wal",
+			"list of segments":   "log/" + metaFile,
+			"stable store":       stableFile,
+			"snapshot directory": snapshotsDir,
+		} {
+			dir, files := t.TempDir(), new(deletion.Watch)
+			s := openWatched(t, dir, files)
+			err := errors.Join(appendEntries(s, 1, 12, 1), appendEntries(s, 13, 13, 1))
+			if restarted {
+				err, files = errors.Join(err, s.Close()), new(deletion.Watch)
+				s = openWatched(t, dir, files)
+			}
+			paths, _ := filepath.Glob(filepath.Join(dir, pattern))
+			if err != nil || len(paths) != 1 {
+				t.Fatalf("%s: found %v, %v; want one file", name, paths, err)
+			}
+			if err := os.Remove(paths[0]); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := s.Snapshots.List(); pattern == snapshotsDir && !errors.Is(err, deletion.ErrDeleted) {
+				t.Errorf("restarted %v: List without its directory = %v, want ErrDeleted", restarted, err)
+			}
+			if err := files.CheckAll(); !errors.Is(err, deletion.ErrDeleted) {
+				t.Errorf("restarted %v: CheckAll without the %s = %v, want ErrDeleted", restarted, name, err)
+			}
+		}
+	}
+}
