@@ -1,0 +1,119 @@
+package disk
+
+import (
+	"errors"
+	"math/rand/v2"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/strata-coord/strata/internal/sys/deletion"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/simdisk"
+	"github.com/strata-coord/strata/tiers/strong/internal/storage"
+)
+
+// newLeaderLog returns the log of a leader that another voter could replace.
+func newLeaderLog(t *testing.T, d *simdisk.Disk) *Log {
+	t.Helper()
+	store, _, snapshots := d.Open()
+	l, err := NewLog(LogConfig{
+		Disk: newDisk(true), Store: store, Snapshots: snapshots, Leads: func() bool { return true },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// An append can fail before or after it takes effect, or complete after it was abandoned.
+func TestLogHoldsExactlyTheAcknowledgedEntries(t *testing.T) {
+	for seed := range uint64(20) {
+		faketime.Test(t, func(t *testing.T) {
+			r, d := rand.New(rand.NewPCG(seed, 1)), simdisk.New(seed, time.Millisecond)
+			l := newLeaderLog(t, d)
+			late := l.c.Disk.Deadline() + 10*time.Millisecond
+			var terms []uint64 // of the acknowledged entries; each write has its own
+			check := func(step uint64, log raft.LogStore, beyond int) {
+				t.Helper()
+				for i := range len(terms) + beyond {
+					var x raft.Log
+					switch err := log.GetLog(uint64(i+1), &x); {
+					case i >= len(terms) && !errors.Is(err, raft.ErrLogNotFound):
+						t.Fatalf("seed %d, step %d: GetLog(%d) = %v, want ErrLogNotFound", seed, step, i+1, err)
+					case i < len(terms) && (err != nil || x.Term != terms[i]):
+						t.Fatalf("seed %d, step %d: GetLog(%d) = term %d, %v; want term %d",
+							seed, step, i+1, x.Term, err, terms[i])
+					}
+				}
+			}
+			for step := uint64(1); step <= 40; step++ {
+				last := uint64(len(terms))
+				if last > 2 && r.IntN(4) == 0 {
+					terms = terms[:last-1-r.Uint64N(2)]
+					if err := l.DeleteRange(uint64(len(terms))+1, last); err != nil {
+						t.Fatal(err)
+					}
+					check(step, l, 4)
+					continue
+				}
+				faults := []simdisk.Injection{{}, {}, {Err: syscall.EIO}, {Delay: late}}
+				fault, done := faults[r.IntN(len(faults))], r.IntN(2) == 0
+				d.SetHooks(simdisk.Hooks{Intercept: func(c simdisk.Call) simdisk.Injection {
+					if c.Op != simdisk.AppendLog || c.Done != done || c.Entries[0].Term != step {
+						return simdisk.Injection{}
+					}
+					return fault
+				}})
+				var entries []*raft.Log
+				for i := range 1 + r.Uint64N(3) {
+					entries = append(entries, &raft.Log{Index: last + 1 + i, Term: step})
+				}
+				err := l.StoreLogs(entries)
+				if (err == nil) != (fault == simdisk.Injection{}) {
+					t.Fatalf("seed %d, step %d: StoreLogs with the fault %+v = %v", seed, step, fault, err)
+				}
+				if err == nil {
+					for range entries {
+						terms = append(terms, step)
+					}
+					check(step, l.c.Store, 4)
+				}
+				check(step, l, 4)
+			}
+			d.Crash(simdisk.TailLost)
+			check(0, newLeaderLog(t, d), 0)
+			<-time.After(time.Minute) // lets an abandoned write finish
+		})
+	}
+}
+
+// Entries or votes in a deleted directory would be acknowledged, and then lost in a restart.
+func TestMemberStoresNothingAfterItsDirectoryWasDeleted(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		d := simdisk.New(1, time.Millisecond)
+		l := newLeaderLog(t, d)
+		_, store, _ := d.Open()
+		stable := Stable{StableStore: store, Disk: l.c.Disk}
+		d.SetHooks(simdisk.Hooks{Intercept: func(simdisk.Call) simdisk.Injection {
+			return simdisk.Injection{Err: deletion.ErrDeleted}
+		}})
+		_ = stable.Set(storage.ReachKey, []byte{1})
+		d.SetHooks(simdisk.Hooks{})
+		stable.SetTerm(5, nil)
+		for name, err := range map[string]error{
+			"Trouble":  l.c.Disk.Trouble(),
+			"StoreLog": l.StoreLog(&raft.Log{Index: 1, Term: 1}),
+			"a vote":   stable.Set([]byte(storage.VoteCandidateKey), []byte("a")),
+		} {
+			if !errors.Is(err, deletion.ErrDeleted) {
+				t.Errorf("%s = %v, want ErrDeleted", name, err)
+			}
+		}
+		if got := d.Used(); got != 0 {
+			t.Errorf("the disk holds %d bytes, want none", got)
+		}
+	})
+}
