@@ -141,10 +141,19 @@ func TestRestoreKeepsChildrenWhenNegativeCounterReachesZero(t *testing.T) {
 	if err := d.Restore(bytes.NewReader(snapshotOf(t, imported))); err != nil {
 		t.Fatal(err)
 	}
-	d.Raise(Level6)
 	backup := snapshotOf(t, d.Tree)
-	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/a/x", Version: tiers.AnyVersion})
-	restoreByStages(t, d.Tree, 2000, backup)
+	for _, level := range []Level{Level5, Level6} {
+		if err := d.Restore(bytes.NewReader(backup)); err != nil {
+			t.Fatal(err)
+		}
+		d.Raise(level)
+		d.n = 0
+		d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/a/x", Version: tiers.AnyVersion})
+		restoreByStages(t, d.Tree, 2000, backup)
+		if got := d.znode("/a").creates; level == Level5 && got != 0 {
+			t.Errorf("counter of /a at level 5 = %d, want 0 as in release 0.6.0", got)
+		}
+	}
 	if n := d.reloaded().znode("/a").stat().NumChildren; n != 1 {
 		t.Errorf("children of /a after the restore = %d, want 1", n)
 	}

@@ -3,6 +3,10 @@ package tree
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -119,5 +123,112 @@ func TestChecksumCoversTTL(t *testing.T) {
 	}
 	if sums[0] == sums[1] {
 		t.Errorf("checksum = %x for both TTLs, want different ones", sums[0])
+	}
+}
+
+// The reaper schedules a candidate only once, so each change must unschedule it. A stale deadline
+// would delete a renewed znode, and a missing candidate would never be deleted.
+func TestDeadlinesFollowEveryKindOfChange(t *testing.T) {
+	deadline := func(l Lifetime) time.Duration { return time.Duration(l.Mzxid) + l.TTL }
+	for seed := range uint64(10) {
+		w, tr := txnGenerator{rand.New(rand.NewPCG(seed, 6))}, New()
+		tr.Raise(NewestLevel)
+		tr.SetKey([]byte("secret"))
+		backup := snapshotOf(t, tr)
+		for step := range 150 {
+			switch w.IntN(25) {
+			case 0:
+				backup = snapshotOf(t, tr)
+			case 1:
+				restoreByStages(t, tr, 1, backup)
+			case 2:
+				if err := tr.Restore(bytes.NewReader(snapshotOf(t, tr))); err != nil {
+					t.Fatal(err)
+				}
+			case 3, 4, 5, 6:
+				tr.Graft(1, &Graft{Znodes: []Znode{{
+					Path: w.path(), ACL: tiers.OpenACL, Container: w.IntN(3) == 0,
+					TTL: time.Duration(w.IntN(3)) * time.Second,
+				}}})
+			default:
+				applyRandomTxns(t, w, tr, 3, 1)
+			}
+			want := [classes]map[string]time.Duration{{}, {}}
+			tr.znodes.each(func(path string, _ packed) bool {
+				switch z := tr.znode(path); {
+				case z.kids.len() > 0:
+				case z.kind == expiring:
+					want[Expiring][path] = deadline(Lifetime{Mzxid: z.mzxid, TTL: z.ttl})
+				case z.kind == container && z.creates != 0:
+					want[Unused][path] = deadline(Lifetime{Mzxid: z.pzxid})
+				}
+				return true
+			})
+			for class := range classes {
+				tr.Schedule(class, deadline)
+				got := make(map[string]time.Duration)
+				for path, key := range tr.candidates[class].Due(math.MaxInt64) {
+					got[path] = time.Duration(key.At)
+				}
+				if !maps.Equal(got, want[class]) {
+					t.Fatalf("seed %d, step %d: deadlines of class %d = %v, want %v",
+						seed, step, class, got, want[class])
+				}
+			}
+		}
+	}
+}
+
+// Members of all releases must delete the same znodes for one log entry.
+func TestReapUsesZxidInsteadOfMtimeFromLevel4(t *testing.T) {
+	const afterTTL = 2 * int64(time.Hour/time.Millisecond)
+	for name, c := range map[string]struct {
+		level   Level
+		asOf    tiers.Zxid // the znode is written at zxid 2
+		at      int64
+		deleted bool
+	}{
+		"at the write":         {Level4, 2, 0, true},
+		"before the write":     {Level4, 1, afterTTL, false},
+		"no zxid, expired":     {Level4, 0, afterTTL, true},
+		"no zxid, not expired": {Level4, 0, 0, false},
+		"level 3, expired":     {Level3, 1, afterTTL, true},
+		"level 3, not expired": {Level3, 2, 0, false},
+	} {
+		d := newDriver(t)
+		d.Raise(c.level)
+		d.must(0, withTTL(createWithPath("/ttl", 0), time.Hour))
+		d.must(0, touch("/ttl"))
+		d.Reap(c.at, c.asOf, []Reaping{{"/ttl", 1}})
+		if got := !d.has("/ttl"); got != c.deleted {
+			t.Errorf("%s: deleted = %v, want %v", name, got, c.deleted)
+		}
+	}
+}
+
+func TestLargeBatchIsScheduledAndDeletedInOrderOfWrites(t *testing.T) {
+	const count, limit = 2*reapRun + 10, 2*reapRun + 5
+	d := newDriver(t)
+	d.Raise(NewestLevel)
+	var want []Reaping
+	for i := range count {
+		path := fmt.Sprint("/", count-i)
+		want = append(want, Reaping{path, d.must(0, withTTL(createWithPath(path, 0), time.Hour)).Zxid})
+	}
+	for d.Schedule(Expiring, func(Lifetime) time.Duration { return time.Second }) {
+	}
+	if early, _ := d.Due(Expiring, time.Second-1, limit); len(early) != 0 {
+		t.Errorf("%d znodes are due before their deadline, want none", len(early))
+	}
+	due, asOf := d.Due(Expiring, time.Second, limit)
+	if !slices.EqualFunc(due, want[:limit], func(c Candidate, r Reaping) bool { return c.Reaping == r }) {
+		t.Errorf("Due returned %d znodes, want the oldest %d in order", len(due), limit)
+	}
+	if asOf != d.Zxid() {
+		t.Errorf("Due returned zxid %v, want the current one, %v", asOf, d.Zxid())
+	}
+	d.Reap(0, asOf, want[:limit])
+	if got := d.Candidates(Expiring); got != count-limit {
+		t.Errorf("%d znodes remain, want %d", got, count-limit)
 	}
 }

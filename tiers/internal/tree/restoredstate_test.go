@@ -412,3 +412,27 @@ func TestNewClusterRejectsBackupThatExhaustsZxids(t *testing.T) {
 		}
 	}
 }
+
+// A sequence number orders the contenders of a lock, so no kind of restore may issue one again.
+func TestSequenceNumbersIncreaseAcrossRestoresAtEveryLevel(t *testing.T) {
+	next := createWithPath("/q/n-", tiers.PersistentSequential)
+	for level := FirstLevel; level <= NewestLevel; level++ {
+		for _, into := range []string{"running", "new"} {
+			d := newDriver(t)
+			d.Raise(level)
+			d.SetKey([]byte("secret"))
+			d.must(0, put("/q", ""), next, next)
+			raw := snapshotOf(t, d.Tree)
+			issued := d.must(0, next).Results[0].Path
+			if into == "running" {
+				restoreByStages(t, d.Tree, 2000, raw)
+			} else {
+				d.Tree, d.n = reseededTree(t, raw, 2000, "key"), 1
+			}
+			if r, err := d.do(0, next); err != nil || r.Results[0].Path <= issued {
+				t.Errorf("level %d: create after a restore into a %s cluster = %+v, %v; want a name after %s",
+					level, into, r.Results, err, issued)
+			}
+		}
+	}
+}

@@ -97,3 +97,25 @@ func TestRestoredZxidIsHigherAndDistinct(t *testing.T) {
 		t.Errorf("restoredZxid = %v, want less than 2^53 so that a float64 holds it exactly", z)
 	}
 }
+
+// Each member computes the zxid of a restore for itself, so no release may change the results.
+func TestRestoredZxidHasKnownResults(t *testing.T) {
+	for name, c := range map[string]struct {
+		saved, present tiers.Zxid
+		now            int64
+		want           tiers.Zxid
+	}{
+		"a minute later":          {100, 0, noon + 60_000, 904200440893643},
+		"cluster ahead of clock":  {100, 1 << 52, noon + 60_000, 4503599630504139},
+		"clock stopped":           {100, 0, noon, 904525380669643},
+		"clock behind":            {100, 0, noon - 60_000, 904525380669643},
+		"backup as fast as clock": {zxidAt(noon), 0, noon + 60_000, 904525630525643},
+	} {
+		if got := restoredZxid(c.saved, c.present, noon, c.now, []byte("seed")); got != c.want {
+			t.Errorf("%s: restoredZxid = %d, want %d", name, got, c.want)
+		}
+	}
+	if got, want := gapSince(noon, noon+2*3600_000).zxid(100), tiers.Zxid(3<<32); got != want {
+		t.Errorf("zxid of a restore at the first level after two hours = %v, want %v", got, want)
+	}
+}
