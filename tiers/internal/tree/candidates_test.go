@@ -131,12 +131,20 @@ func TestChecksumCoversTTL(t *testing.T) {
 func TestDeadlinesFollowEveryKindOfChange(t *testing.T) {
 	deadline := func(l Lifetime) time.Duration { return time.Duration(l.Mzxid) + l.TTL }
 	for seed := range uint64(10) {
-		w, tr := txnGenerator{rand.New(rand.NewPCG(seed, 6))}, New()
+		r, d := rand.New(rand.NewPCG(seed, 6)), newDriver(t)
+		tr := d.Tree
 		tr.Raise(NewestLevel)
 		tr.SetKey([]byte("secret"))
 		backup := snapshotOf(t, tr)
-		for step := range 150 {
-			switch w.IntN(25) {
+		for step := range 200 {
+			path := []string{"/a", "/a/x", "/a/x", "/b"}[r.IntN(4)]
+			ttl := time.Duration(1+r.IntN(3)) * time.Second
+			ops := []tiers.Op{
+				createWithPath(path, tiers.Container), createWithPath(path, tiers.Container),
+				withTTL(createWithPath(path, 0), ttl), deleteAny(path), deleteAny(path),
+				touch(path), withTTL(touch(path), ttl),
+			}
+			switch r.IntN(20) {
 			case 0:
 				backup = snapshotOf(t, tr)
 			case 1:
@@ -145,13 +153,14 @@ func TestDeadlinesFollowEveryKindOfChange(t *testing.T) {
 				if err := tr.Restore(bytes.NewReader(snapshotOf(t, tr))); err != nil {
 					t.Fatal(err)
 				}
-			case 3, 4, 5, 6:
-				tr.Graft(1, &Graft{Znodes: []Znode{{
-					Path: w.path(), ACL: tiers.OpenACL, Container: w.IntN(3) == 0,
-					TTL: time.Duration(w.IntN(3)) * time.Second,
-				}}})
+			case 3, 4:
+				tr.Graft(1, &Graft{Znodes: []Znode{
+					{Path: path, ACL: tiers.OpenACL, Container: r.IntN(2) == 0, TTL: ttl - time.Second},
+				}})
+			case 5, 6:
+				d.do(0, ops[r.IntN(len(ops))], touch("/missing")) // is rolled back
 			default:
-				applyRandomTxns(t, w, tr, 3, 1)
+				d.do(0, ops[r.IntN(len(ops))])
 			}
 			want := [classes]map[string]time.Duration{{}, {}}
 			tr.znodes.each(func(path string, _ packed) bool {
