@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
 const (
@@ -326,6 +327,54 @@ func TestLeaderStaysDuringRestore(t *testing.T) {
 		s.resume()
 		if err := <-s.result; err != nil {
 			t.Errorf("RestoreBackup with a distant leader = %v, want success", err)
+		}
+	})
+}
+
+// In both cases a sender keeps running, but will never complete the staged restore.
+func TestOnlyHealthySenderOfStagedRestoreKeepsItAlive(t *testing.T) {
+	for name, abandon := range map[string]func(*restoreFixture){
+		"its disk has stalled": func(f *restoreFixture) {
+			d := f.follower.tier.disk
+			go d.Do(disk.OfStable, false, func(*disk.Flight) error {
+				<-f.t.Context().Done()
+				return nil
+			})
+			until(f.t, "the disk counts as stalled", time.Minute, func() bool { return d.Trouble() != nil })
+		},
+		"a silent sender has replaced it": func(f *restoreFixture) {
+			f.sendAsOldRelease(&tree.Stage{ID: [16]byte{1}, Data: f.pieces[0]})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runRestoreFixture(t, func(t *testing.T, f *restoreFixture) {
+				s := f.stallAfter(f.follower, 1)
+				abandon(f)
+				time.Sleep(discardedWithin)
+				if f.leading.tier.tree.Staging() {
+					t.Errorf("Staging() after %v = true, want false", discardedWithin)
+				}
+				s.cancel()
+				s.resume()
+				<-s.result
+			})
+		})
+	}
+}
+
+func TestRestoreCountsSessionThatClosesDuringLeaseWait(t *testing.T) {
+	runRestoreFixture(t, func(t *testing.T, f *restoreFixture) {
+		f.leading.hostSession(t, 1, 10*time.Second)
+		f.leading.do(t, 1, create("/lock", "", tiers.Ephemeral))
+		var holder sync.WaitGroup
+		defer holder.Wait()
+		holder.Go(func() {
+			time.Sleep(time.Second)
+			f.leading.do(t, 1, tiers.Op{Kind: tiers.OpCloseSession})
+		})
+		got, err := f.leading.tier.RestoreBackup(t.Context(), bytes.NewReader(f.raw))
+		if err != nil || got.Ended != 1 {
+			t.Errorf("RestoreBackup = %d ended sessions, %v; want 1", got.Ended, err)
 		}
 	})
 }
