@@ -37,7 +37,7 @@ func TestRoundsThatFinishOutOfOrderServeReadsInOrder(t *testing.T) {
 			if len(served) != len(results) {
 				t.Fatalf("%s: %d reads were served, want %d", name, len(served), len(results))
 			}
-			var index uint64
+			index := uint64(1) // the lowest that any round has returned
 			for want := range results {
 				got := <-served
 				if got.round != want || got.index < index || got.err != nil {
