@@ -107,3 +107,20 @@ func TestDeletingParentDoesNotUndoRevocation(t *testing.T) {
 		t.Errorf("read of version 0 = %v, want ErrNoAuth", err)
 	}
 }
+
+func TestOpeningZnodeDoesNotRevealItsEarlierPrivateVersions(t *testing.T) {
+	const path = "/c/x"
+	d := newHistoryDriver(t, 100, 1<<20, 0)
+	secret := put(path, "secret")
+	secret.ACL = grantTo(tiers.PermWrite|tiers.PermAdmin, tiers.Anyone)
+	d.must(0, createWithPath("/c", 0), secret)
+	d.must(0, overwrite(path, "public"))
+	d.must(0, replaceACL(path, tiers.OpenACL))
+	if got := d.numbers(path); len(got) != 1 || got[0] != 1 {
+		t.Errorf("readable versions = %v, want [1]", got)
+	}
+	_, err := d.Read(tiers.Query{Path: path, Want: tiers.WantRevision})
+	if !errors.Is(err, tiers.ErrNoAuth) {
+		t.Errorf("read of version 0 = %v, want ErrNoAuth", err)
+	}
+}

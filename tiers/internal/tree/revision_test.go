@@ -15,3 +15,17 @@ func TestAuthorOmitsLoginWithoutPasswordFromLevel5(t *testing.T) {
 		}
 	}
 }
+
+func TestRevisionKeepsEachFieldWhenPacked(t *testing.T) {
+	for name, want := range map[string]revision{
+		"numbers":      {number: -1, zxid: 2, at: 3, size: 4},
+		"deleted":      {deleted: true},
+		"null data":    {null: true},
+		"same author":  {author: "next"},
+		"other author": {author: "other", note: "note", list: "acl"},
+	} {
+		if got, _, ok := want.pack(nil, "next").revision("next"); !ok || got != want {
+			t.Errorf("%s: unpacked revision = %+v, %v; want %+v", name, got, ok, want)
+		}
+	}
+}
