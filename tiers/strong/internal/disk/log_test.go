@@ -117,3 +117,36 @@ func TestMemberStoresNothingAfterItsDirectoryWasDeleted(t *testing.T) {
 		}
 	})
 }
+
+func TestUnreadableEntryHaltsMemberOnlyIfSecondReadFails(t *testing.T) {
+	for failures, halts := range map[int]bool{1: false, 2: true} {
+		faketime.Test(t, func(t *testing.T) {
+			l := newLeaderLog(t, simdisk.New(1, time.Millisecond))
+			if err := l.c.Store.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil { // not cached
+				t.Fatal(err)
+			}
+			reads := 0
+			l.c.Check = func([]byte) error {
+				reads++
+				if reads <= failures {
+					return errors.New("checksum mismatch")
+				}
+				return nil
+			}
+			var x raft.Log
+			if err := l.GetLog(1, &x); err != nil || IsPlaceholder(&x) != halts {
+				t.Errorf("GetLog with %d failures = %+v, %v; want a placeholder: %v", failures, x, err, halts)
+			}
+			var want error
+			if halts {
+				want = storage.ErrCorrupt
+			}
+			if err := l.c.Disk.Trouble(); !errors.Is(err, want) {
+				t.Errorf("Trouble() after %d failures = %v, want %v", failures, err, want)
+			}
+			if err := l.StoreLog(&raft.Log{Index: 2, Term: 1}); !errors.Is(err, want) {
+				t.Errorf("StoreLog after %d failures = %v, want %v", failures, err, want)
+			}
+		})
+	}
+}

@@ -25,6 +25,7 @@ type outboxModel struct {
 type modelWrite struct {
 	session       tiers.SessionID
 	pending       *tiers.Pending
+	growth        int64
 	sent, refused bool
 }
 
@@ -157,7 +158,11 @@ func (m *outboxModel) step() {
 	session := tiers.SessionID(1 + m.IntN(3))
 	switch k := m.IntN(20); {
 	case k < 5:
-		m.writes = append(m.writes, &modelWrite{session: session, pending: write(m.outbox, session, m.now)})
+		txn := tiers.Txn{Session: session, Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: "/x"}}}
+		m.writes = append(m.writes, &modelWrite{
+			session: session, growth: tree.MaxGrowth(&txn),
+			pending: m.outbox.Add(txn, Size(&txn), m.now, origin),
+		})
 	case k < 9:
 		m.read(session, k < 7)
 	case k < 11:
@@ -176,6 +181,17 @@ func (m *outboxModel) step() {
 	}
 	if got, want := m.outbox.Last(session), m.lastOf(session); got != want {
 		m.t.Fatalf("Last(session %d) = %d, want %d", session, got, want)
+	}
+	var growth int64
+	for i, w := range m.writes[m.applied:] {
+		n := m.applied + uint64(i) + 1
+		if got := m.outbox.WasSent(n); got != w.sent {
+			m.t.Fatalf("WasSent(%d) = %v, want %v", n, got, w.sent)
+		}
+		growth += w.growth
+	}
+	if got := m.outbox.Growth(); got != growth {
+		m.t.Fatalf("Growth() = %d, want %d", got, growth)
 	}
 	mustWait := m.lastOf(session) != 0
 	for _, r := range m.reads {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -218,8 +219,13 @@ func TestOpenSyncsRecoveredEntries(t *testing.T) {
 	path, whole, _ := d.tail()
 	for _, mark := range [][]byte{before.mark, nil} { // release 0.1.0 wrote no mark file
 		d.rewind(logState{before.PersistentState, mark})
-		if err := d.open(); err != nil {
+		past := time.Unix(1e9, 0)
+		if err := errors.Join(os.Chtimes(path, past, past), d.open()); err != nil {
 			t.Fatal(err)
+		}
+		// After a failed sync, the next one skips the same data unless it is written again.
+		if info, err := os.Stat(path); err != nil || info.ModTime().Equal(past) {
+			t.Errorf("the last segment was not rewritten before its sync (error: %v)", err)
 		}
 		if _, ok := d.flushed[d.dir]; !ok || !bytes.Equal(d.flushed[path], whole) {
 			t.Errorf("synced %d files and %d bytes of the last segment, want the directory and all %d bytes",
