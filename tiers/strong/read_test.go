@@ -60,3 +60,29 @@ func TestLeaderReportsNoLastContact(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyRearmingOfWatchNeedsNoQuorum(t *testing.T) {
+	runSettled(t, 3, func(t *testing.T, c *cluster, leader *member) {
+		m := c.others(leader)[0]
+		seen := m.do(t, 0, create("/x", "", tiers.Persistent)).Zxid
+		c.isolate(m)
+		for name, x := range map[string]struct {
+			change func(*tiers.Query)
+			want   error
+		}{
+			"rearm":            {func(*tiers.Query) {}, nil},
+			"new watch":        {func(q *tiers.Query) { q.Watch.Rearm = false }, tiers.ErrUnavailable},
+			"with data":        {func(q *tiers.Query) { q.Want = tiers.WantData }, tiers.ErrUnavailable},
+			"fresh":            {func(q *tiers.Query) { q.Fresh = true }, tiers.ErrUnavailable},
+			"watcher is ahead": {func(q *tiers.Query) { q.Watch.Since++ }, tiers.ErrUnavailable},
+		} {
+			q := tiers.Query{
+				Path: "/x", Watch: &tiers.WatchSpec{Watcher: make(eventChan, 1), Rearm: true, Since: seen},
+			}
+			x.change(&q)
+			if _, err := m.tier.Follow(t.Context(), q, nil).Wait(t.Context()); !errors.Is(err, x.want) {
+				t.Errorf("%s: Follow at a partitioned member = %v, want %v", name, err, x.want)
+			}
+		}
+	})
+}
