@@ -80,10 +80,6 @@ func (w *writer) repairExpiry(old, r *crdt.Record, now time.Time) *crdt.Record {
 	if old == nil || !old.Whole || !r.Whole || r.Session == 0 || deliberate(r) {
 		return nil
 	}
-	// A stripped record resembles a client's delete, but has no attachment.
-	if old.Deleted && old.Ended != 0 && old.Attached != 0 && r.Changed < old.Clock {
-		return w.deletion(r, now)
-	}
 	if old.Session == 0 || old.Changed <= r.Changed {
 		return nil
 	}

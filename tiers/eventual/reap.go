@@ -36,7 +36,8 @@ func (t *Tier) reapLoop(ctx context.Context) {
 // reap deletes containers that have lost their last child, and childless TTL znodes whose data has
 // not changed for their TTL. It handles one batch of those that are due at cutoff, in Unix
 // milliseconds, oldest first. It reports whether more may remain. If another member concurrently
-// creates a child, the znode remains visible as that child's implicit parent.
+// creates a child, the znode remains visible as that child's implicit parent. If it changes the
+// data, it restores the znode; see restoreChange.
 func (t *Tier) reap(cutoff int64) (more bool) {
 	var keep []string
 	if t.cfg.MountParents != nil {
@@ -68,19 +69,6 @@ func (t *Tier) reap(cutoff int64) (more bool) {
 	}
 	t.publish(wrote)
 	return more
-}
-
-// repairReaping handles a tombstone r with which another member has reaped a znode, and which has
-// replaced the record old. A partitioned member reaps a TTL znode whose renewals it has missed. If
-// old is such a later change, repairReaping returns a record that restores it, and otherwise nil.
-// The caller must hold view.mu and commit the returned record.
-func (w *writer) repairReaping(old, r *crdt.Record, now time.Time) *crdt.Record {
-	if old == nil || old.Deleted || !old.Whole || old.Changed <= r.Changed {
-		return nil
-	}
-	x := w.replace(old, now)
-	x.Data, x.Ctime, x.Mtime = old.Data, old.Ctime, old.Mtime
-	return x
 }
 
 // holdsGrant reports whether the znode z at path is a directory that must be kept for its ACL; see

@@ -255,14 +255,15 @@ func (s *replicator) mergeAndLearn(rs []*crdt.Record, learn crdt.Vector) {
 	v.records.Learn(learn)
 }
 
-// tombstonesLast reorders records so that tombstones follow live records. A superseded record that
-// is kept only for its child list change count looks like a tombstone, and merging it first would
-// make the znode disappear briefly.
+// tombstonesLast reorders records so that tombstones follow live records, and stripped records
+// follow both. A stripped record looks like a client's delete. If it were merged before the record
+// that has superseded it, the znode would disappear briefly, and a change that this member has to
+// restore would be lost.
 func tombstonesLast(rs []*crdt.Record) []*crdt.Record {
 	ordered := make([]*crdt.Record, 0, len(rs))
-	for _, deleted := range []bool{false, true} {
+	for _, pass := range []struct{ deleted, stripped bool }{{}, {true, false}, {true, true}} {
 		for _, r := range rs {
-			if r.Deleted == deleted {
+			if r.Deleted == pass.deleted && isStripped(r) == pass.stripped {
 				ordered = append(ordered, r)
 			}
 		}
@@ -285,6 +286,10 @@ func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
 		if !stored {
 			if s.t.view.records.Counts(r) {
 				toJournal = append(toJournal, r)
+			}
+			if x := s.t.writer.repairLoser(r, old, now); x != nil {
+				s.t.writer.commit(x)
+				wrote = append(wrote, x)
 			}
 			continue
 		}

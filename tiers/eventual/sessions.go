@@ -260,9 +260,9 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 // repair returns a corrected version of the remote record r if its writer, because of a partition,
 // was missing information that this member has. It returns nil if no correction is needed. There
 // are six cases:
-//   - r reaps an outdated state of a znode (see repairReaping);
+//   - r supersedes a deletion that it does not account for (see repeatDeletion);
+//   - r reaps an outdated state of a znode, or repeats an earlier deletion (see restoreChange);
 //   - r expires an outdated state of an ephemeral znode (see repairExpiry);
-//   - r takes over an ephemeral znode that a client has deleted;
 //   - r would overwrite a more recent change to the data;
 //   - r would lower the znode's visible modification clock; or
 //   - r revives a znode that this member had deleted, which is one more child list change.
@@ -270,17 +270,22 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 // old is the record that r replaced, or nil, and before is the modification clock that clients saw
 // until r was merged. The caller must hold view.mu and commit the returned record.
 func (w *writer) repair(old, r *crdt.Record, before uint64, now time.Time) *crdt.Record {
-	if r.Deleted && r.Cause == crdt.Reaped {
-		return w.repairReaping(old, r, now)
+	if x := w.repeatDeletion(old, r, now); x != nil {
+		return x
 	}
-	if r.Deleted && !suspended(r) {
+	switch {
+	case isDeletion(r):
+		return w.restoreChange(old, r, now)
+	case !mayBeVisible(r):
 		return w.repairExpiry(old, r, now)
 	}
+	return w.repairZnode(old, r, before, now)
+}
+
+// repairZnode implements the last three cases of repair, for a record r that may be visible.
+func (w *writer) repairZnode(old, r *crdt.Record, before uint64, now time.Time) *crdt.Record {
 	if !r.Whole || w.t.sessionEnded(r.Session) {
 		return nil
-	}
-	if undoesDelete(old, r) {
-		return w.deletion(r, now)
 	}
 	falls := !r.Deleted && w.t.view.changed(r.Path) < before
 	back := !r.Deleted && r.Session != 0 && r.ListChange == 0 && old != nil && old.Deleted &&
@@ -305,14 +310,6 @@ func (w *writer) repair(old, r *crdt.Record, before uint64, now time.Time) *crdt
 		x.ListChange = 1
 	}
 	return x
-}
-
-// undoesDelete reports whether r only copies an ephemeral znode from before its deletion by a
-// client, which old records. A member that has missed the deletion writes such a copy when the
-// session moves there, and the copy wins because of its later attachment.
-func undoesDelete(old, r *crdt.Record) bool {
-	return old != nil && old.Deleted && old.Ended != 0 && old.Ended == r.Session &&
-		r.Clock > r.Changed && r.Created <= old.Created && r.Changed < old.Clock
 }
 
 // expire performs periodic session cleanup. If Config.Expire is set, it ends the local sessions

@@ -21,7 +21,8 @@ func (o Origin) Compare(p Origin) int {
 
 // Cause refines why a tombstone was written. It does not affect merging, and members of release
 // 0.2.0 drop it. Without a cause, a tombstone with a Session stands for an expiry, and one without
-// for a client's delete.
+// for a client's delete. A member that repeats a client's delete gives its tombstone a cause too:
+// Closed for an ephemeral znode, and Reaped for any other.
 type Cause uint8
 
 const (
@@ -75,7 +76,9 @@ type Record struct {
 	// Created is the hybrid clock of the znode's creation, and is kept in its tombstone. If several
 	// owners have created the same path, clients see the most recently created record.
 	Created uint64
-	Changed uint64      // hybrid clock of the last data change
+	// Changed is the hybrid clock of the last data change. In a tombstone that repeats a client's
+	// delete, it is the clock of that delete.
+	Changed uint64
 	TTL     int64       // time to live in milliseconds; 0 means none
 	ACL     []tiers.ACL // nil means the open ACL
 }
