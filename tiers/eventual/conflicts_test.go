@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -87,7 +88,8 @@ func TestConflictsResolveAlikeInBothOrdersOfArrival(t *testing.T) {
 				s.settle(rand.New(rand.NewPCG(seed, 0)))
 				got := s.agreedState()
 				if got[1] == ' ' {
-					got = got[:1] + got[len("a create"):] // the data names the member and the action
+					// The data names the member and the action.
+					got = got[:1] + got[len("a create"):]
 				}
 				if got != want {
 					s.fatalf("the znode is %q, want %q", got, want)
@@ -101,6 +103,27 @@ func TestConflictsResolveAlikeInBothOrdersOfArrival(t *testing.T) {
 					check(t, fmt.Sprintf("a %s, b %s", c.a, c.b), c.bLater)
 				})
 			}
+		}
+	}
+}
+
+// Member a deletes the znode provisionally, without having received the update.
+func TestProvisionalDeletionIsUndoneOnlyForLiveSession(t *testing.T) {
+	for life, want := range map[Life]string{LifeLive: "b update", LifeEnded: absent} {
+		s := newReplicaSet(t, 3, tiers.Ephemeral, registerWithoutQuorum())
+		s.start(s.replicas[0])
+		s.run("b update, a expire, b<a, c<b")
+		s.register.lives[ownerSession] = life
+		m := s.replicas[2]
+		m.tier.writer.forgetSessions(time.Now())
+		if life == LifeLive {
+			s.run("c move")
+		}
+		if got := s.state(m); got != want {
+			t.Errorf("the znode is %q, want %q", got, want)
+		}
+		if got := m.rememberedSessions(); got != 0 {
+			t.Errorf("remembered sessions with the znode %q = %d, want 0", want, got)
 		}
 	}
 }

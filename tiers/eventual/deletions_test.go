@@ -180,13 +180,18 @@ func TestRepairsEndAndConvergeBesideRelease070(t *testing.T) {
 	})
 }
 
-func TestRelease070RestoresCreateThatFollowsRepeatedDeletion(t *testing.T) {
-	s := newReplicaSet(t, 3, tiers.PersistentTTL, nil)
-	s.replicas[1].merge = mergeAsRelease070
-	s.start(s.replicas[0])
-	s.run("a delete, b<a, b create, c reap, a<c, b<a")
-	if got := s.state(s.replicas[1]); got != "b create" {
-		t.Errorf("the znode is %q at the member of release 0.7.0, want its own create", got)
+func TestLaterCreateAtRelease070SurvivesRepeatedDeletion(t *testing.T) {
+	for mode, script := range map[tiers.CreateMode]string{
+		tiers.PersistentTTL: "a delete, b<a, b recreate, c reap, a<c, b<a",
+		tiers.Ephemeral:     "a delete, b move, c<b, b recreate, a<c, b<a",
+	} {
+		s := newReplicaSet(t, 3, mode, nil)
+		s.replicas[1].merge = mergeAsRelease070
+		s.start(s.replicas[0])
+		s.run(script)
+		if got := s.state(s.replicas[1]); got != "b recreate" {
+			s.fatalf("the znode is %q at the member of release 0.7.0, want its own create", got)
+		}
 	}
 }
 

@@ -35,6 +35,10 @@ func TestFeedReportsHiddenAndRestoredInstances(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			got, want := x.Znodes["/services/api"].Stat, a.stat(t, "/services/api")
+			if got.NumChildren != want.NumChildren {
+				t.Errorf("children of the parent in the feed = %d, want %d", got.NumChildren, want.NumChildren)
+			}
 		}
 		follow(true)
 		stop := b.keepAlive(5)

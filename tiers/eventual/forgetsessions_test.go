@@ -117,3 +117,20 @@ func TestReturningSessionReclaimsZnodeCreatedAfterItsMove(t *testing.T) {
 		})
 	})
 }
+
+func TestMovedSessionIsForgottenAfterRetention(t *testing.T) {
+	s := newReplicaSet(t, 2, tiers.Ephemeral, nil)
+	m := s.replicas[0]
+	s.start(m)
+	s.run("b move, a<b")
+	moved := m.tier.writer.moved[ownerSession]
+	for _, step := range []struct {
+		age  time.Duration
+		want int
+	}{{endedRetention, 1}, {endedRetention + time.Second, 0}} {
+		m.tier.writer.forgetSessions(moved.Add(step.age))
+		if got := m.rememberedSessions(); got != step.want {
+			t.Errorf("remembered sessions %v after the move = %d, want %d", step.age, got, step.want)
+		}
+	}
+}

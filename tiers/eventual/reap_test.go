@@ -133,3 +133,40 @@ func TestRenewalSurvivesReapingByPartitionedMember(t *testing.T) {
 		}
 	})
 }
+
+// The TTL is one second. Member a changes the znode, and b receives only the result.
+func TestZnodeIsReapedOnlyWhenDue(t *testing.T) {
+	for name, c := range map[string]struct {
+		mode        tiers.CreateMode
+		action      string
+		mountParent bool
+		millis      int64 // the time of the reaping, after the action
+		reaped      bool
+	}{
+		"at the end of a renewed TTL": {mode: tiers.PersistentTTL, action: "update", millis: 1000},
+		"after a renewed TTL":         {mode: tiers.PersistentTTL, action: "update", millis: 1001, reaped: true},
+		"setACL is no renewal":        {mode: tiers.PersistentTTL, action: "setACL", reaped: true},
+		"a child is no renewal":       {mode: tiers.PersistentTTL, action: "useChild", reaped: true},
+		"parent of a mount":           {mode: tiers.PersistentTTL, action: "update", millis: 9000, mountParent: true},
+		"unused container":            {mode: tiers.Container, action: "create", millis: 9000},
+		"before a container is empty": {mode: tiers.Container, action: "useChild", millis: -1},
+		"empty container":             {mode: tiers.Container, action: "useChild", reaped: true},
+		"persistent znode":            {action: "useChild", millis: 9000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newReplicaSet(t, 2, c.mode, nil)
+			s.run("a create, b<a, a " + c.action)
+			cutoff := s.now.UnixMilli() + c.millis
+			s.run("b<a")
+			for _, m := range s.replicas {
+				if c.mountParent {
+					m.tier.cfg.MountParents = func() []string { return []string{contestedPath} }
+				}
+				m.tier.reap(cutoff)
+				if got := !m.has(t, contestedPath); got != c.reaped {
+					t.Errorf("reaped by %s = %v, want %v", m.name, got, c.reaped)
+				}
+			}
+		})
+	}
+}

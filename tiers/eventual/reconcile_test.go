@@ -140,6 +140,9 @@ func TestReconciliationDeletesOnlyRecordsThatPeerReceivedAndLacks(t *testing.T) 
 				t.Errorf("/services/%s exists = %v, want %v", name, got, want)
 			}
 		}
+		if r := m.record("/services/hosted"); theirs.known.Covers(r.Origin, r.Seq) {
+			t.Error("the hosted znode has a record that the peer ignores, want a new one")
+		}
 		now := m.tier.known()
 		if !covers(now.known, theirs.known) {
 			t.Errorf("version vector = %v, want it to cover %v", now.known, theirs.known)

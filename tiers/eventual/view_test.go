@@ -144,3 +144,11 @@ func TestWatchIsRestoredOnlyIfZnodeIsStillMissing(t *testing.T) {
 		}
 	}
 }
+
+func TestEmptyMountCannotBeDeleted(t *testing.T) {
+	m := newReplicaSet(t, 1, tiers.Persistent, nil).replicas[0]
+	_, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Ops: []tiers.Op{remove("/services")}})
+	if !errors.Is(err, tiers.ErrBadArguments) {
+		t.Errorf("delete of a mount = %v, want ErrBadArguments", err)
+	}
+}
