@@ -36,3 +36,23 @@ func TestLongestAddressesFitInGossipMetadata(t *testing.T) {
 		t.Errorf("metadata has %d bytes, error %v; want at most %d", len(b), err, maxMeta)
 	}
 }
+
+func TestClientAddressComesFromOptionOrServerSpec(t *testing.T) {
+	for _, c := range []struct{ spec, client, want string }{
+		{"h:2888:3888;2181", "", "0.0.0.0:2181"},
+		{"h:2888:3888;c:2181", "", "c:2181"},
+		{"h:2888:3888;c:2181", "other:1", "other:1"},
+		{"h:2888:3888;c:2181", NoClient, ""},
+	} {
+		if l, err := NewListing(c.spec, c.client); err != nil || l.Client != c.want {
+			t.Errorf("NewListing(%q, %q) = %+v, %v; want client %q", c.spec, c.client, l, err, c.want)
+		}
+	}
+	for addr, want := range map[string]bool{
+		"h:2181": true, ":2181": true, "[::1]:2181": true, "h": false, "h:x": false, "a;b:2181": false,
+	} {
+		if got := ValidClientAddress(addr); got != want {
+			t.Errorf("ValidClientAddress(%q) = %v, want %v", addr, got, want)
+		}
+	}
+}

@@ -189,3 +189,27 @@ func TestMemberChangeIsValidated(t *testing.T) {
 		t.Errorf("check = %q, %v, %v, want member b and the voters %v", s.Name, voters, err, want)
 	}
 }
+
+// The member's number and rank come from the registry only if its data directory is the same.
+func TestRemovedMemberIsRecognizedByNameAndIdentity(t *testing.T) {
+	for name, c := range map[string]struct {
+		found Seat
+		want  uint32
+	}{
+		"the same member":      {Seat{Name: "d", identity: [16]byte{'d'}}, 4},
+		"an emptied directory": {Seat{Name: "d", identity: [16]byte{'x'}}, 0},
+		"another name":         {Seat{Name: "e", identity: [16]byte{'d'}}, 0},
+	} {
+		g := plannerOf("a b c d")
+		g.seats = g.seats[:3]
+		g.find = func(_ ensemble.Server, before *strong.Registered) (Seat, error) {
+			if before == nil || before.Name != "d" {
+				t.Errorf("%s: registry entry of server.4 = %+v, want member d", name, before)
+			}
+			return c.found, nil
+		}
+		if s, err := g.resolve(ensemble.Server{ID: 4}, nil); err != nil || s.number != c.want {
+			t.Errorf("%s: resolve = %+v, %v; want the number %d", name, s, err, c.want)
+		}
+	}
+}
