@@ -1,8 +1,13 @@
 package fleet
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
 func TestUnwritableDirKeepsFactsButNoPromises(t *testing.T) {
@@ -21,5 +26,40 @@ func TestUnwritableDirKeepsFactsButNoPromises(t *testing.T) {
 	}
 	if err := d.Update(vote); err == nil || d.State().Votes {
 		t.Errorf("Update() = %v with Votes %v, want an error and no vote", err, d.State().Votes)
+	}
+}
+
+func TestOpenDirAcceptsOnlyDirectoriesOfInstances(t *testing.T) {
+	for name, c := range map[string]struct {
+		file, content string
+		want          error
+	}{
+		"an instance":           {instanceFile, `{"format": 1, "name": "a"}`, nil},
+		"an application's file": {"registrations", "", nil},
+		"another file":          {"notes", "", datadir.ErrForeignDir},
+		"no name":               {instanceFile, `{"format": 1}`, datadir.ErrCorruptDir},
+		"truncated":             {instanceFile, `{"format": 1, "name": "a"`, datadir.ErrCorruptDir},
+		"a newer format":        {instanceFile, `{"format": 2, "name": "a"}`, datadir.ErrOldProgram},
+	} {
+		t.Run(name, func(t *testing.T) {
+			path := t.TempDir()
+			if err := os.WriteFile(filepath.Join(path, c.file), []byte(c.content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			d, err := OpenDir(path, "a")
+			if !errors.Is(err, c.want) {
+				t.Fatalf("OpenDir = %v, want %v", err, c.want)
+			}
+			if err != nil {
+				return
+			}
+			defer d.Close()
+			if err := os.Remove(filepath.Join(path, instanceFile)); err != nil {
+				t.Fatal(err)
+			}
+			if err := d.Update(func(*State) bool { return true }); !errors.Is(err, deletion.ErrDeleted) {
+				t.Errorf("Update after the deletion of the state = %v, want ErrDeleted", err)
+			}
+		})
 	}
 }

@@ -67,6 +67,7 @@ func TestNextChoosesVoterToRecruitOrRemove(t *testing.T) {
 		{"wait in case all voters stop", 3, "a1* b2 c3_", "", 0, ""},
 		{"all stop", 3, "a1*- b2- c3-", "", 0, ""},
 		{"failed voter is removed before the leaving one", 3, "a1* b2-% c3!", "", 0, "remove c3"},
+		{"failed voter stays if no voter serves", 3, "a1*-% b2-% c3!", "", 0, ""},
 		{"the leader leaves last", 3, "a1*-% b2-% c3", "", 0, "remove b2"},
 		{"the leader leaves", 3, "a1*-% c3", "", 0, "remove a1"},
 		{"a crashed voter is not a successor", 3, "a1*-% b2-% c3~", "", 0, ""},
@@ -163,6 +164,54 @@ func TestVoterChangesConverge(t *testing.T) {
 				t.Errorf("seed %d: zone %s has a candidate and too few voters, want balanced zones: %+v",
 					seed, c.Zone, v)
 			}
+		}
+	}
+}
+
+func TestVoterWithoutSuccessorIsRemovedInTimeForItsExit(t *testing.T) {
+	const step = 100 * time.Millisecond
+	for _, c := range []struct {
+		total   time.Duration
+		joining int // a successor is catching up, so only the deadline counts
+		want    time.Duration
+	}{
+		{4 * time.Second, 0, 2500*time.Millisecond + step},
+		{8 * time.Second, 0, 6*time.Second + step},
+		{13 * time.Second, 0, 8 * time.Second},
+		{time.Minute, 0, 8 * time.Second},
+		{12 * time.Second, 1, 8*time.Second + step},
+		{time.Minute, 1, 55*time.Second + step},
+	} {
+		v := view(3, "a1* b2 c3-", "", c.joining)
+		x := &v.Voters[2]
+		for x.Remaining = c.total; x.Remaining > 0 && Next(v).Remove != x.Name; x.Remaining -= step {
+			x.Waited += step
+		}
+		if x.Waited != c.want {
+			t.Errorf("a voter that can wait %v, with %d successors, is removed after %v, want %v",
+				c.total, c.joining, x.Waited, c.want)
+		}
+	}
+}
+
+func TestDeploymentWaitsForQuorumAndPossibleReplacements(t *testing.T) {
+	for _, c := range []struct {
+		desc               string
+		voters, candidates string
+		joining            int
+		waits              bool
+	}{
+		{"steady state", "a1* b2 c3", "a4", 0, false},
+		{"no quorum", "a1* b2~ c3~", "", 0, true},
+		{"half of the voters are down", "a1* b2~", "", 0, true},
+		{"a crashed voter can be replaced", "a1* b2 c3~", "c4", 0, true},
+		{"a crashed voter cannot be replaced", "a1* b2 c3~", "", 0, false},
+		{"a voter is stopping", "a1* b2 c3_", "c4", 0, true},
+		{"a voter is joining", "a1* b2", "", 1, true},
+		{"a voter is about to be recruited", "a1* b2", "c3", 0, true},
+	} {
+		if got := Unsettled(view(3, c.voters, c.candidates, c.joining)); (got != "") != c.waits {
+			t.Errorf("%s: Unsettled = %q, want a reason: %v", c.desc, got, c.waits)
 		}
 	}
 }
