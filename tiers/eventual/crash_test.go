@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // Close saves the member's state, so the restart uses a copy from before it.
@@ -67,4 +68,22 @@ func TestWritesFailAfterJournalIsDeleted(t *testing.T) {
 			t.Errorf("setData = %v, want ErrUnavailable", err)
 		}
 	})
+}
+
+// Without its vector, a restarted member would accept records whose tombstones it has dropped.
+func TestCompactedJournalKeepsVersionVector(t *testing.T) {
+	dir, want := t.TempDir(), crdt.Vector{remoteOrigin: 5}
+	j, err := openJournal(dir, crdt.New(), unlimitedDisk(), nil, testLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { j.file.Close() }()
+	j.all = func() []*crdt.Record { return nil }
+	j.known = func() *message { return &message{known: want, dropped: want} }
+	if err := j.rewriteIfItFits(true); err != nil {
+		t.Fatal(err)
+	}
+	if m := load(t, dir); !covers(m.Known(), want) || !covers(m.Dropped(), want) {
+		t.Errorf("vectors after a compaction = %v and %v, want %v", m.Known(), m.Dropped(), want)
+	}
 }

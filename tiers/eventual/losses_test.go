@@ -81,3 +81,20 @@ func TestOutdatedTombstoneDoesNotHideLastChange(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyExpiredZnodesAreListedAsLost(t *testing.T) {
+	for script, want := range map[string][]string{
+		"a expire, b<a": {"initial"},
+		"a close, b<a":  nil,
+		"a delete, b<a": nil,
+	} {
+		s := newReplicaSet(t, 2, tiers.Ephemeral, nil)
+		s.start(s.replicas[0])
+		s.run(script)
+		for _, m := range s.replicas {
+			if got := m.lostData(t, "/services"); !slices.Equal(got, want) {
+				t.Errorf("lost znodes at %s after %s = %q, want %q", m.name, script, got, want)
+			}
+		}
+	}
+}

@@ -155,6 +155,9 @@ func (s *replicaSet) collect(m *replica) {
 		m.pushed++
 		s.written++
 	}
+	if written := m.tier.writer.seq; uint64(m.pushed) != written {
+		s.fatalf("%s has published %d records, want all %d", m.name, m.pushed, written)
+	}
 	if s.written > maxRecords {
 		s.fatalf("the members have written %d records, want an end to their repairs", s.written)
 	}

@@ -52,3 +52,14 @@ func TestConditionalRestoreOverwritesOnlyTheStateThatWasSeen(t *testing.T) {
 		})
 	}
 }
+
+func TestConditionalRestoreReplacesZnodeOfEndedSession(t *testing.T) {
+	s := newReplicaSet(t, 1, tiers.Ephemeral, registerWithoutQuorum())
+	m := s.replicas[0]
+	s.start(m)
+	s.register.lives[ownerSession] = LifeEnded
+	saved := &Imported{Path: contestedPath, Data: []byte("saved"), ACL: tiers.OpenACL}
+	if err := NewImporter(m.tier).RestoreIf(saved, tiers.Stat{}); err != nil || s.state(m) != "saved" {
+		t.Errorf("RestoreIf = %v and left %q, want the saved data", err, s.state(m))
+	}
+}

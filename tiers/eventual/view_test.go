@@ -152,3 +152,12 @@ func TestEmptyMountCannotBeDeleted(t *testing.T) {
 		t.Errorf("delete of a mount = %v, want ErrBadArguments", err)
 	}
 }
+
+func TestNewMountFiresItsWatch(t *testing.T) {
+	m, events := newReplicaSet(t, 1, tiers.Persistent, nil).replicas[0], make(chan tiers.Event, 1)
+	err := errors.Join(m.tier.AddWatch("/new", tiers.ScopeData, watcher(events)),
+		m.tier.SetMounts([]string{"/services", "/new"}))
+	if err != nil || len(events) != 1 {
+		t.Errorf("SetMounts = %v with %d events, want one event", err, len(events))
+	}
+}
