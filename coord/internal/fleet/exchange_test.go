@@ -57,3 +57,30 @@ func TestInstanceAdoptsOnlyItsOwnClusterOrSuccessorOfLostOne(t *testing.T) {
 		})
 	}
 }
+
+func TestRecruitedInstanceRecordsVoteBeforeItStartsOneMember(t *testing.T) {
+	for desc, c := range map[string]struct {
+		cluster  string
+		prepare  func(*Instance)
+		accepted bool
+	}{
+		"its own cluster": {"own", func(*Instance) {}, true},
+		"another cluster": {"other", func(*Instance) {}, false},
+		"stopped":         {"own", (*Instance).Stop, false},
+		"stopping":        {"own", func(i *Instance) { i.BeginHandover(t.Context()) }, false},
+		"unwritable":      {"own", func(i *Instance) { i.dir.path += "/missing" }, false},
+	} {
+		i := idleInstance(t)
+		c.prepare(i)
+		for range 2 { // the leader repeats a request whose response is lost
+			_, err := i.handleRecruit(t.Context(), nil, []byte(`{"cluster": "`+c.cluster+`"}`))
+			if (err == nil) != c.accepted {
+				t.Errorf("%s: handleRecruit = %v, want accepted: %v", desc, err, c.accepted)
+			}
+			if votes, starts := i.dir.State().Votes, len(i.assignments) == 1; votes != c.accepted ||
+				starts != c.accepted {
+				t.Fatalf("%s: Votes = %v, starts a member = %v; want %v", desc, votes, starts, c.accepted)
+			}
+		}
+	}
+}

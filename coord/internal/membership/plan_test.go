@@ -100,6 +100,7 @@ func TestReconfigRequestIsPlannedAsMemberChangesOrRejected(t *testing.T) {
 		{"demote", "a b c", "", request{Joining: observer(3, "c")}, "demote c", nil},
 		{"an unknown ID matches by address", "a b c", "",
 			request{Joining: observer(9, "c")}, "demote c", nil},
+		{"an observer is left alone", "a b c d~", "", request{Leaving: "2"}, "remove b", nil},
 		{"an unknown leaving ID is ignored", "a b c", "", request{Leaving: "9"}, "", nil},
 		{"additions precede removals", "a b c", "",
 			request{Joining: voter(4, "d"), Leaving: "2"}, "voter d, remove b", nil},
