@@ -100,8 +100,11 @@ func TestLocalSessionIsHandedOverWithoutLogWrite(t *testing.T) {
 // member restarts.
 func TestEndedSessionStaysEndedAfterHomeRestart(t *testing.T) {
 	for name, end := range map[string]func(*member, tiers.Lease){
-		"closed":  func(m *member, l tiers.Lease) { m.Close(m.c.t.Context(), l) },
-		"expired": func(*member, tiers.Lease) { advance(7 * time.Second) },
+		"closed": func(m *member, l tiers.Lease) { m.Close(m.c.t.Context(), l) },
+		"expired": func(m *member, l tiers.Lease) {
+			m.Touch(l.ID)
+			advance(7 * time.Second)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runCluster(t, 3, func(t *testing.T, c *cluster) {
@@ -244,6 +247,7 @@ func TestSessionExpiredAtNewHostCannotBeAttached(t *testing.T) {
 		a, b := c.members[0], c.members[1]
 		l, _ := a.open(5 * time.Second)
 		b.mustAttach(l)
+		b.Touch(l.ID)
 		advance(7 * time.Second) // the session expires at b; a knows only that it moved there
 		for _, m := range c.members {
 			_, _, err := m.attach(l)

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -29,8 +28,8 @@ func (m *Manager) fetch(ctx context.Context, batch []*attachRequest) {
 	applied, now := caughtUpZxid(m.cfg.Replicated), time.Now()
 	var registered, unknown []*attachRequest
 	for _, c := range batch {
-		if err := ctxerr.Of(ctx); err != nil { // the client has gone to another member
-			m.finish(c, tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err))
+		if err := abandoned(ctx); err != nil {
+			m.finish(c, tiers.Lease{}, err)
 			continue
 		}
 		if fresh && now.Sub(c.arrived) < minClientWait {
@@ -137,7 +136,7 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 	}
 	s := m.setHolder(c.id, c.timeout, c.disconnect)
 	s.setConnection(c.connection, true)
-	s.silentHost, s.movedAt, s.unconfirmed = how.silentHost, s.lastHeartbeat, c.contested
+	s.silentHost, s.movedAt, s.unconfirmed = how.silentHost, s.lastHeartbeat, true
 	s.ownership.Attach(c.arrived, c.seen)
 	s.asOf = max(s.asOf, c.asOf)
 	// Initialize the entry completely before releasing mu, because the client may attach again on
@@ -197,6 +196,8 @@ func (m *Manager) install(ctx context.Context, c *attachRequest, how arrival) (t
 		if errors.Is(err, tiers.ErrSessionExpired) {
 			m.end(s)
 		} else {
+			// Without a record, the session's home would report that it has ended.
+			m.moved[c.id] = forwardingRecord{at: time.Now()}
 			m.drop(s, err)
 		}
 	}

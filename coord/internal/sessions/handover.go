@@ -101,9 +101,6 @@ func (m *Manager) give(h Handover, to string) (Answer, error) {
 	case m.closedIDs.has(id):
 		return Answer{Ended: true}, nil
 	case s == nil:
-		if r := m.attaching[id]; r != nil && m.cfg.Peers != nil && to != m.cfg.Peers.Self() {
-			r.contested = true
-		}
 		was := m.moved[id]
 		if to != "" && was.to == to && !was.reported && time.Since(was.at) < handoverRetryWindow {
 			return Answer{Held: true, Timeout: was.timeout}, nil

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -72,9 +71,9 @@ func (s *session) arrivalZxid(r Replicated) tiers.Zxid {
 // attachThroughLog moves registered sessions to this member by committing a log entry for each.
 // After that entry, the replicated tree rejects the session's transactions from its previous host.
 func (m *Manager) attachThroughLog(ctx context.Context, batch []*attachRequest) {
-	if err := ctxerr.Of(ctx); err != nil {
+	if err := abandoned(ctx); err != nil {
 		for _, c := range batch {
-			m.finish(c, tiers.Lease{}, fmt.Errorf("%w: %w", tiers.ErrUnavailable, err))
+			m.finish(c, tiers.Lease{}, err)
 		}
 		return
 	}
