@@ -31,6 +31,7 @@ type cluster struct {
 	t       *testing.T
 	net     *simnet.Net
 	members []*member
+	batched bool // a request for one session shares its call with others; see batchingPeers
 
 	mu     sync.Mutex
 	zxid   tiers.Zxid               // guarded by mu; of the last commit
@@ -64,13 +65,22 @@ type member struct {
 	routeMoving func() tiers.Tier // called for each route lookup of movingPath
 }
 
-// runCluster runs f with a cluster of n members on fake time.
+// runCluster runs f with a cluster of n members on fake time. Members use different methods to
+// request one session and several, so f runs once with each.
 func runCluster(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
+	t.Run("single", func(t *testing.T) { runClusterOnce(t, n, false, f) })
+	if n > 1 {
+		t.Run("batched", func(t *testing.T) { runClusterOnce(t, n, true, f) })
+	}
+}
+
+func runClusterOnce(t *testing.T, n int, batched bool, f func(t *testing.T, c *cluster)) {
+	t.Helper()
 	faketime.Test(t, func(t *testing.T) {
 		c := &cluster{
-			t: t, net: simnet.New(1), zxid: 7, live: make(map[tiers.SessionID]host),
+			t: t, net: simnet.New(1), batched: batched, zxid: 7, live: make(map[tiers.SessionID]host),
 			ended: make(map[tiers.SessionID]bool), owners: make(map[tiers.SessionID]bool),
 			away: make(map[string]time.Time), deathTimeUnknown: make(map[string]bool),
 		}
@@ -88,6 +98,28 @@ func runCluster(t *testing.T, n int, f func(t *testing.T, c *cluster)) {
 		}()
 		f(t, c)
 	})
+}
+
+// batchingPeers sends a request for one session between two requests for sessions that do not exist.
+type batchingPeers struct{ *sessions.Network }
+
+func (p batchingPeers) Take(
+	ctx context.Context, requests []sessions.Handover,
+	answered func([]sessions.Taken), late func(int, sessions.Answer),
+) {
+	if len(requests) > 1 {
+		p.Network.Take(ctx, requests, answered, late)
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	batch := []sessions.Handover{{Session: 1}, requests[0], {Session: 2}}
+	p.Network.Take(ctx, batch, func(taken []sessions.Taken) {
+		if i := slices.IndexFunc(taken, func(x sessions.Taken) bool { return x.Index == 1 }); i >= 0 {
+			answered([]sessions.Taken{{Answers: taken[i].Answers}})
+			cancel()
+		}
+	}, func(i int, a sessions.Answer) { late(i-1, a) })
 }
 
 func (m *member) addr() string { return fmt.Sprintf("10.0.0.%d:7400", m.number) }
@@ -111,11 +143,15 @@ func (m *member) start() {
 	m.eventual, m.own = newEventual(), newEventual()
 	m.peers = sessions.NewNetwork(m.name,
 		port, m.c.gossip, m.c.nameOf, slog.New(slog.DiscardHandler))
+	var peers sessions.Peers = m.peers
+	if m.c.batched {
+		peers = batchingPeers{m.peers}
+	}
 	m.Manager = sessions.New(sessions.Config{
 		Replicated: m.strong, Trees: []sessions.Tree{
 			{Name: "gossip", Tier: m.eventual, Required: true}, {Name: "own", Tier: m.own},
 		},
-		Router: &router{m: m}, Peers: m.peers, LastAlive: m.lastAlive,
+		Router: &router{m: m}, Peers: peers, LastAlive: m.lastAlive,
 		Tick: tick, Min: minTimeout, Max: maxTimeout,
 	})
 	m.peers.Serve(m.Manager)
@@ -216,6 +252,8 @@ type strong struct {
 	last     tiers.Zxid // guarded by mu; the last zxid applied before then
 	// beforeOpen and afterOpen run around each OpOpenSession. Set them before any submission.
 	beforeOpen, afterOpen func(tiers.SessionID)
+	// reject, if not nil, can fail a transaction at its commit. Set it before any submission.
+	reject func(*tiers.Txn) error
 }
 
 func (s *strong) Number() (uint32, uint32, bool) { return s.m.number, s.m.incarnation, true }
@@ -366,6 +404,11 @@ func (s *strong) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 }
 
 func (s *strong) apply(txn *tiers.Txn) error {
+	if s.reject != nil {
+		if err := s.reject(txn); err != nil {
+			return err
+		}
+	}
 	c, self, id := s.m.c, host{member: s.m.number, incarnation: s.m.incarnation}, txn.Session
 	c.mu.Lock()
 	h, live := c.live[id]

@@ -3,6 +3,7 @@ package sessions_test
 import (
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -35,8 +36,8 @@ func (m *member) attachAll(leases ...tiers.Lease) []timedResult {
 	return results
 }
 
-// serveOnlyHandovers replaces the member's peer server, and returns the count of its calls.
-func (m *member) serveOnlyHandovers(batches bool) (calls *atomic.Int64, stop func() error) {
+// replacePeerServer stops the member's peer server, and returns the listener for another.
+func (m *member) replacePeerServer() net.Listener {
 	t := m.c.t
 	if err := errors.Join(m.peers.Close(), m.port.Close()); err != nil {
 		t.Fatal(err)
@@ -46,13 +47,19 @@ func (m *member) serveOnlyHandovers(batches bool) (calls *atomic.Int64, stop fun
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.port, calls = port, new(atomic.Int64)
-	s := sessions.ServeHandoversForTest(port.Listener(peernet.Sessions), m.Manager, batches, calls)
+	m.port = port
+	return port.Listener(peernet.Sessions)
+}
+
+// serveOnlyHandovers replaces the member's peer server, and returns the count of its calls.
+func (m *member) serveOnlyHandovers(batches bool) (calls *atomic.Int64, stop func() error) {
+	calls = new(atomic.Int64)
+	s := sessions.ServeHandoversForTest(m.replacePeerServer(), m.Manager, batches, calls)
 	return calls, s.Close
 }
 
 func TestBatchSharesCatchUpAndQueries(t *testing.T) {
-	const count = 50
+	const count = 1100 // more than an agent's connection buffers
 	for name, x := range map[string]struct {
 		batches bool
 		queries int64
