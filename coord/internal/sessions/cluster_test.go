@@ -62,7 +62,8 @@ type member struct {
 	port        *peernet.Port
 	peers       *sessions.Network
 	lastAlive   time.Time
-	routeMoving func() tiers.Tier // called for each route lookup of movingPath
+	routeMoving func() tiers.Tier      // called for each route lookup of movingPath
+	configure   func(*sessions.Config) // see restartWith; may be nil
 }
 
 // runCluster runs f with a cluster of n members on fake time. Members use different methods to
@@ -122,13 +123,13 @@ func (p batchingPeers) Take(
 	}, func(i int, a sessions.Answer) { late(i-1, a) })
 }
 
-func (m *member) addr() string { return fmt.Sprintf("10.0.0.%d:7400", m.number) }
+func (m *member) ip() string   { return fmt.Sprintf("10.0.0.%d", m.number) }
+func (m *member) addr() string { return m.ip() + ":7400" }
 
 // start starts a new incarnation of the member.
 func (m *member) start() {
 	t := m.c.t
-	port, err := peernet.Open(m.c.net.Host(fmt.Sprintf("10.0.0.%d", m.number)),
-		m.addr(), peernet.Options{})
+	port, err := peernet.Open(m.c.net.Host(m.ip()), m.addr(), peernet.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -147,17 +148,30 @@ func (m *member) start() {
 	if m.c.batched {
 		peers = batchingPeers{m.peers}
 	}
-	m.Manager = sessions.New(sessions.Config{
+	cfg := sessions.Config{
 		Replicated: m.strong, Trees: []sessions.Tree{
 			{Name: "gossip", Tier: m.eventual, Required: true}, {Name: "own", Tier: m.own},
 		},
 		Router: &router{m: m}, Peers: peers, LastAlive: m.lastAlive,
 		Tick: tick, Min: minTimeout, Max: maxTimeout,
-	})
+	}
+	if m.configure != nil {
+		m.configure(&cfg)
+	}
+	m.Manager = sessions.New(cfg)
 	m.peers.Serve(m.Manager)
 	m.c.mu.Lock()
 	delete(m.c.away, m.name)
 	m.c.mu.Unlock()
+}
+
+// restartWith restarts all members with a changed configuration.
+func (c *cluster) restartWith(configure func(*sessions.Config)) {
+	for _, m := range c.members {
+		m.stop()
+		m.configure = configure
+		m.start()
+	}
 }
 
 // stop stops the member, while gossip still reports it as alive.

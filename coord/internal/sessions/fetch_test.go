@@ -42,8 +42,7 @@ func (m *member) replacePeerServer() net.Listener {
 	if err := errors.Join(m.peers.Close(), m.port.Close()); err != nil {
 		t.Fatal(err)
 	}
-	port, err := peernet.Open(m.c.net.Host(fmt.Sprintf("10.0.0.%d", m.number)), m.addr(),
-		peernet.Options{})
+	port, err := peernet.Open(m.c.net.Host(m.ip()), m.addr(), peernet.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
