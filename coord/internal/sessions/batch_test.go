@@ -71,7 +71,7 @@ func (m *member) attachEntries(g grouping, entries []*batchEntry) {
 	}
 }
 
-// expectConnection checks that only an agent that names the given connection may reattach a session.
+// expectConnection checks that an agent may reattach a session only for the given connection.
 func (m *member) expectConnection(name string, l tiers.Lease, id uint64) {
 	t := m.c.t
 	t.Helper()

@@ -101,7 +101,7 @@ func runClusterOnce(t *testing.T, n int, batched bool, f func(t *testing.T, c *c
 	})
 }
 
-// batchingPeers sends a request for one session between two requests for sessions that do not exist.
+// batchingPeers sends a single request between two requests for sessions that do not exist.
 type batchingPeers struct{ *sessions.Network }
 
 func (p batchingPeers) Take(

@@ -2,6 +2,7 @@ package sessions_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -44,8 +45,10 @@ func TestAttachWaitsOnlyForLastHost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runCluster(t, 5, func(t *testing.T, c *cluster) {
 				l, _ := c.members[0].open(10 * time.Second)
-				c.members[1].mustAttach(l)
-				c.members[2].mustAttach(l)
+				for _, m := range c.members[1:3] {
+					m.mustAttach(l)
+					synctest.Wait() // a request that is still in flight could take the session back
+				}
 				if x.lastStops {
 					c.members[2].stop()
 				}

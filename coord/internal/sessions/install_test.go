@@ -43,7 +43,8 @@ func TestArrivingOwnerOfEventualZnodesIsRegistered(t *testing.T) {
 }
 
 func TestSessionEndsInAllTreesOnlyIfEventualTierHasExpiredIt(t *testing.T) {
-	for name, failure := range map[string]error{"expired": tiers.ErrSessionExpired, "down": tiers.ErrUnavailable} {
+	failures := map[string]error{"expired": tiers.ErrSessionExpired, "down": tiers.ErrUnavailable}
+	for name, failure := range failures {
 		t.Run(name, func(t *testing.T) {
 			runCluster(t, 2, func(t *testing.T, c *cluster) {
 				from, to := c.members[0], c.members[1]

@@ -24,6 +24,10 @@ type grouping struct {
 
 func oneBatch(all []int) [][]int { return [][]int{all} }
 
+func batchesOf(size int) func([]int) [][]int {
+	return func(all []int) [][]int { return slices.Collect(slices.Chunk(all, size)) }
+}
+
 // batches returns the batches for n requests.
 func (g grouping) batches(n int) [][]int {
 	all := make([]int, n)
@@ -37,14 +41,15 @@ func (g grouping) batches(n int) [][]int {
 func forEachGrouping(t *testing.T, f func(*testing.T, *cluster, grouping)) {
 	t.Parallel()
 	for name, g := range map[string]grouping{
-		"one at a time": {split: func(all []int) [][]int { return slices.Collect(slices.Chunk(all, 1)) }},
-		"pairs":         {split: func(all []int) [][]int { return slices.Collect(slices.Chunk(all, 2)) }},
+		"one at a time": {split: batchesOf(1)},
+		"pairs":         {split: batchesOf(2)},
 		"one batch":     {split: oneBatch},
 		"reversed": {split: func(all []int) [][]int {
 			slices.Reverse(all)
 			return oneBatch(all)
 		}},
-		"release 0.6.0": {split: oneBatch, old: true},
+		"release 0.6.0":          {split: oneBatch, old: true},
+		"pairs at release 0.6.0": {split: batchesOf(2), old: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runClusterOnce(t, 3, false, func(t *testing.T, c *cluster) { f(t, c, g) })
@@ -271,7 +276,7 @@ func TestTakeRetriesAfterLostResponse(t *testing.T) {
 			asker.take(sessions.Handover{Session: 1}) // connects the members
 			c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
 			handedOver := 10 * time.Millisecond
-			if g.old {
+			if g.old && len(batch) > 1 {
 				handedOver += 20 * time.Millisecond // the batch is rejected first
 			}
 			time.AfterFunc(handedOver+5*time.Millisecond, func() { c.net.Reset("10.0.0.1", "10.0.0.2") })
