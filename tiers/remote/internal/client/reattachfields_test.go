@@ -16,8 +16,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// recordAttaches returns a function that lists the attach requests since its last call. edit, if not
-// nil, runs for each request before the member executes it.
+// recordAttaches returns a function that lists the attach requests since its last call. edit, if
+// not nil, runs for each request before the member executes it.
 func (h *testCluster) recordAttaches(edit func(*resume.Request)) (take func() []resume.Request) {
 	var mu sync.Mutex
 	var all []resume.Request

@@ -68,6 +68,11 @@ func (s *scriptedTable) Detach(l tiers.Lease) {
 	s.detached = append(s.detached, l)
 }
 
+// Close returns the lease's Grip as the zxid.
+func (s *scriptedTable) Close(_ context.Context, l tiers.Lease) *tiers.Pending {
+	return tiers.Completed(tiers.Receipt{Zxid: tiers.Zxid(l.Grip)}, nil)
+}
+
 // batchingTable adds resume.Table.
 type batchingTable struct{ *scriptedTable }
 
@@ -87,14 +92,16 @@ type scriptedAgent struct {
 	frames   chan protocol.Frame
 }
 
-// withScriptedAgent runs f with a table that resumes batches, and with one that cannot. It then checks
-// that the closed connection has released its quota.
+// withScriptedAgent runs f with a table that resumes batches, and with one that cannot. It then
+// checks that the closed connection has released its quota.
 func withScriptedAgent(t *testing.T, f func(*testing.T, *scriptedAgent)) {
 	for name, batching := range map[string]bool{"batches": true, "single attaches": false} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				table := &scriptedTable{start: time.Now(), waiting: make(map[tiers.SessionID]resume.Request)}
-				s := &Server{ctx: t.Context(), cfg: Config{Sessions: table}}
+				s := &Server{ctx: t.Context(), cfg: Config{
+					Sessions: table, Tier: scriptedThrottler{dropped: make(chan tiers.SessionID, 10)},
+				}}
 				if batching {
 					s.cfg.Sessions = batchingTable{table}
 				}
@@ -369,6 +376,70 @@ func TestSessionQuotaRejectsOnlyExcessOfBatch(t *testing.T) {
 		got := a.response(3)
 		if err := got.Err.Decode(); !errors.Is(err, tiers.ErrUnavailable) {
 			t.Errorf("attach above the quota = %v, want ErrUnavailable", err)
+		}
+	})
+}
+
+func TestInvalidRequestEndsBatchThatPrecedesIt(t *testing.T) {
+	withScriptedAgent(t, func(t *testing.T, a *scriptedAgent) {
+		a.send(a.attaches(2), a.encode(protocol.KindAttach, 1, "text"))
+		if a.ac.link.Err() == nil {
+			t.Error("the connection is open after a malformed request, want it closed")
+		}
+	})
+}
+
+// An agent closes a session that it has not attached here if the close follows a failover.
+func TestCloseAttachesItsSessionFirst(t *testing.T) {
+	withScriptedAgent(t, func(t *testing.T, a *scriptedAgent) {
+		for id, failure := range map[tiers.SessionID]error{1: nil, 2: tiers.ErrSessionMoved} {
+			q := attachOf(int64(id))
+			a.send(a.encode(protocol.KindClose, 7, &protocol.CloseSession{Attachment: 5, Lease: *q}))
+			r := a.request(id)
+			if string(r.Password) != string(q.Password) || r.Connection.ID != q.Connection {
+				t.Errorf("request = %+v, want the fields of %+v", r, q)
+			}
+			r.Done(resume.Result{Lease: leaseOf(id), Err: failure})
+			var response protocol.Response
+			a.receive(protocol.KindResponse, 7, &response)
+			if got, err := response.Decode(); !errors.Is(err, failure) || err == nil && got.Zxid != tiers.Zxid(id) {
+				t.Errorf("close of session %v = %+v, %v; want its receipt, or the error %v", id, got, err, failure)
+			}
+		}
+	})
+}
+
+// scriptedThrottler rejects new sessions, and records whose delayed writes it was told to drop.
+type scriptedThrottler struct {
+	tiers.Tier
+	dropped chan tiers.SessionID
+}
+
+func (scriptedThrottler) Enter() (func(), error)    { return func() {}, tiers.ErrUnavailable }
+func (scriptedThrottler) LetGo(tiers.SessionID)     {}
+func (s scriptedThrottler) Drop(id tiers.SessionID) { s.dropped <- id }
+
+func TestRateLimitsApplyToNewSessionsAndEndWithLostOnes(t *testing.T) {
+	withScriptedAgent(t, func(t *testing.T, a *scriptedAgent) {
+		dropped := a.ac.tier.(scriptedThrottler).dropped
+		a.send(a.encode(protocol.KindOpen, numberOf(0), &protocol.Attach{Counts: true}))
+		if got := a.response(0); !errors.Is(got.Err.Decode(), tiers.ErrUnavailable) {
+			t.Errorf("open = %v, want the error of the rate limit", got.Err.Decode())
+		}
+		var holders []resume.Request
+		for number := range uint64(2) {
+			a.send(a.encode(protocol.KindAttach, number+1, attachOf(1)))
+			r := a.request(1)
+			r.Done(resume.Result{Lease: leaseOf(1)})
+			a.receive(protocol.KindResponse, number+1, new(protocol.AttachResponse))
+			holders = append(holders, r)
+		}
+		synctest.Wait()
+		for want, r := range holders { // only the loss of the second leaves the session without a holder
+			r.Disconnect(tiers.ErrSessionMoved)
+			if len(dropped) != want {
+				t.Errorf("delayed writes were dropped %d times after loss %d, want %d", len(dropped), want+1, want)
+			}
 		}
 	})
 }
