@@ -12,8 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// observer is one way for a client to learn of a change at path. It prepares that before the change,
-// and returns the function that learns of it.
+// observer is one way for a client to learn of a change that q shows. It is called before the
+// change, and returns the function that learns of it, or nil if that needs no call.
 type observer func(ctx context.Context, t *testing.T, tier *Tier, q tiers.Query) (learn func())
 
 func feedObserver(cached bool) observer {
@@ -34,6 +34,15 @@ func feedObserver(cached bool) observer {
 			}
 		}
 	}
+}
+
+// eventObserver learns of the change as soon as the cache has it.
+func eventObserver(_ context.Context, t *testing.T, tier *Tier, _ tiers.Query) func() {
+	if err := tier.AddWatch("/fast", tiers.ScopeRecursive, new(events)); err != nil {
+		t.Fatal(err)
+	}
+	<-time.After(time.Second)
+	return nil
 }
 
 var readObservers = map[string]observer{
@@ -62,13 +71,15 @@ func TestReadIncludesWritesBeforeAnyChangeThatClientHasSeen(t *testing.T) {
 		path string
 		ops  []tiers.Op
 	}{
-		"data":            {"/fast/dir/x", []tiers.Op{set("/fast/dir/x", "new")}},
-		"ACL":             {"/fast/dir/x", []tiers.Op{acl}},
-		"creation":        {"/fast/dir/y", []tiers.Op{create("/fast/dir/y")}},
-		"children":        {"/fast/dir", []tiers.Op{remove("/fast/dir/x")}},
-		"deletion":        {"/fast/dir/x", []tiers.Op{remove("/fast/dir/x")}},
-		"deleted parent":  {"/fast/dir/x", []tiers.Op{remove("/fast/dir/x"), remove("/fast/dir")}},
-		"deleted subtree": {"/fast/dir/x", []tiers.Op{remove("/fast/dir/x"), remove("/fast/dir"), remove("/fast/other"), remove("/fast")}},
+		"data":           {"/fast/dir/x", []tiers.Op{set("/fast/dir/x", "new")}},
+		"ACL":            {"/fast/dir/x", []tiers.Op{acl}},
+		"creation":       {"/fast/dir/y", []tiers.Op{create("/fast/dir/y")}},
+		"children":       {"/fast/dir", []tiers.Op{remove("/fast/dir/x")}},
+		"deletion":       {"/fast/dir/x", []tiers.Op{remove("/fast/dir/x")}},
+		"deleted parent": {"/fast/dir/x", []tiers.Op{remove("/fast/dir/x"), remove("/fast/dir")}},
+		"deleted subtree": {"/fast/dir/x", []tiers.Op{
+			remove("/fast/dir/x"), remove("/fast/dir"), remove("/fast/other"), remove("/fast"),
+		}},
 	}
 	type client struct {
 		learns, reads tiers.SessionID
@@ -103,10 +114,12 @@ func TestReadIncludesWritesBeforeAnyChangeThatClientHasSeen(t *testing.T) {
 			synctest.Wait()
 			applyOps(t, tree, ops...)
 			<-time.After(100 * time.Millisecond)
-			if got := read(); got != "" {
-				t.Fatalf("Read(/slow) before the client has seen a change = %q, want the cached value", got)
+			if learn != nil {
+				if got := read(); got != "" {
+					t.Fatalf("Read(/slow) before the client has seen a change = %q, want the cached value", got)
+				}
+				learn()
 			}
-			learn()
 			if got := read(); got != "new" {
 				t.Errorf("Read(/slow) after the client has seen a later change = %q, want new", got)
 			}
@@ -119,6 +132,9 @@ func TestReadIncludesWritesBeforeAnyChangeThatClientHasSeen(t *testing.T) {
 					run(t, observe, c, x.path, x.ops)
 				})
 			}
+		}
+		if change != "ACL" { // which has no event
+			t.Run(change+"/event", func(t *testing.T) { run(t, eventObserver, client{reads: 1}, x.path, x.ops) })
 		}
 		for name, cached := range map[string]bool{"feed from the cache": true, "feed from the member": false} {
 			t.Run(change+"/"+name, func(t *testing.T) {

@@ -39,6 +39,7 @@ func TestUpstreamFeedIsOrderedWithReads(t *testing.T) {
 	}
 	for name, x := range map[string]struct {
 		offline bool
+		rebuilt bool // the agent switches to another cluster before the first batch
 		steps   []step
 	}{
 		"current source": {steps: []step{{state(10, changes), true, 10}, {state(12, changes), true, 12}}},
@@ -46,6 +47,7 @@ func TestUpstreamFeedIsOrderedWithReads(t *testing.T) {
 			{state(8, changes), false, 10}, {state(9, nil), false, 10}, {state(11, nil), true, 11},
 		}},
 		"source lags offline": {offline: true, steps: []step{{state(9, changes), true, 10}}},
+		"rebuilt cluster":     {rebuilt: true, steps: []step{{state(3, changes), true, 3}}},
 		"eventual route":      {steps: []step{{state(0, changes), true, 10}}},
 		"update of several batches": {steps: []step{
 			{state(10, changes), true, 10}, {&tiers.Batch{Changes: changes}, false, 10}, {state(13, nil), true, 13},
@@ -67,6 +69,10 @@ func TestUpstreamFeedIsOrderedWithReads(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer f.Close()
+				if x.rebuilt {
+					tier.mirror.reset()
+					tier.marks.forget()
+				}
 				for i, s := range x.steps {
 					up.next = s.batch
 					b, err := f.Next(t.Context())
