@@ -14,15 +14,16 @@ const rejectionPeriod = 10 * time.Minute
 func (m *Mirror) Keep(path string) *Copy {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	c, ok := m.copies.Nearest(path)
-	if !ok {
-		if m.ctx.Err() != nil {
-			return nil
-		}
-		c = m.begin(path)
+	if c, ok := m.copies.Nearest(path); ok {
+		c.pinned.Store(true)
+		return c
 	}
-	c.pinned.Store(true)
-	return c
+	if m.ctx.Err() != nil {
+		return nil
+	}
+	c := newCopy(m, path)
+	c.pinned.Store(true) // before it starts loading, which is otherwise subject to Config.Room
+	return m.start(c)
 }
 
 // Use returns the cached subtree that contains path, and starts caching path if there is none.
