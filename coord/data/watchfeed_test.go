@@ -293,3 +293,67 @@ func TestOnFreshAppliesOnlyToWatch(t *testing.T) {
 		wantOpError(t, err, tiers.ErrBadArguments, "/a")
 	})
 }
+
+// A watch that returns from reads to a feed must report the deletions that it has missed.
+func TestWatchReportsDeletionsWhenFeedTakesOver(t *testing.T) {
+	for name, c := range map[string]struct {
+		deleted string
+		want    []string
+	}{
+		"hidden znode":  {"/a/secret", []string{"deleted /a/secret"}},
+		"whole subtree": {"/a", []string{"deleted /a/secret", "deleted /a"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onReplicas(t, func(t *testing.T, r *replicas, watched *tree) {
+				r.put("/a/secret", "1")
+				x := startIndex(t, watched, "/a", indexOptions{})
+				x.takeEvents()
+				for _, tr := range r.all {
+					setReadable(t, tr, "/a/secret", false)
+				}
+				<-time.After(10 * feedPause) // the watch now reads from the first replica
+				r.all[1].remove(c.deleted, data.Recursive())
+				r.failOver(1)
+				<-time.After(5 * time.Second)
+				wantIndexEvents(t, x, c.want...)
+			})
+		})
+	}
+}
+
+// After a move to the eventual tier, a feed can report its Seq before the route's contract changes.
+func TestWatchMarksNoStateOfEventualTreeAsConsistent(t *testing.T) {
+	for name, p := range map[string]tiers.Progress{"member": {Seq: 1}, "agent": {MemberSeq: 1}} {
+		t.Run(name, func(t *testing.T) {
+			onReplicas(t, func(t *testing.T, r *replicas, watched *tree) {
+				r.edit = func(b *tiers.Batch) *tiers.Batch { b.Progress = p; return b }
+				r.put("/a/b", "1")
+				if e := startIndex(t, watched, "/a", indexOptions{}).marks[0]; e.Consistent {
+					t.Errorf("Complete event = %+v, want an inconsistent mark", e)
+				}
+			})
+		})
+	}
+}
+
+// The time of the child's deletion is unknown, because no ancestor has remained to record it.
+func TestWatchDeletesRecreatedParentAfterItsEarlierChild(t *testing.T) {
+	onReplicas(t, func(t *testing.T, r *replicas, watched *tree) {
+		tr := r.all[0]
+		tr.put("/a/b/c", "")
+		var gate sync.WaitGroup
+		x := startIndex(t, watched, "/a", indexOptions{onEvent: func(data.Event) { gate.Wait() }})
+		x.takeEvents()
+		gate.Add(1)
+		for _, write := range []func(){
+			func() { tr.put("/a", "blocks the consumer") }, func() { tr.remove("/a", data.Recursive()) },
+			func() { tr.put("/a/b", "") }, func() { tr.remove("/a/b") },
+		} {
+			write()
+			<-time.After(feedPause)
+		}
+		gate.Done()
+		<-time.After(feedPause)
+		wantIndexEvents(t, x, "present /a", "present /a", "deleted /a/b/c", "deleted /a/b")
+	})
+}
