@@ -137,3 +137,20 @@ func mustParseWriteID(t *testing.T, text string) tiers.WriteID {
 	}
 	return id
 }
+
+// The recreated znode has the version that Update has read.
+func TestUpdateWithoutZxidChecksRetriesAfterRecreationDuringModify(t *testing.T) {
+	tr := withoutExtendedOps(t)
+	tr.put("/t", "old")
+	_, err := data.Update(t.Context(), tr, "/t", func(value []byte, exists bool) ([]byte, error) {
+		if string(value) == "old" {
+			tr.remove("/t")
+			tr.put("/t", "new")
+		}
+		return appendX(value, exists)
+	})
+	if err != nil {
+		t.Error(err)
+	}
+	wantValues(t, tr, "/t", map[string]string{"/t": "newx"})
+}
