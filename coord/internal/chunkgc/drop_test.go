@@ -52,6 +52,8 @@ type fixture struct {
 	collector *chunkgc.Collector
 	written   []written
 	zxid      tiers.Zxid // of the last write
+
+	leaderChanged chan struct{} // each send reports a new leader to the Monitor
 }
 
 type written struct {
@@ -64,14 +66,14 @@ func withFixture(t *testing.T, test func(f *fixture)) {
 	faketime.Test(t, func(t *testing.T) {
 		f := &fixture{
 			T: t, tree: replica{memtier.New(memtier.Options{Histories: 100})},
-			budget: membudget.New("m", 0),
+			budget: membudget.New("m", 0), leaderChanged: make(chan struct{}),
 		}
 		defer f.tree.Close()
 		f.setCapacity(capacity)
 		f.collector = chunkgc.NewCollector(f.tree, func() int64 { return f.budget.Cluster().Bytes })
 		f.monitor = chunkgc.NewMonitor(chunkgc.MonitorConfig{
 			Tree: f.tree, Budget: f.budget, Logger: slog.New(slog.DiscardHandler),
-			LeaderChanged:   func() <-chan struct{} { return nil },
+			LeaderChanged:   func() <-chan struct{} { return f.leaderChanged },
 			LeaderMayIgnore: func() bool { return false },
 		})
 		ctx, stop := context.WithCancel(t.Context())

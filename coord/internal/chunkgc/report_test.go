@@ -41,6 +41,10 @@ func TestOutlookNamesTimeOnlyIfRoomWillBeMade(t *testing.T) {
 			report: report{uploads: []usage{own, {store: "own", bytes: 4 * mib}}}, refusal: chunk,
 			want: "4.0 MiB of unfinished uploads", promises: true,
 		},
+		"upload of another value": {
+			report: report{uploads: []usage{{store: "other", bytes: 4 * mib}}}, refusal: chunk,
+			want: "4.0 MiB of unfinished uploads", promises: true,
+		},
 		"small write behind an upload": {
 			report: report{uploads: []usage{own}}, refusal: membudget.Refusal{Growth: 100},
 			want: "2.0 MiB of unfinished uploads", promises: true,
