@@ -46,3 +46,14 @@ func TestSuperUsersRejectsUnauthenticatedAndMalformedIdentities(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyCredentialsAreAuthenticated(t *testing.T) {
+	for id, want := range map[tiers.Identity]bool{
+		Login("ann:secret"): true, Principal("ann"): true, Subject("CN=ann"): true,
+		Address("10.0.0.1"): false, tiers.Tag("ann"): false, tiers.Anyone: false, Super(): false,
+	} {
+		if got := IsAuthenticated(id); got != want {
+			t.Errorf("IsAuthenticated(%v) = %t, want %t", id, got, want)
+		}
+	}
+}

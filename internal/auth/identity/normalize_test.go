@@ -12,3 +12,13 @@ func TestNormalizeSubjectChangesOnlyTypesAndSpacing(t *testing.T) {
 		}
 	}
 }
+
+// Other schemes are case-sensitive, so a changed ID would name another user.
+func TestNormalizeChangesOnlySubjects(t *testing.T) {
+	if got, want := Normalize(Subject("cn=a")), Subject("CN=a"); got != want {
+		t.Errorf("Normalize of a subject = %v, want %v", got, want)
+	}
+	if got, want := Normalize(Principal("cn=a")), Principal("cn=a"); got != want {
+		t.Errorf("Normalize of a principal = %v, want %v", got, want)
+	}
+}

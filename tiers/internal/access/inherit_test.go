@@ -71,3 +71,55 @@ func TestInheritedACLStaysWithinLengthLimit(t *testing.T) {
 			len(got), New(got).allowsUse(creator))
 	}
 }
+
+func TestCreatorGainsEachPermissionThatItLacks(t *testing.T) {
+	for _, lacking := range []tiers.Perm{tiers.PermRead, tiers.PermWrite, tiers.PermDelete} {
+		for _, who := range []tiers.Identity{alice, tiers.Anyone} {
+			parent := New(grantTo(usePerms&^lacking, who))
+			child := New(parent.Inherited(tiers.InheritOwned, []tiers.Identity{alice}))
+			if !child.Allows(lacking, []tiers.Identity{alice}) {
+				t.Errorf("ACL inherited from %v = %v, want %v for the creator",
+					parent.Entries, child.Entries, lacking)
+			}
+		}
+	}
+}
+
+func TestOnlyOpenZnodesOutsideControlPlaneInherit(t *testing.T) {
+	for name, c := range map[string]struct {
+		op   tiers.Op
+		want bool
+	}{
+		"owned":         {tiers.Op{Path: "/a", ACL: tiers.OpenACL, Inherit: tiers.InheritOwned}, true},
+		"shared":        {tiers.Op{Path: "/a", ACL: tiers.OpenACL, Inherit: tiers.InheritShared}, true},
+		"not requested": {tiers.Op{Path: "/a", ACL: tiers.OpenACL}, false},
+		"explicit ACL": {
+			tiers.Op{Path: "/a", ACL: grantTo(tiers.PermAll, alice), Inherit: tiers.InheritOwned}, false,
+		},
+		"control plane": {
+			tiers.Op{Path: tiers.RulesPath, ACL: tiers.OpenACL, Inherit: tiers.InheritOwned}, false,
+		},
+	} {
+		if got := Inherits(&c.op); got != c.want {
+			t.Errorf("%s: Inherits = %t, want %t", name, got, c.want)
+		}
+	}
+}
+
+func TestOnlyChangedACLThatDiffersFromParentIsGrant(t *testing.T) {
+	parent := New(grantTo(tiers.PermAll, alice))
+	for name, c := range map[string]struct {
+		aversion int32
+		acl      []tiers.ACL
+		want     bool
+	}{
+		"other identity":    {1, grantTo(tiers.PermAll, bob), true},
+		"other permissions": {2, grantTo(tiers.PermRead, alice), true},
+		"as the parent":     {1, grantTo(tiers.PermAll, alice), false},
+		"as created":        {0, grantTo(tiers.PermAll, bob), false},
+	} {
+		if got := HoldsGrant(c.aversion, New(c.acl), parent); got != c.want {
+			t.Errorf("%s: HoldsGrant = %t, want %t", name, got, c.want)
+		}
+	}
+}
