@@ -116,11 +116,14 @@ func (q *sender) finishInBackground(rest [][]byte) {
 	} else {
 		q.buf = nil // the new goroutine takes over the buffer
 	}
-	c := q.conn
+	// The goroutine also takes over the memory charge. Counting the buffer twice, even briefly, could
+	// close connections that are not stalled.
+	c, held := q.conn, q.held
+	q.held = 0
 	c.srv.work.Go(func() {
 		// A pooled sender's buffers would stay pinned, and uncharged, while the client stalls.
 		q := newSender().(*sender)
-		q.conn = c
+		q.conn, q.held = c, held
 		defer q.recycle()
 		q.writeBlocking(rest)
 	})
