@@ -1,0 +1,60 @@
+package zkcompat_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+	"github.com/strata-coord/strata/zkcompat"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// configTier answers every pipelined read with the same data, or fails it while it is offline.
+type configTier struct {
+	*memtier.Tier
+	offline atomic.Bool
+}
+
+func (x *configTier) Follow(context.Context, tiers.Query, *tiers.Pending) *tiers.Pending {
+	if x.offline.Load() {
+		return tiers.Completed(tiers.Receipt{}, tiers.ErrUnavailable)
+	}
+	return tiers.Completed(tiers.Receipt{View: tiers.View{Data: []byte("servers")}}, nil)
+}
+
+// Without a quorum, the server cannot check the ACL of /zookeeper/config.
+func TestSavedConfigIsReturnedOnlyToSameIdentities(t *testing.T) {
+	t.Parallel()
+	tier := &configTier{Tier: memtier.New(memtier.Options{})}
+	t.Cleanup(tier.Close)
+	ts := newTestServerWithTier(t, tier.Tier, tier, func(c *zkcompat.Config) { c.Alone = tier.offline.Load })
+	bob, anonymous, config := ts.connect(), ts.connect(), get("/zookeeper/config", false)
+	bob.addDigestAuth("bob:pw")
+	bob.do(config, jute.CodeOK)
+	tier.offline.Store(true)
+	for c, want := range map[*rawClient]string{bob: "servers", anonymous: ""} {
+		if got := string(c.do(config, jute.CodeOK).Buffer()); got != want {
+			t.Errorf("getData without a quorum = %q, want %q", got, want)
+		}
+	}
+}
+
+func TestACLInheritanceRevealsOnlyExistenceOfUnreadableZnode(t *testing.T) {
+	t.Parallel()
+	var inherits atomic.Bool
+	c := newTestServer(t, func(c *zkcompat.Config) { c.InheritsACLs = inherits.Load }).connect()
+	private := create("/private", "secret")
+	private.ACL = []jute.ACL{{Perms: 31, Scheme: scheme("digest"), ID: "bob:x"}}
+	c.do(private, jute.CodeOK)
+	c.do(exists("/private", false), jute.CodeNoAuth)
+	inherits.Store(true)
+	if got := c.do(exists("/private", false), jute.CodeOK).stat(); got != (jute.Stat{}) {
+		t.Errorf("exists of an unreadable znode = %+v, want an empty Stat", got)
+	}
+	c.do(exists("/missing", false), jute.CodeNoNode)
+	for _, q := range []jute.NodeOp{exists("/private", true), get("/private", false), list("/private", false)} {
+		c.do(q, jute.CodeNoAuth)
+	}
+}
