@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 // client is the API that nodes and agents have in common.
@@ -45,7 +46,7 @@ func onEachTopology(t *testing.T, test func(*testing.T, *topology)) {
 }
 
 func newTopology(t *testing.T, kind string) *topology {
-	c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		if kind == "auto" {
 			cfg.Role = coord.Auto
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
@@ -59,7 +60,7 @@ func TestCallsTakeFewestRoundTrips(t *testing.T) {
 // start returns a caller for each kind of node, and all members.
 func (r regions) start(t *testing.T) (callers []caller, members []client) {
 	var machines []*clustertest.Machine
-	c := coordtest.NewCluster(t, r.voters, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	c := seeded.NewCluster(t, r.voters, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		machines = append(machines, cfg.Network.(*clustertest.Machine))
 	}))
 	nonVoter := c.AddMember(func(cfg *coord.Config) { cfg.Role = coord.Replica })

@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/session"
@@ -63,7 +64,7 @@ func newDegradable(t *testing.T, l layout) *degradable {
 				CA: filepath.Join(dir, certs.CAName)}
 		}
 	}
-	d.Cluster = coordtest.NewCluster(t, l.members, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	d.Cluster = seeded.NewCluster(t, l.members, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		cfg.Role, cfg.TLS, cfg.SessionTimeout = l.role, files(cfg.Name, true), l.timeout
 		if l.timeout > 0 && l.timeout < 4*time.Second {
 			cfg.Tick = 200 * time.Millisecond

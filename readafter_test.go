@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -137,7 +138,7 @@ func TestWaiterReadsWritesThatPrecededHandover(t *testing.T) {
 func TestInstanceReadsResultOfClusterOperation(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const instances = 4 // one of them does not vote
-		c := coordtest.NewCluster(t, instances,
+		c := seeded.NewCluster(t, instances,
 			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Role = coord.Auto }))
 		fastLinks(c)
 		for i := range instances {

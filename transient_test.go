@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -108,7 +108,7 @@ func TestRecipesHandleEveryTransientError(t *testing.T) {
 }
 
 func (o outage) run(t *testing.T) {
-	cluster := coordtest.NewCluster(t, 1)
+	cluster := seeded.NewCluster(t, 1)
 	over, stopHanging := context.WithCancel(t.Context())
 	app := newFaultyClient(over, cluster.Node(0))
 	defer app.keeper.Close(t.Context(), true)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -45,7 +45,7 @@ func (l *eventLog) take() (events []tiers.Event) {
 func TestEventualReadsStayOrderedWithWatchEventsAcrossFailovers(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const path = "/services/app/value"
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		a := c.Agent(c.AddAgent())
 		write := func(op tiers.Op) tiers.Seq {
 			t.Helper()
@@ -132,7 +132,7 @@ func TestEventualReadDuringRecoveryIsOrderedWithMissedEvents(t *testing.T) {
 func testReadDuringRecovery(t *testing.T, outage time.Duration) {
 	faketime.Test(t, func(t *testing.T) {
 		const first, second = "/services/first", "/services/second"
-		c := coordtest.NewCluster(t, 1)
+		c := seeded.NewCluster(t, 1)
 		node := c.AddAgent(func(cfg *agent.Config) { cfg.Mirror = []string{second} })
 		a := c.Agent(node)
 		writeBoth := func(kind tiers.OpKind) {

@@ -20,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -46,7 +47,7 @@ func newLinks(t *testing.T, members int, secure bool) *links {
 			t.Fatal(err)
 		}
 	}
-	l.Cluster = coordtest.NewCluster(t, members, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	l.Cluster = seeded.NewCluster(t, members, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		files := l.issue(certs.Holder{Name: cfg.Name, Member: true}, cfg.Network)
 		cfg.TLS = coord.TLS{Cert: files.Cert, Key: files.Key, CA: files.CA}
 	}))

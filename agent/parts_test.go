@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -41,7 +41,7 @@ func readTogether(t *testing.T, tier tiers.Tier, paths ...string) []tiers.PartRe
 
 func TestMultiReadThroughAgentReturnsConsistentSnapshot(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		member := c.Node(0).Tier()
 		putAll(t, member, tiers.OpCreate, "0", "/a", "/b", "/config", "/config/x", "/config/x/a",
 			"/config/x/b", "/config/y", "/config/y/b")
@@ -78,7 +78,7 @@ func TestMultiReadThroughAgentReturnsConsistentSnapshot(t *testing.T) {
 
 func TestCachedMultiReadNeedsNoMember(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1)
+		c := seeded.NewCluster(t, 1)
 		member := c.Node(0).Tier()
 		putAll(t, member, tiers.OpCreate, "v", "/config", "/config/x", "/config/y", "/config/z")
 		putAll(t, member, tiers.OpCreate, "v", "/services/s")
@@ -116,7 +116,7 @@ func TestCachedMultiReadNeedsNoMember(t *testing.T) {
 
 func TestOversizedMultiReadFailsWithoutReconnect(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1)
+		c := seeded.NewCluster(t, 1)
 		a := c.Agent(c.AddAgent())
 		got := readTogether(t, a.Tier(), "/", "/"+strings.Repeat("x", 16<<20))
 		if n := a.Stats().Reconnects; !errors.Is(got[0].Err, tiers.ErrTooLarge) || n > 0 {

@@ -8,6 +8,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -58,7 +59,7 @@ func checkPartsShowOneState(t *testing.T, writer, reader tiers.Tier, first, last
 func TestMultiReadReturnsConsistentSnapshot(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Tag = "test" // adds the meter to the chain
 		}))
 		member := c.Node(0).Tier()

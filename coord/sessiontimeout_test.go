@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -19,7 +20,7 @@ func TestConfiguredSessionTimeoutMustBeWithinClusterBounds(t *testing.T) {
 	const timeout = 70 * time.Second // above the default maximum
 	for _, role := range []coord.Role{coord.Voter, coord.Auto} {
 		faketime.Test(t, func(t *testing.T) {
-			c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
+			c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
 				cfg.Role, cfg.SessionTimeout, cfg.MaxSessionTimeout = role, timeout, 90*time.Second
 			}))
 			if s, err := c.Node(0).Session(t.Context()); err != nil || s.Timeout() != timeout {

@@ -9,12 +9,13 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
 func TestACLInheritanceAppliesAfterRestartWithoutQuorum(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3,
+		c := seeded.NewCluster(t, 3,
 			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.InitialACLInherit = true }))
 		web := tiers.Identity{Scheme: "x509", ID: "CN=web"}
 		create := func(path string, acl []tiers.ACL) {

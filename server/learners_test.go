@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 )
 
@@ -86,7 +87,7 @@ func TestLeaderCountsOnlyLearnersInContact(t *testing.T) {
 			}
 			t.Run(name+" of a "+string(role), func(t *testing.T) {
 				faketime.Test(t, func(t *testing.T) {
-					c := coordtest.NewCluster(t, 3)
+					c := seeded.NewCluster(t, 3)
 					victim := c.AddMember(func(cfg *coord.Config) { cfg.Role = coord.Replica })
 					leader := c.Leader()
 					n := 2 + test.connected

@@ -18,12 +18,13 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 func TestClusterWorksWhileAllLogsAreStalled(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var log clustertest.Log
-		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Logger, cfg.AuditWrites = log.Logger(), true
 		}))
 		withLog := func(cfg *agent.Config) { cfg.Logger = log.Logger() }

@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -63,7 +64,7 @@ func newSearchSimulation(
 	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage, options ...coordtest.Option,
 ) simulation {
 	options = append(options, coordtest.Seed(s.Seed), searchcluster.Option(t, s.Seed, checked))
-	x := simulate(t, s, coordtest.NewCluster(t, s.Members, options...), func(cfg *agent.Config) {
+	x := simulate(t, s, seeded.NewCluster(t, s.Members, options...), func(cfg *agent.Config) {
 		cfg.Logger = cfg.Network.(*clustertest.Machine).Log.Logger()
 	})
 	for i := s.Members; i < s.Nodes(); i++ {

@@ -23,6 +23,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -41,7 +42,7 @@ type describedCluster struct {
 
 func newDescribedCluster(t testing.TB) *describedCluster {
 	c := &describedCluster{t: t}
-	c.Cluster = coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	c.Cluster = seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		cfg.Logger, cfg.Tag = slog.New(slog.NewJSONHandler(c, nil)), "embedded"
 		cfg.MaxSessionTimeout = time.Hour
 	}))

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,7 +25,7 @@ import (
 func TestChunksAreKeptWhileReferenced(t *testing.T) {
 	longtest.Require(t)
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+		c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
 			c.Routes = []coord.Route{{Prefix: "/config", Tier: coord.TierReadonly, History: 2}}
 			c.CheckValues = map[string]func(string, []byte) error{
 				"/config": func(_ string, value []byte) error {

@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -41,7 +42,7 @@ func must[T any](v T, err error) T {
 
 func TestPackageExampleCancelsLockOfIsolatedNode(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		held, _ := lock.New(c.Node(0), "/locks/job").Acquire(t.Context())
 		c.Isolate(0)
 		<-held.Context().Done()
@@ -51,7 +52,7 @@ func TestPackageExampleCancelsLockOfIsolatedNode(t *testing.T) {
 
 func TestPartitionIsolatesMinorityUntilHeal(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 5)
+		c := seeded.NewCluster(t, 5)
 		old := c.Leader()
 		minority := []int{old, (old + 1) % 5}
 		c.Partition(minority)
@@ -83,7 +84,7 @@ func TestCrashKeepsDataAndRestartsApplications(t *testing.T) {
 	for _, role := range []coord.Role{coord.Voter, coord.Auto} {
 		t.Run(string(role), func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {
-				c := coordtest.NewCluster(t, 3,
+				c := seeded.NewCluster(t, 3,
 					coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Role = role }))
 				must(c.Node(0).Put(t.Context(), "/x", []byte("1")))
 				var starts, stops atomic.Int32
@@ -113,7 +114,7 @@ func TestCrashKeepsDataAndRestartsApplications(t *testing.T) {
 
 func TestInjectedFaultsAffectMembersAndAgents(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		ctx, c := t.Context(), coordtest.NewCluster(t, 3)
+		ctx, c := t.Context(), seeded.NewCluster(t, 3)
 		a := c.AddAgent()
 		for i, n := range map[int]interface {
 			lock.Node
@@ -168,7 +169,7 @@ func TestInjectedFaultsAffectMembersAndAgents(t *testing.T) {
 
 func TestConfigureAppliesToEachMember(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 2, coordtest.Configure(func(i int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 2, coordtest.Configure(func(i int, cfg *coord.Config) {
 			cfg.Routes = []coord.Route{{Prefix: "/fast", Tier: coord.TierEventual}}
 			if i == 1 {
 				cfg.Role = coord.Replica
@@ -200,15 +201,15 @@ func (r *recorder) Fatalf(format string, args ...any) {
 func TestMisuseFailsTestWithExplanation(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		r := &recorder{T: t}
-		c := coordtest.NewCluster(r, 2)
+		c := seeded.NewCluster(r, 2)
 		a := c.AddAgent()
 		c.Crash(1)
 		moved := coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Bind = ":1" })
 		invalid := coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Tick = -1 })
 		for want, misuse := range map[string]func(){
-			"0 members":                       func() { coordtest.NewCluster(r, 0) },
-			"must not change Bind":            func() { coordtest.NewCluster(r, 1, moved) },
-			"start node 0: coord: Config":     func() { coordtest.NewCluster(r, 1, invalid) },
+			"0 members":                       func() { seeded.NewCluster(r, 0) },
+			"must not change Bind":            func() { seeded.NewCluster(r, 1, moved) },
+			"start node 0: coord: Config":     func() { seeded.NewCluster(r, 1, invalid) },
 			"Node: there is no node 3":        func() { c.Node(3) },
 			"Isolate: there is no node -1":    func() { c.Isolate(-1) },
 			"Node: node 1 is crashed":         func() { c.Node(1) },

@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 func wantValue(t *testing.T, tree data.Tree, path, want string) {
@@ -22,7 +23,7 @@ func wantValue(t *testing.T, tree data.Tree, path, want string) {
 
 func TestPausedLeaderIsReplacedAndCatchesUp(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		a := c.Agent(c.AddAgent())
 		old := c.Leader()
 		held := must(lock.New(c.Node(old), "/locks/job").Acquire(t.Context()))
@@ -52,7 +53,7 @@ func TestPausedLeaderIsReplacedAndCatchesUp(t *testing.T) {
 
 func TestCutBlocksOneDirection(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1)
+		c := seeded.NewCluster(t, 1)
 		a := c.AddAgent()
 		listener := must(c.Network(0).Listen(c.Host(0) + ":80"))
 		defer listener.Close()
@@ -84,7 +85,7 @@ func TestCutBlocksOneDirection(t *testing.T) {
 func TestAddedMembersKeepQuorumAndWipedMemberRejoins(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		dirs := make(map[int]string)
-		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(i int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 1, coordtest.Configure(func(i int, cfg *coord.Config) {
 			dirs[i] = cfg.Dir
 		}))
 		a := c.AddAgent()

@@ -8,10 +8,10 @@ import (
 
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 // readRoundTrip is the round trip of every link in the tests of this file.
@@ -55,7 +55,7 @@ func callFollow(ctx context.Context, c strata.Client, path string) error {
 func TestReadsStayWithinRoundTripBudget(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const calls = 5
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		for _, root := range []string{"/app", "/config", "/services"} {
 			for i := range calls {
 				for _, child := range []string{"", "/10.0.0.1:80", "/10.0.0.2:80"} {

@@ -5,13 +5,13 @@ package coordtest_test
 import (
 	"testing"
 
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 func TestClusterRunsOnRealTime(t *testing.T) {
 	t.Parallel()
-	c := coordtest.NewCluster(t, 3)
+	c := seeded.NewCluster(t, 3)
 	a := c.AddAgent()
 	must(data.Put(t.Context(), c.Agent(a), "/x", []byte("1")))
 	leader := c.Leader()

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -16,7 +16,7 @@ import (
 func TestAgentReconstructsResultOfPutThatCreatedItsZnode(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c, ctx := coordtest.NewCluster(t, 1), t.Context()
+		c, ctx := seeded.NewCluster(t, 1), t.Context()
 		index := c.AddAgent()
 		agent, network := c.Agent(index), c.Network(index).(*clustertest.Machine).Net
 		put := func(tree data.Tree, path string) {

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
@@ -48,7 +48,7 @@ func ExampleDelete_conditional() {
 
 func TestPutCreatesZnodeWithTTL(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		ctx, node, ttl := t.Context(), coordtest.NewCluster(t, 1).Node(0), data.TTL(time.Second)
+		ctx, node, ttl := t.Context(), seeded.NewCluster(t, 1).Node(0), data.TTL(time.Second)
 		_, strong := node.Put(ctx, "/a/put", nil, ttl)
 		_, eventual := node.Put(ctx, "/services/put", nil, ttl)
 		_, txn := new(data.Txn).Put("/a/txn", nil, ttl).Commit(ctx, node)

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -85,7 +85,7 @@ func TestTxnRoundTripsDoNotDependOnSize(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		const latency = 10 * time.Millisecond
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		agent := c.Agent(c.AddAgent())
 		c.WaitReady()
 		c.SetLatency(latency, latency)

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,7 +27,7 @@ const strongDir, readonlyDir, eventualDir = "/app", "/config/app", "/services/ap
 func onMembers(t *testing.T, members int, f func(*testing.T, *coordtest.Cluster)) {
 	t.Helper()
 	t.Parallel()
-	faketime.Test(t, func(t *testing.T) { f(t, coordtest.NewCluster(t, members)) })
+	faketime.Test(t, func(t *testing.T) { f(t, seeded.NewCluster(t, members)) })
 }
 
 // addClients returns member 0, and adds one client of each other kind.
@@ -108,7 +109,7 @@ func TestWatchDeliversStatesThatExisted(t *testing.T) {
 }
 
 func testStatesThatExisted(t *testing.T, role coord.Role) {
-	c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		if cfg.Role = role; role == coord.Auto {
 			cfg.Voters = 3
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -45,7 +46,7 @@ type lossFixture struct {
 func withLossFixture(t *testing.T, dir string, test func(*testing.T, *lossFixture)) {
 	t.Helper()
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.ContainerCheckInterval, cfg.Tick = cleanInterval, time.Second
 		}))
 		relay := c.Agent(c.AddAgent(func(cfg *agent.Config) {

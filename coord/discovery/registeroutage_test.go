@@ -5,16 +5,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 // The session's lease runs out while the registration's create is queued in the agent.
 func TestRegisterOutlastsOutageThatEndsItsSession(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1)
+		c := seeded.NewCluster(t, 1)
 		i := c.AddAgent()
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()

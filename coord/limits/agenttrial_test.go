@@ -8,6 +8,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/book"
@@ -18,7 +19,7 @@ import (
 func TestDryRunMatchesSessionOfForwardedReads(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		recorder := book.NewRecorder()
-		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Traffic = recorder
 		}))
 		a := c.Agent(c.AddAgent())

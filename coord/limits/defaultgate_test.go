@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -28,7 +29,7 @@ func TestMemberEnforcesClusterLimitsOnce(t *testing.T) {
 	for name, g := range map[string]*limits.Gate{"default gate": nil, "own gate": new(limits.Gate)} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				c := coordtest.NewCluster(t, 1,
+				c := seeded.NewCluster(t, 1,
 					coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Limits = g }))
 				a := c.Agent(c.AddAgent(func(cfg *agent.Config) { cfg.Tag = "report" }))
 				if g != nil {
@@ -62,7 +63,7 @@ func TestMemberEnforcesClusterLimitsOnce(t *testing.T) {
 
 func TestMemberDoesNotCountItsWatchOnLimits(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1)
+		c := seeded.NewCluster(t, 1)
 		c.WaitReady()
 		<-time.After(5 * time.Second)
 		if err := c.Node(0).Tier().AddWatch("/a", tiers.ScopePersistent, new(discardWatcher)); err != nil {
@@ -79,7 +80,7 @@ func TestMemberDoesNotCountItsWatchOnLimits(t *testing.T) {
 
 func TestRoleAutoEnforcesClusterLimits(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Role, cfg.Voters = coord.Auto, 1
 		}))
 		c.WaitReady()

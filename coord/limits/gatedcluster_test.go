@@ -8,6 +8,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -24,7 +25,7 @@ type gatedCluster struct {
 func newGatedCluster(t *testing.T, members int) *gatedCluster {
 	t.Helper()
 	c := &gatedCluster{members: members, gate: new(limits.Gate)}
-	c.Cluster = coordtest.NewCluster(t, members, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	c.Cluster = seeded.NewCluster(t, members, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		cfg.Limits, cfg.Tick = c.gate, time.Second
 	}))
 	noisy := c.AddAgent(func(cfg *agent.Config) { cfg.Tag = "report" })

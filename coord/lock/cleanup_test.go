@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,7 +26,7 @@ const cleanupInterval = 2 * time.Second
 func withAgent(t *testing.T, f func(t *testing.T, c *coordtest.Cluster, a strata.Client)) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.ContainerCheckInterval = cleanupInterval
 		}))
 		f(t, c, c.Agent(c.AddAgent()))

@@ -6,16 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 // A participant gives up its session during an outage, but the cluster keeps the session's znode
 // for one more timeout afterwards.
 func TestDoubleBarrierCountsParticipantOnceAfterOutage(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		entered := make(chan error, 1)
@@ -36,7 +36,7 @@ func TestDoubleBarrierCountsParticipantOnceAfterOutage(t *testing.T) {
 // Enter returns at its deadline, while its znode is still being deleted.
 func TestDoubleBarrierCountsRetryingParticipantOnce(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		a := c.AddAgent()
 		barrier := lock.NewDoubleBarrier(c.Agent(a), "/locks/barrier", 2)
 		retryUntil := func(end time.Time) {

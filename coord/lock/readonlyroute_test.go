@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -37,7 +38,7 @@ func withLaggingClient(t *testing.T, maxStaleness time.Duration, f func(c laggin
 		t.Run(place, func(t *testing.T) {
 			t.Parallel()
 			faketime.Test(t, func(t *testing.T) {
-				c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+				c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 					cfg.Routes = []coord.Route{
 						{Prefix: "/locks", Tier: coord.TierReadonly, MaxStaleness: maxStaleness}}
 				}))

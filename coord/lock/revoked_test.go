@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -75,7 +75,7 @@ func TestRevokedWaiterFailsWithErrNoAuth(t *testing.T) {
 			t.Run(place+dir, func(t *testing.T) {
 				t.Parallel()
 				faketime.Test(t, func(t *testing.T) {
-					cluster := coordtest.NewCluster(t, 1)
+					cluster := seeded.NewCluster(t, 1)
 					var client strata.Client = cluster.Node(0)
 					if place == "agent" {
 						client = cluster.Agent(cluster.AddAgent())

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 const roundTrip = 50 * time.Millisecond
@@ -65,7 +65,7 @@ func TestRoundTripsOfEverydayCalls(t *testing.T) {
 		t.Run(place, func(t *testing.T) {
 			t.Parallel()
 			faketime.Test(t, func(t *testing.T) {
-				c := coordtest.NewCluster(t, 3)
+				c := seeded.NewCluster(t, 3)
 				clients := map[string]strata.Client{"agent": c.Agent(c.AddAgent())}
 				c.SetLatency(roundTrip/2, roundTrip/2)
 				time.Sleep(5 * time.Second)
@@ -177,7 +177,7 @@ func TestBytesPerAcquisitionDoNotGrowWithQueue(t *testing.T) {
 	const maxBytes = 1500
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1)
+		c := seeded.NewCluster(t, 1)
 		index := c.AddAgent()
 		network, agent := c.Network(index).(*clustertest.Machine).Net, c.Agent(index)
 		traffic := func() int64 { return network.Sent(c.Host(0)) + network.Sent(c.Host(index)) }

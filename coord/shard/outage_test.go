@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 // copyLog counts the copies that Replica callbacks have loaded and unloaded.
@@ -68,7 +69,7 @@ type agentGroup struct {
 
 func withAgents(t *testing.T, test func(*testing.T, *agentGroup)) {
 	faketime.Test(t, func(t *testing.T) {
-		test(t, &agentGroup{Cluster: coordtest.NewCluster(t, 1),
+		test(t, &agentGroup{Cluster: seeded.NewCluster(t, 1),
 			primaryLog: &primaryLog{t: t, latest: make(map[int]tenure)}, agents: make(map[string]int)})
 	})
 }

@@ -57,7 +57,7 @@ func TestIndexShowsOnlyWholeTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const renames = 50
 		job := func(i int) string { return fmt.Sprint("/jobs/", i) }
-		c := coordtest.NewCluster(t, 1)
+		c := coordtest.NewCluster(t, 1, coordtest.Seed(1))
 		commit(t, c.Node(0), new(data.Txn).Put(job(0), []byte("queued")))
 		var x Index
 		defer run(t, &x, c.Agent(c.AddAgent()))()
@@ -78,7 +78,7 @@ func TestIndexShowsOnlyWholeTransactions(t *testing.T) {
 func TestIndexAgesDuringPartitionAndCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const outage = 5 * time.Second
-		c := coordtest.NewCluster(t, 3)
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 		commit(t, c.Node(1), new(data.Txn).Put("/jobs/a", []byte("1")))
 		var x Index
 		defer run(t, &x, c.Node(0))()
@@ -98,7 +98,7 @@ func TestIndexAgesDuringPartitionAndCatchesUp(t *testing.T) {
 
 func TestSecondRunDropsKeysDeletedMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		node := coordtest.NewCluster(t, 1).Node(0)
+		node := coordtest.NewCluster(t, 1, coordtest.Seed(1)).Node(0)
 		commit(t, node, new(data.Txn).Put("/jobs/a", []byte("1")))
 		var x Index
 		stop := run(t, &x, node)

@@ -38,7 +38,7 @@ var errDuplicate = errors.New("duplicate invoice number")
 
 // issueAcrossPartition isolates a worker while its write is in flight, and lets another take over.
 func issueAcrossPartition(t *testing.T, store Store) error {
-	c := coordtest.NewCluster(t, 3)
+	c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	var first int64

@@ -12,7 +12,7 @@ import (
 // The README shows this test.
 func TestPartitionedHolderStopsFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := coordtest.NewCluster(t, 3, coordtest.Seed(1))
 		first, err := lock.New(c.Node(0), "/locks/job").Acquire(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -30,7 +30,7 @@ func TestPartitionedHolderStopsFirst(t *testing.T) {
 // docs/testing.md shows how this test starts its relay.
 func TestRelayServesAgentWithoutAccessToMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 1)
+		c := coordtest.NewCluster(t, 1, coordtest.Seed(1))
 		relay := c.AddAgent(func(cfg *agent.Config) { cfg.Listen = ":7500" })
 		a := c.AddAgent(func(cfg *agent.Config) { cfg.Members = []string{c.Host(relay) + ":7500"} })
 		c.Cut(a, 0)

@@ -3,8 +3,10 @@
 package lint
 
 import (
+	"go/ast"
 	"go/build"
 	"go/token"
+	"go/types"
 	"io"
 	"io/fs"
 	"os"
@@ -166,4 +168,32 @@ func TestFakeTimeAlwaysHasADeadline(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSimulatedClustersHaveFixedSeeds(t *testing.T) {
+	files, err := sources(os.DirFS("."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range files {
+		if f.name == "coord/coordtest/example_test.go" { // these examples are only compiled
+			continue
+		}
+		for node := range ast.Preorder(f.syntax) {
+			call, ok := node.(*ast.CallExpr)
+			if ok && types.ExprString(call.Fun) == "coordtest.NewCluster" && !containsSeed(call) {
+				t.Errorf("%s: the cluster has a random seed: use seeded.NewCluster, or pass coordtest.Seed",
+					f.fset.Position(call.Pos()))
+			}
+		}
+	}
+}
+
+func containsSeed(call *ast.CallExpr) bool {
+	for node := range ast.Preorder(call) {
+		if x, ok := node.(*ast.SelectorExpr); ok && types.ExprString(x) == "coordtest.Seed" {
+			return true
+		}
+	}
+	return false
 }

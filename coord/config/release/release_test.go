@@ -11,9 +11,9 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rules"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -84,7 +84,7 @@ func TestParseReleaseFileAndRoundTrip(t *testing.T) {
 // member starts a one-member cluster, and waits until it records histories.
 func member(t *testing.T) *coord.Node {
 	t.Helper()
-	n := coordtest.NewCluster(t, 1).Node(0)
+	n := seeded.NewCluster(t, 1).Node(0)
 	polltest.Until(t, "history of /config", 5*time.Millisecond, time.Minute, func() bool {
 		_, err := n.Tier().Read(t.Context(), tiers.Query{Path: "/config", Want: tiers.WantHistory})
 		return !errors.Is(err, tiers.ErrNoHistory)

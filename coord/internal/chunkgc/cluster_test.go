@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -48,7 +49,7 @@ func wantRefusal(t *testing.T, err error, want string) {
 func TestRewritingLargeValueLevelsOff(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		n := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+		n := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
 			c.MemoryLimit = membudget.MinLimit
 		})).Node(0)
 		for i := range 7 { // the sixth write leaves less than half of the budget free
@@ -72,7 +73,7 @@ func TestRewritingLargeValueLevelsOff(t *testing.T) {
 func TestRefusedUploadLeavesRoomForSmallWrites(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		n := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+		n := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
 			c.MemoryLimit = membudget.MinLimit
 		})).Node(0)
 		var err error
@@ -95,7 +96,7 @@ func TestFullBudgetDropsVersionsOnlyForAuthorizedLargeWrite(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const versions = 14
 		var cfg *coord.Config
-		c := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) { cfg = c }))
+		c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) { cfg = c }))
 		for i := range versions {
 			if err := putLarge(t, c.Node(0).Tier(), clusterPath, i); err != nil {
 				t.Fatal(err)
@@ -148,7 +149,7 @@ func TestDropOutlastsChangeOfLeader(t *testing.T) {
 	longtest.Require(t)
 	faketime.Test(t, func(t *testing.T) {
 		var configs [3]*coord.Config
-		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(i int, c *coord.Config) {
+		c := seeded.NewCluster(t, 3, coordtest.Configure(func(i int, c *coord.Config) {
 			configs[i] = c
 		}))
 		limited := (c.Leader() + 1) % 3
@@ -185,7 +186,7 @@ func TestRetriedLargeWriteSeesCountdown(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		n := coordtest.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+		n := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
 			c.MemoryLimit = membudget.MinLimit
 		})).Node(0)
 		written := 0

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -19,7 +19,7 @@ import (
 // requires. The leader is the first of the returned members.
 func startCluster(t *testing.T, size int) (members []*coord.Node) {
 	t.Helper()
-	c := coordtest.NewCluster(t, size)
+	c := seeded.NewCluster(t, size)
 	leader := c.Leader()
 	for i := range size {
 		n := c.Node((leader + i) % size)

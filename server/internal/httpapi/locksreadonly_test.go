@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 // expectLocks checks the paths that /v1/locks lists, and returns its note.
@@ -38,7 +39,7 @@ func expectLocks(t *testing.T, f ContenderFinder, want ...string) (note string) 
 func TestLocksOnReadonlyRoutesAreListed(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Routes = []coord.Route{{Prefix: "/locks/any", Tier: coord.TierReadonly},
 				{Prefix: "/locks/recent", Tier: coord.TierReadonly, MaxStaleness: 3 * time.Second}}
 		}))
@@ -65,7 +66,7 @@ func TestLocksOnReadonlyRoutesAreListed(t *testing.T) {
 func TestRestartedMemberWithoutQuorumDoesNotReportNoLocks(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := coordtest.NewCluster(t, 3)
+		c := seeded.NewCluster(t, 3)
 		if _, err := lock.New(c.Agent(c.AddAgent()), "/locks/job").Acquire(t.Context()); err != nil {
 			t.Fatal(err)
 		}

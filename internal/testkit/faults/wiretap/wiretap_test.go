@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 )
 
 // A count that ordinary traffic raises would let a search pass without reaching its mechanism.
@@ -44,7 +45,7 @@ func countUnderLoad(t *testing.T, latency time.Duration) map[string]int {
 		defer mu.Unlock()
 		counts[subject] += n
 	})
-	c := coordtest.NewCluster(t, 5, coordtest.Configure(func(_ int, cfg *coord.Config) {
+	c := seeded.NewCluster(t, 5, coordtest.Configure(func(_ int, cfg *coord.Config) {
 		counter.Attach(t, cfg.Network.(*clustertest.Machine).Net)
 	}))
 	c.SetLatency(latency, latency)
