@@ -3,6 +3,7 @@ package sessions_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -327,6 +328,10 @@ func TestLateHandoverKeepsEachSessionForItsClient(t *testing.T) {
 				if info.Timeout != x.lease.Timeout || !to.eventual.has(x.lease.ID) {
 					t.Errorf("%s: timeout = %v and open in the eventual tier = %t, want %v and true",
 						x.name, info.Timeout, to.eventual.has(x.lease.ID), x.lease.Timeout)
+				}
+				to.Touch(x.lease.ID)
+				if !slices.Contains(to.eventual.touched, x.lease.ID) {
+					t.Errorf("%s: Touch did not reach the eventual tier", x.name)
 				}
 				to.expectConnection(x.name, x.lease, x.connection.ID)
 			}
