@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -52,6 +53,25 @@ func TestUnansweredEventualWriteIsResentOnlyIfThatIsHarmless(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The new member of a readonly route may lag behind the previous one.
+func TestReadAfterFailoverRequiresWhatClientHasSeen(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		contract := memtier.Full
+		contract.Linearizable = false
+		h := newTestCluster(t, 1, memtier.Options{Contract: contract})
+		c := h.client()
+		c.seen.Store(int64(h.Tier.Zxid()) + 1) // a commit that the new member lacks
+		h.kill(0)
+		h.start(0)
+		<-time.After(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if v, err := c.Read(ctx, tiers.Query{Path: "/"}); err == nil {
+			t.Errorf("Read() = zxid %d, want an error until the member has zxid %d", v.Zxid, c.Zxid())
+		}
+	})
 }
 
 func TestClosedConnectionLeavesNoWatchesAtMember(t *testing.T) {

@@ -123,8 +123,9 @@ func withScriptedAgent(t *testing.T, f func(*testing.T, *scriptedAgent)) {
 				})
 				defer func() {
 					here.Close()
-					for _, id := range a.waiting() {
-						a.request(id).Done(resume.Result{Err: tiers.ErrClosed})
+					a.ac.link.Fail(net.ErrClosed) // its reader may be waiting for quota
+					for ids := a.waiting(); len(ids) > 0; ids = a.waiting() {
+						a.request(ids[0]).Done(resume.Result{Err: tiers.ErrClosed})
 					}
 					work.Wait()
 					if q := a.ac.quota; q.requests != 0 || q.bytes != 0 || q.sessions != 0 {
