@@ -34,6 +34,7 @@ func getLarge(
 		if err != nil {
 			return nil, tiers.Stat{}, err
 		}
+		v.Data = bytes.Clone(v.Data) // large.Read returns an ordinary value without copying it
 	}
 	if err != nil {
 		return nil, tiers.Stat{}, opError("get", path, err)
