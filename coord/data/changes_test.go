@@ -35,3 +35,19 @@ func TestTooManyPendingChangesForceWatchToRescan(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedReadKeepsChangesThatArrivedMeanwhile(t *testing.T) {
+	t.Parallel()
+	for arrived, wantAll := range map[string]bool{"/a/c": false, "/a": true} {
+		c := newChanges("/a", true)
+		c.take(0)
+		c.Notify(tiers.Event{Path: "/a/b"})
+		all, paths := c.take(0)
+		c.Notify(tiers.Event{Path: arrived})
+		c.restore(all, paths)
+		if all, paths := c.take(0); all != wantAll || !all && len(paths) != 2 {
+			t.Errorf("take after a change of %s = rescan %t with %v, want rescan %t, or else both paths",
+				arrived, all, paths, wantAll)
+		}
+	}
+}
