@@ -249,6 +249,7 @@ func TestCollectorKeepsStoreWithListOfLaterRelease(t *testing.T) {
 	withoutHistory(t, func(f *fixture) {
 		u := f.beginUpload(1, 1).send(1, 2)
 		f.set(f.beginUpload(2).list(), []byte{2})
+		f.beginUpload(3) // the unknown list is neither the first nor the last
 		f.collect(2 * deletionPasses)
 		f.wantExisting(true, u.list(), u.chunk(1), u.chunk(2))
 	})
