@@ -140,6 +140,12 @@ func TestGetDataRejectsLargeValueManifest(t *testing.T) {
 	if got := c.do(get("/copy", false), jute.CodeOK).Buffer(); string(got) != data {
 		t.Errorf("getData(/copy) = %q, want %q", got, data)
 	}
+	multi := jute.AppendMulti(nil, []jute.NodeOp{get("/large", false)})
+	r := c.expectReply(c.send(jute.OpMultiRead, multi), jute.CodeOK)
+	var h jute.MultiHeader
+	if err := h.Decode(r.Decoder); err != nil || h.Code != jute.CodeUnimplemented {
+		t.Errorf("getData(/large) in a multiRead = %+v, %v, want Unimplemented", h, err)
+	}
 	c.do(exists("/large", false), jute.CodeOK)
 	c.do(set("/large", "small"), jute.CodeOK)
 	c.do(get("/large", false), jute.CodeOK)
