@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
@@ -27,6 +28,9 @@ type holder struct {
 // withHolder runs f with a holder on a follower, and again with one on an agent of a follower.
 func withHolder(t *testing.T, f func(t *testing.T, l *links, h *holder)) {
 	for name, onAgent := range map[string]bool{"member": false, "agent": true} {
+		if longtest.Level1() && !onAgent {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				l := newLinks(t, 3, false)

@@ -124,7 +124,8 @@ func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 		x := &credentials{t, newCA(t)}
 		c := newTestCluster(t, 1, 3, x.members())
 		defer c.close()
-		files := x.certificate("web", time.Minute)
+		lifetime := longtest.PickQuick(10*time.Second, time.Minute)
+		files := x.certificate("web", lifetime)
 		web, db := openAgent(t, c, 0, files), openAgent(t, c, 1, x.token("db"))
 		defer web.Close()
 		defer db.Close()
@@ -162,7 +163,7 @@ func TestAgentsAreAuthorizedByCertificateOrToken(t *testing.T) {
 			}
 		}
 
-		<-time.After(2 * time.Minute)
+		<-time.After(2 * lifetime)
 		renewed := x.certificate("web", time.Minute)
 		for from, to := range map[string]string{renewed.Key: files.Key, renewed.Cert: files.Cert} {
 			if err := os.Rename(from, to); err != nil {

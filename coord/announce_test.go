@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // dialCounter counts established connections.
@@ -26,6 +27,7 @@ func (d dialCounter) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 func TestLeaderlessMembersReuseConnections(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		var dials atomic.Int64

@@ -89,6 +89,7 @@ func TestEmptyReplicaRejectsConflictingJoinAddresses(t *testing.T) {
 // The first member loses its disk and bootstraps a second cluster during a partition. After
 // healing, both clusters keep their own data and report the conflict in Status.
 func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/deletion"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -123,6 +124,7 @@ func TestMemberWithDeletedDirectoryDoesNotCountTowardQuorum(t *testing.T) {
 }
 
 func TestFleetReplacesVoterWithDeletedDirectory(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {
 		order := s.boot(4)
@@ -145,6 +147,7 @@ func TestFleetReplacesVoterWithDeletedDirectory(t *testing.T) {
 }
 
 func TestFleetVoterWaitsForSpaceToStartItsMember(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 4, 3, func(t *testing.T, s *testFleet) {
 		voter := s.boot(3)[1]

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -118,6 +119,7 @@ func (x *fanoutFixture) close() {
 // A change reaches all agents within a second. The leader's traffic does not grow with ten times as
 // many agents.
 func TestChangesReachManyAgents(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 5, nil)

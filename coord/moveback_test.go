@@ -224,6 +224,7 @@ func TestMoveBackDiscardsHiddenZnodesOnlyOnRequest(t *testing.T) {
 
 // A member acknowledges writes during a partition, and the move starts as soon as it returns.
 func TestMoveBackKeepsWritesOfPartitionedMember(t *testing.T) {
+	longtest.Slow(t)
 	withMoveCluster(t, func(t *testing.T, c *testCluster, ns []*Node) {
 		c.net.Partition([]string{c.Host(ns[0].Name()), c.Host(ns[1].Name())},
 			[]string{c.Host(ns[2].Name())})

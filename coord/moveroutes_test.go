@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -182,6 +183,7 @@ func TestMoveToEventualTierRaisesMzxid(t *testing.T) {
 }
 
 func TestAutoNonVoterForwardsRouteMoveAndKeepsItsRegistration(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		s.boot(4)

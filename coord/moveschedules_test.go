@@ -19,8 +19,9 @@ import (
 // Each schedule moves a directory to the replicated tree, to the eventual tier and back again,
 // and interrupts every move with a fault. Clients use all members, an agent and a relay.
 func TestMovesInBothDirectionsSurviveFaultSchedules(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
-	for seed := range uint64(longtest.Pick(longtest.PickQuick(1, 6), 200)) {
+	for seed := range uint64(longtest.Pick(6, 200)) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { runMoveSchedule(t, seed) })
 		})

@@ -119,6 +119,7 @@ func TestPrepareStopWaitsWhileAnotherMemberIsDown(t *testing.T) {
 }
 
 func TestPrepareStopOfAllMembersKeepsTheirVotes(t *testing.T) {
+	longtest.Slow(t)
 	withPods(t, 3, func(t *testing.T, c *podCluster) {
 		c.terminate(c.names...)()
 		c.start("m1", "m2")
@@ -211,6 +212,7 @@ func TestPrepareStopInfersScaleDownOnlyInPod(t *testing.T) {
 }
 
 func TestPrepareStopOfLastVotersTakesTurnsAndReportsDelay(t *testing.T) {
+	longtest.Slow(t)
 	withPods(t, 3, func(t *testing.T, c *podCluster) {
 		wait := c.stopAll(membership.KeepVotes, "m1", "m2")
 		time.Sleep(30 * time.Second)

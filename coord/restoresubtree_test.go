@@ -446,6 +446,7 @@ func (c *chunkCanceler) Notify(tiers.Event) {
 }
 
 func TestRestoreSubtreeContinuesInterruptedLargeValue(t *testing.T) {
+	longtest.Slow(t)
 	withSubtreeFixture(t, func(t *testing.T, f *subtreeFixture) {
 		value := make([]byte, 4<<20+1)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(value[:1<<20]) // the rest repeats one chunk

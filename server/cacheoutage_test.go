@@ -36,7 +36,7 @@ type outage struct {
 
 // runOutage runs a test with a directly connected agent, and with one that can reach only a relay.
 func runOutage(t *testing.T, name string, test func(*outage)) {
-	for relays, topology := range []string{"direct", "relay"} {
+	for relays, topology := range []string{"direct", "relay"}[:longtest.PickQuick(1, 2)] {
 		t.Run(name+"/"+topology, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { test(newOutage(t, relays)) })
 		})

@@ -11,6 +11,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -33,6 +34,7 @@ func storeQuarantine(t *testing.T, dir string) {
 }
 
 func TestAutoInstanceReportsItsQuarantinedMember(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	var (
 		cfg   coord.Config

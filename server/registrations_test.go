@@ -137,6 +137,7 @@ func TestMemberWithoutQuorumReportsNoExpiry(t *testing.T) {
 }
 
 func TestSuspendedSessionOutlastsLongOutage(t *testing.T) {
+	longtest.Slow(t)
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		s.Crash(1)

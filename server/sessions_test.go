@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -313,6 +314,7 @@ func TestSessionsHidePathsThatCallerMayNotRead(t *testing.T) {
 }
 
 func TestClientOfCrashedMemberIsListedAndLogged(t *testing.T) {
+	longtest.Slow(t)
 	faketime.Test(t, func(t *testing.T) {
 		c := newDescribedCluster(t)
 		conn := c.connect(t, 2, zkclient.Session{Timeout: 30 * time.Second})
@@ -431,6 +433,7 @@ func TestListingWithCrashedMemberTakesLessThanTwoSeconds(t *testing.T) {
 }
 
 func TestListingCoversDistantMember(t *testing.T) {
+	longtest.Slow(t)
 	faketime.Test(t, func(t *testing.T) {
 		c := newDescribedCluster(t)
 		const oneWay = 800 * time.Millisecond

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -107,6 +108,7 @@ func TestGetSubtreeShowsOneRevisionUnderConstantWrites(t *testing.T) {
 }
 
 func TestReadsAreLimitedInSize(t *testing.T) {
+	longtest.Slow(t)
 	onStrong(t, func(t *testing.T, tr *tree) {
 		ctx := t.Context()
 		var reads data.Txn

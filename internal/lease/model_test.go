@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -55,7 +56,7 @@ type step struct {
 // runModel runs the model that start returns, on many schedules. Each schedule has its own mix of
 // steps, so that some contain long outages and others none.
 func runModel(t *testing.T, start func(*clusterModel) (steps []step, check func())) {
-	for seed := range uint64(4000) {
+	for seed := range longtest.PickQuick[uint64](1500, 4000) {
 		w := &clusterModel{
 			t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), now: time.Unix(1e9, 0),
 			log: make([]sessionState, 2), timeout: modelTimeout,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -170,6 +171,9 @@ func TestCorruptFilesAreRejectedAndRecovered(t *testing.T) {
 			flipBit(t, older[0], middle)
 		}, stateFile, -1},
 	} {
+		if longtest.Level1() && !strings.HasPrefix(test.name, "flipped bit") {
+			continue
+		}
 		t.Run(test.name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "strong")
 			if err := os.CopyFS(dir, os.DirFS(whole)); err != nil {

@@ -157,6 +157,7 @@ func TestLargeValuesCauseNoElection(t *testing.T) {
 
 // An entry that the log could not read back is rejected, regardless of MaxTxn.
 func TestEntriesAboveLogLimitAreRejected(t *testing.T) {
+	longtest.Slow(t)
 	faketime.Test(t, func(t *testing.T) {
 		c := tunedCluster(t, 1, func(cfg *Config) { cfg.MaxTxn = 256 << 20 })
 		c.form()

@@ -32,7 +32,7 @@ func Test(t *testing.T, test func(*testing.T)) {
 func TestWithin(t *testing.T, limit time.Duration, test func(*testing.T)) {
 	t.Helper()
 	relaxGC()
-	defer serializeTimers()()
+	defer limitCPUs()()
 	synctest.Test(t, func(t *testing.T) {
 		header, _, _ := strings.Cut(string(debug.Stack()), "[") // such as "goroutine 7 "
 		deadline := time.AfterFunc(limit, func() {

@@ -2,4 +2,4 @@
 
 package faketime
 
-func serializeTimers() (restore func()) { return func() {} }
+const raceDetector = false

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -43,11 +44,12 @@ func feed(t *testing.T, f *Feeder, q tiers.FeedQuery) tiers.Feed {
 // firstComplete makes Follow return at the first complete batch.
 func firstComplete() bool { return true }
 
-// A reader that caches 100,000 znodes and switches members receives only the changes that it
+// A reader that caches many znodes and switches members receives only the changes that it
 // missed.
 func TestSwitchingSourceSendsOnlyMissedChanges(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		const znodes, missed = 100_000, 50
+		const missed = 50
+		znodes := longtest.PickQuick(20_000, 100_000)
 		log, ms, fs := newMembers(t, znodes)
 		var c tiertest.Copy
 		if err := c.Follow(t.Context(), feed(t, fs[0], c.Query("/a", nil, false)),

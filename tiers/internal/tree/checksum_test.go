@@ -13,6 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -115,7 +116,7 @@ func randomChange(t *testing.T, w txnGenerator, tr *Tree, at int64, backup []byt
 }
 
 func TestChecksumDependsOnlyOnState(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range longtest.PickQuick[uint64](4, 12) {
 		w := txnGenerator{rand.New(rand.NewPCG(seed, 54))}
 		replayed := New()
 		if seed%3 == 0 {

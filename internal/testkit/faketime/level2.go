@@ -1,0 +1,5 @@
+//go:build integration || long
+
+package faketime
+
+const level1 = false
