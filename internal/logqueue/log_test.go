@@ -123,8 +123,14 @@ func TestFloodIsCountedAndDisplacesNoOtherShare(t *testing.T) {
 				flooded, written, dropped, lines)
 		}
 		reports := regexp.MustCompile(message+`" dropped=(\d+)`).FindAllStringSubmatch(got, -1)
-		if len(reports) != 1 || reports[0][1] != strconv.Itoa(dropped) {
-			t.Errorf("share %d: reports = %q, want one of %d records", flooded, reports, dropped)
+		reported := 0
+		for _, report := range reports {
+			n, _ := strconv.Atoi(report[1])
+			reported += n
+		}
+		// If the queue's goroutine starts only during the drops, its first batch reports the earlier ones.
+		if len(reports) > 2 || reported != dropped {
+			t.Errorf("share %d: reports = %q, want one or two with a total of %d", flooded, reports, dropped)
 		}
 		if l.queue.bytes != (counts{}) {
 			t.Errorf("share %d: the empty queue has %v bytes, want 0", flooded, l.queue.bytes)
