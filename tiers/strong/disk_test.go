@@ -198,6 +198,8 @@ func TestOpenFallsBackFromCorruptSnapshot(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			// The first attempt to take a snapshot can precede the election, and then fails.
+			again.reload(func(rc *raft.ReloadableConfig) { rc.SnapshotInterval = 50 * time.Millisecond })
 			if err := again.Wait(t.Context()); err != nil {
 				t.Fatal(err)
 			}
