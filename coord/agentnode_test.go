@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -127,6 +128,7 @@ func TestAgentNodeSurvivesMemberRestartsAndRejectsMemberOperations(t *testing.T)
 
 // An agent that has neither the cluster key nor a certificate is rejected, and Ready returns why.
 func TestAgentNodeAuthenticatesWithKeyOrCertificate(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(key, []byte(NewKey()), 0o600); err != nil {

@@ -235,6 +235,7 @@ func testRecoverRebuildsClusterFromOneMember(t *testing.T, w *testNetwork) {
 }
 
 func TestRecoverRepairsCorruptLog(t *testing.T) {
+	t.Parallel()
 	if _, _, err := Recover(t.TempDir(), false, nil); !errors.Is(err, ErrNoState) {
 		t.Errorf("Recover of an empty directory = %v, want ErrNoState", err)
 	}

@@ -38,6 +38,7 @@ func changeRoutes(t *testing.T, n *Node, c RouteChange) RoutePlan {
 // A leader that fails during a route change leaves paths closed. The next leader reopens them with
 // their previous routes.
 func TestAbandonedRouteChangeReopensPaths(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0"})
 	ready(t, n)
 	awaitSettings(t, n)

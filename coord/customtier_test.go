@@ -29,6 +29,7 @@ func TestCustomTierConformsToContract(t *testing.T) {
 }
 
 func TestCustomTierServesItsRoute(t *testing.T) {
+	t.Parallel()
 	own := newMemoryTier(t, "/own")
 	cfg := Config{
 		Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -41,6 +42,7 @@ func TestEndSessionRequiresFeatureLevel5(t *testing.T) {
 }
 
 func TestAutoNonVoterForwardsEndSession(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 		ctx, n := t.Context(), s.node(s.boot(4)[3])

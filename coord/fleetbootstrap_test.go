@@ -33,8 +33,9 @@ func (s *testFleet) requireNoBootstrap(instances ...int) {
 }
 
 func TestFleetWipedSeedsRejoinDespiteDNSFailure(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
-	for _, hang := range longtest.PickQuick([]bool{true}, []bool{false, true}) {
+	for _, hang := range []bool{false, true} {
 		withFleet(t, 1, 3, func(t *testing.T, s *testFleet) {
 			env := s.withEnv(nil)
 			s.nameSeeds(env)

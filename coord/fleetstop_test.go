@@ -150,13 +150,11 @@ func stopSteps() []stopStep {
 // or else name the lost voter. Restarting it and repeating the stop then completes the procedure. If
 // its disk is lost with the host, the documented recovery does.
 func TestInterruptedFleetStopCanBeCompleted(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	steps := stopSteps()
 	for _, step := range longtest.Pick(steps[:1], steps) {
 		for _, loss := range []string{"process", "host"} {
-			if longtest.Level1() && loss != "host" {
-				continue
-			}
 			t.Run(step.name+"/"+loss, func(t *testing.T) {
 				withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {
 					s.withEnv(nil)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -42,6 +43,7 @@ func write(t *testing.T, path, text string) {
 // A member knows its cluster ID before it contacts any peer. It rebuilds a missing identity file
 // and rejects a corrupt one.
 func TestClusterIdentityIsLoadedAtStartup(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	path := filepath.Join(dir, datadir.ClusterFile)
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
@@ -100,6 +102,7 @@ func TestClusterIdentityIsLoadedAtStartup(t *testing.T) {
 
 // A member that has lost its Raft state must not start as if it were new.
 func TestOpenRejectsDirectoryWithLostLog(t *testing.T) {
+	t.Parallel()
 	for desc, lose := range map[string]func(strong string) error{
 		"the Raft directory": os.RemoveAll,
 		"the log":            func(s string) error { return os.RemoveAll(filepath.Join(s, "log")) },
@@ -109,6 +112,9 @@ func TestOpenRejectsDirectoryWithLostLog(t *testing.T) {
 		},
 	} {
 		for _, corrupt := range []bool{false, true} {
+			if longtest.Level1() && corrupt != (desc == "the log") {
+				continue
+			}
 			dir := t.TempDir()
 			cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 			openOnce(t, cfg, nil)
@@ -144,6 +150,7 @@ func emptyStores(t *testing.T, strongPath string) error {
 }
 
 func TestRecoverAssignsNewClusterID(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	cfg := Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"}
 	var before string

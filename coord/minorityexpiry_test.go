@@ -15,6 +15,7 @@ import (
 // registration stays visible in the minority, and its client is notified within a second of
 // healing.
 func TestMinorityClientIsNotifiedOfExpiryAfterHealing(t *testing.T) {
+	t.Parallel()
 	for name, leads := range map[string]bool{"of the leader": true, "of a follower": false} {
 		if longtest.Level1() && leads {
 			continue

@@ -252,6 +252,7 @@ func TestMoveBackKeepsWritesOfPartitionedMember(t *testing.T) {
 }
 
 func TestMoveBackExpiresOwnerThatNoMemberHosts(t *testing.T) {
+	longtest.Slow(t)
 	withMoveCluster(t, func(t *testing.T, _ *testCluster, ns []*Node) {
 		orphan := eventual.Imported{Path: "/services/orphan", ACL: tiers.OpenACL,
 			Stat: tiers.Stat{EphemeralOwner: 77}, Timeout: 30 * time.Second}

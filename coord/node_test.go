@@ -14,6 +14,7 @@ import (
 )
 
 func TestSingleMemberServesAllTiersAcrossRestart(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for start := range 2 {
 		n := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})

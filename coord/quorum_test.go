@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -35,6 +36,7 @@ func awaitProblems(t *testing.T, n *Node, want map[string]string) {
 const wipedProblem = "empty data directory"
 
 func TestQuorumStatusReportsPartitionedAndStoppedVoter(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "tls")

@@ -9,6 +9,7 @@ import (
 // Sessions survive graceful and abrupt restarts of a single member, whether they own a strong
 // znode, an eventual znode or none.
 func TestSessionsOutliveRestarts(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	paths := []string{"/strong", "/services/e", ""} // the ephemeral znode of each session
 	var leases []tiers.Lease

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -107,6 +108,7 @@ func TestRestoreExpiresNoSessionWithValidLease(t *testing.T) {
 
 // A restore that fails during its wait changes nothing, and leases are renewed again.
 func TestRestoreAbortedWhileWaitingForLeasesChangesNothing(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	for fault, want := range map[string]error{
 		"canceled": tiers.ErrUnknownOutcome, "leader lost": ErrNotRestored,

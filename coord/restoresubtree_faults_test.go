@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -154,6 +155,7 @@ func TestRestoreSubtreeContinuesAfterLeaderChange(t *testing.T) {
 }
 
 func TestRestoreSubtreeOnSlowDisksDelaysNoClient(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		var disks []*simdisk.Disk
@@ -212,6 +214,7 @@ func TestRestoreSubtreeOnSlowDisksDelaysNoClient(t *testing.T) {
 }
 
 func TestRestoreSubtreeStopsForMoveOfItsPrefix(t *testing.T) {
+	longtest.Slow(t)
 	for _, c := range []struct {
 		root, tier string
 		paused     bool // the restore continues during the move's pause, instead of after the move

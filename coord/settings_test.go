@@ -197,6 +197,7 @@ func testRouteConflictAfterOpenStopsServing(t *testing.T, w *testNetwork) {
 
 // The session timeout bounds change once all members are configured with the same new tick.
 func TestSessionTimeoutsFollowNewTick(t *testing.T) {
+	t.Parallel()
 	cfg := Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Tick: time.Second}
 	n := openNode(t, cfg)
 	ready(t, n)

@@ -22,6 +22,7 @@ import (
 // Members validate values before committing them, including writes from agents. Implicitly created
 // parents are exempt.
 func TestInvalidValuesAreRejected(t *testing.T) {
+	t.Parallel()
 	n := openNode(t, Config{
 		Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0",
 		CheckValues: map[string]func(string, []byte) error{

@@ -261,6 +261,7 @@ func (c *auditedClient) writeAll(dir string, admin bool) (want []string) {
 }
 
 func TestWritesAreAuditedOverEveryProtocolAndTier(t *testing.T) {
+	t.Parallel()
 	for name, mode := range map[string]struct{ admin, auditWrites bool }{
 		"administrators": {admin: true}, "other clients": {}, "with AuditWrites": {auditWrites: true},
 	} {
@@ -321,6 +322,7 @@ func (c *auditedClient) check(t *testing.T, records []auditRecord, want []string
 }
 
 func TestLargeValuesSettingsAndReconfigAreAudited(t *testing.T) {
+	t.Parallel()
 	c := newAuditedCluster(t, false)
 	a := c.agent(t, "admin", c.node.Addr().String(), "")
 	_, err := large.Put(t.Context(), a.Tier(), large.Write{
@@ -366,6 +368,7 @@ func (c *auditedCluster) request(t *testing.T, user, method, uri, body string) {
 }
 
 func TestHTTPChangesAreAuditedOnce(t *testing.T) {
+	t.Parallel()
 	for _, auditWrites := range []bool{false, true} {
 		c := newAuditedCluster(t, auditWrites)
 		var deleted []string

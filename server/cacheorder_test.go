@@ -134,6 +134,7 @@ func TestCachedReadAfterStrongAddWatchShowsEarlierChanges(t *testing.T) {
 
 // The second request fails ahead of its turn, while the first waits for the member.
 func TestReadAfterFailedRequestFollowsEarlierReads(t *testing.T) {
+	t.Parallel()
 	for name, node := range map[string]int{"member": 0, "agent": agentIndex} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { testReadAfterFailedRequest(t, node) })

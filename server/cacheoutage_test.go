@@ -132,6 +132,7 @@ func (o *outage) fire(path string) {
 }
 
 func TestCachedReadDoesNotWaitIfCacheHasSessionPosition(t *testing.T) {
+	t.Parallel()
 	for name, before := range map[string]func(*outage){
 		"eventual event":         func(o *outage) { o.fire(instancePath) },
 		"event in other subtree": func(o *outage) { o.fire("/services/other/a") },
@@ -164,6 +165,7 @@ func TestCachedReadDoesNotWaitIfCacheHasSessionPosition(t *testing.T) {
 
 // The members fail before the agent could request a progress report.
 func TestRereadAfterEventAdvancesUnchangedSubtrees(t *testing.T) {
+	t.Parallel()
 	for _, path := range []string{"/strong", "/services/other/a"} {
 		faketime.Test(t, func(t *testing.T) {
 			o := newOutage(t, 0)

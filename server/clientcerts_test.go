@@ -68,6 +68,7 @@ func wantExpiring(t *testing.T, s *Server, want ...string) {
 }
 
 func TestStatusListsExpiringCertificatesOfEveryListener(t *testing.T) {
+	t.Parallel()
 	ca, err := certs.NewAuthority("test", certs.Year)
 	if err != nil {
 		t.Fatal(err)

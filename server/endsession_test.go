@@ -83,6 +83,7 @@ func (c *endingCluster) exists(member int, path string) bool {
 
 // The holder is partitioned before the request, so it can only stop at the end of its lease.
 func TestEndedSessionKeepsLockUntilPartitionedHolderStops(t *testing.T) {
+	t.Parallel()
 	for name, host := range map[string]func(*endingCluster) int{
 		"follower": func(c *endingCluster) int { return c.follower },
 		"leader":   func(c *endingCluster) int { return c.leader },
@@ -104,6 +105,7 @@ func TestEndedSessionKeepsLockUntilPartitionedHolderStops(t *testing.T) {
 
 // The holder retries its heartbeats and connections, and the cluster is disturbed after the request.
 func TestEndedZooKeeperSessionCannotBeResumed(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		disturb func(*endingCluster)
 		limit   time.Duration // after the disturbance
@@ -171,6 +173,7 @@ func TestEndedZooKeeperSessionCannotBeResumed(t *testing.T) {
 }
 
 func TestEndedSessionRecoversAndSparesItsNeighbors(t *testing.T) {
+	t.Parallel()
 	for name, node := range map[string]int{"member": 0, "agent": endingRelayedAgent} {
 		withEndingCluster(t, name, func(t *testing.T, c *endingCluster) {
 			var client lock.Node = c.Node(0)

@@ -56,6 +56,7 @@ func (c *endingCluster) backUp() *bytes.Buffer {
 
 // The holder is partitioned, so neither the request nor the restore can notify it.
 func TestSessionEndedAroundRestoreKeepsItsLease(t *testing.T) {
+	t.Parallel()
 	for _, name := range []string{"before the backup", "before the restore", "during the restore"} {
 		withEndingCluster(t, name, func(t *testing.T, c *endingCluster) {
 			holder, reader := c.open(endingRelayedAgent), c.open(c.follower)
@@ -101,6 +102,7 @@ func TestSessionEndedAroundRestoreKeepsItsLease(t *testing.T) {
 
 // A move takes some hundred milliseconds here. One session is ended in each of its phases.
 func TestSessionEndedDuringRouteMoveLosesOnlyItsZnodes(t *testing.T) {
+	t.Parallel()
 	for _, to := range []string{coord.TierStrong, coord.TierEventual} {
 		withEndingCluster(t, "to "+to, func(t *testing.T, c *endingCluster) {
 			c.put(t, c.leader, movedDirectory, "")
@@ -143,6 +145,7 @@ func TestSessionEndedDuringRouteMoveLosesOnlyItsZnodes(t *testing.T) {
 
 // The holder's member may apply the request late, and keeps sending its heartbeats until then.
 func TestSessionEndedWithSlowDiskKeepsItsLease(t *testing.T) {
+	t.Parallel()
 	for name, slow := range map[string]func(*endingCluster) int{
 		"leader": func(c *endingCluster) int { return c.leader },
 		"host":   func(c *endingCluster) int { return c.follower },

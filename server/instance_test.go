@@ -79,6 +79,7 @@ func (x servedInstance) expect(t *testing.T, user, method, target, pattern strin
 }
 
 func TestInstanceWithoutVoteServesSameAdminRequestsAsVoter(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		network := simnet.New(1)
 		all, stop := startServedFleet(t, network)
@@ -141,6 +142,7 @@ func TestInstanceWithoutVoteServesSameAdminRequestsAsVoter(t *testing.T) {
 }
 
 func TestInstanceWithoutVoteReportsRestoreAndItsLockHolders(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		all, stop := startServedFleet(t, simnet.New(1))
 		defer stop()

@@ -52,6 +52,7 @@ func wantLearners(t *testing.T, s *Server, when string, want learnerCounts) {
 }
 
 func TestLeaderCountsOnlyLearnersInContact(t *testing.T) {
+	t.Parallel()
 	type fault func(t *testing.T, c *coordtest.Cluster, leader, victim int) (repair func())
 	for name, test := range map[string]struct {
 		inject    fault

@@ -105,6 +105,7 @@ func TestMoveKeepsUnrelatedClientsConnected(t *testing.T) {
 
 // The agents cache the directory before the move, so their feeds must switch trees.
 func TestOneShotWatchAndCacheFollowMove(t *testing.T) {
+	t.Parallel()
 	for from, to := range map[string]string{
 		coord.TierEventual: coord.TierReadonly, coord.TierReadonly: coord.TierEventual,
 	} {
@@ -207,6 +208,7 @@ func (s simulation) wantOwnerLeavesFirst(t *testing.T, member int, owner *zkclie
 }
 
 func TestOwnerOfMovedZnodeStaysConnectedUntilItsLeaseEnds(t *testing.T) {
+	t.Parallel()
 	for kind, node := range moveEndpoints {
 		if longtest.Level1() && kind == "relay" {
 			continue
@@ -230,6 +232,7 @@ func TestOwnerOfMovedZnodeStaysConnectedUntilItsLeaseEnds(t *testing.T) {
 
 // The agent receives no heartbeat response after the new routes.
 func TestOwnerOfMovedZnodeIsGuardedOnceItsAgentHasNewRoutes(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		s.put(t, 0, movedDirectory, "")
@@ -249,6 +252,7 @@ func TestOwnerOfMovedZnodeIsGuardedOnceItsAgentHasNewRoutes(t *testing.T) {
 
 // The owner's member confirms the copy, and is partitioned before it receives the new routes.
 func TestOwnerOfMovedZnodeIsGuardedAtMemberThatMissesSwitch(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newMoveSimulation(t)
 		leader := s.Leader()

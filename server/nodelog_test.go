@@ -66,6 +66,7 @@ func (l *lockedText) String() string {
 }
 
 func TestServerWithoutLoggerAuditsToNodeLogger(t *testing.T) {
+	t.Parallel()
 	open := func(t *testing.T, srv *Server, cfg coord.Config) *coord.Node {
 		node, err := srv.OpenNode(t.Context(), cfg)
 		mustDo(t, "open the node", err)
@@ -109,6 +110,7 @@ func TestServerWithoutLoggerAuditsToNodeLogger(t *testing.T) {
 }
 
 func TestDroppedLinesAreCountedInMetrics(t *testing.T) {
+	t.Parallel()
 	var log clustertest.Log
 	srv := start(t, openNode(t, memberConfig(t)), Config{Logger: log.Logger()})
 	log.Stall()

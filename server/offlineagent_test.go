@@ -66,6 +66,7 @@ func (s simulation) watchAtAgent(t *testing.T, session zkclient.Session, path st
 }
 
 func TestAgentServesDiskCacheWhileItsMemberHasNoQuorum(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOfflineAgent(t)
 		conn := s.watchAtAgent(t, zkclient.Session{}, cachedPath)
@@ -118,6 +119,7 @@ func TestPersistentWatchCausesNoReconnectLoopWhileAgentRecovers(t *testing.T) {
 
 // The client would otherwise restore its watches from a zxid of the previous cluster.
 func TestOfflineSessionExpiresWhenAgentSwitchesCluster(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOfflineAgent(t)
 		session := s.watchAtAgent(t, zkclient.Session{}, cachedPath).Session()
@@ -139,6 +141,7 @@ func TestOfflineSessionExpiresWhenAgentSwitchesCluster(t *testing.T) {
 
 // The client reconnects immediately, while the agent is still connecting to the new cluster.
 func TestSessionSeesNothingOfTheClusterThatReplacesItsOwn(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOfflineAgent(t)
 		conn := s.watchAtAgent(t, zkclient.Session{}, cachedPath)

@@ -90,6 +90,7 @@ func (s simulation) wantListed(t *testing.T, d time.Duration, want ...string) {
 }
 
 func TestInstanceStaysListedUntilItsSessionExpires(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		for name, node := range map[string]int{"holder": 0, "holder-at-agent": agentIndex} {
@@ -128,6 +129,7 @@ func TestInstanceThatExitsDuringOutageIsHidden(t *testing.T) {
 
 // The registration shares its session with a lock, whose lease ends during the outage.
 func TestGoInstanceWithLockStaysListedThroughOutage(t *testing.T) {
+	t.Parallel()
 	for name, down := range map[string][]int{"two members": {1, 2}, "the whole network": {0, 1, 2}} {
 		if longtest.Level1() && name != "two members" {
 			continue
@@ -166,6 +168,7 @@ func TestGoInstanceWithLockStaysListedThroughOutage(t *testing.T) {
 }
 
 func TestImplicitRequestsSucceedWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		node               int
 		crashed, restarted bool // the state of member 0
@@ -237,6 +240,7 @@ func TestDiscoveryClientResumesAtSurvivorThatMissedCommits(t *testing.T) {
 
 // Raft can reconnect sooner than gossip does.
 func TestClientFindsItsWritesAtAnotherMemberAfterOutage(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		s.Crash(2)
@@ -255,6 +259,7 @@ func TestClientFindsItsWritesAtAnotherMemberAfterOutage(t *testing.T) {
 
 // The client doubles its reconnect delay, as kazoo does.
 func TestRefusedHolderReturnsInTimeAfterOutage(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		conn := s.register(t, agentIndex, "a")
@@ -311,6 +316,7 @@ func TestDeletedRegistrationDoesNotReturnFromStaleMember(t *testing.T) {
 }
 
 func TestAgentWithoutQuorumAvoidsMemberWithOlderData(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		for range 4 { // the agent dials the members in random order
@@ -393,6 +399,7 @@ func TestOfflineAgentReportsUncachedRoutePrefixPromptly(t *testing.T) {
 }
 
 func TestInstanceRegistersWhileAgentMovesToSurvivor(t *testing.T) {
+	t.Parallel()
 	for _, delay := range []time.Duration{200 * time.Millisecond, 2 * time.Second, 4 * time.Second} {
 		t.Run(delay.String(), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {

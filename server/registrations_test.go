@@ -71,6 +71,7 @@ func (s simulation) wantLockDeleted(t *testing.T, path string) {
 }
 
 func TestCrashedInstancesLeaveOneTimeoutAfterOutage(t *testing.T) {
+	t.Parallel()
 	forEachOutage(t, func(t *testing.T, s simulation, node int, outage func()) {
 		holder := s.register(t, node, "holder")
 		wantCode(t, holder, createOp("/lock", true), jute.CodeOK)
@@ -85,6 +86,7 @@ func TestCrashedInstancesLeaveOneTimeoutAfterOutage(t *testing.T) {
 }
 
 func TestClientThatReturnsInTimeKeepsSessionAndRegistration(t *testing.T) {
+	t.Parallel()
 	forEachOutage(t, func(t *testing.T, s simulation, node int, outage func()) {
 		first := s.register(t, node, "a")
 		first.Close()
@@ -109,6 +111,7 @@ func (s simulation) resume(t *testing.T, node int, session zkclient.Session) err
 
 // The clients have seen a write that member 0 has missed, so it cannot verify their sessions.
 func TestMemberWithoutQuorumReportsNoExpiry(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		s := newOutageSimulation(t)
 		instance, caller := s.register(t, 1, "a"), s.connect(t, 1, zkclient.Session{})
@@ -159,6 +162,7 @@ func TestSuspendedSessionOutlastsLongOutage(t *testing.T) {
 }
 
 func TestMemberServesSavedListOnlyIfItSyncedRecently(t *testing.T) {
+	t.Parallel()
 	stopFor := func(d time.Duration) func(simulation) {
 		return func(s simulation) {
 			s.Crash(0)

@@ -42,6 +42,7 @@ func (s simulation) wantListedAtAgent(t *testing.T, conn *zkclient.Conn, d time.
 }
 
 func TestAgentKeepsInstancesWhenStaleMemberReturnsWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	for name, fault := range staleMemberFaults {
 		if longtest.Level1() && name != "crashed" {
 			continue
@@ -75,6 +76,7 @@ func TestAgentKeepsInstancesWhenStaleMemberReturnsWithoutQuorum(t *testing.T) {
 
 // The agent caches nothing, so it has no reason to avoid the member.
 func TestAgentKeepsSessionsThatStaleMemberDoesNotKnow(t *testing.T) {
+	t.Parallel()
 	for name, fault := range staleMemberFaults {
 		if longtest.Level1() && name != "partitioned" {
 			continue

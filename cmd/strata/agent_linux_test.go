@@ -12,6 +12,7 @@ import (
 // Members attribute an agent's clients to the agent's address, even if they connect to the agent
 // from another one.
 func TestRateLimitOnAgentAddressThrottlesItsClients(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", t.TempDir())
 	addrs, stop := startAgent(t, "--members", m.addrs["members"])
 	defer stop()

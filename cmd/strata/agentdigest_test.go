@@ -10,6 +10,7 @@ import (
 )
 
 func TestAgentUsesDigestAlgorithm(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", t.TempDir(), "--zk-listen", "127.0.0.1:0",
 		"--digest-algorithm", "SHA3-256")
 	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--digest-algorithm", "SHA3-256")

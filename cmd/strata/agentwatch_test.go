@@ -28,6 +28,7 @@ func fourLetterWord(t *testing.T, addr, word string) string {
 }
 
 func TestAgentWatchesProtectedZnodes(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if code, _, stderr := runStrata("ca", "--dir", dir, "--member", "one", "--agent",
 		"web"); code != 0 {
@@ -87,6 +88,7 @@ func TestAgentWatchesProtectedZnodes(t *testing.T) {
 }
 
 func TestAgentFourLetterWordsReportWatchesAndEphemerals(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", t.TempDir(), "--zk-listen", "127.0.0.1:0")
 	addrs, stop := startAgent(t, "--members", m.addrs["members"], "--four-letter-words", "*")
 	t.Cleanup(stop)

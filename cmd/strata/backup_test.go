@@ -8,6 +8,7 @@ import (
 )
 
 func TestBackupWritesVerifiesAndProtectsFiles(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	dir := t.TempDir()
 	file := filepath.Join(dir, "b")

@@ -13,6 +13,7 @@ import (
 )
 
 func TestBackupKeepFlagDeletesOnlyOlderBackupsOfSameCluster(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "backups")
 	backUp := func(m *member) string {
 		t.Helper()
@@ -65,6 +66,7 @@ func TestBackupKeepFlagDeletesOnlyOlderBackupsOfSameCluster(t *testing.T) {
 }
 
 func TestBackupMetricCountsOnlyStoredBackups(t *testing.T) {
+	t.Parallel()
 	addr := startMember(t, "one", t.TempDir()).addrs["admin"]
 	hasBackup := func() bool {
 		t.Helper()

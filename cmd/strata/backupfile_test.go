@@ -12,6 +12,7 @@ import (
 )
 
 func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
+	t.Parallel()
 	mustRun := func(args ...string) string {
 		t.Helper()
 		code, stdout, stderr := runStrata(args...)

@@ -25,6 +25,7 @@ var commandsWithoutData = []string{
 }
 
 func TestEveryCommandFollowsHelpFlagAndAliasConventions(t *testing.T) {
+	t.Parallel()
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		words := strings.Fields(cmd.CommandPath())[1:]

@@ -7,6 +7,7 @@ import (
 )
 
 func TestLeaveCommandRemovesMemberUnlessItIsLastVoter(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	dir := filepath.Join(t.TempDir(), "d")
 	two := startMember(t, "two", dir, "--join", m.addrs["members"])

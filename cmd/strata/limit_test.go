@@ -13,6 +13,7 @@ import (
 
 // TestLimitCommandSetsListsAndRemovesLimits runs "strata limit" against a member.
 func TestLimitCommandSetsListsAndRemovesLimits(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "a", t.TempDir(), "--zk-listen", "127.0.0.1:0")
 	limit := func(code int, want string, args ...string) {
 		t.Helper()

@@ -8,6 +8,7 @@ import (
 )
 
 func TestMembersAndStatusCommandsShowAndChangeMembership(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	two := startMember(t, "two", filepath.Join(t.TempDir(), "d"), "--join", m.addrs["members"],
 		"--role", "replica")

@@ -11,6 +11,7 @@ import (
 )
 
 func TestRestoreCommandRestoresValidBackupOnlineAndOffline(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "d")
 	m := startMember(t, "one", dir)
 	file := filepath.Join(t.TempDir(), "b")
@@ -66,6 +67,7 @@ func (g *garbageReader) Read(b []byte) (int, error) {
 }
 
 func TestRestoreRejectsInvalidBackupAtItsFirstBytes(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	var sent garbageReader
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
@@ -87,6 +89,7 @@ func TestRestoreRejectsInvalidBackupAtItsFirstBytes(t *testing.T) {
 }
 
 func TestRecoverCommandRequiresStoppedMemberAndConfirmation(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "d")
 	m := startMember(t, "one", dir)
 	expectFailure(t, []string{"in use", "stop it"}, "recover", "--data-dir", dir, "--dry-run")

@@ -8,6 +8,7 @@ import (
 )
 
 func TestRestorePathUndoesRecursiveDelete(t *testing.T) {
+	t.Parallel()
 	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
 	members, admin := " --members "+m.addrs["members"], " --admin "+m.addrs["admin"]
 	file := filepath.Join(t.TempDir(), "b")

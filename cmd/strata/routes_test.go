@@ -6,6 +6,7 @@ import (
 )
 
 func TestRoutesCommandPreviewsAndAppliesChanges(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	m := startMember(t, "one", dir)
 	routes := func(args ...string) (code int, out, errs string) {

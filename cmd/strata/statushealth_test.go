@@ -11,6 +11,7 @@ import (
 )
 
 func TestStatusReportsCertificatesAndDisk(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	code, _, stderr := runStrata("ca", "--dir", dir, "--member", "one", "--agent", "web")
 	if code != 0 {

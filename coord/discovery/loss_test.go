@@ -316,6 +316,9 @@ func TestLastResortReflectsChangesThatMemberMissed(t *testing.T) {
 		"drain":        {`{"addr":"a.example:80","state":"draining"}`, ""},
 		"new address":  {`{"addr":"new.example:80"}`, "a!"},
 	} {
+		if longtest.Level1() && name == "drain" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			withLossFixture(t, "/services/api", func(t *testing.T, f *lossFixture) {
 				f.registerAs("b", "critical") // keeps the service's znode
@@ -339,7 +342,7 @@ func TestLastResortReflectsChangesThatMemberMissed(t *testing.T) {
 }
 
 func TestInstancesThatAreNotReadyDoNotPreventLastResort(t *testing.T) {
-	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+	onBothTiersAtLevel2(t, "strong", func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b failing drained staying")
 		f.expect("a b drained failing staying")
 		f.each(f.fail, "failing staying")
@@ -355,7 +358,7 @@ func TestInstancesThatAreNotReadyDoNotPreventLastResort(t *testing.T) {
 }
 
 func TestRemoveDeletesRetainedInstancesAndDeadService(t *testing.T) {
-	onBothTiers(t, func(t *testing.T, f *lossFixture) {
+	onBothTiersAtLevel2(t, "eventual", func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b")
 		f.expect("a b")
 		f.crash("a b")
@@ -403,6 +406,9 @@ func (f *lossFixture) restartMembers() *discovery.Watcher {
 func TestMemberRestartDoesNotReviveExpiredInstance(t *testing.T) {
 	t.Parallel()
 	for _, successor := range []string{"a", "c"} {
+		if longtest.Level1() && successor != "c" {
+			continue
+		}
 		t.Run(successor, func(t *testing.T) {
 			withLossFixture(t, "/services/api", func(t *testing.T, f *lossFixture) {
 				f.each(f.register, "a b")

@@ -24,6 +24,7 @@ func backupOf(t *testing.T, tier *Tier) []byte {
 }
 
 func TestReadBackupVerifiesBackup(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.form()

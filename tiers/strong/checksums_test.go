@@ -399,6 +399,7 @@ func startWriter(t *testing.T, m *member) (stop func()) {
 }
 
 func TestRoutineOperationsCauseNoChecksumMismatch(t *testing.T) {
+	t.Parallel()
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
 		check := func(operation string) {
 			for range 30 {

@@ -51,6 +51,7 @@ func (x *cloudCluster) update(m *faultMember) time.Duration {
 }
 
 func TestWriteBesideOtherWritesWaitsForAtMostTwoFsyncs(t *testing.T) {
+	t.Parallel()
 	const otherWritesPerSecond = 100
 	// A distant leader must keep its window. With one entry in flight, a write would wait for half
 	// of an earlier write's round trip too.

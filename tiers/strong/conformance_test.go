@@ -38,6 +38,7 @@ func conformance(
 }
 
 func TestStrongTierConformsToTierContract(t *testing.T) {
+	t.Parallel()
 	tiertest.Run(t, tiertest.Harness{
 		Members: 3, Bubble: faketime.Test, Histories: true,
 		New: conformance(func(s *Tier) tiers.Tier { return s }, nil),
@@ -46,6 +47,7 @@ func TestStrongTierConformsToTierContract(t *testing.T) {
 
 // All guarantees, including session order, also hold when writes queue in the backlog.
 func TestConformanceWithBacklog(t *testing.T) {
+	t.Parallel()
 	tiertest.Run(t, tiertest.Harness{
 		Members: 3, Bubble: faketime.Test, Histories: true,
 		New: conformance(func(s *Tier) tiers.Tier { return s }, forceBacklog),

@@ -14,6 +14,7 @@ import (
 // The follower's disk becomes slow while a full window of requests is on its way. With one fsync
 // for each, it would fall behind by half a minute.
 func TestDistantFollowerWithSlowDiskKeepsUp(t *testing.T) {
+	t.Parallel()
 	const ms, fsync = time.Millisecond, 1200 * time.Millisecond
 	trips := longtest.Pick([]time.Duration{200 * ms}, []time.Duration{10 * ms, 80 * ms, 200 * ms})
 	for _, trip := range trips {

@@ -155,6 +155,7 @@ func TestStalledFollowerLagsAndReleasesItsSessions(t *testing.T) {
 
 // These members cannot learn of the new leader, but still reach the voters to renew sessions.
 func TestFollowerWithUnhealthyDiskReleasesSessionsAfterElection(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(*faultMember){
 		"stalled": func(m *faultMember) { m.disk.Set(simdisk.Faults{Stall: true}) },
 		"failing": func(m *faultMember) {

@@ -74,6 +74,7 @@ func (c *cluster) overload() (stop func() (bytes int)) {
 // Under overload, lock and session operations stay fast, small writes overtake large ones, and the
 // large ones still make progress.
 func TestUrgentWritesStayFastUnderOverload(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		stop := c.overload()
@@ -111,6 +112,7 @@ func TestUrgentWritesStayFastUnderOverload(t *testing.T) {
 // Under overload, sessionless writes that would wait too long are rejected with a retry delay, so
 // every write gets a timely response.
 func TestSessionlessWritesAreThrottledUnderOverload(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		m := c.others(c.leader(""))[0]
@@ -161,6 +163,7 @@ func TestSessionlessWritesAreThrottledUnderOverload(t *testing.T) {
 // A write that is canceled in the backlog is never applied, and its error reports that. The
 // session's earlier and later writes are applied.
 func TestWriteCanceledInBacklogIsNotApplied(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := slowCluster(t, logSpeed)
 		m := c.members[0]

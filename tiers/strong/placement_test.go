@@ -81,6 +81,7 @@ func TestLeadershipMovesToRegionWithQuorum(t *testing.T) {
 }
 
 func TestLeadershipMovesToNearestQuorumOfThreeRegions(t *testing.T) {
+	t.Parallel()
 	runPlacement(t, 5, func(t *testing.T, c *faultCluster, far *faultMember) {
 		east, west := c.others(far)[:2], c.others(far)[2:]
 		c.separate(150*time.Millisecond, far, c.others(far)...)
@@ -95,6 +96,7 @@ func TestLeadershipMovesToNearestQuorumOfThreeRegions(t *testing.T) {
 }
 
 func TestLeaderStaysUnlessAnotherVoterIsMuchNearer(t *testing.T) {
+	t.Parallel()
 	const ms = time.Millisecond
 	for name, shape := range map[string]func(c *faultCluster, leader *faultMember){
 		"even":    func(c *faultCluster, _ *faultMember) { c.net.SetDelay(40*ms, 40*ms) },
@@ -132,6 +134,7 @@ func TestShortPeriodsOfDelayDoNotAddUp(t *testing.T) {
 // The delay stands for the queue that replication builds on the leader's link. It would follow the
 // leadership.
 func TestOverloadedLeaderStays(t *testing.T) {
+	t.Parallel()
 	runPlacement(t, 3, func(t *testing.T, c *faultCluster, leader *faultMember) {
 		leader.write(t, "/a")
 		time.Sleep(2 * pingInterval)
@@ -187,6 +190,7 @@ func TestDiskComparisonIgnoresOnlyNoise(t *testing.T) {
 }
 
 func TestNearerVoterMustBeReachableByEveryMember(t *testing.T) {
+	t.Parallel()
 	runPlacement(t, 4, func(t *testing.T, c *faultCluster, far *faultMember) {
 		near, replica := c.others(far)[:2], c.others(far)[2]
 		if err := far.currentTier().Demote(replica.name); err != nil {
@@ -212,6 +216,7 @@ func TestFailedMemberDoesNotPreventRelocation(t *testing.T) {
 }
 
 func TestVoterThatIsLowOnSpaceIsNotChosen(t *testing.T) {
+	t.Parallel()
 	runPlacement(t, 5, func(t *testing.T, c *faultCluster, far *faultMember) {
 		full := c.others(far)[0]
 		c.restartWith(t, full, func(cfg *Config) {
@@ -282,6 +287,7 @@ func TestMemberWithoutSurveyIsNeitherChosenNorAnObstacle(t *testing.T) {
 
 // The second far voter has made no handover itself, so it must learn of the back-off.
 func TestRelocationBacksOffAtEveryLeader(t *testing.T) {
+	t.Parallel()
 	runPlacement(t, 5, func(t *testing.T, c *faultCluster, far *faultMember) {
 		other := c.others(far)[0]
 		c.moveAway(far)
@@ -315,6 +321,7 @@ func TestRelocationDelayDoublesUpToLimit(t *testing.T) {
 }
 
 func TestRelocationUnderLoadLosesNoWriteSessionOrLock(t *testing.T) {
+	t.Parallel()
 	runWithSimDisks(t, 3, nil, func(t *testing.T, c *faultCluster) {
 		const timeout = 4 * time.Second
 		far := c.awaitLeader(t)

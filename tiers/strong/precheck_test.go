@@ -70,6 +70,7 @@ func TestWritesPredictedToFailAppendNoLogEntry(t *testing.T) {
 
 // A pipeline of writes and reads must behave like the same requests applied one at a time.
 func TestPipelineMatchesSequentialExecution(t *testing.T) {
+	t.Parallel()
 	withFollower(t, func(t *testing.T, c *cluster, m *member, id tiers.SessionID) {
 		c.net.SetDelay(time.Millisecond, 5*time.Millisecond)
 		rng, model := rand.New(rand.NewPCG(1, 2)), tree.New()

@@ -47,6 +47,7 @@ func TestUnresponsiveMemberDoesNotDelayStart(t *testing.T) {
 // The leader has diverged from one follower while the other is down. Its snapshot would give the
 // wrong data a majority, and the correct follower would be quarantined.
 func TestLeaderWithDisputedChecksumSendsNoSnapshot(t *testing.T) {
+	t.Parallel()
 	t.Run("running", func(t *testing.T) { testConflictWithoutSnapshot(t, false) })
 	t.Run("restarted", func(t *testing.T) { testConflictWithoutSnapshot(t, true) })
 }

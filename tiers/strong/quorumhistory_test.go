@@ -27,6 +27,7 @@ func (c *cluster) split(d time.Duration) {
 func pauseEnd() time.Time { return time.Now().Add(expiryPause - 500*time.Millisecond) }
 
 func TestOutagePausesExpiry(t *testing.T) {
+	t.Parallel()
 	for name, outage := range map[string]func(*cluster){
 		// The leader keeps its term, and could commit what it has proposed meanwhile.
 		"short partition":  func(c *cluster) { c.split(2100 * time.Millisecond) },
@@ -105,6 +106,7 @@ func TestSuspensionPausesExpiry(t *testing.T) {
 // Each outage is followed by 12 s with a quorum, so the pause ends 6 s after the third. A znode
 // that was renewed after the second one still has its own pause.
 func TestRepeatedOutagesDoNotPostponeExpiryForever(t *testing.T) {
+	t.Parallel()
 	const between = 12 * time.Second
 	for name, outage := range map[string]func(*cluster){
 		"partitions": func(c *cluster) { c.split(10 * time.Second) },

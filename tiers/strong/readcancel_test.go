@@ -17,6 +17,7 @@ type idleWatcher struct{ _ int }
 func (*idleWatcher) Notify(tiers.Event) {}
 
 func TestCanceledReadSetsNoWatch(t *testing.T) {
+	t.Parallel()
 	type call = func(context.Context, *Tier, tiers.Query) error
 	wait := func(p *tiers.Pending) error {
 		_, err := p.Wait(context.Background())

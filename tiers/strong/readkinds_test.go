@@ -100,6 +100,7 @@ func (k roundKind) run(t *testing.T, f func(t *testing.T, c *cluster, leader, re
 // Reads arrive while earlier rounds are in flight, have just finished, or wait for the reader's
 // log. None of those rounds may serve them. The rounds that bound the staleness run beside them.
 func TestReadIsServedOnlyByRoundThatBeganAfterIt(t *testing.T) {
+	t.Parallel()
 	const writes = 24
 	for name, kind := range roundKinds {
 		t.Run(name, func(t *testing.T) {
@@ -131,6 +132,7 @@ func TestReadIsServedOnlyByRoundThatBeganAfterIt(t *testing.T) {
 
 // A round proves only that the tree has the writes from before that round began.
 func TestCaughtUpTimeCoversAcknowledgedWrites(t *testing.T) {
+	t.Parallel()
 	const writes = 48
 	for name, kind := range roundKinds {
 		t.Run(name, func(t *testing.T) {
@@ -167,6 +169,7 @@ func TestCaughtUpTimeCoversAcknowledgedWrites(t *testing.T) {
 }
 
 func TestNoKindOfRoundTrustsDeposedLeader(t *testing.T) {
+	t.Parallel()
 	for name, kind := range roundKinds {
 		if kind.hasMajority {
 			continue

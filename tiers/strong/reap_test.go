@@ -167,6 +167,7 @@ func delayedCluster(t *testing.T, fsync, roundTrip time.Duration) *cluster {
 }
 
 func TestExpiryKeepsUpWithoutStarvingWrites(t *testing.T) {
+	t.Parallel()
 	const (
 		ms          = time.Millisecond
 		bursts      = 10
@@ -229,6 +230,7 @@ func TestExpiryKeepsUpWithoutStarvingWrites(t *testing.T) {
 }
 
 func TestSweepDeletesAllEmptyContainers(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		const containers = reapLimit + 1000
 		c, _ := skewedCluster(t, 1, NewestLevel)

@@ -62,6 +62,7 @@ func snapshotOf(t *testing.T, m *member) string {
 }
 
 func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()
@@ -176,6 +177,7 @@ func TestRestoreReplacesTreeAndExpiresSessions(t *testing.T) {
 
 // A restore that loses its leader changes nothing, and its staged chunks are discarded.
 func TestRestoreIsAbortedByLeaderLoss(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.form()

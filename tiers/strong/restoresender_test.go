@@ -153,6 +153,7 @@ var interruptions = map[string]func(f *restoreFixture, sender *member, cancel fu
 }
 
 func TestInterruptedRestoreIsDiscardedAndRepeatable(t *testing.T) {
+	t.Parallel()
 	for name, interrupt := range interruptions {
 		for _, at := range []string{"follower", "leader"} {
 			for steps := 1; steps < stagedPieces; steps++ {
@@ -185,6 +186,7 @@ func TestInterruptedRestoreIsDiscardedAndRepeatable(t *testing.T) {
 
 // The last step is sent, so the restore may finish. It must not remain staged, or block new locks.
 func TestRestoreInterruptedInLeaseWaitEnds(t *testing.T) {
+	t.Parallel()
 	for name, interrupt := range interruptions {
 		t.Run(name, func(t *testing.T) {
 			runRestoreFixture(t, func(t *testing.T, f *restoreFixture) {
@@ -215,6 +217,7 @@ func TestRestoreInterruptedInLeaseWaitEnds(t *testing.T) {
 }
 
 func TestRestoreOfSilentOldSenderIsDiscarded(t *testing.T) {
+	t.Parallel()
 	for steps := 1; steps <= stagedPieces; steps++ {
 		t.Run(fmt.Sprintf("after %d steps", steps), func(t *testing.T) {
 			runRestoreFixture(t, func(_ *testing.T, f *restoreFixture) {
@@ -231,6 +234,7 @@ func TestRestoreOfSilentOldSenderIsDiscarded(t *testing.T) {
 }
 
 func TestRestoreOfSlowOldSenderSurvivesLeaseWait(t *testing.T) {
+	t.Parallel()
 	runRestoreFixture(t, func(t *testing.T, f *restoreFixture) {
 		s := tree.Stage{ID: [16]byte{1}}
 		for _, piece := range f.pieces {
@@ -318,6 +322,7 @@ func TestAbortedRestoreDoesNotDiscardItsReplacement(t *testing.T) {
 
 // The restore is too slow to count as load by its rate.
 func TestLeaderStaysDuringRestore(t *testing.T) {
+	t.Parallel()
 	runRestoreFixture(t, func(t *testing.T, f *restoreFixture) {
 		s := f.stallAfter(f.follower, 1)
 		for _, m := range f.others(f.leading) {

@@ -70,6 +70,7 @@ func TestSmallGroupsAreDeletedFirst(t *testing.T) {
 // The ephemeral znodes of an expired session are deleted in chunks, even if the leader fails after
 // the first chunk.
 func TestChunkedEphemeralDeletionSurvivesFailover(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		const n = 20_000
 		c := newCluster(t, 3)
@@ -106,6 +107,7 @@ func TestChunkedEphemeralDeletionSurvivesFailover(t *testing.T) {
 // At the first feature level, most ephemeral znodes are deleted in chunks before the session
 // closes, so that other writes can interleave.
 func TestCloseDeletesEphemeralsInChunksAtFirstLevel(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		const n = 10_000
 		c := newCluster(t, 3)

@@ -45,6 +45,7 @@ func (m *faultMember) try(t *testing.T, ops ...tiers.Op) error {
 }
 
 func TestWritesAreRejectedIfMajorityIsLowOnSpace(t *testing.T) {
+	t.Parallel()
 	r := newFakeFreeSpace()
 	runWithSimDisks(t, 3, r.tune, func(t *testing.T, c *faultCluster) {
 		leader := c.awaitLeader(t)

@@ -126,6 +126,7 @@ func TestTreeTimeRecoversFromFastClockFromLevel4(t *testing.T) {
 }
 
 func TestClockStepsDoNotChangeTTLs(t *testing.T) {
+	t.Parallel()
 	for _, step := range []time.Duration{8 * time.Hour, -8 * time.Hour} {
 		for _, n := range []int{1, 3} {
 			t.Run(fmt.Sprint(step, " with ", n), func(t *testing.T) {
@@ -147,6 +148,7 @@ func TestClockStepsDoNotChangeTTLs(t *testing.T) {
 
 // After a restart of all members, only the wall clock can tell a znode's age.
 func TestWallClockNeedsConfirmationByMajority(t *testing.T) {
+	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c, setClock := skewedCluster(t, 3, NewestLevel)
 		deadline := c.leader("").createExpiring(t, "/old", 70*time.Second)
@@ -205,6 +207,7 @@ func TestCorrectedClocksReplaceConfirmedReading(t *testing.T) {
 
 // Members pass on the ages of commits, so not even a backdated znode depends on the wall clock.
 func TestRollingRestartKeepsTTLs(t *testing.T) {
+	t.Parallel()
 	for _, skew := range []time.Duration{-8 * time.Hour, 0, 8 * time.Hour} {
 		t.Run(fmt.Sprint(skew), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {

@@ -32,6 +32,7 @@ func (l corruptingLog) GetLog(index uint64, to *raft.Log) error {
 // A member that cannot read a committed entry halts permanently, without diverging or panicking.
 // The rest of the cluster continues.
 func TestMemberHaltsOnUnreadableEntry(t *testing.T) {
+	t.Parallel()
 	errBad := errors.New("bad sector")
 	for _, test := range []struct {
 		name     string

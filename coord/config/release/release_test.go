@@ -93,6 +93,7 @@ func member(t *testing.T) *coord.Node {
 }
 
 func TestReleaseAppliesAtomicallyAndCanBeUndone(t *testing.T) {
+	t.Parallel()
 	n := member(t)
 	ctx := t.Context()
 	put := func(path, value string) {
@@ -217,6 +218,7 @@ func TestReleaseAppliesAtomicallyAndCanBeUndone(t *testing.T) {
 }
 
 func TestApplyRejectsValueRecreatedSincePrepare(t *testing.T) {
+	t.Parallel()
 	n, ctx := member(t), t.Context()
 	for name, path := range map[string]string{"history": "/config/a", "plain": "/app/a"} {
 		if _, err := n.Put(ctx, path, []byte("old")); err != nil {
