@@ -61,7 +61,6 @@ func TestFleetNamesLostVoterAndRecoversFromPreviousOne(t *testing.T) {
 }
 
 func TestRecoveryOfOutdatedDataNeedsOption(t *testing.T) {
-	longtest.Slow(t)
 	t.Parallel()
 	for name, loseVote := range map[string]func(s *testFleet, i int){
 		"ran without a vote": func(s *testFleet, i int) {
@@ -78,6 +77,9 @@ func TestRecoveryOfOutdatedDataNeedsOption(t *testing.T) {
 			s.stop(i)
 		},
 	} {
+		if longtest.Level1() && name != "learned of its removal late" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 2, 3, func(t *testing.T, s *testFleet) {
 				s.withEnv(nil)

@@ -116,8 +116,8 @@ func (q *sender) finishInBackground(rest [][]byte) {
 	} else {
 		q.buf = nil // the new goroutine takes over the buffer
 	}
-	// The goroutine also takes over the memory charge. Counting the buffer twice, even briefly, could
-	// close connections that are not stalled.
+	// The goroutine also takes over the memory charge. Counting the buffer twice, even briefly,
+	// could close connections that are not stalled.
 	c, held := q.conn, q.held
 	q.held = 0
 	c.srv.work.Go(func() {

@@ -128,7 +128,7 @@ func TestFloodIsCountedAndDisplacesNoOtherShare(t *testing.T) {
 			n, _ := strconv.Atoi(report[1])
 			reported += n
 		}
-		// If the queue's goroutine starts only during the drops, its first batch reports the earlier ones.
+		// If the queue's goroutine starts during the drops, it reports the earlier ones first.
 		if len(reports) > 2 || reported != dropped {
 			t.Errorf("share %d: reports = %q, want one or two with a total of %d", flooded, reports, dropped)
 		}

@@ -38,7 +38,7 @@ func TestEntriesDecodeAtLimits(t *testing.T) {
 		if got, err := DecodeEntry(AppendEntry(nil, want)); err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("seed %d: DecodeEntry = %+v, %v; want %+v", seed, got, err, want)
 		}
-		// The encoding omits the empty fields at the end, so each field must also survive as the last.
+		// The encoding omits trailing empty fields, so each field must also survive as the last.
 		fields := reflect.ValueOf(want).Elem()
 		for i := fields.NumField() - 1; i >= 0 && seed < 20; i-- {
 			fields.Field(i).SetZero()
