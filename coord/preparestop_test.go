@@ -75,7 +75,6 @@ func TestPrepareStopScalesDownAndBackUp(t *testing.T) {
 
 func TestPrepareStopScalesDownOneMemberAfterAnother(t *testing.T) {
 	longtest.Slow(t)
-	t.Parallel()
 	withPods(t, 3, func(_ *testing.T, c *podCluster) {
 		for _, order := range [][]string{{"m2", "m1"}, {"m1", "m2"}} {
 			for _, name := range order {
@@ -88,7 +87,6 @@ func TestPrepareStopScalesDownOneMemberAfterAnother(t *testing.T) {
 }
 
 func TestPrepareStopKeepsVotersDuringRollingUpdate(t *testing.T) {
-	t.Parallel()
 	withPods(t, 3, func(_ *testing.T, c *podCluster) {
 		for i, name := range slices.Backward(c.names) {
 			c.terminate(name)()
@@ -133,7 +131,6 @@ func TestPrepareStopOfAllMembersKeepsTheirVotes(t *testing.T) {
 
 func TestPrepareStopScalesDownWhileSurvivorRestarts(t *testing.T) {
 	longtest.Slow(t)
-	t.Parallel()
 	withPods(t, 3, func(t *testing.T, c *podCluster) {
 		wait := c.terminate("m1", "m2")
 		c.terminate("m0")()
@@ -146,7 +143,6 @@ func TestPrepareStopScalesDownWhileSurvivorRestarts(t *testing.T) {
 
 func TestAbandonedPrepareStopRestoresVote(t *testing.T) {
 	longtest.Slow(t)
-	t.Parallel()
 	withPods(t, 2, func(t *testing.T, c *podCluster) {
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
