@@ -33,6 +33,7 @@ type servedInstance struct {
 // startServedFleet starts four instances whose admin users are named after their roles. It returns
 // the voters first. The caller must call stop.
 func startServedFleet(t *testing.T, network *simnet.Net) (all []servedInstance, stop func()) {
+	t.Cleanup(func() { <-time.After(time.Minute) }) // memberlist does not wait for its last probe
 	users := filepath.Join(t.TempDir(), "users")
 	write(t, users, "read: {role: read, token: token-of-16-letters-read}\n"+
 		"change: {role: change, token: token-of-16-letters-change}")
