@@ -115,6 +115,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 			"this member is lagging and is read-only until it catches up: check its disk and its link to the leader")
 	}
 	lines = append(lines, s.Slow...)
+	lines = append(lines, overloadWarnings(s.Throttled)...)
 	if s.Quorum != nil {
 		lines = append(lines, s.Quorum.warnings()...)
 	}

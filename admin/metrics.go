@@ -29,6 +29,7 @@ type collector struct {
 	state      *prometheus.Desc // labels: state
 	info       *prometheus.Desc // labels: member, role, version
 	members    *prometheus.Desc // labels: state
+	throttled  *prometheus.Desc // labels: kind, outcome
 	stale      *prometheus.Desc
 	health     *healthMetrics
 }
@@ -51,6 +52,9 @@ func newCollector(d *monitor) *collector {
 		members: desc("members",
 			"Number of cluster members in each liveness state, as seen by this member.",
 			"state"),
+		throttled: desc("throttled_work_total",
+			"Total subtree reads and TLS handshakes that were delayed or refused because the server was busy.",
+			"kind", "outcome"),
 		stale: desc("staleness_seconds",
 			"Upper bound on the age of data read from readonly routes. Absent while unknown."),
 	}
@@ -166,6 +170,7 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.state
 	ch <- c.info
 	ch <- c.members
+	ch <- c.throttled
 	ch <- c.stale
 	c.health.describe(ch)
 }
@@ -186,6 +191,12 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	if s.StalenessMS != nil {
 		ch <- prometheus.MustNewConstMetric(c.stale, prometheus.GaugeValue,
 			float64(*s.StalenessMS)/1000)
+	}
+	for _, w := range s.Throttled {
+		for outcome, n := range map[string]int64{"delayed": w.Delayed, "refused": w.Refused} {
+			ch <- prometheus.MustNewConstMetric(c.throttled, prometheus.CounterValue, float64(n),
+				w.Kind, outcome)
+		}
 	}
 	if s.Role == RoleAgent {
 		return // zero values would make an agent look like a member without a leader or data

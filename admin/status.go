@@ -63,9 +63,9 @@ type Status struct {
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
 	// on agents.
 	Checksum *ChecksumStatus `json:"checksum,omitempty"`
-	// Warnings describe replicas that differ, this member's lag, unavailable voters, a nearly full
-	// memory budget, refused writes and expiring certificates, including those of connected
-	// clients. They also repeat Unfinished. The handler derives them from the other fields.
+	// Warnings describe replicas that differ, this member's lag or overload, unavailable voters, a
+	// nearly full memory budget, refused writes and expiring certificates, including those of
+	// connected clients. They also repeat Unfinished. The handler derives them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Notes describe an unfinished migration or TLS rollout, queued writes and EventualKept. The
 	// handler derives them from the other fields.
@@ -113,6 +113,8 @@ type Status struct {
 	Outstanding int `json:"outstanding"` // requests awaiting a response
 	// Writes counts the writes that backpressure has delayed or rejected at this member.
 	Writes Writes `json:"writes"`
+	// Throttled counts the subtree reads and TLS handshakes that waited or were refused.
+	Throttled []ThrottledWork `json:"throttled,omitempty"`
 
 	Znodes     int   `json:"znodes"`     // znodes in the replicated tree
 	Ephemerals int   `json:"ephemerals"` // ephemeral znodes in the replicated tree

@@ -59,6 +59,7 @@ import (
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/simhook"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
@@ -227,12 +228,14 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	a.running, a.stop = context.WithCancel(context.Background())
 	a.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: traffic.Asks})
-	entry := &apptier.Entry{Node: a, Conn: conn, Log: a.logs, ExpiringAgents: a.expiringAgents}
+	entry := &apptier.Entry{
+		Node: a, Conn: conn, Log: a.logs, Turns: turns.NewNode(), ExpiringAgents: a.expiringAgents,
+	}
 	a.front = a.meter.Over(entry.Over(simhook.Tier(cfg.Network, conn.Tier)))
 	table := sessioninfo.Label(a.Sessions(), sessioninfo.Description{Tag: cfg.Tag})
 	a.own = session.NewKeeper("agent", a.front, simhook.Sessions(cfg.Network, table), cfg.Logger)
 	if cfg.Listen != "" {
-		if err := a.serve(); err != nil {
+		if err := a.serve(entry.Turns); err != nil {
 			return nil, errors.Join(err, a.disconnect())
 		}
 	}

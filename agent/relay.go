@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror"
 	"github.com/strata-coord/strata/tiers/remote"
@@ -61,10 +62,10 @@ var errNoMember = fmt.Errorf("%w: the relay cannot reach any member", tiers.ErrU
 
 // serve starts the relay. The relay streams changes to other agents from its cache, which is loaded
 // from disk until a member is reachable. It forwards their other connections to members.
-func (a *Agent) serve() error {
+func (a *Agent) serve(node *turns.Node) error {
 	client := a.conn.Client
 	port, err := peernet.OpenRelay(a.cfg.Network, a.cfg.Listen, peernet.RelayOptions{
-		Certificates: a.certs, Logger: a.cfg.Logger,
+		Certificates: a.certs, Turns: node, Logger: a.cfg.Logger,
 		Up: func(ctx context.Context) (net.Conn, error) {
 			if client.Cut() {
 				return nil, errNoMember

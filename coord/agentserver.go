@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -20,7 +21,8 @@ const defaultMaxAgents = 10_000
 // serveAgents starts the server that accepts agent connections on the member's peer port.
 func serveAgents(m *member) *remote.Server {
 	h := remote.Host{
-		Member: m.cfg.Name, Cluster: m.clusterName, Tier: m.tier, Sessions: m.sessions,
+		Member: m.cfg.Name, Cluster: m.clusterName, Sessions: m.sessions,
+		Tier:    tierWithTurns{m.validating, m.cfg.turns},
 		Outcome: m.outcomeOf, Proves: m.sessions.Proves, Feeder: m,
 		Routes: func() []string {
 			s := m.agreement.Current()
@@ -36,6 +38,16 @@ func serveAgents(m *member) *remote.Server {
 	}
 	return remote.Serve(m.port.Listener(peernet.Agents), h)
 }
+
+// tierWithTurns passes a node's turns to the server for agents.
+type tierWithTurns struct {
+	*validatingTier
+
+	turns *turns.Node
+}
+
+// Turns implements turns.Provider.
+func (t tierWithTurns) Turns() *turns.Node { return t.turns }
 
 // recentQuorum is how long the confirmation of a quorum shows that a member is current.
 const recentQuorum = 2 * time.Second

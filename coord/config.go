@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -310,6 +311,8 @@ type Config struct {
 	fleet *fleet.MemberConfig
 	// queries responds to the diagnostic queries of members. Open sets it.
 	queries *fanout.Responder
+	// turns limits the node's expensive work. Open sets it.
+	turns *turns.Node
 	// names resolves host names for all parts of the node. Open sets it.
 	names *resolver.Resolver
 	// releaseOverride lets tests advertise a different release to other members.

@@ -105,6 +105,7 @@ func (h *instanceHost) Listen(
 	}
 	port, err := peernet.Open(cfg.Network, cfg.Bind, peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: cfg.TLS.Optional, Logger: cfg.Logger,
+		Turns: cfg.turns,
 		Only:  []peernet.Protocol{peernet.Hello, peernet.Agents},
 		Admin: peernet.AdminLocation{Member: cfg.Name, URL: cfg.AdminURL},
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/simhook"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -103,7 +104,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{stopping: shutdownState{done: make(chan struct{})}}
 	n.running, n.stop = context.WithCancel(context.Background())
-	cfg.queries = new(fanout.Responder)
+	cfg.queries, cfg.turns = new(fanout.Responder), turns.NewNode()
 	n.logs = logqueue.Open(cfg.Logger)
 	cfg.Logger = n.logs.Logger
 	n.spans = logqueue.OpenTracer(&cfg.Tracer, cfg.Logger)
@@ -126,7 +127,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.tier, n.sessions = n.backend.access()
 	n.entry = &apptier.Entry{
 		Node: n, Conn: n.backend.agentConn(), Startup: n.backend, Log: n.logs,
-		ExpiringAgents: n.expiringAgents, Followers: n.followers,
+		Turns: cfg.turns, ExpiringAgents: n.expiringAgents, Followers: n.followers,
 	}
 	if cfg.Role != Agent {
 		n.entry.Cluster = queryCluster{cfg.queries, n}

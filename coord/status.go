@@ -21,6 +21,9 @@ type Status struct {
 	// Lagging is true from when the member falls more than five seconds behind a quorum that it can
 	// reach until it has caught up.
 	Lagging bool `json:"lagging"`
+	// Overloaded is true while subtree reads or TLS handshakes have been waiting for this member's
+	// processors for more than a second. It does not affect Ready.
+	Overloaded bool `json:"overloaded,omitempty"`
 	// Disk describes a problem with the member's disk. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`
 	// Slow names this member's slow disk or link. On the leader, it also names those of the
@@ -193,7 +196,7 @@ func (m *member) status() Status {
 		Discovery: TreeStatus{Znodes: gossip.Znodes - 1, Ephemerals: gossip.Ephemerals,
 			DataBytes: gossip.DataBytes, Tombstones: gossip.Tombstones},
 	}
-	s.Slow, s.LeaderRoundTrip = r.Slow, r.RoundTrip
+	s.Slow, s.LeaderRoundTrip, s.Overloaded = r.Slow, r.RoundTrip, m.cfg.turns.Overloaded()
 	s.RoundTrips, s.QuorumRoundTrip = r.RoundTrips, r.QuorumRoundTrip
 	s.StopDelay, s.Demoted = m.stopGuard.Delay(), m.demoted()
 	s.Unfinished = m.procedures(r.Restoring)

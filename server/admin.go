@@ -60,12 +60,13 @@ func (a *adminAPI) init(s *Server) {
 
 // adminFrontend is the admin handler and its optional listener.
 type adminFrontend struct {
-	listener net.Listener                 // nil if disabled
-	web      *http.Server                 // nil until the listener is served
-	handler  atomic.Pointer[http.Handler] // nil before startAdmin and after close
-	mounted  atomic.Bool                  // AdminHandler was called
-	monitor  certs.Monitor                // the TLS connections of the listener
-	metrics  trackingRegisterer
+	listener  net.Listener                  // nil if disabled
+	web       *http.Server                  // nil until the listener is served
+	accepting atomic.Pointer[adminListener] // likewise
+	handler   atomic.Pointer[http.Handler]  // nil before startAdmin and after close
+	mounted   atomic.Bool                   // AdminHandler was called
+	monitor   certs.Monitor                 // the TLS connections of the listener
+	metrics   trackingRegisterer
 }
 
 // AdminHandler returns the handler of the admin API and the console, for an application's own HTTP
@@ -184,6 +185,7 @@ func (s *Server) serveAdmin(h http.Handler) {
 		tlsConfig = s.adminAuth.certs.Config()
 	}
 	l := newAdminListener(s.admin.listener, tlsConfig, &s.admin.monitor, adminConnections(), s.log)
+	s.admin.accepting.Store(l)
 	s.work.Go(func() {
 		if err := web.Serve(l); !errors.Is(err, http.ErrServerClosed) {
 			s.finish(fmt.Errorf("the admin listener at %s failed: %w", addr, err))
@@ -261,7 +263,7 @@ func (s *Server) status() (status admin.Status) {
 		status.ClusterAddresses = s.agent.clusterAddresses()
 	}
 	status.Unfinished = append(status.Unfinished, s.failedReloads()...)
-	status.ExpiringCertificates = s.expiringCertificates()
+	status.ExpiringCertificates, status.Throttled = s.expiringCertificates(), s.throttledWork()
 	if clients := s.clients.Load(); clients != nil {
 		c := clients.Stats()
 		status.Connections, status.Outstanding = c.Connections, c.Outstanding

@@ -4,13 +4,16 @@ import (
 	"bufio"
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/turns"
 )
 
 const (
@@ -27,7 +30,8 @@ const (
 // connections above its limit.
 type adminListener struct {
 	net.Listener
-	config *tls.Config // nil if TLS is disabled
+	config *tls.Config                    // nil if TLS is disabled
+	tls    atomic.Pointer[turns.Acceptor] // see useTurns
 
 	monitor  *certs.Monitor
 	log      *slog.Logger
@@ -46,11 +50,20 @@ func newAdminListener(
 		slots: make(chan struct{}, maxConns),
 	}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
+	a.useTurns(turns.NewNode())
 	a.work.Go(a.run)
 	if config != nil {
 		a.work.Go(func() { a.monitor.Run(a.ctx.Done(), log) })
 	}
 	return a
+}
+
+// useTurns makes later TLS handshakes take their turns from node. The listener starts before the
+// server's node is open, and has its own slots until then.
+func (a *adminListener) useTurns(node *turns.Node) {
+	if a.config != nil {
+		a.tls.Store(node.NewAcceptor(a.config))
+	}
 }
 
 func (a *adminListener) run() {
@@ -91,7 +104,10 @@ func (a *adminListener) detectProtocol(tcp *limitedConn) {
 		}
 		c = &peekedConn{tcp, r}
 		if first[0] == handshakeByte {
-			c = a.handshake(c, tcp)
+			if c, err = a.handshake(c, tcp); err != nil {
+				tcp.Close()
+				return
+			}
 		}
 	}
 	select {
@@ -102,16 +118,21 @@ func (a *adminListener) detectProtocol(tcp *limitedConn) {
 
 // handshake starts TLS on c and monitors the client certificate for revocation and expiry. After a
 // failed handshake, the result returns the error to the HTTP server, which logs it and closes tcp.
-func (a *adminListener) handshake(c net.Conn, tcp *limitedConn) *tls.Conn {
-	ctx, cancel := context.WithTimeout(a.ctx, handshakeTimeout)
-	defer cancel()
-	t := tls.Server(c, a.config)
-	if t.HandshakeContext(ctx) == nil && a.config.VerifyConnection != nil {
+// handshake itself fails only if it gets no turn, or if tcp is closed.
+func (a *adminListener) handshake(c net.Conn, tcp *limitedConn) (*tls.Conn, error) {
+	if err := tcp.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
+		return nil, err
+	}
+	t, err := a.tls.Load().Handshake(a.ctx, c)
+	if errors.Is(err, turns.ErrBusy) {
+		return nil, err
+	}
+	if err == nil && a.config.VerifyConnection != nil {
 		state := t.ConnectionState()
 		a.monitor.Add(tcp, func() error { return a.config.VerifyConnection(state) })
 		a.monitor.AddClient(tcp, tcp.RemoteAddr().String(), state.VerifiedChains, a.log)
 	}
-	return t
+	return t, tcp.SetDeadline(time.Time{})
 }
 
 // Accept returns the next connection, which is a *tls.Conn for TLS, or net.ErrClosed.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
 )
@@ -18,7 +19,8 @@ import (
 //
 // The chain omits the application's meter, because the listener counts its clients' requests.
 func agentChain(a *agentNode, offline *offlineSessions) tiers.Tier {
-	return offlineGuardTier{apptier.Below(tally.Below(a.Tier())), offline}
+	entry := tally.Below(a.Tier())
+	return offlineGuardTier{apptier.Below(entry), offline, turns.Of(entry)}
 }
 
 // offlineGuardTier restricts the ZooKeeper clients of an agent. It rejects writes from clients that
@@ -28,7 +30,11 @@ type offlineGuardTier struct {
 	tiers.Tier
 
 	offline *offlineSessions
+	turns   *turns.Node
 }
+
+// Turns implements turns.Provider.
+func (t offlineGuardTier) Turns() *turns.Node { return t.turns }
 
 var errOfflineWrite = &tiers.OpError{Op: "write", Err: tiers.ErrUnavailable}
 
@@ -66,7 +72,7 @@ func (t offlineGuardTier) Follow(
 
 // Uncopied implements tiers.CacheBypasser.
 func (t offlineGuardTier) Uncopied() tiers.Tier {
-	return offlineGuardTier{tiers.Uncached(t.Tier), t.offline}
+	return offlineGuardTier{tiers.Uncached(t.Tier), t.offline, t.turns}
 }
 
 // ReadsParts implements tiers.PartsReader.

@@ -215,6 +215,7 @@ func (s *Server) attach(a attachment) error {
 	s.api.sessions.Start(a.tree)
 	entry := apptier.EntryOf(tally.Below(a.tree.Tier()))
 	s.logs.node.Store(entry.Log)
+	s.useTurns(entry.Turns)
 	s.api.queries.Start(entry.Cluster)
 	s.api.configuration.Start(a.tree)
 	s.api.znodes.Start(a.tree)

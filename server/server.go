@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
 )
@@ -63,6 +64,7 @@ type Server struct {
 	peerPortWarning atomic.Value // a string, set by OpenNode
 
 	attached   atomic.Bool
+	turns      atomic.Pointer[turns.Node]      // nil until the node is open
 	nodeClosed atomic.Pointer[<-chan struct{}] // the node's Done channel; nil until it is open
 	clients    atomic.Pointer[zkcompat.Server] // nil until clients are served
 

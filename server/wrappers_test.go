@@ -14,7 +14,7 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 	}, wrappertest.Wrapper{
 		Type: "offlineGuardTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
-			return offlineGuardTier{inner, new(offlineSessions)}
+			return offlineGuardTier{Tier: inner, offline: new(offlineSessions)}
 		},
 		HidesFeed: "a feed would reveal the member addresses that reads redact",
 	})

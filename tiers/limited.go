@@ -10,11 +10,11 @@ import (
 )
 
 // LimitedError reports that a request was throttled, either by a client rate limit or because the
-// cluster is receiving more writes than it can commit. The request had no effect. The error matches
+// cluster is overloaded with writes or subtree reads. The request had no effect. The error matches
 // [ErrUnavailable], and the enclosing [OpError] has the path.
 type LimitedError struct {
 	// Limit is the selector of the rate limit, such as "tag=report path=/config". It is empty if
-	// the cluster is overloaded with writes.
+	// the cluster is overloaded.
 	Limit string
 	After time.Duration // how long to wait before retrying
 }

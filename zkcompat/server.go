@@ -14,7 +14,9 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
+	counted "github.com/strata-coord/strata/traffic/tally"
 )
 
 // Server serves ZooKeeper clients over plaintext, TLS, or both. Create one with [Listen]. Its
@@ -46,7 +48,8 @@ type Server struct {
 	leases     leases
 	implicit   implicitReads
 
-	credentials certs.Monitor // see TLS.Reverify and ExpiringCertificates
+	tls         *turns.Acceptor // nil without Config.TLS
+	credentials certs.Monitor   // see TLS.Reverify and ExpiringCertificates
 
 	contract      func(path string) tiers.Contract // Config.Tier.Contract, shared by all connections
 	interruptions notify.Signal                    // wakes closeInterrupted
@@ -63,6 +66,7 @@ type Server struct {
 // immediately. It returns an error if cfg is invalid. Call [Server.Close] to stop the server and
 // close its listeners.
 func Listen(cfg Config) (*Server, error) {
+	node := turns.Of(counted.Below(cfg.Tier)) // before setDefaults unwraps the tier
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
@@ -86,6 +90,9 @@ func Listen(cfg Config) (*Server, error) {
 	s.ctx, s.stop = context.WithCancel(ctx)
 	s.writers, s.next = newWriters(), make(chan *conn)
 	s.readers.New = func() any { return bufio.NewReaderSize(nil, 8<<10) }
+	if cfg.TLS != nil {
+		s.tls = node.NewAcceptor(cfg.TLS.Config)
+	}
 	wrap := plain
 	if cfg.TLS != nil && cfg.TLS.Unify {
 		wrap = unified

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/turns"
 )
 
 // TLS configures encrypted client connections. They support the same features as plaintext
@@ -89,9 +90,11 @@ func (s *stream) startTLS() error {
 	c.srv.totals.handshakes.Add(1)
 	defer c.srv.totals.handshakes.Add(-1)
 	transport := &tlsTransport{Conn: s.nc, r: s.r, buffers: &c.srv.writers.records}
-	t := tls.Server(transport, c.srv.cfg.TLS.Config)
-	if err := t.Handshake(); err != nil {
-		if c.srv.ctx.Err() == nil && c.srv.logLimiter.allow("tls", c.remote.String()) {
+	t, err := c.srv.tls.Handshake(c.srv.ctx, transport)
+	if err != nil {
+		// The status reports an overload, whose warnings would add to it.
+		if c.srv.ctx.Err() == nil && !errors.Is(err, turns.ErrBusy) &&
+			c.srv.logLimiter.allow("tls", c.remote.String()) {
 			c.srv.cfg.Logger.Warn("a client's TLS handshake failed",
 				"client", c.remoteAddr(), "err", err)
 		}

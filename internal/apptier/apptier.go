@@ -25,6 +25,7 @@ import (
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -52,6 +53,7 @@ type Entry struct {
 	Conn    any     // the *agentconn.Conn of an agent, or nil
 	Startup Startup // if nil, the node has started
 	Log     *logqueue.Log
+	Turns   *turns.Node // required
 	// Cluster lets a server query all members. It is nil for an agent.
 	Cluster clusterquery.Cluster
 	// ExpiringAgents returns the expiring certificates of the agents that are connected to the node.
@@ -67,7 +69,9 @@ type Entry struct {
 }
 
 // Over returns the tier that the node gives to its application.
-func (e *Entry) Over(t tiers.Tier) tiers.Tier { return &entryTier{t, e} }
+func (e *Entry) Over(t tiers.Tier) tiers.Tier {
+	return &entryTier{t, e, e.Turns.SubtreeReads.NewQueue()}
+}
 
 // EntryOf returns the Entry of a tier from [Entry.Over], and nil for any other tier.
 func EntryOf(t tiers.Tier) *Entry {
@@ -121,7 +125,13 @@ func (e *Entry) Retry(ctx context.Context, op func() error) error {
 type entryTier struct {
 	tiers.Tier
 	entry *Entry
+	// subtreeReads is where the application's subtree reads wait. They are never refused, because
+	// each occupies only its caller's goroutine.
+	subtreeReads *turns.Queue
 }
+
+// Turns implements turns.Provider.
+func (t *entryTier) Turns() *turns.Node { return t.entry.Turns }
 
 // startErr returns what a request for path must wait for, or nil.
 func (t *entryTier) startErr(ctx context.Context, path string, mayBeLocal bool) error {
@@ -146,6 +156,9 @@ func (t *entryTier) await(ctx context.Context, path string, mayBeLocal bool) err
 }
 
 func (t *entryTier) Read(ctx context.Context, q tiers.Query) (v tiers.View, err error) {
+	if turns.Needed(&q) {
+		ctx = turns.WithQueue(ctx, t.subtreeReads)
+	}
 	if ctx.Err() != nil || t.entry.starting(ctx) && !q.Local && !q.Prefix {
 		if err := t.await(ctx, q.Path, !q.Fresh); err != nil {
 			return v, readError(q.Path, err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -129,7 +130,7 @@ var requests = map[string]struct {
 // sendAtStart sends a request to a node that has just been created.
 func sendAtStart(ctx context.Context, n *startingNode, send request) (time.Duration, error) {
 	n.created = time.Now()
-	e := &Entry{Node: stoppable{done: n.stopped}, Startup: n}
+	e := &Entry{Node: stoppable{done: n.stopped}, Startup: n, Turns: turns.NewNode()}
 	err := send(ctx, e, e.Over(n))
 	return time.Since(n.created).Truncate(time.Second), err
 }

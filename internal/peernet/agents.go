@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/turns"
 )
 
 // maxRefusal is the maximum length in bytes of the reason in a rejection of an agent.
@@ -215,13 +216,16 @@ func refuse(c net.Conn, answer []byte) {
 // secure performs the client side of a TLS handshake. The peer's certificate must be valid for host
 // or, if host is empty, be a member certificate. secure returns ErrNoTLS, ErrNoWayUp,
 // ErrNoHandshake, ErrCertificate or an I/O error.
-func secure(c net.Conn, own *certs.Source, host string) (net.Conn, error) {
+func secure(c net.Conn, own *certs.Source, host string, priority bool) (net.Conn, error) {
 	if err := own.Expired(); err != nil {
 		return nil, err
 	}
 	config, _ := own.Client()
 	if host != "" {
 		config.ServerName = host
+	}
+	if priority {
+		config.NextProtos = []string{turns.PriorityProtocol}
 	}
 	t := secured{Conn: tls.Client(c, config)}
 	err := t.Handshake()

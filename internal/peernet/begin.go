@@ -2,7 +2,6 @@ package peernet
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -62,10 +61,10 @@ func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside boo
 	if err != nil {
 		return nil, err
 	}
-	stream := c
+	stream, priority := c, proto != Agents || hasPriority(ctx)
 	err = withHandshakeTimeout(ctx, c, func() (err error) {
 		if inside {
-			if stream, err = secure(c, p.opts.Certificates, ""); err != nil {
+			if stream, err = secure(c, p.opts.Certificates, "", priority); err != nil {
 				return err
 			}
 		}
@@ -140,11 +139,11 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 			refuse(c, noCertificates)
 			return nil, 0, fmt.Errorf("%w: %s", errAgent, msgNoCertificates)
 		}
-		t := tls.Server(&peekedConn{c, []byte{byte(first)}}, p.opts.Certificates.Server())
-		if err := t.Handshake(); err != nil {
-			return nil, 0, certs.Explain(err)
+		t, failure := acceptTLS(p.tls, &peekedConn{c, []byte{byte(first)}})
+		if failure != nil {
+			return nil, 0, failure
 		}
-		stream = secured{Conn: t}.monitored(&p.monitor, p.opts.Certificates)
+		stream = t.monitored(&p.monitor, p.opts.Certificates)
 		defer func() {
 			if err != nil {
 				p.monitor.Remove(t.NetConn())

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/turns"
 )
 
 // backlog is the maximum number of streams per protocol that wait to be accepted.
@@ -43,7 +44,9 @@ type Options struct {
 	// Verifier checks the peers of streams between members. If nil, the Port does not support the
 	// identity handshake, and peers are not verified.
 	Verifier Verifier
-	Logger   *slog.Logger
+	// Turns limits the TLS handshakes. If nil, the Port has its own slots.
+	Turns  *turns.Node
+	Logger *slog.Logger
 }
 
 // Port accepts TCP streams and UDP packets on one address, and dials other members. A Port from
@@ -59,6 +62,7 @@ type Port struct {
 	localToken *localtoken.Token              // nil without Options.LocalTokenDir
 	forwarder  atomic.Pointer[func() *Client] // see SetForwarder
 
+	tls      *turns.Acceptor // nil without Options.Certificates
 	monitor  certs.Monitor
 	verified verifiedConns
 	legacy   errorCache[string] // addresses that lack the identity handshake
@@ -90,6 +94,7 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	p := &Port{network: n, opts: o, log: o.Logger, tcp: tcp, udp: udp,
 		listeners: make(map[Protocol]*listener), hellos: make(map[net.Conn]struct{}),
 		warned: make(map[warningKey]time.Time), done: make(chan struct{})}
+	p.tls = newAcceptor(o.Turns, o.Certificates)
 	p.issueLocalToken()
 	p.work.Go(p.accept)
 	if o.Certificates != nil {

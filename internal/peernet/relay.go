@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/turns"
 )
 
 // A Relay forwards agents' streams to members without decrypting them, adding only a preamble.
@@ -64,6 +65,8 @@ const wantsTLSHere = "this relay accepts agents only over TLS: connect with a ce
 type RelayOptions struct {
 	// Certificates holds the relay's own TLS credentials. If nil, the relay does not require TLS.
 	Certificates *certs.Source
+	// Turns limits the TLS handshakes. If nil, the relay has its own slots.
+	Turns *turns.Node
 	// Up opens a connection to the relay's upstream, which is a member or another relay.
 	Up     func(context.Context) (net.Conn, error)
 	Logger *slog.Logger
@@ -81,7 +84,8 @@ type Relay struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
-	monitor certs.Monitor // checks feed streams; members check the forwarded streams
+	tls     *turns.Acceptor // nil without RelayOptions.Certificates
+	monitor certs.Monitor   // checks feed streams; members check the forwarded streams
 }
 
 // OpenRelay starts a relay that listens on addr. Port 0 selects a free port.
@@ -95,6 +99,7 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 	}
 	r := &Relay{
 		opts: o, l: l, slots: make(chan struct{}, maxForwarded),
+		tls: newAcceptor(o.Turns, o.Certificates),
 		feeds: &listener{addr: l.Addr(), streams: make(chan net.Conn, backlog),
 			done: make(chan struct{})},
 	}
@@ -259,11 +264,11 @@ func readHops(r io.Reader) ([]byte, error) {
 // admit authenticates an agent that connects to subscribe to changes, and passes its connection to
 // the Feeds listener. On error, the caller must close c.
 func (r *Relay) admit(c net.Conn) error {
-	stream := c
+	stream, transport := c, c
 	if r.opts.Certificates != nil {
-		t := secured{Conn: tls.Server(c, r.opts.Certificates.Server())}
-		if err := t.Handshake(); err != nil {
-			return certs.Explain(err)
+		t, err := acceptTLS(r.tls, c)
+		if err != nil {
+			return err
 		}
 		if PeerCertificate(t) == nil {
 			refuse(t, encodeText(msgNeedsAuth))
@@ -271,7 +276,7 @@ func (r *Relay) admit(c net.Conn) error {
 		}
 		t = t.monitored(&r.monitor, r.opts.Certificates)
 		t.monitorExpiry(r.opts.Logger)
-		stream = t
+		stream, transport = t, t.NetConn()
 	}
 	_, err := stream.Write(encodeText(""))
 	if err == nil {
@@ -281,7 +286,7 @@ func (r *Relay) admit(c net.Conn) error {
 		err = errors.New("this relay is not accepting change feed connections from agents")
 	}
 	if err != nil {
-		r.monitor.Remove(c)
+		r.monitor.Remove(transport)
 	}
 	return err
 }
@@ -360,7 +365,7 @@ func (p *Port) DialRelay(ctx context.Context, addr string) (net.Conn, error) {
 	err = withHandshakeTimeout(ctx, c, func() error {
 		_, err := c.Write([]byte{byte(Feeds)})
 		if err == nil && p.opts.Certificates != nil {
-			stream, err = secure(c, p.opts.Certificates, host)
+			stream, err = secure(c, p.opts.Certificates, host, hasPriority(ctx))
 		}
 		if err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/feed"
@@ -181,7 +182,12 @@ func (t *Tier) Contract(string) tiers.Contract {
 // View.Staleness is the longest time since an anti-entropy sync with any live member, or 0 if no
 // other member is alive. It is recomputed four times a second and rounded up to the end of that
 // interval.
-func (t *Tier) Read(_ context.Context, q tiers.Query) (v tiers.View, err error) {
+func (t *Tier) Read(ctx context.Context, q tiers.Query) (v tiers.View, err error) {
+	turn, err := turns.ForRead(ctx, &q)
+	if err != nil {
+		return v, err
+	}
+	defer turn.End()
 	// The session table needs a session's own znodes even while the records are outdated.
 	if err := t.OutdatedErr(); err != nil && q.Want != tiers.WantEphemerals {
 		return v, err

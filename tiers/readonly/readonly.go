@@ -14,6 +14,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -116,6 +117,11 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 	}
+	turn, err := turns.ForRead(ctx, &q)
+	if err != nil {
+		return tiers.View{}, err
+	}
+	defer turn.End()
 	at, err := t.caughtUp(q.Path) // before the data, so that the data is at least this fresh
 	if w := q.Watch; w != nil && w.Rearm && q.Prefix {
 		// The client is restoring a watch, which will report later changes. The replica may be

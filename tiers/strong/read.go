@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,7 +23,13 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	follow := t.Follow
 	switch {
 	case q.Prefix && !q.Fresh && !t.removed.Load():
-		if v, ok, err := t.ReadPlaced(q, nil); ok {
+		turn, err := turns.ForRead(ctx, &q)
+		if err != nil {
+			return tiers.View{Zxid: t.tree.Zxid()}, err
+		}
+		v, ok, err := t.ReadPlaced(q, nil)
+		turn.End()
+		if ok {
 			return v, err
 		}
 		follow = t.FollowLocal
@@ -32,6 +39,11 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 			err = &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 			return tiers.View{Zxid: t.tree.Zxid()}, err
 		}
+		turn, err := turns.ForRead(ctx, &q)
+		if err != nil {
+			return tiers.View{Zxid: t.tree.Zxid()}, err
+		}
+		defer turn.End()
 		return t.tree.Read(q)
 	}
 	// Observing ctx in Wait is cheaper, but does not prevent the read from setting its watch later.

@@ -191,6 +191,9 @@ func (cn *connector) dial(
 ) dialResult {
 	ctx, cancel := peernet.WithDialTimeout(ctx, dialTimeout)
 	defer cancel()
+	if cn.c.sessions.hasRunningLease() {
+		ctx = peernet.WithPriority(ctx)
+	}
 	conn, err := open(ctx, addr)
 	if err != nil {
 		return dialResult{addr: addr, err: err}

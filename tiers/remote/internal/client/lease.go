@@ -35,6 +35,19 @@ func (t *sessionTable) SafeUntil(id tiers.SessionID) time.Time {
 	return lease.Unknown()
 }
 
+// hasRunningLease reports whether the lease of any session is running.
+func (t *sessionTable) hasRunningLease() bool {
+	now := time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, h := range t.byID {
+		if h.proxy.Deadline().After(now) {
+			return true
+		}
+	}
+	return false
+}
+
 // applyReport updates a session's lease from a member's report. sent is the time at which the
 // corresponding request was sent.
 func (t *sessionTable) applyReport(id tiers.SessionID, sent time.Time, s protocol.LeaseReport) {

@@ -31,7 +31,8 @@ type agentConn struct {
 	// description is the result of describeAgent. It is immutable once the connection is served.
 	description sessioninfo.Description
 
-	pending inFlight
+	pending  inFlight
+	subtrees subtreeReads
 	// resuming is the batch of KindAttach requests that has not started; see attach.go. It is owned
 	// by the reading goroutine.
 	resuming []resume.Request
@@ -55,6 +56,7 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 	}
 	ac.ctx, ac.cancel = context.WithCancel(s.ctx)
 	ac.detached = context.Background()
+	ac.subtrees.init(s.turns.SubtreeReads)
 	return ac
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -27,6 +28,10 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	}
 	if err != nil {
 		ac.respondError(f.Number, err)
+		return nil
+	}
+	if f.Kind == protocol.KindRead && turns.Needed(&q) && record.Watch.Number == 0 {
+		ac.readSubtree(withTrace(ac.ctx, record.Trace), &f, &q)
 		return nil
 	}
 	if err := ac.admit(&f); err != nil {

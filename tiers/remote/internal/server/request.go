@@ -22,6 +22,10 @@ type request struct {
 	session tiers.SessionID
 	result  *tiers.Pending
 
+	// subtreeWeight is not 0 for a read that counts toward subtreeReads instead of the quota, and
+	// unsent is then the size of its response.
+	subtreeWeight, unsent int32
+
 	arrival time.Time // set only for a transaction, whose response reports the session's lease
 
 	watch    *agentWatch // the watch that a read sets, or nil
@@ -64,9 +68,14 @@ func (r *request) respond(receipt *tiers.Receipt) {
 	if r.discardable {
 		r.conn.setCancel(r.number, func() { r.canceled.Store(true) })
 	}
-	r.conn.link.Send(protocol.Message{
-		Kind: protocol.KindResponse, Number: r.number, Size: size, Record: r,
-	})
+	response := protocol.Message{Kind: protocol.KindResponse, Number: r.number, Size: size, Record: r}
+	if r.subtreeWeight != 0 {
+		r.unsent = int32(size)
+		r.conn.subtrees.add(0, r.unsent)
+		r.conn.link.Send(response)
+		return
+	}
+	r.conn.link.Send(response)
 	r.conn.quota.release(r.size)
 }
 
@@ -84,4 +93,7 @@ func (r *request) Code(c *wire.Codec) {
 		response.Safe = r.conn.leaseReport(r.session, r.arrival)
 	}
 	response.Code(c)
+	if r.subtreeWeight != 0 {
+		r.conn.subtrees.add(-r.subtreeWeight, -r.unsent)
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -35,6 +36,7 @@ type Server struct {
 	stop   context.CancelFunc
 	work   sync.WaitGroup
 	quotas quotaTable
+	turns  *turns.Node
 
 	mu        sync.Mutex
 	conns     map[*agentConn]struct{} // guarded by mu
@@ -47,6 +49,7 @@ func Serve(l net.Listener, h Config) *Server {
 		h.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{cfg: h, l: l, log: h.Logger, conns: make(map[*agentConn]struct{})}
+	s.turns = turns.Of(h.Tier)
 	s.instance = rand.Uint64() | 1 // zero means unknown
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	// Capture the initial state before accepting connections, so that no change is missed.

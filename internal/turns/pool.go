@@ -1,0 +1,213 @@
+package turns
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/strata-coord/strata/internal/ctxerr"
+)
+
+// overloadedAfter is how long work must wait for a Pool, without interruption, before the Pool
+// reports an overload.
+const overloadedAfter = time.Second
+
+// maxNewestFirst limits the length of a newestFirst queue.
+const maxNewestFirst = 4096
+
+var errEvicted = errors.New("too much newer work is waiting")
+
+// Pool has a fixed number of slots for one kind of work. It gives a free slot to its queues
+// round-robin, so the length of one queue does not delay another. It is safe for concurrent use.
+//
+// A queue is ready if it has waiters and is not paused. No queue is ready while a slot is free.
+type Pool struct {
+	mu        sync.Mutex // guards the remaining fields, and those of the queues
+	free      int
+	ready     list.List // of *Queue, in the order of their next turns
+	busySince time.Time // since when a queue has been ready; zero if none is
+	stats     Stats     // without Overloaded
+}
+
+// Stats describes the work of a Pool.
+type Stats struct {
+	Waiting    int
+	Delayed    int64 // the total of the work that had to wait
+	Refused    int64 // the total of the calls of CountRefusal
+	Overloaded bool  // work has been waiting for a slot throughout the last second
+}
+
+// Stats returns the current statistics.
+func (p *Pool) Stats() Stats {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := p.stats
+	s.Overloaded = !p.busySince.IsZero() && time.Since(p.busySince) >= overloadedAfter
+	return s
+}
+
+// CountRefusal records that the caller has refused work of this kind.
+func (p *Pool) CountRefusal() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stats.Refused++
+}
+
+// discipline specifies the order in which a Queue is served.
+type discipline uint8
+
+const (
+	oldestFirst discipline = iota
+	// newestFirst is for callers that give up after a timeout. If more work arrives than the pool
+	// can do, the oldest callers would give up before they could use their results. A full queue
+	// evicts its oldest waiter.
+	newestFirst
+	// begun is like oldestFirst, but precedes the other queues. It continues work that has already
+	// had a turn, which would otherwise be wasted.
+	begun
+)
+
+// Queue holds the waiting work of one client, or of one class of clients. It needs no cleanup.
+type Queue struct {
+	pool       *Pool
+	discipline discipline
+	waiters    list.List     // of *waiter, the next one first
+	place      *list.Element // in pool.ready; nil unless the queue is ready
+	paused     bool
+}
+
+type waiter struct {
+	result chan error    // receives nil for a turn, or errEvicted
+	place  *list.Element // in Queue.waiters; nil once the result has been sent
+}
+
+// NewQueue returns a first-in, first-out queue. Its owner must limit the number of waiters.
+func (p *Pool) NewQueue() *Queue { return &Queue{pool: p} }
+
+// SetPaused specifies whether the queue's work must wait even if a slot is free.
+func (q *Queue) SetPaused(paused bool) {
+	q.pool.mu.Lock()
+	defer q.pool.mu.Unlock()
+	q.paused = paused
+	q.pool.update(q)
+}
+
+// tryTake takes a slot if that needs no waiting.
+func (q *Queue) tryTake() bool {
+	p := q.pool
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.free == 0 || q.paused {
+		return false
+	}
+	p.free--
+	return true
+}
+
+// take waits for a slot, which the caller must release unless there is an error. It fails if ctx is
+// done, or with errEvicted.
+func (q *Queue) take(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return ctxerr.Of(ctx)
+	}
+	if q.tryTake() {
+		return nil
+	}
+	w := q.enqueue()
+	select {
+	case err := <-w.result:
+		return err
+	case <-ctx.Done():
+	}
+	if !q.withdraw(w) && <-w.result == nil {
+		q.pool.release()
+	}
+	return ctxerr.Of(ctx)
+}
+
+func (q *Queue) enqueue() *waiter {
+	p, w := q.pool, &waiter{result: make(chan error, 1)}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if q.discipline == newestFirst {
+		w.place = q.waiters.PushFront(w)
+		if q.waiters.Len() > maxNewestFirst {
+			q.remove(q.waiters.Back()).result <- errEvicted
+		}
+	} else {
+		w.place = q.waiters.PushBack(w)
+	}
+	p.stats.Waiting++
+	if q.discipline != begun {
+		p.stats.Delayed++
+	}
+	p.update(q)
+	return w
+}
+
+// withdraw removes w from the queue. It returns false if w already has its result.
+func (q *Queue) withdraw(w *waiter) bool {
+	q.pool.mu.Lock()
+	defer q.pool.mu.Unlock()
+	if w.place == nil {
+		return false
+	}
+	q.remove(w.place)
+	q.pool.update(q)
+	return true
+}
+
+// remove removes a waiter and returns it. Callers hold pool.mu.
+func (q *Queue) remove(e *list.Element) *waiter {
+	w := q.waiters.Remove(e).(*waiter)
+	w.place = nil
+	q.pool.stats.Waiting--
+	return w
+}
+
+// release frees a slot.
+func (p *Pool) release() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.free++
+	p.grant()
+}
+
+// update restores the pool's invariant after a change to q. Callers hold mu.
+func (p *Pool) update(q *Queue) {
+	p.place(q)
+	p.grant()
+}
+
+// place adds q to the ready queues or removes it, as its state requires. Callers hold mu.
+func (p *Pool) place(q *Queue) {
+	ready := q.waiters.Len() > 0 && !q.paused
+	switch {
+	case ready == (q.place != nil):
+	case !ready:
+		p.ready.Remove(q.place)
+		q.place = nil
+	case q.discipline == begun:
+		q.place = p.ready.PushFront(q)
+	default:
+		q.place = p.ready.PushBack(q)
+	}
+}
+
+// grant gives the free slots to the ready queues. Callers hold mu.
+func (p *Pool) grant() {
+	for p.free > 0 && p.ready.Len() > 0 {
+		q := p.ready.Remove(p.ready.Front()).(*Queue)
+		q.place = nil
+		p.free--
+		q.remove(q.waiters.Front()).result <- nil
+		p.place(q)
+	}
+	if p.ready.Len() == 0 {
+		p.busySince = time.Time{}
+	} else if p.busySince.IsZero() {
+		p.busySince = time.Now()
+	}
+}
