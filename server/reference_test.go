@@ -77,6 +77,7 @@ func allMetricRows(t *testing.T, c prometheus.Collector) []string {
 func statusCollector(t *testing.T, s admin.Status, disk *admin.Disk) prometheus.Collector {
 	t.Helper()
 	s.StalenessMS, s.Certificates = new(int64), []admin.Certificate{{Use: "client"}}
+	s.Throttled = []admin.ThrottledWork{{Kind: "subtree_read"}}
 	s.ExpiringCertificates = []admin.ExpiringCertificates{
 		{Listener: "zookeeper", Total: 1, First: make([]admin.ClientCertificate, 1)},
 	}

@@ -29,7 +29,8 @@ func WithPriority(ctx context.Context) context.Context {
 	return context.WithValue(ctx, priorityKey{}, true)
 }
 
-func hasPriority(ctx context.Context) bool { return ctx.Value(priorityKey{}) != nil }
+// HasPriority reports whether ctx was derived from [WithPriority].
+func HasPriority(ctx context.Context) bool { return ctx.Value(priorityKey{}) != nil }
 
 // newAcceptor returns the Acceptor of a listener, or nil if own is nil. node may be nil.
 func newAcceptor(node *turns.Node, own *certs.Source) *turns.Acceptor {

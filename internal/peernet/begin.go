@@ -61,7 +61,7 @@ func (p *Port) open(ctx context.Context, proto Protocol, addr string, inside boo
 	if err != nil {
 		return nil, err
 	}
-	stream, priority := c, proto != Agents || hasPriority(ctx)
+	stream, priority := c, proto != Agents || HasPriority(ctx)
 	err = withHandshakeTimeout(ctx, c, func() (err error) {
 		if inside {
 			if stream, err = secure(c, p.opts.Certificates, "", priority); err != nil {

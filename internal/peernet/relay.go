@@ -365,7 +365,7 @@ func (p *Port) DialRelay(ctx context.Context, addr string) (net.Conn, error) {
 	err = withHandshakeTimeout(ctx, c, func() error {
 		_, err := c.Write([]byte{byte(Feeds)})
 		if err == nil && p.opts.Certificates != nil {
-			stream, err = secure(c, p.opts.Certificates, host, hasPriority(ctx))
+			stream, err = secure(c, p.opts.Certificates, host, HasPriority(ctx))
 		}
 		if err != nil {
 			return err

@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/resume"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/internal/writeorder"
 	"github.com/strata-coord/strata/tiers"
@@ -99,7 +100,7 @@ func withScriptedAgent(t *testing.T, f func(*testing.T, *scriptedAgent)) {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				table := &scriptedTable{start: time.Now(), waiting: make(map[tiers.SessionID]resume.Request)}
-				s := &Server{ctx: t.Context(), cfg: Config{
+				s := &Server{ctx: t.Context(), turns: turns.NewNode(), cfg: Config{
 					Sessions: table, Tier: scriptedThrottler{dropped: make(chan tiers.SessionID, 10)},
 				}}
 				if batching {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
@@ -79,7 +80,7 @@ func FuzzAgentConn(f *testing.F) {
 		defer tree.Close()
 		sessions := memtier.NewSessions(tree, time.Second, time.Minute)
 		defer sessions.Stop()
-		s := &Server{ctx: t.Context(), cfg: Config{
+		s := &Server{ctx: t.Context(), turns: turns.NewNode(), cfg: Config{
 			Tier: sessions.Tier(), Sessions: sessions, Feeder: tree,
 			Outcome: func(_ context.Context, s tiers.SessionID, r tiers.RequestID, sent time.Time,
 				_ bool,
@@ -111,7 +112,8 @@ func FuzzFeedRequests(f *testing.F) {
 		l := protocol.NewLink(discardConn{}, protocol.ServerBuffer)
 		tree := memtier.New(memtier.Options{})
 		defer tree.Close()
-		ac := newAgentConn(&Server{cfg: Config{Tier: tree, Feeder: tree}, ctx: t.Context()}, l,
+		s := &Server{cfg: Config{Tier: tree, Feeder: tree}, ctx: t.Context(), turns: turns.NewNode()}
+		ac := newAgentConn(s, l,
 			Agent{}, new(quota))
 		// An error would close the connection.
 		_ = ac.handleFeed(protocol.Frame{Kind: protocol.Kind(k), Number: 1, Body: body})

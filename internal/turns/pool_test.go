@@ -1,0 +1,178 @@
+package turns
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// busyPool is a pool whose only slot is taken. It records the order of the later turns.
+type busyPool struct {
+	Pool
+	served []string // guarded by the slot
+}
+
+// add lets work with the given names wait in q, in that order.
+func (p *busyPool) add(ctx context.Context, q *Queue, names ...string) {
+	for _, name := range names {
+		go func() {
+			if q.take(ctx) == nil {
+				p.served = append(p.served, name)
+				p.release()
+			}
+		}()
+		synctest.Wait()
+	}
+}
+
+// expect checks the turns that have been taken once no goroutine can continue.
+func (p *busyPool) expect(t *testing.T, want ...string) {
+	t.Helper()
+	synctest.Wait()
+	if !slices.Equal(p.served, want) {
+		t.Errorf("order of turns = %v, want %v", p.served, want)
+	}
+}
+
+func TestQueuesAlternateAndKeepTheirOwnOrder(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p := new(busyPool)
+		p.add(t.Context(), p.NewQueue(), "a1", "a2", "a3", "a4")
+		p.add(t.Context(), &Queue{pool: &p.Pool, discipline: newestFirst}, "b1", "b2", "b3")
+		p.add(t.Context(), p.NewQueue(), "c1")
+		p.add(t.Context(), &Queue{pool: &p.Pool, discipline: begun}, "d1", "d2")
+		p.expect(t)
+		p.release()
+		p.expect(t, "d1", "d2", "a1", "b3", "c1", "a2", "b2", "a3", "b1", "a4")
+		if got, want := p.Stats(), (Stats{Delayed: 8}); got != want {
+			t.Errorf("Stats() = %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestCanceledWorkGetsNoTurn(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p := new(busyPool)
+		q := p.NewQueue()
+		ctx, cancel := context.WithCancel(t.Context())
+		p.add(ctx, p.NewQueue(), "canceled alone")
+		p.add(ctx, q, "canceled first")
+		p.add(t.Context(), q, "kept")
+		cancel()
+		synctest.Wait()
+		if got := p.Stats().Waiting; got != 1 {
+			t.Errorf("Waiting after the cancellation = %d, want 1", got)
+		}
+		p.release()
+		synctest.Wait()
+		p.add(ctx, q, "canceled before the call")
+		p.expect(t, "kept")
+	})
+}
+
+func TestPausedQueueWaitsWithoutDelayingOthers(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p := new(busyPool)
+		slow := p.NewQueue()
+		p.add(t.Context(), slow, "slow1")
+		p.add(t.Context(), p.NewQueue(), "other")
+		slow.SetPaused(true)
+		p.release()
+		synctest.Wait()
+		p.add(t.Context(), slow, "slow2")
+		time.Sleep(time.Minute)
+		p.expect(t, "other")
+		if p.Stats().Overloaded {
+			t.Error("Overloaded = true, want false while a slot is free")
+		}
+		slow.SetPaused(false)
+		p.expect(t, "other", "slow1", "slow2")
+	})
+}
+
+func TestFullQueueEvictsItsOldestWaiter(t *testing.T) {
+	q := &Queue{pool: new(Pool), discipline: newestFirst}
+	var all []*waiter
+	for range maxNewestFirst + 1 {
+		all = append(all, q.enqueue())
+	}
+	if len(all[0].result) != 1 || !errors.Is(<-all[0].result, errEvicted) {
+		t.Error("the oldest waiter was not evicted")
+	}
+	if got := q.pool.Stats().Waiting; got != maxNewestFirst {
+		t.Errorf("Waiting = %d, want %d", got, maxNewestFirst)
+	}
+}
+
+func TestOverloadIsReportedOnlyWhileItLasts(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		for _, reads := range []bool{true, false} {
+			p := new(busyPool)
+			n := &Node{SubtreeReads: &p.Pool, Handshakes: new(Pool)}
+			if !reads {
+				n.SubtreeReads, n.Handshakes = n.Handshakes, n.SubtreeReads
+			}
+			check := func(when string, want bool) {
+				t.Helper()
+				synctest.Wait()
+				if got := n.Overloaded(); got != want {
+					t.Errorf("Overloaded() %s = %v, want %v", when, got, want)
+				}
+			}
+			time.Sleep(time.Minute)
+			check("without waiters", false)
+			p.add(t.Context(), p.NewQueue(), "first")
+			time.Sleep(overloadedAfter - time.Millisecond)
+			check("after a short wait", false)
+			p.add(t.Context(), p.NewQueue(), "second")
+			time.Sleep(time.Millisecond)
+			check("after a long wait", true)
+			p.release()
+			check("after the burst", false)
+		}
+	})
+}
+
+func TestSlotsAreNeitherExceededNorLost(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const slots = 3
+		p := &Pool{free: slots}
+		queues := []*Queue{p.NewQueue(), p.NewQueue(), {pool: p, discipline: newestFirst}}
+		var running atomic.Int32
+		var work sync.WaitGroup
+		for seed := range uint64(20) {
+			work.Go(func() {
+				r := rand.New(rand.NewPCG(seed, 0))
+				for range 100 { // whole seconds make cancellations coincide with turns
+					ctx, cancel := context.WithTimeout(t.Context(), time.Duration(r.IntN(6))*time.Second)
+					turn, err := ForRead(WithQueue(ctx, queues[r.IntN(len(queues))]),
+						&tiers.Query{Want: tiers.WantSubtree})
+					cancel()
+					if err != nil {
+						continue
+					}
+					if n := running.Add(1); n > slots {
+						t.Errorf("%d turns are running, want at most %d", n, slots)
+					}
+					time.Sleep(time.Second)
+					running.Add(-1)
+					turn.End()
+					turn.End()
+				}
+			})
+		}
+		work.Wait()
+		if p.free != slots || p.Stats().Waiting != 0 {
+			t.Errorf("finally %d slots are free and %d wait, want %d and 0", p.free, p.Stats().Waiting, slots)
+		}
+	})
+}
