@@ -181,7 +181,7 @@ func TestRequestWithDoneContextReachesNoTier(t *testing.T) {
 		"read": read(tiers.Query{Path: "/cached"}), "local read": read(tiers.Query{Local: true}),
 		"follow": follow, "waiting write": write(true), "other write": write(false),
 	} {
-		n, e := new(startingNode), new(Entry)
+		n, e := new(startingNode), &Entry{Turns: turns.NewNode()}
 		err := send(ctx, e, e.Over(n))
 		if !errors.Is(err, context.Canceled) || errors.Is(err, tiers.ErrUnknownOutcome) {
 			t.Errorf("%s = %v, want only context.Canceled", name, err)
