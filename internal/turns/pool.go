@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"runtime"
 	"sync"
 	"time"
 
@@ -95,15 +96,22 @@ func (q *Queue) SetPaused(paused bool) {
 }
 
 // tryTake takes a slot if that needs no waiting.
+//
+// It then yields to the runnable goroutines, so that the rest of a burst finds the slot taken and
+// blocks. On a single processor, each would otherwise finish its turn before the next one asks for
+// it, and the whole burst would stay in the scheduler's queue.
 func (q *Queue) tryTake() bool {
 	p := q.pool
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.free == 0 || q.paused {
-		return false
+	free := p.free > 0 && !q.paused
+	if free {
+		p.free--
 	}
-	p.free--
-	return true
+	p.mu.Unlock()
+	if free && q.discipline != begun {
+		runtime.Gosched()
+	}
+	return free
 }
 
 // take waits for a slot, which the caller must release unless there is an error. It fails if ctx is
