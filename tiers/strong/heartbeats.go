@@ -177,6 +177,7 @@ func (h *heartbeats) replicate(ctx context.Context, batch map[tiers.SessionID]ti
 		delete(batch, id)
 	}
 	h.times.renew(batch)
+	h.cfg.Renewals.Set()
 }
 
 // heartbeatReply is a voter's response to a batch of session heartbeats. Term is the voter's

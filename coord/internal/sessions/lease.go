@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/stall"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -31,7 +32,13 @@ func (m *Manager) SafeUntil(id tiers.SessionID) time.Time {
 	return s.ownership.Deadline(id, renewed, s.timeout, previous)
 }
 
-var _ stall.Reporter = (*Manager)(nil)
+var (
+	_ lease.Notifier = (*Manager)(nil)
+	_ stall.Reporter = (*Manager)(nil)
+)
+
+// Renewals implements lease.Notifier.
+func (m *Manager) Renewals() notify.Signal { return m.cfg.Renewals }
 
 // WritesStalledFor implements stall.Reporter.
 func (m *Manager) WritesStalledFor() time.Duration {

@@ -305,3 +305,12 @@ func (u *Unchanged) Code(c *wire.Codec) {
 	wire.Uint(c, &u.SinceSeq)
 	wire.Uint(c, &u.Seq)
 }
+
+// Code implements wire.Record.
+func (t *TouchResponse) Code(c *wire.Codec) {
+	defer c.End(c.Begin(2))
+	for i := range wire.List(c, &t.Safe) {
+		t.Safe[i].Code(c)
+	}
+	wire.Int(c, &t.Stalled)
+}

@@ -18,6 +18,7 @@ type (
 	reflectedEvent     Event
 	reflectedBatch     Batch
 	reflectedUnchanged Unchanged
+	reflectedTouch     TouchResponse
 )
 
 // recordTypes pairs each top-level record that has a Code method with its reflective twin.
@@ -28,6 +29,7 @@ var recordTypes = []struct{ coded, reflected reflect.Type }{
 	{reflect.TypeFor[Event](), reflect.TypeFor[reflectedEvent]()},
 	{reflect.TypeFor[Batch](), reflect.TypeFor[reflectedBatch]()},
 	{reflect.TypeFor[Unchanged](), reflect.TypeFor[reflectedUnchanged]()},
+	{reflect.TypeFor[TouchResponse](), reflect.TypeFor[reflectedTouch]()},
 }
 
 // randomize fills v with values near the boundaries between msgpack's encodings.

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -137,5 +138,44 @@ func TestReadRejectsMalformedPartsAndReceipts(t *testing.T) {
 		if _, err := l.Read(); !errors.Is(err, ErrFrame) {
 			t.Errorf("%s: Read = %v, want ErrFrame", name, err)
 		}
+	}
+}
+
+// countingConn counts the calls of Write.
+type countingConn struct {
+	net.Conn
+	writes atomic.Int32
+}
+
+func (c *countingConn) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(b)
+}
+
+func TestOnlyShortDelayedMessagesShareAnUrgentWrite(t *testing.T) {
+	for size, writes := range map[int]int32{50: 1, maxSharedWrite: 2} {
+		faketime.Test(t, func(t *testing.T) {
+			here, there := net.Pipe()
+			conn := &countingConn{Conn: here}
+			from, to := NewLink(conn, ClientBuffer), NewLink(there, ClientBuffer)
+			defer from.Fail(net.ErrClosed)
+			from.Pace()
+			start := time.Now()
+			from.SendSoon(Message{Kind: KindBatch, Number: 1, Size: size, Encoded: make([]byte, size)})
+			from.SendSoon(Message{Kind: KindBatch, Number: 2})
+			from.Send(Message{Kind: KindResponse, Number: 0, Urgent: true})
+			for want := range uint64(3) {
+				if f, err := to.Read(); err != nil || f.Number != want {
+					t.Fatalf("Read() = frame %d, %v, want frame %d", f.Number, err, want)
+				}
+			}
+			if delay := time.Since(start); delay != 0 {
+				t.Errorf("the messages arrived after %v, want no delay", delay)
+			}
+			time.Sleep(2 * coalesceDelay)
+			if got := conn.writes.Load(); got != writes {
+				t.Errorf("writes with a message of %d bytes = %d, want %d", size, got, writes)
+			}
+		})
 	}
 }

@@ -17,6 +17,8 @@ const (
 	// unpacedWrite is the size of a write on a link without a window. Each write has its own
 	// deadline, so that only a stalled transfer times out.
 	unpacedWrite = 64 << 10
+	// maxSharedWrite limits the bytes that bypass the window in the write of an urgent message.
+	maxSharedWrite = 1 << 10
 	// busyInterval is the time between two writes below which the writer tries to batch messages.
 	busyInterval = 50 * time.Microsecond
 	// maxPooledOutput and maxPooledMessages are the capacities above which a batch is not reused.
@@ -85,6 +87,7 @@ func (l *Link) write() {
 	}
 	for {
 		l.mu.Lock()
+		l.shareUrgentWrite()
 		b, active := l.queue, l.queue != nil || l.urgent != nil
 		l.queue, l.writerActive = nil, active
 		l.mu.Unlock()
@@ -101,6 +104,17 @@ func (l *Link) write() {
 		if err != nil {
 			l.Fail(err)
 		}
+	}
+}
+
+// shareUrgentWrite moves a few messages from SendSoon after the urgent ones, which saves an idle
+// agent's connection a write. Only the writer calls it, with mu held and between two batches, so the
+// messages keep their order.
+func (l *Link) shareUrgentWrite() {
+	if b := l.queue; b != nil && l.urgent != nil && l.flushPending && b.size <= maxSharedWrite {
+		l.urgent.messages = append(l.urgent.messages, b.messages...)
+		l.queue = nil
+		b.release()
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 // agentConn is the server side of one agent connection.
 type agentConn struct {
+	server *Server
 	cfg    *Config
 	tier   tiers.Tier // from Config.TierFor, or Config.Tier
 	link   *protocol.Link
@@ -50,7 +51,7 @@ type agentConn struct {
 
 func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 	ac := &agentConn{
-		cfg: &s.cfg, tier: s.cfg.Tier, link: l, auth: authorizer{agent: who}, quota: a,
+		server: s, cfg: &s.cfg, tier: s.cfg.Tier, link: l, auth: authorizer{agent: who}, quota: a,
 		watches: make(map[uint64]*agentWatch), leases: make(map[uint64]attachment),
 		held: make(map[tiers.SessionID]uint64),
 	}

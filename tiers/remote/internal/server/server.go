@@ -38,6 +38,8 @@ type Server struct {
 	quotas quotaTable
 	turns  *turns.Node
 
+	renewals renewalQueue
+
 	mu        sync.Mutex
 	conns     map[*agentConn]struct{} // guarded by mu
 	secondary int                     // connections in conns that only read chunks; guarded by mu

@@ -35,17 +35,17 @@ func (s *subtreeTier) Read(ctx context.Context, q tiers.Query) (tiers.View, erro
 	return tiers.View{Data: s.data}, nil
 }
 
-// subtreeReader is an agent that reads its responses only on request.
-type subtreeReader struct {
+// manualAgent is an agent that reads its responses only on request.
+type manualAgent struct {
 	t    *testing.T
 	ac   *agentConn
 	link *protocol.Link
 	last uint64
 }
 
-func connectReader(t *testing.T, s *Server) *subtreeReader {
+func connectAgent(t *testing.T, s *Server) *manualAgent {
 	here, there := net.Pipe()
-	r := &subtreeReader{
+	r := &manualAgent{
 		t: t, link: protocol.NewLink(here, protocol.ClientBuffer),
 		ac: newAgentConn(s, protocol.NewLink(there, protocol.ClientBuffer), Agent{}, new(quota)),
 	}
@@ -59,7 +59,7 @@ func connectReader(t *testing.T, s *Server) *subtreeReader {
 }
 
 // request sends n subtree reads, each once the member is idle.
-func (r *subtreeReader) request(n int, path string) {
+func (r *manualAgent) request(n int, path string) {
 	q := protocol.EncodeQuery(&tiers.Query{Path: path, Want: tiers.WantSubtree})
 	for range n {
 		r.last++
@@ -69,7 +69,7 @@ func (r *subtreeReader) request(n int, path string) {
 }
 
 // expect reads n responses, which must have succeeded or else all been refused.
-func (r *subtreeReader) expect(n int, refused bool) {
+func (r *manualAgent) expect(n int, refused bool) {
 	r.t.Helper()
 	for range n {
 		f, err := r.link.Read()
@@ -97,7 +97,7 @@ func TestExcessSubtreeReadsAreRefusedWithoutUsingTheQuota(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				s := &Server{ctx: t.Context(), turns: turns.NewNode(), cfg: Config{Tier: new(subtreeTier)}}
-				greedy, other := connectReader(t, s), connectReader(t, s)
+				greedy, other := connectAgent(t, s), connectAgent(t, s)
 				for round := range int64(2) { // the limit is available again after a burst
 					release := turntest.Occupy(t, s.turns.SubtreeReads)
 					greedy.request(c.admitted+2, c.path)
@@ -122,7 +122,7 @@ func TestSubtreeReadsWaitWhileTheirAgentDoesNotRead(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		tier := &subtreeTier{data: make([]byte, maxUnsentSubtrees/2)}
 		s := &Server{ctx: t.Context(), turns: turns.NewNode(), cfg: Config{Tier: tier}}
-		slow, other := connectReader(t, s), connectReader(t, s)
+		slow, other := connectAgent(t, s), connectAgent(t, s)
 		slow.request(10, "/a")
 		if got := tier.reads.Load(); got != 3 {
 			t.Errorf("the member has executed %d reads, want one that is being sent and two queued", got)

@@ -1,0 +1,10 @@
+package lease
+
+import "github.com/strata-coord/strata/internal/notify"
+
+// Notifier is implemented by a session table whose leases need not be polled.
+type Notifier interface {
+	// Renewals returns a signal that is set after any lease has been extended. Its only receiver is
+	// the member's server for agents.
+	Renewals() notify.Signal
+}
