@@ -207,7 +207,7 @@ func (x interruptedTier) Read(ctx context.Context, _ tiers.Query) (tiers.View, e
 func TestCanceledReadHasNoUnknownOutcome(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, err := new(Entry).Over(interruptedTier{cancel: cancel}).Read(ctx, tiers.Query{Path: "/a"})
+	_, err := (&Entry{Turns: turns.NewNode()}).Over(interruptedTier{cancel: cancel}).Read(ctx, tiers.Query{Path: "/a"})
 	if !errors.Is(err, context.Canceled) || errors.Is(err, tiers.ErrUnknownOutcome) {
 		t.Errorf("Read = %v, want only context.Canceled", err)
 	}
