@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/tiers"
 )
 
 const (
@@ -188,22 +189,29 @@ func (s *shutdownSteps) wait() error {
 	return errors.Join(s.errs...)
 }
 
+// transferLeadership returns once another member serves as the leader, if this one did.
+func (m *member) transferLeadership(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
+	defer cancel()
+	led := m.strong.Leads()
+	if err := m.strong.Handover(ctx); err != nil {
+		m.log.Warn("leadership transfer failed during shutdown; the remaining voters will hold an election", "err", err)
+	} else if led && m.agents != nil && m.agents.Agents() > 0 {
+		// Handover returns when the election begins, and a strong read when it has ended.
+		_, _ = m.strong.Read(ctx, tiers.Query{Path: "/", Want: tiers.WantNothing, Fresh: true})
+	}
+}
+
 // shutdown stops the components that openMember started, in reverse order.
 func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error {
 	step := s.run
 	quiet := func(f func()) func() error { return func() error { f(); return nil } }
+	if orderly { // first, because reconnecting agents would delay the election
+		step("the leadership transfer to finish", quiet(func() { m.transferLeadership(ctx) }))
+	}
 	if m.agents != nil { // the agents fail over to other members
 		step("the agent connections to close", m.agents.Close)
 		m.stopCountingWatches()
-	}
-	if orderly {
-		step("the leadership transfer to finish", quiet(func() {
-			ctx, cancel := context.WithTimeout(ctx, handoverTimeout)
-			defer cancel()
-			if err := m.strong.Handover(ctx); err != nil {
-				m.log.Warn("leadership transfer failed during shutdown; the remaining voters will hold an election", "err", err)
-			}
-		}))
 	}
 	if m.stop != nil {
 		m.stop()
