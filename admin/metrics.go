@@ -53,7 +53,7 @@ func newCollector(d *monitor) *collector {
 			"Number of cluster members in each liveness state, as seen by this member.",
 			"state"),
 		throttled: desc("throttled_work_total",
-			"Total subtree reads and TLS handshakes that were delayed or refused because the server was busy.",
+			"Total subtree reads and handshakes that were delayed or refused because the server was busy.",
 			"kind", "outcome"),
 		stale: desc("staleness_seconds",
 			"Upper bound on the age of data read from readonly routes. Absent while unknown."),

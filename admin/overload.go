@@ -8,7 +8,7 @@ import (
 // ThrottledWork describes one kind of expensive work, which a server limits to a share of its
 // processors.
 type ThrottledWork struct {
-	Kind    string `json:"kind"` // subtree_read or tls_handshake
+	Kind    string `json:"kind"` // subtree_read or handshake
 	Waiting int    `json:"waiting"`
 	// Delayed counts the work that had to wait since the start, and Refused the work that its client
 	// had to retry.
@@ -22,7 +22,7 @@ type ThrottledWork struct {
 func overloadWarnings(all []ThrottledWork) (lines []string) {
 	for _, w := range all {
 		if w.Overloaded {
-			kind := strings.NewReplacer("_", " ", "tls", "TLS").Replace(w.Kind)
+			kind := strings.ReplaceAll(w.Kind, "_", " ")
 			lines = append(lines, fmt.Sprintf("this server is overloaded, and %d %ss are waiting: if this lasts, reduce the load or raise the CPU limit", w.Waiting, kind))
 		}
 	}

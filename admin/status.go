@@ -113,7 +113,7 @@ type Status struct {
 	Outstanding int `json:"outstanding"` // requests awaiting a response
 	// Writes counts the writes that backpressure has delayed or rejected at this member.
 	Writes Writes `json:"writes"`
-	// Throttled counts the subtree reads and TLS handshakes that waited or were refused.
+	// Throttled counts the subtree reads and handshakes that waited or were refused.
 	Throttled []ThrottledWork `json:"throttled,omitempty"`
 
 	Znodes     int   `json:"znodes"`     // znodes in the replicated tree

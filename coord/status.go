@@ -21,7 +21,7 @@ type Status struct {
 	// Lagging is true from when the member falls more than five seconds behind a quorum that it can
 	// reach until it has caught up.
 	Lagging bool `json:"lagging"`
-	// Overloaded is true while subtree reads or TLS handshakes have been waiting for this member's
+	// Overloaded is true while subtree reads or handshakes have been waiting for this member's
 	// processors for more than a second. It does not affect Ready.
 	Overloaded bool `json:"overloaded,omitempty"`
 	// Disk describes a problem with the member's disk. It is empty if the disk is healthy.

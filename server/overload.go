@@ -27,6 +27,6 @@ func (s *Server) throttledWork() []admin.ThrottledWork {
 		}
 	}
 	return []admin.ThrottledWork{
-		describe("subtree_read", node.SubtreeReads), describe("tls_handshake", node.Handshakes),
+		describe("subtree_read", node.SubtreeReads), describe("handshake", node.Handshakes),
 	}
 }

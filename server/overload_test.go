@@ -73,7 +73,7 @@ func TestEveryListenerTakesTurnsFromItsNode(t *testing.T) {
 			go func() { results <- tls.Client(raw, &tls.Config{InsecureSkipVerify: true}).Handshake() }()
 		}
 		polltest.UntilNoError(t, name+"'s handshakes", time.Millisecond, time.Minute, func() error {
-			if got := srv.throttledWork()[1]; got.Kind != "tls_handshake" || got.Delayed < 1+3 {
+			if got := srv.throttledWork()[1]; got.Kind != "handshake" || got.Delayed < 1+3 {
 				return fmt.Errorf("status = %+v, want three more delayed handshakes", got)
 			}
 			return nil

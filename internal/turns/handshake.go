@@ -4,41 +4,34 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
-	"fmt"
 	"net"
 	"slices"
-	"time"
 )
 
 // PriorityProtocol is the application protocol (ALPN) with which a client claims priority for its
 // handshake. No server selects it. The claim is not authenticated, so it only chooses a queue.
 const PriorityProtocol = "strata-priority"
 
-// ErrBusy reports that a TLS handshake got no turn. Nothing has been sent to the client.
-var ErrBusy = errors.New("too many TLS handshakes are waiting: the client must retry")
-
 // Acceptor performs the server's side of the TLS handshakes of one listener. It is safe for
 // concurrent use.
 //
-// A handshake first waits when the client's hello has arrived, in the ordinary or the priority
-// queue. These alternate, and serve the newest first. The handshake ends its turn whenever it reads,
-// writes, or calls a function of the configuration, which may block. It then continues ahead of the
-// handshakes that have not begun.
+// A handshake first waits in a Lobby, when the client's hello has arrived. It ends its turn whenever
+// it reads, writes, or calls a function of the configuration, which may block. It then continues
+// ahead of the handshakes that have not begun.
 type Acceptor struct {
 	base  *tls.Config // as given to NewAcceptor
 	outer *tls.Config // calls configForClient, and holds the keys of session tickets
 
-	ordinary, priority, begun Queue
+	lobby *Lobby
+	begun Queue
 }
 
 // NewAcceptor returns an Acceptor that uses the node's slots and the given configuration.
 func (n *Node) NewAcceptor(config *tls.Config) *Acceptor {
 	a := &Acceptor{
 		base: config, outer: config.Clone(),
-		ordinary: Queue{pool: n.Handshakes, discipline: newestFirst},
-		priority: Queue{pool: n.Handshakes, discipline: newestFirst},
-		begun:    Queue{pool: n.Handshakes, discipline: begun},
+		lobby: n.NewLobby(),
+		begun: Queue{pool: n.Handshakes, discipline: begun},
 	}
 	a.outer.GetConfigForClient = a.configForClient
 	return a
@@ -48,16 +41,13 @@ func (n *Node) NewAcceptor(config *tls.Config) *Acceptor {
 // the first turn, or if the queue overflows, it returns ErrBusy. The caller must close raw after any
 // error, and must set a new deadline to read from it.
 func (a *Acceptor) Handshake(ctx context.Context, raw net.Conn) (*tls.Conn, error) {
-	c := &conn{Conn: raw, handshake: &handshake{ctx: ctx}}
+	c := &conn{Conn: Conn{Conn: raw}, handshake: &handshake{ctx: ctx}}
 	t := tls.Server(c, a.outer)
 	err := t.Handshake()
 	h := c.handshake
 	c.handshake = nil
 	h.turn.End()
-	if h.ahead != nil { // only after an error, because a complete handshake reads after its hello
-		_ = raw.SetReadDeadline(time.Unix(1, 0)) // fails only if raw is closed
-		<-h.ahead
-	}
+	c.StopReading() // discards nothing after a complete handshake, which reads after its hello
 	return t, err
 }
 
@@ -73,18 +63,13 @@ func (a *Acceptor) configForClient(hello *tls.ClientHelloInfo) (*tls.Config, err
 			config = own
 		}
 	}
-	queue, h := &a.ordinary, c.handshake
-	if slices.Contains(hello.SupportedProtos, PriorityProtocol) {
-		queue = &a.priority
+	var err error
+	h, priority := c.handshake, slices.Contains(hello.SupportedProtos, PriorityProtocol)
+	if h.turn, err = a.lobby.Admit(h.ctx, &c.Conn, priority); err != nil {
+		h.refused = true
+		return nil, err
 	}
-	if !queue.tryTake() {
-		if err := h.wait(c.Conn, queue); err != nil {
-			h.refused = true
-			queue.pool.CountRefusal()
-			return nil, fmt.Errorf("%w: %v", ErrBusy, err) //nolint:errorlint // not an error of the connection
-		}
-	}
-	h.turn, h.begun = Turn{queue.pool}, &a.begun
+	h.begun = &a.begun
 	return c.withoutTurnInCallbacks(config), nil
 }
 
@@ -92,32 +77,8 @@ func (a *Acceptor) configForClient(hello *tls.ClientHelloInfo) (*tls.Config, err
 type handshake struct {
 	ctx     context.Context
 	turn    Turn
-	begun   *Queue          // nil until the first turn
-	refused bool            // the first turn was refused
-	ahead   chan readResult // not nil while a read that wait has started is unconsumed
-}
-
-type readResult struct {
-	data []byte
-	err  error
-}
-
-// wait waits for a slot in q while the client is connected. To notice a disconnect, it already
-// starts the handshake's next read.
-func (h *handshake) wait(raw net.Conn, q *Queue) error {
-	ctx, cancel := context.WithCancelCause(h.ctx)
-	defer cancel(nil)
-	ahead := make(chan readResult, 1)
-	h.ahead = ahead
-	go func() {
-		b := make([]byte, 1)
-		n, err := raw.Read(b)
-		if err != nil {
-			cancel(err)
-		}
-		ahead <- readResult{b[:n], err}
-	}()
-	return q.take(ctx)
+	begun   *Queue // nil until the first turn
+	refused bool   // the first turn was refused
 }
 
 // resume takes another turn, if the handshake has had its first one. The wait is short, because
@@ -131,12 +92,12 @@ func (h *handshake) resume() {
 // conn is the transport of a TLS connection. During the handshake, it holds no turn while it waits
 // for the client.
 type conn struct {
-	net.Conn
+	Conn
 	handshake *handshake // nil afterwards
 }
 
 // NetConn returns the underlying connection.
-func (c *conn) NetConn() net.Conn { return c.Conn }
+func (c *conn) NetConn() net.Conn { return c.Conn.Conn }
 
 func (c *conn) Read(b []byte) (n int, err error) {
 	h := c.handshake
@@ -144,12 +105,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		return c.Conn.Read(b)
 	}
 	h.turn.End()
-	if h.ahead != nil {
-		r := <-h.ahead
-		n, err, h.ahead = copy(b, r.data), r.err, nil
-	} else {
-		n, err = c.Conn.Read(b)
-	}
+	n, err = c.Conn.Read(b)
 	if err == nil {
 		h.resume()
 	}

@@ -85,7 +85,7 @@ type waiter struct {
 }
 
 // NewQueue returns a first-in, first-out queue. Its owner must limit the number of waiters.
-func (p *Pool) NewQueue() *Queue { return &Queue{pool: p} }
+func (p *Pool) NewQueue() *Queue { return &Queue{pool: p, discipline: oldestFirst} }
 
 // SetPaused specifies whether the queue's work must wait even if a slot is free.
 func (q *Queue) SetPaused(paused bool) {
@@ -126,6 +126,10 @@ func (q *Queue) take(ctx context.Context) error {
 	w := q.enqueue()
 	select {
 	case err := <-w.result:
+		if q.discipline == newestFirst {
+			// A new client causes more work after its turn. Let that of the previous ones run first.
+			runtime.Gosched()
+		}
 		return err
 	case <-ctx.Done():
 	}

@@ -204,7 +204,7 @@ func (cn *connector) dial(
 	begun := time.Now()
 	w, err := handshake(l, protocol.Hello{
 		Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly, Paced: true,
-		Local: conn.LocalAddr().String(),
+		Local: conn.LocalAddr().String(), Priority: peernet.HasPriority(ctx),
 	})
 	l.RoundTrip.Store(int64(time.Since(begun)))
 	if err == nil && !stop() {

@@ -17,8 +17,6 @@ const (
 	MaxFrame = 64 << 20
 	// maxQueued limits the bytes queued on one link. A peer that reads more slowly is disconnected.
 	maxQueued = 128 << 20
-	// coalesceDelay is how long SendSoon waits for further messages.
-	coalesceDelay = 5 * time.Millisecond
 )
 
 var (
@@ -98,9 +96,6 @@ func (l *Link) Send(m Message) {
 	}
 }
 
-// SendSoon is like Send, but delays m briefly so that it shares a write with other messages.
-func (l *Link) SendSoon(m Message) { l.enqueue(m, writeSoon) }
-
 // SendWithNext queues m until another message is written.
 func (l *Link) SendWithNext(m Message) { l.enqueue(m, writeWithNext) }
 
@@ -121,7 +116,7 @@ const (
 	writeWithNext
 )
 
-// enqueue queues m and reports whether the caller must call write.
+// enqueue queues m and reports whether the caller must call write, or writeDelayed for writeSoon.
 func (l *Link) enqueue(m Message, when urgency) (writes bool) {
 	l.mu.Lock()
 	if l.err != nil {
@@ -143,8 +138,7 @@ func (l *Link) enqueue(m Message, when urgency) (writes bool) {
 	if when == writeNow {
 		writes = l.claimWriter()
 	} else if when == writeSoon && !l.writerActive && !l.flushPending {
-		l.flushPending = true
-		time.AfterFunc(coalesceDelay, l.writeDelayed)
+		l.flushPending, writes = true, true
 	}
 	l.mu.Unlock()
 	if slow {
@@ -164,14 +158,14 @@ func (l *Link) claimWriter() bool {
 	return true
 }
 
-// writeDelayed writes the messages that SendSoon queued, unless they have been written.
+// writeDelayed starts writing the messages that a Flusher queued, unless they have been written.
 func (l *Link) writeDelayed() {
 	l.mu.Lock()
 	l.flushPending = false
 	writes := l.queue != nil && l.claimWriter()
 	l.mu.Unlock()
 	if writes {
-		l.write()
+		go l.write()
 	}
 }
 

@@ -161,8 +161,9 @@ func TestOnlyShortDelayedMessagesShareAnUrgentWrite(t *testing.T) {
 			defer from.Fail(net.ErrClosed)
 			from.Pace()
 			start := time.Now()
-			from.SendSoon(Message{Kind: KindBatch, Number: 1, Size: size, Encoded: make([]byte, size)})
-			from.SendSoon(Message{Kind: KindBatch, Number: 2})
+			var f Flusher
+			f.Send(from, Message{Kind: KindBatch, Number: 1, Size: size, Encoded: make([]byte, size)})
+			f.Send(from, Message{Kind: KindBatch, Number: 2})
 			from.Send(Message{Kind: KindResponse, Number: 0, Urgent: true})
 			for want := range uint64(3) {
 				if f, err := to.Read(); err != nil || f.Number != want {
@@ -172,7 +173,8 @@ func TestOnlyShortDelayedMessagesShareAnUrgentWrite(t *testing.T) {
 			if delay := time.Since(start); delay != 0 {
 				t.Errorf("the messages arrived after %v, want no delay", delay)
 			}
-			time.Sleep(2 * coalesceDelay)
+			f.Wait()
+			from.Wait()
 			if got := conn.writes.Load(); got != writes {
 				t.Errorf("writes with a message of %d bytes = %d, want %d", size, got, writes)
 			}

@@ -90,6 +90,7 @@ type Hello struct {
 	Pieces   bool   // this is an agent's secondary connection, for chunks of large values
 	Paced    bool   // the agent supports Link.Pace; not sent by 0.5.0
 	Local    string // the agent's own address, which a relay hides; not sent by 0.5.0
+	Priority bool   // the agent has a running lease; not sent by 0.7.0
 }
 
 // Welcome is the response to a Hello.

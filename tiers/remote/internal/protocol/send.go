@@ -107,7 +107,7 @@ func (l *Link) write() {
 	}
 }
 
-// shareUrgentWrite moves a few messages from SendSoon after the urgent ones, which saves an idle
+// shareUrgentWrite moves a few messages of a Flusher after the urgent ones, which saves an idle
 // agent's connection a write. Only the writer calls it, with mu held and between two batches, so the
 // messages keep their order.
 func (l *Link) shareUrgentWrite() {

@@ -151,8 +151,7 @@ func (ac *agentConn) handle(f protocol.Frame) error {
 	case protocol.KindPing:
 		ac.link.Send(protocol.Message{Kind: protocol.KindResponse, Number: f.Number, Urgent: true})
 	case protocol.KindQuorumDown:
-		down := ac.cfg.QuorumDown != nil && ac.cfg.QuorumDown()
-		ac.respondTo(&f, 20, func() any { return down })
+		return ac.pollQuorum(f)
 	default:
 		// The request comes from a newer agent. The error tells it that this member lacks the
 		// feature.

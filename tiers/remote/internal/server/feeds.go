@@ -193,7 +193,7 @@ func (ac *agentConn) streamFeed(
 		}
 		// idle feeds send keepalives together, so batch them into one write
 		if begun && protocol.IsQuiet(b) && !x.reportDue.Swap(false) {
-			ac.link.SendSoon(m)
+			ac.server.flusher.Send(ac.link, m)
 		} else {
 			ac.link.SendInline(m)
 		}

@@ -3,6 +3,8 @@ package server
 import (
 	"context"
 	"net"
+	"runtime"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,12 +12,15 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
+	"github.com/strata-coord/strata/internal/testkit/turntest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/client"
+	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-func TestAgentClaimsPriorityOnlyWhileALeaseRuns(t *testing.T) {
+func TestAgentHasPriorityOnlyWhileALeaseRuns(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a single slot determines the order
 	faketime.Test(t, func(t *testing.T) {
 		const addr, timeout = "10.0.0.1:7400", 10 * time.Second
 		network, tree := simnet.New(1), memtier.New(memtier.Options{})
@@ -26,7 +31,12 @@ func TestAgentClaimsPriorityOnlyWhileALeaseRuns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		admitted := make(chan string, 100)
 		s := Serve(l, Config{
+			TierFor: func(from net.Addr, _ *Agent) tiers.Tier {
+				admitted <- from.String()
+				return sessions.Tier()
+			},
 			Member: "m1", Tier: sessions.Tier(), Sessions: sessions,
 			Routes: func() []string { return []string{"/"} },
 			Ready:  func() error { return nil },
@@ -65,6 +75,40 @@ func TestAgentClaimsPriorityOnlyWhileALeaseRuns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		// The holder alternates with the other agents, although they have arrived later. Any that has
+		// left must get no turn, and the rest must be served.
+		release := turntest.Occupy(t, s.turns.Handshakes)
+		s.disconnectAll()
+		time.Sleep(time.Second)
+		var others []*protocol.Link
+		for range 10 {
+			conn, err := network.Host("10.0.2.1").Dial(t.Context(), addr)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			l := protocol.NewLink(conn, protocol.ClientBuffer)
+			l.Send(protocol.Message{Kind: protocol.KindHello, Body: func() []any { return []any{&protocol.Hello{}} }})
+			others = append(others, l)
+			time.Sleep(10 * time.Millisecond)
+		}
+		others[0].Fail(net.ErrClosed)
+		time.Sleep(100 * time.Millisecond)
+		if waiting := s.turns.Handshakes.Stats().Waiting; waiting != 10 || s.Agents() != 0 {
+			t.Errorf("%d agents wait and %d are served, want 10 and 0", waiting, s.Agents())
+		}
+		for len(admitted) > 0 {
+			<-admitted
+		}
+		release()
+		if first := <-admitted; !strings.HasPrefix(first, "10.0.1.1:") {
+			t.Errorf("the first agent is %s, want the holder", first)
+		}
+		time.Sleep(100 * time.Millisecond)
+		if s.Agents() != 10 || c.Member() != "m1" {
+			t.Errorf("%d agents are served, and the holder by %q, want 10 and m1", s.Agents(), c.Member())
+		}
+
 		s.Close()
 		expect("during the lease", time.Second, true)
 		expect("after the lease", 2*timeout, false)

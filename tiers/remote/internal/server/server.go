@@ -37,8 +37,11 @@ type Server struct {
 	work   sync.WaitGroup
 	quotas quotaTable
 	turns  *turns.Node
+	lobby  *turns.Lobby
 
-	renewals renewalQueue
+	renewals    renewalQueue
+	quorumPolls pollPacer
+	flusher     protocol.Flusher
 
 	mu        sync.Mutex
 	conns     map[*agentConn]struct{} // guarded by mu
@@ -52,6 +55,7 @@ func Serve(l net.Listener, h Config) *Server {
 	}
 	s := &Server{cfg: h, l: l, log: h.Logger, conns: make(map[*agentConn]struct{})}
 	s.turns = turns.Of(h.Tier)
+	s.lobby = s.turns.NewLobby()
 	s.instance = rand.Uint64() | 1 // zero means unknown
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	// Capture the initial state before accepting connections, so that no change is missed.
@@ -83,6 +87,7 @@ func (s *Server) Close() error {
 	err := s.l.Close()
 	s.disconnectAll()
 	s.work.Wait()
+	s.flusher.Wait()
 	if errors.Is(err, net.ErrClosed) {
 		return nil
 	}
@@ -177,7 +182,9 @@ func (s *Server) serve(c net.Conn) error {
 	if full == nil {
 		defer account.removeConn()
 	}
-	l := protocol.NewLink(c, protocol.ServerBuffer)
+	waiting := &turns.Conn{Conn: c}
+	defer waiting.StopReading()
+	l := protocol.NewLink(waiting, protocol.ServerBuffer)
 	l.MaxBody = maxHello
 	f, err := l.Read()
 	if err == nil && f.Kind != protocol.KindHello {
@@ -187,10 +194,17 @@ func (s *Server) serve(c net.Conn) error {
 	if err == nil {
 		err = wire.Unmarshal(f.Body, &h)
 	}
-	if err == nil {
-		err = c.SetReadDeadline(time.Time{})
-	}
 	if err != nil {
+		return err
+	}
+	// The response makes the agent resume its sessions, watches and feeds, so the turns pace that
+	// work too.
+	turn, err := s.lobby.Admit(s.ctx, waiting, h.Priority)
+	if err != nil {
+		return err
+	}
+	defer turn.End()
+	if err := c.SetReadDeadline(time.Time{}); err != nil {
 		return err
 	}
 	if most := s.cfg.Most; full == nil && most > 0 && s.Agents() >= most {
@@ -211,6 +225,7 @@ func (s *Server) serve(c net.Conn) error {
 		return []any{&w}
 	}}
 	if full != nil {
+		turn.End()
 		l.Send(answer)
 		l.Wait()
 		return full
@@ -244,6 +259,7 @@ func (s *Server) serve(c net.Conn) error {
 	s.secondary += second
 	l.Send(answer)
 	s.mu.Unlock()
+	turn.End()
 	stop() // disconnectAll closes the connection from here on
 	err = ac.run()
 	s.mu.Lock()
