@@ -51,6 +51,9 @@ type Kind struct {
 	roundTrip time.Duration
 	// slowDisk enables Cluster.SetFsyncDelay.
 	slowDisk bool
+	// cgroups is the number of members that get a cgroup with the settings in cpu.
+	cgroups int
+	cpu     CPU
 }
 
 // Cluster is a set of server processes of one Kind. It is not safe for concurrent use.
@@ -62,6 +65,7 @@ type Cluster struct {
 	proxies  []*delayProxy
 	upstream []string      // if set, replaces the members to which Strata agents connect
 	disk     *degrade.Disk // nil unless the Kind has a slow disk
+	cgroups  []*Cgroup     // indexed by member; see Kind.WithCPU
 }
 
 // portsPerMember is the number of consecutive ports that are reserved for each member.
@@ -89,6 +93,13 @@ func Start(ctx context.Context, k Kind, n, port int, dir string) (*Cluster, erro
 		if c.disk, err = degrade.NewDisk(0); err != nil {
 			return nil, err
 		}
+	}
+	for range k.cgroups {
+		g, err := NewCgroup(k.cpu)
+		if err != nil {
+			return nil, errors.Join(err, c.Stop())
+		}
+		c.cgroups = append(c.cgroups, g)
 	}
 	if err := c.startProxies(); err != nil {
 		return nil, errors.Join(err, c.Stop())
@@ -158,6 +169,9 @@ func (c *Cluster) run(i int) error {
 	cmd, err := c.kind.command(c, i, dir)
 	if err != nil {
 		return err
+	}
+	if i < len(c.cgroups) {
+		c.cgroups[i].Wrap(cmd)
 	}
 	// A separate process group keeps Ctrl-C from reaching the servers, which Stop kills.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -327,7 +341,7 @@ func (c *Cluster) copyDir(i int, from, to string) error {
 	return os.CopyFS(to, os.DirFS(from))
 }
 
-// Stop kills all members and removes their data.
+// Stop kills all members and removes their data and cgroups.
 func (c *Cluster) Stop() error {
 	for i, m := range c.members {
 		if m != nil {
@@ -342,5 +356,9 @@ func (c *Cluster) Stop() error {
 		err = c.disk.Close()
 		c.disk = nil
 	}
+	for _, g := range c.cgroups {
+		err = errors.Join(err, g.Remove())
+	}
+	c.cgroups = nil
 	return errors.Join(err, os.RemoveAll(c.dir))
 }
