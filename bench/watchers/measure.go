@@ -66,6 +66,10 @@ func (m *measurement) run(ctx context.Context, binary, dir string, faults []faul
 		r.MaxAgents = m.maxAgents
 		kind = kind.WithMaxAgents(m.maxAgents)
 	}
+	if m.cpuWeight > 0 {
+		r.CPUWeight = m.cpuWeight
+		kind = kind.WithCPU(voters, cluster.CPU{Weight: m.cpuWeight})
+	}
 	m.logf("starting %d servers", voters+r.Servers)
 	m.cluster, err = cluster.Start(ctx, kind, voters+r.Servers, m.port, filepath.Join(dir, "cluster"))
 	if err != nil {
@@ -73,7 +77,7 @@ func (m *measurement) run(ctx context.Context, binary, dir string, faults []faul
 	}
 	defer func() {
 		if err != nil || r.hasLosses() {
-			err = errors.Join(err, m.saveLogs(r.part, m.cluster))
+			err = errors.Join(err, m.saveLogs(r, m.cluster))
 		}
 		err = errors.Join(err, m.cluster.Stop())
 	}()

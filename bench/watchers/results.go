@@ -12,11 +12,13 @@ import (
 	"slices"
 )
 
-// result is the measurement of one part, and one line of the results file. Times are in seconds.
+// result is one run of one part, and one line of the results file. Times are in seconds.
 type result struct {
 	part
 	Servers   int     `json:"servers"`             // agents or observers
 	MaxAgents int     `json:"max_agents,omitzero"` // the members' flag, if it was set
+	CPUWeight int     `json:"cpu_weight,omitzero"` // of each voter's cgroup, if it had one
+	Run       int     `json:"run,omitzero"`        // counts from 0
 	Timeout   float64 `json:"session_timeout"`
 
 	Startup         float64 `json:"startup"`  // until every client has read the first value
@@ -93,13 +95,16 @@ func loadResults(dir string) ([]result, error) {
 	return results, nil
 }
 
-// storeResult replaces the stored result of one part, and keeps the others.
+// storeResult replaces one run of a row, and deletes the row's later runs. The first run thus
+// discards all runs of a previous measurement.
 func storeResult(dir string, r result) error {
 	results, err := loadResults(dir)
 	if err != nil {
 		return err
 	}
-	results = slices.DeleteFunc(results, func(old result) bool { return old.part == r.part })
+	results = slices.DeleteFunc(results, func(old result) bool {
+		return compareRows(old, r) == 0 && old.Run >= r.Run
+	})
 	var data bytes.Buffer
 	for _, r := range sorted(append(results, r)) {
 		if err := json.NewEncoder(&data).Encode(r); err != nil {
@@ -112,12 +117,15 @@ func storeResult(dir string, r result) error {
 	return replaceFile(resultsFile(dir), data.Bytes())
 }
 
-// sorted orders results by system, and then by size.
+// compareRows orders results by system, size and CPU weight. It returns 0 for runs of the same row.
+func compareRows(a, b result) int {
+	return cmp.Or(slices.Index(systems, a.System)-slices.Index(systems, b.System),
+		a.Clients-b.Clients, a.CPUWeight-b.CPUWeight)
+}
+
+// sorted orders results by row, and keeps the order of a row's runs.
 func sorted(results []result) []result {
-	return slices.SortedFunc(slices.Values(results), func(a, b result) int {
-		return cmp.Or(slices.Index(systems, a.System)-slices.Index(systems, b.System),
-			a.Clients-b.Clients)
-	})
+	return slices.SortedStableFunc(slices.Values(results), compareRows)
 }
 
 // replaceFile replaces a file atomically, so that an interrupted run keeps the earlier results.

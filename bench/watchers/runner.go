@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/strata-coord/strata/bench/cluster"
@@ -53,7 +55,8 @@ func (r *runner) run(ctx context.Context) (results []result, err error) {
 		return nil, err
 	}
 	var errs []error
-	for _, p := range r.parts {
+	finished := make(map[part]int) // the runs that have a result
+	for _, p := range slices.Repeat(r.parts, r.runs) {
 		if ctx.Err() != nil {
 			break
 		}
@@ -61,13 +64,14 @@ func (r *runner) run(ctx context.Context) (results []result, err error) {
 			r.logf(p, "skipped: install Debian's zookeeper package")
 			continue
 		}
-		m := &measurement{runner: r, capacity: available, result: result{part: p}}
+		m := &measurement{runner: r, capacity: available, result: result{part: p, Run: finished[p]}}
 		if err := m.run(ctx, binary, dir, faultsOf(p.System)); err != nil {
 			r.logf(p, "failed: %v", err)
 			errs = append(errs, fmt.Errorf("%v: %w", p, err))
 		}
 		if m.result.Delivery > 0 {
 			results = append(results, m.result)
+			finished[p]++
 		}
 	}
 	return results, errors.Join(append(errs, context.Cause(ctx))...)
@@ -95,9 +99,9 @@ func (r *runner) save(res result) error {
 	return updateReadme(r.out)
 }
 
-// saveLogs keeps the logs of a part's servers.
-func (r *runner) saveLogs(p part, c *cluster.Cluster) error {
-	dir := filepath.Join(r.work, "watchers-logs", p.String())
-	r.logf(p, "saving the servers' logs in %s", dir)
+// saveLogs keeps the logs of a run's servers.
+func (r *runner) saveLogs(res *result, c *cluster.Cluster) error {
+	dir := filepath.Join(r.work, "watchers-logs", res.String(), strconv.Itoa(res.Run))
+	r.logf(res.part, "saving the servers' logs in %s", dir)
 	return c.SaveLogs(dir)
 }

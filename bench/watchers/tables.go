@@ -1,6 +1,7 @@
 package watchers
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -44,12 +45,18 @@ func tables(results []result) string {
 		return ""
 	}
 	var delivery, faults strings.Builder
+	for _, runs := range groupBy(sorted(results), func(r result) string { return r.title() + r.String() }) {
+		writeRow(&delivery, deliveryCells(runs)...)
+		var all []outcome
+		for _, r := range runs {
+			all = append(all, r.Faults...)
+		}
+		for _, outcomes := range groupBy(all, func(o outcome) string { return o.Fault }) {
+			writeRow(&faults, runs[0].faultCells(outcomes)...)
+		}
+	}
 	var origins []string
 	for _, r := range sorted(results) {
-		writeRow(&delivery, r.deliveryCells()...)
-		for _, o := range r.Faults {
-			writeRow(&faults, r.faultCells(o)...)
-		}
 		origin := fmt.Sprintf("Measured on %s with session timeouts of %g s, on %s", r.Date,
 			r.Timeout, r.Machine)
 		if r.Commit != "" {
@@ -59,11 +66,11 @@ func tables(results []result) string {
 			origins = append(origins, origin)
 		}
 	}
-	text := "| System | Clients | Delivery, median | Delivery, slowest | Memory per client | Of that, in voters | Memory of all servers | Startup | Sessions lost |\n" +
-		"|---|--:|--:|--:|--:|--:|--:|--:|--:|\n" + delivery.String() + "\n"
+	text := "| System | Clients | Delivery, median | Delivery, slowest | Memory per client | Of that, in voters | Memory of all servers | Startup | Sessions lost | Runs |\n" +
+		"|---|--:|--:|--:|--:|--:|--:|--:|--:|--:|\n" + delivery.String() + "\n"
 	if faults.Len() > 0 {
-		text += "| System | Clients | Fault | Sessions lost | Locks lost | Registrations lost | Disconnects | Pause in writes | Next change delivered |\n" +
-			"|---|--:|---|--:|--:|--:|--:|--:|--:|\n" + faults.String() + "\n"
+		text += "| System | Clients | Fault | Sessions lost | Locks lost | Registrations lost | Disconnects | Pause in writes | Next change delivered | Runs |\n" +
+			"|---|--:|---|--:|--:|--:|--:|--:|--:|--:|\n" + faults.String() + "\n"
 	}
 	return text + strings.Join(origins, ".\n") + ".\n\n"
 }
@@ -72,59 +79,118 @@ func writeRow(b *strings.Builder, cells ...string) {
 	fmt.Fprintf(b, "| %s |\n", strings.Join(cells, " | "))
 }
 
+// groupBy collects the items that have the same key, in the order of their first appearance.
+func groupBy[T any](items []T, key func(T) string) (groups [][]T) {
+	for _, item := range items {
+		if i := slices.IndexFunc(groups, func(g []T) bool { return key(g[0]) == key(item) }); i >= 0 {
+			groups[i] = append(groups[i], item)
+		} else {
+			groups = append(groups, []T{item})
+		}
+	}
+	return groups
+}
+
 func (r *result) title() string {
+	title := "Strata, Go clients"
 	switch {
 	case r.System == strata:
-		return fmt.Sprintf("Strata, %d agents", r.Servers)
+		title = fmt.Sprintf("Strata, %d agents", r.Servers)
 	case r.System == zooKeeper:
-		return fmt.Sprintf("ZooKeeper, %d observers", r.Servers)
+		title = fmt.Sprintf("ZooKeeper, %d observers", r.Servers)
 	case r.MaxAgents > 0:
-		return fmt.Sprintf("Strata, Go clients, `--max-agents %d`", r.MaxAgents)
+		title += fmt.Sprintf(", `--max-agents %d`", r.MaxAgents)
 	}
-	return "Strata, Go clients"
+	if r.CPUWeight > 0 {
+		title += fmt.Sprintf(", CPU weight %d", r.CPUWeight)
+	}
+	return title
 }
 
-func (r *result) deliveryCells() []string {
-	perClient := func(bytes int64) string {
-		return fmt.Sprintf("%.1f kB", float64(bytes)/float64(r.Clients)/1000)
+func deliveryCells(runs []result) []string {
+	first := runs[0]
+	perClient := func(bytes func(result) int64) string {
+		return formatRange(runs, bytes, func(n int64) string {
+			return fmt.Sprintf("%.1f", float64(n)/float64(first.Clients)/1000)
+		}) + " kB"
 	}
-	growth := perClient(r.Bytes.total() - r.IdleBytes.total())
-	if r.Bytes.Clients > 0 {
-		growth += ", and " + perClient(r.Bytes.Clients) + " in the client"
+	growth := perClient(func(r result) int64 { return r.Bytes.total() - r.IdleBytes.total() })
+	if first.Bytes.Clients > 0 {
+		growth += ", and " + perClient(func(r result) int64 { return r.Bytes.Clients }) + " in the client"
 	}
 	return []string{
-		r.title(), thousands(r.Clients), seconds(r.Delivery), seconds(r.SlowestDelivery), growth,
-		perClient(r.Bytes.Voters - r.IdleBytes.Voters), thousands(int(r.Bytes.total()/1e6)) + " MB",
-		seconds(r.Startup), thousands(r.Expiries),
+		first.title(), thousands(first.Clients),
+		secondsRange(runs, func(r result) float64 { return r.Delivery }),
+		secondsRange(runs, func(r result) float64 { return r.SlowestDelivery }),
+		growth,
+		perClient(func(r result) int64 { return r.Bytes.Voters - r.IdleBytes.Voters }),
+		countRange(runs, func(r result) int { return int(r.Bytes.total() / 1e6) }) + " MB",
+		secondsRange(runs, func(r result) float64 { return r.Startup }),
+		countRange(runs, func(r result) int { return r.Expiries }),
+		thousands(len(runs)),
 	}
 }
 
-func (r *result) faultCells(o outcome) []string {
-	name, disconnects, delivery := o.Fault, thousands(o.Disconnects), seconds(o.Delivery)
-	if o.MovedAgents > 0 {
+// faultCells formats the outcomes of one fault in all runs of r's row.
+func (r *result) faultCells(runs []outcome) []string {
+	name := runs[0].Fault
+	if runs[0].MovedAgents > 0 {
 		role, clients := "a follower", "agents"
-		if o.Leader {
+		switch {
+		case slices.ContainsFunc(runs, func(o outcome) bool { return o.Leader != runs[0].Leader }):
+			role = "the leader or a follower"
+		case runs[0].Leader:
 			role = "the leader"
 		}
 		if r.System == goClients {
 			clients = "clients"
 		}
-		name += fmt.Sprintf(" (%s, with %s %s)", role, thousands(o.MovedAgents), clients)
+		moved := countRange(runs, func(o outcome) int { return o.MovedAgents })
+		name += fmt.Sprintf(" (%s, with %s %s)", role, moved, clients)
 	}
+	disconnects := countRange(runs, func(o outcome) int { return o.Disconnects })
 	if r.System == goClients {
 		disconnects = "n/a"
 	}
-	if o.Unreached > 0 {
-		delivery = fmt.Sprintf("not to %s clients", thousands(o.Unreached))
+	delivery := secondsRange(runs, func(o outcome) float64 { return o.Delivery })
+	if unreached := countRange(runs, func(o outcome) int { return o.Unreached }); unreached != "0" {
+		delivery = fmt.Sprintf("not to %s clients", unreached)
 	}
-	ofAll := func(l loss) string { return thousands(l.Lost) + " of " + thousands(l.Of) }
+	ofAll := func(lossOf func(outcome) loss) string {
+		return countRange(runs, func(o outcome) int { return lossOf(o).Lost }) + " of " +
+			countRange(runs, func(o outcome) int { return lossOf(o).Of })
+	}
 	return []string{
-		r.title(), thousands(r.Clients), name, thousands(o.Sessions.Lost), ofAll(o.Locks),
-		ofAll(o.Registrations), disconnects, seconds(o.Pause), delivery,
+		r.title(), thousands(r.Clients), name,
+		countRange(runs, func(o outcome) int { return o.Sessions.Lost }),
+		ofAll(func(o outcome) loss { return o.Locks }),
+		ofAll(func(o outcome) loss { return o.Registrations }),
+		disconnects,
+		secondsRange(runs, func(o outcome) float64 { return o.Pause }),
+		delivery, thousands(len(runs)),
 	}
 }
 
-func seconds(s float64) string { return fmt.Sprintf("%.2f s", s) }
+// formatRange returns the lowest and highest value of the runs, or one value if they look the same.
+func formatRange[T any, V cmp.Ordered](runs []T, value func(T) V, format func(V) string) string {
+	var values []V
+	for _, run := range runs {
+		values = append(values, value(run))
+	}
+	low, high := format(slices.Min(values)), format(slices.Max(values))
+	if low == high {
+		return low
+	}
+	return low + "–" + high
+}
+
+func countRange[T any](runs []T, value func(T) int) string {
+	return formatRange(runs, value, thousands)
+}
+
+func secondsRange[T any](runs []T, value func(T) float64) string {
+	return formatRange(runs, value, func(s float64) string { return fmt.Sprintf("%.2f", s) }) + " s"
+}
 
 // thousands formats a number that is not negative with separators.
 func thousands(n int) string {

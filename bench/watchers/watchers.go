@@ -19,6 +19,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/bench/cluster"
 	"github.com/strata-coord/strata/bench/scenario"
 )
 
@@ -27,6 +28,8 @@ const Usage = `Flags of watchers, which updates its stored results unless -quick
   -systems LIST    strata (ZooKeeper clients on agents), zookeeper or go (default: all three)
   -clients N       measure only this size (default: 100,000 and 10,000, or 10,000 and 2,000 for go)
   -max-agents N    set this flag of the members for go, if the open file limit is too low
+  -cpu-weight N    give each voter a cgroup with N times the default CPU weight (needs root)
+  -runs N          measure each part N times; the tables show the range (default 1)
   -report          only regenerate the tables in bench/README.md from the stored results
 `
 
@@ -56,6 +59,8 @@ type plan struct {
 	timeout   time.Duration // the clients' session timeout
 	port      int           // the first port; each server uses four
 	maxAgents int           // the members' --max-agents for Go clients; 0 keeps the default
+	cpuWeight int           // the weight of each voter's cgroup; if 0, voters get no cgroups
+	runs      int           // of each part
 	store     bool          // the results replace the stored ones
 }
 
@@ -65,10 +70,12 @@ var (
 			{strata, 100_000}, {strata, 10_000}, {goClients, 10_000}, {goClients, 2000},
 			{zooKeeper, 100_000}, {zooKeeper, 10_000},
 		},
+		runs:   1,
 		agents: 20, observers: 7, rounds: 5, timeout: 30 * time.Second, port: 27200, store: true,
 	}
 	quick = plan{
 		parts:  []part{{strata, 200}, {zooKeeper, 200}, {goClients, 20}},
+		runs:   1,
 		agents: 3, observers: 1, rounds: 1, timeout: 6 * time.Second, port: 27200,
 	}
 )
@@ -81,6 +88,8 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) error 
 	names := flags.String("systems", strings.Join(systems, ","), "")
 	clients := flags.Int("clients", 0, "")
 	maxAgents := flags.Int("max-agents", 0, "")
+	cpuWeight := flags.Int("cpu-weight", 0, "")
+	runs := flags.Int("runs", 1, "")
 	reportOnly := flags.Bool("report", false, "")
 	p, err := scenario.Parse(args, flags, full, quick)
 	if err != nil {
@@ -89,7 +98,13 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) error 
 	if *clients < 0 || *maxAgents < 0 {
 		return errors.New("-clients and -max-agents must not be negative")
 	}
-	p.maxAgents = *maxAgents
+	if *cpuWeight < 0 || *cpuWeight > cluster.MaxCPUWeight {
+		return fmt.Errorf("-cpu-weight must be between 0 and %d", cluster.MaxCPUWeight)
+	}
+	if *runs < 1 {
+		return errors.New("-runs must be at least 1")
+	}
+	p.maxAgents, p.cpuWeight, p.runs = *maxAgents, *cpuWeight, *runs
 	if p.parts, err = selectParts(p.parts, strings.Split(*names, ","), *clients); err != nil {
 		return err
 	}
@@ -118,7 +133,7 @@ func writeTargets(w io.Writer, results []result) error {
 		t.Line(fmt.Sprintf("time for %d clients on %d agents to read a change", r.Clients,
 			r.Servers), r.Delivery, 2, "s")
 		for _, peer := range results {
-			if peer.part == (part{zooKeeper, r.Clients}) {
+			if peer.part == (part{zooKeeper, r.Clients}) && peer.Run == r.Run {
 				t.Line("  relative to ZooKeeper's time", r.Delivery/peer.Delivery, 0.2, "")
 			}
 		}

@@ -138,7 +138,7 @@ func TestRealLossesAreCounted(t *testing.T) {
 		if err := m.run(t.Context(), binary, r.work, faults); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := os.Stat(filepath.Join(r.work, "watchers-logs", p.String(), "m1.log")); err != nil {
+		if _, err := os.Stat(filepath.Join(r.work, "watchers-logs", p.String(), "0", "m1.log")); err != nil {
 			t.Errorf("the logs were not saved after a loss: %v", err)
 		}
 		return m.result.Faults
@@ -218,6 +218,33 @@ func TestSavedResultReplacesOnlyItsOwnPartInTheReadme(t *testing.T) {
 	} {
 		if got := strings.Count(string(text), part); got != want {
 			t.Errorf("the README contains %q %d times, want %d:\n%s", part, got, want, text)
+		}
+	}
+}
+
+func TestTablesShowTheRangeOfTheLatestRuns(t *testing.T) {
+	dir, p := t.TempDir(), part{goClients, 100}
+	crash := func(lost int) []outcome { return []outcome{{Fault: "Crash", Locks: loss{lost, 9}}} }
+	for _, r := range []result{
+		{part: p, Delivery: 7},
+		{part: p, CPUWeight: 8, Run: 2, Delivery: 9}, // from a previous measurement
+		{part: p, CPUWeight: 8, Run: 0, Delivery: 2, Faults: crash(0)},
+		{part: p, CPUWeight: 8, Run: 1, Delivery: 1},
+		{part: p, CPUWeight: 8, Run: 1, Delivery: 1, Faults: crash(3)},
+	} {
+		if err := storeResult(dir, r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	stored, err := loadResults(dir)
+	if err != nil || len(stored) != 3 {
+		t.Fatalf("stored results = %+v, %v; want three", stored, err)
+	}
+	for _, want := range []string{
+		"Go clients | 100 | 7.00 s |", "CPU weight 8 | 100 | 1.00–2.00 s |", "| Crash | 0 | 0–3 of 9 |",
+	} {
+		if got := tables(stored); !strings.Contains(got, want) {
+			t.Errorf("the tables lack %q:\n%s", want, got)
 		}
 	}
 }
