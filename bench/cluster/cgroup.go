@@ -37,12 +37,12 @@ func (k Kind) WithCPU(n int, cpu CPU) Kind {
 	return k
 }
 
-// SetCPUQuota changes the quota of each member that has a cgroup. Go derives GOMAXPROCS from the
-// quota, and the JVM its thread pools and garbage collector. Both round it up to whole cores, so
-// a change between quotas of at most one core does not affect them.
-func (c *Cluster) SetCPUQuota(cores float64) error {
-	for _, g := range c.cgroups {
-		if err := g.setQuota(cores); err != nil {
+// SetCPUQuota changes the quota of the given members, which must have cgroups. Go derives
+// GOMAXPROCS from the quota, and the JVM its thread pools and garbage collector. Both round it up
+// to whole cores, so a change between quotas of at most one core does not affect them.
+func (c *Cluster) SetCPUQuota(cores float64, members ...int) error {
+	for _, i := range members {
+		if err := c.cgroups[i].setQuota(cores); err != nil {
 			return err
 		}
 	}

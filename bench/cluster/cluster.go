@@ -244,6 +244,14 @@ func (c *Cluster) LastLogLines() string {
 	return strings.Join(all, "\n")
 }
 
+// CountInLogs returns the number of occurrences of text in all members' logs, across restarts.
+func (c *Cluster) CountInLogs(text string) (n int) {
+	for _, m := range c.members {
+		n += strings.Count(m.Log(), text)
+	}
+	return n
+}
+
 // Kind returns the name of the system.
 func (c *Cluster) Kind() string { return c.kind.Name }
 
@@ -314,6 +322,9 @@ func (c *Cluster) Resume(i int) error { return c.members[i].Signal(syscall.SIGCO
 
 // Restart starts member i again with its existing data. Use Wait to wait until it is ready.
 func (c *Cluster) Restart(i int) error { return c.run(i) }
+
+// SetProgram makes later restarts run the program of k, with the cluster's existing settings.
+func (c *Cluster) SetProgram(k Kind) { c.kind.command = k.command }
 
 // Reset replaces the cluster with an empty one, and waits until it is ready.
 func (c *Cluster) Reset(ctx context.Context) error {

@@ -12,14 +12,14 @@ import (
 // Certificates is a directory created by "strata ca". All systems use the same certificates.
 type Certificates string
 
-// NewCertificates uses the strata binary to create a CA and certificates for n loopback members in
-// a new directory below parent.
+// NewCertificates uses the strata binary to create a CA and certificates for n loopback members and
+// an agent in a new directory below parent.
 func NewCertificates(ctx context.Context, strata, parent string, n int) (Certificates, error) {
 	dir, err := os.MkdirTemp(parent, "tls-")
 	if err != nil {
 		return "", err
 	}
-	args := []string{"ca", "--dir", dir}
+	args := []string{"ca", "--dir", dir, "--agent", "agent"}
 	for i := range n {
 		args = append(args, "--member", memberName(i)+"=127.0.0.1")
 	}
@@ -31,6 +31,9 @@ func NewCertificates(ctx context.Context, strata, parent string, n int) (Certifi
 
 // CA returns the path of the CA certificate.
 func (c Certificates) CA() string { return c.file(0, "ca.pem") }
+
+// AgentDir returns the directory with the agent's cert.pem, key.pem and ca.pem.
+func (c Certificates) AgentDir() string { return filepath.Join(string(c), "agent") }
 
 // file returns the path of a file of member i.
 func (c Certificates) file(i int, name string) string {
