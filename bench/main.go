@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/bench/availability"
 	"github.com/strata-coord/strata/bench/config"
 	"github.com/strata-coord/strata/bench/discovery"
+	"github.com/strata-coord/strata/bench/discovery/driver/burst"
 	"github.com/strata-coord/strata/bench/fair"
 	"github.com/strata-coord/strata/bench/gossip"
 	"github.com/strata-coord/strata/bench/index"
@@ -58,7 +59,7 @@ Environment:
                        otherwise profile-guided if packaging/strata.pgo exists)
   STRATA_BIN           measure this server instead of building the working tree
 
-` + availability.Usage + "\n" + watchers.Usage
+` + availability.Usage + "\n" + overload.Usage + "\n" + watchers.Usage
 
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
@@ -120,6 +121,11 @@ func runCommand(ctx context.Context, args []string) error {
 		return member.Serve(ctx, args, os.Stdin, os.Stdout)
 	case availability.DriverCommand:
 		return availability.ServeDriver(ctx, os.Stdin, os.Stdout)
+	case burst.Command:
+		if len(args) != 1 {
+			return fmt.Errorf("usage: bench %s SPEC", name)
+		}
+		return burst.Serve(ctx, args[0], overload.OpenClient, os.Stdin, os.Stdout)
 	case watchers.HelperCommand:
 		return watchers.ServeHelper(ctx, os.Stdin, os.Stdout)
 	case "help":

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -29,14 +30,32 @@ func TestQuickScenariosPrintEveryResult(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
+			args := []string{"-quick"}
+			if name == "overload" {
+				args = append(args, "-only", "writes") // the other measurements need root
+			}
 			var out strings.Builder
-			if err := scenarios[name](t.Context(), []string{"-quick"}, &out); err != nil {
+			if err := scenarios[name](t.Context(), args, &out); err != nil {
 				t.Fatalf("%s -quick: %v\n%s", name, err, &out)
 			}
 			if got := strings.Count(out.String(), "\n"); got != wantLines {
 				t.Errorf("%s -quick printed %d lines, want %d:\n%s", name, got, wantLines, &out)
 			}
 		})
+	}
+}
+
+func TestQuickBurstsPrintEveryRow(t *testing.T) {
+	var out strings.Builder
+	args := strings.Fields("-quick -systems strata -quota 1 -only fleet,reader,crash,idle")
+	err := scenarios["overload"](t.Context(), args, &out)
+	if errors.Is(err, cluster.ErrNoCgroups) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatalf("overload %v: %v\n%s", args, err, &out)
+	}
+	if got := strings.Count(out.String(), "| Strata |"); got != 4 {
+		t.Errorf("overload %v printed %d rows, want 4:\n%s", args, got, &out)
 	}
 }
 

@@ -19,6 +19,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
+
+	"github.com/strata-coord/strata/bench/discovery/driver/burst"
 )
 
 func main() {
@@ -33,7 +35,7 @@ func main() {
 
 func command(ctx context.Context, args []string) error {
 	if len(args) < 2 {
-		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN | etcd index SERVERS PLAN")
+		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN | etcd index SERVERS PLAN | etcd burst-clients SPEC")
 	}
 	switch args[0] {
 	case "serve":
@@ -44,6 +46,8 @@ func command(ctx context.Context, args []string) error {
 			return err
 		}
 		return drive(ctx, spec, &output{enc: json.NewEncoder(os.Stdout)}, os.Stdin)
+	case burst.Command:
+		return burst.Serve(ctx, args[1], openBurstClient, os.Stdin, os.Stdout)
 	case "discover":
 		return discover(ctx, args[1])
 	case "values":

@@ -8,9 +8,9 @@ import (
 	"os"
 )
 
-// clientTLS returns a configuration that trusts the CA certificate in the named file. It returns
+// ClientTLS returns a configuration that trusts the CA certificate in the named file. It returns
 // nil, which disables TLS, if the name is empty.
-func clientTLS(caFile string) (*tls.Config, error) {
+func ClientTLS(caFile string) (*tls.Config, error) {
 	if caFile == "" {
 		return nil, nil
 	}

@@ -83,7 +83,7 @@ func sourceOf(server string, i int) net.IP {
 
 // open opens n sessions concurrently, and assigns them to the servers round-robin.
 func open(ctx context.Context, spec load.Spec, n, buffer int) ([]*Conn, error) {
-	secure, err := clientTLS(spec.CA)
+	secure, err := ClientTLS(spec.CA)
 	if err != nil {
 		return nil, err
 	}
