@@ -93,6 +93,9 @@ func (f *tlsFixture) connect(ctx context.Context, c *tls.Config, wrap func(net.C
 			_, err = s.Write([]byte{1})
 		}
 		a.server <- err
+		if err == nil {
+			s.Read(make([]byte, 1))
+		}
 	})
 	f.work.Go(func() {
 		_, err := io.ReadFull(a.client, make([]byte, 1))
@@ -215,6 +218,9 @@ func TestBlockedHandshakeHoldsNoTurn(t *testing.T) {
 				}
 				own := f.config.Certificates
 				f.config = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+					if blocker == "client" { // a callback would take the next turn too
+						return &tls.Config{Certificates: own}, nil
+					}
 					return &tls.Config{
 						ClientAuth: tls.RequireAnyClientCert,
 						GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -244,6 +250,8 @@ func TestBlockedHandshakeHoldsNoTurn(t *testing.T) {
 				}
 				f.pool.Release()
 				a.expectSuccess(t)
+				a.client.Write([]byte{1}) // a later read must leave the slot free
+				time.Sleep(time.Second)
 			})
 		})
 	}

@@ -176,3 +176,39 @@ func TestSlotsAreNeitherExceededNorLost(t *testing.T) {
 		}
 	})
 }
+
+func TestSlotThatIsGrantedDuringACancellationIsReturned(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		p := new(busyPool)
+		ctx, cancel := context.WithCancel(t.Context())
+		p.add(ctx, p.NewQueue(), "canceled")
+		p.mu.Lock() // the waiter cannot withdraw before the grant
+		cancel()
+		p.free++
+		p.grant()
+		p.mu.Unlock()
+		synctest.Wait()
+		if p.free != 1 || len(p.served) != 0 {
+			t.Errorf("%d slots are free after serving %v, want 1 after serving nothing", p.free, p.served)
+		}
+	})
+}
+
+func TestOnlySubtreeReadsWithoutASessionWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		query tiers.Query
+		waits bool
+	}{
+		"subtree":              {tiers.Query{Want: tiers.WantSubtree}, true},
+		"subtree in a session": {tiers.Query{Want: tiers.WantSubtree, Session: 1}, false},
+		"value":                {tiers.Query{Want: tiers.WantData}, false},
+	} {
+		faketime.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(WithQueue(t.Context(), new(Pool).NewQueue()), time.Second)
+			defer cancel()
+			if _, err := ForRead(ctx, &c.query); errors.Is(err, context.DeadlineExceeded) != c.waits {
+				t.Errorf("%s: ForRead() at a busy pool = %v, want a timeout: %v", name, err, c.waits)
+			}
+		})
+	}
+}

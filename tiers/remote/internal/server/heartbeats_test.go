@@ -3,6 +3,7 @@ package server
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,9 +24,10 @@ type leaseTable struct {
 	tiers.SafeSessions
 	until   sync.Map // time.Time by tiers.SessionID
 	renewed notify.Signal
+	touches atomic.Int32
 }
 
-func (*leaseTable) Touch(tiers.SessionID)           {}
+func (l *leaseTable) Touch(tiers.SessionID)         { l.touches.Add(1) }
 func (*leaseTable) Detach(tiers.Lease)              {}
 func (*leaseTable) WritesStalledFor() time.Duration { return time.Minute }
 
@@ -122,6 +124,23 @@ func TestWaitingHeartbeatHoldsQuotaUntilItsConnectionCloses(t *testing.T) {
 		synctest.Wait()
 		if q := r.ac.quota; q.requests != 0 || q.bytes != 0 {
 			t.Errorf("quota after closing = %d requests of %d bytes, want none", q.requests, q.bytes)
+		}
+	})
+}
+
+func TestHeartbeatRenewsOnlyTheAgentsOwnSessions(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		table := new(leaseTable)
+		r := connectAgent(t, &Server{ctx: t.Context(), turns: turns.NewNode(), cfg: Config{Sessions: table}})
+		r.ac.addAttachment(1, attachment{Lease: tiers.Lease{ID: 1, Timeout: leaseTimeout}})
+		table.until.Store(tiers.SessionID(1), time.Time{}) // it owns no znode
+		start := time.Now()
+		r.link.Send(protocol.Message{Kind: protocol.KindTouch, Body: func() []any { return []any{[]int64{1, 2}} }})
+		if _, err := r.link.Read(); err != nil || time.Since(start) != 0 {
+			t.Errorf("Read() = %v after %v, want an immediate response", err, time.Since(start))
+		}
+		if got := table.touches.Load(); got != 1 {
+			t.Errorf("the table has received %d heartbeats, want 1", got)
 		}
 	})
 }
