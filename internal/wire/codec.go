@@ -30,6 +30,8 @@ type Record interface {
 type Codec struct {
 	b        []byte // the output, or the whole input
 	decoding bool
+	gathers  bool // see GatheringEncoder
+	omitted  []Omission
 
 	// The remaining fields are used only for decoding.
 	at     int  // offset of the next value in b
@@ -41,6 +43,22 @@ type Codec struct {
 
 // Encoder returns a Codec that appends records to b.
 func Encoder(b []byte) Codec { return Codec{b: b} }
+
+// minOmitted is the size from which a GatheringEncoder does not copy a byte slice.
+const minOmitted = 256
+
+// Omission is a byte slice that belongs at the offset At of a GatheringEncoder's output.
+type Omission struct {
+	At   int
+	Data []byte
+}
+
+// GatheringEncoder is like Encoder, but omits the contents of long byte slices from its output, so
+// that its cost does not depend on their size. The caller must insert them; see Omitted.
+func GatheringEncoder(b []byte) Codec { return Codec{b: b, gathers: true} }
+
+// Omitted returns the slices that a GatheringEncoder has omitted, in order.
+func (c *Codec) Omitted() []Omission { return c.omitted }
 
 // Decoder returns a Codec that decodes the first value of the message b into a zero record. The
 // record shares no memory with b.
@@ -185,6 +203,9 @@ func (c *Codec) Bytes(v *[]byte) {
 		*v = b
 	case *v == nil:
 		c.b = append(c.b, msgpcode.Nil)
+	case c.gathers && len(*v) >= minOmitted:
+		c.appendSized(msgpcode.Bin8, uint64(len(*v)))
+		c.omitted = append(c.omitted, Omission{len(c.b), *v})
 	default:
 		c.appendSized(msgpcode.Bin8, uint64(len(*v)))
 		c.b = append(c.b, *v...)

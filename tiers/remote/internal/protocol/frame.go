@@ -100,15 +100,19 @@ type Message struct {
 // AppendMessage appends the frame of m to b. A response that exceeds MaxFrame is replaced by a
 // *tiers.TooLargeError; any other such message returns ErrFrame.
 func AppendMessage(b []byte, m *Message) ([]byte, error) {
-	return appendMessage(b, m, new(wire.Codec))
+	return appendMessage(b, m, new(wire.Codec), false)
 }
 
-// appendMessage implements AppendMessage. It overwrites c, which the caller can reuse.
-func appendMessage(b []byte, m *Message, c *wire.Codec) ([]byte, error) {
+// appendMessage implements AppendMessage. It overwrites c, which the caller can reuse. If gather is
+// set, the frame lacks the slices in c.Omitted.
+func appendMessage(b []byte, m *Message, c *wire.Codec, gather bool) ([]byte, error) {
 	begin := len(b)
 	b = append(appendPrefix(b, m.Kind, m.Number, 0), m.Encoded...)
+	*c = wire.Encoder(b)
+	if gather {
+		*c = wire.GatheringEncoder(b)
+	}
 	if m.Record != nil {
-		*c = wire.Encoder(b)
 		m.Record.Code(c)
 		b = c.Encoded()
 	}
@@ -118,8 +122,12 @@ func appendMessage(b []byte, m *Message, c *wire.Codec) ([]byte, error) {
 			return b[:begin], err
 		}
 	}
-	if size := len(b) - begin - 4; size > MaxFrame {
-		b = b[:begin+4+HeaderSize]
+	size := len(b) - begin - 4
+	for _, o := range c.Omitted() {
+		size += len(o.Data)
+	}
+	if size > MaxFrame {
+		b, *c = b[:begin+4+HeaderSize], wire.Codec{}
 		if m.Kind != KindResponse {
 			return b[:begin], fmt.Errorf("%w: %d bytes", ErrFrame, size)
 		}
@@ -127,8 +135,9 @@ func appendMessage(b []byte, m *Message, c *wire.Codec) ([]byte, error) {
 		if b, err = wire.Append(b, &Response{Err: EncodeError(tooLarge)}); err != nil {
 			return b[:begin], err
 		}
+		size = len(b) - begin - 4
 	}
-	binary.BigEndian.PutUint32(b[begin:], uint32(len(b)-begin-4))
+	binary.BigEndian.PutUint32(b[begin:], uint32(size))
 	return b, nil
 }
 

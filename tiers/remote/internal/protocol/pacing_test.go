@@ -4,10 +4,14 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
+	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -180,4 +184,59 @@ func TestOnlyShortDelayedMessagesShareAnUrgentWrite(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLongResponsesArriveIntact(t *testing.T) {
+	for _, paced := range []bool{true, false} {
+		faketime.Test(t, func(t *testing.T) {
+			here, there := net.Pipe()
+			defer here.Close()
+			from, to := NewLink(here, ServerBuffer), NewLink(there, ClientBuffer)
+			if paced {
+				from.Pace()
+				to.Pace()
+			}
+			go from.Read() // processes the receipts
+			var sent []Message
+			random := rand.NewChaCha8([32]byte{})
+			for _, sizes := range [][]int{
+				{1}, {300}, {255, 256, 0, 257}, {3 * maxPart, 10, maxPart}, {},
+				slices.Repeat([]int{maxPart}, MaxFrame/maxPart), {1000},
+			} {
+				r, values := new(Response), make([]byte, 3*maxPart)
+				random.Read(values)
+				for i, size := range sizes {
+					r.View.Parts = append(r.View.Parts, PartResult{Data: values[i : i+size]})
+				}
+				sent = append(sent, Message{Kind: KindResponse, Size: maxPart, Record: r})
+				from.SendWithNext(sent[len(sent)-1])
+			}
+			from.Send(Message{Kind: KindPing})
+			for i := range sent {
+				want, _ := AppendMessage(nil, &sent[i])
+				if f, err := to.Read(); err != nil || !bytes.Equal(f.Body, want[4+HeaderSize:]) {
+					t.Fatalf("paced %v: response %d has %d bytes, %v; want its encoding", paced, i, len(f.Body), err)
+				}
+			}
+		})
+	}
+}
+
+func TestStalledResponseHoldsNoCopyOfItsValues(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const values, size = 16, 1 << 20
+		here, _ := net.Pipe()
+		defer here.Close()
+		l := NewLink(here, ServerBuffer)
+		l.Pace()
+		r := &Response{View: View{Parts: slices.Repeat([]PartResult{{Data: make([]byte, size)}}, values)}}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		l.Send(Message{Kind: KindResponse, Size: values * size, Record: r})
+		synctest.Wait()
+		runtime.ReadMemStats(&after)
+		if got := after.TotalAlloc - before.TotalAlloc; got > size {
+			t.Errorf("the link has allocated %d bytes, want at most %d", got, size)
+		}
+	})
 }

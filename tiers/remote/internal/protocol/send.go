@@ -2,7 +2,9 @@ package protocol
 
 import (
 	"encoding/binary"
+	"net"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -132,7 +134,7 @@ func (l *Link) writeUrgent() (err error) {
 		if !b.messages[i].Departure.begin() {
 			continue
 		}
-		if b.out, err = appendMessage(b.out, &b.messages[i], &b.codec); err != nil {
+		if b.out, err = appendMessage(b.out, &b.messages[i], &b.codec, false); err != nil {
 			return err
 		}
 	}
@@ -151,22 +153,27 @@ func (l *Link) writeBatch(b *batch) error {
 			return err
 		}
 		var last *Message
-		var begin int // the offset of last's frame
-		for b.out = b.out[:0]; len(rest) > 0 && len(b.out) < part; rest = rest[1:] {
+		var begin int               // the offset of last's frame
+		var omitted []wire.Omission // from that frame
+		for b.out = b.out[:0]; len(rest) > 0 && len(b.out) < part && omitted == nil; rest = rest[1:] {
 			if !rest[0].Departure.begin() {
 				continue
 			}
 			last, begin = &rest[0], len(b.out)
 			last.Departure.postpone(now)
-			if b.out, err = appendMessage(b.out, last, &b.codec); err != nil {
+			// The values in a response are immutable. Copying them all at once would cost a member up
+			// to 32 MiB for each connection that reads a subtree.
+			gather := last.Size >= maxPart && last.Kind == KindResponse && l.paced.Load()
+			if b.out, err = appendMessage(b.out, last, &b.codec, gather); err != nil {
 				return err
 			}
+			omitted = b.codec.Omitted()
 		}
 		switch {
 		case !l.paced.Load():
 			err = l.Flush(b.out)
-		case len(b.out)-begin > part:
-			err = l.writeInParts(b.out[:begin], b.out[begin:], last.Departure)
+		case len(b.out)-begin > part || omitted != nil:
+			err = l.writeInParts(b.out[:begin], insertOmitted(b.out, begin, omitted), last.Departure)
 		default:
 			b.out = l.requestReceipt(b.out, part, now)
 			err = l.Flush(b.out)
@@ -178,24 +185,39 @@ func (l *Link) writeBatch(b *batch) error {
 	return nil
 }
 
+// insertOmitted returns the frame that starts at out[begin], with the omitted slices in place.
+func insertOmitted(out []byte, begin int, omitted []wire.Omission) net.Buffers {
+	frame := make(net.Buffers, 0, 2*len(omitted)+1)
+	for _, o := range omitted {
+		frame, begin = append(frame, out[begin:o.At], o.Data), o.At
+	}
+	return append(frame, out[begin:])
+}
+
 // writeInParts writes the complete frames in before, and then one long frame as KindPart frames.
-func (l *Link) writeInParts(before, frame []byte, departure *Departure) error {
+func (l *Link) writeInParts(before []byte, frame net.Buffers, departure *Departure) error {
 	b := batches.Get().(*batch)
 	defer b.release()
 	b.out = append(b.out, before...)
-	for len(frame) > 0 {
+	left := 0
+	for _, s := range frame {
+		left += len(s)
+	}
+	for left > 0 {
 		part, now, err := l.awaitWindow(minWindow)
 		if err != nil {
 			return err
 		}
-		n := min(part, len(frame))
+		n := min(part, left)
 		departure.postpone(now)
-		b.out = append(appendPrefix(b.out, KindPart, 0, n), frame[:n]...)
+		b.out = slices.Grow(appendPrefix(b.out, KindPart, 0, n), n)
+		b.out = b.out[:len(b.out)+n]
+		_, _ = frame.Read(b.out[len(b.out)-n:]) // at least n bytes are left
 		b.out = l.requestReceipt(b.out, part, now)
 		if err := l.Flush(b.out); err != nil {
 			return err
 		}
-		b.out, frame = b.out[:0], frame[n:]
+		b.out, left = b.out[:0], left-n
 	}
 	return nil
 }
