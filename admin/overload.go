@@ -14,7 +14,8 @@ type ThrottledWork struct {
 	// had to retry.
 	Delayed int64 `json:"delayed"`
 	Refused int64 `json:"refused"`
-	// Overloaded is true while work has been waiting for more than a second without interruption.
+	// Overloaded is true while work has been waiting for more than a second without interruption, or
+	// a connection exceeds its limit of subtree reads.
 	Overloaded bool `json:"overloaded"`
 }
 

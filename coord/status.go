@@ -22,7 +22,8 @@ type Status struct {
 	// reach until it has caught up.
 	Lagging bool `json:"lagging"`
 	// Overloaded is true while subtree reads or handshakes have been waiting for this member's
-	// processors for more than a second. It does not affect Ready.
+	// processors for more than a second, or a connection exceeds its limit of subtree reads. It does
+	// not affect Ready.
 	Overloaded bool `json:"overloaded,omitempty"`
 	// Disk describes a problem with the member's disk. It is empty if the disk is healthy.
 	Disk string `json:"disk,omitempty"`

@@ -40,7 +40,7 @@ func (l *Lobby) Admit(ctx context.Context, c *Conn, priority bool) (Turn, error)
 	defer cancel(nil)
 	c.readAhead(cancel)
 	if err := q.take(ctx); err != nil {
-		q.pool.CountRefusal()
+		q.pool.countRefusal()
 		return Turn{}, fmt.Errorf("%w: %v", ErrBusy, err) //nolint:errorlint // not an error of the connection
 	}
 	return Turn{q.pool}, nil

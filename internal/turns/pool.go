@@ -29,6 +29,7 @@ type Pool struct {
 	free      int
 	ready     list.List // of *Queue, in the order of their next turns
 	busySince time.Time // since when a queue has been ready; zero if none is
+	excessAt  time.Time // the last call of CountExcess
 	stats     Stats     // without Overloaded
 }
 
@@ -36,8 +37,8 @@ type Pool struct {
 type Stats struct {
 	Waiting    int
 	Delayed    int64 // the total of the work that had to wait
-	Refused    int64 // the total of the calls of CountRefusal
-	Overloaded bool  // work has been waiting for a slot throughout the last second
+	Refused    int64 // the total of the excess work, and of the handshakes that got no turn
+	Overloaded bool  // throughout the last second work has waited for a slot, or some was excess
 }
 
 // Stats returns the current statistics.
@@ -45,12 +46,21 @@ func (p *Pool) Stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s := p.stats
-	s.Overloaded = !p.busySince.IsZero() && time.Since(p.busySince) >= overloadedAfter
+	s.Overloaded = !p.busySince.IsZero() && time.Since(p.busySince) >= overloadedAfter ||
+		time.Since(p.excessAt) < overloadedAfter
 	return s
 }
 
-// CountRefusal records that the caller has refused work of this kind.
-func (p *Pool) CountRefusal() {
+// CountExcess records that a client's work was refused because too much of it is waiting. That
+// counts as an overload, although the client's paused queue may leave slots free.
+func (p *Pool) CountExcess() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stats.Refused++
+	p.excessAt = time.Now()
+}
+
+func (p *Pool) countRefusal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stats.Refused++

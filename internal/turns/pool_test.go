@@ -138,6 +138,10 @@ func TestOverloadIsReportedOnlyWhileItLasts(t *testing.T) {
 			check("after a long wait", true)
 			p.release()
 			check("after the burst", false)
+			p.CountExcess()
+			check("after a refusal", true)
+			time.Sleep(overloadedAfter)
+			check("a second later", false)
 		}
 	})
 }

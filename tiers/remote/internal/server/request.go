@@ -72,6 +72,8 @@ func (r *request) respond(receipt *tiers.Receipt) {
 	if r.subtreeWeight != 0 {
 		r.unsent = int32(size)
 		r.conn.subtrees.add(0, r.unsent)
+		// The reads of all slots can complete together, which must not look like a slow agent.
+		response.Size = min(size, maxUnsentSubtrees)
 		r.conn.link.Send(response)
 		return
 	}

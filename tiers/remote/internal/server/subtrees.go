@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -65,9 +66,10 @@ func (s *subtreeReads) add(weight, unsent int32) {
 func (ac *agentConn) readSubtree(ctx context.Context, f *protocol.Frame, q *tiers.Query) {
 	weight := int32(1 + len(f.Body)/subtreeRequestSize)
 	if !ac.subtrees.admit(weight) {
-		ac.subtrees.pool.CountRefusal()
+		ac.subtrees.pool.CountExcess()
 		limited := &tiers.LimitedError{After: subtreeRetryDelay/2 + rand.N(subtreeRetryDelay)}
-		ac.respondError(f.Number, &tiers.OpError{Op: "read", Path: q.Path, Err: limited})
+		err := fmt.Errorf("this connection has too many subtree reads in flight: %w", limited)
+		ac.respondError(f.Number, &tiers.OpError{Op: "read", Path: q.Path, Err: err})
 		return
 	}
 	ac.reportUnchanged()
