@@ -1,10 +1,8 @@
 package lease
 
-import "github.com/strata-coord/strata/internal/notify"
-
 // Notifier is implemented by a session table whose leases need not be polled.
 type Notifier interface {
-	// Renewals returns a signal that is set after any lease has been extended. Its only receiver is
-	// the member's server for agents.
-	Renewals() notify.Signal
+	// Renewals returns a notify.Signal that is set after any lease has been extended. Its only
+	// receiver is the member's server for agents.
+	Renewals() chan struct{}
 }

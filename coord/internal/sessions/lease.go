@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
-	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/stall"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -38,7 +37,7 @@ var (
 )
 
 // Renewals implements lease.Notifier.
-func (m *Manager) Renewals() notify.Signal { return m.cfg.Renewals }
+func (m *Manager) Renewals() chan struct{} { return m.cfg.Renewals }
 
 // WritesStalledFor implements stall.Reporter.
 func (m *Manager) WritesStalledFor() time.Duration {

@@ -38,7 +38,7 @@ func (l *leaseTable) SafeUntil(id tiers.SessionID) time.Time {
 
 type notifyingTable struct{ *leaseTable }
 
-func (n notifyingTable) Renewals() notify.Signal { return n.renewed }
+func (n notifyingTable) Renewals() chan struct{} { return n.renewed }
 
 // sendHeartbeat sends a heartbeat for sessions whose leases are 1 ns short of a renewal.
 func sendHeartbeat(r *manualAgent, table *leaseTable, ids ...tiers.SessionID) {
