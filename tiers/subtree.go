@@ -61,6 +61,7 @@ func (q *Query) ReadSubtree(v *View, read func(Query) (View, error)) error {
 		if err != nil {
 			return err
 		}
+		stack = slices.Grow(stack, len(list.Children))
 		prefix := strings.TrimSuffix(path, "/") + "/"
 		for _, name := range slices.Backward(list.Children) {
 			size += len(prefix) + len(name)
@@ -68,6 +69,11 @@ func (q *Query) ReadSubtree(v *View, read func(Query) (View, error)) error {
 				return tooLarge(MaxReadBytes, "bytes")
 			}
 			stack = append(stack, prefix+name)
+		}
+		// A result is large, and append would grow a long slice by only a quarter at a time.
+		if len(results)+len(stack) > cap(results) {
+			more := max(len(stack), min(len(results), MaxParts-len(results)))
+			paths, results = slices.Grow(paths, more), slices.Grow(results, more)
 		}
 	}
 	v.Stat, v.Children, v.Parts = results[0].View.Stat, paths, results

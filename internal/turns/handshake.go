@@ -85,7 +85,7 @@ type handshake struct {
 // the queue is served first.
 func (h *handshake) resume() {
 	if h.begun != nil && h.begun.take(context.Background()) == nil {
-		h.turn = Turn{h.begun.pool}
+		h.turn = Turn{pool: h.begun.pool}
 	}
 }
 

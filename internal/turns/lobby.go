@@ -34,7 +34,7 @@ func (l *Lobby) Admit(ctx context.Context, c *Conn, priority bool) (Turn, error)
 		q = &l.priority
 	}
 	if q.tryTake() {
-		return Turn{q.pool}, nil
+		return Turn{pool: q.pool}, nil
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -43,7 +43,7 @@ func (l *Lobby) Admit(ctx context.Context, c *Conn, priority bool) (Turn, error)
 		q.pool.countRefusal()
 		return Turn{}, fmt.Errorf("%w: %v", ErrBusy, err) //nolint:errorlint // not an error of the connection
 	}
-	return Turn{q.pool}, nil
+	return Turn{pool: q.pool}, nil
 }
 
 // Conn is a connection that can wait in a Lobby. To notice a disconnect meanwhile, the Lobby starts

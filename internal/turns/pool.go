@@ -25,6 +25,8 @@ var errEvicted = errors.New("too much newer work is waiting")
 //
 // A queue is ready if it has waiters and is not paused. No queue is ready while a slot is free.
 type Pool struct {
+	rests bool // see longTurn; immutable
+
 	mu        sync.Mutex // guards the remaining fields, and those of the queues
 	free      int
 	ready     list.List // of *Queue, in the order of their next turns

@@ -216,3 +216,22 @@ func TestOnlySubtreeReadsWithoutASessionWait(t *testing.T) {
 		})
 	}
 }
+
+func TestSlotRestsOnlyAfterALongRead(t *testing.T) {
+	for took, want := range map[time.Duration]time.Duration{
+		longTurn - 1: 0, longTurn: longTurn, time.Second: time.Second, time.Hour: maxRest,
+	} {
+		faketime.Test(t, func(t *testing.T) {
+			p := NewNode().SubtreeReads
+			p.free = 1
+			ctx, q := WithQueue(t.Context(), p.NewQueue()), &tiers.Query{Want: tiers.WantSubtree}
+			turn, _ := ForRead(ctx, q)
+			time.Sleep(took)
+			ended := time.Now()
+			turn.End()
+			if _, err := ForRead(ctx, q); err != nil || time.Since(ended) != want {
+				t.Errorf("after a read of %v, ForRead() = %v after %v, want %v", took, err, time.Since(ended), want)
+			}
+		})
+	}
+}

@@ -15,6 +15,7 @@ package turns
 import (
 	"context"
 	"runtime"
+	"time"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -27,7 +28,7 @@ type Node struct {
 // NewNode returns pools that each have a slot for every other processor, and at least one.
 func NewNode() *Node {
 	slots := max(1, runtime.GOMAXPROCS(0)/2)
-	return &Node{SubtreeReads: &Pool{free: slots}, Handshakes: &Pool{free: slots}}
+	return &Node{SubtreeReads: &Pool{free: slots, rests: true}, Handshakes: &Pool{free: slots}}
 }
 
 // Overloaded reports whether either pool is overloaded.
@@ -60,14 +61,29 @@ func WithQueue(ctx context.Context, q *Queue) context.Context {
 	return context.WithValue(ctx, queueKey{}, q)
 }
 
+// After a subtree read that has taken longTurn or more, its slot stays unused for just as long, up to
+// maxRest. Such a read locks the tree, and under a CPU quota it also uses all of the node's CPU time.
+// Without a pause, each step of a commit or a renewal would wait for another read. longTurn exceeds
+// the usual period of a quota, for which the kernel can stop even a short read.
+const longTurn, maxRest = 120 * time.Millisecond, 2 * time.Second
+
 // Turn is the right to use a slot. The zero value holds no slot.
-type Turn struct{ pool *Pool }
+type Turn struct {
+	pool  *Pool
+	begun time.Time // set only for a read
+}
 
 // End releases the slot, unless that has been done.
 func (t *Turn) End() {
-	if t.pool != nil {
-		t.pool.release()
-		t.pool = nil
+	p := t.pool
+	if p == nil {
+		return
+	}
+	t.pool = nil
+	if took := time.Since(t.begun); p.rests && took >= longTurn {
+		time.AfterFunc(min(took, maxRest), p.release)
+	} else {
+		p.release()
 	}
 }
 
@@ -85,5 +101,5 @@ func ForRead(ctx context.Context, q *tiers.Query) (Turn, error) {
 	if err := queue.take(ctx); err != nil {
 		return Turn{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
-	return Turn{queue.pool}, nil
+	return Turn{queue.pool, time.Now()}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"unsafe"
 
 	"github.com/vmihailenco/msgpack/v5"
@@ -207,6 +208,9 @@ func (c *Codec) Bytes(v *[]byte) {
 		c.appendSized(msgpcode.Bin8, uint64(len(*v)))
 		c.omitted = append(c.omitted, Omission{len(c.b), *v})
 	default:
+		if c.gathers && cap(c.b)-len(c.b) < 4*minOmitted {
+			c.b = slices.Grow(c.b, len(c.b)) // append would grow a long output by only a quarter
+		}
 		c.appendSized(msgpcode.Bin8, uint64(len(*v)))
 		c.b = append(c.b, *v...)
 	}

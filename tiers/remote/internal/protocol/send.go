@@ -218,6 +218,7 @@ func (l *Link) writeInParts(before []byte, frame net.Buffers, departure *Departu
 			return err
 		}
 		b.out, left = b.out[:0], left-n
+		runtime.Gosched() // hundreds of transfers must not each fill their window before a heartbeat runs
 	}
 	return nil
 }

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -68,8 +67,7 @@ func (ac *agentConn) readSubtree(ctx context.Context, f *protocol.Frame, q *tier
 	if !ac.subtrees.admit(weight) {
 		ac.subtrees.pool.CountExcess()
 		limited := &tiers.LimitedError{After: subtreeRetryDelay/2 + rand.N(subtreeRetryDelay)}
-		err := fmt.Errorf("this connection has too many subtree reads in flight: %w", limited)
-		ac.respondError(f.Number, &tiers.OpError{Op: "read", Path: q.Path, Err: err})
+		ac.respondError(f.Number, &tiers.OpError{Op: "read", Path: q.Path, Err: limited})
 		return
 	}
 	ac.reportUnchanged()
