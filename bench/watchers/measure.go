@@ -67,8 +67,8 @@ func (m *measurement) run(ctx context.Context, binary, dir string, faults []faul
 		kind = kind.WithMaxAgents(m.maxAgents)
 	}
 	if m.cpuWeight > 0 {
-		r.CPUWeight = m.cpuWeight
-		kind = kind.WithCPU(voters, cluster.CPU{Weight: m.cpuWeight})
+		r.CPUWeight, r.CPUQuota = m.cpuWeight, m.cpuQuota
+		kind = kind.WithCPU(voters, cluster.CPU{Weight: m.cpuWeight, Quota: m.cpuQuota})
 	}
 	m.logf("starting %d servers", voters+r.Servers)
 	m.cluster, err = cluster.Start(ctx, kind, voters+r.Servers, m.port, filepath.Join(dir, "cluster"))

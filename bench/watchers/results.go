@@ -18,6 +18,7 @@ type result struct {
 	Servers   int     `json:"servers"`             // agents or observers
 	MaxAgents int     `json:"max_agents,omitzero"` // the members' flag, if it was set
 	CPUWeight int     `json:"cpu_weight,omitzero"` // of each voter's cgroup, if it had one
+	CPUQuota  float64 `json:"cpu_quota,omitzero"`  // likewise, in cores
 	Run       int     `json:"run,omitzero"`        // counts from 0
 	Timeout   float64 `json:"session_timeout"`
 
@@ -117,10 +118,10 @@ func storeResult(dir string, r result) error {
 	return replaceFile(resultsFile(dir), data.Bytes())
 }
 
-// compareRows orders results by system, size and CPU weight. It returns 0 for runs of the same row.
+// compareRows orders results by system, size and CPU share. It returns 0 for runs of the same row.
 func compareRows(a, b result) int {
 	return cmp.Or(slices.Index(systems, a.System)-slices.Index(systems, b.System),
-		a.Clients-b.Clients, a.CPUWeight-b.CPUWeight)
+		a.Clients-b.Clients, a.CPUWeight-b.CPUWeight, cmp.Compare(a.CPUQuota, b.CPUQuota))
 }
 
 // sorted orders results by row, and keeps the order of a row's runs.

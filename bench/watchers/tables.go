@@ -104,6 +104,9 @@ func (r *result) title() string {
 	if r.CPUWeight > 0 {
 		title += fmt.Sprintf(", CPU weight %d", r.CPUWeight)
 	}
+	if r.CPUQuota > 0 {
+		title += fmt.Sprintf(", quota %v", r.CPUQuota)
+	}
 	return title
 }
 

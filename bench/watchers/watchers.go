@@ -29,6 +29,7 @@ const Usage = `Flags of watchers, which updates its stored results unless -quick
   -clients N       measure only this size (default: 100,000 and 10,000, or 10,000 and 2,000 for go)
   -max-agents N    set this flag of the members for go, if the open file limit is too low
   -cpu-weight N    give each voter a cgroup with N times the default CPU weight (needs root)
+  -cpu-quota CORES also limit each of those cgroups
   -runs N          measure each part N times; the tables show the range (default 1)
   -report          only regenerate the tables in bench/README.md from the stored results
 `
@@ -60,6 +61,7 @@ type plan struct {
 	port      int           // the first port; each server uses four
 	maxAgents int           // the members' --max-agents for Go clients; 0 keeps the default
 	cpuWeight int           // the weight of each voter's cgroup; if 0, voters get no cgroups
+	cpuQuota  float64       // the limit of those cgroups in cores, or 0
 	runs      int           // of each part
 	store     bool          // the results replace the stored ones
 }
@@ -88,6 +90,7 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) error 
 	names := flags.String("systems", strings.Join(systems, ","), "")
 	clients := flags.Int("clients", 0, "")
 	maxAgents := flags.Int("max-agents", 0, "")
+	cpuQuota := flags.Float64("cpu-quota", 0, "")
 	cpuWeight := flags.Int("cpu-weight", 0, "")
 	runs := flags.Int("runs", 1, "")
 	reportOnly := flags.Bool("report", false, "")
@@ -104,7 +107,10 @@ func Run(ctx context.Context, args []string, machine string, w io.Writer) error 
 	if *runs < 1 {
 		return errors.New("-runs must be at least 1")
 	}
-	p.maxAgents, p.cpuWeight, p.runs = *maxAgents, *cpuWeight, *runs
+	if *cpuQuota < 0 || *cpuQuota > 0 && *cpuWeight == 0 {
+		return errors.New("-cpu-quota must not be negative, and needs -cpu-weight")
+	}
+	p.maxAgents, p.cpuWeight, p.cpuQuota, p.runs = *maxAgents, *cpuWeight, *cpuQuota, *runs
 	if p.parts, err = selectParts(p.parts, strings.Split(*names, ","), *clients); err != nil {
 		return err
 	}
