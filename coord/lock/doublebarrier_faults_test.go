@@ -16,8 +16,9 @@ import (
 
 // participantLog records the number of participants after each transaction.
 type participantLog struct {
-	mu sync.Mutex
-	of []count // guarded by mu
+	mu     sync.Mutex
+	of     []count      // guarded by mu
+	rounds []tiers.Zxid // the creations of "ready"; guarded by mu
 }
 
 type count struct {
@@ -28,11 +29,17 @@ type count struct {
 // Notify implements tiers.Watcher.
 func (c *participantLog) Notify(ev tiers.Event) {
 	name, inner := strings.CutPrefix(ev.Path, path+"/")
-	if !inner || name == "ready" {
+	if !inner {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if name == "ready" {
+		if ev.Type == tiers.NodeCreated {
+			c.rounds = append(c.rounds, ev.Zxid)
+		}
+		return
+	}
 	n := 0
 	if len(c.of) > 0 {
 		n = c.of[len(c.of)-1].n
@@ -46,12 +53,20 @@ func (c *participantLog) Notify(ev tiers.Event) {
 	c.of = append(c.of, count{ev.Zxid, n})
 }
 
-// peak returns the highest number of participants between two transactions, inclusive.
-func (c *participantLog) peak(from, to tiers.Zxid) (peak int) {
+// peak returns the highest number of participants since the previous round or a participant's
+// arrival, up to its round. It may arrive after the group was complete and others have dropped out,
+// while the creation of "ready" is still in flight.
+func (c *participantLog) peak(arrived, round tiers.Zxid) (peak int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	var from tiers.Zxid
+	for _, previous := range c.rounds {
+		if previous < round {
+			from = min(previous, arrived)
+		}
+	}
 	for _, x := range c.of {
-		if x.zxid >= from && x.zxid <= to {
+		if x.zxid >= from && x.zxid <= round {
 			peak = max(peak, x.n)
 		}
 	}
