@@ -50,13 +50,14 @@ func (f *frontend) Session(ctx context.Context) (*session.Session, error) {
 	return f.keeper.Shared(ctx, 10*time.Second)
 }
 
-// withCluster runs f in parallel on fake time, with the contract of an eventual route.
+// withCluster runs f in parallel on fake time, with the contract of an eventual route. It adds
+// Multi, because the eventual tier also replaces a registration in one transaction.
 func withCluster(t *testing.T, f func(t *testing.T, c *cluster)) {
 	t.Helper()
 	t.Parallel()
 	_, spec := loadOpenAPI(t)
 	o := memtier.Options{Mounts: []string{"/services"},
-		Contract: tiers.Contract{Tier: "eventual", Ephemeral: true, MinorityWritable: true}}
+		Contract: tiers.Contract{Tier: "eventual", Ephemeral: true, Multi: true, MinorityWritable: true}}
 	clustertest.Run(t, o, func(t *testing.T, c *clustertest.Cluster) {
 		f(t, &cluster{Cluster: c, spec: spec})
 	})
