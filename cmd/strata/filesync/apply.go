@@ -20,11 +20,13 @@ func (s *Syncer) apply(ctx context.Context, changes []*change, hasFallback bool)
 	if len(changes) == 0 {
 		return nil
 	}
+	reloadCtx, cancel := withGrace(ctx, s.grace)
+	defer cancel()
 	if err := s.install(ctx, changes); err != nil {
 		return err
 	}
 	files := fileNames(changes)
-	cause := s.reload(ctx, files)
+	cause := s.reload(reloadCtx, files)
 	if cause == nil {
 		return removeBackups(files)
 	}
@@ -34,7 +36,7 @@ func (s *Syncer) apply(ctx context.Context, changes []*change, hasFallback bool)
 	if err := restoreBackups(files); err != nil {
 		return errors.Join(cause, err)
 	}
-	err := s.reload(ctx, files)
+	err := s.reload(reloadCtx, files)
 	if err == nil {
 		return fmt.Errorf("previous files restored: %w", cause)
 	}

@@ -89,7 +89,7 @@ func (r *checkResult) rejected() bool {
 
 func (s *Syncer) runCheck(ctx context.Context, target, candidate string) *checkResult {
 	r := &checkResult{target: target}
-	r.err = runCommand(ctx, s.cfg.Check, r, "STRATA_FILE="+candidate, "STRATA_TARGET="+target)
+	r.err = s.runHook(ctx, s.cfg.Check, r, "STRATA_FILE="+candidate, "STRATA_TARGET="+target)
 	return r
 }
 

@@ -12,12 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 )
 
-const (
-	// lockTimeout limits the wait for another process's update, which can run a check, a reload
-	// and another reload after a rollback.
-	lockTimeout      = 3 * commandTimeout
-	lockPollInterval = 50 * time.Millisecond
-)
+const lockPollInterval = 50 * time.Millisecond
 
 var errLocked = errors.New("another process is syncing this file")
 
@@ -41,7 +36,8 @@ func (s *Syncer) lock(ctx context.Context) error {
 	if s.locked {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
+	// The other process's update can run a check, a reload and another reload after a rollback.
+	ctx, cancel := context.WithTimeout(ctx, 3*max(s.cfg.HookTimeout, defaultHookTimeout))
 	defer cancel()
 	byName := func(a, b *managedFile) int { return strings.Compare(a.File, b.File) }
 	for _, f := range slices.SortedFunc(slices.Values(s.files), byName) { // prevents deadlocks

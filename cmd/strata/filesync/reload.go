@@ -8,15 +8,15 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
-	"time"
 )
 
-const commandTimeout = time.Minute
+// maxPIDFileRead is the number of bytes that are read from a PID file.
+const maxPIDFileRead = 4 << 10
 
-// reload makes the service load the changed files and any files whose reload is pending.
+// reload makes the service load the changed files and any files whose reload is pending. Canceling
+// ctx kills the reload command, so callers derive it with withGrace.
 func (s *Syncer) reload(ctx context.Context, changed []string) (err error) {
 	include := make(map[string]bool)
 	for _, file := range changed {
@@ -30,7 +30,7 @@ func (s *Syncer) reload(ctx context.Context, changed []string) (err error) {
 	}
 	s.reloaded = true
 	if s.cfg.Exec != "" && len(files) > 0 {
-		err := runCommand(ctx, s.cfg.Exec, s.cfg.Output, "STRATA_FILES="+strings.Join(files, "\n"))
+		err := s.runHook(ctx, s.cfg.Exec, s.cfg.Output, "STRATA_FILES="+strings.Join(files, "\n"))
 		if err != nil {
 			return fmt.Errorf("reload failed: %w", err)
 		}
@@ -46,50 +46,37 @@ func (s *Syncer) reload(ctx context.Context, changed []string) (err error) {
 	return err
 }
 
-// runCommand runs a shell command. Canceling ctx does not stop it, because an interrupted restart
-// could leave the service down.
-func runCommand(ctx context.Context, command string, output io.Writer, env ...string) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), commandTimeout)
-	defer cancel()
-	c := exec.CommandContext(ctx, "sh", "-c", command)
-	c.Env = append(os.Environ(), env...)
-	c.Stdout, c.Stderr = output, output
-	c.WaitDelay = time.Second // a background child may keep the output pipe open
-	killGroupOnCancel(c)
-	err := c.Run()
-	if ctx.Err() != nil {
-		err = fmt.Errorf("the command timed out after %v", commandTimeout)
-	}
-	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return fmt.Errorf("%s: %w", command, err)
-	}
-	return nil
-}
-
 // pidState identifies a version of a PID file. It is zero if the file is missing or empty.
 type pidState struct {
 	pid   int
 	mtime int64
 }
 
+// readPIDFile parses the first line of a PID file. PostgreSQL, for example, adds further lines.
 func readPIDFile(file string) (pidState, error) {
-	var text []byte
-	info, err := os.Stat(file)
-	if err == nil {
-		text, err = os.ReadFile(file)
+	f, err := os.Open(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return pidState{}, nil
+	} else if err != nil {
+		return pidState{}, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return pidState{}, err
+	}
+	text, err := io.ReadAll(io.LimitReader(f, maxPIDFileRead))
+	if err != nil {
+		return pidState{}, err
 	}
 	text = bytes.TrimSpace(text)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return pidState{}, nil
-	case err != nil:
-		return pidState{}, err
-	case len(text) == 0 && info.Mode().IsRegular(): // "nginx -t" creates an empty PID file
+	if len(text) == 0 && info.Mode().IsRegular() { // "nginx -t" creates an empty PID file
 		return pidState{}, nil
 	}
-	pid, err := strconv.ParseInt(string(text), 10, 32)
+	line, _, _ := bytes.Cut(text, []byte("\n"))
+	pid, err := strconv.ParseInt(string(bytes.TrimSpace(line)), 10, 32)
 	if err != nil || pid <= 0 {
-		return pidState{}, fmt.Errorf("invalid PID in the file %s given by --pid-file", file)
+		return pidState{}, fmt.Errorf("invalid PID in the file %s given by --pid-file: its first line must be a process ID", file)
 	}
 	return pidState{int(pid), info.ModTime().UnixNano()}, nil
 }

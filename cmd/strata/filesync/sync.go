@@ -55,8 +55,12 @@ type Config struct {
 	// Exec is a shell command that reloads the service after a change or a rollback. STRATA_FILES
 	// lists the affected files, one per line.
 	Exec string
-	// Signal, such as HUP, is sent after Exec to the process whose ID is in PIDFile.
+	// Signal, such as HUP, is sent after Exec to the process whose ID is the first line of PIDFile.
 	Signal, PIDFile string
+	// HookTimeout limits each run of Check and Exec, and can be up to 24 hours. If zero, it is one
+	// minute. Once the Syncer's context is canceled, Check is killed immediately, and Exec after at
+	// most a minute.
+	HookTimeout time.Duration
 
 	Output io.Writer    // receives command output; if nil, it is discarded
 	Logger *slog.Logger // receives warnings; if nil, they are discarded
@@ -73,7 +77,8 @@ const (
 // Syncer reconciles one set of files. It is not safe for concurrent use.
 type Syncer struct {
 	cfg     Config
-	attrs   attributes // the file mode and owner from Config.Mode and Config.Owner
+	attrs   attributes    // the file mode and owner from Config.Mode and Config.Owner
+	grace   time.Duration // shutdownGrace, except in tests
 	files   []*managedFile
 	values  *config.Reader
 	library template.FuncMap
@@ -98,7 +103,11 @@ func New(c Config) (*Syncer, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Syncer{cfg: c, attrs: attributes{mode: c.Mode, uid: -1, gid: -1},
+	c.HookTimeout = cmp.Or(c.HookTimeout, defaultHookTimeout)
+	if c.HookTimeout < 0 || c.HookTimeout > maxHookTimeout {
+		return nil, fmt.Errorf("--hook-timeout %v: want a positive duration of at most 24h", c.HookTimeout)
+	}
+	s := &Syncer{cfg: c, grace: shutdownGrace, attrs: attributes{mode: c.Mode, uid: -1, gid: -1},
 		values: config.NewReader(c.Tree, nil), library: newLibrary()}
 	seen := make(map[string]bool)
 	for _, t := range c.Targets {
@@ -198,7 +207,9 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 		}
 	}
 	if !s.reloaded {
-		err = errors.Join(err, s.reload(ctx, nil))
+		reloadCtx, cancel := withGrace(ctx, s.grace)
+		defer cancel()
+		err = errors.Join(err, s.reload(reloadCtx, nil))
 	}
 	return changed, err
 }

@@ -4,6 +4,7 @@ package filesync
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -20,6 +21,8 @@ func parseSignal(string) (os.Signal, error) { return nil, errSystem }
 func processAlive(int) bool { return false }
 
 func killGroupOnCancel(*exec.Cmd) {}
+
+func runWithOutput(*exec.Cmd, io.Writer) error { return errSystem }
 
 func isMountPointError(error) bool { return false }
 

@@ -62,9 +62,9 @@ Templates have the deterministic functions of sprig, and these:
   fail "no instances"        abort and keep the current files
 
 The --check command validates a file's new content before it is installed. $STRATA_FILE holds the
-path of a temporary file with that content. The --exec command runs after a change, and
-$STRATA_FILES lists the paths of the changed files. Both commands run in sh with a timeout of one
-minute.
+path of a temporary file with that content and the same name. The --exec command runs after a
+change, and $STRATA_FILES lists the paths of the changed files. Both commands run in sh, and fail
+after --hook-timeout. A shutdown stops --check immediately, and waits at most a minute for --exec.
 
 If one synced file includes the others, as nginx.conf may, make it the first argument and use
 relative include paths. An included file usually fails --check on its own, so it is validated
@@ -92,8 +92,8 @@ func (c *configSync) run(cmd *cobra.Command, args []string) error {
 	if err := c.Read(args); err != nil {
 		return err
 	}
-	// Give commands the real stderr. A wrapper would need a pipe, and a daemon started by --exec
-	// would keep writing to that pipe after it is closed.
+	// Give commands the real stderr. A wrapper would need a pipe, and the later output of a daemon
+	// started by --exec would then be discarded.
 	stderr := cmd.ErrOrStderr()
 	c.Output = cli.Unescaped(stderr)
 	if !c.once && !c.dry {

@@ -136,7 +136,7 @@ func (f *fileSync) Stop() {
 	}
 }
 
-// Wait implements server.FileSync. Running check and reload commands get up to a minute to finish.
+// Wait implements server.FileSync. Running reload commands get up to a minute to finish.
 func (f *fileSync) Wait() {
 	f.work.Wait()
 }

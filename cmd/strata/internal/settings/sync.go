@@ -23,8 +23,9 @@ import (
 type SyncFlags struct {
 	filesync.Config // the caller sets Tree and Output
 
-	mode  string
-	Login string // the file name given by --login
+	mode        string
+	hookTimeout string
+	Login       string // the file name given by --login
 }
 
 // Register adds the file sync options to f.
@@ -39,10 +40,12 @@ func (s *SyncFlags) Register(f *pflag.FlagSet) {
 	f.StringVar(&s.Signal, "signal", "",
 		"`SIGNAL` to send to the process in --pid-file after a change, such as HUP")
 	f.StringVar(&s.PIDFile, "pid-file", "", "`FILE` with the ID of the process to signal")
+	f.StringVar(&s.hookTimeout, "hook-timeout", "1m",
+		"kill the --check or --exec command after this `DURATION`")
 	cli.LoginFlag(f, &s.Login)
 }
 
-// Read parses the targets, PATH=FILE or @TEMPLATE=FILE, and the file mode.
+// Read parses the targets, PATH=FILE or @TEMPLATE=FILE, the file mode and the timeout.
 func (s *SyncFlags) Read(files []string) error {
 	for _, arg := range files {
 		from, file, ok := strings.Cut(arg, "=")
@@ -61,6 +64,13 @@ func (s *SyncFlags) Read(files []string) error {
 			return fmt.Errorf("--mode %q: want an octal number like 0640", s.mode)
 		}
 		s.Mode = fs.FileMode(mode)
+	}
+	if s.hookTimeout != "" {
+		timeout, err := confparse.ParseDuration(s.hookTimeout)
+		if err != nil || timeout <= 0 {
+			return fmt.Errorf("--hook-timeout %q: want a positive duration like 5m", s.hookTimeout)
+		}
+		s.HookTimeout = timeout
 	}
 	return nil
 }
