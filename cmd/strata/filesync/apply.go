@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 )
 
@@ -57,9 +56,7 @@ func (s *Syncer) install(ctx context.Context, changes []*change) (err error) {
 		if err := c.ensureDir(); err != nil {
 			return updateError(c.File, err)
 		}
-		c.candidate, err = newPendingFile(c.File, c.to, func(w io.Writer) error {
-			return c.desired.write(ctx, s.cfg.Tree.Tier(), w, c.File)
-		})
+		c.candidate, err = s.createCandidate(ctx, c)
 		if err != nil {
 			return updateError(c.File, err)
 		}
@@ -82,18 +79,31 @@ func (s *Syncer) install(ctx context.Context, changes []*change) (err error) {
 			return errors.Join(updateError(c.File, err), restoreBackups(files[:i]),
 				removeBackups(files[i:]))
 		}
+		s.warnIfOwnerChanged(c)
 	}
 	return nil
 }
 
-// ensureDir creates the file's directory if it is missing, with its last known attributes.
-func (f *managedFile) ensureDir() error {
-	dir := filepath.Dir(f.File)
-	if fileExists(dir) {
-		return nil
+// createCandidate writes the new version of a file. An owner or group from Config.Owner is
+// mandatory, unlike one that is copied from the previous version.
+func (s *Syncer) createCandidate(ctx context.Context, c *change) (*pendingFile, error) {
+	write := func(w io.Writer) error { return c.desired.write(ctx, s.cfg.Tree.Tier(), w, c.File) }
+	return newPendingFile(c.File, write, func(f *os.File) error {
+		if err := s.owner.chown(f); err != nil {
+			return err
+		}
+		return c.to.applyTo(f)
+	})
+}
+
+// warnIfOwnerChanged logs a warning if an installed file could not keep its owner.
+func (s *Syncer) warnIfOwnerChanged(c *change) {
+	info, err := os.Stat(c.File)
+	if err != nil || c.to.uid < 0 {
+		return
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil || f.dirAttrs == nil {
-		return err
+	if uid := ownershipOf(info).uid; uid != c.to.uid {
+		s.cfg.Logger.Warn("file sync cannot keep the file's owner, so the file now belongs to this user: check that its service can still read it",
+			"file", c.File, "previous_uid", c.to.uid, "uid", uid)
 	}
-	return errors.Join(os.Chmod(dir, f.dirAttrs.mode), os.Chown(dir, f.dirAttrs.uid, f.dirAttrs.gid))
 }

@@ -25,16 +25,27 @@ func (s *Syncer) validate(ctx context.Context, changes []*change) error {
 		return nil
 	}
 	main := s.files[0].File
-	if len(s.files) == 1 {
-		return s.reportCheck(s.runCheck(ctx, main, changes[0].candidate.name()))
-	}
-	shadow := shadowTree(sidecarPath(changes[0].File, checkSidecar))
+	shadow := &shadowTree{root: sidecarPath(changes[0].File, checkSidecar)}
 	defer func() { _ = shadow.remove() }() // the next build removes any leftovers
-	if err := shadow.build(changes, main); err != nil {
-		return fmt.Errorf("prepare files for the check: %w", err)
-	}
 	check := func(file string) *checkResult { return s.runCheck(ctx, file, shadow.path(file)) }
-	if err := s.reportCheck(check(main)); err != nil {
+	// A single file can also be checked beside its target, under a temporary name. That works
+	// without symbolic links, and resolves includes through directories that cannot be listed.
+	checkBesideTarget := func() *checkResult { return s.runCheck(ctx, main, changes[0].candidate.name()) }
+	if err := shadow.build(changes, main); err != nil {
+		err = fmt.Errorf("prepare files for the check: %w", err)
+		if len(s.files) > 1 {
+			return err
+		}
+		s.cfg.Logger.Warn("file sync is checking the file under a temporary name", "file", main, "err", err)
+		return s.reportCheck(checkBesideTarget())
+	}
+	result := check(main)
+	if len(s.files) == 1 && shadow.partial && result.rejected() {
+		if second := checkBesideTarget(); second.err == nil {
+			result = second
+		}
+	}
+	if err := s.reportCheck(result); err != nil {
 		return err
 	}
 	for _, c := range changes {
@@ -46,11 +57,11 @@ func (s *Syncer) validate(ctx context.Context, changes []*change) error {
 		}
 		result := check(c.File)
 		if result.rejected() {
-			if err := shadow.replace(c.File, invalidContent, c.to); err != nil {
+			if err := shadow.replace(c.File, invalidContent); err != nil {
 				return updateError(c.File, err)
 			}
 			included := check(main).rejected()
-			if err := copyFile(shadow.path(c.File), c.candidate.name()); err != nil {
+			if err := shadow.copy(c.File, c.candidate.name()); err != nil {
 				return updateError(c.File, err)
 			}
 			// Recheck the main file, to rule out that the check has started failing for an

@@ -86,25 +86,3 @@ func (c *content) write(ctx context.Context, t tiers.Tier, w io.Writer, file str
 	}
 	return large.Copy(ctx, t, c.largePath, c.data, w, f, info.Size())
 }
-
-// copyFile atomically replaces dst with a copy of src that has the same attributes.
-func copyFile(dst, src string) error {
-	f, err := os.Open(src)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	p, err := newPendingFile(dst, attributesOf(info), func(w io.Writer) error {
-		_, err := io.Copy(w, f)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	defer p.discard()
-	return p.install()
-}

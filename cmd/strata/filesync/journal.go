@@ -61,7 +61,15 @@ func createBackup(c *change) error {
 	if c.from == nil {
 		return createMarker(sidecarPath(c.File, absentSidecar))
 	}
-	return copyFile(sidecarPath(c.File, backupSidecar), c.File)
+	attrs, err := readAttributes(c.File)
+	if err != nil {
+		return err
+	}
+	// If the backup cannot keep the group, the update is possible only because --owner or --mode
+	// asks for other attributes. The backup then gets those too.
+	return copyFile(sidecarPath(c.File, backupSidecar), c.File, func(f *os.File) error {
+		return attrs.applyOr(f, c.to)
+	})
 }
 
 func removeBackups(files []string) (err error) {

@@ -1,8 +1,8 @@
 package filesync
 
 import (
-	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
@@ -11,21 +11,18 @@ import (
 // pendingFile is a hidden temporary file in the directory of its destination.
 type pendingFile struct{ file *atomicfile.File }
 
-// newPendingFile creates a temporary file that will replace the given file. Only its owner can read
-// it until write returns.
-func newPendingFile(file string, p attributes, write func(io.Writer) error) (*pendingFile, error) {
+// newPendingFile creates a temporary file that will replace the given file. Only its owner can
+// access it until write has returned and setAccess is called.
+func newPendingFile(
+	file string, write func(io.Writer) error, setAccess func(*os.File) error,
+) (*pendingFile, error) {
 	f, err := atomicfile.Create(file, "."+filepath.Base(file)+"*")
 	if err != nil {
 		return nil, err
 	}
 	staged := &pendingFile{f}
-	if err = write(f); err == nil && (p.uid >= 0 || p.gid >= 0) {
-		if err = f.Chown(p.uid, p.gid); err != nil {
-			err = fmt.Errorf("set owner %d:%d: %w", p.uid, p.gid, err)
-		}
-	}
-	if err == nil {
-		err = f.Chmod(p.mode)
+	if err = write(f); err == nil {
+		err = setAccess(f.File)
 	}
 	if err != nil {
 		staged.discard()
@@ -42,3 +39,26 @@ func (p *pendingFile) install() error { return atomicfile.IgnoreDirSync(p.file.C
 
 // discard removes the file unless it was installed.
 func (p *pendingFile) discard() { _ = p.file.Discard() } // best effort
+
+// replaceFile atomically replaces file with the content of r.
+func replaceFile(file string, r io.Reader, setAccess func(*os.File) error) error {
+	p, err := newPendingFile(file, func(w io.Writer) error {
+		_, err := io.Copy(w, r)
+		return err
+	}, setAccess)
+	if err != nil {
+		return err
+	}
+	defer p.discard()
+	return p.install()
+}
+
+// copyFile atomically replaces dst with a copy of src.
+func copyFile(dst, src string, setAccess func(*os.File) error) error {
+	f, err := os.Open(src)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return replaceFile(dst, f, setAccess)
+}

@@ -12,35 +12,18 @@ import (
 	udiff "github.com/aymanbagabas/go-udiff"
 )
 
-// attributes are the permissions and owner of a file. Mode 0 and ID -1 mean unspecified.
-type attributes struct {
-	mode     fs.FileMode
-	uid, gid int
-}
-
-// inherit replaces an unspecified mode, owner or group with the one from the given attributes.
-func (a *attributes) inherit(from attributes) {
-	if a.mode == 0 {
-		a.mode = from.mode
-	}
-	if a.uid < 0 {
-		a.uid = from.uid
-	}
-	if a.gid < 0 {
-		a.gid = from.gid
-	}
-}
-
 // managedFile is a file that a Syncer keeps up to date, together with the state that it retains
 // between syncs.
 type managedFile struct {
 	Target
 
-	// The last known attributes of the file and its directory, for recreating them; nil if unknown.
-	attrs, dirAttrs *attributes
-	verified        verification
-	warned          bool     // the warning about a world-readable file has been logged
-	lock            *os.File // the locked lockSidecar, or nil
+	// The last known attributes of the file and the directories above it, for recreating them.
+	attrs    *attributes // nil if unknown
+	dirAttrs map[string]attributes
+
+	verified verification
+	warned   bool     // the warning about a world-readable file has been logged
+	lock     *os.File // the locked lockSidecar, or nil
 }
 
 // change is a difference between a file and its desired state.
@@ -91,10 +74,8 @@ func (s *Syncer) plan(ctx context.Context, desired []content) (changes []*change
 
 // planFile returns the change that f needs, or nil if f is up to date.
 func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) (*change, error) {
-	if info, err := os.Stat(filepath.Dir(f.File)); err == nil && info.IsDir() {
-		f.dirAttrs = new(attributesOf(info))
-	}
-	c, same := &change{managedFile: f, to: s.attrs, desired: desired}, false
+	f.rememberDirs()
+	c, same := &change{managedFile: f, desired: desired}, false
 	switch info, err := os.Stat(f.File); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -102,21 +83,20 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 	case !info.Mode().IsRegular():
 		return nil, errors.New("the sync target is not a regular file")
 	default:
-		c.from = new(attributesOf(info))
-		f.attrs = c.from
+		if err := checkReadable(f.File); err != nil {
+			return nil, err
+		}
+		attrs, err := readAttributes(f.File)
+		if err != nil {
+			return nil, err
+		}
+		c.from, f.attrs = &attrs, &attrs
 		if same, err = f.matches(ctx, s.cfg.Tree.Tier(), info, desired); err != nil {
 			return nil, err
 		}
 	}
-	if f.attrs != nil {
-		c.to.inherit(*f.attrs)
-	}
-	switch {
-	case c.to.mode == 0 && desired.protected:
-		c.to.mode = 0o600
-	case c.to.mode == 0:
-		c.to.mode = 0o644
-	case desired.protected && s.cfg.Mode == 0 && c.to.mode&0o004 != 0 && !f.warned:
+	c.to = s.desiredAttributes(f, desired)
+	if desired.protected && s.cfg.Mode == 0 && c.to.mode&0o004 != 0 && !f.warned {
 		// Keep the existing mode, because tightening it could lock out a service that runs as
 		// another user.
 		f.warned = true
@@ -127,6 +107,37 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 		return nil, nil
 	}
 	return c, nil
+}
+
+func checkReadable(file string) error {
+	f, err := os.Open(file)
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("cannot compare or back up the existing file: %w: let this user read it, or delete it", err)
+	} else if err != nil {
+		return err
+	}
+	return f.Close()
+}
+
+// desiredAttributes returns the file's last known attributes, or those of a new file, as modified
+// by Config.Mode and Config.Owner.
+func (s *Syncer) desiredAttributes(f *managedFile, desired content) attributes {
+	attrs := attributes{ownership: ownership{-1, -1}, mode: 0o644, inheritACL: true}
+	if f.attrs != nil {
+		attrs = *f.attrs
+	} else if desired.protected {
+		attrs.mode = 0o600
+	}
+	if s.cfg.Mode != 0 {
+		attrs = attrs.withMode(s.cfg.Mode)
+	}
+	if s.owner.uid >= 0 {
+		attrs.uid = s.owner.uid
+	}
+	if s.owner.gid >= 0 {
+		attrs.gid = s.owner.gid
+	}
+	return attrs
 }
 
 func updateError(file string, err error) error { return fmt.Errorf("sync %s: %w", file, err) }

@@ -2,26 +2,56 @@ package filesync
 
 import (
 	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
 // shadowTree is a directory that shows the file system as it will be after an update, so that a
-// check resolves relative includes to the new files. It contains copies of the candidates under
-// their final paths. All other entries of their ancestor directories are links to the originals.
-type shadowTree string
+// check sees the new files under their own names, and resolves relative includes to them. It
+// contains copies of the candidates under their final paths. All other entries of their ancestor
+// directories are links to the originals.
+//
+// The copies and directories have the attributes of their originals, so that a check can run as the
+// service's user, and no other user gains access.
+type shadowTree struct {
+	root    string
+	partial bool // a directory could not be listed, so links are missing
+}
 
-func (t shadowTree) path(file string) string { return filepath.Join(string(t), file) }
+func (t *shadowTree) path(file string) string { return filepath.Join(t.root, file) }
 
-func (t shadowTree) remove() error { return os.RemoveAll(string(t)) }
+// relativePath returns the path of a file's copy from the directory that contains the tree.
+func (t *shadowTree) relativePath(file string) string {
+	return filepath.Join(filepath.Base(t.root), file)
+}
+
+func (t *shadowTree) remove() error {
+	if err := os.RemoveAll(t.root); !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	// A process that may change owners, but not override permissions, must first take back the
+	// directories that it has given away.
+	parent, err := os.OpenRoot(filepath.Dir(t.root))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	reclaim := func(name string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() {
+			_ = parent.Lchown(name, os.Geteuid(), -1) // RemoveAll reports any consequence
+		}
+		return err
+	}
+	return errors.Join(fs.WalkDir(parent.FS(), filepath.Base(t.root), reclaim), os.RemoveAll(t.root))
+}
 
 // build creates the temporary directory tree in which the check command sees the new files. The
 // main configuration file is copied rather than linked even if it is unchanged, because the command
 // may resolve links before it looks for included files.
-func (t shadowTree) build(changes []*change, main string) error {
+func (t *shadowTree) build(changes []*change, main string) error {
 	if err := t.remove(); err != nil {
 		return err
 	}
@@ -29,45 +59,73 @@ func (t shadowTree) build(changes []*change, main string) error {
 	for _, c := range changes {
 		sources[c.File] = c.candidate.name()
 	}
-	dirs := make(map[string]bool)
-	for file, source := range sources {
-		if err := t.createDir(filepath.Dir(file), dirs); err != nil {
+	var dirs []string
+	holdsCopy := make(map[string]bool)
+	for file := range sources {
+		dirs = append(dirs, ancestors(file)...)
+		holdsCopy[filepath.Dir(file)] = true
+	}
+	slices.Sort(dirs) // parents precede their children
+	dirs = slices.Compact(dirs)
+
+	parent, err := os.OpenRoot(filepath.Dir(t.root))
+	if err != nil {
+		return err
+	}
+	defer parent.Close()
+	opened := make(map[string]*os.File)
+	for _, dir := range dirs {
+		if opened[dir], err = createPrivateDir(parent, t.relativePath(dir)); err != nil {
 			return err
 		}
-		if err := copyFile(t.path(file), source); err != nil {
+		defer opened[dir].Close()
+	}
+	for file, source := range sources {
+		if err := t.copy(file, source); err != nil {
 			return err
 		}
 	}
-	// Create the symbolic links last, so that no file is written through one into the real tree.
-	for dir := range dirs {
+	// Create the symbolic links after the files, so that no file is written through one into the
+	// real tree. Open the root to other users last, so that they cannot interfere.
+	for _, dir := range slices.Backward(dirs) {
 		if err := t.linkEntries(dir); err != nil {
+			return err
+		}
+		if err := t.copyDirAttributes(opened[dir], dir, holdsCopy[dir]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// createDir recreates dir and its ancestors in the temporary tree for the check command. Other
-// users can enter a recreated directory only if they can enter the original.
-func (t shadowTree) createDir(dir string, created map[string]bool) error {
-	if created[dir] {
-		return nil
-	}
-	created[dir] = true
-	if err := t.createDir(filepath.Dir(dir), created); err != nil {
-		return err
-	}
-	info, err := os.Stat(dir)
+// copyDirAttributes gives d, the copy of dir, the attributes of the original. Other users can write
+// to it only if it holds a file's copy, beside which a check may create its own files.
+func (t *shadowTree) copyDirAttributes(d *os.File, dir string, holdsCopy bool) error {
+	attrs, err := readAttributes(dir)
 	if err != nil {
 		return err
 	}
-	public := info.Mode() & 0o005
-	return os.Mkdir(t.path(dir), 0o700|public<<3|public)
+	mode := attrs.mode | 0o700
+	if !holdsCopy {
+		mode &^= 0o022
+	}
+	// Every path into the tree leads through the real directories above it. Their copies need not
+	// stop anyone, and must not stop a user whose group or ownership could not be copied.
+	var enter fs.FileMode
+	if slices.Contains(ancestors(t.root), dir) {
+		enter = 0o011
+	}
+	attrs = attrs.withMode(mode | enter&0o001)
+	fallback := attrs.restricted()
+	fallback.mode |= enter
+	return attrs.applyOr(d, fallback)
 }
 
-func (t shadowTree) linkEntries(dir string) error {
+func (t *shadowTree) linkEntries(dir string) error {
 	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, fs.ErrPermission) { // an ancestor need not be listable
+	if errors.Is(err, fs.ErrPermission) { // an ancestor need not be listable
+		t.partial = true
+	} else if err != nil {
 		return err
 	}
 	for _, e := range entries {
@@ -82,15 +140,20 @@ func (t shadowTree) linkEntries(dir string) error {
 	return nil
 }
 
-// replace sets the content of a file's copy in the shadow directory.
-func (t shadowTree) replace(file, text string, attrs attributes) error {
-	p, err := newPendingFile(t.path(file), attrs, func(w io.Writer) error {
-		_, err := io.WriteString(w, text)
-		return err
-	})
+// copy makes the copy of file equal to source.
+func (t *shadowTree) copy(file, source string) error {
+	attrs, err := readAttributes(source)
 	if err != nil {
 		return err
 	}
-	defer p.discard()
-	return p.install()
+	return copyFile(t.path(file), source, attrs.applyOrRestrict)
+}
+
+// replace sets the content of a file's copy, and keeps its attributes.
+func (t *shadowTree) replace(file, text string) error {
+	attrs, err := readAttributes(t.path(file))
+	if err != nil {
+		return err
+	}
+	return replaceFile(t.path(file), strings.NewReader(text), attrs.applyOrRestrict)
 }

@@ -45,7 +45,9 @@ type Config struct {
 	// Mode is the mode of all files. If zero, existing files keep their mode and new files get
 	// 0644, or 0600 if they are rendered from a znode that is not world-readable.
 	Mode fs.FileMode
-	// Owner is USER or USER:GROUP. If empty, existing files keep their owner.
+	// Owner is USER or USER:GROUP. If empty, existing files keep their owner if the process may set
+	// it. An update fails if it cannot keep a group whose rights differ from those of others. On
+	// Linux, existing files also keep their POSIX ACL.
 	Owner      string
 	AllowEmpty bool // accept empty content, which is otherwise an error
 
@@ -77,7 +79,7 @@ const (
 // Syncer reconciles one set of files. It is not safe for concurrent use.
 type Syncer struct {
 	cfg     Config
-	attrs   attributes    // the file mode and owner from Config.Mode and Config.Owner
+	owner   ownership     // from Config.Owner
 	grace   time.Duration // shutdownGrace, except in tests
 	files   []*managedFile
 	values  *config.Reader
@@ -107,7 +109,7 @@ func New(c Config) (*Syncer, error) {
 	if c.HookTimeout < 0 || c.HookTimeout > maxHookTimeout {
 		return nil, fmt.Errorf("--hook-timeout %v: want a positive duration of at most 24h", c.HookTimeout)
 	}
-	s := &Syncer{cfg: c, grace: shutdownGrace, attrs: attributes{mode: c.Mode, uid: -1, gid: -1},
+	s := &Syncer{cfg: c, grace: shutdownGrace, owner: ownership{-1, -1},
 		values: config.NewReader(c.Tree, nil), library: newLibrary()}
 	seen := make(map[string]bool)
 	for _, t := range c.Targets {
@@ -120,7 +122,7 @@ func New(c Config) (*Syncer, error) {
 		}
 		seen[file] = true
 		t.File = file
-		s.files = append(s.files, &managedFile{Target: t})
+		s.files = append(s.files, &managedFile{Target: t, dirAttrs: make(map[string]attributes)})
 	}
 	if len(seen) == 0 {
 		return nil, errors.New("no files to sync")
@@ -133,7 +135,7 @@ func New(c Config) (*Syncer, error) {
 			return nil, err
 		}
 	}
-	return s, s.attrs.setOwner(c.Owner)
+	return s, s.owner.parse(c.Owner)
 }
 
 // Protected reports whether the Syncer has ever read a value that is not world-readable. If so,

@@ -12,9 +12,11 @@ import (
 
 var errSystem = errors.New("file sync is only supported on Unix")
 
-func attributesOf(i fs.FileInfo) attributes { return attributes{mode: i.Mode().Perm()} }
+func ownershipOf(fs.FileInfo) ownership { return ownership{-1, -1} }
 
-func (*attributes) setOwner(string) error { return errSystem }
+func isChownRefused(error) bool { return false }
+
+func (*ownership) parse(string) error { return errSystem }
 
 func parseSignal(string) (os.Signal, error) { return nil, errSystem }
 

@@ -16,16 +16,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func attributesOf(info fs.FileInfo) attributes {
-	p := attributes{mode: info.Mode().Perm(), uid: -1, gid: -1}
+func ownershipOf(info fs.FileInfo) ownership {
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
-		p.uid, p.gid = int(s.Uid), int(s.Gid)
+		return ownership{int(s.Uid), int(s.Gid)}
 	}
-	return p
+	return ownership{-1, -1}
 }
 
-// setOwner parses USER or USER:GROUP, by name or number.
-func (p *attributes) setOwner(owner string) error {
+// isChownRefused reports whether chown failed because this process cannot assign the ID. EINVAL
+// indicates an ID that is not mapped in the process's user namespace.
+func isChownRefused(err error) bool {
+	return errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EINVAL) ||
+		errors.Is(err, errors.ErrUnsupported)
+}
+
+// parse sets the IDs from USER or USER:GROUP, by name or number.
+func (o *ownership) parse(owner string) error {
 	if owner == "" {
 		return nil
 	}
@@ -48,7 +54,7 @@ func (p *attributes) setOwner(owner string) error {
 				group = u.Gid
 			}
 		}
-		if p.uid, err = number(name, id, err); err != nil {
+		if o.uid, err = number(name, id, err); err != nil {
 			return fmt.Errorf("owner %q: %w", owner, err)
 		}
 	}
@@ -58,7 +64,7 @@ func (p *attributes) setOwner(owner string) error {
 		if err == nil {
 			id = g.Gid
 		}
-		if p.gid, err = number(group, id, err); err != nil {
+		if o.gid, err = number(group, id, err); err != nil {
 			return fmt.Errorf("owner %q: %w", owner, err)
 		}
 	}
