@@ -34,13 +34,12 @@ func newSharedFixture(t *testing.T) *fixture {
 		t.Skip("acting as other users requires root")
 	}
 	l := newFixture(t)
+	dir, err := os.MkdirTemp("/tmp", "filesync") // TMPDIR may be private
+	l.must(err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	l.dir = dir
 	l.must(os.Mkdir(l.file("etc"), 0o755))
-	for _, name := range []string{"..", ".", "etc"} {
-		l.must(os.Chmod(l.file(name), 0o755))
-	}
-	if asUser(stranger, func() error { return syscall.Stat(l.file("etc"), new(syscall.Stat_t)) }) != nil {
-		t.Skip("other users cannot enter the temporary directory")
-	}
+	l.must(errors.Join(os.Chmod(dir, 0o755), os.Chmod(l.file("etc"), 0o755)))
 	l.put("/config/a", "new")
 	return l
 }
@@ -291,6 +290,35 @@ func (l *fixture) expectReadersFromRootThread(want ...int) int {
 	return <-versions
 }
 
+func TestOtherUsersCanWriteOnlyBesideCopyForCheck(t *testing.T) {
+	l := newSharedFixture(t)
+	l.setAccess("etc", 0, colleague, 0o770)
+	l.must(os.Chmod(l.dir, 0o777))
+	l.must(l.newSyncer(filesync.Config{Targets: oneTarget("/config/a", l.file("etc/a")),
+		Check: `echo "${STRATA_FILE%/*}"`,
+		Output: onOutput(func(dir string) {
+			for name, want := range map[string]bool{"cache": true, "../cache": false} {
+				err := asUser(colleague, func() error { return os.Mkdir(filepath.Join(dir, name), 0o700) })
+				if got := err == nil; got != want {
+					t.Errorf("creating %s beside the copy = %v, want success: %v", name, err, want)
+				}
+			}
+		})})())
+}
+
+func TestRequestedOwnerIsEnforcedOnUnchangedContent(t *testing.T) {
+	l := newSharedFixture(t)
+	l.write("etc/a", "new")
+	l.setAccess("etc/a", 0, 0, 0o600)
+	for _, c := range []struct{ owner, want string }{
+		{"61001", "61001:0 600"},
+		{":61002", "61001:61002 600"},
+	} {
+		l.must(l.sync(filesync.Config{Targets: oneTarget("/config/a", "etc/a"), Owner: c.owner}))
+		l.expectOwner("etc/a", c.want)
+	}
+}
+
 func TestCheckFindsIncludeInDirectoryThatCannotBeListed(t *testing.T) {
 	l := newSharedFixture(t)
 	l.setAccess("etc", service, service, 0o755)
@@ -332,4 +360,15 @@ func TestTreeForCheckIsRemovedByProcessThatCanOnlyChangeOwners(t *testing.T) {
 	l.expectOwner("etc/a", "61002:61002 644")
 	l.dir = l.file("etc")
 	l.expectFiles("a=new")
+}
+
+func TestNewPublicFileCausesNoWarning(t *testing.T) {
+	l := newFixture(t)
+	l.put("/config/a", "new")
+	var log bytes.Buffer
+	l.must(l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"),
+		Logger: slog.New(slog.NewTextHandler(&log, nil))}))
+	if log.Len() > 0 {
+		t.Errorf("log = %s, want no warning", &log)
+	}
 }

@@ -24,3 +24,12 @@ func TestCheckSeesSingleFileUnderItsNameWithItsIncludes(t *testing.T) {
 	l.dir = l.file("etc")
 	l.expectFiles(".env=x", "Caddyfile=good")
 }
+
+// A check may accept a file whose name it does not recognize.
+func TestRejectedFileIsNotCheckedUnderAnotherName(t *testing.T) {
+	l := newFixture(t)
+	l.put("/config/a", "typo")
+	l.expectError(l.sync(filesync.Config{Targets: oneTarget("/config/a", "a.yaml"),
+		Check: `case "$STRATA_FILE" in *.yaml) exit 1;; esac`}), "check failed")
+	l.expectFiles()
+}
