@@ -271,9 +271,10 @@ func TestUserReplacesFileOfRoot(t *testing.T) {
 }
 
 // The service owns the directory and the file, but cannot copy the directory's group.
-func TestCheckAsMemberOfDirectoryGroupReadsCopy(t *testing.T) {
+func TestCheckAsOtherUserEntersDirectoryWhoseGroupIsNotCopied(t *testing.T) {
 	l := newSharedFixture(t)
 	l.setAccess("etc", service, colleague, 0o750)
+	l.setACL("etc", accessACL, filesync.NewACL(0o750, 5, stranger, 0, 0))
 	versions := 0
 	l.must(asUser(service, l.newSyncer(filesync.Config{Check: "echo check",
 		Targets: oneTarget("/config/a", l.file("etc/a")),
