@@ -3,6 +3,7 @@ package discovery
 import (
 	"fmt"
 	"math/bits"
+	"math/rand/v2"
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -66,7 +67,13 @@ type choice struct {
 }
 
 func newChoice(o *options, dir string) *choice {
-	return &choice{balance: o.balance, none: fmt.Errorf("pick from %s: %w", dir, ErrNoInstance)}
+	c := &choice{balance: o.balance, none: fmt.Errorf("pick from %s: %w", dir, ErrNoInstance)}
+	// Start at random positions. Otherwise, all new callers would pick the same instance, and so
+	// would a caller that often builds a new set.
+	c.next.Store(rand.Uint64())
+	c.near.Store(rand.Uint64())
+	c.turn.Store(rand.Uint64())
+	return c
 }
 
 // golden is 2⁶⁴ divided by the golden ratio. Any run of consecutive multiples, modulo 2⁶⁴, is
@@ -89,7 +96,8 @@ func strideOf(n int) uint64 {
 // allocate.
 //
 // It chooses among the instances that are [Instance.Ready], and returns [ErrNoInstance] if there
-// are none.
+// are none. Each [Watcher], and each result of [NewSet], starts at a random position, so the first
+// picks of many callers are balanced too.
 //
 // It can return an instance without an address, which DNS omits and the HTTP API reports as not
 // ready.

@@ -86,9 +86,13 @@ func checkPool(t *testing.T, p *pool, want map[string]*Instance) {
 	}
 }
 
-// countPicks calls Pick n times and counts the results by ID.
+// countPicks calls Pick n times and counts the results by ID. It starts at fixed positions, so
+// that the counts are reproducible.
 func countPicks(t *testing.T, s *Set, n int) map[string]int {
 	t.Helper()
+	s.choice.next.Store(0)
+	s.choice.near.Store(0)
+	s.choice.turn.Store(0)
 	got := make(map[string]int)
 	for range n {
 		i, err := s.Pick()
@@ -126,6 +130,45 @@ func TestPickSelectsReadyInstancesInProportionToWeight(t *testing.T) {
 	}
 	if i, err := NewSet(nil).Pick(); err == nil {
 		t.Errorf("Pick() on an empty set = %v, want an error", i)
+	}
+}
+
+func TestFirstPicksOfNewSetsAreBalanced(t *testing.T) {
+	const sets = 4000
+	const tolerance = 0.25 // at least seven standard deviations
+	for _, tc := range []struct {
+		name   string
+		all    []Instance
+		option Option
+		want   map[string]int
+	}{
+		{"equal weights", []Instance{{ID: "a"}, {ID: "b"}}, PickBy(Weighted),
+			map[string]int{"a": 2000, "b": 2000}},
+		{"weights", []Instance{{ID: "a"}, {ID: "b", Weight: 3}}, PickBy(Weighted),
+			map[string]int{"a": 1000, "b": 3000}},
+		{"round robin", []Instance{{ID: "a"}, {ID: "b", Weight: 3}}, PickBy(RoundRobin),
+			map[string]int{"a": 2000, "b": 2000}},
+		{"least loaded", []Instance{{ID: "a", Load: 1}, {ID: "b"}}, PickBy(LeastLoaded),
+			map[string]int{"a": 1000, "b": 3000}},
+		{"local zone", []Instance{{ID: "a", Zone: "x"}, {ID: "b", Zone: "x"}, {ID: "c"}}, InZone("x"),
+			map[string]int{"a": 2000, "b": 2000, "c": 0}},
+		{"small local zone", []Instance{{ID: "a", Zone: "x"}, {ID: "b", Weight: 5}}, InZone("x"),
+			map[string]int{"a": 2000, "b": 2000}},
+	} {
+		got := make(map[string]int)
+		for range sets {
+			i, err := NewSet(tc.all, tc.option).Pick()
+			if err != nil {
+				t.Fatal(err)
+			}
+			got[i.ID]++
+		}
+		for id, want := range tc.want {
+			if !near(got[id], want, tolerance) {
+				t.Errorf("%s: first picks of %s = %d of %d, want about %d", tc.name, id, got[id],
+					sets, want)
+			}
+		}
 	}
 }
 
