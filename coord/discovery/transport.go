@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/coord/discovery/internal/outlier"
 	"github.com/strata-coord/strata/internal/roundtrip"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -51,16 +51,11 @@ type Transport struct {
 	// instances' addresses. Through an HTTP proxy, the Host header is the instance's address.
 	Base http.RoundTripper
 
-	outliers outliers
+	outliers outlier.Tracker
 }
 
-const (
-	// maxTries limits the attempts for one request.
-	maxTries = 5
-	// maxPicks is how many load-balanced picks are tried for a suitable instance before all
-	// instances are searched.
-	maxPicks = 16
-)
+// maxTries limits the attempts for one request.
+const maxTries = 5
 
 // errLeft is the cause with which a request is canceled when its instance leaves the service.
 var errLeft = errors.New("the instance left the service or failed its health check")
@@ -79,22 +74,22 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	ctx := request.Context()
 	var tried []string
 	for {
-		a, err := t.beginAttempt(tried)
+		i, attempt, err := t.beginAttempt(tried)
 		if err != nil {
 			return nil, err
 		}
-		i := a.instance
 		send := roundtrip.Attempt{Addr: i.AddrOf(t.Port)}
 		if call.Replayable() {
 			send.Guard = func(cancel context.CancelCauseFunc) func() { return t.guard(i, cancel) }
 		}
 		response, err := call.Send(send)
-		t.outliers.finish(a, classify(ctx, a.start, err))
 		if err == nil {
+			attempt.Responded()
 			return response, nil
 		}
+		attempt.Unanswered(ctx, err)
 		tried = append(tried, i.Addr)
-		if !call.CanRetry() || len(tried) == maxTries || ctx.Err() != nil || deadlinePassed(ctx) {
+		if !call.CanRetry() || len(tried) == maxTries || ctx.Err() != nil || outlier.DeadlinePassed(ctx) {
 			return nil, fmt.Errorf("call %s at %s: %w", t.Service.dir, i.Addr, err)
 		}
 	}
@@ -112,58 +107,28 @@ func (t *Transport) guard(i *Instance, cancel context.CancelCauseFunc) (stop fun
 
 // beginAttempt chooses the instance for the next attempt of a request. It prefers instances that
 // this request has not tried and, among those, instances that are not ejected for recent failures.
-func (t *Transport) beginAttempt(tried []string) (*attempt, error) {
+func (t *Transport) beginAttempt(tried []string) (*Instance, *outlier.Attempt, error) {
 	set := t.Service.Set()
-	first, err := set.Pick()
-	if err != nil {
+	if set.ready.count == 0 {
+		err := set.choice.none
 		if set.Err() != nil {
 			err = fmt.Errorf("%w: %w", err, set.Err())
 		}
-		return nil, err
+		return nil, nil, err
 	}
 	hasPort := func(i *Instance) bool { return i.AddrOf(t.Port) != "" }
 	untried := func(i *Instance) bool { return hasPort(i) && !slices.Contains(tried, i.Addr) }
-	a := t.outliers.begin(func(ejected func(*Instance) bool) *Instance {
-		healthy := func(i *Instance) bool { return !ejected(i) && untried(i) }
-		for _, accept := range []func(*Instance) bool{healthy, untried, hasPort} {
-			if accept(first) {
-				return first
-			}
-			if i := pickMatching(set, accept); i != nil {
-				return i
-			}
+	for _, accept := range []func(*Instance) bool{untried, hasPort} {
+		if i, attempt := outlier.Pick(&t.outliers, set, endpointOf, accept); i != nil {
+			return i, attempt, nil
 		}
-		return nil
-	})
-	if a == nil {
-		return nil, fmt.Errorf("call %s: no ready instance has an address for port %q: %w",
-			t.Service.dir, t.Port, ErrNoInstance)
 	}
-	return a, nil
+	return nil, nil, fmt.Errorf("call %s: no ready instance has an address for port %q: %w",
+		t.Service.dir, t.Port, ErrNoInstance)
 }
 
-// pickMatching returns a ready instance that satisfies the given predicate, or nil if there is
-// none.
-func pickMatching(set *Set, accept func(*Instance) bool) *Instance {
-	for range maxPicks {
-		if i, err := set.Pick(); err == nil && accept(i) {
-			return i
-		}
-	}
-	// Load balancing may never pick a suitable instance, for example if it prefers a zone that is
-	// down. Choose one at random, by weight.
-	var chosen *Instance
-	var total uint64
-	for i := range set.Ready() {
-		if !accept(i) {
-			continue
-		}
-		total += i.share()
-		if rand.Uint64N(total) < i.share() {
-			chosen = i
-		}
-	}
-	return chosen
+func endpointOf(i *Instance) outlier.Endpoint {
+	return outlier.Endpoint{Addr: i.Addr, Since: i.Since, Weight: i.Weight}
 }
 
 // CloseIdleConnections closes the idle connections of Base.

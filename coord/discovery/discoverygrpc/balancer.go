@@ -15,14 +15,21 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/discovery/internal/outlier"
 	"github.com/strata-coord/strata/internal/notify"
 )
 
 // balancerName identifies the balancer in service configs.
 const balancerName = "strata_discovery"
 
-// redialInterval is the longest time between connection attempts to a disconnected instance.
-const redialInterval = time.Second
+const (
+	// redialInterval is the longest time between connection attempts to a disconnected instance.
+	redialInterval = time.Second
+	// warmupTimeout is how long calls wait for the other connection attempts after a channel's
+	// first one has succeeded. Without that wait, the instance that connects fastest would get the
+	// first calls of every channel, regardless of weights and zones.
+	warmupTimeout = 20 * time.Millisecond
+)
 
 // gRPC looks up balancers by name, and requires them to be registered during initialization.
 func init() { //nolint:gochecknoinits // see above
@@ -53,6 +60,9 @@ type serviceBalancer struct {
 	wake notify.Signal
 	stop context.CancelFunc
 	work sync.WaitGroup
+	// outliers is shared by all pickers, so an ejection outlasts a change of the instances or of
+	// their connections.
+	outliers outlier.Tracker
 
 	mu          sync.Mutex
 	resolution  *resolution        // guarded by mu
@@ -98,10 +108,13 @@ func (b *serviceBalancer) run(ctx context.Context) {
 	var backends map[string]*backend
 	var current *picker
 	var redial <-chan time.Time // nil while all backends are connected
+	var warmupEnd time.Time     // zero while there is no ready connection
+	var warmup <-chan time.Time // fires at warmupEnd
 	for {
 		due := false
 		select {
 		case <-b.wake:
+		case <-warmup:
 		case <-redial:
 			due, redial = true, nil
 		case <-ctx.Done():
@@ -120,21 +133,27 @@ func (b *serviceBalancer) run(ctx context.Context) {
 			}
 		}
 		conns := readyConns(backends)
+		if len(conns) == 0 {
+			warmupEnd = time.Time{}
+		} else if warmupEnd.IsZero() {
+			warmupEnd, warmup = time.Now().Add(warmupTimeout), time.After(warmupTimeout)
+		}
+		warmingUp := current == nil && time.Now().Before(warmupEnd) && anyConnecting(backends)
 		switch {
-		case len(conns) == 0:
+		case len(conns) == 0 || warmingUp:
 			current = nil
 			b.cc.UpdateState(unavailableState(backends, cmp.Or(res.err, resolverErr)))
 		case current == nil || current.source != res || !maps.Equal(current.conns, conns):
 			// Do not publish a new picker after a mere reconnection attempt, because that would
 			// restart the round-robin order.
-			current = newPicker(res, conns)
+			current = newPicker(res, conns, &b.outliers)
 			b.cc.UpdateState(balancer.State{ConnectivityState: connectivity.Ready, Picker: current})
 		}
 	}
 }
 
 // reconcile returns a backend for each instance, by ID. It closes the backends of instances that
-// are no longer listed.
+// are no longer listed, and forgets their failures.
 func (b *serviceBalancer) reconcile(
 	old map[string]*backend, instances []discovery.Instance, addresses []resolver.Address,
 ) map[string]*backend {
@@ -153,8 +172,9 @@ func (b *serviceBalancer) reconcile(
 		}
 		backends[id] = be
 	}
-	for _, be := range old {
+	for id, be := range old {
 		be.closeExcept(nil)
+		b.outliers.Remove(id)
 	}
 	return backends
 }
@@ -170,9 +190,19 @@ func readyConns(backends map[string]*backend) map[string]balancer.SubConn {
 	return conns
 }
 
-// unavailableState returns the state of a gRPC channel without a ready connection. Calls wait as
-// long as some backend has not failed yet, and otherwise fail with Unavailable. The given error, if
-// any, explains why there are no backends.
+// anyConnecting reports whether some backend is neither ready nor has failed yet.
+func anyConnecting(backends map[string]*backend) bool {
+	for _, be := range backends {
+		if be.ready == nil && be.err == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// unavailableState returns the state of a gRPC channel that cannot send calls. Calls wait as long
+// as some backend has not failed yet, and otherwise fail with Unavailable. The given error, if any,
+// explains why there are no backends.
 func unavailableState(backends map[string]*backend, emptyErr error) balancer.State {
 	reason := cmp.Or(emptyErr, discovery.ErrNoInstance).Error()
 	for id, be := range backends {
@@ -186,30 +216,4 @@ func unavailableState(backends map[string]*backend, emptyErr error) balancer.Sta
 	// would fail even WaitForReady calls instead of letting them wait.
 	return balancer.State{ConnectivityState: connectivity.TransientFailure,
 		Picker: base.NewErrPicker(errors.New(reason))}
-}
-
-// picker chooses the connection for each gRPC call, using the load balancing of discovery.Set.
-type picker struct {
-	source *resolution
-	set    *discovery.Set
-	conns  map[string]balancer.SubConn // by instance ID
-}
-
-func newPicker(res *resolution, conns map[string]balancer.SubConn) *picker {
-	connected := make([]discovery.Instance, 0, len(conns))
-	for n := range res.instances {
-		if conns[res.instances[n].ID] != nil {
-			connected = append(connected, res.instances[n])
-		}
-	}
-	return &picker{source: res, set: discovery.NewSet(connected, res.options...), conns: conns}
-}
-
-// Pick implements balancer.Picker.
-func (p *picker) Pick(balancer.PickInfo) (balancer.PickResult, error) {
-	i, err := p.set.Pick()
-	if err != nil {
-		return balancer.PickResult{}, err
-	}
-	return balancer.PickResult{SubConn: p.conns[i.ID]}, nil
 }

@@ -194,7 +194,8 @@ func (r *serviceResolver) publishFallback(cause error) {
 	r.publish(res)
 }
 
-// resolve returns the instances that are ready and have the port named in Builder.Port.
+// resolve returns the instances that are ready and have the port named in Builder.Port, in
+// random order.
 func (r *serviceResolver) resolve(set *discovery.Set) *resolution {
 	res := &resolution{options: r.builder.Options}
 	seen := make(map[string]bool)
@@ -207,6 +208,11 @@ func (r *serviceResolver) resolve(set *discovery.Set) *resolution {
 		res.instances = append(res.instances, pickable(addr, i))
 	}
 	if len(res.instances) > 0 {
+		// Balancers dial in this order, and a new channel's first calls can use only the
+		// connections that are established first.
+		rand.Shuffle(len(res.instances), func(a, b int) {
+			res.instances[a], res.instances[b] = res.instances[b], res.instances[a]
+		})
 		return res
 	}
 	_, err := set.Pick()
@@ -277,5 +283,6 @@ func resolutionOf(state resolver.State) *resolution {
 // pickable returns a healthy instance that is used only for load balancing. Its ID is the given
 // address, and it copies the fields of i that affect balancing.
 func pickable(addr string, i *discovery.Instance) discovery.Instance {
-	return discovery.Instance{ID: addr, Addr: addr, Weight: i.Weight, Zone: i.Zone, Load: i.Load}
+	return discovery.Instance{ID: addr, Addr: addr, Weight: i.Weight, Zone: i.Zone, Load: i.Load,
+		Since: i.Since}
 }
