@@ -66,8 +66,9 @@ PATH must be on a strong or readonly route. COMMAND receives the fencing token i
 and PATH in STRATA_LOCK_PATH. It inherits stdin, stdout and stderr, and signals are forwarded to it.
 
 If the session cannot be renewed, COMMAND's process group receives SIGTERM, and then SIGKILL before
-the lock can pass to another holder. Processes that remain in the group when COMMAND exits are
-stopped in the same way.
+the lock can pass to another holder. When COMMAND exits, other processes in the group may finish
+under the lock for up to 10 seconds, and are then stopped in the same way. After SIGHUP, SIGINT,
+SIGQUIT or SIGTERM, they are stopped without that wait.
 
 The exit code is that of COMMAND, or 128 plus the number of the signal that terminated it. It is 75
 if --wait or --no-wait gave up, 76 if the lock was lost, 126 if COMMAND cannot be executed, 127 if
@@ -158,7 +159,7 @@ func (o *options) run(ctx context.Context, path string, argv []string, stderr io
 	command := exec.Command(argv[0], argv[1:]...)
 	command.Env = append(os.Environ(), "STRATA_LOCK_PATH="+path,
 		"STRATA_LOCK_TOKEN="+strconv.FormatInt(held.Token(), 10))
-	s := &supervisor{held: held, watchdog: watchdog, signals: signals}
+	s := &supervisor{held: held, watchdog: watchdog, signals: signals, notify: node.notices.Printf}
 	switch status, err := s.run(command); {
 	case errors.Is(err, lock.ErrLost):
 		return fail(exitLost, err)

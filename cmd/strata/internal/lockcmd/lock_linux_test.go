@@ -89,6 +89,26 @@ func (f *fixture) lock(args ...string) *exec.Cmd {
 	return f.command(os.Args[0], append([]string{"lock"}, args...)...)
 }
 
+// startOnTerminal starts cmd on a new pseudo-terminal, and returns the terminal's master side.
+func (f *fixture) startOnTerminal(cmd *exec.Cmd) *os.File {
+	f.Helper()
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	if err != nil {
+		f.Skipf("pseudo-terminals are unavailable: %v", err)
+	}
+	f.Cleanup(func() { master.Close() })
+	f.must(unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))
+	number, err := unix.IoctlGetUint32(int(master.Fd()), unix.TIOCGPTN)
+	f.must(err)
+	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	f.must(err)
+	defer tty.Close()
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
+	cmd.SysProcAttr.Setctty = true
+	f.must(cmd.Start())
+	return master
+}
+
 // run runs "strata lock" to completion and checks its exit code and a part of its output.
 func (f *fixture) run(code int, want string, args ...string) {
 	f.Helper()
@@ -215,24 +235,11 @@ func TestLoginGrantsAccessToProtectedLock(t *testing.T) {
 // also in a pipeline and after Ctrl-Z, and that the calling shell gets the terminal back.
 func TestChildCommandReadsTerminalAndReturnsItToShell(t *testing.T) {
 	f := newFixture(t)
-	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Skipf("pseudo-terminals are unavailable: %v", err)
-	}
-	defer master.Close()
-	f.must(unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0))
-	number, err := unix.IoctlGetUint32(int(master.Fd()), unix.TIOCGPTN)
-	f.must(err)
-	tty, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	f.must(err)
 	cmd := f.command("sh", "-c", `
 		"$0" lock /locks/job -- sh -c 'echo first; read x; echo "got $x"'
 		"$0" lock /locks/job -- sh -c 'read x; echo "got $x"' | cat
 		read x; echo "got $x"`, os.Args[0])
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
-	cmd.SysProcAttr.Setctty = true
-	f.must(cmd.Start())
-	tty.Close()
+	master := f.startOnTerminal(cmd)
 	lines := bufio.NewScanner(master)
 	for _, step := range [][2]string{{"", "first"}, {"\x1aa\n", "got a"}, {"b\n", "got b"},
 		{"c\n", "got c"}} {

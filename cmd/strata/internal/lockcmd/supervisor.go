@@ -15,8 +15,11 @@ const (
 	// revokedGrace limits the time between SIGTERM and SIGKILL if the lock is lost without warning,
 	// because another holder may already be running.
 	revokedGrace = time.Second
-	// drainInterval is the time between checks whether a terminated process group is empty.
-	drainInterval = 10 * time.Millisecond
+	// lingerTimeout is how long processes may keep running under the lock after the command has
+	// exited. They are often still writing its output, as in "dump | tee >(gzip > dump.gz)".
+	lingerTimeout = 10 * time.Second
+	// drainInterval is the time between checks whether a process group is empty.
+	drainInterval = 25 * time.Millisecond
 )
 
 // supervisor runs a command and ensures that its process group ends before the lock does.
@@ -24,11 +27,14 @@ type supervisor struct {
 	held     *lock.Held
 	watchdog *procgroup.Watchdog
 	signals  <-chan os.Signal
+	notify   func(format string, args ...any) // prints a notice
 
 	// deadline is when the group must be killed unless the session is renewed. It is the lock's
 	// State.Until, which leaves a margin before the cluster can expire the session.
 	deadline time.Time
 	grace    time.Duration // time between SIGTERM and SIGKILL
+
+	interrupted bool // a request to terminate has been forwarded
 }
 
 // run runs command and returns its exit status when no process of its group can continue. The error
@@ -42,8 +48,10 @@ func (s *supervisor) run(command *exec.Cmd) (status int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if err = s.await(group); err != nil {
+	if err = s.awaitCommand(group); err != nil {
 		err = fmt.Errorf("the command was stopped: %w", err)
+	} else if err = s.awaitGroup(group); err != nil {
+		err = fmt.Errorf("the command's background processes were stopped: %w", err)
 	}
 	s.terminate(group)
 	status = group.Close()
@@ -73,31 +81,70 @@ func (s *supervisor) notRenewed() error {
 	return fmt.Errorf("%s: %w: %v", s.held.Path(), lock.ErrLost, lock.NotRenewed)
 }
 
-// await forwards signals until the command exits or checkLock fails.
-func (s *supervisor) await(group *procgroup.Group) error {
-	for {
-		s.watchdog.Arm(group, s.deadline)
-		// Wake up in time to send SIGTERM before the lock's lease ends, and often enough to pass
-		// each lease renewal on to the watchdog process.
-		next := min(time.Until(s.deadline)-s.grace, s.grace/3)
-		select {
-		case <-group.Exited():
-			if state := s.held.State(); state.Phase == lock.Lost {
-				return state.Lost
-			}
-			if time.Until(s.deadline) <= 0 {
-				return s.notRenewed() // the watchdog acted while this process was stopped
-			}
-			return nil
-		case sig := <-s.signals:
-			group.Forward(sig)
-		case <-s.held.Context().Done():
-		case <-time.After(next):
-		}
+// checkLockLasted returns an error if the lock is lost, or if the watchdog may have killed the
+// group while this process was stopped.
+func (s *supervisor) checkLockLasted() error {
+	if state := s.held.State(); state.Phase == lock.Lost {
+		return state.Lost
+	}
+	if time.Until(s.deadline) <= 0 {
+		return s.notRenewed()
+	}
+	return nil
+}
+
+// awaitCommand waits until the command exits or checkLock fails.
+func (s *supervisor) awaitCommand(group *procgroup.Group) error {
+	for !s.awaitEvent(group, group.Exited(), s.grace) {
 		if err := s.checkLock(); err != nil {
 			return err
 		}
 	}
+	return s.checkLockLasted()
+}
+
+// awaitGroup lets the processes that outlive the command finish. It waits until the group is empty,
+// lingerTimeout has passed, termination is requested, or checkLock fails.
+func (s *supervisor) awaitGroup(group *procgroup.Group) error {
+	if s.interrupted || group.Interrupted() {
+		return nil
+	}
+	for exited := time.Now(); !group.Empty(); {
+		if err := s.checkLock(); err != nil {
+			return err
+		}
+		if time.Since(exited) >= lingerTimeout {
+			s.notify("stopping the command's background processes, which are still running %v after it exited; to let them finish, make the command wait for them", lingerTimeout)
+			break
+		}
+		s.awaitEvent(group, nil, drainInterval)
+		if s.interrupted {
+			s.notify("stopping the command's background processes after a termination signal; their output may be incomplete")
+			break
+		}
+	}
+	return s.checkLockLasted()
+}
+
+// awaitEvent arms the watchdog, and blocks until done is closed, a signal has been forwarded, the
+// lock must be checked, or limit has passed. It reports whether done ended the wait.
+func (s *supervisor) awaitEvent(
+	group *procgroup.Group, done <-chan struct{}, limit time.Duration,
+) bool {
+	s.watchdog.Arm(group, s.deadline)
+	// Wake up in time to send SIGTERM before the lock's lease ends, and often enough to pass each
+	// lease renewal on to the watchdog process.
+	next := min(time.Until(s.deadline)-s.grace, s.grace/3, limit)
+	select {
+	case <-done:
+		return true
+	case sig := <-s.signals:
+		group.Forward(sig)
+		s.interrupted = s.interrupted || procgroup.ExitStatus(sig) != 0
+	case <-s.held.Context().Done():
+	case <-time.After(next):
+	}
+	return false
 }
 
 // terminate sends SIGTERM to the group and waits until it is empty, the grace period is over, or

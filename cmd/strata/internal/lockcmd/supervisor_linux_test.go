@@ -3,7 +3,11 @@
 package lockcmd
 
 import (
+	"io"
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -52,4 +56,38 @@ func TestWatchdogKillsChildProcessesIfLockHolderIsSuspended(t *testing.T) {
 	j.expect("")
 	j.must(j.cmd.Process.Signal(unix.SIGCONT))
 	j.expectExit(exitLost)
+}
+
+func TestFailedSessionRenewalsEndWaitForBackgroundProcesses(t *testing.T) {
+	j := newFixture(t).startScript(copyLine+"exit 0", "--session-timeout", "4s")
+	j.must(j.node.Close())
+	j.expect("")
+	j.expectExit(exitLost)
+}
+
+func TestWatchdogKillsBackgroundProcessesIfLockHolderIsSuspended(t *testing.T) {
+	// The FIFO reaches EOF when the background process has been killed.
+	f := newFixture(t)
+	fifo := filepath.Join(t.TempDir(), "fifo")
+	f.must(unix.Mkfifo(fifo, 0o600))
+	j := f.startScript("exec 4<>"+fifo+"; "+copyLine+"exit 0", "--session-timeout", "4s")
+	r, err := os.OpenFile(fifo, os.O_RDONLY|unix.O_NONBLOCK, 0)
+	f.must(err)
+	defer r.Close()
+	f.must(r.SetReadDeadline(time.Now().Add(testTimeout)))
+	f.must(j.cmd.Process.Signal(unix.SIGSTOP))
+	_, err = io.ReadAll(r)
+	f.must(err)
+	f.must(j.cmd.Process.Signal(unix.SIGCONT))
+	j.expectExit(exitLost)
+}
+
+// The wait is longer than the lease, so the watchdog must receive the renewals.
+func TestDaemonIsStoppedWithNotice(t *testing.T) {
+	f := newFixture(t)
+	start := time.Now()
+	f.startScript(copyLine+"exit 0").expectEnd(0, timeoutNotice)
+	if took := time.Since(start); took < lingerTimeout {
+		t.Errorf("the daemon was stopped after %v, want at least %v", took, lingerTimeout)
+	}
 }

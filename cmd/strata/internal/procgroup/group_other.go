@@ -22,6 +22,7 @@ func Signals() []os.Signal             { return []os.Signal{os.Interrupt} }
 func ExitStatus(os.Signal) int         { return 1 }
 func Start(*exec.Cmd) (*Group, error)  { return nil, errUnsupported }
 func (*Group) Exited() <-chan struct{} { return nil }
+func (*Group) Interrupted() bool       { return false }
 func (*Group) Empty() bool             { return true }
 func (*Group) Forward(os.Signal)       {}
 func (*Group) Close() int              { return 1 }

@@ -48,8 +48,8 @@ type Group struct {
 }
 
 // Start starts cmd as the leader of a new process group, with this process's standard streams. If
-// those are a terminal that this process has in the foreground, the group takes it over. The caller
-// must call Close.
+// those are a terminal that this process has in the foreground, the group takes it over until cmd
+// exits. The caller must call Close.
 func Start(cmd *exec.Cmd) (*Group, error) {
 	tty := openTerminal()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
@@ -76,6 +76,7 @@ func Start(cmd *exec.Cmd) (*Group, error) {
 	go func() {
 		defer close(g.exited)
 		g.status = g.wait()
+		g.reclaimTerminal()
 		_ = cmd.Process.Release() // it only frees the handle
 	}()
 	return g, nil
@@ -116,15 +117,27 @@ func (g *Group) wait() int {
 // in the group.
 func (g *Group) Exited() <-chan struct{} { return g.exited }
 
+// Interrupted waits for the command to exit, and reports whether its status is that of a request to
+// terminate. Such a request need not pass through Forward: a terminal sends Ctrl-C to the group.
+func (g *Group) Interrupted() bool {
+	<-g.exited
+	return ExitStatus(syscall.Signal(g.status-signalStatus(0))) != 0
+}
+
 // Empty reports whether the command and all other processes in the group have exited.
-func (g *Group) Empty() bool {
+func (g *Group) Empty() bool { return g.hasExited() && (!g.exists() || onlyZombies(g.id)) }
+
+func (g *Group) hasExited() bool {
 	select {
 	case <-g.exited:
-		return errors.Is(unix.Kill(-g.id, 0), unix.ESRCH)
+		return true
 	default:
 		return false
 	}
 }
+
+// exists reports whether the group has a process, which may be a zombie.
+func (g *Group) exists() bool { return !errors.Is(unix.Kill(-g.id, 0), unix.ESRCH) }
 
 // Forward sends sig to the group. It drops the signals that would suspend the group.
 func (g *Group) Forward(sig os.Signal) {
@@ -141,15 +154,21 @@ func (g *Group) Forward(sig os.Signal) {
 // Close kills the remaining processes of the group and takes back the terminal. It returns the
 // command's exit status, which is 128 plus the signal number if a signal terminated it.
 func (g *Group) Close() int {
-	if !g.Empty() {
+	if !g.hasExited() || g.exists() { // unlike Empty, this cannot miss a process
 		kill(g.id)
 	}
 	<-g.exited
+	g.reclaimTerminal()
+	g.tty.close()
+	return g.status
+}
+
+// reclaimTerminal takes the terminal back from the group, as a shell does when a command exits.
+// Ctrl-C then reaches this process, whereas a script's background processes would ignore it.
+func (g *Group) reclaimTerminal() {
 	if g.tty.foreground() == g.id {
 		g.tty.setForeground(ownGroup())
 	}
-	g.tty.close()
-	return g.status
 }
 
 // signal sends sig to the group. That fails only if no process remains that this user may signal.
