@@ -138,7 +138,7 @@ func (b *serviceBalancer) run(ctx context.Context) {
 		} else if warmupEnd.IsZero() {
 			warmupEnd, warmup = time.Now().Add(warmupTimeout), time.After(warmupTimeout)
 		}
-		warmingUp := current == nil && time.Now().Before(warmupEnd) && anyConnecting(backends)
+		warmingUp := time.Now().Before(warmupEnd) && anyConnecting(backends)
 		switch {
 		case len(conns) == 0 || warmingUp:
 			current = nil

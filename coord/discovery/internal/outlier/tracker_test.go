@@ -51,14 +51,17 @@ func TestRequestToRemovedInstanceDoesNotAffectSuccessor(t *testing.T) {
 	})
 }
 
-func TestTimeoutOfPreviousRegistrationDoesNotEjectInstance(t *testing.T) {
+func TestOnlyTimeoutOfCurrentRegistrationEjectsInstance(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		tracker, set := new(Tracker), newPair()
 		_, old := set.begin(tracker)
 		set[0].Since = time.Now()
 		wantPick(t, tracker, set, "a")
+		_, current := set.begin(tracker)
 		timeOut(t, old)
 		wantPick(t, tracker, set, "a")
+		timeOut(t, current)
+		wantPick(t, tracker, set, "b")
 	})
 }
 
