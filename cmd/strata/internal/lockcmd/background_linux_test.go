@@ -2,6 +2,7 @@ package lockcmd
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -48,11 +49,10 @@ func (f *fixture) startScript(script string, flags ...string) *scriptJob {
 	f.must(err)
 	r, w, err := os.Pipe()
 	f.must(err)
-	defer w.Close()
 	f.Cleanup(func() { r.Close() })
 	f.must(r.SetReadDeadline(time.Now().Add(testTimeout)))
 	j.cmd.Stdout, j.cmd.Stderr, j.out = w, &j.stderr, bufio.NewReader(r)
-	f.must(j.cmd.Start())
+	f.must(errors.Join(j.cmd.Start(), w.Close()))
 	j.expect("ready\n")
 	return j
 }
