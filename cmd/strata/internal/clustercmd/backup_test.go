@@ -2,6 +2,7 @@ package clustercmd
 
 import (
 	"errors"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,5 +24,12 @@ func TestFullDiskIsNotReportedAsInvalidBackup(t *testing.T) {
 		if got := b.explainFullDisk(err).Error(); !strings.Contains(got, want) {
 			t.Errorf("--keep %d: error %q, want %q", keep, got, want)
 		}
+	}
+}
+
+func TestBackupRecreatesDeletedDirectory(t *testing.T) {
+	dir := backupDir(filepath.Join(t.TempDir(), "deleted"))
+	if _, _, err := dir.save(strings.NewReader("invalid")); !errors.Is(err, coord.ErrBackup) {
+		t.Errorf("save() = %v, want it to read the backup and return ErrBackup", err)
 	}
 }

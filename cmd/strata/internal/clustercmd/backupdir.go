@@ -45,6 +45,10 @@ func (d backupDir) create() error {
 
 // save verifies the backup in r and adds it to the directory.
 func (d backupDir) save(r io.Reader) (path string, info coord.BackupInfo, err error) {
+	// A cleanup job may have deleted the empty directory while the member prepared the backup.
+	if err := d.create(); err != nil {
+		return "", info, err
+	}
 	commit := func(temp string, info *coord.BackupInfo) error {
 		path = filepath.Join(string(d),
 			backupPrefix(info.Cluster)+time.Now().UTC().Format(backupTimeLayout)+backupSuffix)
