@@ -154,6 +154,9 @@ func (a *autoNode) status() (s Status) {
 		if err := a.readyErr(); err != nil {
 			s.Reason = err.Error()
 		}
+		if err := a.instance.MissingErr(); err != nil {
+			s.Notices = append(s.Notices, err.Error())
+		}
 	}
 	if err := a.instance.LostErr(); err != nil {
 		s.Notices = append(s.Notices, err.Error())

@@ -55,7 +55,7 @@ func putWithin(t *testing.T, n *Node, path string) error {
 	return err
 }
 
-func TestSingleMemberHaltsAfterDeletion(t *testing.T) {
+func TestSingleMemberRejectsWritesAfterDeletion(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
 		"directory": removeAll,

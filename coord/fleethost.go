@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -133,8 +131,7 @@ func (h *instanceHost) StartMember(
 	if err != nil {
 		return nil, errors.Join(err, m.shutdown(ctx, new(shutdownSteps), false))
 	}
-	// The member cannot restart without the file of its instance.
-	m.dir.Files().Require(filepath.Join(filepath.Dir(c.Dir), datadir.InstanceFile))
+	m.dir.Files().Include(c.Files)
 	return fleetMember{m}, nil
 }
 

@@ -54,20 +54,22 @@ func (m *member) sequenceNumber() (uint32, bool) {
 
 // recordLiveness saves the IDs of the sessions that have failed over to this member, and of those
 // that own ephemeral znodes, so that they survive a restart. It does so periodically, and a final
-// time when ctx is canceled. It also saves the ACL inheritance setting. It returns early if the data
-// directory is deleted.
+// time when ctx is canceled. It also saves the ACL inheritance setting. It saves nothing while a
+// file of the data directory is missing.
 func (m *member) recordLiveness(ctx context.Context) {
 	tick := align.NewTicker(datadir.AliveInterval)
 	defer tick.Stop()
-	for stopping, failed := false, false; m.dir.Files().CheckAll() == nil; {
-		err := m.dir.RecordAlive(m.sessions.Guests())
-		if err != nil && !failed {
-			m.log.Warn("sessions may not survive a restart of this member", "err", err)
-		}
-		failed = err != nil
-		saveCheckpoint(m)
-		if err := m.inheritance.save(); err != nil {
-			m.log.Warn("failed to save the ACL inheritance setting in the data directory; will retry", "err", err)
+	for stopping, failed := false, false; ; {
+		if m.dir.Files().CheckAll() == nil {
+			err := m.dir.RecordAlive(m.sessions.Guests())
+			if err != nil && !failed {
+				m.log.Warn("sessions may not survive a restart of this member", "err", err)
+			}
+			failed = err != nil
+			saveCheckpoint(m)
+			if err := m.inheritance.save(); err != nil {
+				m.log.Warn("failed to save the ACL inheritance setting in the data directory; will retry", "err", err)
+			}
 		}
 		if stopping {
 			return

@@ -17,7 +17,7 @@ import (
 const smallData = 1 << 10
 
 // checkDiskSpace returns an error if op must be rejected because this member's disk is nearly full,
-// or its data directory was deleted.
+// or one of its files is missing.
 func (t *Tier) checkDiskSpace(op *tiers.Op) error {
 	if err := t.cfg.Files.Err(); err != nil {
 		return fmt.Errorf("%w: member %s cannot store writes: %w: write to another member",

@@ -135,8 +135,8 @@ func openJournal(
 	return j, j.openForAppend(size, sizeOf(rs))
 }
 
-// watch adds the journal to files, and makes it stop writing once files reports a deletion. It must
-// be called before start.
+// watch adds the journal to files, and makes it stop writing while files reports a deletion. It
+// must be called before start.
 func (j *journal) watch(files *deletion.Watch) {
 	j.files = files
 	if j.file != nil {
@@ -189,7 +189,7 @@ func lastIncarnation(path string) (uint64, error) {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %s: not a number: restore the file from a backup, or start with an empty directory to resync from the cluster", ErrCorrupt, path)
+		return 0, fmt.Errorf("%w: %s: not a number: restore the file from a backup or, if the other members have a quorum, move the data directory aside and start with an empty one", ErrCorrupt, path)
 	}
 	return n, nil
 }
@@ -397,7 +397,7 @@ func (j *journal) run() {
 		switch {
 		case err == nil || !was.IsZero():
 		case errors.Is(err, deletion.ErrDeleted):
-			j.log.Error("rejecting writes to eventual routes until this member is restarted", "err", err)
+			j.log.Error("rejecting writes to eventual routes until the missing file is back", "err", err)
 		default:
 			j.log.Error("failed to write eventual tier records to disk; retrying (other members still have them)", "file", j.path, "err", err)
 		}
@@ -418,9 +418,10 @@ func (j *journal) flush(stopping bool) (err error) {
 	j.mu.Unlock()
 	// The dequeued records can safely be dropped after a write failure: they are also in the
 	// in-memory map, from which the whole journal is rewritten.
+	missing := j.files.Check(j.path)
 	switch due := stopping || time.Since(j.rewriteCheckedAt) >= retryDisk; {
-	case j.files.Check(j.path) != nil:
-		err = j.files.Err()
+	case missing != nil:
+		err = missing
 	case !j.failed.IsZero() && !due:
 		return nil
 	case !j.failed.IsZero():

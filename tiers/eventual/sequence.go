@@ -132,7 +132,7 @@ func readSequences(path string) (marks map[string]uint32, err error) {
 		return nil, fmt.Errorf("eventual: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &marks); err != nil {
-		return nil, fmt.Errorf("%w: %s: %w: restore the file from a backup, or restart the member with a new name and an empty directory", ErrCorrupt, path, err)
+		return nil, fmt.Errorf("%w: %s: %w: restore the file from a backup or, if the other members have a quorum, move the data directory aside and start the member with a new name and an empty directory", ErrCorrupt, path, err)
 	}
 	return marks, nil
 }

@@ -71,6 +71,7 @@ func newEngine(cfg Config) *engine {
 		diverged: func() error { return nil }, restoring: func() bool { return false },
 	}
 	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
+	e.disk.Files = cfg.Files
 	e.peers = transport.NewPeers(e.dialPeer)
 	return e
 }

@@ -125,7 +125,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	case <-f.started:
 		if n := f.installed.Add(1); n > 1 {
 			f.log.Error(
-				"received repeated snapshots from the leader without progress; check the logs of both members, and restart this one with an empty data directory if the problem persists",
+				"received repeated snapshots from the leader without progress; check the logs of both members; if the problem persists and the other members have a quorum, move this one's data directory aside and start it with an empty one",
 				"snapshots",
 				n,
 			)

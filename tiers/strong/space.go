@@ -71,7 +71,7 @@ func (r diskSpace) short() bool { return r.of().Short() }
 func (r diskSpace) String() string { return r.Member + " has " + r.of().String() }
 
 // measure updates the record of this member's free disk space. It first checks that the member's
-// files still exist, so that a member without writes detects a deletion too.
+// files still exist, so that a member without writes also notices their deletion and their return.
 func (s *spaceMonitor) measure(member string) error {
 	if err := s.cfg.Files.CheckAll(); err != nil {
 		return err

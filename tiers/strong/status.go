@@ -105,5 +105,5 @@ func (t *Tier) Figures() Metrics { return t.Metrics() }
 
 // DiskErr returns nil if this member's disk is healthy, and a *DiskError if a write has failed or
 // is stalled. If the member has halted permanently, it returns ErrCorrupt or an error about data
-// from a newer release.
+// from a newer release. While one of its files is missing, the error names that file.
 func (t *Tier) DiskErr() error { return diskTrouble(t.disk) }

@@ -37,7 +37,7 @@ func openStores(c *Config, segmentSize int) (*Stores, error) {
 }
 
 // corruptRemedy is the advice appended to ErrCorrupt errors.
-const corruptRemedy = "start this member with an empty data directory and --join to replicate from the cluster (see docs/membership.md); if no other member survives, run strata recover to salvage the intact data"
+const corruptRemedy = "put back any files that were moved; otherwise, if the other members have a quorum, move the directory aside and start this member with an empty data directory and --join (see docs/membership.md); if the quorum is permanently lost, run strata recover to salvage the intact data"
 
 // withRemedy appends recovery advice to errors about corrupt data or data from a newer release.
 func withRemedy(err error) error {

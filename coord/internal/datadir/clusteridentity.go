@@ -175,5 +175,5 @@ func (d *Dir) LostStateError(what string) error {
 	if _, err := os.Stat(filepath.Join(d.path, StrongDir)); err == nil {
 		alone = "run strata recover to continue from the remaining data, or " + alone
 	}
-	return fmt.Errorf("coord: %s: %w: %s, but %s shows that the member belonged to a cluster: move the whole directory away and start with an empty one and --join; if the cluster has no other members, %s", d.path, ErrLostState, what, ClusterFile, alone)
+	return fmt.Errorf("coord: %s: %w: %s, but %s shows that the member belonged to a cluster: check that its volumes are mounted, and put the files back; if they are gone and the other members have a quorum, move the whole directory away and start with an empty one and --join; if no other member has the data, %s", d.path, ErrLostState, what, ClusterFile, alone)
 }

@@ -58,12 +58,17 @@ var (
 		"%w: it contains ZooKeeper server data, which Strata cannot read", ErrForeignDir)
 )
 
+// corruptRemedy is the advice for a directory whose MetaFile is corrupt.
+const corruptRemedy = "restore the file from a backup or, if the other members have a quorum, move the directory aside and start with an empty one and --join"
+
 // Dir is an open data directory. Once the member runs, Meta and Update are safe for concurrent use.
 // The caller must serialize access to the cluster identity, and calls of RecordAlive.
 type Dir struct {
 	path  string
 	lock  *flock.Flock
 	files deletion.Watch
+	// metaFile is MetaFile after Claim, and nil before.
+	metaFile *deletion.Held
 
 	mu    sync.Mutex // guards meta once the member runs
 	meta  Meta
@@ -139,9 +144,9 @@ func StoredName(path string) string {
 // Path returns the path that was passed to Open.
 func (d *Dir) Path() string { return d.path }
 
-// Files returns the Watch that detects the deletion of the directory after Claim. The tiers add
-// their files to it. The member writes nothing to the directory after a deletion, so that an
-// emptied directory stays empty.
+// Files returns the Watch that detects missing files after Claim. The tiers add their files to it.
+// The member writes nothing to the directory while one is missing, so that an emptied directory
+// stays empty, and a copy stays unchanged.
 func (d *Dir) Files() *deletion.Watch { return &d.files }
 
 // IsNew reports whether the directory does not belong to a member yet.
@@ -158,8 +163,8 @@ func (d *Dir) Claim() (err error) {
 	if err != nil {
 		return err
 	}
-	d.files.Pin(d.path)
-	d.files.Require(filepath.Join(d.path, MetaFile))
+	d.files.Require(d.path) // so that an error names the directory if all of it is missing
+	d.metaFile = d.files.Hold(filepath.Join(d.path, MetaFile))
 	return nil
 }
 
@@ -229,13 +234,13 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 		if err := checkZooKeeper(d.path); err != nil {
 			return err
 		}
-		return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty directory", d.path, ErrForeignDir, MetaFile)
+		return fmt.Errorf("coord: %s: %w: it contains other files but no %s; if a member has used it, put that file back, and otherwise choose an empty directory", d.path, ErrForeignDir, MetaFile)
 	}
 	if err != nil {
 		return fmt.Errorf("coord: read %s: %w", path, err)
 	}
 	if err := json.Unmarshal(b, &d.meta); err != nil {
-		return fmt.Errorf("coord: %s: %w: %w: restore the file from a backup, or start with an empty directory to resynchronize from the cluster", path, ErrCorruptDir, err)
+		return fmt.Errorf("coord: %s: %w: %w: %s", path, ErrCorruptDir, err, corruptRemedy)
 	}
 	identity, err := hex.DecodeString(d.meta.Identity)
 	switch {
@@ -246,8 +251,8 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 		return fmt.Errorf("coord: %s: %w: invalid format %d: restore the file from a backup", path,
 			ErrCorruptDir, d.meta.Format)
 	case err != nil || len(identity) != 16 || d.meta.Name == "":
-		return fmt.Errorf("coord: %s: %w: the name or identity is missing: restore the file from a backup, or start with an empty directory to resynchronize from the cluster",
-			path, ErrCorruptDir)
+		return fmt.Errorf("coord: %s: %w: the name or identity is missing: %s",
+			path, ErrCorruptDir, corruptRemedy)
 	case name != "" && d.meta.Name != name:
 		return fmt.Errorf("coord: %s: %w: it was created by member %q, but this member is named %q: use that name, or another directory", d.path, ErrOtherName, d.meta.Name, name)
 	case !d.meta.Left.IsZero():
@@ -271,7 +276,8 @@ func (d *Dir) Save() error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", MetaFile, err)
 	}
-	if err := d.write(MetaFile, append(b, '\n')); err != nil {
+	err = d.metaFile.Replace(func() error { return WriteFile(d.path, MetaFile, append(b, '\n')) })
+	if err != nil {
 		return err
 	}
 	d.isNew = false
@@ -316,13 +322,14 @@ func (d *Dir) removeSpools() error {
 
 // Close releases the lock.
 func (d *Dir) Close() error {
+	d.metaFile.Close()
 	if d.lock == nil {
 		return nil
 	}
 	return d.lock.Unlock()
 }
 
-// write is like WriteFile, but fails if the directory has been deleted.
+// write is like WriteFile, but fails while a file of the directory is missing.
 func (d *Dir) write(name string, data []byte) error {
 	if err := d.files.CheckAll(); err != nil {
 		return fmt.Errorf("coord: write %s: %w", name, err)

@@ -73,10 +73,13 @@ func (e *exchange) recordAlive(ctx context.Context) {
 	saved := dir.savedVoters()
 	for {
 		stopping, list := ctx.Err() != nil, e.knownVoters()
-		err := dir.touchAlive()
-		if stopping || errors.Is(err, fs.ErrNotExist) || !slices.Equal(list.Voters, saved.Voters) {
-			if err = dir.saveVoters(list); err == nil {
-				saved, err = list, dir.touchAlive()
+		err := dir.files.CheckAll() // a copy of the directory must not look up to date
+		if err == nil {
+			err = dir.touchAlive()
+			if stopping || errors.Is(err, fs.ErrNotExist) || !slices.Equal(list.Voters, saved.Voters) {
+				if err = dir.saveVoters(list); err == nil {
+					saved, err = list, dir.touchAlive()
+				}
 			}
 		}
 		if err != nil {

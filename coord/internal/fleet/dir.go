@@ -30,16 +30,17 @@ const (
 // against other processes, and is safe for concurrent use.
 //
 // A new instance can start on a full disk, even if the directory or its lock cannot be created. It
-// makes no promise, and so never votes, until its state is saved. After the directory has been
-// deleted, nothing is saved again.
+// makes no promise, and so never votes, until its state is saved. Nothing is saved while the
+// directory or its state file is missing.
 type Dir struct {
 	path  string
 	files deletion.Watch
 
 	mu      sync.Mutex
-	lock    *flock.Flock // nil while a full disk prevents its creation; guarded by mu
-	state   State        // guarded by mu
-	unsaved bool         // state differs from the file; guarded by mu
+	lock    *flock.Flock   // nil while a full disk prevents its creation; guarded by mu
+	file    *deletion.Held // instanceFile, or nil until it exists; guarded by mu
+	state   State          // guarded by mu
+	unsaved bool           // state differs from the file; guarded by mu
 }
 
 // State is the persistent state of an instance, which is stored in instance.json.
@@ -116,7 +117,7 @@ func (d *Dir) read(prefix string) error {
 		return fmt.Errorf("coord: read %s: %w", file, err)
 	}
 	if err := json.Unmarshal(b, &d.state); err != nil || d.state.Name == "" {
-		return fmt.Errorf("coord: %s: %w: %w: remove the directory to start as a new instance",
+		return fmt.Errorf("coord: %s: %w: %w: restore the file from a backup or, if the other instances have a quorum, move the directory aside to start as a new instance",
 			file, datadir.ErrCorruptDir, errors.Join(err, errors.New("the instance name is missing")))
 	}
 	if d.state.Format != instanceFormat {
@@ -124,7 +125,7 @@ func (d *Dir) read(prefix string) error {
 			file, datadir.ErrOldProgram, d.state.Format,
 			instanceFormat)
 	}
-	d.files.Require(file)
+	d.holdFile()
 	if d.state.Cluster == "" && !d.state.Votes {
 		return d.readMemberCluster()
 	}
@@ -146,7 +147,7 @@ func (d *Dir) readMemberCluster() error {
 		Identity datadir.ClusterIdentity `json:"identity"`
 	}
 	if err := json.Unmarshal(b, &text); err != nil {
-		return fmt.Errorf("coord: read %s: %w: %w; remove %s to start as a new instance", file,
+		return fmt.Errorf("coord: read %s: %w: %w: restore the file from a backup or, if the other instances have a quorum, move %s aside to start as a new instance", file,
 			datadir.ErrCorruptDir, err, d.path)
 	}
 	d.state.Cluster = text.Identity.Cluster
@@ -177,7 +178,7 @@ func (d *Dir) checkOwnership() error {
 		return datadir.RoleError(d.path, "a member with a fixed role",
 			"open it with Role Voter or Replica, or give this instance another directory")
 	}
-	return fmt.Errorf("coord: %s: %w: it contains other files but no %s; choose an empty directory",
+	return fmt.Errorf("coord: %s: %w: it contains other files but no %s; if an instance has used it, put that file back, and otherwise choose an empty directory",
 		d.path, datadir.ErrForeignDir, instanceFile)
 }
 
@@ -250,11 +251,21 @@ func (d *Dir) save(s *State) error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", instanceFile, err)
 	}
-	if err := datadir.WriteFile(d.path, instanceFile, append(b, '\n')); err != nil {
-		return err
+	err = d.file.Replace(func() error {
+		return datadir.WriteFile(d.path, instanceFile, append(b, '\n'))
+	})
+	if err == nil {
+		d.holdFile()
 	}
-	d.files.Require(filepath.Join(d.path, instanceFile))
-	return nil
+	return err
+}
+
+// holdFile starts to watch instanceFile, which from then on identifies the directory.
+func (d *Dir) holdFile() {
+	if d.file == nil {
+		d.file = d.files.Hold(filepath.Join(d.path, instanceFile))
+		d.files.Require(d.path)
+	}
 }
 
 // lockLate creates and locks the directory of a new instance that has started on a full disk. The
@@ -293,6 +304,7 @@ func (d *Dir) Close() error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.file.Close()
 	if d.lock == nil {
 		return nil
 	}

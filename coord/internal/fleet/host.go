@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -78,6 +79,8 @@ type MemberConfig struct {
 	UpgradeWaits func(to strong.Level) (waits []string, complete bool)
 	// Stopping reports whether the instance has begun to hand over its vote.
 	Stopping func() bool
+	// Files watches the instance's own files, without which the member cannot restart.
+	Files *deletion.Watch
 }
 
 // Member is the cluster member that runs in an instance while it has a vote.

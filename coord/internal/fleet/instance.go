@@ -44,7 +44,7 @@ type Instance struct {
 	// awaitsSpace is set while the instance has a vote, but a full disk keeps its member from
 	// starting.
 	awaitsSpace atomic.Bool
-	logDeletion sync.Once
+	wasMissing  atomic.Bool // problem has last found a file missing
 
 	running     context.Context // canceled by Stop
 	stop        context.CancelFunc
@@ -202,10 +202,14 @@ const problemMemory = time.Minute
 
 // problem returns the reason why the instance is not, or would not be, a healthy voter, or "".
 func (i *Instance) problem() string {
-	if err := i.dir.files.CheckAll(); err != nil {
-		i.logDeletion.Do(func() {
-			i.log.Error("this instance cannot vote until it is restarted", "instance", i.name, "err", err)
-		})
+	err := i.dir.files.CheckAll()
+	switch was := i.wasMissing.Swap(err != nil); {
+	case err != nil && !was:
+		i.log.Error("this instance cannot vote until its files are back", "instance", i.name, "err", err)
+	case err == nil && was:
+		i.log.Info("this instance's files are back", "instance", i.name)
+	}
+	if err != nil {
 		return "disk: " + err.Error()
 	}
 	i.mu.Lock()
@@ -218,6 +222,14 @@ func (i *Instance) problem() string {
 		return last
 	}
 	return i.cfg.Host.Problem()
+}
+
+// MissingErr returns an error if one of the instance's own files was missing at the last check.
+func (i *Instance) MissingErr() error {
+	if err := i.dir.files.Err(); err != nil {
+		return fmt.Errorf("this instance cannot vote until its files are back: %w", err)
+	}
+	return nil
 }
 
 // MemberAddresses returns the addresses at which the cluster's members may be running.
@@ -258,6 +270,7 @@ func (i *Instance) startMember(ctx context.Context, t assignment) error {
 	c := &MemberConfig{
 		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
 		Methods: i.methods(), UpgradeWaits: i.upgradeWaits, Stopping: i.handover.stopping,
+		Files: &i.dir.files,
 	}
 	for _, f := range t.founders {
 		c.Join = append(c.Join, f.Address)
@@ -398,6 +411,9 @@ func (i *Instance) startVoting(ctx context.Context, t assignment) {
 	_ = retry.Sleep(ctx, responseGrace) // an accepted vote is taken even if ctx is canceled
 	err := i.CloseListener()
 	if err == nil {
+		err = i.dir.files.CheckAll() // never delete data in another directory
+	}
+	if err == nil {
 		err = os.RemoveAll(i.dir.memberPath()) // data from an earlier vote
 	}
 	if err == nil {
@@ -418,6 +434,9 @@ func (i *Instance) stopVoting(ctx context.Context, v *runningMember) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), memberStopTimeout)
 	defer cancel()
 	problem := v.member.Problem()
+	if i.dir.files.CheckAll() != nil {
+		problem = "" // the instance notices by itself when its files are back
+	}
 	i.mu.Lock()
 	i.voter, i.lastProblem, i.lastStopped = nil, problem, time.Now()
 	i.mu.Unlock()

@@ -93,7 +93,7 @@ func (e *exchange) reportRival(x *Status) {
 	}
 	e.mu.Unlock()
 	if due {
-		e.instance.log.Error("another cluster was recovered or restored in place of this one, and both can grant the same locks; stop the voters of one of them, and empty their directories",
+		e.instance.log.Error("another cluster was recovered or restored in place of this one, and both can grant the same locks; back up one of them, stop its voters, and move their directories aside",
 			"cluster", m.ClusterID(), "other", x.Cluster, "address", x.Address)
 	}
 }

@@ -1,12 +1,13 @@
-// Package deletion detects that the files of a running process have been deleted or replaced.
+// Package deletion detects that the files of a running process have been deleted, moved or
+// replaced, and that they are back.
 //
 // On Unix, writes to an open file keep succeeding after it was unlinked, but the data is lost when
 // the process exits. A member that continued would acknowledge writes and cast votes that it cannot
 // remember after a restart.
 //
 // Only a definite result of the file system is evidence: a path does not exist, or leads to another
-// file than before. Every other error is ignored, and a check has no timeout. Checks need no file
-// descriptor.
+// file than before. Every other error changes nothing, and a check has no timeout. Checks need no
+// file descriptor.
 package deletion
 
 import (
@@ -22,15 +23,20 @@ import (
 	"syscall"
 )
 
-// ErrDeleted indicates that a watched file has been deleted or replaced.
-var ErrDeleted = errors.New("the data directory was deleted or replaced")
+// ErrDeleted indicates that a watched file is missing: its path leads to no file, or to another one.
+var ErrDeleted = errors.New("stored data was deleted, moved or replaced")
 
-// Watch holds the files that a restart needs. The first deletion that it detects is permanent, so
-// all users of one Watch stop together. It is safe for concurrent use. The zero value is ready to
-// use, and a nil Watch detects nothing.
+// Watch holds the files that a restart needs. Once a check finds one of them missing, the Watch
+// reports that until a later check finds all of them in place, so all its users stop and resume
+// together. A copy does not count, because writes to the open original would not reach it.
+//
+// A Watch is safe for concurrent use. The zero value is ready to use, and a nil Watch detects
+// nothing.
 type Watch struct {
 	stat func(path string) (fs.FileInfo, error) // if nil, os.Stat is used
-	err  atomic.Pointer[error]
+	err  atomic.Pointer[error]                  // a new pointer for each finding; see CheckAll
+	// outer is a Watch whose files are needed too; see Include.
+	outer atomic.Pointer[Watch]
 
 	mu    sync.Mutex
 	files map[string]*file // by the path that the caller has passed; guarded by mu
@@ -42,7 +48,8 @@ type file struct {
 }
 
 // Pin watches that path keeps leading to its current file. The caller must keep that file open, or
-// a file below it if it is a directory. File systems may otherwise change or reuse its inode number.
+// a file below it if it is a directory. File systems may otherwise change or reuse its inode number;
+// see Hold.
 func (w *Watch) Pin(path string) {
 	if w != nil {
 		identity, _ := w.lookUp(path) // without an identity, a deletion is still detected
@@ -70,6 +77,9 @@ func (w *Watch) add(path string, identity fs.FileInfo) {
 	w.files[path] = &file{absolute, identity}
 }
 
+// Include makes CheckAll check the files of outer too, which may outlive w.
+func (w *Watch) Include(outer *Watch) { w.outer.Store(outer) }
+
 // Forget stops watching path. Call it before deleting the file, or replacing a pinned one.
 func (w *Watch) Forget(path string) {
 	if w != nil {
@@ -79,8 +89,8 @@ func (w *Watch) Forget(path string) {
 	}
 }
 
-// Err returns the deletion that an earlier check has detected, or nil. It wraps ErrDeleted. Err
-// does no I/O.
+// Err returns an error that names a missing file, as of the last check, or nil. It wraps
+// ErrDeleted. Err does no I/O.
 func (w *Watch) Err() error {
 	if w != nil {
 		if err := w.err.Load(); err != nil {
@@ -95,25 +105,45 @@ func (w *Watch) CheckAll() error {
 	if w == nil {
 		return nil
 	}
+	before := w.err.Load()
 	w.mu.Lock()
 	paths := slices.Sorted(maps.Keys(w.files))
 	w.mu.Unlock()
+	complete := true
 	for _, path := range paths {
-		if err := w.Check(path); err != nil {
-			return err
+		confirmed, err := w.check(path)
+		if err != nil {
+			return w.report(err)
 		}
+		complete = complete && confirmed
+	}
+	if err := w.outer.Load().CheckAll(); err != nil {
+		return w.report(err)
+	}
+	if complete {
+		w.err.CompareAndSwap(before, nil) // fails if a concurrent check has found a missing file
 	}
 	return w.Err()
 }
 
-// Check checks path with one system call if it is watched, and returns Err.
+// Check checks path with one system call if it is watched, and returns Err. While a file is
+// missing, it checks all files.
 func (w *Watch) Check(path string) error {
-	if err := w.Err(); w == nil || err != nil {
-		return err
+	if w == nil || w.Err() != nil {
+		return w.CheckAll()
 	}
+	if _, err := w.check(path); err != nil {
+		return w.report(err)
+	}
+	return w.Err()
+}
+
+// check returns an error if the file at path is missing. Otherwise it reports whether that is
+// certain.
+func (w *Watch) check(path string) (confirmed bool, err error) {
 	f := w.get(path)
 	if f == nil {
-		return nil
+		return true, nil
 	}
 	var finding string
 	switch now, err := w.lookUp(f.path); {
@@ -121,11 +151,18 @@ func (w *Watch) Check(path string) error {
 		finding = "no longer exists"
 	case err == nil && f.identity != nil && !os.SameFile(f.identity, now):
 		finding = "is not the one that this process has opened"
+	default:
+		return err == nil, nil
 	}
-	if finding != "" && w.get(path) == f { // otherwise its owner has deleted it meanwhile
-		w.err.CompareAndSwap(nil, new(fmt.Errorf("%w: %s %s", ErrDeleted, f.path, finding)))
+	if w.get(path) != f { // its owner has deleted or replaced it meanwhile
+		return false, nil
 	}
-	return w.Err()
+	return false, fmt.Errorf("%w: %s %s", ErrDeleted, f.path, finding)
+}
+
+func (w *Watch) report(err error) error {
+	w.err.Store(&err)
+	return err
 }
 
 func (w *Watch) get(path string) *file {

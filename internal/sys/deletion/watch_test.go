@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 )
@@ -44,10 +45,94 @@ func TestWatchDetectsDeletionAndReplacement(t *testing.T) {
 		if err := w.CheckAll(); !errors.Is(err, c.want) {
 			t.Errorf("%s: CheckAll() = %v, want %v", name, err, c.want)
 		}
-		w.Forget(path)
 		if err := w.Check("other"); !errors.Is(err, c.want) {
 			t.Errorf("%s: a later Check of another file = %v, want %v", name, err, c.want)
 		}
+	}
+}
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDeletionLastsUntilAllOriginalsAreBack(t *testing.T) {
+	var w, outer Watch
+	a, b := filepath.Join(t.TempDir(), "a"), filepath.Join(t.TempDir(), "b")
+	openFile(t, a)
+	openFile(t, b)
+	w.Pin(a)
+	outer.Pin(b)
+	w.Include(&outer)
+	must(t, os.Rename(a, a+".old"), os.Rename(b, b+".old"))
+	for _, step := range []struct {
+		name    string
+		change  func() error
+		missing string
+	}{
+		{"both are moved", func() error { return nil }, a},
+		{"one is copied back", func() error { return os.WriteFile(a, nil, 0o600) }, a},
+		{"one is back", func() error { return os.Rename(a+".old", a) }, b},
+	} {
+		must(t, step.change())
+		if err := w.Check(a); !errors.Is(err, ErrDeleted) || !strings.Contains(err.Error(), step.missing) {
+			t.Errorf("%s: Check() = %v, want ErrDeleted for %s", step.name, err, step.missing)
+		}
+	}
+	must(t, os.Rename(b+".old", b))
+	if err := errors.Join(w.Check(a), w.Err()); err != nil {
+		t.Errorf("Check() with both files back = %v, want nil", err)
+	}
+}
+
+func TestOnlyCompleteAndLatestCheckEndsDeletion(t *testing.T) {
+	var w Watch
+	w.Require("file")
+	missing := func(string) (fs.FileInfo, error) { return nil, fs.ErrNotExist }
+	for name, stat := range map[string]func(string) (fs.FileInfo, error){
+		"failed check": func(string) (fs.FileInfo, error) { return nil, syscall.EIO },
+		"overtaken check": func(string) (fs.FileInfo, error) {
+			w.stat = missing
+			w.CheckAll()
+			return nil, nil
+		},
+	} {
+		w.stat = missing
+		w.CheckAll()
+		w.stat = stat
+		if err := w.CheckAll(); !errors.Is(err, ErrDeleted) {
+			t.Errorf("%s: CheckAll() = %v, want ErrDeleted", name, err)
+		}
+	}
+}
+
+// On ext4, a new file gets the inode number of the last deleted one unless that is still open.
+func TestHeldFileIsReplacedOnlyByItsOwner(t *testing.T) {
+	var w Watch
+	path := filepath.Join(t.TempDir(), "file")
+	replace := func() error {
+		return errors.Join(os.WriteFile(path+".new", nil, 0o600), os.Rename(path+".new", path),
+			w.CheckAll())
+	}
+	must(t, replace())
+	h := w.Hold(path)
+	defer h.Close()
+	if err := errors.Join(h.Replace(replace), w.CheckAll()); err != nil {
+		t.Errorf("Replace() = %v, want nil", err)
+	}
+	must(t, os.Remove(path), os.WriteFile(path, nil, 0o600))
+	err := h.Replace(func() error {
+		t.Error("Replace has written while the file was missing")
+		return nil
+	})
+	if !errors.Is(err, ErrDeleted) {
+		t.Errorf("Replace() of a recreated file = %v, want ErrDeleted", err)
+	}
+	h.Forget()
+	if err := w.CheckAll(); err != nil {
+		t.Errorf("CheckAll() after Forget = %v, want nil", err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -27,6 +28,8 @@ type Disk struct {
 	// Probe, if not nil, syncs a small file on the same disk as the log; see hangs. It must be set
 	// before the first write to the log.
 	Probe func() error
+	// Files, if not nil, watches the member's files; see Missing. It must be set before any write.
+	Files *deletion.Watch
 
 	deadline            time.Duration
 	log                 *slog.Logger
@@ -104,8 +107,7 @@ func New(deadline time.Duration, log *slog.Logger, leads func(stalled time.Durat
 // a leader that another voter could replace.
 //
 // The write function can call Given before it starts, to skip work that was already abandoned, and
-// Land when it finishes, to learn whether its result will be used. If it returns
-// deletion.ErrDeleted, the member halts.
+// Land when it finishes, to learn whether its result will be used.
 func (d *Disk) Do(operation string, bounded bool, write func(f *Flight) error) error {
 	return d.DoSized(operation, 0, bounded, write)
 }
@@ -124,9 +126,6 @@ func (d *Disk) DoSized(operation string, size int, bounded bool, write func(f *F
 	// This goroutine cannot be joined, because a stalled system call cannot be interrupted.
 	go func() {
 		err := write(f)
-		if errors.Is(err, deletion.ErrDeleted) {
-			d.Spoil(err, deletedRemedy)
-		}
 		d.Land(f)
 		d.finish(f, err)
 		done <- err
@@ -225,7 +224,8 @@ func (d *Disk) finish(f *Flight, err error) {
 	defer d.mu.Unlock()
 	delete(d.flights, f)
 	d.done += f.size
-	if !f.affectsHealth() {
+	// Missing reports a missing file, and needs no further write to notice that it is back.
+	if !f.affectsHealth() || errors.Is(err, deletion.ErrDeleted) {
 		return
 	}
 	for other := range d.flights {
@@ -264,10 +264,11 @@ var errSkipped = errors.New("the disk write timed out while waiting for earlier 
 
 // StartEmpty is the advice for a member whose data is corrupt but can be replicated from the other
 // members.
-const StartEmpty = "restart it with an empty directory to replicate from the cluster"
+const StartEmpty = "if the other members have a quorum, move its data directory aside and start it with an empty directory to replicate from them; otherwise keep the directory, and see docs/backup.md"
 
-// deletedRemedy is the advice for a member whose data directory was deleted.
-const deletedRemedy = StartEmpty + `; if no other member has the data, first save it with "strata backup --stale"`
+// missingRemedy is the advice for a running member whose files are missing. All members may be
+// affected at once, so it must not suggest an empty directory.
+const missingRemedy = `put the original files back, and this member resumes by itself; restart it only once they are there; if they are gone and no other member has the data, save it with "strata backup --stale" before you stop this member`
 
 // ErrInvariant indicates that Raft attempted a write that its safety rules forbid.
 var ErrInvariant = errors.New("a Raft safety invariant was violated")
@@ -275,7 +276,7 @@ var ErrInvariant = errors.New("a Raft safety invariant was violated")
 // violated halts this member instead of performing a forbidden write, and returns the cause.
 func (d *Disk) violated(format string, args ...any) error {
 	d.Spoil(fmt.Errorf("%w: %s", ErrInvariant, fmt.Sprintf(format, args...)),
-		"keep a copy of its data directory, report this bug, and "+StartEmpty)
+		"report this bug; "+StartEmpty)
 	return d.Damage()
 }
 
@@ -298,14 +299,24 @@ func (d *Disk) Damage() error {
 	return d.damage
 }
 
-// Trouble returns the disk's current problem: the error that halted the member, an *Error for a
+// Missing returns an error that wraps deletion.ErrDeleted while one of the member's files is missing,
+// and otherwise nil. The member stores no entry, term or vote meanwhile. Unlike a halt, that ends
+// when the files are back. Missing does no I/O.
+func (d *Disk) Missing() error {
+	if err := d.Files.Err(); err != nil {
+		return fmt.Errorf("%w: %s", err, missingRemedy)
+	}
+	return nil
+}
+
+// Trouble returns the disk's current problem: the result of Damage or Missing, an *Error for a
 // stalled or failed write, or nil.
 func (d *Disk) Trouble() error {
+	if err := cmp.Or(d.Damage(), d.Missing()); err != nil {
+		return err
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.damage != nil {
-		return d.damage
-	}
 	now := time.Now()
 	var oldest *Flight
 	for f := range d.flights {

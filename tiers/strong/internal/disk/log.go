@@ -2,6 +2,7 @@ package disk
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -219,16 +220,18 @@ func (l *Log) get(index uint64, to *raft.Log) error {
 func (l *Log) retryGet(index uint64, to *raft.Log) error {
 	timeout := time.NewTimer(l.c.Disk.deadline)
 	defer timeout.Stop()
+	var reopenErr error
 	select {
 	case l.writing <- struct{}{}:
-		err := l.reopenIfFailed()
+		reopenErr = l.reopenIfFailed()
 		<-l.writing
-		if err != nil {
-			return err
-		}
 	case <-timeout.C:
 	}
-	return l.get(index, to)
+	// A store that cannot be reopened, as while its files are missing, may still be readable.
+	if err := l.get(index, to); err != nil {
+		return cmp.Or(reopenErr, err)
+	}
+	return nil
 }
 
 func (l *Log) StoreLog(x *raft.Log) error { return l.StoreLogs([]*raft.Log{x}) }
@@ -347,7 +350,7 @@ func (l *Log) write(size int, bounded bool, f func(raft.LogStore) error) error {
 		if l.c.Disk.Given(at) {
 			return errSkipped
 		}
-		if err := l.c.Disk.Damage(); err != nil {
+		if err := cmp.Or(l.c.Disk.Damage(), l.c.Disk.Files.Err()); err != nil {
 			return err
 		}
 		if err := l.reopenIfFailed(); err != nil {
@@ -405,12 +408,8 @@ func (l *Log) alignEnd(s raft.LogStore, first uint64) error {
 		return err
 	}
 	if covered+1 < first {
-		return fmt.Errorf(
-			"%w: the log ends at entry %d, but the next entry is %d: restart this member with an empty directory to replicate from the cluster",
-			storage.ErrCorrupt,
-			last,
-			first,
-		)
+		return fmt.Errorf("%w: this member's log ends at entry %d, but the next entry is %d: %s",
+			storage.ErrCorrupt, last, first, StartEmpty)
 	}
 	if last == 0 {
 		return nil

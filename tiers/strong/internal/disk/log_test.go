@@ -3,6 +3,8 @@ package disk
 import (
 	"errors"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -91,22 +93,20 @@ func TestLogHoldsExactlyTheAcknowledgedEntries(t *testing.T) {
 }
 
 // Entries or votes in a deleted directory would be acknowledged, and then lost in a restart.
-func TestMemberStoresNothingAfterItsDirectoryWasDeleted(t *testing.T) {
+func TestMemberStoresNothingWhileFileIsMissing(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		d := simdisk.New(1, time.Millisecond)
+		d, path := simdisk.New(1, time.Millisecond), filepath.Join(t.TempDir(), "file")
 		l := newLeaderLog(t, d)
 		_, store, _ := d.Open()
-		stable := Stable{StableStore: store, Disk: l.c.Disk}
-		d.SetHooks(simdisk.Hooks{Intercept: func(simdisk.Call) simdisk.Injection {
-			return simdisk.Injection{Err: deletion.ErrDeleted}
-		}})
-		_ = stable.Set(storage.ReachKey, []byte{1})
-		d.SetHooks(simdisk.Hooks{})
-		stable.SetTerm(5, nil)
+		stable, files := Stable{StableStore: store, Disk: l.c.Disk}, new(deletion.Watch)
+		l.c.Disk.Files = files
+		files.Require(path)
+		files.CheckAll()
 		for name, err := range map[string]error{
-			"Trouble":  l.c.Disk.Trouble(),
 			"StoreLog": l.StoreLog(&raft.Log{Index: 1, Term: 1}),
 			"a vote":   stable.Set([]byte(storage.VoteCandidateKey), []byte("a")),
+			"Trouble":  l.c.Disk.Trouble(),
+			"Unfit":    l.c.Disk.Unfit(),
 		} {
 			if !errors.Is(err, deletion.ErrDeleted) {
 				t.Errorf("%s = %v, want ErrDeleted", name, err)
@@ -114,6 +114,30 @@ func TestMemberStoresNothingAfterItsDirectoryWasDeleted(t *testing.T) {
 		}
 		if got := d.Used(); got != 0 {
 			t.Errorf("the disk holds %d bytes, want none", got)
+		}
+
+		if err := errors.Join(os.WriteFile(path, nil, 0o600), files.CheckAll()); err != nil {
+			t.Fatal(err)
+		}
+		if err := l.c.Disk.Trouble(); err != nil {
+			t.Errorf("Trouble() with the file back, before any write = %v, want nil", err)
+		}
+		if err := l.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil {
+			t.Errorf("StoreLog() with the file back = %v, want nil", err)
+		}
+	})
+}
+
+func TestEntryIsReadAgainIfLogCannotBeReopened(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		l := newLeaderLog(t, simdisk.New(1, time.Millisecond))
+		if err := l.c.Store.StoreLog(&raft.Log{Index: 1, Term: 1}); err != nil { // not cached
+			t.Fatal(err)
+		}
+		l.needsReopen = true
+		l.c.Reopen = func() (raft.LogStore, error) { return nil, deletion.ErrDeleted }
+		if err := l.retryGet(1, new(raft.Log)); err != nil {
+			t.Errorf("retryGet() = %v, want nil", err)
 		}
 	})
 }

@@ -155,6 +155,9 @@ func (s Stable) setUint64(key string, value uint64) error {
 }
 
 func (s Stable) write(key string, f func() error) error {
+	if err := s.Disk.Files.Err(); err != nil {
+		return err
+	}
 	target := OfStable
 	if key == storage.TermKey || key == storage.VoteTermKey || key == storage.VoteCandidateKey {
 		target = OfVote

@@ -35,7 +35,11 @@ func (d dataFS) Delete(dir, name string) error {
 	return nil
 }
 
+// Create creates a segment, but never in the place of a missing one.
 func (d dataFS) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	if err := d.watch.Check(filepath.Join(dir, name)); err != nil {
+		return nil, err
+	}
 	f, err := d.VFS.Create(dir, name, size)
 	return d.segment(dir, name, f, err)
 }
@@ -47,10 +51,24 @@ func (d dataFS) OpenWriter(dir, name string) (types.WritableFile, error) {
 
 func (d dataFS) OpenReader(dir, name string) (types.ReadableFile, error) {
 	f, err := d.VFS.OpenReader(dir, name)
-	if err == nil {
-		d.watch.Pin(filepath.Join(dir, name))
+	if err != nil {
+		return nil, err
 	}
-	return f, err
+	if err := d.pin(dir, name); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// pin watches a segment that has just been opened. It fails if the log is being reopened, and a copy
+// has taken the segment's place.
+func (d dataFS) pin(dir, name string) error {
+	path := filepath.Join(dir, name)
+	err := d.watch.Check(path)
+	if err == nil {
+		d.watch.Pin(path)
+	}
+	return err
 }
 
 func (d dataFS) segment(
@@ -62,7 +80,9 @@ func (d dataFS) segment(
 	s := &segmentFile{
 		WritableFile: f, flush: dataSync(f), metaPath: filepath.Join(dir, metaFile), watch: d.watch,
 	}
-	d.watch.Pin(filepath.Join(dir, name))
+	if err := d.pin(dir, name); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	if info, ok := segmentOf(name); ok {
 		s.onSync = func(end int64) { d.marks.flushed(info.ID, uint64(end)) }
 	}
@@ -119,8 +139,7 @@ func (f *segmentFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // Sync makes the written data durable, and then records its end offset so that the next startup can
-// tell corruption from a torn write (see syncMark). It fails if the log's directory has been
-// deleted.
+// tell corruption from a torn write (see syncMark). It fails if the log's directory is missing.
 func (f *segmentFile) Sync() error {
 	flush := f.flush
 	if flush == nil || !f.flushed.Load() {

@@ -129,9 +129,3 @@ func (r *remover) wait() {
 		r.hurry.Store(false)
 	}
 }
-
-// Close implements io.Closer.
-func (r *remover) Close() error {
-	r.wait()
-	return nil
-}

@@ -15,6 +15,8 @@ import (
 type dirScan struct {
 	stable stableState
 	log    logScan
+	// snapshot is the intact snapshot from which the log continues, or nil if there is none.
+	snapshot *snapshotFile
 }
 
 // scanDir verifies a data directory at startup without modifying it. It returns ErrCorrupt if
@@ -73,6 +75,7 @@ func (x *dirScan) checkSnapshots(o Options, snapshots []snapshotFile) (end uint6
 		case s.err != nil:
 			errs = append(errs, s.err)
 		case Leads(x.log.first, x.log.last, s.meta.Index, end):
+			x.snapshot = &s
 			return end, nil
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -40,16 +41,36 @@ type Snapshots struct {
 	watch    *deletion.Watch
 	log      hclog.Logger
 	removals *remover
+
+	mu      sync.Mutex
+	current *currentSnapshot // nil if there is no snapshot; guarded by mu
 }
 
-func newSnapshots(o Options) (*Snapshots, error) {
+// newSnapshots opens the store. current is the snapshot that scanDir has chosen, or nil.
+func newSnapshots(o Options, current *snapshotFile) (*Snapshots, error) {
 	log := o.Logger.Named("snapshots")
 	s := &Snapshots{
 		dir: filepath.Join(o.Dir, snapshotsDir), fs: o.fs, watch: o.Files, log: log,
 		removals: &remover{log: log},
 	}
-	s.watch.Require(s.dir)
-	return s, removeUnfinished(s.dir)
+	if err := removeUnfinished(s.dir); err != nil {
+		return nil, err
+	}
+	s.setCurrent(current)
+	return s, nil
+}
+
+// Close waits for pending deletions, and closes the files of the current snapshot.
+func (s *Snapshots) Close() error {
+	s.removals.wait()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current != nil {
+		for _, f := range s.current.files {
+			f.Close()
+		}
+	}
+	return nil
 }
 
 // removeUnfinished deletes the partial snapshots that a crash has left in dir.
@@ -69,6 +90,9 @@ func (s *Snapshots) Create(
 	if err := s.watch.CheckAll(); err != nil {
 		return nil, err
 	}
+	if err := s.ensureDir(); err != nil {
+		return nil, fmt.Errorf("create the directory for snapshots: %w", err)
+	}
 	made, err := newSink(s.fs, s.dir, raft.SnapshotMeta{
 		Version: v, ID: fmt.Sprintf("%d-%d-%d", term, index, time.Now().UnixMilli()),
 		Index: index, Term: term, Configuration: c, ConfigurationIndex: configIndex,
@@ -76,15 +100,25 @@ func (s *Snapshots) Create(
 	if err != nil {
 		return nil, fmt.Errorf("create a snapshot: %w", err)
 	}
+	made.stored = s.stored
 	return made, nil
 }
 
-// List returns the snapshots whose metadata is readable, newest first.
-func (s *Snapshots) List() (metas []*raft.SnapshotMeta, err error) {
-	all, err := listSnapshots(s.dir)
-	if len(all) == 0 {
-		err = cmp.Or(s.watch.Check(s.dir), err) // a missing directory lists as empty
+// ensureDir recreates the store's directory, which a cleanup job may have deleted while it was
+// empty. It does not recreate the data directory.
+func (s *Snapshots) ensureDir() error {
+	if err := os.Mkdir(s.dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
 	}
+	return s.fs.SyncDir(filepath.Dir(s.dir)) // even if it exists: an earlier sync may have failed
+}
+
+// List returns the snapshots whose metadata is readable, newest first. It returns
+// deletion.ErrDeleted if the current one is missing.
+func (s *Snapshots) List() (metas []*raft.SnapshotMeta, err error) {
+	s.mu.Lock()
+	all, err := s.list()
+	s.mu.Unlock()
 	for _, x := range all {
 		if x.err != nil {
 			s.log.Warn("ignoring a snapshot whose metadata is unreadable", "err", x.err)
@@ -115,10 +149,22 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 }
 
 // Remove deletes a snapshot in the background. It renames the snapshot first, so that a restart
-// never sees a partially deleted one.
+// never sees a partially deleted one. It fails while a watched file is missing.
 func (s *Snapshots) Remove(id string) error {
-	old := filepath.Join(s.dir, id)
-	if err := os.Rename(old, old+unfinished); err != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	old, current := filepath.Join(s.dir, id), s.current
+	err := s.watch.CheckAll()
+	if err == nil {
+		err = s.release(old)
+	}
+	if err == nil {
+		err = os.Rename(old, old+unfinished)
+	}
+	if err != nil {
+		if s.current != current {
+			s.setCurrent(&current.snapshotFile)
+		}
 		return fmt.Errorf("remove a snapshot: %w", err)
 	}
 	s.removals.remove(old+unfinished, func() error { return os.RemoveAll(old + unfinished) })

@@ -48,7 +48,7 @@ func TestSnapshotsHaveTheFormatOfRaftsStore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ours, err := newSnapshots(Options{Dir: dir, Logger: hclog.NewNullLogger()})
+	ours, err := newSnapshots(Options{Dir: dir, Logger: hclog.NewNullLogger()}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,6 +28,8 @@ type sink struct {
 	buffer *bufio.Writer
 	sum    hash.Hash64
 	dirty  int // bytes written since the last sync
+	// stored, if not nil, is called once the snapshot has its final name.
+	stored func(*snapshotFile)
 }
 
 // newSink starts a snapshot in the directory parent, which must exist.
@@ -81,6 +83,9 @@ func (s *sink) Close() error {
 	if err != nil {
 		return fmt.Errorf("store snapshot %s: %w", s.meta.ID,
 			errors.Join(err, os.RemoveAll(s.dir+unfinished)))
+	}
+	if s.stored != nil {
+		s.stored(&snapshotFile{path: s.dir, meta: s.meta})
 	}
 	return s.fs.SyncDir(filepath.Dir(s.dir))
 }

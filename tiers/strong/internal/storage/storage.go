@@ -10,7 +10,8 @@
 // space, unless the directory is new or the file system copies on write.
 //
 // A write to the log or the stable store succeeds only if that store is still in the directory
-// after the sync, and otherwise returns deletion.ErrDeleted. Only Open creates the directories.
+// after the sync, and otherwise returns deletion.ErrDeleted. Only Open creates the directories,
+// except that a new snapshot recreates snapshots/.
 package storage
 
 import (
@@ -105,10 +106,10 @@ func Open(o Options) (_ *Stores, err error) {
 	s.closers = append(s.closers, log)
 	s.Reopen = log.reopen
 
-	if s.Snapshots, err = newSnapshots(o); err != nil {
+	if s.Snapshots, err = newSnapshots(o, found.snapshot); err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", o.Dir, err)
 	}
-	s.closers = append(s.closers, s.Snapshots.removals)
+	s.closers = append(s.closers, s.Snapshots)
 
 	// Create the stable store last, so that its presence proves that the other stores were created.
 	path := filepath.Join(o.Dir, stableFile)

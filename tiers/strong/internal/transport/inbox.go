@@ -25,7 +25,7 @@ func (t *Transport) SetHeartbeatHandler(func(raft.RPC)) {}
 // receives it.
 func (t *Transport) handleHeartbeat(rpc raft.RPC) {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || !t.c.Admits(rpc) || req.Term != t.c.Term() {
+	if !ok || t.c.Admit(rpc) != nil || req.Term != t.c.Term() {
 		select {
 		case t.injected <- rpc:
 		case <-t.closed:
@@ -97,8 +97,8 @@ func (t *Transport) commitBeforeWrite(rpc raft.RPC) {
 
 // prepare readies an incoming RPC for Config.Settled, or returns the error with which to reject it.
 func (t *Transport) prepare(rpc raft.RPC) error {
-	if !t.c.Admits(rpc) {
-		return ErrNotAdmitted
+	if err := t.c.Admit(rpc); err != nil {
+		return err
 	}
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:

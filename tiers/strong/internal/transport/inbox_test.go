@@ -74,7 +74,9 @@ func TestRejectedAppendCommitsNothing(t *testing.T) {
 		faketime.Test(t, func(t *testing.T) {
 			trans, stop := open(t, simnet.New(1), "10.0.0.1")
 			defer stop()
-			trans.c.Admits = func(raft.RPC) bool { return want != ErrNotAdmitted }
+			if want == ErrNotAdmitted {
+				trans.c.Admit = func(raft.RPC) error { return want }
+			}
 			trans.c.CommitIndex = func() uint64 { return 0 }
 			trans.c.DiskBound = func() bool { return true }
 			responses := make(chan raft.RPCResponse, 1)

@@ -61,8 +61,9 @@ type Config struct {
 	Follows func(id raft.ServerID, term uint64) bool
 	// Unfit returns an error if this member must not campaign in an election.
 	Unfit func() error
-	// Admits reports whether an incoming RPC may be delivered to Raft; see ErrNotAdmitted.
-	Admits func(raft.RPC) bool
+	// Admit returns the error with which to reject an incoming RPC, such as ErrNotAdmitted, or nil if
+	// the RPC may be delivered to Raft.
+	Admit func(raft.RPC) error
 	// Settled may modify an incoming RPC before Raft receives it. If it returns true, it has
 	// responded to the RPC, and Raft does not receive it.
 	Settled func(raft.RPC) bool

@@ -23,7 +23,7 @@ func open(t *testing.T, n *simnet.Net, ip string) (trans *Transport, stop func()
 	trans = New(Config{
 		Port: port, Advertise: addr, Logger: hclog.NewNullLogger(), Pause: time.Second,
 		Unfit:   func() error { return nil },
-		Admits:  func(raft.RPC) bool { return true },
+		Admit:   func(raft.RPC) error { return nil },
 		Settled: func(raft.RPC) bool { return false },
 		Term:    func() uint64 { return 1 }, LastIndex: func() uint64 { return 0 },
 	})
