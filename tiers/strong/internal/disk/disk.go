@@ -299,9 +299,9 @@ func (d *Disk) Damage() error {
 	return d.damage
 }
 
-// Missing returns an error that wraps deletion.ErrDeleted while one of the member's files is missing,
-// and otherwise nil. The member stores no entry, term or vote meanwhile. Unlike a halt, that ends
-// when the files are back. Missing does no I/O.
+// Missing returns an error that wraps deletion.ErrDeleted while one of the member's files is
+// missing, and otherwise nil. The member stores no entry, term or vote meanwhile. Unlike a halt,
+// that ends when the files are back. Missing does no I/O.
 func (d *Disk) Missing() error {
 	if err := d.Files.Err(); err != nil {
 		return fmt.Errorf("%w: %s", err, missingRemedy)
