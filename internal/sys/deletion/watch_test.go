@@ -89,13 +89,20 @@ func TestDeletionLastsUntilAllOriginalsAreBack(t *testing.T) {
 
 func TestOnlyCompleteAndLatestCheckEndsDeletion(t *testing.T) {
 	var w Watch
-	w.Require("file")
+	w.Require("first")
+	w.Require("last")
 	missing := func(string) (fs.FileInfo, error) { return nil, fs.ErrNotExist }
 	for name, stat := range map[string]func(string) (fs.FileInfo, error){
-		"failed check": func(string) (fs.FileInfo, error) { return nil, syscall.EIO },
+		"failed check": func(path string) (fs.FileInfo, error) {
+			if filepath.Base(path) == "first" {
+				return nil, syscall.EIO
+			}
+			return nil, nil
+		},
 		"overtaken check": func(string) (fs.FileInfo, error) {
 			w.stat = missing
 			w.CheckAll()
+			w.stat = func(string) (fs.FileInfo, error) { return nil, nil }
 			return nil, nil
 		},
 	} {
@@ -119,8 +126,12 @@ func TestHeldFileIsReplacedOnlyByItsOwner(t *testing.T) {
 	must(t, replace())
 	h := w.Hold(path)
 	defer h.Close()
+	previous := h.file.Load()
 	if err := errors.Join(h.Replace(replace), w.CheckAll()); err != nil {
 		t.Errorf("Replace() = %v, want nil", err)
+	}
+	if err := previous.Close(); !errors.Is(err, fs.ErrClosed) {
+		t.Errorf("Close() of the replaced file = %v, want ErrClosed", err)
 	}
 	must(t, os.Remove(path), os.WriteFile(path, nil, 0o600))
 	err := h.Replace(func() error {
@@ -168,5 +179,13 @@ func TestChangeOfWorkingDirectoryIsNoEvidence(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := w.CheckAll(); err != nil {
 		t.Errorf("CheckAll() = %v, want nil", err)
+	}
+}
+
+func TestHoldWatchesFileThatItCannotOpen(t *testing.T) {
+	var w Watch
+	defer w.Hold(filepath.Join(t.TempDir(), "file")).Close()
+	if err := w.CheckAll(); !errors.Is(err, ErrDeleted) {
+		t.Errorf("CheckAll() = %v, want ErrDeleted", err)
 	}
 }

@@ -107,7 +107,9 @@ func TestDeletionOfAnyStoreFileIsDetected(t *testing.T) {
 			if err := files.CheckAll(); !errors.Is(err, deletion.ErrDeleted) {
 				t.Errorf("restarted %v: CheckAll without the %s = %v, want ErrDeleted", restarted, name, err)
 			}
-			// On ext4, the copy would get the same inode number if the original were not open.
+			if _, err := s.Snapshots.List(); name == "snapshot metadata" && !errors.Is(err, deletion.ErrDeleted) {
+				t.Errorf("restarted %v: List without the %s = %v, want ErrDeleted", restarted, name, err)
+			}
 			if err := os.WriteFile(paths[0], content, 0o600); err != nil {
 				t.Fatal(err)
 			}
