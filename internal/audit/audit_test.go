@@ -8,12 +8,15 @@ import (
 	"log/slog"
 	"net/url"
 	"regexp"
+	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/logqueue"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -231,6 +234,78 @@ func TestStalledOutputNeitherBlocksNorLosesRecordsSilently(t *testing.T) {
 	if written := strings.Count(got, "who=digest:web"); written+dropped != writes {
 		t.Errorf("%d records were written and %d reported as dropped, want a total of %d", written,
 			dropped, writes)
+	}
+}
+
+// multi returns a transaction that deletes n znodes, whose paths have at least the given length.
+func multi(n, pathLength int) *tiers.Txn {
+	paths := make([]string, n)
+	for i := range paths {
+		paths[i] = fmt.Sprintf("/%0*d", pathLength-1, i)
+	}
+	return deletion(ordinary, paths...)
+}
+
+func TestBurstOfMultisFitsInQueue(t *testing.T) {
+	const multis, ops = 100, 1000
+	faketime.Test(t, func(t *testing.T) {
+		out := &stalledOutput{resume: make(chan struct{})}
+		queued := logqueue.Open(slog.New(slog.NewTextHandler(out, nil)))
+		l, txn := New(queued.Logger, true), multi(ops, 40)
+		for range multis {
+			l.Observe(t.Context(), new(Origin), txn, applied)
+		}
+		close(out.resume)
+		queued.Close(t.Context())
+		if got := strings.Count(out.text.String(), WriteMessage); got != multis*ops {
+			t.Errorf("%d records were written, want %d", got, multis*ops)
+		}
+	})
+}
+
+func liveHeap() int {
+	runtime.GC()
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+func TestMemoryIsBoundedBehindStalledOutput(t *testing.T) {
+	const maxHeap = 22 << 20 // a share of 16 MiB, and the allocator's rounding
+	acl := []tiers.ACL{{Who: identity.Subject("CN=" + strings.Repeat("a", 200))}}
+	for name, next := range map[string]func() *tiers.Txn{
+		"single writes": func() *tiers.Txn { return multi(1, 8) },
+		"multis":        func() *tiers.Txn { return multi(1000, 8) },
+		"long paths":    func() *tiers.Txn { return multi(100, 1000) },
+		"ACLs": func() *tiers.Txn {
+			return &tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetACL, Path: "/a", ACL: slices.Repeat(acl, 4)}}}
+		},
+		"large values": func() *tiers.Txn {
+			return &tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: "/a", Data: make([]byte, 1024)}}}
+		},
+		"unrecorded operations": func() *tiers.Txn {
+			txn := multi(100, 8)
+			for i := range 99 {
+				txn.Ops[i] = tiers.Op{Kind: tiers.OpCheck, Path: tiers.PiecesPath}
+			}
+			return txn
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				out := &stalledOutput{resume: make(chan struct{})}
+				queued := logqueue.Open(slog.New(slog.NewTextHandler(out, nil)))
+				l, before := New(queued.Logger, true), liveHeap()
+				for n := 0; queued.Dropped(nil) == 0 && n < 100_000; n++ {
+					l.Observe(t.Context(), new(Origin), next(), applied)
+				}
+				if used := liveHeap() - before; used > maxHeap {
+					t.Errorf("the full queue uses %d bytes, want at most %d", used, maxHeap)
+				}
+				queued.Close(t.Context())
+				close(out.resume)
+			})
+		})
 	}
 }
 

@@ -29,5 +29,6 @@
 //
 // A result usually arrives on the goroutine that applies the Raft log, which must not wait for I/O.
 // The member's logger is therefore queued; see package logqueue. Administrators have their own
-// share of the queue, so other clients cannot displace their records.
+// share of the queue, so other clients cannot displace their records. A transaction is one item of
+// the queue, and its records are built only when they are written, so a burst of multis fits.
 package audit

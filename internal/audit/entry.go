@@ -8,8 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/tiers"
 )
+
+// The approximate sizes in bytes of an entry, an operation and one of its details, without text.
+const entrySize, operationSize, detailSize = 250, 80, 48
 
 // entry holds the records of one transaction, which share their client.
 type entry struct {
@@ -38,7 +42,7 @@ func newEntry(c client, session tiers.SessionID, ops []operation) *entry {
 
 // operationsOf returns the operations to record, or none if they would change nothing.
 func operationsOf(all []tiers.Op) []operation {
-	var ops []operation
+	ops := make([]operation, 0, len(all))
 	changes := false
 	for i := range all {
 		op := &all[i]
@@ -121,20 +125,33 @@ func (e *entry) attrs(i int) []slog.Attr {
 	return attrs
 }
 
-// write logs the entry's records.
-func (e *entry) write(h slog.Handler, admin bool) {
-	ctx := Context(context.Background(), admin)
-	if !h.Enabled(ctx, slog.LevelInfo) {
-		return
-	}
-	client := e.client.attrs()
+// write logs the records of a completed entry. They are queued as one item.
+func (e *entry) write(logger *slog.Logger, admin bool) {
+	header := slog.NewRecord(e.ended, slog.LevelInfo, WriteMessage, 0)
+	logqueue.WriteBatch(Context(context.Background(), admin), logger, header, e)
+}
+
+// Len implements logqueue.Batch.
+func (e *entry) Len() int { return len(e.ops) }
+
+// Size implements logqueue.Batch.
+func (e *entry) Size() int {
+	c := &e.client
+	size := entrySize + len(c.who) + len(c.from) + len(c.tag) + cap(e.ops)*operationSize
 	for i := range e.ops {
-		r := slog.NewRecord(e.ended, slog.LevelInfo, WriteMessage, 0)
-		r.AddAttrs(client...)
-		r.AddAttrs(e.attrs(i)...)
-		r.AddAttrs(slog.Duration("took", e.ended.Sub(e.began).Round(time.Millisecond)))
-		_ = h.Handle(ctx, r) // a failure of the log output cannot be logged
+		size += len(e.ops[i].path)
+		for _, a := range e.ops[i].details {
+			size += detailSize + len(a.Value.String())
+		}
 	}
+	return size
+}
+
+// AddAttrs implements logqueue.Batch.
+func (e *entry) AddAttrs(r *slog.Record, i int) {
+	r.AddAttrs(e.client.attrs()...)
+	r.AddAttrs(e.attrs(i)...)
+	r.AddAttrs(slog.Duration("took", e.ended.Sub(e.began).Round(time.Millisecond)))
 }
 
 const (

@@ -69,7 +69,7 @@ func (l *Log) Observe(ctx context.Context, from *Origin, txn *tiers.Txn, p *tier
 	}
 	p.Then(func(r tiers.Receipt, err error) {
 		e.complete(&r, err)
-		e.write(l.logger.Handler(), admin)
+		e.write(l.logger, admin)
 	})
 }
 
@@ -99,6 +99,6 @@ func (l *Log) BeginReconfig(ctx context.Context, r *tiers.Reconfig) (end func(er
 	return func(err error) {
 		admin := err == nil || tiers.IsSuper(r.Caller) // any client can be refused
 		e.complete(new(tiers.Receipt), err)
-		e.write(l.logger.Handler(), admin)
+		e.write(l.logger, admin)
 	}
 }

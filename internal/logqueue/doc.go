@@ -10,7 +10,8 @@
 //
 // The queue has a [Share] for each class of records, so that a flood in one class cannot displace
 // another. A record that does not fit is dropped and counted, and so is one that the output fails
-// to write. The count is logged as soon as the output accepts it.
+// to write. The count is logged as soon as the output accepts it. Records that arise together
+// can be queued as a [Batch], which needs less space. The count is always in records.
 //
 // # Nested components
 //

@@ -49,7 +49,8 @@ func Open(output *slog.Logger) *Log {
 }
 
 // Wrap replaces Logger with wrap(Logger), for a wrapper that never blocks. Unlike the wrapper
-// itself, the new Logger still shares its queue with nested components. Call Wrap before using l.
+// itself, the new Logger still shares its queue with nested components. The wrapper receives a
+// [Batch] as one record, which it must pass on unchanged. Call Wrap before using l.
 func (l *Log) Wrap(wrap func(*slog.Logger) *slog.Logger) {
 	l.Logger = slog.New(&gate{wrap(l.Logger).Handler(), l})
 }
@@ -67,9 +68,9 @@ func (l *Log) Close(ctx context.Context) {
 
 // Dropped returns the number of records that l and other have dropped. other may be nil.
 func (l *Log) Dropped(other *Log) uint64 {
-	n := l.queue.droppedItems()
+	n := l.queue.droppedRecords()
 	if other != nil && other.queue != l.queue {
-		n += other.queue.droppedItems()
+		n += other.queue.droppedRecords()
 	}
 	return n
 }
@@ -136,6 +137,10 @@ func (e *enqueuer) Enabled(ctx context.Context, level slog.Level) bool {
 }
 
 func (e *enqueuer) Handle(ctx context.Context, r slog.Record) error {
+	if b := batchOf(&r); b != nil {
+		e.addBatch(ctx, &r, b)
+		return nil
+	}
 	resolved, size := slog.NewRecord(r.Time, r.Level, r.Message, r.PC), recordSize+len(r.Message)
 	r.Attrs(func(a slog.Attr) bool {
 		a = resolve(a)
@@ -143,7 +148,7 @@ func (e *enqueuer) Handle(ctx context.Context, r slog.Record) error {
 		size += sizeOf(a)
 		return true
 	})
-	e.queue.add(item{share: shareOf(ctx), size: size, write: func() error {
+	e.queue.add(item{share: shareOf(ctx), records: 1, size: size, write: func(int) error {
 		return e.derived().Handle(context.WithoutCancel(ctx), resolved)
 	}})
 	return nil

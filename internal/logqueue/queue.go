@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// shareBytes is the size of each share, enough for about 20,000 audit records.
+	// shareBytes is the size of each share, enough for the audit records of about 25,000 single
+	// writes, or of 170,000 operations in large transactions. The last item may exceed it.
 	shareBytes = 16 << 20
 	// stallTimeout is how long a flush waits for an output that makes no progress.
 	stallTimeout = 2 * time.Second
@@ -41,24 +42,25 @@ func shareOf(ctx context.Context) Share {
 // counts holds a number for each share.
 type counts [shares]int
 
-// item is one call of the output.
+// item holds one or more records, each of which is one call of the output.
 type item struct {
-	write func() error
-	share Share
-	size  int // approximate memory use in bytes
+	write   func(record int) error
+	records int
+	share   Share
+	size    int // approximate memory use in bytes
 }
 
 // queue calls an output from one goroutine, which runs only while there are items.
 type queue struct {
-	// report notifies the output of the items that were lost before the given time.
+	// report notifies the output of the records that were lost before the given time.
 	report func(at time.Time, lost counts) error
 
 	mu         sync.Mutex // guards the following fields
 	items      []item
-	pending    int    // items that are queued or being written
-	bytes      counts // the size of the pending items
+	pending    int    // records that are queued or being written
+	bytes      counts // the size of the items with pending records
 	unreported counts
-	dropped    uint64        // all items that were ever lost
+	dropped    uint64        // all records that were ever lost
 	steps      uint64        // calls of the output that have returned
 	draining   bool          // the goroutine is running
 	stalled    bool          // a flush has timed out since the last step
@@ -66,7 +68,7 @@ type queue struct {
 	closed     bool
 }
 
-// add queues an item, or counts it as lost. It never blocks.
+// add queues an item, or counts its records as lost. It never blocks.
 func (q *queue) add(x item) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -74,10 +76,10 @@ func (q *queue) add(x item) {
 		return
 	}
 	if q.bytes[x.share] >= shareBytes {
-		q.countLoss(x.share)
+		q.countLoss(x.share, x.records)
 		return
 	}
-	q.pending++
+	q.pending += x.records
 	q.bytes[x.share] += x.size
 	q.items = append(q.items, x)
 	if !q.draining {
@@ -86,26 +88,28 @@ func (q *queue) add(x item) {
 	}
 }
 
-func (q *queue) countLoss(s Share) {
-	q.unreported[s]++
-	q.dropped++
+func (q *queue) countLoss(s Share, records int) {
+	q.unreported[s] += records
+	q.dropped += uint64(records)
 }
 
-// drain writes batches of items until the queue is empty. It reports losses after the batch that
+// drain writes rounds of items until the queue is empty. It reports losses after the round that
 // preceded them. A failed report is repeated only with the next item, because an output that has
 // failed usually keeps failing.
 func (q *queue) drain() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for reportFailed := false; len(q.items) > 0 || q.unreported != (counts{}) && !reportFailed; {
-		batch, lost, at := q.items, q.unreported, time.Now()
+		round, lost, at := q.items, q.unreported, time.Now()
 		q.items, q.unreported = nil, counts{}
-		for i, x := range batch {
-			batch[i] = item{}
-			if !q.step(x.write) {
-				q.countLoss(x.share)
+		for i, x := range round {
+			round[i] = item{}
+			for record := range x.records {
+				if !q.step(func() error { return x.write(record) }) {
+					q.countLoss(x.share, 1)
+				}
+				q.pending--
 			}
-			q.pending--
 			q.bytes[x.share] -= x.size
 		}
 		reportFailed = lost != (counts{}) && !q.step(func() error { return q.report(at, lost) })
@@ -141,14 +145,14 @@ func (q *queue) notifyFlushes() {
 	}
 }
 
-// flush waits until the pending items are written, the output has stalled, or ctx is done. Nested
+// flush waits until the pending records are written, the output has stalled, or ctx is done. Nested
 // components flush one after the other, so only the first one waits for a stalled output.
 func (q *queue) flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	last := q.steps + uint64(q.pending) + 2 // they are in two batches, each with a report of losses
+	last := q.steps + uint64(q.pending) + 2 // they are in two rounds, each with a report of losses
 	for q.draining && q.steps < last && !q.stalled && ctx.Err() == nil {
 		if q.progress == nil {
 			q.progress = make(chan struct{})
@@ -176,7 +180,7 @@ func (q *queue) close(ctx context.Context) {
 	q.closed = true
 }
 
-func (q *queue) droppedItems() uint64 {
+func (q *queue) droppedRecords() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.dropped

@@ -39,7 +39,10 @@ func OpenTracer(tracer *traffic.Tracer, log *slog.Logger) *Tracer {
 func (t *Tracer) Begin(ctx context.Context, s *traffic.Step) (string, func(time.Time, error)) {
 	id, end := t.output.Begin(ctx, s)
 	return id, func(at time.Time, err error) {
-		t.queue.add(item{size: spanSize, write: func() error { end(at, err); return nil }})
+		t.queue.add(item{records: 1, size: spanSize, write: func(int) error {
+			end(at, err)
+			return nil
+		}})
 	}
 }
 
