@@ -39,10 +39,11 @@ type Coordinator struct {
 	// limit is the timeout of that wait.
 	Waiting func(s System, limit time.Duration)
 	// Warn, if not nil, is called with each warning of the rehearsal that precedes a switch, with
-	// each stop command that is slow to return, and with the reason for a fallback.
+	// each stop command that is slow to return, while no majority responds, and with the reason for
+	// a fallback.
 	Warn func(text string)
 
-	heartbeats bool // see driving
+	contact *contact // nil unless the coordinator drives a switch
 }
 
 // Result is one server's response to a step. Exactly one of Response and Err is set.
@@ -101,12 +102,11 @@ func (c *Coordinator) multicast(
 	ctx context.Context, to []Peer, q Request, enough func(*Result) bool,
 	grace func(took time.Duration) time.Duration,
 ) []Result {
-	q.Peers, q.Version, q.Heartbeat = c.Peers, protocolVersion, c.heartbeats
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	if c.heartbeats {
+	if c.isDriving() {
 		for _, p := range c.Peers {
 			calls.Go(func() { c.ping(ctx, p.Name, func() {}) })
 		}
@@ -118,10 +118,7 @@ func (c *Coordinator) multicast(
 		watchPending[p.Name] = func() { c.cancelIfSilent(ctx, cancel, p.Name, &calls) }
 		calls.Go(func() {
 			defer cancel(nil)
-			r, err := c.Transport.Call(ctx, p.Name, &q)
-			if err != nil {
-				r = nil
-			}
+			r, err := c.deliver(ctx, p.Name, q)
 			arrived <- Result{p, r, blameSilence(ctx, err)}
 		})
 	}
@@ -160,9 +157,7 @@ func (c *Coordinator) step(
 ) ([]Result, error) {
 	var watcher sync.WaitGroup
 	watching, stopWatching := context.WithCancel(ctx)
-	if q.Step == StepPrepare || q.Step == StepAccept {
-		watcher.Go(func() { c.warnOfSlowCommands(watching) })
-	}
+	watcher.Go(func() { c.warnOfDelays(watching, q.Step) })
 	results := c.broadcast(ctx, q, enough, func(took time.Duration) time.Duration {
 		if q.Step == StepReady {
 			return 0
@@ -180,13 +175,18 @@ func (c *Coordinator) step(
 	return results, nil
 }
 
-// warnOfSlowCommands names the commands that delay a step, at growing intervals, until ctx ends.
-func (c *Coordinator) warnOfSlowCommands(ctx context.Context) {
+// warnOfDelays reports the stop commands and the silent servers that delay a step, at growing
+// intervals, until ctx ends.
+func (c *Coordinator) warnOfDelays(ctx context.Context, s Step) {
 	for wait := slowStep; retry.Sleep(ctx, wait) == nil; wait *= 2 {
-		for _, r := range c.Status(ctx) {
+		results := c.status(ctx, s == StepPrepare || s == StepAccept)
+		for _, r := range results {
 			if r.Err == nil && r.Observed != nil && r.Observed.Command != "" {
 				c.warn(r.Name + ": " + r.Observed.Command)
 			}
+		}
+		if ctx.Err() == nil && c.isCutOff(silenceLimit) {
+			c.warn(fmt.Sprintf("no majority of the voters responds, so the servers may take over the switch; still waiting for %s", failures(results)))
 		}
 	}
 }
@@ -277,20 +277,26 @@ func (c *Coordinator) commit(ctx context.Context, r *Record) {
 }
 
 // ready waits up to the given duration for a majority of the voters to serve clients. Otherwise it
-// returns ErrNotServing with each server's reason.
+// returns ErrNotServing with each server's reason. It repeats a wait that expires while the
+// majority is silent, for up to responseTimeout, because the system may be serving.
 func (c *Coordinator) ready(ctx context.Context, r *Record, wait time.Duration) error {
 	p := &r.Plan
 	if c.Waiting != nil {
 		c.Waiting(p.System, wait)
 	}
-	ctx, cancel := context.WithTimeout(ctx, wait+statusTimeout)
-	defer cancel()
 	q := Request{Step: StepReady, Generation: r.Generation, Plan: *p, Wait: wait}
-	results, err := c.step(ctx, q, responded)
-	if err != nil {
-		return fmt.Errorf("%s is %w: %s", p.System, ErrNotServing, failures(results))
+	for start := time.Now(); ; {
+		attempt, cancel := context.WithTimeout(ctx, wait+statusTimeout)
+		results, err := c.step(attempt, q, responded)
+		expired := attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err == nil {
+			return nil
+		}
+		if !expired || !c.isCutOff(recentContact) || time.Since(start) >= responseTimeout {
+			return fmt.Errorf("%s is %w: %s", p.System, ErrNotServing, failures(results))
+		}
 	}
-	return nil
 }
 
 // Finalize makes the migration irreversible. It requires that every server has switched to Strata,

@@ -48,6 +48,33 @@ type process struct {
 	opened sync.Map      // the servers to which the process has connected
 	isOld  bool          // the process behaves like release 0.6.0
 	resume chan struct{} // if not nil, the process is paused until it is closed; guarded by w.mu
+	link   link          // guarded by w.mu
+}
+
+// link describes the connections of a process that are interrupted until a given time.
+type link struct {
+	servers []string
+	until   time.Time
+	// oneWay lets requests arrive, and delays only their responses. Otherwise a new request fails
+	// if it needs a connection, and is delayed if that is open.
+	oneWay, open bool
+}
+
+// cut interrupts connections of p.
+func (p *process) cut(l link) {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	p.link = l
+}
+
+// outage returns the link of p, and for how long it will not reach the named server.
+func (p *process) outage(to string) (link, time.Duration) {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	if !slices.Contains(p.link.servers, to) {
+		return p.link, 0
+	}
+	return p.link, time.Until(p.link.until)
 }
 
 // withLiveEnsemble is withEnsemble for a liveEnsemble. The test must call start.
@@ -190,11 +217,16 @@ func (p *process) exchange(ctx context.Context, to string, step Step, handle fun
 	if err := retry.Sleep(ctx, latency); err != nil {
 		return err
 	}
+	if l, left := p.outage(to); left > dialTimeout && !l.oneWay && !l.open {
+		return cmp.Or(retry.Sleep(ctx, dialTimeout), errNotSent)
+	} else if left > 0 && !l.oneWay && retry.Sleep(ctx, left) != nil {
+		return ctx.Err()
+	}
 	server, done := w.server(to), make(chan struct{})
 	if server.ctx.Err() == nil {
 		p.opened.Store(server, true)
 	} else if _, ok := p.opened.Load(server); !ok {
-		return cmp.Or(retry.Sleep(ctx, dialTimeout), errDown)
+		return cmp.Or(retry.Sleep(ctx, dialTimeout), errNotSent)
 	}
 	notify := func() {
 		if w.onEvent != nil {
@@ -222,6 +254,9 @@ func (p *process) exchange(ctx context.Context, to string, step Step, handle fun
 				return errDown // the host has rebooted, and resets the connection
 			}
 			continue
+		}
+		if _, left := p.outage(to); left > 0 {
+			retry.Sleep(ctx, left)
 		}
 		p.awaitResume()
 		return ctx.Err()

@@ -43,7 +43,8 @@ type Request struct {
 	Addresses map[string][]string // see Rehearser
 	// Version is the sender's protocolVersion. Releases up to 0.6.0 send none.
 	Version int
-	// Heartbeat is set if the sender is driving a switch, so that no agent should take it over.
+	// Heartbeat is set if the sender is driving a switch and reaches a majority, so that no agent
+	// should take it over.
 	Heartbeat bool
 	// KeepRunning is set in StepPrepare if the coordinator needs no Position.
 	KeepRunning bool
@@ -91,6 +92,10 @@ var (
 	// ErrUnresolved accompanies an error after which servers may be stopped. The agents, or
 	// Coordinator.Abort, recover once the cause is fixed.
 	ErrUnresolved = errors.New("servers may be stopped")
+
+	// errNotSent accompanies an error of a Transport if the request was never sent, because the
+	// server's host did not respond. A host that refuses the connection has responded.
+	errNotSent = errors.New("cannot connect")
 
 	errSwitching  = errors.New("a switch is in progress: wait until \"strata migrate status\" shows that it has ended, or repeat its command")
 	errSuperseded = errors.New("a server or another command has taken over the switch")

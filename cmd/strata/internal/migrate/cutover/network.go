@@ -17,8 +17,11 @@ import (
 	"math/big"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
@@ -92,13 +95,21 @@ func (n *Network) post(ctx context.Context, to, endpoint string, q *Request) (io
 	// The URL includes the name of the intended agent, so that an agent that is listed under two
 	// names is never counted as two voters.
 	url := "https://" + n.addrs[to] + "/" + to + "/" + endpoint
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn: func(httptrace.GotConnInfo) { connected.Store(true) },
+	})
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(b))
 	if err != nil {
 		return nil, err
 	}
 	response, err := n.client.Do(r)
 	if err != nil {
-		return nil, fmt.Errorf("\"strata migrate run\" at %s: %w", n.addrs[to], errors.Unwrap(err))
+		err = errors.Unwrap(err)
+		if !connected.Load() && ctx.Err() == nil && isSilence(err) {
+			err = fmt.Errorf("%w: %w", errNotSent, err)
+		}
+		return nil, fmt.Errorf("\"strata migrate run\" at %s: %w", n.addrs[to], err)
 	}
 	if response.StatusCode != http.StatusOK {
 		defer response.Body.Close()
@@ -106,6 +117,13 @@ func (n *Network) post(ctx context.Context, to, endpoint string, q *Request) (io
 		return nil, errors.Join(errors.New(strings.TrimSpace(string(text))), err)
 	}
 	return response.Body, nil
+}
+
+// isSilence reports whether an attempt to connect has failed without a response from the host.
+func isSilence(err error) bool {
+	e, ok := errors.AsType[net.Error](err)
+	return ok && e.Timeout() ||
+		errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
 }
 
 // Call implements Transport.

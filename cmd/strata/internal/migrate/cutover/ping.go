@@ -14,6 +14,10 @@ const (
 	heartbeatInterval = 500 * time.Millisecond
 	// silenceLimit is how long a coordinator or a server may be silent before it counts as lost.
 	silenceLimit = 5 * time.Second
+	// recentContact is how recently a majority must have responded for a coordinator to treat a
+	// missing response as a failure. It is below silenceLimit, because servers that fall silent
+	// together do not reach that limit at the same instant.
+	recentContact = silenceLimit / 2
 )
 
 var errSilent = errors.New("the server has stopped responding")
@@ -23,12 +27,11 @@ var errSilent = errors.New("the server has stopped responding")
 func (c *Coordinator) ping(ctx context.Context, name string, alive func()) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	q := &Request{Step: StepStatus, Peers: c.Peers, Version: protocolVersion, Heartbeat: c.heartbeats}
 	for retry.Sleep(ctx, heartbeatInterval) == nil {
 		calls.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, silenceLimit)
 			defer cancel()
-			if _, err := c.Transport.Call(ctx, name, q); err == nil {
+			if _, err := c.call(ctx, name, Request{Step: StepStatus}); err == nil {
 				alive()
 			}
 		})
@@ -38,14 +41,29 @@ func (c *Coordinator) ping(ctx context.Context, name string, alive func()) {
 // cancelIfSilent pings a server until ctx ends, and calls cancel with errSilent if it does not
 // respond for silenceLimit. This distinguishes a slow server from a lost host, whose connections
 // can stay open for minutes. alive reports any other sign of life. The caller must wait for work.
+//
+// A coordinator that is cut off from the majority gives up on no server: it could not act on the
+// failure, and the fault may be its own link.
 func (c *Coordinator) cancelIfSilent(
 	ctx context.Context, cancel context.CancelCauseFunc, name string, work *sync.WaitGroup,
 ) (alive func()) {
-	silence := time.AfterFunc(silenceLimit, func() { cancel(errSilent) })
+	silence := time.NewTimer(silenceLimit)
 	alive = func() { silence.Reset(silenceLimit) }
+	work.Go(func() { c.ping(ctx, name, alive) })
 	work.Go(func() {
 		defer silence.Stop()
-		c.ping(ctx, name, alive)
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-silence.C:
+			}
+			if !c.isCutOff(recentContact) {
+				cancel(errSilent)
+				return
+			}
+			silence.Reset(silenceLimit)
+		}
 	})
 	return alive
 }

@@ -19,7 +19,8 @@ const takeoverStagger = 2 * time.Second
 // A switch stops one system before it starts the other, so the loss of its coordinator would leave
 // clients without either. A coordinator therefore sends heartbeats to all agents while it waits for
 // their responses, however long a step takes. It sends none between steps, so a command that is
-// blocked on its terminal loses the lease like one that was killed or paused.
+// blocked on its terminal loses the lease like one that was killed or paused. So does a
+// coordinator that reaches only a minority; see contact.
 //
 // Each agent polls all agents. If a switch is unfinished, a majority responds, and the lease has
 // expired on all that respond, the agent takes over with a coordinator of its own:
@@ -87,13 +88,6 @@ func (l *lease) isLegacy() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.legacy
-}
-
-// driving returns a copy of c that keeps the lease while it waits for responses.
-func (c *Coordinator) driving() *Coordinator {
-	d := *c
-	d.heartbeats = true
-	return &d
 }
 
 // unfinished summarizes the results, and reports whether they show an unfinished switch. The record
