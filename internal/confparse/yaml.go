@@ -2,6 +2,7 @@ package confparse
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/goccy/go-yaml/ast"
@@ -47,4 +48,45 @@ func YAMLScalars(n ast.Node) (values []string, list bool, err error) {
 	}
 	return nil, false, fmt.Errorf("want a plain value or a list of them, found a %s",
 		strings.ToLower(n.Type().String()))
+}
+
+// KeepYAMLText replaces the scalars in the mappings within n by strings with the text that
+// [YAMLScalars] returns. Decoding n then yields the values that the settings have parsed, instead
+// of 416 for 0640, for example. It keeps true and false, which decode to the same text, and aliases
+// without an anchor, which must remain errors.
+func KeepYAMLText(n ast.Node) {
+	if list, ok := n.(*ast.SequenceNode); ok {
+		for _, item := range list.Values {
+			KeepYAMLText(item)
+		}
+	}
+	pairs, _ := YAMLMapping(n) // other nodes have no pairs
+	for _, pair := range pairs {
+		pair.Value = asText(pair.Value)
+	}
+}
+
+// asText returns the node that replaces n in [KeepYAMLText].
+func asText(n ast.Node) ast.Node {
+	switch n := n.(type) {
+	case *ast.AliasNode:
+		return n
+	case *ast.BoolNode:
+		if n.GetToken().Value == strconv.FormatBool(n.Value) {
+			return n
+		}
+	case *ast.SequenceNode:
+		for i := range n.Values {
+			n.Values[i] = asText(n.Values[i])
+		}
+		return n
+	}
+	values, _, err := YAMLScalars(n)
+	if err != nil {
+		KeepYAMLText(n)
+		return n
+	}
+	text := ast.String(n.GetToken())
+	text.Value = values[0]
+	return text
 }

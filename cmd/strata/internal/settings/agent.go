@@ -10,7 +10,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/agent"
@@ -142,19 +141,13 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 		return reportAll(stderr, errs)
 	}
 	s.printNotes(stderr, s.config)
-	// Print the effective values, which may have come from environment variables.
-	s.Cluster.Members, s.Cluster.TLS = cfg.Members, cfg.TLS
-	var all yaml.MapSlice
-	flags.VisitAll(func(f *pflag.Flag) {
-		if isKey(f) {
-			all = append(all, yaml.MapItem{Key: f.Name, Value: yamlValueOf(f)})
-		}
-	})
-	text, err := yaml.MarshalWithOptions(all, yaml.IndentSequence(true))
-	if err != nil {
-		return fmt.Errorf("print the settings: %w", err)
-	}
-	return cli.PrintText(stdout, string(text))
+	// Print the effective values, which may have come from environment variables. Keep the given
+	// names of files, because cfg names a temporary copy of a pipe.
+	s.Cluster.Members = cfg.Members
+	t := &s.Cluster.TLS
+	t.Cert, t.Key = cmp.Or(t.Cert, cfg.TLS.Cert), cmp.Or(t.Key, cfg.TLS.Key)
+	t.Token, t.CA = cmp.Or(t.Token, cfg.TLS.Token), cmp.Or(t.CA, cfg.TLS.CA)
+	return s.print(stdout, flags)
 }
 
 // isPublicIP reports whether the host of addr is a wildcard or a non-loopback IP address.

@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"bytes"
 	"crypto/x509"
 	"fmt"
 	"io"
@@ -10,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml"
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
@@ -149,96 +147,12 @@ func (s *Member) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	return s.print(stdout, flags)
 }
 
-// print writes the settings as YAML. Unset cluster-wide settings become comments, because the
-// member adopts the cluster's values for them.
-func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
-	var all, clusters yaml.MapSlice
-	comments := make(yaml.CommentMap)
-	usual := slices.Equal(s.routes, defaultRoutes)
-	flags.VisitAll(func(f *pflag.Flag) {
-		if !isKey(f) {
-			return
-		}
-		list := &all
-		switch f.Name {
-		case "route":
-			if !s.routesGiven && usual {
-				list = &clusters
-			}
-		case "tick", "min-session-timeout", "max-session-timeout":
-			if !s.timeoutsGiven {
-				list = &clusters
-			}
-		}
-		*list = append(*list, yaml.MapItem{Key: f.Name, Value: yamlValueOf(f)})
-		if means := s.describeZeroValue(f.Name); means != "" {
-			comments["$."+f.Name] = []*yaml.Comment{yaml.LineComment(" " + means)}
-		}
-	})
-	text, err := yaml.MarshalWithOptions(all, yaml.IndentSequence(true), yaml.WithComment(comments))
-	if err == nil && len(clusters) > 0 {
-		var more []byte
-		more, err = yaml.MarshalWithOptions(clusters, yaml.IndentSequence(true))
-		text = append(text, "# Defaults for a new cluster. An existing cluster's stored values take precedence.\n"...)
-		for line := range bytes.Lines(more) {
-			text = append(append(text, "# "...), line...)
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("print the settings: %w", err)
-	}
-	_, err = w.Write(text)
-	return err
-}
-
-// describeZeroValue describes the computed default of a setting whose value is 0. It returns "" for
-// other settings and values.
-func (s *Member) describeZeroValue(name string) string {
-	switch {
-	case name == "max-heartbeat" && s.maxHeartbeat == 0:
-		return fmt.Sprintf("%v, ten heartbeats", 10*s.heartbeat)
-	case name == "disk-deadline" && s.diskDeadline == 0:
-		return fmt.Sprintf("%v, 2.5 heartbeats", s.heartbeat*5/2)
-	case name == "disk-reserve" && s.diskReserve == 0:
-		return "40 to 64 MiB, depending on the disk size"
-	case name == "session-timeout" && s.sessionTimeout == 0:
-		return "five ticks"
-	case name == "max-txn" && s.maxTxn == 0:
-		return "twice max-frame, at least 4 MiB"
-	case name == "max-connections" && s.listeners.ZK.MaxConnections == 0,
-		name == "max-agents" && s.maxAgents == 0:
-		return "derived from the open file limit"
-	case name == "max-client-connections" && s.listeners.ZK.MaxPerAddress == 0:
-		return "no limit"
-	}
-	return ""
-}
-
-// plainValue is a number, duration or boolean that is written to YAML without quotes.
-type plainValue string
-
-func (p plainValue) MarshalYAML() ([]byte, error) { return []byte(p), nil }
-
 // reportAll prints one line per validation error, and returns exit code 1.
 func reportAll(stderr io.Writer, errs confparse.Errors) error {
 	for _, err := range errs {
 		cli.PrintError(stderr, err)
 	}
 	return cli.ExitCode(1)
-}
-
-// yamlValueOf returns the value of f as it appears in a configuration file.
-func yamlValueOf(f *pflag.Flag) any {
-	if structured, ok := f.Value.(yamlValue); ok {
-		return structured.yaml()
-	}
-	if list, ok := f.Value.(pflag.SliceValue); ok {
-		return append([]string{}, list.GetSlice()...)
-	}
-	if kind := f.Value.Type(); kind != "string" && kind != "text" {
-		return plainValue(f.Value.String())
-	}
-	return f.Value.String()
 }
 
 // parseRoutes parses the --route flags, and adds "/" as strong if no route names it. The result is

@@ -159,6 +159,9 @@ func (s *Common) complete() error {
 	for i, w := range c.ZK.FourLetterWords {
 		c.ZK.FourLetterWords[i] = strings.TrimSpace(w)
 	}
+	if words := c.ZK.FourLetterWords; words != nil && len(words) == 0 {
+		c.ZK.FourLetterWords = []string{"srvr"} // in a file, an empty list selects the default
+	}
 	if c.ZK.ClientAuth == "" { // so that --check prints the effective value
 		c.ZK.ClientAuth = "none"
 		if c.ZK.CAFile != "" {

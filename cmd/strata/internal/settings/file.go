@@ -107,6 +107,7 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 			return nil
 		}
 		cli.MarkInFile(flag)
+		confparse.KeepYAMLText(e.Value)
 		if err := more.setYAML(e.Value); err != nil {
 			return fmt.Errorf("%s: %w", key, err)
 		}

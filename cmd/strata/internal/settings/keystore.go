@@ -26,6 +26,9 @@ type keyStores struct{ keys, trust storePassword }
 // storePassword is the password of a store. The file takes precedence, as in ZooKeeper.
 type storePassword struct{ file, text string }
 
+// isInline reports whether the password comes from the text of a zoo.cfg.
+func (p storePassword) isInline() bool { return p.file == "" && p.text != "" }
+
 func (s *keyStores) register(f *pflag.FlagSet) {
 	f.StringVar(&s.keys.file, "tls-key-password-file", "",
 		"`FILE` containing the password of a PKCS12 or JKS --tls-cert and --tls-key (ssl.keyStore.passwordPath)")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/membudget"
@@ -55,9 +56,9 @@ func (s *Common) MemoryLimit() int64 {
 }
 
 // fitMemory returns size, the value of the named flag, reduced to 1/share of the memory limit
-// unless the flag was set.
+// unless the flag or the configuration file has set it.
 func (s *Common) fitMemory(flags *pflag.FlagSet, name string, size, share int64) int64 {
-	if limit := s.MemoryLimit(); limit > 0 && !flags.Changed(name) {
+	if limit := s.MemoryLimit(); limit > 0 && !cli.FlagGiven(flags.Lookup(name)) {
 		return min(size, limit/share)
 	}
 	return size

@@ -128,8 +128,13 @@ func (s *Member) useTLSDir() {
 // protectPeerPort extends --trust-loopback=false to the peer port of a single member that has no
 // cluster key.
 func (s *Member) protectPeerPort(c *coord.Config) {
-	if !s.security.trustLoopback && !s.security.adminOnly && c.KeyFile == "" &&
-		c.TLS == (coord.TLS{}) && !c.InsecureMembers && len(s.peerAddresses()) == 0 {
+	if !s.security.trustLoopback && !s.security.adminOnly && s.isAloneWithoutKey() {
 		c.Standalone, c.Join = true, nil
 	}
+}
+
+// isAloneWithoutKey reports whether the member has no peers, and no setting for authenticating any.
+func (s *Member) isAloneWithoutKey() bool {
+	return s.keyFile == "" && s.memberTLS == (coord.TLS{}) && !s.insecureMembers &&
+		len(s.peerAddresses()) == 0
 }

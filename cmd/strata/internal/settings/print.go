@@ -1,0 +1,199 @@
+package settings
+
+import (
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/confparse"
+)
+
+// This file prints the settings for --check. Used as a configuration file, the output must mean the
+// same as the original settings. That has two parts:
+//
+//   - Each value is read back unchanged. The YAML library's encoder does not ensure that, so
+//     formatSetting writes the few forms that settings have.
+//   - A default is commented out if setting the same value explicitly has another effect.
+
+// print writes the member's settings. Unset cluster-wide settings follow the others as comments,
+// because the member adopts the cluster's values for them.
+func (s *Member) print(w io.Writer, flags *pflag.FlagSet) error {
+	var own, clusters, adopted string
+	flags.VisitAll(func(f *pflag.Flag) {
+		if !isKey(f) {
+			return
+		}
+		text := s.formatFlag(f, s.remarkOn(f.Name))
+		switch f.Name {
+		case "route":
+			if !s.routesGiven && slices.Equal(s.routes, defaultRoutes) {
+				clusters += commentOut(text)
+				return
+			} else if !s.routesGiven && hasMemberData(s.DataDir) {
+				adopted = "# The member adopts its cluster's routes. To form a new cluster as zoo.cfg does, set:\n" + commentOut(text)
+				return
+			}
+		case "tick", "min-session-timeout", "max-session-timeout":
+			if !s.timeoutsGiven {
+				clusters += commentOut(text)
+				return
+			}
+		}
+		own += text
+	})
+	if clusters != "" {
+		own += "# Defaults for a new cluster. An existing cluster's stored values take precedence.\n"
+	}
+	return cli.PrintText(w, own+clusters+adopted)
+}
+
+// print writes the agent's settings.
+func (s *Agent) print(w io.Writer, flags *pflag.FlagSet) error {
+	var text string
+	flags.VisitAll(func(f *pflag.Flag) {
+		if isKey(f) {
+			text += s.formatFlag(f, "")
+		}
+	})
+	return cli.PrintText(w, text)
+}
+
+// formatFlag returns the lines of a setting. remark is a comment for a scalar, or empty.
+func (s *Common) formatFlag(f *pflag.Flag, remark string) string {
+	text := formatSetting(f.Name, yamlValueOf(f))
+	if remark != "" {
+		text = strings.TrimSuffix(text, "\n") + " # " + remark + "\n"
+	}
+	if !cli.FlagGiven(f) && s.mustStayUnset(f.Name) {
+		return commentOut(text)
+	}
+	return text
+}
+
+// mustStayUnset reports whether a setting's default differs from the same explicit value, and is
+// derived again from the printed settings.
+func (s *Common) mustStayUnset(name string) bool {
+	switch name {
+	case "client-memory", "mirror-bytes": // only the default follows the memory limit
+		return true
+	case "trust-loopback":
+		// An explicit true silences a warning, and an explicit false can close the peer port. A
+		// false that only a zoo.cfg implies must be explicit, or the admin API would be open.
+		return s.security.trustLoopback || s.security.adminOnly && s.security.dirToMark == ""
+	}
+	return false
+}
+
+// remarkOn returns the comment on a setting, or "".
+func (s *Member) remarkOn(name string) string {
+	switch {
+	case name == "tls-key-password-file" && s.stores.keys.isInline(),
+		name == "tls-ca-password-file" && s.stores.trust.isInline():
+		return "set this to a file with the password in zoo.cfg, which is not printed"
+	case name == "trust-loopback" && !s.security.trustLoopback && s.isAloneWithoutKey():
+		return "if set to false without key-file, no other member can join"
+	}
+	return s.describeZeroValue(name)
+}
+
+// describeZeroValue describes the computed default of a setting whose value is 0. It returns "" for
+// other settings and values.
+func (s *Member) describeZeroValue(name string) string {
+	switch {
+	case name == "max-heartbeat" && s.maxHeartbeat == 0:
+		return fmt.Sprintf("%v, ten heartbeats", 10*s.heartbeat)
+	case name == "disk-deadline" && s.diskDeadline == 0:
+		return fmt.Sprintf("%v, 2.5 heartbeats", s.heartbeat*5/2)
+	case name == "disk-reserve" && s.diskReserve == 0:
+		return "40 to 64 MiB, depending on the disk size"
+	case name == "session-timeout" && s.sessionTimeout == 0:
+		return "five ticks"
+	case name == "max-txn" && s.maxTxn == 0:
+		return "twice max-frame, at least 4 MiB"
+	case name == "max-connections" && s.listeners.ZK.MaxConnections == 0,
+		name == "max-agents" && s.maxAgents == 0:
+		return "derived from the open file limit"
+	case name == "max-client-connections" && s.listeners.ZK.MaxPerAddress == 0:
+		return "no limit"
+	}
+	return ""
+}
+
+// plainValue is the text of a flag that is not a string, such as a number, duration or boolean.
+type plainValue string
+
+// word matches the plainValues that need no quotes.
+var word = regexp.MustCompile(`^-?[\pL\d][\pL\d.+-]*$`)
+
+// yamlValueOf returns the value of f as it appears in a configuration file.
+func yamlValueOf(f *pflag.Flag) any {
+	if structured, ok := f.Value.(yamlValue); ok {
+		return structured.yaml()
+	}
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		return append([]string{}, list.GetSlice()...)
+	}
+	if kind := f.Value.Type(); kind != "string" && kind != "text" {
+		return plainValue(f.Value.String())
+	}
+	return f.Value.String()
+}
+
+// formatSetting returns the lines of a key with a result of yamlValueOf.
+func formatSetting(key string, value any) string {
+	text, isBlock := formatValue(value)
+	if isBlock {
+		return key + ":\n" + prefixLines("  ", text)
+	}
+	return key + ": " + text
+}
+
+// formatValue returns the lines of a value, and whether they must begin below the value's key.
+func formatValue(value any) (text string, isBlock bool) {
+	switch v := value.(type) {
+	case []string:
+		return formatList(v)
+	case []any:
+		return formatList(v)
+	case yaml.MapSlice:
+		for _, item := range v {
+			text += formatSetting(fmt.Sprint(item.Key), item.Value)
+		}
+		return text, true
+	case bool:
+		return fmt.Sprintln(v), false
+	case plainValue:
+		if word.MatchString(string(v)) {
+			return fmt.Sprintln(v), false
+		}
+	}
+	return confparse.FormatYAMLString(fmt.Sprint(value)) + "\n", false
+}
+
+func formatList[T any](items []T) (text string, isBlock bool) {
+	if len(items) == 0 {
+		return "[]\n", false
+	}
+	var b strings.Builder
+	for _, item := range items {
+		lines, _ := formatValue(item)
+		b.WriteString("-" + prefixLines("  ", lines)[1:])
+	}
+	return b.String(), true
+}
+
+func commentOut(text string) string { return prefixLines("# ", text) }
+
+func prefixLines(prefix, text string) string {
+	var b strings.Builder
+	for line := range strings.Lines(text) {
+		b.WriteString(prefix + line)
+	}
+	return b.String()
+}
