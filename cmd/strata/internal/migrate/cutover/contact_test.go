@@ -153,6 +153,27 @@ func TestSwitchContinuesIfMajorityReturnsBeforeTakeover(t *testing.T) {
 	}
 }
 
+// The majority returns before, during or after each step of a slow takeover.
+func TestCommandThatRacesWithTakeoverReportsSystemThatServes(t *testing.T) {
+	longtest.Slow(t)
+	for _, last := range []Step{StepPreflight, StepPrepare, StepAccept} {
+		for d := 9 * time.Second; d < 16*time.Second; d += 700 * time.Millisecond {
+			name := fmt.Sprintf("%v after %s", d, last)
+			forEachCut(t, name, func(t *testing.T, w *liveEnsemble, to System, l link) {
+				for _, p := range peers {
+					w.delays["Fence "+p.Name], w.delays["Start "+p.Name] = time.Second, time.Second
+				}
+				w.start()
+				_, err := w.cutAfter(last, l, d).Switch(t.Context(), to, false)
+				serving := w.awaitRecovery(t, recoveryLimit)
+				if serving == to && err != nil || serving != to && !errors.Is(err, ErrAborted) {
+					t.Errorf("the command returned %v, but %s serves", err, serving)
+				}
+			})
+		}
+	}
+}
+
 // The only server that the command reaches fails, and the others are still starting when they
 // return.
 func TestSilentMajorityCausesNoFallbackAfterFailureOfMinority(t *testing.T) {
