@@ -79,6 +79,9 @@ func TestLossOfBatchIsCountedInRecords(t *testing.T) {
 		if got := strings.Count(out.String(), "msg=number"); got != 2 {
 			t.Errorf("%d records were written after the recovery, want 2", got)
 		}
+		if l.queue.pending != 0 {
+			t.Errorf("the empty queue has %d pending records, want 0", l.queue.pending)
+		}
 		if got, want := out.String(), "dropped=43 of_administrators=43"; !strings.Contains(got, want) {
 			t.Errorf("log = %q, want %q in it", got, want)
 		}

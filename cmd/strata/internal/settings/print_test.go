@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/migration"
 )
 
@@ -266,6 +267,49 @@ func TestPrintedZooCfgKeepsProtectionsOfNewMember(t *testing.T) {
 		if !strings.Contains(printed, want) {
 			t.Errorf("the output lacks %q:\n%s", want, printed)
 		}
+	}
+}
+
+func TestPrintedZooCfgKeepsRoutesOfExistingMemberAsComment(t *testing.T) {
+	t.Chdir(t.TempDir())
+	storeMember(t, mkdir(t, "old"))
+	_, printed := check(t, "serve", "clientPort=2181\n", "--data-dir=old")
+	if want := "\n# route:\n#   - /=strong\n"; !strings.Contains(printed, want) {
+		t.Errorf("the output lacks %q:\n%s", want, printed)
+	}
+}
+
+func TestOnlyEmptyFlagDisablesFourLetterWords(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for arg, want := range map[string]string{
+		"--name=one": "[]\n", "--four-letter-words=": "\n  - srvr\n",
+	} {
+		_, printed := check(t, "serve", "", arg)
+		if _, got, _ := strings.Cut(printed, "four-letter-words:"); !strings.HasPrefix(strings.TrimLeft(got, " "), want) {
+			t.Errorf("%s: the four-letter words are not %q:\n%s", arg, want, printed)
+		}
+	}
+}
+
+func TestPrintedAgentSettingsIncludeEnvironment(t *testing.T) {
+	t.Chdir(t.TempDir())
+	ca, err := certs.NewFolder("ca", certs.Year, nil)
+	if err == nil {
+		_, _, err = ca.Add(certs.Holder{Name: "web"}, certs.Year)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("STRATA_TLS_DIR", "ca/web")
+	t.Setenv("STRATA_MEMBERS", "127.0.0.1:7401")
+	original, printed := check(t, "agent", "")
+	want := original.effects(t)
+	for _, name := range []string{"STRATA_TLS_DIR", "STRATA_MEMBERS"} {
+		t.Setenv(name, "")
+	}
+	again, _ := check(t, "agent", printed)
+	if got := again.effects(t); !reflect.DeepEqual(got, want) {
+		t.Errorf("without the environment, the printed settings mean %+v\nwant %+v", got, want)
 	}
 }
 
