@@ -58,6 +58,7 @@ type Move struct {
 	//   - "failover": the primary has left, lost its session or failed its health check;
 	//   - "rebalance": an instance has joined or left, or a weight has changed;
 	//   - "drain": the shard's instance is draining or unhealthy;
+	//   - "restart": the target has joined under the name of a process that still has the role;
 	//   - "stalled": the assigned primary was not ready in time.
 	Reason string `json:"reason"`
 }
@@ -152,8 +153,15 @@ func (s *Status) addInstance(state *sharding.State, standing *sharding.Standing)
 		default:
 			continue
 		}
-		if move, pending := moveOf(state, standing, shard, a); pending && !standing.Absent {
+		move, pending := moveOf(state, standing, shard, a)
+		if pending && !standing.Absent && !standing.Superseded {
 			s.Moves = append(s.Moves, move)
+		}
+	}
+	for shard, role := range standing.Inherited {
+		if !state.Loaded(shard, standing.ID) {
+			s.Moves = append(s.Moves, Move{Shard: shard, Role: string(role), To: in.Name,
+				Step: "preparing", Reason: "restart"})
 		}
 	}
 	for _, e := range standing.Errors {

@@ -146,8 +146,9 @@ func (r *Records) registration(id string, status report) (path string, data []by
 // recovering from an outage does not wait for it. A failure only delays the reassignment.
 func (r *Records) depart(s *session.Session, id string) {
 	if r.Self.Stateful && r.Self.Grace == 0 {
+		seat := Seat{Record: Record{Endpoint: r.Self.Endpoint}, Closed: true}
 		_, _ = tiers.Do(s.Context(), s.Tier(), tiers.Txn{Session: s.ID(),
-			Ops: []tiers.Op{setOp(r.assignmentsPath()+"/"+id, encode(Seat{Closed: true}))}})
+			Ops: []tiers.Op{setOp(r.assignmentsPath()+"/"+id, encode(seat))}})
 	}
 }
 

@@ -116,7 +116,8 @@ func (m *ShardMetrics) addGroups(path string, groups []*shard.Status) {
 	}
 	// Only these label values are exported, because the reason of a move is read from a znode.
 	states := []string{"active", "draining", "drained", "unhealthy", "stalled", "absent", "superseded"}
-	reasons := []string{"unassigned", "failover", "rebalance", "drain", "stalled", "replicate"}
+	reasons := []string{"unassigned", "failover", "rebalance", "drain", "stalled", "replicate",
+		"restart"}
 	t := shardTotals{instances: make(map[string]int), moves: make(map[string]int)}
 	for _, s := range groups {
 		t.add(s)
