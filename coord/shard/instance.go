@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Instance is a server's membership in a group. Its methods are safe for concurrent use.
@@ -22,9 +23,10 @@ type Instance struct {
 	endpoint sharding.Endpoint
 	member   *sharding.Member
 
-	leave context.CancelCauseFunc
-	done  chan struct{}
-	err   error // set before done is closed
+	running context.Context // canceled by leave
+	leave   context.CancelCauseFunc
+	done    chan struct{}
+	err     error // set before done is closed
 
 	mu      sync.Mutex
 	serving map[int]*tenure // the primaries that admit requests; guarded by mu
@@ -36,7 +38,8 @@ const failedJoinTimeout = 250 * time.Millisecond
 
 // Join adds an instance to the group at path, and creates the group if necessary. node is a
 // *coord.Node or an *agent.Agent. Join returns once the instance is registered; shards arrive
-// afterwards. It fails with [ErrMismatch] if the group has another Spec.
+// afterwards, as [Instance.ReadyErr] reports. It fails with [ErrMismatch] if the group has another
+// Spec.
 //
 // ctx limits only the call. The instance stays in the group until [Instance.Close], and rejoins
 // with its loaded shards if its session is lost. It recreates a group that has been deleted.
@@ -65,11 +68,10 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 		},
 		Replica: replica, Own: i.own, Moved: ErrMoved, Lost: lostError,
 	})
-	var running context.Context
-	running, i.leave = context.WithCancelCause(context.WithoutCancel(ctx))
+	i.running, i.leave = context.WithCancelCause(context.WithoutCancel(ctx))
 	go func() {
 		defer close(i.done)
-		i.err = i.member.Run(running)
+		i.err = i.member.Run(i.running)
 	}()
 	if err := i.member.AwaitRegistered(ctx); err != nil {
 		i.leave(ErrMoved)
@@ -80,6 +82,26 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 }
 
 func lostError(cause error) error { return fmt.Errorf("%w: %w", ErrLost, cause) }
+
+// ReadyErr reports whether the instance has started, for use in a readiness probe. It does not
+// block. It fails with tiers.ErrUnavailable until the instance has received its assignments and
+// Config.Replica has called ready for each of them. After a restart, the assignments include the
+// copies of the previous process with the same Name. An instance that gets no shards is ready too.
+// Other instances' moves and unassigned shards have no effect.
+//
+// ReadyErr then returns nil until the instance leaves its group, even during moves, drains, failed
+// health checks and outages. After that, it returns tiers.ErrClosed or the error that ended the
+// membership. Config.Healthy must not depend on it, because assignments wait for that check.
+func (i *Instance) ReadyErr() error {
+	err := i.member.ReadyErr()
+	if i.running.Err() != nil {
+		err = tiers.ErrClosed
+	}
+	if err != nil {
+		return fmt.Errorf("readiness in %s: %w", i.path, err)
+	}
+	return nil
+}
 
 // SetWeight changes the instance's share of the shards, from 0 to 1,000,000. It returns once the
 // cluster has the new weight; the moves follow. If ctx is done first, the change continues.

@@ -89,6 +89,8 @@ type Member struct {
 	checked   bool        // the member's health is known
 	healthErr error       // nil while the member is healthy
 	onHealth  func(error) // applies a change of health to the current registration, if any
+	seated    *worker     // the current registration's, once its assignments are complete
+	ready     bool        // see ReadyErr
 	exited    error       // why Run returned; nil until then
 }
 
@@ -214,7 +216,7 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	} else {
 		fail(err)
 	}
-	m.update(func() { m.published, m.onHealth = unpublished, nil })
+	m.update(func() { m.published, m.onHealth, m.seated = unpublished, nil, nil })
 	if ctx.Err() != nil {
 		layout.depart(s, w.id)
 	}

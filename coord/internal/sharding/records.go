@@ -209,13 +209,11 @@ func (r *Records) follow(ctx context.Context, w *worker) error {
 	})
 	unseated, seated := context.WithCancel(ctx)
 	defer seated()
-	if len(w.member.Running()) > 0 {
-		helpers.Go(func() {
-			if r.awaitOldCoordinator(unseated, w.session) {
-				w.dropRetained()
-			}
-		})
-	}
+	helpers.Go(func() {
+		if r.awaitOldCoordinator(unseated, w.session) {
+			w.takeSeat()
+		}
+	})
 	dir := r.assignmentsPath() + "/" + w.id
 	stop(Follow(ctx, t, dir, func(u Update) (bool, error) {
 		roles, removes := make(map[int]Role), u.Reset
@@ -242,7 +240,7 @@ func (r *Records) follow(ctx context.Context, w *worker) error {
 		w.update(roles, u.Reset)
 		if seat.Process != "" {
 			seated()
-			w.dropRetained()
+			w.takeSeat()
 			w.member.respondToProbe(seat.Probe)
 		}
 		return false, nil

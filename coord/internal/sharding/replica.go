@@ -33,14 +33,20 @@ func (m *Member) startReplica(ctx context.Context, shard int) *replica {
 	r := &replica{loaded: make(chan struct{}), done: make(chan struct{})}
 	r.ctx, r.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	m.update(func() { m.replicas[shard] = r })
-	if m.cfg.Replica == nil {
+	ready := sync.OnceFunc(func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
 		close(r.loaded)
+		m.checkReady()
+	})
+	if m.cfg.Replica == nil {
+		ready()
 		close(r.done)
 		return r
 	}
 	go func() {
 		defer close(r.done)
-		r.err = m.cfg.Replica(r.ctx, shard, sync.OnceFunc(func() { close(r.loaded) }), r.stop)
+		r.err = m.cfg.Replica(r.ctx, shard, ready, r.stop)
 		if r.err != nil {
 			r.stop(m.cfg.Lost(r.err))
 		}

@@ -76,6 +76,7 @@ func (w *worker) adopt() error {
 // update changes the roles for the given shards. If complete is set, it removes all other assigned
 // roles.
 func (w *worker) update(roles map[int]Role, complete bool) {
+	defer w.member.update(w.member.checkReady)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if complete {
@@ -90,15 +91,20 @@ func (w *worker) update(roles map[int]Role, complete bool) {
 	}
 }
 
-// dropRetained unloads the copies from earlier registrations that have not been assigned again.
-func (w *worker) dropRetained() {
+// takeSeat is called when the assignments are complete. It unloads the copies from earlier
+// registrations that have not been assigned again.
+func (w *worker) takeSeat() {
 	w.mu.Lock()
-	defer w.mu.Unlock()
 	for shard, d := range w.duties {
 		if d.role == retained {
 			w.setRole(shard, "")
 		}
 	}
+	w.mu.Unlock()
+	w.member.update(func() {
+		w.member.seated = w
+		w.member.checkReady()
+	})
 }
 
 // setHealthErr stops all primaries because of the given cause, or lets them start if it is nil.
