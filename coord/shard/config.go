@@ -59,6 +59,15 @@ type Config struct {
 	Name, Addr, Zone string
 	// Weight is the instance's relative share of the shards, up to 1,000,000. The default is 1.
 	Weight int
+	// MaxCopies limits the copies that the coordinator assigns to the instance, in either role and
+	// including those that await unloading after a move. The default is 0, which means no limit.
+	// Instances may have different limits. Shards without a primary get capacity first. If no
+	// instance has any, shards stay unserved or lack secondaries, and drains wait; see [Shortage].
+	//
+	// The limit never unloads a copy, cancels a move or prevents a promotion. An instance that
+	// rejoins or restarts gets its copies back, even above the limit. A coordinator of release
+	// 0.7.0 or older ignores the limit, so it holds only once all instances are upgraded.
+	MaxCopies int
 
 	// Replica runs in its own goroutine for as long as the instance is the primary or a secondary
 	// of a shard, across promotions, demotions and lost sessions. It loads the shard, calls ready,
@@ -127,6 +136,7 @@ func (c *Config) layout(path string) (*sharding.Records, error) {
 			Endpoint: sharding.Endpoint{Name: c.Name, Addr: c.Addr, Zone: c.Zone},
 			MaxMoves: c.MaxMoves, Prepare: c.PrepareTimeout, Handover: c.HandoverTimeout,
 			Grace: c.RestartGrace, Stateful: c.Replica != nil,
+			MaxCopies: min(c.MaxCopies, sharding.MaxShards),
 		},
 	}
 	r.Self.Weight = c.Weight
@@ -135,7 +145,7 @@ func (c *Config) layout(path string) (*sharding.Records, error) {
 			tiers.ErrBadArguments, c.Spec, sharding.MaxShards, sharding.MaxSecondaries)
 	}
 	if !r.Self.Valid() || c.HealthInterval < 0 {
-		return nil, fmt.Errorf("%w: Weight, MaxMoves and durations must not be negative, Weight must be at most %d, and timeouts at most %v", tiers.ErrBadArguments,
+		return nil, fmt.Errorf("%w: Weight, MaxCopies, MaxMoves and durations must not be negative, Weight must be at most %d, and timeouts at most %v", tiers.ErrBadArguments,
 			sharding.MaxWeight, sharding.MaxTimeout)
 	}
 	for _, label := range []string{c.Name, c.Addr, c.Zone} {

@@ -24,7 +24,7 @@ const (
 // the copies that they cannot hold, and succeeds.
 //
 // The zones of unhealthy, stalled and absent instances still count, so Drain waits for those
-// instances to recover.
+// instances to recover. It also waits for instances that have reached their Config.MaxCopies.
 func (i *Instance) Drain(ctx context.Context) error {
 	why := "the cluster has not confirmed the new weight"
 	err := i.member.SetWeight(ctx, 0)
@@ -71,6 +71,8 @@ func (i *Instance) explainDrain(ctx context.Context, remaining []int) string {
 	switch silent := state.Unresponsive(); {
 	case len(silent) > 0:
 		return fmt.Sprintf("the instance %q has not confirmed that its copies are ready, and may have crashed", silent[0])
+	case slices.ContainsFunc(s.Shortages, func(x Shortage) bool { return x.From == i.cfg.Name }):
+		return "the instances that could take them have reached their MaxCopies, so add an instance or raise the limit"
 	case !slices.ContainsFunc(s.Instances, func(in InstanceStatus) bool {
 		return in.State == "active"
 	}):

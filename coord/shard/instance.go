@@ -56,7 +56,7 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 	}
 	i.member = sharding.NewMember(sharding.Config{
 		Path: path, Layout: layout, Endpoint: i.endpoint, Weight: cfg.Weight,
-		Prepare: cfg.PrepareTimeout,
+		Prepare: cfg.PrepareTimeout, MaxCopies: cfg.MaxCopies,
 		Health: sharding.Health{
 			Check: cfg.Healthy, Interval: cfg.HealthInterval, Threshold: healthThreshold,
 			Probation: true,

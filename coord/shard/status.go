@@ -19,6 +19,20 @@ type Status struct {
 	Moves     []Move           `json:"moves"`     // sorted by shard
 	// Errors lists recent failures of callbacks, up to 32 for each instance, sorted by shard.
 	Errors []CallbackError `json:"errors,omitempty"`
+	// Shortages lists the copies that wait for capacity, sorted by shard. They are not in Moves.
+	Shortages []Shortage `json:"shortages,omitempty"`
+}
+
+// Shortage is a copy that a shard needs, but that is not assigned, because every suitable instance
+// has reached its Config.MaxCopies. To resolve it, add instances or raise their limits.
+type Shortage struct {
+	Shard int `json:"shard"`
+	// Reason is one of:
+	//   - "unserved": the shard has no primary, or its primary has failed;
+	//   - "replicate": the shard lacks a secondary;
+	//   - "drain": the instance named From is draining or unhealthy, and must keep its copy.
+	Reason string `json:"reason"`
+	From   string `json:"from,omitempty"`
 }
 
 // CallbackError is the latest failure of a shard's callback on one instance: an error passed to
@@ -41,6 +55,7 @@ type InstanceStatus struct {
 	State       string `json:"state"`
 	Primaries   int    `json:"primaries"`
 	Secondaries int    `json:"secondaries"`
+	MaxCopies   int    `json:"max_copies,omitempty"` // 0 if there is no limit
 }
 
 // Move is a pending assignment of a shard's primary or secondary role to an instance.
@@ -121,6 +136,9 @@ func statusOf(state *sharding.State) (*Status, error) {
 	for _, in := range state.Standings() {
 		status.addInstance(state, &in)
 	}
+	for _, shortage := range state.Shortages(spec) {
+		status.Shortages = append(status.Shortages, Shortage(shortage))
+	}
 	slices.SortStableFunc(status.Instances,
 		func(a, b InstanceStatus) int { return cmp.Compare(a.Name, b.Name) })
 	slices.SortStableFunc(status.Moves, func(a, b Move) int { return cmp.Compare(a.Shard, b.Shard) })
@@ -143,7 +161,8 @@ func inspectRoute(state *sharding.State, shard int) Route {
 
 // addInstance adds an instance to the status, with its errors and the shards that are moving to it.
 func (s *Status) addInstance(state *sharding.State, standing *sharding.Standing) {
-	in := InstanceStatus{Endpoint: endpointOf(standing.Endpoint), Weight: standing.Weight}
+	in := InstanceStatus{Endpoint: endpointOf(standing.Endpoint), Weight: standing.Weight,
+		MaxCopies: standing.MaxCopies}
 	for shard, a := range state.Assignments[standing.ID] {
 		switch a.Role {
 		case sharding.Primary:

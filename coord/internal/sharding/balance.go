@@ -44,7 +44,11 @@ func (p *planner) balance() {
 	}
 	for p.balancePrimaries(inFlux) {
 	}
-	for !inFlux && p.evenOutCopies() {
+	if inFlux {
+		return
+	}
+	p.freeCapacity()
+	for p.evenOutCopies() {
 	}
 }
 
@@ -107,7 +111,8 @@ func (p *planner) drain(from *instance) {
 		case role == Secondary && from.retiring && !slices.ContainsFunc(p.sorted,
 			func(in *instance) bool { return !in.retiring && s.fits(in, from) }) &&
 			p.dispensable(n, from):
-			// The group is being scaled down to zones that cannot hold a replacement.
+			// The group is being scaled down to zones that cannot hold a replacement. The zones of
+			// full instances can, so the drain waits for them.
 			p.edit(n, func(*placement) { p.dropCopy(n, from) })
 		}
 	}
@@ -123,7 +128,7 @@ func (p *planner) drainTarget(n int, from *instance, role Role) *instance {
 		return in.excessCopies()
 	}
 	to := pick(n, p.sorted,
-		func(in *instance) bool { return s.fits(in, from) && p.canTake(n, in, role) },
+		func(in *instance) bool { return !in.full() && s.fits(in, from) && p.canTake(n, in, role) },
 		func(a, b *instance) int { return cmp.Compare(cost(a), cost(b)) })
 	for _, c := range s.copies {
 		if role == Primary && p.canTake(n, c.instance, role) &&
@@ -213,7 +218,7 @@ func (p *planner) copyPrimary(b imbalance) bool {
 	source := func(in *instance) bool { return in != nil && in.canMove() && b.source(in) }
 	var targets, donors []*instance
 	for _, in := range p.sorted {
-		if b.target(in) && in.canMove() {
+		if b.target(in) && in.canMove() && !in.full() {
 			targets = append(targets, in)
 		} else if source(in) || p.spec.Secondaries > 0 && !in.absent {
 			donors = append(donors, in)
@@ -271,7 +276,7 @@ func (p *planner) evenOutCopies() bool {
 		for _, to := range ranked {
 			if from.excessCopies()-to.excessCopies() < minGap+1e-6 {
 				break
-			} else if !to.accepts(Secondary) || slices.Contains(blocked, to.zone) {
+			} else if to.full() || !to.accepts(Secondary) || slices.Contains(blocked, to.zone) {
 				continue
 			}
 			i := slices.IndexFunc(from.held.list, func(n int) bool {

@@ -17,8 +17,9 @@
 // roster.go derives the instances that the planner works with. repair.go replaces missing copies of
 // a shard, and drops no required copy before its replacement is ready. confirm.go checks that a
 // remaining copy's instance is still running. balance.go starts the moves that are optional.
-// task.go owns the deadline by which an instance must be ready, and blame.go decides whether the
-// instance or the shard is at fault when that deadline passes.
+// capacity.go applies the instances' limits of copies. task.go owns the deadline by which an
+// instance must be ready, and blame.go decides whether the instance or the shard is at fault when
+// that deadline passes.
 //
 // The same planner serves lock.Shards, for which lists_coordinator.go only reads and stores the
 // released format.

@@ -15,6 +15,7 @@ type participant struct {
 	zone                              string     // empty if it has none
 	joined                            tiers.Zxid // orders the instances by age
 	weight, maxMoves                  int
+	maxCopies                         int // see Record
 	prepare                           time.Duration
 	stalled, unloadable               []int // see Record
 	unstablePrimaries, unstableCopies []int // see Record
@@ -41,7 +42,7 @@ func (a *participant) equal(b *participant) bool {
 		slices.Equal(a.unstablePrimaries, b.unstablePrimaries) &&
 		slices.Equal(a.unstableCopies, b.unstableCopies) && a.excused.equal(b.excused) &&
 		a.heldUntil.Equal(b.heldUntil) && a.flapping == b.flapping && a.retiring == b.retiring &&
-		a.crashing == b.crashing
+		a.crashing == b.crashing && a.maxCopies == b.maxCopies
 }
 
 // instance is the planner's state for a participant.
@@ -51,6 +52,7 @@ type instance struct {
 	id, zone string
 	seed     uint64 // breaks ties
 	held     shardSet
+	dropped  int // copies that the current plan has removed from held
 
 	// These counts anticipate the completion of all moves; see placement.count.
 	primaries int
@@ -124,9 +126,8 @@ func (in *instance) rank(n int) uint64 {
 
 // assessInstances derives each instance's shares and penalties from the whole group.
 func (p *planner) assessInstances() {
-	total, zones := uint64(0), make(map[string]bool)
+	zones := make(map[string]bool)
 	for _, in := range p.sorted {
-		total += uint64(in.weight)
 		if !in.draining() {
 			zones[in.zone] = true
 		}
@@ -137,15 +138,10 @@ func (p *planner) assessInstances() {
 		maps.DeleteFunc(in.overdue,
 			func(_ taskKey, until time.Time) bool { return !p.awaitsTime(until) })
 	}
-	total = max(total, 1)
+	p.assignShares(min(p.spec.Secondaries+1, len(zones)))
 	stalled, unloadable := p.failures(Primary), p.failures(Secondary)
 	sharedStalls, sharedLoads := countFailures(stalled), countFailures(unloadable)
 	for _, in := range p.sorted {
-		hi, lo := bits.Mul64(uint64(len(p.shards)), uint64(in.weight))
-		whole, remainder := bits.Div64(hi, lo, total)
-		in.floor, in.ceil = int(whole), int(whole+min(remainder, 1))
-		in.share = float64(whole) + float64(remainder)/float64(total)
-		in.fairSize = in.share * float64(min(p.spec.Secondaries+1, len(zones)))
 		in.avoidPrimaries = sharedStalls.blames(stalled[in.id], in.excused.Primaries)
 		in.avoidCopies = sharedLoads.blames(unloadable[in.id], in.excused.Copies)
 	}

@@ -49,6 +49,9 @@ type Config struct {
 	Prepare  time.Duration // the length of a Task's deadline
 	Health   Health
 	Logger   *slog.Logger
+	// MaxCopies, unless it is 0, is the number of replicas above which new ones wait for those that
+	// are being unloaded.
+	MaxCopies int
 
 	Session func(context.Context) (*session.Session, error)
 	// Campaign acquires the mutex at path, which makes the member the coordinator.

@@ -52,6 +52,7 @@ type observer interface {
 //     ensureCapacity, which limits the copies of a shard that fails everywhere.
 //   - A loaded stateful copy is dropped only when another one has just confirmed that it is ready;
 //     see [confirmation]. This also holds for ensureCapacity.
+//   - A full instance gets no new copy, except those that it returns with; see capacity.go.
 //   - Every change of a placement goes through edit. The instances' counts anticipate the
 //     completion of all moves, so balance does not correct the same imbalance twice.
 //
@@ -171,12 +172,16 @@ func (p *planner) restore(id string, stored map[int]Assignment) {
 func (p *planner) plan(now time.Time) {
 	p.now = now
 	p.receiveResponses()
+	p.releaseCapacity()
 	if !p.reviewAt.IsZero() && !now.Before(p.reviewAt) {
 		p.reviewAll = true
 	}
 	if p.reviewAll {
 		p.reviewAll, p.reviewAt, p.unbalanced, p.dirty = false, time.Time{}, true, shardSet{}
 		p.assessInstances()
+		if p.hasLimits() {
+			p.allotCapacity()
+		}
 		for n := range p.shards {
 			p.review(n)
 		}
@@ -245,6 +250,7 @@ func (p *planner) dropCopy(n int, in *instance) {
 	s := &p.shards[n]
 	s.copies = slices.DeleteFunc(s.copies, func(c *shardCopy) bool { return c.instance == in })
 	in.held.remove(n)
+	in.dropped++
 }
 
 // takeChanges returns the (instance, shard) pairs whose assignment may have changed since the

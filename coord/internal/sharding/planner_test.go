@@ -24,49 +24,67 @@ func forSeeds(t *testing.T, seeds uint64, property func(*simulation)) {
 // empty instance is preferred to a loaded one.
 func TestPlannerConvergesAfterRandomChanges(t *testing.T) {
 	forSeeds(t, longtest.Pick[uint64](15, 60), func(s *simulation) {
-		s.grace = time.Duration(s.rng.IntN(2)) * 20 * time.Second
-		for i := range 40 {
-			switch k := s.rng.IntN(10); {
-			case k < 3 || len(s.processes) == 0:
-				s.start(fmt.Sprint("i", i), []string{"a", "b", "c", ""}[s.rng.IntN(4)], 1+s.rng.IntN(3))
-			case k == 3:
-				s.kill(s.anyProcess())
-			case k == 4:
-				s.setWeight(s.anyProcess(), s.rng.IntN(3))
-			case k == 5:
-				s.expire(s.anyProcess())
-			case k == 6:
-				p := s.anyProcess()
-				p.Unhealthy = !p.Unhealthy
-				s.publish(p)
-			case k == 7:
-				p := s.anyProcess()
-				s.kill(p)
-				s.start(p.Name, p.Zone, 1)
-			default:
-				s.replaceCoordinator()
-			}
-			if s.rng.IntN(3) > 0 { // the next change interrupts the moves
-				s.clock = s.clock.Add(arrivalDelay)
-				s.step()
-				s.step()
-				continue
-			}
-			for _, p := range s.processes {
-				if p.Unhealthy = false; p.id == "" {
-					s.register(p)
-				}
-				s.publish(p)
-			}
-			s.run(s.grace + time.Second)
-			s.run(time.Duration(s.rng.IntN(2))*evenOutDelay + 2*arrivalDelay)
-			for _, in := range s.sorted {
-				s.run(in.heldUntil.Sub(s.clock))
-			}
-			s.settle()
-			s.checkPlacement()
-		}
+		s.changeRandomly(func() int { return 0 }, s.checkPlacement)
 	})
+}
+
+// Each process has its own limit, which can be lower than its predecessor's. Some have none.
+func TestPlannerConvergesAfterRandomChangesWithLimits(t *testing.T) {
+	forSeeds(t, longtest.Pick[uint64](15, 300), func(s *simulation) {
+		largest := 1 + len(s.shards)/(1+s.rng.IntN(4))
+		s.changeRandomly(func() int { return s.rng.IntN(largest + 1) }, func() {
+			s.awaitQuiet()
+			s.checkShortages()
+		})
+	})
+}
+
+// changeRandomly changes the group, and calls check whenever it has let the planner finish. limit
+// returns the MaxCopies for a new process.
+func (s *simulation) changeRandomly(limit func() int, check func()) {
+	s.grace = time.Duration(s.rng.IntN(2)) * 20 * time.Second
+	for i := range 40 {
+		s.maxCopies = limit()
+		switch k := s.rng.IntN(10); {
+		case k < 3 || len(s.processes) == 0:
+			s.start(fmt.Sprint("i", i), []string{"a", "b", "c", ""}[s.rng.IntN(4)], 1+s.rng.IntN(3))
+		case k == 3:
+			s.kill(s.anyProcess())
+		case k == 4:
+			s.setWeight(s.anyProcess(), s.rng.IntN(3))
+		case k == 5:
+			s.expire(s.anyProcess())
+		case k == 6:
+			p := s.anyProcess()
+			p.Unhealthy = !p.Unhealthy
+			s.publish(p)
+		case k == 7:
+			p := s.anyProcess()
+			s.kill(p)
+			s.start(p.Name, p.Zone, 1)
+		default:
+			s.replaceCoordinator()
+		}
+		if s.rng.IntN(3) > 0 { // the next change interrupts the moves
+			s.clock = s.clock.Add(arrivalDelay)
+			s.step()
+			s.step()
+			continue
+		}
+		for _, p := range s.processes {
+			if p.Unhealthy = false; p.id == "" {
+				s.register(p)
+			}
+			s.publish(p)
+		}
+		s.run(s.grace + time.Second)
+		s.run(time.Duration(s.rng.IntN(2))*evenOutDelay + 2*arrivalDelay)
+		for _, in := range s.sorted {
+			s.run(in.heldUntil.Sub(s.clock))
+		}
+		s.settle()
+		check()
+	}
 }
 
 func TestRollingReplacementLoadsFewExtraReplicas(t *testing.T) {
@@ -138,6 +156,7 @@ func TestRestartWithinGraceLoadsOnlyOwnCopies(t *testing.T) {
 	forSeeds(t, longtest.PickQuick[uint64](20, 60), func(s *simulation) {
 		s.grace = time.Minute
 		s.startGroup(3+s.rng.IntN(5), []int{0, 3}[s.rng.IntN(2)])
+		s.maxCopies = len(s.shards) % 2 // a limit of 1 must not affect the successors
 		for _, p := range slices.Clone(s.processes) {
 			s.loads = 0
 			s.kill(p)
@@ -165,6 +184,7 @@ func TestRecoveryFromOutageLoadsNoReplicas(t *testing.T) {
 		s.startGroup(6, 3)
 		for _, p := range s.processes {
 			s.expire(p)
+			p.MaxCopies = len(s.shards) % 2 // a limit of 1 must not affect returning copies
 		}
 		s.roster.recoveredAt = s.clock.Add(20 * time.Second)
 		s.replaceCoordinator()
@@ -207,6 +227,7 @@ func TestCrashLoopCountsAsOneInstance(t *testing.T) {
 // The simulated instances report no failures, so this also covers instances of release 0.3.0.
 func TestFailingInstanceIsReplaced(t *testing.T) {
 	forSeeds(t, 30, func(s *simulation) {
+		s.maxCopies = len(s.shards) % 2 * len(s.shards)
 		broken := s.start("broken", "", 1)
 		broken.cannotLoad = s.rng.IntN(2) == 0
 		broken.cannotLead = !broken.cannotLoad

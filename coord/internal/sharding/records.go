@@ -65,6 +65,8 @@ type Record struct {
 	Handover time.Duration `json:"handover_ns"`
 	Grace    time.Duration `json:"grace_ns,omitempty"`
 	Stateful bool          `json:"stateful,omitempty"` // it has a Replica callback
+	// MaxCopies limits its assignments, unless it is 0. Coordinators up to release 0.7.0 ignore it.
+	MaxCopies int `json:"max_copies,omitempty"`
 
 	created, modified tiers.Zxid
 }
@@ -106,6 +108,7 @@ const MaxTimeout = 24 * time.Hour
 // Valid reports whether all numbers in r are within their limits.
 func (r *Record) Valid() bool {
 	return r.Weight >= 0 && r.Weight <= MaxWeight && r.MaxMoves > 0 &&
+		r.MaxCopies >= 0 && r.MaxCopies <= MaxShards &&
 		min(r.Prepare, r.Handover) > 0 && r.Grace >= 0 &&
 		max(r.Prepare, r.Handover, r.Grace) <= MaxTimeout
 }

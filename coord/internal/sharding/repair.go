@@ -144,7 +144,9 @@ func (p *planner) choosePrimary(n int) {
 		if present || slices.ContainsFunc(holders, func(in *instance) bool { return in.absent }) {
 			return
 		}
-		if to = pick(n, p.sorted, (*instance).available, order); to == nil {
+		to = pick(n, p.sorted,
+			func(in *instance) bool { return in.available() && s.canHold(in) }, order)
+		if to == nil {
 			return
 		}
 	}
@@ -182,7 +184,7 @@ func (p *planner) replaceStalled(n int) {
 		s.move != nil && s.move.reason == reasonStalled {
 		return
 	}
-	to := pick(n, p.sorted, func(in *instance) bool { return p.canRescue(n, in) },
+	to := pick(n, p.sorted, func(in *instance) bool { return p.canRescue(n, in) && s.canHold(in) },
 		p.bySuitability(n))
 	if to == nil {
 		return
@@ -254,7 +256,12 @@ func (p *planner) selectCopies(n int) (staying int) {
 	return staying
 }
 
-// addMissingCopies adds the copies that shard n lacks, as far as the zones allow.
+// canReplicate reports whether the instance, if it has capacity, can take a copy that shard n lacks.
+func (s *placement) canReplicate(n int, in *instance) bool {
+	return in.available() && s.fits(in, nil) && !in.failed(n, Secondary)
+}
+
+// addMissingCopies adds the copies that shard n lacks, as far as the zones and limits allow.
 func (p *planner) addMissingCopies(n int) {
 	s := &p.shards[n]
 	staying := p.selectCopies(n)
@@ -263,7 +270,7 @@ func (p *planner) addMissingCopies(n int) {
 	}
 	for ; staying <= p.spec.Secondaries; staying++ {
 		to := pick(n, p.sorted, func(in *instance) bool {
-			return in.available() && s.fits(in, nil) && !in.failed(n, Secondary)
+			return !in.full() && s.canReplicate(n, in)
 		}, func(a, b *instance) int {
 			return cmp.Or(trueFirst(!a.avoidCopies, !b.avoidCopies), byCopies(a, b))
 		})
@@ -322,7 +329,8 @@ func (p *planner) dropSurplus(n int) {
 		}
 	}
 	for _, c := range slices.Clone(s.copies) {
-		replaced := len(zones) > p.spec.Secondaries || slices.Contains(zones, c.zone) || c.retiring
+		replaced := len(zones) > p.spec.Secondaries || slices.Contains(zones, c.zone) ||
+			c.retiring && len(p.shortages(n)) == 0
 		busy := c.instance == s.primary || s.move != nil && s.move.to == c.instance
 		if c.surplus && replaced && !busy && (!p.hasData(n, c.instance) || p.dispensable(n, c.instance)) {
 			p.dropCopy(n, c.instance)

@@ -147,7 +147,7 @@ func (s *State) participant(r *Record) participant {
 		prepare: r.Prepare, stalled: r.Stalled, unloadable: r.Unloadable, unhealthy: r.Unhealthy,
 		unstablePrimaries: r.UnstablePrimaries, unstableCopies: r.UnstableCopies,
 		stateful: r.Stateful, retiring: r.Weight == 0 || s.Drained[r.Name], legacy: r.Process == "",
-		modified: r.modified, probed: r.Probed}
+		maxCopies: r.MaxCopies, modified: r.modified, probed: r.Probed}
 	if r.Unhealthy || in.retiring {
 		in.weight = 0
 	}

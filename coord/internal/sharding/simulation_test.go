@@ -50,6 +50,7 @@ type simulation struct {
 	served     map[int]bool
 	poisoned   map[int]bool // shards whose primary is never ready
 	grace      time.Duration
+	maxCopies  int // of the processes that start from now on
 
 	loads, writes int
 }
@@ -92,7 +93,7 @@ func (s *simulation) loadedBy(n int) iter.Seq[string] {
 func (s *simulation) start(name, zone string, weight int) *process {
 	p := &process{loaded: make([]bool, len(s.shards)), Record: Record{
 		Endpoint: Endpoint{Name: name, Zone: zone}, MaxMoves: 1 + s.rng.IntN(16), Prepare: time.Minute,
-		Grace: s.grace, Stateful: true,
+		Grace: s.grace, Stateful: true, MaxCopies: s.maxCopies,
 		report: report{Process: fmt.Sprintf("%x", s.rng.Uint64()), Weight: weight},
 	}}
 	s.processes = append(s.processes, p)
@@ -160,7 +161,9 @@ func (s *simulation) step() (busy bool) {
 	l.apply(s.planner)
 	s.plan(s.clock)
 	l.addProbes(s.planner)
-	for _, at := range s.takeChanges() {
+	changes := s.takeChanges()
+	s.checkLimits(changes, l.heirs)
+	for _, at := range changes {
 		busy = s.store(at) || busy
 	}
 	maps.Copy(s.state.Seats, l.seats)
@@ -200,10 +203,11 @@ func (s *simulation) store(at slot) (changed bool) {
 				s.t.Fatalf("%v was dropped while the shard depended on the absent instance %s", at, c.id)
 			}
 		}
-	}
-	if a.Role == "" && loaded && !s.poisoned[n] && !s.instances[at.id].retiring {
-		if left := len(s.shards[n].copies); left <= s.spec.Secondaries && s.registered[at.id].Zone == "" {
-			s.t.Fatalf("%v was dropped without a replacement, which leaves %d copies", at, left)
+		from, zones := s.instances[at.id], s.zonesOf(n)
+		scalesDown := from.retiring && !slices.ContainsFunc(s.sorted,
+			func(in *instance) bool { return !in.retiring && !zones[in.zone] })
+		if len(zones) <= s.spec.Secondaries && !zones[from.zone] && !scalesDown {
+			s.t.Fatalf("%v was dropped without a replacement, which leaves %d zones", at, len(zones))
 		}
 	}
 	if a == stored[n] {
@@ -221,6 +225,15 @@ func (s *simulation) store(at slot) (changed bool) {
 	}
 	s.writes++
 	return true
+}
+
+// zonesOf returns the zones to which shard n is assigned.
+func (s *simulation) zonesOf(n int) map[string]bool {
+	zones := make(map[string]bool)
+	for _, c := range s.shards[n].copies {
+		zones[c.zone] = true
+	}
+	return zones
 }
 
 // work carries out some of a process's assignments, and reports whether it had any left to do.
@@ -294,12 +307,8 @@ func (s *simulation) checkPlacement() {
 	primaries := make(map[string]int)
 	for n, shard := range s.shards {
 		primaries[s.holder(n)]++
-		used := make(map[string]bool)
-		for _, c := range shard.copies {
-			used[c.zone] = true
-		}
 		want := min(s.spec.Secondaries+1, len(zones))
-		if shard.move != nil || !s.serving[n] || len(used) != want ||
+		if shard.move != nil || !s.serving[n] || len(s.zonesOf(n)) != want ||
 			len(slices.Collect(s.loadedBy(n))) != want {
 			s.t.Fatalf("shard %d is %+v, want a ready primary and %d copies in different zones", n,
 				shard, want)

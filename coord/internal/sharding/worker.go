@@ -197,6 +197,7 @@ func (w *worker) run(shard int, r *replica, mark *marker) {
 			_ = backoff.Wait(d.ctx)
 		}
 		if w.retire(shard) {
+			w.member.update(func() {}) // wakes the loads that wait for capacity
 			return
 		}
 	}
@@ -219,8 +220,28 @@ func (w *worker) load(task *Task, mark *marker) *replica {
 			}
 			return nil
 		}
+		if w.member.await(d.ctx, w.hasCapacity) != nil {
+			return nil
+		}
 	}
 	return w.member.startReplica(w.active, task.Shard)
+}
+
+// hasCapacity reports whether a replica may start. The coordinator reuses the capacity of a dropped
+// copy immediately, but that copy's callback may take a while to return. Assigned copies never wait
+// for each other, even above the limit.
+func (w *worker) hasCapacity() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if limit := w.member.cfg.MaxCopies; limit == 0 || len(w.duties) <= limit {
+		return true
+	}
+	for _, d := range w.duties {
+		if d.role == "" || d.role == retained {
+			return false
+		}
+	}
+	return true
 }
 
 // host follows a replica through any number of promotions and demotions. It returns when the
