@@ -48,7 +48,13 @@ const instance = (i) =>
   row(
     i.name,
     soft(
-      [i.zone, `weight ${i.weight}`, `${i.primaries} primary`, `${i.secondaries} secondary`]
+      [
+        i.zone,
+        `weight ${i.weight}`,
+        `${i.primaries} primary`,
+        `${i.secondaries} secondary`,
+        i.max_copies && `at most ${i.max_copies} copies`,
+      ]
         .filter(Boolean)
         .join(" · "),
     ),
@@ -60,6 +66,8 @@ const move = (m) =>
     `Shard ${m.shard}: ${m.role} ${m.from ? `from ${m.from} ` : ""}to ${m.to}`,
     soft(`${m.step} · ${m.reason}`),
   );
+
+const shortage = (s) => row(`Shard ${s.shard}`, soft(s.reason + (s.from ? ` of ${s.from}` : "")));
 
 const failure = (e) => row(`Shard ${e.shard}: ${e.message}`, soft(`${e.instance} · ${e.callback}`));
 
@@ -83,6 +91,7 @@ function group({path, status}) {
     path,
     list("Instances", status.instances, instance),
     status.errors && list("Errors", status.errors, failure),
+    status.shortages && list("Blocked by MaxCopies", status.shortages, shortage),
     list("Pending moves", status.moves, move),
     list("Owners", status.routes.filter(matches), route, "search for them"),
   );

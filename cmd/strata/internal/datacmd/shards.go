@@ -5,8 +5,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -26,7 +28,8 @@ func NewShards() *cobra.Command {
 		Use:   "shards [PATH]",
 		Short: "Show shard owners and pending moves",
 		Long: `Show the primary and secondaries of each shard in the group at PATH, the group's instances,
-the pending moves with their reasons, and the errors of the instances' callbacks.
+the pending moves with their reasons, the copies that wait because instances have reached their
+MaxCopies, and the errors of the instances' callbacks.
 
 Without PATH, list the shard groups that have running instances. If --admin points to a member, the
 list covers the whole tree. If it points to an agent, the list covers only /locks, because an agent
@@ -124,9 +127,20 @@ func printShards(w io.Writer, s *shard.Status) error {
 	instances := [][]string{
 		{"INSTANCE", "ADDRESS", "ZONE", "STATE", "WEIGHT", "PRIMARIES", "SECONDARIES"},
 	}
+	limited := slices.ContainsFunc(s.Instances,
+		func(in shard.InstanceStatus) bool { return in.MaxCopies > 0 })
+	if limited {
+		instances[0] = append(instances[0], "MAX COPIES")
+	}
 	for _, in := range s.Instances {
-		instances = append(instances, []string{in.Name, in.Addr, in.Zone, in.State,
-			strconv.Itoa(in.Weight), strconv.Itoa(in.Primaries), strconv.Itoa(in.Secondaries)})
+		row := []string{in.Name, in.Addr, in.Zone, in.State,
+			strconv.Itoa(in.Weight), strconv.Itoa(in.Primaries), strconv.Itoa(in.Secondaries)}
+		if in.MaxCopies > 0 {
+			row = append(row, strconv.Itoa(in.MaxCopies))
+		} else if limited {
+			row = append(row, "unlimited")
+		}
+		instances = append(instances, row)
 	}
 	moves := [][]string{{"MOVING", "ROLE", "FROM", "TO", "STEP", "REASON"}}
 	for _, m := range s.Moves {
@@ -138,10 +152,34 @@ func printShards(w io.Writer, s *shard.Status) error {
 		failures = append(failures, []string{strconv.Itoa(e.Shard), e.Instance, e.Callback, e.Message})
 	}
 	err := cli.PrintTable(w, routes)
-	for _, table := range [][][]string{instances, moves, failures} {
+	for _, table := range [][][]string{instances, moves, shortageTable(s.Shortages), failures} {
 		if err == nil && len(table) > 1 {
 			err = cmp.Or(cli.PrintText(w, "\n"), cli.PrintTable(w, table))
 		}
 	}
 	return err
+}
+
+// shortageTable has one row for each reason and instance, because a group that lacks capacity can
+// have thousands of shortages.
+func shortageTable(shortages []shard.Shortage) [][]string {
+	const maxListed = 10
+	byCause := make(map[string][]string)
+	for _, x := range shortages {
+		cause := x.Reason
+		if x.From != "" {
+			cause += " of " + x.From
+		}
+		byCause[cause] = append(byCause[cause], strconv.Itoa(x.Shard))
+	}
+	table := [][]string{{"BLOCKED BY MAX COPIES", "SHARDS"}}
+	for _, cause := range slices.Sorted(maps.Keys(byCause)) {
+		shards := byCause[cause]
+		list := strings.Join(shards[:min(len(shards), maxListed)], ",")
+		if more := len(shards) - maxListed; more > 0 {
+			list += fmt.Sprintf(" and %d more", more)
+		}
+		table = append(table, []string{cause, list})
+	}
+	return table
 }
