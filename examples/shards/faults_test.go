@@ -65,6 +65,7 @@ func runSchedule(t *testing.T, seed uint64) {
 		d.pause(0, 5*time.Second)
 	}
 	w.awaitWrites()
+	d.awaitReady()
 	w.stop()
 	for _, key := range w.acknowledged {
 		await(t, "a read of "+key, func() bool { return w.verify(t.Context(), key) })
@@ -90,6 +91,7 @@ type deployment struct {
 	hosts    []*host
 	observer int // an agent that never crashes
 	grace    time.Duration
+	limit    int // each instance's MaxCopies
 }
 
 type host struct {
@@ -110,6 +112,9 @@ func newDeployment(t *testing.T, seed uint64) *deployment {
 		for range 4 {
 			indexes = append(indexes, d.cluster.AddAgent())
 		}
+	}
+	if seed%4 < 2 {
+		d.limit = shards * minReplicas / (len(indexes) - 1) // suffices after the loss of one zone
 	}
 	for _, i := range indexes {
 		h := &host{index: i, deploy: make(chan chan error)}
@@ -163,7 +168,7 @@ func (d *deployment) startInstance(ctx context.Context, h *host, transport http.
 		}
 		s, err := startServer(ctx, node, listener, transport, shard.Config{
 			Name: fmt.Sprintf("host%d-v%d", h.index, h.version), Zone: fmt.Sprint("zone", h.index),
-			RestartGrace: d.grace, PrepareTimeout: 15 * time.Second,
+			RestartGrace: d.grace, PrepareTimeout: 15 * time.Second, MaxCopies: d.limit,
 		})
 		if err == nil {
 			h.servers.Store(addr, s)
@@ -171,6 +176,19 @@ func (d *deployment) startInstance(ctx context.Context, h *host, transport http.
 		}
 	}
 	return nil
+}
+
+// awaitReady waits until the readiness probe of every host's instance passes.
+func (d *deployment) awaitReady() {
+	client := &http.Client{Transport: d.transport(d.observer), Timeout: time.Second}
+	defer client.CloseIdleConnections()
+	for _, h := range d.hosts {
+		url := fmt.Sprint("http://", d.cluster.Host(h.index), ":", 8000+h.version, "/ready")
+		await(d.t, url, func() bool {
+			_, err := call(d.t.Context(), client, http.MethodGet, url, nil)
+			return err == nil
+		})
+	}
 }
 
 // logStateIfFailed logs the group's status, and each shard's in-sync set and running replicas.

@@ -39,7 +39,7 @@ type server struct {
 }
 
 // startServer serves on listener, and reaches other instances through transport. cfg provides the
-// instance's name, zone and timeouts.
+// instance's name, zone, limits and timeouts.
 func startServer(ctx context.Context, node strata.Client, listener net.Listener,
 	transport http.RoundTripper, cfg shard.Config,
 ) (*server, error) {
@@ -55,6 +55,7 @@ func startServer(ctx context.Context, node strata.Client, listener net.Listener,
 	mux.Handle("GET /values", s.instance.Middleware(keyOf, http.HandlerFunc(s.handleGet)))
 	mux.Handle("PUT /values", s.instance.Middleware(keyOf, http.HandlerFunc(s.handlePut)))
 	mux.HandleFunc("POST /replica", s.handleMessage) // a real store would authenticate its peers
+	mux.HandleFunc("GET /ready", s.handleReady)
 	s.web = &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
 	s.serving.Go(func() { _ = s.web.Serve(listener) }) // returns when the server is closed
 	return s, nil
@@ -72,6 +73,14 @@ func (s *server) replicaOf(w http.ResponseWriter, n int) (r *replica) {
 		http.Error(w, "the shard is not loaded", http.StatusServiceUnavailable)
 	}
 	return r
+}
+
+// handleReady is the readiness probe. A rolling restart must wait for it before it stops the next
+// instance, which may have the only other replica of a shard.
+func (s *server) handleReady(w http.ResponseWriter, _ *http.Request) {
+	if err := s.instance.ReadyErr(); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	}
 }
 
 func (s *server) handleGet(w http.ResponseWriter, r *http.Request) {
