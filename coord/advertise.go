@@ -85,33 +85,11 @@ func isUnspecified(host string) bool {
 	return ip != nil && ip.IsUnspecified()
 }
 
-// defaultAdvertiseAddress returns the address to advertise when none is configured: the bound
-// address or, for a wildcard bind, the host's first global unicast address, preferring IPv4. It
-// returns an error if the host has no such address.
+// defaultAdvertiseAddress returns the address to advertise when none is configured.
 func defaultAdvertiseAddress(bound string) (string, error) {
-	host, port, err := net.SplitHostPort(bound)
+	addr, err := netlisten.Routable(bound)
 	if err != nil {
-		return bound, nil // simulated networks do not use HOST:PORT addresses
+		return "", fmt.Errorf("coord: %w", err)
 	}
-	if host != "" && !isUnspecified(host) {
-		return bound, nil
-	}
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return "", fmt.Errorf("coord: find an address to advertise: %w: bind to a specific address", err)
-	}
-	var found net.IP
-	for _, a := range addrs {
-		n, ok := a.(*net.IPNet)
-		if !ok || !n.IP.IsGlobalUnicast() {
-			continue
-		}
-		if found == nil || found.To4() == nil && n.IP.To4() != nil {
-			found = n.IP
-		}
-	}
-	if found == nil {
-		return "", errors.New("coord: this host has no routable address to advertise: bind to a specific address instead of a wildcard")
-	}
-	return net.JoinHostPort(found.String(), port), nil
+	return addr, nil
 }

@@ -66,8 +66,10 @@ type Config struct {
 	Bind string
 	// Port is an already open peer port to use instead of Bind. It lets packages in this module
 	// share one port between several protocols.
-	Port      *peernet.Port
-	Advertise string   // the address at which other members reach this one; the default is Bind
+	Port *peernet.Port
+	// Advertise is the address at which other members reach this one; the default is Bind. If it
+	// has a host name, they follow changes of that name's addresses.
+	Advertise string
 	Seeds     []string // addresses of members to join; one running member is enough
 	Dir       string   // directory for records and known members; if empty, nothing is persisted
 	// Keys are the cluster keys, each 16, 24 or 32 bytes long. They encrypt and authenticate

@@ -34,7 +34,9 @@ func (s State) String() string {
 
 // Member describes a cluster member as seen by the local member's gossip.
 type Member struct {
-	Name        string
+	Name string
+	// Addr is the IP address and port at which this member reaches it. For a member that advertises
+	// a host name, it follows that name.
 	Addr        string
 	Identity    [16]byte
 	Incarnation uint64
@@ -45,6 +47,9 @@ type Member struct {
 	LastAlive time.Time
 	// Since is the time at which the member was first seen after its latest start.
 	Since time.Time
+
+	endpoint
+	superseded bool // a later run has announced another gossiped address; see follower
 }
 
 // maxMeta is the maximum size of Config.Meta. It ensures that an encoded wireMeta fits in
@@ -57,6 +62,9 @@ type wireMeta struct {
 	Identity    [16]byte
 	Incarnation uint64
 	User        []byte
+	// hostName is the member's advertised NAME:PORT, if it has one. It travels as a second value,
+	// which releases up to 0.7.0 ignore.
+	hostName string
 }
 
 // errLeft is returned after Leave, because memberlist cannot rejoin a cluster that it has left.
@@ -85,13 +93,15 @@ type gossip struct {
 	// departed maps the name of each member that announced its departure to the incarnation that
 	// left. Guarded by mu.
 	departed map[string]uint64
-	// tried records the last successful join for each address. It limits how often a seed is
+	// tried records the last successful join for each seed. It limits how often a seed is
 	// rejoined when its address, such as a DNS name, matches no known member. Guarded by mu.
 	tried   map[string]time.Time
 	leaving bool // this member is leaving the cluster; guarded by mu
 	closed  bool // guarded by mu
 
-	saveFailed bool // used only by saveOrWarn
+	// After load, only saveOrWarn uses these fields.
+	saveFailed     bool
+	savedHostNames map[string]string // the content of hostNamesFile
 }
 
 // newGossip creates the gossip state and loads the members that were known before the restart.
@@ -109,9 +119,14 @@ func newGossip(t *Tier) (*gossip, error) {
 }
 
 // start starts memberlist.
-func (g *gossip) start() (err error) {
+func (g *gossip) start() error {
 	t := g.t
-	g.transport = newTransport(t.cfg.Port, t.cfg.Advertise)
+	gossiped, err := g.gossipedAddress()
+	if err != nil {
+		return fmt.Errorf("eventual: advertised address %q: %w", t.cfg.Advertise, err)
+	}
+	g.transport = newTransport(t.cfg.Port, gossiped)
+	g.transport.route, g.transport.resolved = g.route, isHostName(t.cfg.Advertise)
 	c := memberlist.DefaultLANConfig()
 	c.Name = t.cfg.Name
 	c.Transport = g.transport
@@ -147,8 +162,17 @@ func (g *gossip) start() (err error) {
 }
 
 func (g *gossip) setMeta(user []byte) error {
-	b, err := wire.Marshal(&wireMeta{Identity: g.t.cfg.Identity,
-		Incarnation: g.t.origin.Incarnation, User: user})
+	w := wireMeta{Identity: g.t.cfg.Identity, Incarnation: g.t.origin.Incarnation, User: user}
+	values := []any{&w}
+	if isHostName(g.t.cfg.Advertise) {
+		values = append(values, g.t.cfg.Advertise)
+	}
+	b, err := wire.Marshal(values...)
+	if len(b) > memberlist.MetaMaxSize { // only with a name of more than 220 bytes
+		g.t.log.Warn("the advertised name is too long to publish, so other members will not follow changes of its address",
+			"name", g.t.cfg.Advertise)
+		b, err = wire.Marshal(&w)
+	}
 	if err != nil {
 		return fmt.Errorf("encode the member's metadata: %w", err)
 	}
@@ -216,13 +240,17 @@ func (g *gossip) NotifyConflict(existing, other *memberlist.Node) {
 	b, errB := decodeMeta(other.Meta)
 	if errA == nil && errB == nil && a.Identity == b.Identity {
 		log.Info("a member has a new address, which takes effect once the old address is declared dead")
+		if b.hostName != "" && b.Identity != [16]byte{} && b.Incarnation > a.Incarnation {
+			g.markSuperseded(existing.Name)
+		}
 		return
 	}
 	log.Error("duplicate member name: stop one of the two members and rename it")
 }
 
 func decodeMeta(b []byte) (w wireMeta, err error) {
-	if err = wire.Unmarshal(b, &w); err == nil && len(w.User) > maxMeta {
+	if err = wire.Unmarshal(b, &w, &w.hostName); err == nil &&
+		(len(w.User) > maxMeta || len(w.hostName) > memberlist.MetaMaxSize) {
 		err = errors.New("too large")
 	}
 	if err != nil {
@@ -241,9 +269,13 @@ func (g *gossip) updateMember(n *memberlist.Node, s State) {
 		return // Config.Accept has excluded this member
 	}
 	m := Member{Name: n.Name, Addr: n.Address(), State: s, LastAlive: now, Since: now,
-		Identity: old.Identity, Incarnation: old.Incarnation, Meta: old.Meta}
+		Identity: old.Identity, Incarnation: old.Incarnation, Meta: old.Meta,
+		endpoint: endpoint{gossiped: n.Address(), hostName: w.hostName}}
 	if err == nil {
 		m.Identity, m.Incarnation, m.Meta = w.Identity, w.Incarnation, w.User
+	}
+	if m.endpoint == old.endpoint {
+		m.Addr = old.Addr // its follower may have changed it
 	}
 	if was && old.Incarnation == m.Incarnation && !old.Since.IsZero() {
 		m.Since = old.Since
@@ -318,11 +350,23 @@ func (g *gossip) members() []Member {
 	return ms
 }
 
-// address returns the last known address of the named member.
-func (g *gossip) address(name string) (string, bool) {
+// member returns the named member, or the zero Member if it is unknown.
+func (g *gossip) member(name string) Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	addr := g.known[name].Addr
+	return g.known[name]
+}
+
+// size returns the number of known members.
+func (g *gossip) size() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.known)
+}
+
+// address returns the last known address of the named member.
+func (g *gossip) address(name string) (string, bool) {
+	addr := g.member(name).Addr
 	return addr, addr != ""
 }
 

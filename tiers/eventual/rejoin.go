@@ -35,7 +35,7 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 			next.Reset(0)
 		case <-next.C:
 			rounds.Go(func() {
-				t.gossip.joinAll(ctx)
+				t.gossip.joinEach(ctx, t.gossip.joinCandidates())
 				finished.Set()
 			})
 			next.Reset(align.Jitter(t.cfg.JoinInterval))
@@ -46,10 +46,10 @@ func (t *Tier) rejoinLoop(ctx context.Context) {
 	}
 }
 
-// joinAll tries the current joinCandidates concurrently, and waits for the results.
-func (g *gossip) joinAll(ctx context.Context) {
+// joinEach joins addrs concurrently, and waits for the results.
+func (g *gossip) joinEach(ctx context.Context, addrs []string) {
 	var joins sync.WaitGroup
-	for _, addr := range g.joinCandidates() {
+	for _, addr := range addrs {
 		joins.Go(func() {
 			if err := g.join(ctx, addr); err != nil {
 				g.t.log.Debug("failed to join the gossip group through a known member", "address", addr, "err", err)
@@ -78,9 +78,29 @@ func (g *gossip) join(ctx context.Context, addr string) error {
 		}
 	}
 	if len(addrs) > 0 { // even if they are from an earlier lookup
-		_, err = g.list.Join(addrs)
+		err = g.exchangeLists(addrs)
 	}
 	return err
+}
+
+// exchangeLists exchanges membership lists with addrs, and returns nil if any exchange succeeds.
+// memberlist would try one address after another, so that an unreachable address of a dual-stack
+// name would delay the other by stallTimeout.
+func (g *gossip) exchangeLists(addrs []string) error {
+	errs, slots := make([]error, len(addrs)), make(chan struct{}, maxTries)
+	var joins sync.WaitGroup
+	for i, addr := range addrs {
+		slots <- struct{}{}
+		joins.Go(func() {
+			_, errs[i] = g.list.Join([]string{addr})
+			<-slots
+		})
+	}
+	joins.Wait()
+	if slices.Contains(errs, nil) {
+		return nil
+	}
+	return errors.Join(errs...)
 }
 
 const (
@@ -127,8 +147,11 @@ func (g *gossip) joinCandidates() (addrs []string) {
 	return addrs[:min(len(addrs), maxTries)]
 }
 
-// recordJoin records the time of a successful join with addr.
+// recordJoin records the time of a successful join with addr, if that is a seed.
 func (g *gossip) recordJoin(addr string) {
+	if !slices.Contains(g.t.cfg.Seeds, addr) {
+		return
+	}
 	g.mu.Lock()
 	g.tried[addr] = time.Now()
 	g.mu.Unlock()
@@ -137,7 +160,7 @@ func (g *gossip) recordJoin(addr string) {
 const membersFile = "members.json"
 
 // load reads the members that were known before the restart, and marks them dead so that rejoinLoop
-// tries them.
+// and their followers try them.
 func (g *gossip) load() error {
 	if g.t.cfg.Dir == "" {
 		return nil
@@ -146,9 +169,11 @@ func (g *gossip) load() error {
 	if err != nil {
 		return err
 	}
+	g.loadHostNames()
 	for name, addr := range known {
 		if name != g.t.cfg.Name {
-			g.known[name] = Member{Name: name, Addr: addr, State: Dead}
+			g.known[name] = Member{Name: name, Addr: addr, State: Dead,
+				endpoint: endpoint{gossiped: addr, hostName: g.savedHostNames[name]}}
 		}
 	}
 	return nil
@@ -197,9 +222,9 @@ func (g *gossip) save() error {
 	return err
 }
 
-// saveOrWarn calls save, and logs the first of consecutive failures. Calls must not overlap.
+// saveOrWarn saves the members, and logs the first of consecutive failures. Calls must not overlap.
 func (g *gossip) saveOrWarn() {
-	err := g.save()
+	err := errors.Join(g.save(), g.saveHostNames())
 	if err != nil && !g.saveFailed {
 		g.t.log.Warn("failed to save the list of known members; will retry", "err", err)
 	}

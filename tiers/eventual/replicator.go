@@ -27,6 +27,9 @@ const (
 	// methodGoodbye announces that the origin in the message's version vector is leaving. The
 	// response is empty.
 	methodGoodbye byte = 3
+	// methodIdentify has an empty request, and responds with a wireIdentity. Releases up to 0.7.0
+	// lack it, but publish no name that a follower could check.
+	methodIdentify byte = 4
 
 	// maxBatchBytes limits the size of the records in one message. A larger record is sent in a
 	// message of its own.
@@ -116,9 +119,10 @@ func newReplicator(t *Tier) *replicator {
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.server = peernet.Serve(t.cfg.Port.Listener(peernet.Records), map[byte]peernet.Method{
-		methodDelta:   {Ordered: true, Handle: s.handle(s.handleDelta)},
-		methodSync:    {Handle: s.handle(s.handleSync)},
-		methodGoodbye: {Handle: s.handle(s.handleGoodbye)},
+		methodDelta:    {Ordered: true, Handle: s.handle(s.handleDelta)},
+		methodSync:     {Handle: s.handle(s.handleSync)},
+		methodGoodbye:  {Handle: s.handle(s.handleGoodbye)},
+		methodIdentify: {Handle: t.gossip.handleIdentify},
 	}, t.log)
 	s.work.Go(s.broadcastLoop)
 	return s

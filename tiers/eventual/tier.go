@@ -277,9 +277,13 @@ func (t *Tier) known() *message {
 		hold: t.evicted.Load(), time: t.clocks.wall(time.Now()).UnixMilli()}
 }
 
-// followMembers keeps the replicator's peers in step with the live members until ctx is done.
+// followMembers keeps the replicator's peers and the followers of names in step with the known
+// members until ctx is done.
 func (t *Tier) followMembers(ctx context.Context) {
+	names := followers{g: t.gossip}
+	defer names.work.Wait()
 	for {
+		names.update(ctx)
 		t.replicator.updatePeers(t.gossip.reachable())
 		select {
 		case <-ctx.Done():

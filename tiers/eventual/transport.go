@@ -1,36 +1,37 @@
 package eventual
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
-	"strconv"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // transport implements memberlist's transport on the member's shared peer port.
 type transport struct {
-	port      *peernet.Port
-	advertise string
-	streams   net.Listener
-	packetCh  chan *memberlist.Packet
-	streamCh  chan net.Conn
-	conns     peernet.Conns
-	done      chan struct{}
-	ctx       context.Context // canceled to abort dials in progress
-	cancel    context.CancelFunc
-	once      sync.Once
-	work      sync.WaitGroup
-	udp       udpWatch
+	port     *peernet.Port
+	gossiped string // this member's IP:PORT
+	resolved bool   // gossiped stands for a host name
+	// route returns the address at which to reach a destination; see gossip.route.
+	route func(memberlist.Address) (string, bool)
+
+	streams  net.Listener
+	packetCh chan *memberlist.Packet
+	streamCh chan net.Conn
+	conns    peernet.Conns
+	done     chan struct{}
+	ctx      context.Context // canceled to abort dials in progress
+	cancel   context.CancelFunc
+	once     sync.Once
+	work     sync.WaitGroup
+	udp      udpWatch
 
 	mu sync.RWMutex
 	// blocked holds the addresses of foreign or excluded members. Packets to and from them are
@@ -42,8 +43,9 @@ type transport struct {
 // rebuilt as addresses are rejected again.
 const maxBlocked = 1024
 
-func newTransport(port *peernet.Port, advertise string) *transport {
-	t := &transport{port: port, advertise: advertise, streams: port.Listener(peernet.Gossip),
+func newTransport(port *peernet.Port, gossiped string) *transport {
+	t := &transport{port: port, gossiped: gossiped, streams: port.Listener(peernet.Gossip),
+		route:    func(to memberlist.Address) (string, bool) { return to.Addr, true },
 		packetCh: make(chan *memberlist.Packet, 1024), streamCh: make(chan net.Conn), done: make(chan struct{}),
 		blocked: make(map[string]bool)}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
@@ -131,29 +133,17 @@ func (t *transport) acceptStreams() {
 }
 
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	host, port, err := net.SplitHostPort(t.advertise)
+	addr, err := netip.ParseAddrPort(t.gossiped)
 	if err != nil {
-		return nil, 0, fmt.Errorf("advertised address %q: %w", t.advertise, err)
+		return nil, 0, fmt.Errorf("advertised address %q: %w", t.gossiped, err)
 	}
-	p, err := strconv.Atoi(port)
-	if err != nil {
-		return nil, 0, fmt.Errorf("advertised address %q: %w", t.advertise, err)
+	// memberlist compares addresses as bytes, so an IPv4 address keeps the length that it has in
+	// earlier releases. Otherwise an upgraded member would conflict with its previous run.
+	ip := net.IP(addr.Addr().AsSlice())
+	if !t.resolved {
+		ip = ip.To16()
 	}
-	if ip := net.ParseIP(host); ip != nil {
-		return ip, p, nil
-	}
-	lookup := peernet.LookupHostOf(t.port.Network())
-	if lookup == nil {
-		lookup = resolver.System
-	}
-	ips, err := lookup(t.ctx, host)
-	for _, text := range ips {
-		if ip, err := netip.ParseAddr(text); err == nil {
-			return ip.AsSlice(), p, nil
-		}
-	}
-	return nil, 0, fmt.Errorf("advertised address %q: %w", t.advertise,
-		cmp.Or(err, errors.New("the name has no IP address")))
+	return ip, int(addr.Port()), nil
 }
 
 // usesSystemNetwork reports whether packets travel through the operating system, rather than a
@@ -188,7 +178,11 @@ func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
 }
 
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	return t.WriteTo(b, a.Addr)
+	addr, ok := t.route(a)
+	if !ok {
+		return time.Now(), nil // as for a blocked address
+	}
+	return t.WriteTo(b, addr)
 }
 
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packetCh }
@@ -199,9 +193,13 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 }
 
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	addr, ok := t.route(a)
+	if !ok {
+		return nil, fmt.Errorf("dial member %s at %s: it has announced another address", a.Name, a.Addr)
+	}
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	return t.conns.Add(t.dialMember(ctx, peernet.Gossip, a.Name, a.Addr))
+	return t.conns.Add(t.dialMember(ctx, peernet.Gossip, a.Name, addr))
 }
 
 // dialMember opens a connection to addr and verifies the peer's cluster. If another cluster

@@ -1,0 +1,55 @@
+package eventual
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+)
+
+// hostNamesFile complements membersFile with a JSON object that maps member names to advertised
+// NAME:PORT addresses. With it, members find each other even if all have moved while they were
+// stopped. Releases up to 0.7.0 ignore the file, so it can be outdated.
+const hostNamesFile = "hostnames.json"
+
+// loadHostNames reads hostNamesFile into savedHostNames. The names are only hints, so an unreadable
+// file does not prevent a start.
+func (g *gossip) loadHostNames() {
+	path := filepath.Join(g.t.cfg.Dir, hostNamesFile)
+	b, err := os.ReadFile(path)
+	if err == nil {
+		err = json.Unmarshal(b, &g.savedHostNames)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		g.t.log.Warn("ignoring the saved host names of the members, which gossip will provide again",
+			"file", path, "err", err)
+	}
+}
+
+// saveHostNames writes hostNamesFile if the names have changed.
+func (g *gossip) saveHostNames() error {
+	names := make(map[string]string)
+	for _, m := range g.members() {
+		if m.hostName != "" && m.State != Left {
+			names[m.Name] = m.hostName
+		}
+	}
+	if g.t.cfg.Dir == "" || maps.Equal(names, g.savedHostNames) {
+		return nil
+	}
+	if err := g.t.cfg.Files.CheckAll(); err != nil {
+		return err
+	}
+	b, err := json.MarshalIndent(names, "", "  ")
+	if err != nil {
+		return fmt.Errorf("eventual: encode the members' host names: %w", err)
+	}
+	if err := replaceFile(filepath.Join(g.t.cfg.Dir, hostNamesFile), append(b, '\n')); err != nil {
+		return err
+	}
+	g.savedHostNames = names
+	return nil
+}
