@@ -21,15 +21,17 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 // Close ends the application's sessions and their service registrations. The sessions of connected
 // clients survive and fail over to other members.
 //
-// If force is true, Leave does not verify that a majority of the remaining voters respond. Use it
-// only if they are slow: if they are down, the strong tier is unavailable until they return.
+// If force is true, Leave does not verify that a majority of the remaining voters can write. Use it
+// only if they are slow: if they are down or their disks are full, the strong tier is unavailable
+// until they recover.
 //
 // If the member has already been removed, as by an interrupted call, Leave only marks the
 // directory.
 //
 // After the following errors, the membership is unchanged:
 //
-//   - [tiers.ErrNewConfigNoQuorum]: the remaining voters would have no quorum.
+//   - [tiers.ErrNewConfigNoQuorum]: the remaining voters would have no quorum that responds or, if
+//     this member is healthy, none that can write; see [Node.Voters].
 //   - [tiers.ErrBadArguments]: the member is the last voter, or has Role Auto.
 //   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
 //   - [tiers.ErrUnavailable]: the cluster has no leader.

@@ -20,7 +20,8 @@ const NoClientAddress = membership.NoClient
 // Reconfig changes the cluster's membership like ZooKeeper's reconfig operation, and returns the
 // new contents and Stat of /zookeeper/config. It may be called on any member, including one that it
 // removes. Members are changed one at a time, voters first. If a step fails, earlier steps are not
-// rolled back, and /zookeeper/config shows the resulting membership.
+// rolled back, and /zookeeper/config shows the resulting membership. A request that takes the vote
+// from a healthy voter is rejected unless a majority of the resulting voters can write.
 //
 // Errors are of type [*tiers.OpError]. In order of precedence, a rejected request wraps
 // tiers.ErrSessionExpired, ErrStandalone, ErrReconfigInProgress, ErrBadVersion, ErrBadArguments,

@@ -173,7 +173,7 @@ func (v *memberBackend) leave(ctx context.Context, force bool) error {
 	}
 	if err := node.Leave(ctx, force); err != nil {
 		if errors.Is(err, tiers.ErrNewConfigNoQuorum) {
-			err = fmt.Errorf("%w: start the other members first, or remove permanently lost ones with \"strata members remove NAME\"; if they are only slow to respond, use --force to leave anyway", err)
+			err = fmt.Errorf("%w; remove permanently lost members with \"strata members remove NAME\"; if the other voters are only slow to respond, use --force to leave anyway", err)
 		}
 		return err
 	}

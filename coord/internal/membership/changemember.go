@@ -30,7 +30,7 @@ type ChangeRequest struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Name     string
 	Change   MemberChange
-	Force    bool // skip the liveness and quorum checks
+	Force    bool // skip the liveness, health and quorum checks
 }
 
 // ChangeMember executes a ChangeRequest on the leader.
@@ -82,6 +82,11 @@ func (c *ChangeRequest) check(seats []Seat, probe prober) (s Seat, voters []stri
 // leadership and the next leader must apply it.
 func (ms *Manager) applyChange(ctx context.Context, call *ChangeRequest) (again bool, err error) {
 	s, voters, err := call.check(ms.roster.Seats(), ms.prober(ctx))
+	// StopGuard has checked the health of the other voters before it requests SuspendVote.
+	departs := s.Votes && call.Change != PromoteMember && call.Change != SuspendVote
+	if err == nil && departs && !call.Force {
+		err = ms.checkWritable(ctx, []string{s.Name}, voters, nil)
+	}
 	removed := func(r strong.Registered) bool {
 		return r.Name == call.Name && r.Rank == strong.RankRemoved
 	}

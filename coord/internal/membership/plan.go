@@ -71,6 +71,15 @@ func (p *plan) additions() (seats []Seat) {
 	return seats
 }
 
+// afterAdditions returns the plan as it stands once all its members are in the Raft configuration.
+func (p *plan) afterAdditions() *plan {
+	stay := slices.Clone(p.stay)
+	for i := range stay {
+		stay[i].inConfig = true
+	}
+	return &plan{stay: stay, leave: p.leave}
+}
+
 // departures returns the members to demote (with explicit set) or remove, in the order that
 // preserves the quorum longest: unreachable members, then reachable ones, then the leader self.
 func (p *plan) departures(self string, probe prober) (seats []Seat) {

@@ -98,6 +98,9 @@ func (ms *Manager) planFor(ctx context.Context, call *ReconfigRequest) (*plan, e
 	if err := p.checkQuorum(ms.prober(ctx)); err != nil {
 		return nil, err
 	}
+	if err := ms.checkPlanWritable(ctx, p); err != nil {
+		return nil, err
+	}
 	if !authorized {
 		return nil, tiers.ErrNoAuth
 	}
@@ -159,12 +162,19 @@ func (ms *Manager) prober(ctx context.Context) prober {
 // transferred leadership and the next leader must continue. Any error other than
 // tiers.ErrNewConfigNoQuorum may leave the outcome unknown.
 func (ms *Manager) execute(ctx context.Context, p *plan) (again bool, err error) {
-	for _, s := range p.additions() {
+	additions := p.additions()
+	for _, s := range additions {
 		if err := ms.add(ctx, &s); err != nil {
 			return false, err
 		}
 	}
-	for _, s := range p.departures(ms.self, ms.prober(ctx)) {
+	if len(additions) > 0 { // the new voters can be probed only now
+		if err := ms.checkPlanWritable(ctx, p.afterAdditions()); err != nil {
+			return false, err
+		}
+	}
+	probe := func(names []string) health { return ms.probeHealth(ctx, names) }
+	for _, s := range p.departuresByHealth(ms.self, probe) {
 		if s.Name == ms.self {
 			return ms.transferLeadership(ctx, p.voters(), false)
 		}
@@ -266,7 +276,7 @@ func (ms *Manager) removeOrDemote(ctx context.Context, s *Seat) error {
 // named voter.
 func (ms *Manager) checkQuorumWithout(ctx context.Context, name string) error {
 	if there, of := ms.raft.Without(ctx, name); 2*there <= of {
-		return fmt.Errorf("%w: the change would lose the quorum: without %s, only %d of %d voters respond",
+		return fmt.Errorf("%w: the change would lose the quorum: without %s, only %d of %d voters respond: start the others first",
 			tiers.ErrNewConfigNoQuorum,
 			name, there, of)
 	}

@@ -34,9 +34,10 @@ their sessions. Its data directory cannot be used again, but the member may rejo
 one. If the command is interrupted and the member still runs, repeat the command.
 
 Without --yes, the command only previews the change. The last voter cannot leave. Neither can a
-voter whose departure would cost the quorum: first remove permanently failed members with "strata
-members remove". Use --force if the other voters are merely slow to respond. If they are actually
-down, strong routes are unavailable until they return.`,
+voter without which too few voters could write, because they are down or their disks are full or
+failing: first repair those, or remove them with "strata members remove". Use --force if the other
+voters are merely slow to respond. If they actually cannot write, strong routes are unavailable
+until they recover.`,
 		Example: `  strata leave          # preview the change
   strata leave --yes`,
 		Args: cli.Args(0, 0),
@@ -50,7 +51,7 @@ down, strong routes are unavailable until they return.`,
 	v.admin.PinMember()
 	f.Lookup("members").Usage = "`HOST:PORT` of the member to remove (its --bind), instead of --admin"
 	f.BoolVar(&v.force, "force", false,
-		"leave even if a quorum of the remaining voters does not respond in time")
+		"leave even if a quorum of the remaining voters does not respond in time, or cannot write")
 	f.BoolVar(&v.yes, "yes", false, "confirm that the member should leave the cluster permanently")
 	return cmd
 }

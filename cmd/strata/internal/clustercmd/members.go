@@ -62,7 +62,7 @@ To add a member, start it with --join. To replace a member that has lost its dis
 		{"promote", "promoted to voter", "Promote a replica to voter",
 			"Promote a replica to voter. The promotion takes effect after the replica has caught up with the log, so that it does not delay commits."},
 		{"demote", "demoted to replica", "Demote a voter to replica",
-			"Demote a voter to a non-voting replica. Unless --force is set, the command refuses if too few of the remaining voters respond to form a quorum."},
+			"Demote a voter to a non-voting replica. Unless --force is set, the command refuses if too few of the remaining voters respond to form a quorum. For a healthy voter, it also refuses if too few of them can write, for example because a disk is full."},
 	} {
 		force := false
 		sub := &cobra.Command{
