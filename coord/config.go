@@ -80,7 +80,7 @@ type Config struct {
 	// Port 0 selects a free port.
 	Bind string
 	// Advertise is the address that other members use to reach this one. By default it is derived
-	// from Bind.
+	// from Bind. If it has a host name, they follow changes of that name's addresses.
 	Advertise string
 	// ClientAddress is the "host:port" of this member's ZooKeeper listener, or empty if it has
 	// none. The address is published in /zookeeper/config, so it must be reachable by clients. A
@@ -289,17 +289,17 @@ type Config struct {
 	//
 	// A member passes Bind to Listen, and the listener's address to ListenPacket, which carries
 	// gossip. It closes both when it stops. With Role Auto, it may then listen again. All addresses,
-	// including those of connections, have the form "host:port". If Join has host names, also
-	// implement LookupHost, with the signature of [net.Resolver.LookupHost].
+	// including those of connections, have the form "host:port". If Join or Advertise has a
+	// host name, also implement LookupHost, with the signature of [net.Resolver.LookupHost].
 	//
 	// Connections must support deadlines. They must not have the ConnectionState method of a
 	// tls.Conn, because the node would mistake that for its own TLS. Dial's context limits only the
 	// dial. If no process listens at addr, its error should match syscall.ECONNREFUSED, which lets
 	// the members replace a crashed leader immediately.
 	//
-	// With a Network, Open does not reject a reachable Bind without KeyFile, so call [CheckKey]
-	// first. The node also leaves TCP options, such as keep-alives, to the Network. Dial receives
-	// host names unresolved, so it should cache them if a lookup can take 2 s or more.
+	// With a Network, Open only warns of a reachable Bind without KeyFile. To reject it, call
+	// [CheckKey] first. The node also leaves TCP options, such as keep-alives, to the Network. Dial
+	// receives host names unresolved, so it should cache them if a lookup can take 2 s or more.
 	Network peernet.Network
 	// strongParts, gossipParts and sessionParts let tests modify the configurations of the strong
 	// tier, the eventual tier and the session table.

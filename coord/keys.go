@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
@@ -22,8 +23,8 @@ var (
 func NewKey() string { return peernet.NewKey() }
 
 // keys loads the cluster keys from KeyFile, or returns ErrKeyFile. Without a KeyFile, it returns
-// ErrNoKey if other machines can reach Bind, unless InsecureMembers is set or the network is
-// simulated.
+// ErrNoKey if other machines can reach Bind. It only logs a warning instead if InsecureMembers is
+// set, or if the application supplies the network, which may authenticate peers itself.
 func (c *Config) keys() (peernet.Keys, error) {
 	if c.KeyFile != "" {
 		keys, err := peernet.ReadKeys(c.KeyFile)
@@ -32,17 +33,25 @@ func (c *Config) keys() (peernet.Keys, error) {
 		}
 		return keys, nil
 	}
-	if !peernet.Reachable(c.Network, c.Bind) {
-		if c.Standalone { // generate a key that no other process has
-			return peernet.ParseKeys([]byte(NewKey()))
-		}
-		return nil, nil
-	}
-	if !c.InsecureMembers {
+	reachable := peernet.Reachable(c.Network, c.Bind)
+	switch {
+	case reachable && !c.InsecureMembers:
 		return nil, fmt.Errorf("coord: Config.Bind %s: %w: set Config.KeyFile to the same key on all members", c.Bind, ErrNoKey)
+	case c.Standalone: // generate a key that no other process has
+		return peernet.ParseKeys([]byte(NewKey()))
+	case reachable || c.customNetworkMayBeReachable():
+		c.Logger.Warn("the peer port is unauthenticated and other machines can reach it: use it only on a trusted network, or configure a cluster key", "address", c.Bind)
 	}
-	c.Logger.Warn("the peer port is unauthenticated and other machines can reach it: use it only on a trusted network, or configure a cluster key", "address", c.Bind)
 	return nil, nil
+}
+
+// customNetworkMayBeReachable reports whether the application supplies the network, and Bind is not
+// evidently a loopback address. The network of package coordtest has no other machines.
+func (c *Config) customNetworkMayBeReachable() bool {
+	_, simulated := c.Network.(simulatedDisk)
+	host, _, _ := net.SplitHostPort(c.Bind) // the network reports an invalid address
+	return !peernet.IsSystem(c.Network) && !simulated && host != "localhost" &&
+		!net.ParseIP(host).IsLoopback()
 }
 
 // checkAccess validates Standalone and SuperUsers.

@@ -5,7 +5,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
@@ -93,4 +95,55 @@ func testOnlyMembersWithCommonKeyCanJoin(t *testing.T, w *testNetwork) {
 				one.member().roster.Members(), n.member().roster.Members())
 		}
 	}
+}
+
+func TestCustomNetworkWithoutKeyWarns(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		cfg  Config
+		want int
+	}{
+		{"routable", Config{Bind: "10.0.0.1:7400"}, 1},
+		{"wildcard", Config{Bind: ":7400"}, 1},
+		{"host name", Config{Bind: "api-0:7400"}, 1},
+		{"insecure", Config{Bind: "10.0.0.1:7400", InsecureMembers: true}, 1},
+		{"loopback", Config{Bind: "127.0.0.1:7400"}, 0},
+		{"localhost", Config{Bind: "localhost:7400"}, 0},
+		{"key", Config{Bind: "10.0.0.1:7400", KeyFile: keyFile(t, NewKey())}, 0},
+		{"standalone", Config{Bind: "10.0.0.1:7400", Standalone: true}, 0},
+	} {
+		log := new(logBuffer)
+		c.cfg.Network, c.cfg.Logger = simnet.New(1).Host("10.0.0.1"), log.logger()
+		if _, err := c.cfg.keys(); err != nil {
+			t.Errorf("%s: keys() = %v, want nil", c.name, err)
+		}
+		if got := log.lines("WARN", "cluster key"); got != c.want {
+			t.Errorf("%s: %d warnings about the cluster key, want %d", c.name, got, c.want)
+		}
+	}
+}
+
+// A restarting member refuses calls while it waits for a Join address that does not respond.
+func TestStartingMemberDoesNotSuggestMissingKey(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		cfg := Config{Name: "slow", Dir: t.TempDir()}
+		slow := w.open(cfg, "10.0.0.1")
+		peer := w.start("peer", "10.0.0.2", t.TempDir(), 0, "10.0.0.1")
+		ready(t, slow, peer)
+		failOnError(t, slow.Close())
+		w.net.Down("10.0.0.9")
+		cfg.Join = []string{"10.0.0.9:7400"}
+		opened := make(chan error)
+		go func() { opened <- second(w.tryOpen(cfg, "10.0.0.1")) }()
+		<-time.After(time.Second)
+		err := peer.member().greeter.VetAddress(t.Context(), "10.0.0.1:7400")
+		if err == nil || !strings.Contains(err.Error(), "still starting") {
+			t.Errorf("join of a starting member = %v, want an error that reports the start", err)
+		}
+		if notices := peer.member().greeter.Notices.List(true); len(notices) > 0 {
+			t.Errorf("notices for the operator = %q, want none", notices)
+		}
+		failOnError(t, <-opened)
+	})
 }

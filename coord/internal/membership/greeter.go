@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -80,20 +81,19 @@ func (g *Greeter) Preflight(ctx context.Context) (map[string]Greeting, error) {
 	return greetings, nil
 }
 
-// refuseCalls closes incoming connections until stop is called. Members that restart together would
-// otherwise wait for each other's greeting until the timeout.
+var errStarting = errors.New("the member is still starting")
+
+// refuseCalls responds to all calls with errStarting until stop is called. Members that restart
+// together would otherwise wait for each other's greeting until the timeout. Closing the connection
+// would suggest a missing cluster key, and an unknown method would suggest an older release.
 func (g *Greeter) refuseCalls() (stop func()) {
-	l := g.port.Listener(peernet.Hello)
-	var work sync.WaitGroup
-	work.Go(func() {
-		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
-			c.Close()
-		}
-	})
-	return func() {
-		l.Close()
-		work.Wait()
+	refuse := func(context.Context, net.Addr, []byte) ([]byte, error) { return nil, errStarting }
+	methods := make(map[byte]peernet.Method)
+	for method := range math.MaxUint8 + 1 {
+		methods[byte(method)] = peernet.Method{Handle: refuse}
 	}
+	server := peernet.Serve(g.port.Listener(peernet.Hello), methods, g.log)
+	return func() { server.Close() }
 }
 
 // checkLevel returns datadir.ErrOldProgram if the greetings show that the member's cluster is at a

@@ -22,6 +22,16 @@ const (
 	// NoticeTTL is how long a problem with a peer stays listed after it last occurred. Peers are
 	// retried every few seconds.
 	NoticeTTL = time.Minute
+	// minCloses is how many consecutive connections a peer must close before that suggests a problem
+	// with the cluster key. A peer also closes them while it stops and, up to release 0.7.0, for as
+	// long as two seconds while it starts.
+	minCloses = 4
+)
+
+// The descriptions of a closed connection, on a member with and without a cluster key.
+const (
+	whyClosedWithKey    = "the peer closed the connection: check that both members use the same key file"
+	whyClosedWithoutKey = "the peer closed the connection: it may require a cluster key, and this member has no key file"
 )
 
 // notice is a reason for not communicating with a peer.
@@ -38,10 +48,13 @@ type Notices struct {
 
 	mu     sync.Mutex
 	latest map[string]notice // by address or other key; guarded by mu
+	closes map[string]int    // consecutive joins that the peer closed, by address; guarded by mu
 }
 
 func newNotices(log *slog.Logger, keyed bool) *Notices {
-	return &Notices{log: log, hasKeys: keyed, latest: make(map[string]notice)}
+	return &Notices{
+		log: log, hasKeys: keyed, latest: make(map[string]notice), closes: make(map[string]int),
+	}
 }
 
 // recordJoin records the result of an attempt to join addr, and logs it if it has changed.
@@ -50,6 +63,9 @@ func (n *Notices) recordJoin(addr string, err error) {
 		return // the member is shutting down
 	}
 	why, persistent := n.classify(err)
+	if closes := n.countCloses(addr, why); closes > 0 && closes < minCloses {
+		return
+	}
 	if !n.Record(addr, why, persistent) {
 		return
 	}
@@ -61,6 +77,22 @@ func (n *Notices) recordJoin(addr string, err error) {
 	default:
 		n.log.Info("failed to connect to a member at a join address; will retry", "address", addr, "why", why)
 	}
+}
+
+// countCloses records why a join of addr failed, if it did. It returns the number of consecutive
+// joins, up to this one, that the peer has closed.
+func (n *Notices) countCloses(addr, why string) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if why != whyClosedWithKey && why != whyClosedWithoutKey {
+		delete(n.closes, addr)
+		return 0
+	}
+	if len(n.closes) >= maxNotices && n.closes[addr] == 0 {
+		clear(n.closes)
+	}
+	n.closes[addr]++
+	return n.closes[addr]
 }
 
 // Record stores the current problem with the peer at addr, and reports whether it differs from the
@@ -122,10 +154,9 @@ func (n *Notices) classify(err error) (why string, persistent bool) {
 		errors.Is(err, syscall.ECONNRESET),
 		errors.Is(err, syscall.EPIPE):
 		if n.hasKeys {
-			return "the peer closed the connection: check that both members use the same key file",
-				true
+			return whyClosedWithKey, true
 		}
-		return "the peer closed the connection: it may require a cluster key, and this member has no key file", true
+		return whyClosedWithoutKey, true
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return "timed out waiting for a response", false
 	case errors.As(err, &op):

@@ -58,3 +58,25 @@ func TestJoinFailuresAreLoggedOncePerAddressAndCause(t *testing.T) {
 		t.Errorf("want one log line per change of cause for a:1, got:\n%s", log.String())
 	}
 }
+
+func TestOnlyRepeatedClosesSuggestMissingKey(t *testing.T) {
+	for _, keyed := range []bool{false, true} {
+		var log strings.Builder
+		n := newNotices(slog.New(slog.NewTextHandler(&log, nil)), keyed)
+		for range 2 { // a peer that restarts twice
+			for range minCloses - 1 {
+				n.recordJoin("a:1", io.EOF)
+			}
+			n.recordJoin("a:1", nil)
+		}
+		if log.Len() > 0 {
+			t.Errorf("with key %v: log = %q, want it empty", keyed, log.String())
+		}
+		for range minCloses {
+			n.recordJoin("a:1", io.EOF)
+		}
+		if !strings.Contains(log.String(), "key file") {
+			t.Errorf("with key %v: log = %q, want a warning about the key file", keyed, log.String())
+		}
+	}
+}
