@@ -312,3 +312,41 @@ func TestDrainKeepsUnstableCopyWithoutCapacity(t *testing.T) {
 	s.settle()
 	s.expectLoaded("without capacity", source, true)
 }
+
+func TestFullSecondaryIsPromoted(t *testing.T) {
+	for _, event := range []string{"primary stalls", "primary crashes while the secondary loads"} {
+		t.Run(event, func(t *testing.T) {
+			s := newSimulation(t, Spec{Shards: 1, Secondaries: 1}, 1)
+			s.maxCopies = 1
+			primary := s.startLoaded("primary", "a", Primary)
+			primary.cannotLead = true
+			s.replaceCoordinator()
+			secondary := s.start("secondary", "b", 1)
+			secondary.cannotLoad = event != "primary stalls"
+			s.settle()
+			if secondary.cannotLoad {
+				s.kill(primary)
+			} else {
+				primary.Stalled = []int{0}
+				s.publish(primary)
+			}
+			s.expectShortages()
+			s.settle()
+			if got := s.state.Assignments[secondary.id][0].Role; got != Primary {
+				t.Errorf("the secondary's role = %q, want %q", got, Primary)
+			}
+		})
+	}
+}
+
+func TestLimitsReplaceWeightsIfAllInstancesAreFull(t *testing.T) {
+	s := newSimulation(t, Spec{Shards: 12, Secondaries: 1}, 1)
+	for _, limit := range []int{12, 6} {
+		s.maxCopies = limit
+		s.start(fmt.Sprint("limit", limit), "", 1)
+		s.settle()
+	}
+	if got := s.instances[s.processes[1].id].primaries; got != 4 {
+		t.Errorf("the instance with a third of the capacity has %d of 12 primaries, want 4", got)
+	}
+}

@@ -42,7 +42,7 @@ func (a *participant) equal(b *participant) bool {
 		slices.Equal(a.unstablePrimaries, b.unstablePrimaries) &&
 		slices.Equal(a.unstableCopies, b.unstableCopies) && a.excused.equal(b.excused) &&
 		a.heldUntil.Equal(b.heldUntil) && a.flapping == b.flapping && a.retiring == b.retiring &&
-		a.crashing == b.crashing && a.maxCopies == b.maxCopies
+		a.crashing == b.crashing
 }
 
 // instance is the planner's state for a participant.
