@@ -106,6 +106,7 @@ func TestNewCopyWaitsUntilDroppedCopyIsUnloaded(t *testing.T) {
 		a, router := g.join("a", limited(t, "", 1)), g.router()
 		b := g.join("b", shard.Config{})
 		g.expect(router, "a:1 b:1")
+		g.join("c", limited(t, "", 1))
 		if err := a.SetWeight(t.Context(), 0); err != nil {
 			t.Fatal(err)
 		}
@@ -116,7 +117,7 @@ func TestNewCopyWaitsUntilDroppedCopyIsUnloaded(t *testing.T) {
 		if err := errors.Join(a.SetWeight(t.Context(), 1), b.Close()); err != nil {
 			t.Fatal(err)
 		}
-		g.expect(router, ":1 a:1")
+		g.expect(router, "a:1 c:1")
 	})
 }
 

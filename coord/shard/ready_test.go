@@ -136,3 +136,18 @@ func TestSuccessorOfCrashedInstanceIsReadyAfterLoadingItsCopies(t *testing.T) {
 		}
 	})
 }
+
+func TestInstanceIsReadyAsSoonAsItsLastCopyIsLoaded(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
+		loaded := make(chan func(), 1)
+		a := g.join("a", shard.Config{Replica: func(ctx context.Context, _ int, ready func()) {
+			loaded <- ready
+			<-ctx.Done()
+		}})
+		clustertest.Advance(5 * time.Second)
+		expectUnready(t, a, "shard 0")
+		ready := <-loaded
+		ready()
+		expectReady(t, "after the call of ready", a)
+	})
+}

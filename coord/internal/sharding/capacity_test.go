@@ -350,3 +350,30 @@ func TestLimitsReplaceWeightsIfAllInstancesAreFull(t *testing.T) {
 		t.Errorf("the instance with a third of the capacity has %d of 12 primaries, want 4", got)
 	}
 }
+
+// Only the zone c has capacity, but it already has shard 2.
+func TestCapacityIsMovedToZoneThatNeedsIt(t *testing.T) {
+	for _, draining := range []bool{false, true} {
+		s := newSimulation(t, Spec{Shards: 3, Secondaries: 1}, 1)
+		s.maxCopies = 2
+		place := func(zone string, weight int, roles map[int]Assignment) {
+			p := s.start(zone, zone, weight)
+			s.state.Seats[p.id], s.state.Assignments[p.id] = Seat{Record: p.Record}, roles
+			for n := range roles {
+				p.loaded[n] = true
+			}
+		}
+		place("a", 1, map[int]Assignment{0: {Role: Primary}, 1: {Role: Secondary}})
+		place("b", 1, map[int]Assignment{0: {Role: Secondary}, 1: {Role: Primary}})
+		place("c", 1, map[int]Assignment{2: {Role: Primary}})
+		if draining {
+			place("d", 0, map[int]Assignment{2: {Role: Secondary}})
+		}
+		s.replaceCoordinator()
+		s.awaitQuiet()
+		s.expectReplicated(fmt.Sprint("draining = ", draining))
+		if s.loads != 2 {
+			t.Errorf("draining = %t: loaded %d copies, want 2", draining, s.loads)
+		}
+	}
+}
