@@ -190,6 +190,24 @@ func TestPeerUsesGossipedAddressIfNameDoesNotLeadToMember(t *testing.T) {
 	}
 }
 
+// A delay of one JoinInterval could let the probes of the new gossiped address fail.
+func TestFollowerChecksRestartedMemberImmediately(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newNamedCluster(t)
+		c.options = append(c.options, func(cfg *Config) { cfg.JoinInterval = time.Hour })
+		peer, moved := c.members[0], c.members[2]
+		c.move(peer, peer.ip)
+		c.stop(moved)
+		c.until("m3 is dead", func() bool { return peer.tier.gossip.member("m3").State == Dead })
+		<-time.After(2 * time.Second)
+		c.net.SetName(moved.name, "10.0.1.3")
+		moved.wrap = resolvesTo("10.0.9.9")
+		c.move(moved, "10.0.1.3")
+		polltest.Until(t, "m1 reaches m3", 10*time.Millisecond, time.Second,
+			func() bool { return peer.tier.gossip.member("m3").Addr == "10.0.1.3:7400" })
+	})
+}
+
 func TestFollowedAddressSurvivesOutages(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newNamedCluster(t)
@@ -294,6 +312,59 @@ func TestMembersWithoutSeedsFindEachOtherBySavedNames(t *testing.T) {
 			c.net.SetName(m.name, m.ip)
 		}
 		c.expectConnected()
+	})
+}
+
+// meteredNetwork counts a host's lookups of the name m3, and its dials to that member's subnet.
+type meteredNetwork struct {
+	peernet.Network
+	lookups, dials atomic.Int64
+}
+
+func (n *meteredNetwork) LookupHost(ctx context.Context, host string) ([]string, error) {
+	if host == "m3" {
+		n.lookups.Add(1)
+	}
+	return peernet.LookupHostOf(n.Network)(ctx, host)
+}
+
+func (n *meteredNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if strings.HasPrefix(addr, "10.0.1.") {
+		n.dials.Add(1)
+	}
+	return n.Network.Dial(ctx, addr)
+}
+
+func TestFollowerIsQuietWhileNothingChanges(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newNamedCluster(t)
+		peer, moved := c.members[0], c.members[2]
+		counts := &meteredNetwork{Network: c.net.Host(peer.ip)}
+		peer.wrap = func(peernet.Network) peernet.Network { return counts }
+		c.move(peer, peer.ip)
+		c.move(moved, "10.0.1.3")
+		c.net.SetName(moved.name, "10.0.1.9", moved.ip)
+		c.expectConnected()
+
+		changes := peer.tier.gossip.changes.Load()
+		counts.dials.Store(0)
+		<-time.After(30 * time.Second)
+		if got := counts.dials.Load(); got > 4 { // memberlist exchanges its state every 10 s
+			t.Errorf("%d dials in 30 s, want at most 4", got)
+		}
+		if got := peer.tier.gossip.changes.Load() - changes; got > 0 {
+			t.Errorf("%d changes of the membership, want none", got)
+		}
+
+		if err := moved.tier.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(time.Second)
+		counts.lookups.Store(0)
+		<-time.After(10 * time.Second)
+		if got := counts.lookups.Load(); got > 0 {
+			t.Errorf("%d lookups for a member that has left, want none", got)
+		}
 	})
 }
 
