@@ -17,7 +17,7 @@ import (
 
 // Open starts a member that receives its connections from mux, which must be served on cfg.Bind.
 func Open(ctx context.Context, mux *http.ServeMux, cfg coord.Config) (*coord.Node, error) {
-	// With a Network, coord.Open does not check that a reachable address has a cluster key.
+	// With a Network, coord.Open only warns if a reachable address has no cluster key.
 	if err := coord.CheckKey(cfg.Bind, cfg.KeyFile, cfg.InsecureMembers); err != nil {
 		return nil, err
 	}

@@ -72,8 +72,8 @@ type Config struct {
 	// that prevent raising the feature level to the given one. complete is false while a new leader
 	// may not know all instances.
 	InstanceWaits func(to strong.Level) (waits []string, complete bool)
-	// VoterProblem returns the reason why a member with the given health report does not count toward
-	// a quorum, or "" if it does.
+	// VoterProblem returns the reason why a member with the given health report does not count
+	// toward a quorum, or "" if it does.
 	VoterProblem func(*strong.PeerStatus) string
 	// OnTick is called by Manager.Run on every tick, whether or not the member is the leader.
 	OnTick func(now time.Time)
