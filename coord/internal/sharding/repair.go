@@ -256,7 +256,7 @@ func (p *planner) selectCopies(n int) (staying int) {
 	return staying
 }
 
-// canReplicate reports whether the instance, if it has capacity, can take a copy that shard n lacks.
+// canReplicate reports whether the instance, capacity aside, can take a copy that shard n lacks.
 func (s *placement) canReplicate(n int, in *instance) bool {
 	return in.available() && s.fits(in, nil) && !in.failed(n, Secondary)
 }
