@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
@@ -28,20 +30,23 @@ var (
 
 // These are the places in which the applications run.
 const (
-	atMembers     = "at members"
-	atInstances   = "at Auto instances"
-	atAgents      = "at agents"
-	atRelays      = "at relays"
-	behindRelays  = "behind a relay"
-	quietProgress = 20 // the units of work that each application completes without faults
-	faultRounds   = 2
+	atMembers       = "at members"
+	atInstances     = "at Auto instances"
+	atAgents        = "at agents"
+	atRelays        = "at relays"
+	behindRelays    = "behind a relay"
+	quietProgress   = 20 // the units of work that each application completes without faults
+	faultRounds     = 2
+	cacheSaveTime   = 10 * time.Second // until an agent has saved a change
+	rollingRestarts = "rolling restarts of a node"
 )
 
 // TestApplications checks the invariants of whole programs that use only the public API, first
 // without faults and then with them. See docs/internals/fault-testing.md.
 func TestApplications(t *testing.T) {
 	checked := longtest.SafetySearch(t, searchcluster.CachedReads,
-		applications.Subjects(atMembers, atInstances, atAgents, atRelays, behindRelays)...)
+		append(applications.Subjects(atMembers, atInstances, atAgents, atRelays, behindRelays),
+			rollingRestarts)...)
 	for seed := *applicationsSeed; seed < *applicationsSeed+*applicationsSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
@@ -60,16 +65,26 @@ type applicationRun struct {
 	scenario sessionorder.Scenario
 	cluster  *nemesisCluster
 	checked  *longtest.Coverage
+	random   *rand.Rand
 	fleet    bool // the members are instances with Role Auto, one of which does not vote
+	// savesCaches is set if the agents cache and save the whole readonly route. The phase with faults
+	// then starts during an outage.
+	savesCaches bool
+	outage      atomic.Bool // that outage is in progress
 }
 
 // newApplicationRun starts three members or four instances, a relay, an agent, and an agent behind
 // the relay.
 func newApplicationRun(t *testing.T, seed uint64, checked *longtest.Coverage) *applicationRun {
-	x := &applicationRun{t: t, checked: checked, fleet: seed%3 == 0}
+	x := &applicationRun{
+		t: t, checked: checked, random: rand.New(rand.NewPCG(seed, 1)),
+		fleet: seed%3 == 0, savesCaches: seed%4 == 1,
+	}
 	x.scenario = sessionorder.Scenario{Seed: seed, Members: 3, Relays: 1, Agents: 2, DirectAgents: 1}
-	if seed%4 == 0 {
+	var configureAgent func(*agent.Config)
+	if x.savesCaches {
 		x.scenario.Mirror = []string{"/config"}
+		configureAgent = func(cfg *agent.Config) { cfg.Dir = t.TempDir() }
 	}
 	var options []coordtest.Option
 	if x.fleet {
@@ -77,7 +92,7 @@ func newApplicationRun(t *testing.T, seed uint64, checked *longtest.Coverage) *a
 		options = append(options,
 			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Role = coord.Auto }))
 	}
-	x.cluster = newNemesisCluster(t, x.scenario, checked, options...)
+	x.cluster = newNemesisCluster(t, x.scenario, checked, configureAgent, options...)
 	// With instant links, a lock then passes faster than a feed sends two consecutive updates.
 	x.cluster.SetLatency(20*time.Microsecond, 100*time.Microsecond)
 	return x
@@ -89,7 +104,7 @@ func (x *applicationRun) process(node int) applications.Process {
 	if node < s.Members {
 		p.Client = x.cluster.Node(node)
 	} else {
-		p.Client = x.cluster.Agent(node)
+		p.Client, p.SavedCache = x.cluster.Agent(node), x.outage.Load()
 	}
 	switch {
 	case node < s.Members && x.fleet:
@@ -106,10 +121,17 @@ func (x *applicationRun) process(node int) applications.Process {
 	return p
 }
 
-// setUp returns new applications, whose znodes exist. The cluster must be healthy.
+// setUp returns new applications. Unless the seed begins with nothing stored, their znodes exist.
+// The cluster must be healthy.
 func (x *applicationRun) setUp(env *applications.Env) []applications.Application {
 	env.Violation, env.Count = x.t.Errorf, x.checked.Add
+	env.Empty = x.random.IntN(2) == 0
+	env.Stagger = randomChoice(x.random, 0, 10*env.Pace)
+	x.t.Logf("phase %s: nothing stored: %t, stagger: %v", env.Name, env.Empty, env.Stagger)
 	all := applications.All(env, x.scenario.Seed)
+	if env.Empty {
+		return all
+	}
 	for _, app := range all {
 		if err := app.Setup(x.t.Context(), x.cluster.Node(0)); err != nil {
 			x.t.Fatalf("set up %v: %v", app, err)
@@ -119,18 +141,44 @@ func (x *applicationRun) setUp(env *applications.Env) []applications.Application
 	return all
 }
 
+// start runs a process of each application on every node. A crash of a node ends its processes, and
+// a restart starts new ones. stop ends them permanently, and waits for them.
+func (x *applicationRun) start(env *applications.Env, all ...applications.Application) (stop func()) {
+	running, cancel := context.WithCancel(x.t.Context())
+	var processes sync.WaitGroup
+	for node := range x.scenario.Nodes() {
+		for _, app := range all {
+			x.cluster.Go(node, func(ctx context.Context) {
+				if running.Err() != nil {
+					return
+				}
+				processes.Add(1)
+				defer processes.Done()
+				ctx, cancel := context.WithCancel(ctx)
+				defer cancel()
+				defer context.AfterFunc(running, cancel)()
+				env.Run(ctx, app, x.process(node))
+			})
+		}
+	}
+	return func() {
+		cancel()
+		processes.Wait()
+	}
+}
+
 // runWithoutFaults runs one application at a time, because the requests of the others would update
 // the agents' positions and hide a missing one. It reports whether all have made progress.
 func (x *applicationRun) runWithoutFaults() bool {
-	for _, app := range x.setUp(&applications.Env{Name: "quiet", Pace: 100 * time.Millisecond}) {
-		ctx, stop := context.WithCancel(x.t.Context())
-		var processes sync.WaitGroup
-		for node := range x.scenario.Nodes() {
-			processes.Go(func() { app.Run(ctx, x.process(node)) })
+	env := &applications.Env{Name: "quiet", Pace: 100 * time.Millisecond}
+	for _, app := range x.setUp(env) {
+		stop := x.start(env, app)
+		time.Sleep(env.Stagger)
+		finished := x.finish(app, app.Progress()+quietProgress)
+		if deployable, ok := app.(applications.Deployable); ok && finished {
+			finished = x.restartInTurn(deployable) && x.finish(app, app.Progress()+1)
 		}
-		finished := x.finish(app, quietProgress)
 		stop()
-		processes.Wait()
 		if !x.check(app) || !finished {
 			return false
 		}
@@ -138,25 +186,54 @@ func (x *applicationRun) runWithoutFaults() bool {
 	return true
 }
 
-// runWithFaults runs all applications together. A crash of a node ends its processes, and a restart
-// starts new ones.
-func (x *applicationRun) runWithFaults() {
-	all := x.setUp(&applications.Env{Name: "faults", Faults: true, Pace: 2 * time.Second})
-	running, stop := context.WithCancel(x.t.Context())
-	defer stop()
-	var processes sync.WaitGroup
-	for node := range x.scenario.Nodes() {
-		for _, app := range all {
-			x.cluster.Go(node, func(ctx context.Context) {
-				processes.Add(1)
-				defer processes.Done()
-				ctx, cancel := context.WithCancel(ctx)
-				defer cancel()
-				defer context.AfterFunc(running, cancel)()
-				app.Run(ctx, x.process(node))
-			})
+// restartInTurn crashes and restarts one node after the other, as fast as app allows. It reports
+// whether each process has started in time.
+func (x *applicationRun) restartInTurn(app applications.Deployable) bool {
+	for node, name := range x.cluster.names {
+		x.cluster.Crash(node)
+		x.cluster.Restart(node)
+		deadline := time.Now().Add(holderRecoveryLimit)
+		for ; !app.Started(x.t.Context(), name); time.Sleep(100 * time.Millisecond) {
+			if time.Now().After(deadline) {
+				longtest.Livenessf(x.t, "%v has not started at %s after its restart", app, name)
+				return false
+			}
 		}
+		x.checked.Add(rollingRestarts, 1)
 	}
+	return true
+}
+
+// startDuringOutage crashes all nodes, and calls start once the agents have restarted from their
+// saved caches. It restarts the members after that outage.
+func (x *applicationRun) startDuringOutage(start func()) {
+	time.Sleep(cacheSaveTime)
+	for node := range x.scenario.Nodes() {
+		x.cluster.Crash(node)
+	}
+	for node := x.scenario.Members; node < x.scenario.Nodes(); node++ {
+		x.cluster.Restart(node)
+	}
+	x.outage.Store(true)
+	start()
+	time.Sleep(applications.OutageLength)
+	x.outage.Store(false)
+	for node := range x.scenario.Members {
+		x.cluster.Restart(node)
+	}
+}
+
+// runWithFaults runs all applications together.
+func (x *applicationRun) runWithFaults() {
+	env := &applications.Env{Name: "faults", Faults: true, Pace: 2 * time.Second}
+	all := x.setUp(env)
+	var stop func()
+	if start := func() { stop = x.start(env, all...) }; x.savesCaches {
+		x.startDuringOutage(start)
+	} else {
+		start()
+	}
+	defer stop()
 	time.Sleep(3 * time.Second)
 	if err := x.injectFaults(); err != nil {
 		longtest.Livenessf(x.t, "seed %d: %v", x.scenario.Seed, err)
@@ -170,7 +247,6 @@ func (x *applicationRun) runWithFaults() {
 		x.finish(app, targets[i])
 	}
 	stop()
-	processes.Wait()
 	for _, app := range all {
 		x.check(app)
 	}

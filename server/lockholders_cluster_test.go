@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
@@ -38,11 +39,13 @@ type nemesisCluster struct {
 }
 
 func newNemesisCluster(
-	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage, options ...coordtest.Option,
+	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage,
+	configureAgent func(*agent.Config), options ...coordtest.Option,
 ) *nemesisCluster {
 	c := &nemesisCluster{
-		simulation: newSearchSimulation(t, s, checked, options...), t: t, checked: checked,
-		members: s.Members, crashed: make(map[int]bool), stopping: make(map[int]chan struct{}),
+		simulation: newSearchSimulation(t, s, checked, configureAgent, options...), t: t,
+		checked: checked, members: s.Members,
+		crashed: make(map[int]bool), stopping: make(map[int]chan struct{}),
 	}
 	for i := range s.Nodes() {
 		switch {

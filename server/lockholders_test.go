@@ -70,7 +70,7 @@ func newHolderRun(t *testing.T, seed uint64, checked *longtest.Coverage) *holder
 		Seed: seed, Members: []int{5, 3, 3}[seed%3], Relays: 1, Agents: 2, DirectAgents: 1,
 	}
 	x := &holderRun{
-		t: t, scenario: s, cluster: newNemesisCluster(t, s, checked),
+		t: t, scenario: s, cluster: newNemesisCluster(t, s, checked, nil),
 		ledger: lockholders.NewLedger(), checked: checked, restores: seed%4 < 2,
 	}
 	if seed%2 == 1 {

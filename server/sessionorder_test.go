@@ -38,7 +38,7 @@ func TestSessionOrder(t *testing.T) {
 			s.Members = 5
 		}
 		faketime.Test(t, func(t *testing.T) {
-			responses, events := sessionorder.Run(t, s, newSearchSimulation(t, s, checked))
+			responses, events := sessionorder.Run(t, s, newSearchSimulation(t, s, checked, nil))
 			checked.Add("responses", responses)
 			checked.Add("watch events", events)
 		})
@@ -59,13 +59,17 @@ func newSimulation(t *testing.T, s sessionorder.Scenario, agents ...func(*agent.
 }
 
 // newSearchSimulation is like newSimulation, but the seed selects the speed of the links and disks,
-// and checked counts the mechanisms that the nodes use.
+// and checked counts the mechanisms that the nodes use. configureAgent may be nil.
 func newSearchSimulation(
-	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage, options ...coordtest.Option,
+	t *testing.T, s sessionorder.Scenario, checked *longtest.Coverage,
+	configureAgent func(*agent.Config), options ...coordtest.Option,
 ) simulation {
 	options = append(options, coordtest.Seed(s.Seed), searchcluster.Option(t, s.Seed, checked))
 	x := simulate(t, s, seeded.NewCluster(t, s.Members, options...), func(cfg *agent.Config) {
 		cfg.Logger = cfg.Network.(*clustertest.Machine).Log.Logger()
+		if configureAgent != nil {
+			configureAgent(cfg)
+		}
 	})
 	for i := s.Members; i < s.Nodes(); i++ {
 		searchcluster.CountAgent(x.Cluster, i, checked)

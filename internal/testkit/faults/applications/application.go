@@ -24,7 +24,13 @@ type Process struct {
 	Client
 	Name  string // unique among the running processes
 	Place string // describes the kind of node, such as "at agents"
+	// SavedCache is set if the node has started from a saved cache of the whole readonly route, during
+	// an outage that lasts for another [OutageLength].
+	SavedCache bool
 }
+
+// OutageLength is enough time for a process to start, and to give up a call that needs a quorum.
+const OutageLength = 15 * time.Second
 
 // offline reports whether the node's reads may be older than what the process has seen.
 func (p Process) offline() bool { return p.ReadyErr() != nil || p.QuorumLost() }
@@ -55,7 +61,8 @@ func (p Process) preload(ctx context.Context, paths ...string) {
 // Application is a distributed program with an invariant. Its methods are safe for concurrent use.
 type Application interface {
 	fmt.Stringer
-	// Setup creates the application's znodes.
+	// Setup creates the application's znodes. In an empty Env, every process calls it, so it may fail
+	// with strata.ErrNodeExists.
 	Setup(ctx context.Context, c Client) error
 	// Run is one process of the application. It returns when ctx is done.
 	Run(ctx context.Context, p Process)
@@ -69,12 +76,23 @@ type Application interface {
 	Check(ctx context.Context, c Client) error
 }
 
+// Deployable is an Application whose state survives a rolling restart, even if its processes crash.
+type Deployable interface {
+	Application
+	// Started reports whether the named process has started so far that the next may be restarted.
+	Started(ctx context.Context, name string) bool
+}
+
 // Env is what the applications of one phase of a search share.
 type Env struct {
 	// Name distinguishes the znodes of this phase from those of others.
 	Name string
 	// Faults is set if nodes and links can fail.
 	Faults bool
+	// Empty is set if nothing is stored when the processes start.
+	Empty bool
+	// Stagger is the longest time by which a process's start is delayed.
+	Stagger time.Duration
 	// Pace is the longest time for which a process works or rests between two requests.
 	Pace time.Duration
 	// Violation reports a broken invariant, and Count adds to one of the [Subjects].
@@ -93,11 +111,26 @@ const (
 	indexMarks      = "marks of an index"
 	sharedReads     = "reads under a shared lock"
 	unknownOutcomes = "unknown outcomes"
+
+	releases          = "releases"
+	rollbacks         = "rollbacks"
+	completedRollouts = "completed rollouts"
+	withdrawnRollouts = "withdrawn rollouts"
+	snapshots         = "changed snapshots of a group"
+	offlineSnapshots  = "snapshots from a saved cache"
+	loadedCopies      = "loaded copies"
+	shardRequests     = "requests to shards"
+	emptyStarts       = "starts with nothing stored"
+	staggeredStarts   = "staggered starts"
 )
 
 // Subjects returns the subjects that the applications count, if they run in the given places.
 func Subjects(places ...string) []string {
-	all := []string{transfers, audits, jobs, indexMarks, sharedReads, unknownOutcomes}
+	all := []string{
+		transfers, audits, jobs, indexMarks, sharedReads, unknownOutcomes,
+		releases, rollbacks, completedRollouts, withdrawnRollouts, snapshots, offlineSnapshots,
+		loadedCopies, shardRequests, emptyStarts, staggeredStarts,
+	}
 	for _, g := range guards {
 		all = append(all, "increments under "+g.name)
 	}
@@ -114,7 +147,25 @@ func All(env *Env, seed uint64) []Application {
 	for _, g := range guards {
 		all = append(all, newCounter(env, g))
 	}
-	return all
+	return append(all, newFlags(env), newStore(env, seed%2 == 0))
+}
+
+// Run starts a process of app as the Env prescribes, and returns when ctx is done.
+func (e *Env) Run(ctx context.Context, app Application, p Process) {
+	if e.Stagger > 0 && !p.SavedCache {
+		sleep(ctx, time.Duration(e.intN(int(e.Stagger))))
+		e.Count(staggeredStarts, 1)
+	}
+	for ; e.Empty && ctx.Err() == nil; e.pause(ctx) {
+		err := app.Setup(ctx, p)
+		if errors.Is(err, strata.ErrNodeExists) || !e.failed(ctx, p, "set up "+app.String(), err) {
+			e.Count(emptyStarts, 1)
+			break
+		}
+	}
+	if ctx.Err() == nil {
+		app.Run(ctx, p)
+	}
 }
 
 // intN returns a random number in [0, n).

@@ -46,7 +46,7 @@ func (c *counter) String() string {
 
 func (c *counter) Setup(ctx context.Context, client Client) error {
 	zero := []byte("0")
-	_, err := new(data.Txn).Put(c.total, zero).Put(c.sibling, zero).Put(c.fence, zero).
+	_, err := new(data.Txn).Create(c.total, zero).Create(c.sibling, zero).Create(c.fence, zero).
 		Commit(ctx, client)
 	return err
 }

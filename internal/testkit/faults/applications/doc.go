@@ -1,7 +1,8 @@
 // Package applications provides the programs of the application search. The other searches check
 // one component's history. These programs combine several components, as a user's program does, and
 // check only the invariants that such a user would state: a counter loses no increment, transfers
-// preserve a total, a queue completes each job once, and an index shows only states that existed.
+// preserve a total, a queue completes each job once, an index shows only states that existed, a
+// snapshot of a configuration holds whole releases, and a sharded store survives a rolling restart.
 //
 // The programs use only the public API. In an [Env] without faults, they use its simplest calls and
 // accept no error. With faults, they follow the manual: they guard their writes, allow for unknown

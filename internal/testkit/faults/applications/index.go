@@ -68,7 +68,7 @@ func (x *index) revision(n int) map[string]string {
 }
 
 func (x *index) Setup(ctx context.Context, c Client) error {
-	_, err := data.Put(ctx, c, x.head(), []byte("0"))
+	_, _, err := data.Create(ctx, c, x.head(), []byte("0"))
 	return err
 }
 

@@ -46,8 +46,8 @@ func newQueue(env *Env) *queue {
 func (q *queue) String() string { return "the queue " + q.pending }
 
 func (q *queue) Setup(ctx context.Context, c Client) error {
-	_, err := new(data.Txn).Put(q.inputs, nil).Put(q.pending, nil).Put(q.results, nil).
-		Put(q.log, nil).Commit(ctx, c)
+	_, err := new(data.Txn).Create(q.inputs, nil).Create(q.pending, nil).Create(q.results, nil).
+		Create(q.log, nil).Commit(ctx, c)
 	return err
 }
 
