@@ -129,8 +129,8 @@ type Config struct {
 	// Space returns the free and total space of the disk, in bytes. By default, the file system
 	// that holds Dir is queried.
 	Space func() (free, total uint64, err error)
-	// Files detects a deleted data directory, after which all writes fail. Package coord sets it, so
-	// that the tiers of a member stop together. If it is nil, only the files in Dir are watched.
+	// Files detects missing files, which make all writes fail until they are back. Package coord sets
+	// it, so that the tiers of a member stop together. If it is nil, only the files in Dir are watched.
 	Files *deletion.Watch
 	// Memory is the budget that the tiers of a member share. Applications set it through
 	// coord.Config.MemoryLimit. If it is nil, this member has no memory limit.

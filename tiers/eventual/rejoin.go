@@ -207,14 +207,17 @@ func (g *gossip) save() error {
 	dirty := g.dirty
 	g.dirty = false
 	g.mu.Unlock()
-	if !dirty || g.t.cfg.Dir == "" || g.t.cfg.Files.CheckAll() != nil {
+	if !dirty || g.t.cfg.Dir == "" {
 		return nil
 	}
 	b, err := json.MarshalIndent(known, "", "  ")
 	if err != nil {
 		return fmt.Errorf("eventual: encode the known members: %w", err)
 	}
-	if err = replaceFile(filepath.Join(g.t.cfg.Dir, membersFile), append(b, '\n')); err != nil {
+	if err = g.t.cfg.Files.CheckAll(); err == nil {
+		err = replaceFile(filepath.Join(g.t.cfg.Dir, membersFile), append(b, '\n'))
+	}
+	if err != nil {
 		g.mu.Lock()
 		g.dirty = true
 		g.mu.Unlock()
