@@ -101,21 +101,10 @@ func (hs *heartbeats) update(user *canary, u usage, interval time.Duration) *hea
 // indicate a clean exit. remove returns the suffix of the heartbeat that it has stopped, if its
 // exit may be reported as planned, and otherwise "".
 func (hs *heartbeats) remove(user *canary) stage.Mark {
-	hs.mu.Lock()
-	defer hs.mu.Unlock()
-	h := hs.running[user.key]
+	h, failed := hs.unregister(user)
 	if h == nil {
 		return ""
 	}
-	h.mu.Lock()
-	delete(h.users, user)
-	h.failed = h.failed || user.failure != ""
-	last, failed := len(h.users) == 0, h.failed
-	h.mu.Unlock()
-	if !last {
-		return ""
-	}
-	delete(hs.running, user.key)
 	h.stop()
 	<-h.done
 	// The report of a failure may have been lost, in which case only the silence reveals it.
@@ -123,6 +112,26 @@ func (hs *heartbeats) remove(user *canary) stage.Mark {
 		return ""
 	}
 	return h.mark
+}
+
+// unregister removes user from its heartbeat. If that has no other users, it returns the heartbeat,
+// and whether any of its users has recorded a failure.
+func (hs *heartbeats) unregister(user *canary) (unused *heartbeat, failed bool) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	h := hs.running[user.key]
+	if h == nil {
+		return nil, false
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	delete(h.users, user)
+	h.failed = h.failed || user.failure != ""
+	if len(h.users) > 0 {
+		return nil, false
+	}
+	delete(hs.running, user.key)
+	return h, h.failed
 }
 
 func (h *heartbeat) run(ctx context.Context, registered func()) {

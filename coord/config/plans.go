@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -20,8 +21,12 @@ type plans struct {
 	tier  tiers.Tier
 	beats heartbeats
 
-	entering sync.Mutex // serializes enter and leave; acquired before mu
-	reading  sync.Mutex // serializes reads of the plan; acquired before mu
+	// These semaphores are acquired before mu, and are held across requests. They are channels,
+	// because a goroutine that waits for a mutex stops the clock of testing/synctest.
+	entering chan struct{} // serializes enter and leave
+	reading  chan struct{} // serializes reads of the plan
+
+	watching bool // the watch on the plan is set; guarded by entering
 
 	mu     sync.Mutex
 	users  map[planUser]struct{} // guarded by mu
@@ -38,27 +43,31 @@ type plans struct {
 type planUser interface{ planChanged(ev tiers.Event) }
 
 func newPlans(node Node) *plans {
-	return &plans{tier: tiers.Uncached(node.Tier()), users: make(map[planUser]struct{})}
+	return &plans{
+		tier: tiers.Uncached(node.Tier()), users: make(map[planUser]struct{}),
+		entering: make(chan struct{}, 1), reading: make(chan struct{}, 1),
+	}
 }
 
 // enter subscribes u to changes of the rollout plan, until leave is called.
 func (p *plans) enter(u planUser) error {
-	p.entering.Lock()
-	defer p.entering.Unlock()
+	p.entering <- struct{}{}
+	defer func() { <-p.entering }()
 	p.mu.Lock()
 	p.users[u] = struct{}{}
-	first := len(p.users) == 1
-	p.known = p.known && !first // the cached plan may be outdated if nothing was watching it
+	p.known = p.known && p.watching // the cached plan may be outdated if nothing was watching it
 	p.mu.Unlock()
-	if !first {
+	if p.watching {
 		return nil
 	}
-	return p.tier.AddWatch(stage.PlanPath, tiers.ScopePersistent, p)
+	err := p.tier.AddWatch(stage.PlanPath, tiers.ScopePersistent, p)
+	p.watching = err == nil
+	return err
 }
 
 func (p *plans) leave(u planUser) {
-	p.entering.Lock()
-	defer p.entering.Unlock()
+	p.entering <- struct{}{}
+	defer func() { <-p.entering }()
 	p.mu.Lock()
 	_, was := p.users[u]
 	delete(p.users, u)
@@ -66,6 +75,7 @@ func (p *plans) leave(u planUser) {
 	p.mu.Unlock()
 	if last {
 		p.tier.Unwatch(p, "", tiers.ScopeAny)
+		p.watching = false
 	}
 }
 
@@ -87,10 +97,17 @@ const (
 	planPause = time.Second
 )
 
-// read returns the encoded list of active rollouts and the zxid of its last change.
+// read returns the encoded list of active rollouts and the zxid of its last change. On failure,
+// it returns the last known list.
 func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
-	p.reading.Lock()
-	defer p.reading.Unlock()
+	select {
+	case p.reading <- struct{}{}:
+		defer func() { <-p.reading }()
+	case <-ctx.Done():
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return p.data, p.at, ctxerr.Of(ctx)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if g := p.tier.Contract(stage.PlanPath).Generation; g != p.generation {

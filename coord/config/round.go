@@ -24,7 +24,7 @@ type round struct {
 	plan   stage.Plan // immutable
 	at     tiers.Zxid // zxid of plan
 
-	mu sync.Mutex
+	mu sync.Mutex // also guards r.uses during the callback; not held across a request
 	// seen maps each read to the zxid of the znode's last change, or to 0 if the znode is missing.
 	// Guarded by mu.
 	seen  map[readKey]tiers.Zxid
@@ -58,40 +58,27 @@ func (n *round) isConsistent(before *round) bool {
 func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	v, err := n.Tier.Read(ctx, q)
 	missing := errors.Is(err, tiers.ErrNoNode)
-	n.mu.Lock()
-	defer n.mu.Unlock()
 	if err == nil && !tiers.AtOrBelow(q.Path, tiers.OwnPath) {
+		n.mu.Lock()
 		n.inputs = append(n.inputs, q.Path)
+		n.mu.Unlock()
 	}
-	if missing && q.Want == tiers.WantACL {
-		if x, i := n.plan.Find(q.Path); x != nil && !x.Changes[i].Deleted && n.useRelease(x) {
-			// The znode does not exist yet, because a rollout will create it. Return the ACL of the
-			// znode that holds its new value for canaries, which is the ACL that it will have.
-			q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
-			return tiers.Uncached(n.Tier).Read(ctx, q)
-		}
+	x, change := n.plan.Find(q.Path)
+	if missing && q.Want == tiers.WantACL && x != nil && !x.Changes[change].Deleted &&
+		n.useRelease(x) {
+		// The znode does not exist yet, because a rollout will create it. Return the ACL of the
+		// znode that holds its new value for canaries, which is the ACL that it will have.
+		q.Path, q.AtLeast = stage.ValuePath(x.Name, q.Path), n.at
+		return tiers.Uncached(n.Tier).Read(ctx, q)
 	}
 	if err != nil && !missing || q.Want > tiers.WantChildren ||
 		tiers.AtOrBelow(q.Path, tiers.OwnPath) || !n.Contract(q.Path).ReplicatedZxids {
 		return v, err
 	}
-	s := readKey{q.Path, q.Want}
+	n.record(readKey{q.Path, q.Want}, &v, missing)
 	switch {
-	case missing:
-		n.seen[s] = 0
 	case q.Want == tiers.WantChildren:
-		n.seen[s] = v.Stat.Pzxid
-	default:
-		n.seen[s] = v.Stat.Mzxid
-	}
-	if n.first == 0 || v.Zxid < n.first {
-		n.first = v.Zxid
-	}
-	if q.Want == tiers.WantChildren {
 		return n.children(q.Path, v, err)
-	}
-	x, change := n.plan.Find(q.Path)
-	switch {
 	case x == nil && missing && n.createsParent(q.Path):
 		return tiers.View{Zxid: v.Zxid}, nil
 	case x == nil || !n.useRelease(x):
@@ -102,7 +89,9 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	data, err := n.r.plans.value(ctx, n.Tier, x, change, n.at)
 	if errors.Is(err, tiers.ErrNoNode) {
+		n.mu.Lock()
 		n.ended = true
+		n.mu.Unlock()
 		err = tiers.ErrUnavailable
 	}
 	if err != nil {
@@ -114,9 +103,28 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	return v, nil
 }
 
+// record stores the version that a read has returned, for isConsistent.
+func (n *round) record(s readKey, v *tiers.View, missing bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	switch {
+	case missing:
+		n.seen[s] = 0
+	case s.want == tiers.WantChildren:
+		n.seen[s] = v.Stat.Pzxid
+	default:
+		n.seen[s] = v.Stat.Mzxid
+	}
+	if n.first == 0 || v.Zxid < n.first {
+		n.first = v.Zxid
+	}
+}
+
 // useRelease records that this round depends on release x, and reports whether the round sees its
-// staged values. The caller must hold n.mu.
+// staged values.
 func (n *round) useRelease(x *stage.Release) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	u := n.r.uses[x.Name]
 	if u == nil {
 		u = &use{canary: n.r.plans.newCanary(n.r.host, x)}
@@ -128,8 +136,7 @@ func (n *round) useRelease(x *stage.Release) bool {
 }
 
 // below calls yield for each child of path that is changed by a rollout for which this host is a
-// canary. The second argument is whether the child exists after the change. The caller must hold
-// n.mu.
+// canary. The second argument is whether the child exists after the change.
 func (n *round) below(path string, yield func(child string, there bool)) {
 	for i := range n.plan.Releases {
 		x := &n.plan.Releases[i]
