@@ -80,7 +80,7 @@ type Registration struct {
 
 	stop context.CancelFunc
 	work sync.WaitGroup // tracks run and the health check goroutine
-	once sync.Once      // shared by Close and Abandon
+	once steps.Once     // shared by Close and Abandon
 	stay bool           // set by Abandon before it calls stop
 	last error          // error of the deregistration; written by run before it returns
 }

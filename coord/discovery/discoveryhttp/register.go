@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
@@ -35,8 +36,8 @@ type registrar struct {
 	stop    context.CancelFunc
 	work    sync.WaitGroup // counts the operations admitted by begin
 
-	opening sync.Mutex
-	session *session.Session // guarded by opening
+	opening chan struct{}                   // semaphore that is held while a session is opened
+	session atomic.Pointer[session.Session] // stored with opening held
 
 	mu   sync.Mutex
 	all  map[instanceKey]*registration // guarded by mu
@@ -59,7 +60,7 @@ type registration struct {
 
 func newRegistrar(node Node, dir string, storage Storage) *registrar {
 	g := &registrar{Node: node, dir: dir, store: newStore(storage),
-		all: make(map[instanceKey]*registration)}
+		opening: make(chan struct{}, 1), all: make(map[instanceKey]*registration)}
 	g.running, g.stop = context.WithCancel(context.Background())
 	if g.store != nil {
 		g.startStore()
@@ -76,17 +77,21 @@ func (g *registrar) pathOf(at instanceKey) string { return g.dir + "/" + at.serv
 // Session implements discovery.Node. The registrar uses a dedicated session, so that registrations
 // survive when the node closes.
 func (g *registrar) Session(ctx context.Context) (*session.Session, error) {
-	g.opening.Lock()
-	defer g.opening.Unlock()
-	if g.session != nil && g.session.Context().Err() == nil {
-		return g.session, nil
+	select {
+	case g.opening <- struct{}{}:
+		defer func() { <-g.opening }()
+	case <-ctx.Done():
+		return nil, &tiers.OpError{Op: "open a session", Err: ctxerr.Of(ctx)}
+	}
+	if s := g.session.Load(); s != nil && s.Context().Err() == nil {
+		return s, nil
 	}
 	// Bypass rate limits, because throttling would make healthy instances disappear.
 	s, err := g.NewSession(traffic.WithTag(tiers.ForClient(ctx), "HTTP registrations"), sessionTimeout)
 	if err != nil {
 		return nil, err
 	}
-	g.session = s
+	g.session.Store(s)
 	if g.store != nil {
 		g.store.addSession(s.ID())
 	}
@@ -340,9 +345,8 @@ func (g *registrar) ownsSession(id tiers.SessionID) bool {
 	if g.store != nil {
 		return g.store.hasSession(id)
 	}
-	g.opening.Lock()
-	defer g.opening.Unlock()
-	return g.session != nil && g.session.ID() == id
+	s := g.session.Load()
+	return s != nil && s.ID() == id
 }
 
 // delete serves DELETE /v1/services/{service}/{id}, which deregisters an instance.
@@ -474,7 +478,7 @@ func (g *registrar) close() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	if g.session != nil {
-		_ = g.session.Abandon(ctx, tiers.ErrClosed) // on failure, the session still times out
+	if s := g.session.Load(); s != nil {
+		_ = s.Abandon(ctx, tiers.ErrClosed) // on failure, the session still times out
 	}
 }
