@@ -39,11 +39,14 @@ func (i *Instance) own(assigned context.Context, task *sharding.Task) error {
 	ctx, call := i.newCallback(held.Context(), shard)
 	cancel := call.cancel
 	t := &tenure{held: held, ctx: ctx, idle: make(chan struct{})}
-	ready := sync.OnceFunc(func() {
-		if err := i.open(task, t); err != nil && ctx.Err() == nil {
-			call.fail(fmt.Errorf("record that the primary is ready: %w", err))
-		}
-	})
+	var once steps.Once
+	ready := func() {
+		once.Do(func() {
+			if err := i.open(task, t); err != nil && ctx.Err() == nil {
+				call.fail(fmt.Errorf("record that the primary is ready: %w", err))
+			}
+		})
+	}
 	returned := make(chan struct{})
 	go func() {
 		defer close(returned)

@@ -198,11 +198,12 @@ func (c *Conn) connect(addr string) (*grpc.ClientConn, error) {
 // Close closes all connections. It does not close the router.
 func (c *Conn) Close() error {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	var errs []error
-	for _, conn := range c.conns {
-		errs = append(errs, conn.Close())
-	}
+	conns := c.conns
 	c.conns = nil
+	c.mu.Unlock()
+	var errs []error
+	for _, conn := range conns {
+		errs = append(errs, conn.Close()) // waits for a write, so c.mu must not be held
+	}
 	return errors.Join(errs...)
 }
