@@ -61,8 +61,8 @@ func TestConcurrentBindsAndReadsKeepFakeTimeRunning(t *testing.T) {
 	})
 }
 
-// flakyPlanTier rejects the first watch of the rollout plan, and delays reads of the plan until
-// their context is done.
+// flakyPlanTier rejects the first watch of the rollout plan. If hangs is set, it delays reads of the
+// plan until their context is done.
 type flakyPlanTier struct {
 	tiers.Tier
 	watches atomic.Int64
@@ -97,6 +97,7 @@ func TestGroupWatchesPlanAfterConcurrentBindHasFailed(t *testing.T) {
 		})
 		n.settle()
 		defer must(config.Bind[int](t.Context(), all, "/b", config.JSON)).Close()
+		first.Wait()
 		if _, _, watches := n.WatchStats(); watches != 2 {
 			t.Errorf("%d watches, want those of /b and the plan", watches)
 		}
