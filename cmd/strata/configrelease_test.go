@@ -94,8 +94,16 @@ func TestReleaseCommandsDraftApplyAndRollBack(t *testing.T) {
 			code, errs)
 	}
 	if code, out, errs := runWithStdin("", "config", "release", "rollback", "two"); code != 0 ||
-		!strings.Contains(out, "applied two-undone") {
-		t.Errorf("rollback: exit %d, %s%s, want 0 and release two-undone", code, out, errs)
+		!strings.Contains(out, "applied two-undone") || errs != "" {
+		t.Errorf("rollback: exit %d, %s%s, want 0, release two-undone and no notice", code, out, errs)
+	}
+	runWithStdin("", "config", "release", "apply", write("new.yaml", "name: new\nvalues: {/config/new: 1}"))
+	for _, flags := range []string{"--dry-run", "-o json"} {
+		code, out, errs := runWithStdin("", strings.Fields("config release rollback new "+flags)...)
+		if code != 0 || strings.Contains(out, "synced files") || !strings.Contains(errs, "synced files") {
+			t.Errorf("rollback of a new value with %s: exit %d, stdout %q, stderr %q, want 0 and a notice on stderr",
+				flags, code, out, errs)
+		}
 	}
 }
 

@@ -17,10 +17,14 @@
 //
 //	Situation                      Load returns                   Err returns
 //	the znode has never existed    the default, or a zero value   nil
-//	the znode was deleted          the last valid value           tiers.ErrNoNode
+//	a rollback deleted the znode   the default, or a zero value   nil
+//	any other deletion             the last valid value           tiers.ErrNoNode
 //	new data cannot be decoded     the last valid value           *DecodeError
 //	no quorum or no connection     the last valid value           *StaleError, within five seconds
 //	the path cannot be read        the last valid value           *StaleError, immediately
+//
+// A Value recognizes the rollback of a release by the znode's version history. If that is absent or
+// denied, the Value keeps the last valid value.
 //
 // [WithDefault] sets the default, and [WithMaxAge] can substitute a fallback for a stale value.
 // [Value.Changed] signals each new value and each change of Err.

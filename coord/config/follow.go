@@ -143,8 +143,11 @@ func (v *Value[T]) read(ctx context.Context) error {
 	if err == nil {
 		doc, err = v.document(ctx, view.Data)
 	}
+	missing := errors.Is(err, tiers.ErrNoNode)
+	if missing {
+		v.cancelDownload()
+	}
 	v.mu.Lock()
-	defer v.mu.Unlock()
 	k.stage = v.staging.stageState()
 	switch {
 	case err == nil:
@@ -153,27 +156,42 @@ func (v *Value[T]) read(ctx context.Context) error {
 		if _, is := large.Size(v.path, view.Data); is && k.at == view.Stat.Mzxid {
 			k.manifest = view.Data
 		}
-		return nil
-	case errors.Is(err, errOnlyStaged):
-		k.due = false
-		k.confirm(asOf)
-		v.resetToDefault()
-		return nil
-	case errors.Is(err, tiers.ErrNoNode):
-		k.due = false
-		k.confirm(asOf)
-		if v.hasDefault && k.tree.generation != tree.generation {
-			v.resetToDefault() // the znode has never existed in the rebuilt cluster
-			k.tree = tree
-		}
-		if k.at != 0 { // a znode that has never existed does not count as deleted
-			k.deleted = err
-		}
-		v.renew()
-		return nil
+	case missing && k.at != at: // Set or Update has stored a value during the read
+		k.due, missing, err = true, false, errRecreated
+	case missing:
+		v.applyAbsence(err, tree, asOf)
+		err = nil
+	default:
+		k.failed = err
 	}
-	k.failed = err
+	undecided, held := missing && k.due, k.at
+	if k.tree != tree {
+		held = 0 // zxids of different trees are not comparable
+	}
+	v.mu.Unlock()
+	if undecided {
+		return v.resolveDeletion(ctx, tree, held, view.Zxid)
+	}
 	return err
+}
+
+// applyAbsence records that a read has failed with err because the znode is missing. It sets
+// known.due if resolveDeletion must follow. The caller must hold v.mu.
+func (v *Value[T]) applyAbsence(err error, tree treeID, asOf time.Time) {
+	k := &v.known
+	k.confirm(asOf)
+	switch {
+	case errors.Is(err, errOnlyStaged):
+		v.resetToDefault()
+	case v.hasDefault && k.tree.generation != tree.generation:
+		v.resetToDefault() // the znode has never existed in the rebuilt cluster
+		k.tree, k.rolledBack = tree, 0
+	case k.at != 0: // a znode that has never existed does not count as deleted
+		k.deleted = err
+	}
+	// Only the replicated tree has releases, and a staged deletion is not in the history yet.
+	k.due = k.deleted != nil && !k.kept && tree.tier == "" && k.stage.value == nil
+	v.renew()
 }
 
 // applyData decodes data and makes it the current value, unless it is invalid or older than the
@@ -182,11 +200,12 @@ func (v *Value[T]) applyData(data []byte, stat *tiers.Stat, tree treeID, asOf ti
 	k := &v.known
 	k.confirm(asOf)
 	defer v.renew()
-	if k.tree == tree && stat.Mzxid < k.at {
+	if k.tree == tree && stat.Mzxid < max(k.at, k.rolledBack) {
 		return
 	}
 	same := k.at != 0 && bytes.Equal(data, k.data)
 	k.tree, k.at, k.data, k.manifest, k.deleted = tree, stat.Mzxid, data, nil, nil
+	k.kept, k.rolledBack = false, 0
 	if same {
 		return
 	}
@@ -209,7 +228,7 @@ func (v *Value[T]) applyData(data []byte, stat *tiers.Stat, tree treeID, asOf ti
 // v.mu.
 func (v *Value[T]) resetToDefault() {
 	if k := &v.known; k.at != 0 {
-		k.at, k.data, k.manifest, k.bad, k.deleted = 0, nil, nil, nil, nil
+		k.at, k.data, k.manifest, k.bad, k.deleted, k.kept = 0, nil, nil, nil, nil, false
 		v.good = v.initialValue()
 		if v.expired == nil {
 			v.publish(v.good)

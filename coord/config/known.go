@@ -58,7 +58,11 @@ type known struct {
 	manifest []byte
 	bad      error // a *DecodeError if data is invalid
 	deleted  error // non-nil if the znode existed and was deleted
-	stage    stageState
+	kept     bool  // deleted is set, and the history shows no rollback; see resolveDeletion
+	// rolledBack is the zxid of the rollback that reset the value, or 0 once there is new data. An
+	// offline agent can still return the data from before it.
+	rolledBack tiers.Zxid
+	stage      stageState
 
 	asOf   time.Time // see Status.AsOf
 	begun  time.Time // when Bind was called
@@ -87,6 +91,9 @@ func (k *known) confirm(asOf time.Time) {
 		k.asOf = asOf
 	}
 }
+
+// isMissing reports whether the most recent read found no znode.
+func (k *known) isMissing() bool { return k.at == 0 || k.deleted != nil }
 
 // age returns the time since the value was last confirmed, or since Bind if it never was.
 func (k *known) age(now time.Time) time.Duration {

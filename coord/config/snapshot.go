@@ -106,11 +106,18 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 		}
 	}
 	s := &Snapshot{values: make(map[reporter]any, len(values))}
-	for i, v := range values {
-		if err := v.verify(ctx, &captures[i]); err != nil {
-			return nil, err
+	// Verify missing znodes first. A version that is still current has been so since its capture,
+	// but a znode can be missing again, after a release and its rollback.
+	for _, missing := range []bool{true, false} {
+		for i, v := range values {
+			if captures[i].known.isMissing() != missing {
+				continue
+			}
+			if err := v.verify(ctx, &captures[i]); err != nil {
+				return nil, err
+			}
+			s.values[v] = captures[i].value
 		}
-		s.values[v] = captures[i].value
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -179,7 +186,7 @@ func (v *Value[T]) verify(ctx context.Context, c *capture) error {
 	switch {
 	case k.stage.value != nil:
 		current = view.Stat.Mzxid == k.stage.base
-	case k.at == 0 || k.deleted != nil:
+	case k.isMissing():
 		current = missing
 	case !missing && view.Stat.Mzxid < k.at:
 		// After a rollout, the Value remembers the zxid of the list of active rollouts rather than

@@ -104,7 +104,7 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	if err != nil && !missing || s.canary == nil && s.since == 0 {
 		return v, err
 	}
-	if err := s.updateShown(ctx, &v.Stat); err != nil {
+	if err := s.updateShown(ctx, &v); err != nil {
 		return tiers.View{}, err
 	}
 	s.never = s.never && missing
@@ -170,17 +170,22 @@ func (s *stagedTier) isShown() bool {
 }
 
 // updateShown loads, keeps or drops the staged value, according to the canary's state. It is passed
-// the znode's metadata, which is zero if the znode is missing.
-func (s *stagedTier) updateShown(ctx context.Context, stat *tiers.Stat) error {
+// the result of reading the znode, whose Stat is zero if the znode is missing.
+func (s *stagedTier) updateShown(ctx context.Context, v *tiers.View) error {
+	stat := &v.Stat
 	switch state := s.canary.state(); {
 	case state == canaryStaged, state == canaryDenied: // load checks the permission again
 		if !s.isShown() || s.shown.list != stat.Aversion {
 			return s.load(ctx, stat)
 		}
 		s.shown.under = stat.Mzxid
-	case s.isShown() && s.canary.release.State == stage.Done && stat.Mzxid == s.shown.under:
-		// Keep the rollout's new value: the release has been applied to all hosts, but the agent's
-		// cache still holds the previous data.
+	case s.isShown() && s.canary.release.State == stage.Done:
+		// The release has been applied to all hosts. Keep its value while the agent's cache still
+		// holds the previous data. A znode that is missing afterwards was created and then deleted.
+		if stat.Mzxid != s.shown.under || v.Zxid >= s.at {
+			s.drop()
+			s.never = false
+		}
 	default:
 		s.drop()
 	}

@@ -104,9 +104,10 @@ func Bind[T any](
 	return v, nil
 }
 
-// Load returns the last valid value, or the default if there has been none. While the value is
-// older than [WithMaxAge] allows, it returns that option's fallback, if there is one. Maps and
-// slices in the result are shared with other callers and must not be modified.
+// Load returns the last valid value, or the default if there has been none or a rollback has
+// deleted the znode. While the value is older than [WithMaxAge] allows, it returns that option's
+// fallback, if there is one. Maps and slices in the result are shared with other callers and must
+// not be modified.
 func (v *Value[T]) Load() T { return *v.current.Load() }
 
 // Err returns the reason why the result of Load may differ from the znode's current content, or nil

@@ -21,10 +21,6 @@ import (
 // resendTimeout is how long Apply keeps resending a transaction whose response was lost.
 const resendTimeout = 30 * time.Second
 
-// notePrefix precedes the release name in the history message of every version that a release
-// writes.
-const notePrefix = "release "
-
 // Apply commits all changes of the release in one transaction, together with a [Record] that
 // describes them. If the response is lost, Apply retries for up to 30 seconds; the release is never
 // applied twice.
@@ -131,8 +127,10 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	if err != nil {
 		return txn, err
 	}
-	txn.Caller, txn.Note = p.As, notePrefix+p.Name
-	if p.Message != "" {
+	txn.Caller, txn.Note = p.As, revert.NotePrefix+p.Name
+	if p.undid != "" {
+		txn.Note += ": " + revert.Message(p.undid, p.Message)
+	} else if p.Message != "" {
 		txn.Note += ": " + p.Message
 	}
 	if len(txn.Note) > tiers.MaxNote {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
@@ -41,7 +42,7 @@ const None int64 = -1
 
 const (
 	maxChanges = 1000
-	maxName    = 100
+	maxName    = revert.MaxName
 )
 
 func (r *Release) check() error {

@@ -18,7 +18,8 @@ import (
 //
 // Existing znodes keep their ACLs. Deleted znodes are recreated with theirs, without the
 // permissions that their nearest existing ancestor does not grant. Parents that the release created
-// remain.
+// remain. If the rollback deletes a znode, its bindings return to their defaults. They recognize
+// the rollback by its name, so do not change the plan's Name.
 //
 // Errors: ErrNoRelease; a *ChangedError if a value differs; tiers.ErrNoHistory or
 // tiers.ErrNoRevision if a version is no longer retained; tiers.ErrNoAuth if the caller may not
@@ -28,7 +29,7 @@ func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Release: Release{Message: "rollback of " + name, As: as},
+	p := &Plan{Release: Release{Message: revert.Message(name, ""), As: as},
 		tier: t.Tier(), undid: name}
 	if p.Name, err = undoName(ctx, t, name); err != nil {
 		return nil, err
@@ -161,7 +162,7 @@ func (r *Record) verify(ctx context.Context, t tiers.Tier, c *Changed, current *
 	// release's Record, so also accept a version whose history message names the release. A restore
 	// preserves those messages and the commit times.
 	title, _, _ := strings.Cut(written.Note, ":")
-	sameCommit := written.Zxid == r.zxid || title == notePrefix+r.Name
+	sameCommit := written.Zxid == r.zxid || title == revert.NotePrefix+r.Name
 	if !sameCommit || !written.Time.Equal(r.Time) || c.Before != c.After-1 {
 		return fmt.Errorf("%w: version %d of %s was not written by this release: roll back the values individually", tiers.ErrNoRevision, c.After, c.Path)
 	}
@@ -171,11 +172,7 @@ func (r *Record) verify(ctx context.Context, t tiers.Tier, c *Changed, current *
 // undoName returns an unused name for the rollback of the named release.
 func undoName(ctx context.Context, t Tree, name string) (string, error) {
 	for i := 1; ; i++ {
-		suffix := "-undone"
-		if i > 1 {
-			suffix = fmt.Sprintf("-undone-%d", i)
-		}
-		candidate := name[:min(len(name), maxName-len(suffix))] + suffix
+		candidate := revert.Name(name, i)
 		_, err := Get(ctx, t, candidate)
 		if errors.Is(err, ErrNoRelease) {
 			return candidate, nil

@@ -7,6 +7,8 @@
 //   - A protected version is never made world-readable, and is never written to a recreated znode
 //     that has additional readers.
 //
+// The package also defines the history note that identifies the rollback of a release.
+//
 // All functions read through a tier that carries the caller's identities; see [tiers.As].
 package revert
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -266,6 +267,10 @@ func diffText(path string, was, now []byte, existed, exists bool) string {
 	return fmt.Sprintf("--- %s\n+++ %s\n", from, to) // an empty value is created or deleted
 }
 
+// deletionNotice follows a rollback that deletes a znode. The text is fixed, because the command
+// cannot know which clients use the value.
+const deletionNotice = `strata: note: synced files, applications built with 0.7.0 or earlier, and applications on routes without history keep a value that a rollback deletes: to change it for them too, use "strata config set"`
+
 func newReleaseRollback() *cobra.Command {
 	c := &configCommand{}
 	dry := false
@@ -276,6 +281,10 @@ func newReleaseRollback() *cobra.Command {
 		Long: `Atomically restore the values that release NAME replaced, and print the changes.
 Znodes that the release deleted are recreated with their ACLs. The rollback is recorded as a new
 release. If several releases changed the same value, roll back the newest first.
+
+Znodes that the release created are deleted, and Go applications return to their defaults. Synced
+files, applications built with 0.7.0 or earlier, and applications that cannot read the znode's
+history keep the deleted value.
 
 If the release was applied with --stage and has reached only some hosts, its rollout stops, and
 those hosts return to the previous values.
@@ -294,7 +303,13 @@ The exit code is 4 if a value has changed since the release, or a validation rul
 				cli.PrintError(cmd.ErrOrStderr(), err)
 				return cli.ExitNotFound
 			}
-			return c.apply(ctx, cmd, p, err, dry)
+			if err := c.apply(ctx, cmd, p, err, dry); err != nil {
+				return err
+			}
+			if slices.ContainsFunc(p.Changed(), func(c release.Changed) bool { return c.Deleted }) {
+				fmt.Fprintln(cmd.ErrOrStderr(), deletionNotice)
+			}
+			return nil
 		}),
 	})
 	cmd.Flags().BoolVar(&dry, "dry-run", false,
