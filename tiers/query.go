@@ -67,7 +67,8 @@ type Query struct {
 	Local bool
 	// Prefix allows the read to return stale state, provided that it includes all commits up to
 	// AtLeast. On a linearizable route, this saves the round trip to the leader. It is for callers
-	// that know which commit they need to observe. A tier may ignore it.
+	// that know which commit they need to observe. A tier may ignore it. With WantParts, it keeps
+	// an offline agent from combining cached subtrees that hold different states.
 	Prefix bool
 	// Waits declares that the caller retries after a *[LimitedError]; see [Txn.Waits]. An agent's
 	// connection to its member sets it.

@@ -180,8 +180,14 @@ func (c *Copy) stored(at *disk.Cluster) (p disk.Point, all *disk.Copy, ok, unsav
 	if c.version == 0 || c.provenance != live || c.origin != (origin{at.Name, at.Who}) {
 		return p, nil, false, c.unsaved
 	}
+	// Save the feed's position, because c.zxid can lag behind it and behind the deletion of the
+	// root. After a restart, only this zxid shows whether two subtrees hold the same state.
+	zxid := c.zxid
+	if c.replicated {
+		zxid = max(zxid, c.progress.Zxid)
+	}
 	p = disk.Point{
-		Path: c.path, Sum: c.sum, From: c.resumeToken, Zxid: c.zxid,
+		Path: c.path, Sum: c.sum, From: c.resumeToken, Zxid: zxid,
 		Age: c.m.clock.Now().Sub(c.fresh),
 	}
 	if c.unsaved {

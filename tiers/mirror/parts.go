@@ -31,49 +31,54 @@ func (m *Mirror) readParts(
 		indexes[c] = append(indexes[c], i)
 	}
 	v.Zxid, v.Parts = math.MaxInt64, make([]tiers.PartResult, len(q.Parts))
+	var changed tiers.Zxid
 	for c, some := range indexes {
-		if !c.answerParts(q, some, need, &v) || !c.replicated && len(indexes) > 1 {
+		last, ok := c.answerParts(q, some, need, &v)
+		if !ok || !c.replicated && len(indexes) > 1 {
 			return tiers.View{}, false
 		}
+		changed = max(changed, last)
 	}
-	for i := range v.Parts {
-		// A missing znode and a changed ACL have no zxid that dates the change.
-		if p := &v.Parts[i]; p.View.Zxid > v.Zxid &&
-			(p.Err != nil || p.View.Stat.Aversion > 0 || newest(&p.View.Stat) > v.Zxid) {
-			return tiers.View{}, false
-		}
+	if len(indexes) > 1 && changed > v.Zxid {
+		return tiers.View{}, false
 	}
 	return v, true
 }
 
 // answerParts executes the parts of q with the given indexes on one state of c. It stores their
-// results in v, and lowers v.Zxid to that state. It returns false if c cannot serve them all.
+// results in v, and lowers v.Zxid to that state. It returns an upper bound on the zxid of their
+// last change, or false if c cannot serve them all.
 func (c *Copy) answerParts(
 	q *tiers.Query, indexes []int, need *requirement, v *tiers.View,
-) bool {
+) (changed tiers.Zxid, ok bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	var state tiers.View
 	if !c.isRecent(q, need, &state) {
-		return false
+		return 0, false
 	}
 	v.Zxid, v.Staleness = min(v.Zxid, state.Zxid), max(v.Staleness, state.Staleness)
 	for _, i := range indexes {
 		one := tiers.Query{Path: q.Parts[i].Path, Want: q.Parts[i].Want, Caller: q.Caller}
 		p := &v.Parts[i]
-		var ok bool
 		p.View = state
 		if ok, p.Err = c.answer(&one, readPath(one.Path), &p.View); !ok {
-			return false
+			return 0, false
+		}
+		changed = max(changed, c.lastChange(readPath(one.Path)))
+		// The disk and the feeds of release 0.4.0 do not date a deleted root or a changed ACL.
+		n := c.nodes[readPath(one.Path)]
+		if c.undated == 0 && (c.nodes[c.path] == nil || n != nil && !isDated(&n.Stat, nil)) {
+			changed = max(changed, state.Zxid)
 		}
 	}
-	return true
+	return changed, true
 }
 
 // readPartsOffline serves a WantParts query while no member can, by calling read for each part. The
 // parts show one state if readParts finds one. Otherwise availability takes precedence, and each
-// shows the state of its own subtree. A part that is not cached fails, unless all is set, in which
-// case ok is false.
+// shows the state of its own subtree, unless q.Prefix demands a prefix of the commit order. A part
+// that is not cached fails, unless all is set, in which case ok is false.
 func (t *Tier) readPartsOffline(
 	q *tiers.Query, all bool, read func(*tiers.Query) (tiers.View, bool, error),
 ) (v tiers.View, ok bool, err error) {
@@ -96,6 +101,9 @@ func (t *Tier) readPartsOffline(
 		t.position(q, &c, &seen, &whole, nil)
 		whole.Unchecked = true
 		return whole, true, nil
+	}
+	if q.Prefix {
+		return tiers.View{}, false, nil
 	}
 	return v, true, nil
 }
