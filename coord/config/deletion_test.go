@@ -26,10 +26,12 @@ type readHook func(q tiers.Query, next func() (tiers.View, error)) (tiers.View, 
 // hookedTier is an application's view of a tier. It counts history reads, and lets a test intercept
 // all reads.
 type hookedTier struct {
-	*memtier.Tier
+	tiers.Tier
 	hook         atomic.Pointer[readHook]
 	historyReads atomic.Int64
 }
+
+func (h *hookedTier) ReadsParts() bool { return tiers.ReadsParts(h.Tier) }
 
 func (h *hookedTier) setHook(f readHook) { h.hook.Store(&f) }
 

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -94,6 +95,21 @@ func (k *known) confirm(asOf time.Time) {
 
 // isMissing reports whether the most recent read found no znode.
 func (k *known) isMissing() bool { return k.at == 0 || k.deleted != nil }
+
+// matches reports whether a read of the znode, with the result v and err, shows the known state.
+func (k *known) matches(v *tiers.View, err error) bool {
+	switch {
+	case k.isMissing():
+		return errors.Is(err, tiers.ErrNoNode)
+	case err != nil:
+		return false
+	case v.Stat.Mzxid < k.at:
+		// After a rollout, the Value remembers the zxid of the list of active rollouts rather than
+		// that of its own znode. The zxids are then not comparable, so compare the data instead.
+		return bytes.Equal(v.Data, k.data) || k.manifest != nil && bytes.Equal(v.Data, k.manifest)
+	}
+	return v.Stat.Mzxid == k.at
+}
 
 // age returns the time since the value was last confirmed, or since Bind if it never was.
 func (k *known) age(now time.Time) time.Duration {

@@ -59,7 +59,8 @@ func (v *Value[T]) refresh(ctx context.Context) error {
 // example because the path has moved to another tier. The caller must hold v.mu.
 func (v *Value[T]) isUnchanged(c *tiers.Contract) bool {
 	k := &v.known
-	return !v.watcher.dirty.Load() && !k.due && k.failed == nil && k.tree == treeOf(*c)
+	return !v.watcher.dirty.Load() && !k.due && k.failed == nil && !k.stage.unknown &&
+		k.tree == treeOf(*c)
 }
 
 // confirm records that the value was still current at the time asOf, based on another value's read

@@ -1,7 +1,6 @@
 package config
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -19,10 +18,13 @@ type Snapshot struct {
 	values map[reporter]any // *T for each *Value[T]
 }
 
-// In returns the value as it was in snapshot s. If the Value did not belong to the Group when the
-// snapshot was taken, In is the same as Load. As with Load, the caller must not modify the maps and
-// slices of the result.
+// In returns the value as it was in snapshot s. If s is nil, or the Value did not belong to the
+// Group when the snapshot was taken, In is the same as Load. As with Load, the caller must not
+// modify the maps and slices of the result.
 func (v *Value[T]) In(s *Snapshot) T {
+	if s == nil {
+		return v.Load()
+	}
 	if t, ok := s.values[v].(*T); ok {
 		return *t
 	}
@@ -35,9 +37,14 @@ func (v *Value[T]) In(s *Snapshot) T {
 //
 // While no value has changed, Snapshot returns the previous result from memory. After a change it
 // waits for the other values to catch up and confirms each with a read that requires a quorum.
-// It fails if ctx expires first, if a read is denied, if a document is invalid (*DecodeError), or
-// if the application has rejected part of a staged release. Earlier snapshots remain usable.
-// A staged value is returned only after it has passed its [WithHealth] check.
+//
+// If no quorum responds within a second, or within half of the time that ctx leaves, Snapshot
+// succeeds if all values match one local state, such as an agent's saved cache. That requires that
+// every value has been read, and that none is staged or has an update pending.
+//
+// Snapshot fails if ctx expires first, if a read is denied, if a document is invalid
+// (*DecodeError), or if the application has rejected part of a staged release. Earlier snapshots
+// remain usable. A staged value is returned only after it has passed its [WithHealth] check.
 func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := ctxerr.Of(ctx); err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
@@ -92,37 +99,58 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 	g.mu.Lock()
 	values := slices.Collect(maps.Keys(g.values))
 	g.mu.Unlock()
-	captures := make([]capture, len(values))
-	for i, v := range values {
-		captures[i] = v.capture()
+	s := &Snapshot{values: make(map[reporter]any, len(values))}
+	var captures []capture // of the values in the replicated tree
+	for _, v := range values {
+		c := v.capture()
+		s.values[v] = c.value
+		if c.ordered {
+			captures = append(captures, c)
+		}
 	}
 	// Capture the values again, and fail if any has changed or has an update pending. A change to a
 	// rollout marks all values as pending before any of them applies it, so a snapshot cannot
-	// contain half of a release.
-	for i, v := range values {
+	// contain half of a release. A value that could not read the plan may lack its part of one.
+	staged := anyStaged(captures)
+	for i := range captures {
 		c := &captures[i]
-		if now := v.capture(); c.ordered && (c.pending || now.pending || now.value != c.value) {
+		now := c.source.capture()
+		if c.pending || now.pending || now.value != c.value || staged && c.known.stage.unknown {
 			return nil, errors.Join(errCatchingUp, c.known.failed)
 		}
 	}
-	s := &Snapshot{values: make(map[reporter]any, len(values))}
-	// Verify missing znodes first. A version that is still current has been so since its capture,
-	// but a znode can be missing again, after a release and its rollback.
-	for _, missing := range []bool{true, false} {
-		for i, v := range values {
-			if captures[i].known.isMissing() != missing {
-				continue
-			}
-			if err := v.verify(ctx, &captures[i]); err != nil {
-				return nil, err
-			}
-			s.values[v] = captures[i].value
-		}
+	if err := g.verify(ctx, captures); err != nil {
+		return nil, err
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.snapshot = s
 	return s, nil
+}
+
+// verifyWithQuorum checks that each captured value is still current.
+func verifyWithQuorum(ctx context.Context, captures []capture) error {
+	// Verify missing znodes first. A version that is still current has been so since its capture,
+	// but a znode can be missing again, after a release and its rollback.
+	for _, missing := range []bool{true, false} {
+		for i := range captures {
+			c := &captures[i]
+			if c.known.isMissing() != missing {
+				continue
+			}
+			if err := c.source.verify(ctx, c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// anyStaged reports whether this host is a canary for any of the captured values.
+func anyStaged(captures []capture) bool {
+	return slices.ContainsFunc(captures, func(c capture) bool {
+		return c.known.stage.value != nil || c.known.stage.rejected
+	})
 }
 
 // stageState records whether the last read of a value returned a rollout's new value instead of the
@@ -131,13 +159,14 @@ type stageState struct {
 	value    *stagedValue // identifies the staged value; nil if the value is not staged
 	base     tiers.Zxid   // if staged, the znode's Mzxid, or 0 if it did not exist
 	rejected bool         // this host is in the stage, but uses the previous value
+	unknown  bool         // the plan could not be read, so the other fields may be outdated
 }
 
 func (s *stagedTier) stageState() stageState {
 	if s.shown != nil {
-		return stageState{value: s.shown, base: s.shown.under}
+		return stageState{value: s.shown, base: s.shown.under, unknown: s.planFailed}
 	}
-	return stageState{rejected: s.canary.state() == canaryRejected}
+	return stageState{rejected: s.canary.state() == canaryRejected, unknown: s.planFailed}
 }
 
 // checkResult is the outcome of the health and metric checks of a staged value.
@@ -148,6 +177,10 @@ type checkResult struct {
 
 // capture is the state of a Value at one instant.
 type capture struct {
+	source     reporter
+	path       string
+	identities []tiers.Identity
+
 	value   any // *T
 	known   known
 	ordered bool // the path is in the replicated tree
@@ -167,33 +200,26 @@ func (v *Value[T]) capture() capture {
 	ordered := v.tier.Contract(v.path).ReplicatedZxids
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return capture{v.current.Load(), v.known, ordered, v.known.due || v.watcher.dirty.Load()}
+	return capture{
+		source: v, path: v.path, identities: v.identities, value: v.current.Load(), known: v.known,
+		ordered: ordered, pending: v.known.due || v.watcher.dirty.Load(),
+	}
 }
 
 // verify checks that the captured value c still matches its znode, using a read that requires a
 // quorum.
 func (v *Value[T]) verify(ctx context.Context, c *capture) error {
-	if !c.ordered {
-		return nil
-	}
 	view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantStat, Fresh: true})
-	missing := errors.Is(err, tiers.ErrNoNode)
-	if err != nil && !missing {
+	k := &c.known
+	if err == nil && k.stage.value == nil && view.Stat.Mzxid < k.at { // matches needs the data
+		view, err = v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData, Fresh: true})
+	}
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return err
 	}
-	k := &c.known
-	current := view.Stat.Mzxid == k.at
-	switch {
-	case k.stage.value != nil:
+	current := k.matches(&view, err)
+	if k.stage.value != nil {
 		current = view.Stat.Mzxid == k.stage.base
-	case k.isMissing():
-		current = missing
-	case !missing && view.Stat.Mzxid < k.at:
-		// After a rollout, the Value remembers the zxid of the list of active rollouts rather than
-		// that of its own znode. The zxids are then not comparable, so compare the data instead.
-		view, err = v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData, Fresh: true})
-		current = err == nil && view.Stat.Mzxid < k.at &&
-			(bytes.Equal(view.Data, k.data) || k.manifest != nil && bytes.Equal(view.Data, k.manifest))
 	}
 	switch {
 	case !current:

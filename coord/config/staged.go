@@ -26,6 +26,8 @@ type stagedTier struct {
 	watcher    *valueWatcher    // wakes the Value
 	planDirty  atomic.Bool      // the plan may have changed since loadPlan
 
+	planFailed bool // the most recent read of the plan has failed
+
 	at     tiers.Zxid   // zxid of the loaded plan
 	canary *canary      // tracks the release that changes path; nil if there is none
 	closed *canary      // the canary that Unwatch has closed, or nil
@@ -133,9 +135,12 @@ var errOnlyStaged = errors.New("the znode existed only in a staged release that 
 // previous result stays in effect.
 func (s *stagedTier) loadPlan(ctx context.Context) {
 	data, at, err := s.plans.read(ctx)
+	if s.planFailed && err == nil {
+		s.watcher.Notify(tiers.Event{}) // the value is pending until it has applied the plan
+	}
+	s.planFailed = err != nil
 	if err != nil {
-		s.planDirty.Store(true)
-		s.watcher.dirty.Store(true) // retry at the next refresh
+		s.planDirty.Store(true) // retry at the next refresh
 		return
 	}
 	s.at = at
