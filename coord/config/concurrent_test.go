@@ -61,8 +61,8 @@ func TestConcurrentBindsAndReadsKeepFakeTimeRunning(t *testing.T) {
 	})
 }
 
-// flakyPlanTier rejects the first watch of the rollout plan. If hangs is set, it delays reads of the
-// plan until their context is done.
+// flakyPlanTier rejects the first watch of the rollout plan. If hangs is set, it delays reads of
+// the plan until their context is done.
 type flakyPlanTier struct {
 	tiers.Tier
 	watches atomic.Int64

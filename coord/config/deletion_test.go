@@ -323,6 +323,19 @@ func TestMissedRollbackResetsValueDespiteLaterDeletion(t *testing.T) {
 	})
 }
 
+func TestMissedRollbackOfUpdateDoesNotResetDeletedValue(t *testing.T) {
+	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
+		op.put(path, "1")
+		v := bindInt(t, reader{app}, path)
+		app.failReads(tiers.ErrUnavailable, func(tiers.Query) bool { return true })
+		op.apply("r", path, "2")
+		op.rollBack("r")
+		op.remove(path)
+		app.setHook(nil)
+		wantInt(t, v, 1, tiers.ErrNoNode)
+	})
+}
+
 func TestOlderCacheDoesNotRestoreRolledBackValue(t *testing.T) {
 	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
 		op.apply("r", path, "1")

@@ -141,7 +141,7 @@ type withoutParts struct{ tiers.Tier }
 
 func TestSnapshotWithoutQuorumChecksLocalState(t *testing.T) {
 	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
-		op.apply("r", "/a", "1", "/b", "1", "/invalid", "x")
+		op.apply("r", "/a", "1", "/b", "1", "/valid", "1", "/invalid", "x")
 		app.failReads(tiers.ErrUnavailable, isFresh)
 
 		separate := config.NewGroup(reader{withoutParts{app}})
@@ -149,8 +149,11 @@ func TestSnapshotWithoutQuorumChecksLocalState(t *testing.T) {
 		wantSnapshot(t, separate, "error", bindInt(t, separate, "/b"))
 
 		invalid := config.NewGroup(reader{app})
+		bindInt(t, invalid, "/valid")
 		bindInt(t, invalid, "/invalid")
-		if _, err := invalid.Snapshot(t.Context()); !errors.As(err, new(*config.DecodeError)) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := invalid.Snapshot(ctx); !errors.As(err, new(*config.DecodeError)) {
 			t.Errorf("Snapshot with an invalid document = %v, want a DecodeError", err)
 		}
 
@@ -193,6 +196,11 @@ func TestStagedSnapshotNeedsPlanAndQuorum(t *testing.T) {
 			{Path: "/config/a", Value: []byte("2")}, {Path: "/config/b", Value: []byte("2")}}}
 		must(rollout.Begin(t.Context(), op.node, r,
 			rollout.How{Stages: []rollout.Stage{must(rollout.ParseStage("canary"))}, For: time.Hour}))
+		// Pause the rollout in its stage, because each change of the plan makes all values pending.
+		first := bindInt(t, config.On(c.agent, config.Host{Name: "canary"}), "/config/a")
+		polltest.Until(t, "the stage has begun", 100*time.Millisecond, time.Minute, func() bool { return first.Load() == 2 })
+		must(rollout.Pause(t.Context(), op.node, "staged", ""))
+		<-time.After(3 * time.Second)
 		app := &hookedTier{Tier: c.Node(2).Tier()}
 		all := config.NewGroup(config.On(reader{app}, config.Host{Name: "canary"}))
 		app.failReads(tiers.ErrUnavailable, func(q tiers.Query) bool { return q.Path == stage.PlanPath })
