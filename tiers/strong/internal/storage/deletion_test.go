@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	walfs "github.com/hashicorp/raft-wal/fs"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
@@ -228,5 +229,17 @@ func TestMissingSegmentIsNeitherRecreatedNorReplacedByCopy(t *testing.T) {
 	}
 	if _, err := d.OpenReader(dir, "segment"); !errors.Is(err, deletion.ErrDeleted) {
 		t.Errorf("OpenReader() of a copy = %v, want ErrDeleted", err)
+	}
+}
+
+func TestOpenSurvivesCleanupOfEmptySnapshotDirectory(t *testing.T) {
+	dir := t.TempDir()
+	cleanUp := func(*os.File) error { return os.RemoveAll(filepath.Join(dir, snapshotsDir)) }
+	s, err := Open(Options{Dir: dir, Logger: hclog.NewNullLogger(), fs: atomicfile.FS{Fsync: cleanUp}})
+	if err != nil {
+		t.Fatalf("Open = %v, want nil", err)
+	}
+	if err := s.Close(); err != nil {
+		t.Errorf("Close = %v, want nil", err)
 	}
 }

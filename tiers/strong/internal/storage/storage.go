@@ -122,9 +122,11 @@ func Open(o Options) (_ *Stores, err error) {
 	s.closers = append(s.closers, stable)
 	// A killed process may have renamed a snapshot without syncing its directory. Raft relies on
 	// every snapshot that it finds, and deletes the log entries that it covers.
-	return s, errors.Join(
-		o.fs.SyncDir(s.Snapshots.dir), o.fs.SyncDir(o.Dir), o.fs.SyncDir(filepath.Dir(o.Dir)),
-	)
+	err = o.fs.SyncDir(s.Snapshots.dir)
+	if found.snapshot == nil && errors.Is(err, fs.ErrNotExist) {
+		err = nil // a cleanup job has deleted the empty directory
+	}
+	return s, errors.Join(err, o.fs.SyncDir(o.Dir), o.fs.SyncDir(filepath.Dir(o.Dir)))
 }
 
 // Close closes the stores in the reverse order of opening.
