@@ -131,6 +131,9 @@ func (f *follower) follow(ctx context.Context) {
 	for _, addr := range addrs[:min(len(addrs), maxTries)] {
 		listed = append(listed, addr.String())
 	}
+	if saved := f.g.savedAddrs[f.name]; len(listed) == 0 && saved != "" {
+		listed = []string{saved} // the previous run may have followed the name there
+	}
 	switch m := f.g.member(f.name); { // the lookup may have taken long
 	case m.hostName != name:
 	case m.State == Alive:

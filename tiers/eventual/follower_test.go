@@ -228,6 +228,20 @@ func TestFollowedAddressSurvivesOutages(t *testing.T) {
 	})
 }
 
+func TestMemberThatRestartsWithoutDNSUsesSavedAddresses(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newNamedCluster(t)
+		peer, moved := c.members[0], c.members[2]
+		c.move(moved, "10.0.1.3") // it gossips its previous address
+		c.net.SetName(moved.name, moved.ip)
+		c.expectConnected()
+
+		c.net.FailName(moved.name)
+		c.move(peer, peer.ip)
+		c.expectConnected()
+	})
+}
+
 func TestPeersFindReachableAddressOfDualStackName(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newNamedCluster(t)

@@ -99,6 +99,9 @@ type gossip struct {
 	leaving bool // this member is leaving the cluster; guarded by mu
 	closed  bool // guarded by mu
 
+	// savedAddrs holds the members' addresses before the restart, by name. Only load sets it.
+	savedAddrs map[string]string
+
 	// After load, only saveOrWarn uses these fields.
 	saveFailed     bool
 	savedHostNames map[string]string // the content of hostNamesFile

@@ -169,6 +169,7 @@ func (g *gossip) load() error {
 	if err != nil {
 		return err
 	}
+	g.savedAddrs = known
 	g.loadHostNames()
 	for name, addr := range known {
 		if name != g.t.cfg.Name {
