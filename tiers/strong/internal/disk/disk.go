@@ -268,7 +268,7 @@ const StartEmpty = "if the other members have a quorum, move its data directory 
 
 // missingRemedy is the advice for a running member whose files are missing. All members may be
 // affected at once, so it must not suggest an empty directory.
-const missingRemedy = `put the original files back, and this member resumes by itself; restart it only once they are there; if they are gone and no other member has the data, save it with "strata backup --stale" before you stop this member`
+const missingRemedy = `put the original files back, and this member resumes by itself; restart it only once they are there, and never from a copy that is older than its last write; if they are gone and the other members have no quorum, this member may hold the last copy of recent writes: save it with "strata backup --stale" before you stop this member`
 
 // ErrInvariant indicates that Raft attempted a write that its safety rules forbid.
 var ErrInvariant = errors.New("a Raft safety invariant was violated")
