@@ -119,7 +119,7 @@ func (t *Transport) beginAttempt(tried []string) (*Instance, *outlier.Attempt, e
 	hasPort := func(i *Instance) bool { return i.AddrOf(t.Port) != "" }
 	untried := func(i *Instance) bool { return hasPort(i) && !slices.Contains(tried, i.Addr) }
 	for _, accept := range []func(*Instance) bool{untried, hasPort} {
-		if i, attempt := outlier.Pick(&t.outliers, set, endpointOf, accept); i != nil {
+		if i, attempt := outlier.Pick(&t.outliers, set, endpointOf, accept, false); i != nil {
 			return i, attempt, nil
 		}
 	}

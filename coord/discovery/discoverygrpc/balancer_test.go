@@ -188,6 +188,18 @@ func TestSilentInstanceIsEjectedUntilItRecovers(t *testing.T) {
 	})
 }
 
+func TestEndlessStreamDoesNotKeepRecoveredInstanceEjected(t *testing.T) {
+	t.Parallel()
+	withPair(t, func(t *testing.T, _ *fleet, c channel, a *fakeInstance) {
+		c.eject(a)
+		a.hangs.Store(false)
+		advance(firstEjection)
+		c.watchAll(t.Context())
+		c.countFailures(2, callTimeout)
+		c.wantCalls(a, 5, "beside a stream")
+	})
+}
+
 func TestTimeoutFromServiceConfigEjectsInstance(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 2, func(t *testing.T, x *fleet) {

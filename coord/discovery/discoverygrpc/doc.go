@@ -10,8 +10,8 @@
 // calls fail with codes.Unavailable.
 //
 // As with [discovery.Transport], an instance is ejected for 10 to 30 seconds if a call reaches its
-// deadline while the instance responds to no other call. It then receives one trial call. A call
-// that has received headers, a message or a status was answered, and a canceled call never ejects
-// an instance. gRPC reports a stream's outcome only when the stream ends. If all connected
-// instances are ejected, all are used.
+// deadline while the instance responds to no other call. It then receives one trial call with a
+// deadline, and its share of the calls without one. A call that has received headers, a message or
+// a status was answered, and a canceled call never ejects an instance. gRPC reports a stream's
+// outcome only when the stream ends. If all connected instances are ejected, all are used.
 package discoverygrpc

@@ -33,8 +33,9 @@ func newPicker(
 
 // Pick implements balancer.Picker.
 func (p *picker) Pick(call balancer.PickInfo) (balancer.PickResult, error) {
+	_, hasDeadline := call.Ctx.Deadline() // without one, the call may be a stream that never ends
 	i, attempt := outlier.Pick(p.outliers, p.set, endpointOf,
-		func(*discovery.Instance) bool { return true })
+		func(*discovery.Instance) bool { return true }, !hasDeadline)
 	if i == nil {
 		return balancer.PickResult{}, discovery.ErrNoInstance
 	}

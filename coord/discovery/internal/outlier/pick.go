@@ -19,8 +19,11 @@ type Set[I any] interface {
 // Pick chooses a ready instance that satisfies accept, and starts tracking a request to it. It
 // chooses an ejected instance only if all acceptable ones are ejected, and returns nil if none is
 // acceptable. The given functions must not use t.
+//
+// endless is set for a request whose outcome may never be known. It can use an instance whose
+// ejection has expired, but does not become its trial request, which would exclude all others.
 func Pick[I any](
-	t *Tracker, set Set[I], describe func(*I) Endpoint, accept func(*I) bool,
+	t *Tracker, set Set[I], describe func(*I) Endpoint, accept func(*I) bool, endless bool,
 ) (*I, *Attempt) {
 	first, err := set.Pick()
 	if err != nil {
@@ -37,7 +40,7 @@ func Pick[I any](
 			i = pickMatching(set, describe, suitable)
 		}
 		if i != nil {
-			return i, t.begin(describe(i), now)
+			return i, t.begin(describe(i), now, endless)
 		}
 	}
 	return nil, nil

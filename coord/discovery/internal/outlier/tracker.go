@@ -72,7 +72,7 @@ func (t *Tracker) isEjected(e Endpoint, now time.Time) bool {
 }
 
 // begin starts tracking a request to e. The caller must hold t.mu.
-func (t *Tracker) begin(e Endpoint, now time.Time) *Attempt {
+func (t *Tracker) begin(e Endpoint, now time.Time, endless bool) *Attempt {
 	h := t.hosts[e.Addr]
 	if h == nil {
 		if t.hosts == nil {
@@ -88,7 +88,7 @@ func (t *Tracker) begin(e Endpoint, now time.Time) *Attempt {
 	t.begun++
 	h.inFlight++
 	a := &Attempt{tracker: t, host: h, number: t.begun, start: now}
-	if !h.until.IsZero() && !now.Before(h.until) {
+	if !endless && !h.until.IsZero() && !now.Before(h.until) {
 		h.until = now.Add(maxEjection) // exclude other requests until the trial has a result
 		a.trial = h.until
 	}

@@ -19,7 +19,8 @@ func (s firstOf) Pick() (*Endpoint, error)   { return s[0], nil }
 func (s firstOf) Ready() iter.Seq[*Endpoint] { return slices.Values(s) }
 
 func (s firstOf) begin(t *Tracker) (string, *Attempt) {
-	e, a := Pick(t, s, func(e *Endpoint) Endpoint { return *e }, func(*Endpoint) bool { return true })
+	e, a := Pick(t, s, func(e *Endpoint) Endpoint { return *e },
+		func(*Endpoint) bool { return true }, false)
 	return e.Addr, a
 }
 
