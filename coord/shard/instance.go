@@ -86,8 +86,9 @@ func lostError(cause error) error { return fmt.Errorf("%w: %w", ErrLost, cause) 
 // ReadyErr reports whether the instance has started, for use in a readiness probe. It does not
 // block. It fails with tiers.ErrUnavailable until the instance has received its assignments and
 // Config.Replica has called ready for each of them. After a restart, the assignments include the
-// copies of the previous process with the same Name. An instance that gets no shards is ready too.
-// Other instances' moves and unassigned shards have no effect.
+// copies of the previous process with the same Name. An instance that gets no shards is ready too,
+// unless it has lost them because it could load none within Config.PrepareTimeout. Other instances'
+// moves and unassigned shards have no effect.
 //
 // ReadyErr then returns nil until the instance leaves its group, even during moves, drains, failed
 // health checks and outages. After that, it returns tiers.ErrClosed or the error that ended the

@@ -106,13 +106,36 @@ func TestLaterMovesAndDrainsDoNotAffectReadiness(t *testing.T) {
 }
 
 func TestInstanceIsReadyOnceFailingCopyIsAssignedElsewhere(t *testing.T) {
-	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
-		a := g.join("a", shard.Config{PrepareTimeout: 10 * time.Second, Replica: loadsIn(time.Hour)})
+	withGroup(t, shard.Spec{Shards: 2}, func(t *testing.T, g *group) {
+		a := g.join("a", shard.Config{PrepareTimeout: 10 * time.Second,
+			Replica: func(ctx context.Context, n int, ready func()) {
+				loadsIn(time.Duration(n)*time.Hour)(ctx, n, ready)
+			}})
 		clustertest.Advance(time.Second)
 		g.join("b", shard.Config{})
-		expectUnready(t, a, "shard 0")
+		expectUnready(t, a, "shard 1")
 		clustertest.Advance(20 * time.Second)
 		expectReady(t, "after b has taken the shard", a)
+	})
+}
+
+// A probe that succeeded would let a StatefulSet deploy a broken build to every instance.
+func TestInstanceThatCanLoadNothingStaysUnreadyWithoutAssignments(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 2}, func(t *testing.T, g *group) {
+		var repaired atomic.Bool
+		a := g.join("a", shard.Config{PrepareTimeout: 10 * time.Second,
+			Replica: func(ctx context.Context, _ int, ready func()) {
+				if repaired.Load() {
+					ready()
+					<-ctx.Done()
+				}
+			}})
+		clustertest.Advance(time.Second)
+		g.join("b", shard.Config{})
+		clustertest.Advance(15 * time.Second)
+		expectUnready(t, a, "PrepareTimeout")
+		repaired.Store(true)
+		polltest.UntilNoError(t, "a is ready after its repair", time.Second, 5*time.Minute, a.ReadyErr)
 	})
 }
 

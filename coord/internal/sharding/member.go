@@ -95,6 +95,8 @@ type Member struct {
 	seated    *worker     // the current registration's, once its assignments are complete
 	ready     bool        // see ReadyErr
 	exited    error       // why Run returned; nil until then
+	// These record whether any load has ever succeeded, and whether any has missed its deadline.
+	hasLoaded, missedLoad bool
 }
 
 const unpublished = -1

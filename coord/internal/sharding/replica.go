@@ -37,6 +37,7 @@ func (m *Member) startReplica(ctx context.Context, shard int) *replica {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		close(r.loaded)
+		m.hasLoaded = true
 		m.checkReady()
 	})
 	if m.cfg.Replica == nil {

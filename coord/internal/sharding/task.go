@@ -70,6 +70,7 @@ func (t *Task) expire(c chan struct{}) {
 			return false
 		}
 		f.miss(t.key)
+		t.member.missedLoad = t.member.missedLoad || t.key.role == Secondary
 		close(c)
 		return true
 	}) {
