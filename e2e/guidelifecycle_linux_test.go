@@ -123,9 +123,9 @@ func (l *lifecycle) restoreEmptied() {
 
 func (l *lifecycle) upgrade() {
 	upgrades, next := guide.Read(l.t, "../docs/upgrades.md"), buildNext(l.t)
-	changelog := guide.Read(l.t, "../CHANGELOG.md")
+	steps := guide.Read(l.t, "../docs/upgrading/from-0.3.0.md")
 	for i, h := range l.members {
-		h.run(changelog.Block(l.t, "strata backup one.strata --stale"))
+		h.run(steps.Block(l.t, "strata backup one.strata --stale"))
 		l.servers[i].stop()
 		l.admin.await("strata status && echo failed over", "failed over")
 		h.shell(fmt.Sprintf("mount --bind %q /usr/bin/strata", next))
