@@ -1,6 +1,6 @@
 // Package blackbox tests whole deployments under random faults, in the style of Jepsen. It checks
 // what clients observe against docs/guarantees.md. It requires Linux, root and the build tag
-// foreign; docs/internals/fault-testing.md describes its flags, faults and checks.
+// foreign; docs/internals/fault-testing.md describes its faults and checks.
 //
 // # Drivers
 //
