@@ -24,37 +24,44 @@
 //
 // # Reading order
 //
-//  1. Start with tier.go, open.go and engine.go, which list the components and connect them.
-//  2. Follow a write through submit.go, internal/order/outbox.go, sender.go, proposer.go and
-//     fsm.go. Then read timeouts.go, which fails a write that gets no result.
-//  3. Follow a read through read.go, readrounds.go, readrunner.go, readindex.go and
-//     readdirect.go. readplacer.go and placedreads.go order a pipelined read between its session's
-//     writes.
-//  4. See how a leader is replaced: detector.go suspects it, election.go starts the election, and
-//     terms.go begins the new term. slowness.go decides whether a slow leader is replaced, and
-//     placement.go whether a distant one is. successors.go ranks the voters for handover.go. All of
-//     them use the records in peerview.go.
-//  5. See how a member behaves without a quorum, in freshness.go, readonlymode.go and lag.go.
-//  6. Read heartbeats.go, sessiontimes.go and expiry.go for the renewal and expiry of sessions.
-//     outages.go keeps an outage of the cluster from expiring them, and terminate.go lets an
-//     administrator end one.
+//  1. Start with tier.go, open.go and raft_engine.go, which list the components and connect them.
+//  2. Follow a write through write.go, internal/order/outbox.go, write_sender.go, write_proposer.go
+//     and raft_fsm.go. Then read write_timeouts.go, which fails a write that gets no result.
+//  3. Follow a read through read.go, read_rounds.go, read_rounds_runner.go, read_index.go and
+//     read_index_direct.go. read_pipeline_order.go and read_pipeline_execute.go order a pipelined
+//     read between its session's writes.
+//  4. See how a leader is replaced: leader_detector.go suspects it, leader_election.go starts the
+//     election, and leader_newterm.go begins the new term. leader_slowness.go decides whether a
+//     slow leader is replaced, and leader_placement.go whether a distant one is.
+//     leader_handover_successors.go ranks the voters for leader_handover.go. All of them use the
+//     records in peer_view.go.
+//  5. See how a member behaves without a quorum, in read_freshness.go, read_onlymode.go and
+//     read_lag.go.
+//  6. Read session_heartbeats.go, session_times.go and session_expiry.go for the renewal and expiry
+//     of sessions. session_outages.go keeps an outage of the cluster from expiring them, and
+//     session_terminate.go lets an administrator end one.
 //
 // The other mechanisms can be read in any order:
 //
-//   - precheck.go rejects a write that is certain to fail, and notify.go and sendahead.go shorten a
-//     commit. roundtrips.go and internal/window decide how many requests may be in flight.
-//   - outcome.go, seals.go and sealgate.go resolve writes whose outcome is unknown.
-//   - membership.go and members.go change the Raft configuration. admission.go, campaignguard.go
-//     and revertguard.go keep a member that has lost or reverted its data from harming the cluster.
-//   - snapshotter.go and fsmsnapshot.go take and install snapshots. space.go and memory.go reject
-//     writes before the disk or the memory is full.
-//   - backup.go, restore.go, restores.go, restoresender.go, leasegate.go and recover.go implement
-//     backups and recovery. Afterwards, restoredzxid.go and restoredstate.go in tiers/internal/tree
-//     advance the fencing tokens and the other counters.
-//   - checksums.go compares the replicas at one log index, and quarantine.go takes a member out of
-//     service if it differs from the majority.
-//   - reap.go deletes expired TTL znodes, empty containers and the empty implicit parents of locks.
-//     treetime.go protects TTLs from wrong wall clocks, and quorumhistory.go from outages.
+//   - write_precheck.go rejects a write that is certain to fail, and raft_commitnotify.go and
+//     raft_sendahead.go shorten a commit. peer_roundtrips.go and internal/window decide how many
+//     requests may be in flight.
+//   - write_outcome.go, write_outcome_seals.go and write_outcome_sealgate.go resolve writes whose
+//     outcome is unknown.
+//   - member_change.go and member_change_prepare.go change the Raft configuration.
+//     member_admission.go, member_campaignguard.go and member_revertguard.go keep a member that has
+//     lost or reverted its data from harming the cluster.
+//   - snapshot_trigger.go and snapshot.go take and install snapshots. storage_diskspace.go and
+//     storage_memory.go reject writes before the disk or the memory is full.
+//   - backup.go, backup_restore.go, backup_restore_steps.go, backup_restore_abandoned.go,
+//     backup_restore_leasegate.go and backup_recover.go implement backups and recovery. Afterwards,
+//     restoredzxid.go and restoredstate.go in tiers/internal/tree advance the fencing tokens and
+//     the other counters.
+//   - checksum.go compares the replicas at one log index, and checksum_quarantine.go takes a member
+//     out of service if it differs from the majority.
+//   - ttl_reaper.go deletes expired TTL znodes, empty containers and the empty implicit parents of
+//     locks. ttl_treetime.go protects TTLs from wrong wall clocks, and ttl_quorumhistory.go from
+//     outages.
 //
 // Below this package, internal/order holds the queues, internal/transport carries Raft's RPCs,
 // internal/storage stores the log and the snapshots, and internal/disk halts the member if a write

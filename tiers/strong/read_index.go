@@ -29,7 +29,7 @@ import (
 // index. The request carries the follower's term, which is equivalent to a term confirmation
 // because the follower was in that term after its reads arrived. If the leader and that follower
 // form a quorum, the leader contacts no other voter. Otherwise that takes a second round trip,
-// which a distant member avoids by confirming the term itself; see readdirect.go.
+// which a distant member avoids by confirming the term itself; see read_index_direct.go.
 type readIndex struct {
 	*engine
 	// join registers f to receive the result of the next ReadIndex round.

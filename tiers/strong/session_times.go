@@ -27,7 +27,8 @@ type sessionTimes struct {
 	// term in which the expiry entry can be in the log, or a special value while that entry is
 	// being proposed.
 	expiring map[tiers.SessionID]uint64
-	// terminating holds the live sessions that an administrator has ended; see terminate.go.
+	// terminating holds the live sessions that an administrator has ended; see
+	// session_terminate.go.
 	terminating map[tiers.SessionID]bool
 	// since is when this member started or last learned of a change of voters. It may have missed
 	// earlier heartbeats, so every session counts as seen at that time.

@@ -17,8 +17,8 @@ import (
 // followerReport. One probe per pingInterval ends with a survey, which releases up to 0.5.0 neither
 // send nor read. The response starts with the term in which the receiver leads, or 0, in 8 bytes.
 // It continues with resourcesMarker, the reason why writes are rejected for lack of disk space, and
-// the member and size of the lowest memory cap. compatprobe.go describes the format of release
-// 0.3.0.
+// the member and size of the lowest memory cap. leader_probe_compat.go describes the format of
+// release 0.3.0.
 const resourcesMarker = 0
 
 // encodeProbe returns the body of a leader probe.
