@@ -24,6 +24,8 @@
 //
 // # Reading order
 //
+// A file's prefix names its subject, such as write, read, leader or session.
+//
 //  1. Start with tier.go, open.go and raft_engine.go, which list the components and connect them.
 //  2. Follow a write through write.go, internal/order/outbox.go, write_sender.go, write_proposer.go
 //     and raft_fsm.go. Then read write_timeouts.go, which fails a write that gets no result.
@@ -33,35 +35,39 @@
 //  4. See how a leader is replaced: leader_detector.go suspects it, leader_election.go starts the
 //     election, and leader_newterm.go begins the new term. leader_slowness.go decides whether a
 //     slow leader is replaced, and leader_placement.go whether a distant one is.
-//     leader_handover_successors.go ranks the voters for leader_handover.go. All of them use the
-//     records in peer_view.go.
+//     leader_handover.go transfers the leadership to a voter, which leader_handover_successors.go
+//     chooses. All of them use the records in peer_view.go.
 //  5. See how a member behaves without a quorum, in read_freshness.go, read_onlymode.go and
 //     read_lag.go.
 //  6. Read session_heartbeats.go, session_times.go and session_expiry.go for the renewal and expiry
 //     of sessions. session_outages.go keeps an outage of the cluster from expiring them, and
 //     session_terminate.go lets an administrator end one.
 //
-// The other mechanisms can be read in any order:
+// The other subjects can be read in any order:
 //
-//   - write_precheck.go rejects a write that is certain to fail, and raft_commitnotify.go and
-//     raft_sendahead.go shorten a commit. peer_roundtrips.go and internal/window decide how many
-//     requests may be in flight.
-//   - write_outcome.go, write_outcome_seals.go and write_outcome_sealgate.go resolve writes whose
-//     outcome is unknown.
-//   - member_change.go and member_change_prepare.go change the Raft configuration.
-//     member_admission.go, member_campaignguard.go and member_revertguard.go keep a member that has
-//     lost or reverted its data from harming the cluster.
-//   - snapshot_trigger.go and snapshot.go take and install snapshots. storage_diskspace.go and
-//     storage_memory.go reject writes before the disk or the memory is full.
-//   - backup.go, backup_restore.go, backup_restore_steps.go, backup_restore_abandoned.go,
-//     backup_restore_leasegate.go and backup_recover.go implement backups and recovery. Afterwards,
-//     restoredzxid.go and restoredstate.go in tiers/internal/tree advance the fencing tokens and
-//     the other counters.
+//   - write_precheck.go rejects a write that is certain to fail, and write_outcome*.go resolve
+//     writes whose outcome is unknown.
+//   - raft_*.go adapt hashicorp/raft. raft_commitnotify.go and raft_sendahead.go shorten a commit.
+//   - peer_*.go implement this package's own RPCs between members. peer_roundtrips.go and
+//     internal/window decide how many requests may be in flight.
+//   - member_change*.go change the Raft configuration. member_admission.go, member_campaignguard.go
+//     and member_revertguard.go keep a member that has lost or reverted its data from harming the
+//     cluster.
+//   - snapshot*.go take and install Raft's snapshots.
+//   - storage*.go open and monitor the stores. storage_diskspace.go and storage_memory.go reject
+//     writes before the disk or the memory is full.
+//   - backup*.go implement backups and recovery. A restore starts in backup_restore.go, and
+//     backup_restore_steps.go replicates it. Afterwards, restoredzxid.go and restoredstate.go in
+//     tiers/internal/tree advance the fencing tokens and the other counters.
 //   - checksum.go compares the replicas at one log index, and checksum_quarantine.go takes a member
 //     out of service if it differs from the majority.
 //   - ttl_reaper.go deletes expired TTL znodes, empty containers and the empty implicit parents of
 //     locks. ttl_treetime.go protects TTLs from wrong wall clocks, and ttl_quorumhistory.go from
 //     outages.
+//   - status*.go report to operators.
+//
+// Tests sort beside their subjects. faults_*_test.go and consensus_*_test.go simulate random
+// faults, and helpers_*_test.go hold the shared fixtures.
 //
 // Below this package, internal/order holds the queues, internal/transport carries Raft's RPCs,
 // internal/storage stores the log and the snapshots, and internal/disk halts the member if a write
