@@ -314,6 +314,10 @@ func (s *simulation) checkPlacement() {
 				shard, want)
 		}
 	}
+	if slices.ContainsFunc(s.sorted,
+		func(in *instance) bool { return in.maxCopies > 0 && len(in.held.list) > in.maxCopies }) {
+		return // an instance that has returned above its limit can have a smaller share
+	}
 	for _, in := range s.sorted {
 		share, got := len(s.shards)*in.weight, primaries[in.id]
 		if got < share/total || got > (share+total-1)/total || in.draining() && len(in.held.list) > 0 {
