@@ -20,11 +20,9 @@ import (
 	"github.com/strata-coord/strata/bench/discovery"
 	"github.com/strata-coord/strata/bench/discovery/driver/burst"
 	"github.com/strata-coord/strata/bench/fair"
-	"github.com/strata-coord/strata/bench/gossip"
 	"github.com/strata-coord/strata/bench/index"
 	"github.com/strata-coord/strata/bench/member"
 	"github.com/strata-coord/strata/bench/overload"
-	"github.com/strata-coord/strata/bench/relays"
 	"github.com/strata-coord/strata/bench/shards"
 	"github.com/strata-coord/strata/bench/watchers"
 )
@@ -37,8 +35,8 @@ const usage = `Usage:
   bench/run compare COMMIT [flags]   compare the working tree with COMMIT (about 6 minutes)
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
-  bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, gossip,
-                                     index, overload, relays, shards or watchers
+  bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, index,
+                                     overload, shards or watchers
   bench/run availability [flags]     apply faults to each system (about 15 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
@@ -64,8 +62,7 @@ Environment:
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
 	"agents": agents.Run, "config": config.Run, "discovery": discovery.Run, "fair": fair.Run,
-	"gossip": gossip.Run, "index": index.Run, "overload": overload.Run, "relays": relays.Run,
-	"shards": shards.Run,
+	"index": index.Run, "overload": overload.Run, "shards": shards.Run,
 	"watchers": func(ctx context.Context, args []string, w io.Writer) error {
 		return watchers.Run(ctx, args, describeMachine(), w)
 	},
