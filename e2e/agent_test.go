@@ -19,11 +19,11 @@ import (
 // serving returns the member to which agent is connected.
 func (c cluster) serving(t *testing.T, agent *member) *member {
 	t.Helper()
-	s, err := agent.status()
+	s, err := agent.Status()
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := slices.IndexFunc(c, func(m *member) bool { return m.name == s.Member })
+	i := slices.IndexFunc(c, func(m *member) bool { return m.Name == s.Member })
 	if i < 0 {
 		t.Fatalf("agent's member = %q, want one of the cluster", s.Member)
 	}
@@ -131,15 +131,15 @@ func TestWatchCommandSurvivesMemberCrashes(t *testing.T) {
 	expectLines("complete /a")
 	for i, m := range c {
 		m.signal(t, syscall.SIGKILL)
-		set := exec.Command(binary, "set", "/a/b", "without "+m.name, "--members", c.binds())
+		set := exec.Command(binary, "set", "/a/b", "without "+m.Name, "--members", c.binds())
 		if text, err := set.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, text)
 		}
 		if i == 0 {
 			expectLines("present /a")
 		}
-		expectLines("present /a/b without " + m.name)
-		m.start(t)
+		expectLines("present /a/b without " + m.Name)
+		m.StartForTest(t)
 		m.waitReady(t)
 	}
 	stopWatch()

@@ -3,15 +3,18 @@ package e2e
 import (
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/e2e/internal/launch"
 )
 
 // binds returns the members' addresses in the format of --members.
 func (c cluster) binds() string {
 	var all []string
 	for _, m := range c {
-		all = append(all, m.bind)
+		all = append(all, m.Bind)
 	}
 	return strings.Join(all, ",")
 }
@@ -25,12 +28,11 @@ func startAgent(t *testing.T, members cluster, args ...string) *member {
 // startAgentAt starts an agent that connects to a comma-separated list of addresses.
 func startAgentAt(t *testing.T, members string, args ...string) *member {
 	t.Helper()
-	a := &member{
-		name: "agent", command: "agent",
-		args: append([]string{"--members", members,
-			"--zk-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"}, args...),
-	}
-	a.start(t)
+	a := &member{Server: launch.Server{
+		Name: "agent", Program: binary,
+		Args: slices.Concat([]string{"agent", "--members", members}, freeListeners, args),
+	}}
+	a.StartForTest(t)
 	a.waitReady(t)
 	return a
 }

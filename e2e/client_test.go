@@ -29,7 +29,7 @@ func connect(t *testing.T, timeout time.Duration, members ...*member) *client {
 	t.Helper()
 	servers := make([]string, len(members))
 	for i, m := range members {
-		servers[i] = m.zk
+		servers[i] = m.ZK
 	}
 	c := &client{}
 	connected := make(chan struct{})

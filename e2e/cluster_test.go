@@ -54,7 +54,7 @@ func TestElectionKeepsConnectionsAndSessions(t *testing.T) {
 			client.disconnects(), client.sessionsLost())
 	}
 	// The killed member restarts and catches up.
-	leader.start(t)
+	leader.StartForTest(t)
 	leader.waitReady(t)
 	back := connect(t, 4*time.Second, leader)
 	if _, got, err := back.Get("/counter"); err != nil || got.Version != stat.Version {
@@ -95,7 +95,7 @@ func TestMinorityServesReadonlyAndEventualRoutes(t *testing.T) {
 			client.disconnects(), client.sessionsLost())
 	}
 	until(t, "strata status reports the lost quorum", func() error {
-		text, err := exec.Command(binary, "status", "--admin", c[0].admin).CombinedOutput()
+		text, err := exec.Command(binary, "status", "--admin", c[0].Admin).CombinedOutput()
 		var ended *exec.ExitError
 		if !errors.As(err, &ended) || ended.ExitCode() != 3 ||
 			!strings.Contains(string(text),

@@ -51,7 +51,7 @@ func TestAllDiscoveryInterfacesReturnSameInstances(t *testing.T) {
 	dnsAddr := freePort(t)
 	hostAgent := startAgent(t, c, "--dns-listen", dnsAddr)
 	backends := startBackends(t, 5)
-	node, err := agent.Open(t.Context(), agent.Config{Members: []string{c[1].bind}})
+	node, err := agent.Open(t.Context(), agent.Config{Members: []string{c[1].Bind}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func (b *backend) apply(t *testing.T, m *member, event string) {
 	switch {
 	case event == "drain":
 		flag := map[bool]string{false: "--force", true: "--undo"}[b.drained]
-		cmd := exec.Command(binary, "services", "drain", "api", b.addr, flag, "--members", m.bind)
+		cmd := exec.Command(binary, "services", "drain", "api", b.addr, flag, "--members", m.Bind)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
@@ -209,12 +209,12 @@ func dnsSurface(server string) surface {
 func httpSurface(m *member) surface {
 	return func() ([]string, error) {
 		var list struct{ Counts []discoveryhttp.Count }
-		body, err := m.get("/v1/services?counts=true", 200)
+		body, err := m.Get("/v1/services?counts=true")
 		if err == nil {
 			err = json.Unmarshal([]byte(body), &list)
 		}
 		if err == nil {
-			body, err = m.get("/v1/services/api", 200)
+			body, err = m.Get("/v1/services/api")
 		}
 		if err != nil {
 			return nil, err
@@ -230,7 +230,7 @@ func httpSurface(m *member) surface {
 
 func cliSurface(m *member) surface {
 	return func() ([]string, error) {
-		cmd := exec.Command(binary, "services", "api", "-o", "json", "--members", m.bind)
+		cmd := exec.Command(binary, "services", "api", "-o", "json", "--members", m.Bind)
 		out, _ := cmd.CombinedOutput()
 		if strings.Contains(string(out), "has no instances") {
 			return nil, nil

@@ -121,7 +121,7 @@ func startDaemon(t *testing.T, program string, args ...string) *process.Process 
 func (s *dnsSite) request(t *testing.T, method, instance, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method,
-		"http://"+s.agent.admin+"/v1/services/"+instance, strings.NewReader(body))
+		"http://"+s.agent.Admin+"/v1/services/"+instance, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -332,7 +332,7 @@ func (s *dnsSite) expectSteadyHAProxy(t *testing.T, haproxy *process.Process) {
 	t.Helper()
 	start, seen := len(haproxy.Log()), make(map[string]bool)
 	until(t, "HAProxy repeats its query", func() error {
-		metrics, err := s.agent.get("/metrics", http.StatusOK)
+		metrics, err := s.agent.Get("/metrics")
 		_, count, ok := strings.Cut(metrics, `strata_dns_answers_total{code="NOERROR"`)
 		if ok {
 			count, _, _ = strings.Cut(count, "\n")

@@ -115,9 +115,9 @@ func TestEventualSequentialNamesAreUnique(t *testing.T) {
 			number := strings.TrimPrefix(name, "/services/queue/n-")
 			if len(number) != 10 || number <= last || seen[name] != "" {
 				t.Fatalf("member %s created %s after %s (earlier creator: %q), want a unique, increasing 10-digit number",
-					c[i].name, name, last, seen[name])
+					c[i].Name, name, last, seen[name])
 			}
-			last, seen[name] = number, c[i].name
+			last, seen[name] = number, c[i].Name
 		}
 	}
 	for i, x := range clients {
@@ -126,7 +126,7 @@ func TestEventualSequentialNamesAreUnique(t *testing.T) {
 			if err == nil && (len(names) != len(seen) ||
 				slices.ContainsFunc(names,
 					func(n string) bool { return seen["/services/queue/"+n] == "" })) {
-				err = fmt.Errorf("member %s has %d children, want the %d created", c[i].name,
+				err = fmt.Errorf("member %s has %d children, want the %d created", c[i].Name,
 					len(names), len(seen))
 			}
 			return err

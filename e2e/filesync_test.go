@@ -49,7 +49,7 @@ func fileSyncExample(t *testing.T, root, start, end string) string {
 
 func setSyncedValue(t *testing.T, m *member, path, value string) {
 	t.Helper()
-	out, err := exec.Command(binary, "set", path, value, "--members", m.bind).CombinedOutput()
+	out, err := exec.Command(binary, "set", path, value, "--members", m.Bind).CombinedOutput()
 	if err != nil {
 		t.Fatalf("set %s: %v: %s", path, err, out)
 	}
@@ -101,7 +101,7 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 	setBackend("blue")
 
 	// On a new host, the files must exist before nginx can start.
-	agent := startAgentAt(t, m.bind, "--config", root+"/agent.yaml")
+	agent := startAgentAt(t, m.Bind, "--config", root+"/agent.yaml")
 	upstreams := root + "/etc/nginx/upstreams.conf"
 	exists := func() error { _, err := os.Stat(upstreams); return err }
 	until(t, "the files are installed", exists)
@@ -115,7 +115,7 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 
 	setSyncedValue(t, m, "/config/limits", "connections: many")
 	until(t, "the status reports the invalid include", func() error {
-		status, err := agent.get("/v1/status", http.StatusOK)
+		status, err := agent.Get("/v1/status")
 		if !strings.Contains(status, "check failed") {
 			return fmt.Errorf("%s, %v", status, err)
 		}
@@ -136,7 +136,7 @@ func TestFileSyncManualWithNginx(t *testing.T) {
 	setMain("v3")
 	command := exec.Command("sh", "-c",
 		`exec "$0" `+fileSyncExample(t, root, "$ strata ", "\n\n"), binary)
-	command.Env = append(os.Environ(), "STRATA_MEMBERS="+m.bind)
+	command.Env = append(os.Environ(), "STRATA_MEMBERS="+m.Bind)
 	process.StartForTest(t, command, process.Options{Name: "strata config sync"})
 	expectResponse("green/v3")
 }
@@ -151,7 +151,7 @@ func TestFileSyncRejectsMountPoint(t *testing.T) {
 		writeFile(t, filepath.Join(dir, name), "old")
 	}
 	command := exec.Command("unshare", "-m", "sh", "-c", `mount --bind mounted mounted && exec "$@"`,
-		"sh", binary, "config", "sync", "--once", "--members", m.bind,
+		"sh", binary, "config", "sync", "--once", "--members", m.Bind,
 		"/config/app=plain", "/config/app=mounted")
 	command.Dir = dir
 	out, err := command.CombinedOutput()

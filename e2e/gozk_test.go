@@ -68,7 +68,7 @@ func testGoClient(t *testing.T, duringContention func(), members ...*member) {
 func testFourLetterWords(t *testing.T, members []*member, p clientPair) {
 	addrs := make([]string, len(members))
 	for i, m := range members {
-		addrs[i] = m.zk
+		addrs[i] = m.ZK
 	}
 	if ok := zk.FLWRuok(addrs, waitTimeout); slices.Contains(ok, false) {
 		t.Errorf("FLWRuok() = %v, want all true", ok)
@@ -120,9 +120,9 @@ func removeMember(t *testing.T, c cluster, excluded *member) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	line := regexp.MustCompile(`(?m)^server\.(\d+)=.*;` + regexp.QuoteMeta(excluded.zk) + `$`).FindSubmatch(data)
+	line := regexp.MustCompile(`(?m)^server\.(\d+)=.*;` + regexp.QuoteMeta(excluded.ZK) + `$`).FindSubmatch(data)
 	if line == nil {
-		t.Fatalf("%s is missing from the configuration %q", excluded.zk, data)
+		t.Fatalf("%s is missing from the configuration %q", excluded.ZK, data)
 	}
 	leaving := []string{string(line[1])}
 	if _, err := k.IncrementalReconfig(nil, leaving, -1); !errors.Is(err, zk.ErrNoAuth) {
@@ -137,7 +137,7 @@ func removeMember(t *testing.T, c cluster, excluded *member) {
 		t.Fatal(err)
 	}
 	data, stat, err = k.Get(config)
-	if err != nil || bytes.Contains(data, []byte(excluded.zk)) || stat.Mzxid != done.Mzxid ||
+	if err != nil || bytes.Contains(data, []byte(excluded.ZK)) || stat.Mzxid != done.Mzxid ||
 		!bytes.HasSuffix(data, fmt.Appendf(nil, "version=%x", done.Mzxid)) {
 		t.Errorf("configuration = %q, %+v, %v; want the member removed at the zxid of %+v", data,
 			stat, err, done)

@@ -36,8 +36,8 @@ func TestGoClientSurvivesLeaderCrash(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, m := range c {
 		k := connect(t, 20*time.Second, slices.Concat(c[i:], c[:i])...)
-		authenticate(t, k, m.name+":secret")
-		path := "/tally/" + m.name
+		authenticate(t, k, m.Name+":secret")
+		path := "/tally/" + m.Name
 		if _, err := k.Create(path, nil, zk.FlagEphemeral, zk.AuthACL(zk.PermAll)); err != nil {
 			t.Fatal(err)
 		}
@@ -45,17 +45,17 @@ func TestGoClientSurvivesLeaderCrash(t *testing.T) {
 			n, err := incrementUntilStopped(k, path, stop)
 			_, stat, err2 := k.Exists(path)
 			if err := errors.Join(err, err2); err != nil {
-				t.Errorf("counter at %s: %v", m.name, err)
+				t.Errorf("counter at %s: %v", m.Name, err)
 			} else if n == 0 || stat.Version != n || stat.EphemeralOwner != k.SessionID() {
 				t.Errorf("counter at %s: %d writes acknowledged, stat = %+v; want that nonzero version and the same owner",
-					m.name, n, stat)
+					m.Name, n, stat)
 			}
 			want := 0
 			if m == leader {
 				want = 1
 			}
 			if k.disconnects() != want || k.sessionsLost() != 0 {
-				t.Errorf("client at %s lost %d connections and %d sessions, want %d and 0", m.name,
+				t.Errorf("client at %s lost %d connections and %d sessions, want %d and 0", m.Name,
 					k.disconnects(), k.sessionsLost(), want)
 			}
 		})

@@ -9,10 +9,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/e2e/internal/launch"
 )
 
 // roles returns each member's role by name.
-func (s status) roles() map[string]string {
+func roles(s launch.Status) map[string]string {
 	r := map[string]string{}
 	for _, m := range s.Members {
 		r[m.Name] = m.Role
@@ -25,16 +27,16 @@ func TestReplicaServesWithoutAVote(t *testing.T) {
 	voter := startOne(t)
 	writer := connect(t, 4*time.Second, voter)
 	writer.makePath(t, "/config/color")
-	replica := newMember(t, "replica", "--bind", freePort(t), "--join", voter.bind, "--role", "replica")
-	replica.start(t)
+	replica := newMember(t, "replica", "--bind", freePort(t), "--join", voter.Bind, "--role", "replica")
+	replica.StartForTest(t)
 	replica.waitReady(t)
 
-	s, err := replica.status()
+	s, err := replica.Status()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if s.Role != "replica" || s.RaftState != "follower" || s.Leader != "one" ||
-		s.roles()["replica"] != "replica" || s.roles()["one"] != "voter" {
+		roles(s)["replica"] != "replica" || roles(s)["one"] != "voter" {
 		t.Errorf("status = %+v, want a replica that follows voter one", s)
 	}
 	c := connect(t, 20*time.Second, replica)
@@ -61,8 +63,8 @@ func TestClusterGrowsWhileItServes(t *testing.T) {
 	c.makePath(t, "/a/b/c")
 	grown := cluster{first}
 	for _, name := range []string{"two", "three"} {
-		m := newMember(t, name, "--bind", freePort(t), "--join", first.bind)
-		m.start(t)
+		m := newMember(t, name, "--bind", freePort(t), "--join", first.Bind)
+		m.StartForTest(t)
 		m.waitReady(t)
 		grown = append(grown, m)
 		if err := connect(t, 4*time.Second, m).checkExists("/a/b/c", true)(); err != nil {
@@ -70,13 +72,13 @@ func TestClusterGrowsWhileItServes(t *testing.T) {
 		}
 	}
 	until(t, "all members are voters", func() error {
-		s, err := first.status()
+		s, err := first.Status()
 		if err != nil {
 			return err
 		}
 		for _, m := range grown {
-			if s.roles()[m.name] != "voter" {
-				return fmt.Errorf("roles = %v, want only voters", s.roles())
+			if roles(s)[m.Name] != "voter" {
+				return fmt.Errorf("roles = %v, want only voters", roles(s))
 			}
 		}
 		return nil
@@ -94,10 +96,10 @@ func TestFlagsOverrideConfigurationFile(t *testing.T) {
 	m := newMember(t, "one")
 	file := filepath.Join(t.TempDir(), "strata.yaml")
 	writeFile(t, file, "# flags win over this name\nname: other\nbind: "+freePort(t)+"\nroute: [/anything=eventual]\nadmin-listen: 127.0.0.1:1\n")
-	m.args = append(m.args, "--config", file)
-	m.start(t)
+	m.Args = append(m.Args, "--config", file)
+	m.StartForTest(t)
 	m.waitReady(t)
-	s, err := m.status()
+	s, err := m.Status()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +107,7 @@ func TestFlagsOverrideConfigurationFile(t *testing.T) {
 		s.Routes[1].Tier != "eventual" {
 		t.Errorf("status = %+v, want the name from the flag and the route from the file", s)
 	}
-	if !strings.Contains(m.stdout.String(), "/anything") {
-		t.Errorf("stdout lacks the route /anything:\n%s", m.stdout.String())
+	if !strings.Contains(m.Stdout.String(), "/anything") {
+		t.Errorf("stdout lacks the route /anything:\n%s", m.Stdout.String())
 	}
 }

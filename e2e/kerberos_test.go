@@ -121,9 +121,9 @@ func TestJavaAndKazooClientsAuthenticateWithKerberos(t *testing.T) {
 	writeFile(t, k.file("users.yaml"), "hbase: secret\n")
 	start := func(name string, login []string, args ...string) *member {
 		m := newMember(t, name, append(args, "--bind", freePort(t))...)
-		m.start(t)
+		m.StartForTest(t)
 		m.waitReady(t)
-		login = append([]string{"--members", m.bind}, login...)
+		login = append([]string{"--members", m.Bind}, login...)
 		for _, user := range []string{"hbase", "alice"} {
 			k.run(t, binary, append([]string{"set", "/" + user, "private"}, login...)...)
 			k.run(t, binary,
@@ -154,7 +154,7 @@ func TestJavaAndKazooClientsAuthenticateWithKerberos(t *testing.T) {
 		"-Djava.security.krb5.conf="+k.file("krb5.conf"),
 		"-Djava.security.auth.login.config="+jaas("Client", "clients.keytab", "hbase/host1"),
 		"-Dzookeeper.server.principal="+javaService,
-		"testdata/kerberos/Client.java", m.zk, agent.zk, stale.zk),
+		"testdata/kerberos/Client.java", m.ZK, agent.ZK, stale.ZK),
 		"sasl:hbase hbase denied", "sasl:hbase hbase denied", "rejected")
 	kazoo := func(options string, addresses ...string) string {
 		t.Helper()
@@ -162,12 +162,12 @@ func TestJavaAndKazooClientsAuthenticateWithKerberos(t *testing.T) {
 			append([]string{"testdata/kerberos/client.py", options}, addresses...)...)
 	}
 	const gssapi = `{"mechanism": "GSSAPI"}`
-	expect(kazoo(gssapi, m.zk, agent.zk, stale.zk, restricted.zk),
+	expect(kazoo(gssapi, m.ZK, agent.ZK, stale.ZK, restricted.ZK),
 		"sasl:alice denied alice", "sasl:alice denied alice", "rejected",
 		"x509:CN=web denied denied")
 	expect(kazoo(`{"mechanism": "DIGEST-MD5", "username": "hbase", "password": "secret"}`,
-		m.zk, agent.zk), "sasl:hbase hbase denied", "rejected")
-	if log := stale.proc.Log(); !strings.Contains(log, "no key in the keytab decrypts") {
+		m.ZK, agent.ZK), "sasl:hbase hbase denied", "rejected")
+	if log := stale.Log(); !strings.Contains(log, "no key in the keytab decrypts") {
 		t.Errorf("the agent with the stale keytab logged:\n%s", log)
 	}
 
@@ -175,7 +175,7 @@ func TestJavaAndKazooClientsAuthenticateWithKerberos(t *testing.T) {
 	k.export(t, "stale.keytab", kazooService, aes256)
 	until(t, "the KDC issues a new ticket", kinit)
 	until(t, "the agent reloads its keytab", func() error {
-		if got := kazoo(gssapi, stale.zk); got != "sasl:alice@STRATA.TEST denied denied\n" {
+		if got := kazoo(gssapi, stale.ZK); got != "sasl:alice@STRATA.TEST denied denied\n" {
 			return fmt.Errorf("the client printed %q", got)
 		}
 		return nil

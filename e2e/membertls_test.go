@@ -34,8 +34,8 @@ func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
 		m := newMember(t, name, "--bind", binds[i], "--join", strings.Join(binds, ","),
 			"--bootstrap-expect", "3",
 			"--zk-listen", freePort(t), "--admin-listen", freePort(t), "--key-file", keyFile)
-		m.program = old
-		m.start(t)
+		m.Program = old
+		m.StartForTest(t)
 		c = append(c, m)
 	}
 	for _, m := range c {
@@ -46,7 +46,7 @@ func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
 	status := func(t *testing.T, m *member, want string) {
 		t.Helper()
 		until(t, "the TLS status is "+want, func() error {
-			out, err := run(binary, "status", "--admin", m.admin)
+			out, err := run(binary, "status", "--admin", m.Admin)
 			if err != nil || !strings.Contains(out, "\ntls       "+want) {
 				return errors.New(out)
 			}
@@ -57,23 +57,23 @@ func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
 		"not enabled on three: no certificate yet",
 		"between all members; now restart one, three, two without --member-tls-optional"}
 	for i, m := range c {
-		m.args = append(m.args, "--member-tls-cert", filepath.Join(dir, m.name, "cert.pem"),
+		m.Args = append(m.Args, "--member-tls-cert", filepath.Join(dir, m.Name, "cert.pem"),
 			"--member-tls-optional")
 		restartWith(t, m, binary)
-		w.check(t, m.name+" has a certificate", c)
+		w.check(t, m.Name+" has a certificate", c)
 		status(t, m, left[i])
 	}
 	for _, m := range c {
-		m.args = slices.DeleteFunc(m.args, func(a string) bool { return a == "--member-tls-optional" })
+		m.Args = slices.DeleteFunc(m.Args, func(a string) bool { return a == "--member-tls-optional" })
 		restartWith(t, m, binary)
-		w.check(t, m.name+" requires TLS", c)
+		w.check(t, m.Name+" requires TLS", c)
 	}
 	status(t, c[0], "between all members\n")
 	late := newMember(t, "late", "--bind", freePort(t), "--join", binds[0], "--key-file", keyFile)
-	late.program = old
-	late.start(t)
+	late.Program = old
+	late.StartForTest(t)
 	until(t, "a member logs its reason for rejecting 0.1.0", func() error {
-		if log := c[0].proc.Log(); !strings.Contains(log, "the member presented no certificate") {
+		if log := c[0].Log(); !strings.Contains(log, "the member presented no certificate") {
 			return errors.New(process.Tail(log, 5))
 		}
 		return nil

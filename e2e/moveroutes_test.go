@@ -68,12 +68,12 @@ func TestKazooClientsSurviveRouteMove(t *testing.T) {
 	agent := startAgent(t, c)
 	until(t, "the routes are committed", func() error {
 		return exec.Command(binary, "routes", "set", "/apps=strong", "--yes", "--admin",
-			"http://"+c[1].admin).Run()
+			"http://"+c[1].Admin).Run()
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, "/usr/bin/python3", "-c", kazooMove, binary,
-		"http://"+c[1].admin, c[0].zk, agent.zk).CombinedOutput()
+		"http://"+c[1].Admin, c[0].ZK, agent.ZK).CombinedOutput()
 	if t.Logf("%s", out); err != nil {
 		t.Fatal(err)
 	}

@@ -22,11 +22,11 @@ func TestMemberRefusesToJoinAnotherCluster(t *testing.T) {
 	for round := range 2 {
 		first := startOne(t)
 		second := newMember(t, "two", "--bind", freePort(t))
-		second.start(t)
+		second.StartForTest(t)
 		second.waitReady(t)
 		for _, m := range []*member{first, second} {
 			c := connect(t, 4*time.Second, m)
-			c.makePath(t, "/of-"+m.name)
+			c.makePath(t, "/of-"+m.Name)
 			c.kill()
 		}
 		sig := syscall.SIGTERM
@@ -34,25 +34,25 @@ func TestMemberRefusesToJoinAnotherCluster(t *testing.T) {
 			sig = syscall.SIGKILL
 		}
 		second.signal(t, sig)
-		second.args = append(second.args, "--join", " , "+first.bind+" ")
-		second.start(t)
+		second.Args = append(second.Args, "--join", " , "+first.Bind+" ")
+		second.StartForTest(t)
 		second.waitReady(t)
 		until(t, "the join is refused", func() error {
-			s, err := second.status()
-			if err == nil && !strings.Contains(second.proc.Log(), "another cluster") {
+			s, err := second.Status()
+			if err == nil && !strings.Contains(second.Log(), "another cluster") {
 				err = errors.New("the log does not mention another cluster")
 			}
-			if err == nil && !strings.Contains(strings.Join(s.Notices, ""), first.bind) {
+			if err == nil && !strings.Contains(strings.Join(s.Notices, ""), first.Bind) {
 				err = fmt.Errorf("status = %+v, want a notice about the other cluster", s)
 			}
 			return err
 		})
 		for _, m := range []*member{first, second} {
-			if err := connect(t, 4*time.Second, m).checkExists("/of-"+m.name, true)(); err != nil {
-				t.Errorf("at %s: %v", m.name, err)
+			if err := connect(t, 4*time.Second, m).checkExists("/of-"+m.Name, true)(); err != nil {
+				t.Errorf("at %s: %v", m.Name, err)
 			}
-			if s, err := m.status(); err != nil || len(s.Members) != 1 {
-				t.Errorf("members of %s = %+v, %v; want only itself", m.name, s.Members, err)
+			if s, err := m.Status(); err != nil || len(s.Members) != 1 {
+				t.Errorf("members of %s = %+v, %v; want only itself", m.Name, s.Members, err)
 			}
 			m.signal(t, syscall.SIGKILL)
 		}

@@ -44,7 +44,7 @@ func TestOutcomeReportsWriteAfterMemberCrash(t *testing.T) {
 		createErr <- err
 	}()
 	until(t, "the write is in flight", func() error {
-		if s, err := victim.status(); err != nil || s.RaftState == "leader" {
+		if s, err := victim.Status(); err != nil || s.RaftState == "leader" {
 			return fmt.Errorf("status = %v, %v; want a member that is not the leader", s, err)
 		}
 		return nil
@@ -59,7 +59,7 @@ func TestOutcomeReportsWriteAfterMemberCrash(t *testing.T) {
 	}
 	outcome := func(args ...string) (string, int) {
 		t.Helper()
-		cmd := exec.Command(binary, append([]string{"outcome", "--admin", rest[0].admin}, args...)...)
+		cmd := exec.Command(binary, append([]string{"outcome", "--admin", rest[0].Admin}, args...)...)
 		out, err := cmd.CombinedOutput()
 		var exit *exec.ExitError
 		if err != nil && !errors.As(err, &exit) {
@@ -92,7 +92,7 @@ func TestOutcomeReportsWriteAfterMemberCrash(t *testing.T) {
 		t.Errorf("outcome of xid 3 = exit code %d, %s; Exists() = %v, %v; want 0 if the znode exists, or else 4",
 			code, out, exists, err)
 	}
-	victim.start(t)
+	victim.StartForTest(t)
 	victim.waitReady(t)
 	if again, codeAgain := outcomeOf(3); codeAgain != code {
 		t.Errorf("outcome of xid 3 changed from %s to %s after the restart", out, again)

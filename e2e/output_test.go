@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"errors"
-	"net/http"
 	"os"
 	"os/exec"
 	"syscall"
@@ -47,9 +46,9 @@ func TestOnlyServersOutliveTheirOutput(t *testing.T) {
 			}
 			admin, bind := freePort(t), freePort(t)
 			m := newMember(t, "one", "--admin-listen", admin, "--bind", bind)
-			m.admin, m.proc = admin, run(append([]string{"serve"}, m.args...)...)
+			m.Admin, m.Process = admin, run(m.Args...)
 			until(t, "the member is ready", func() error {
-				_, err := m.get("/readyz", http.StatusOK)
+				_, err := m.Get("/readyz")
 				return err
 			})
 			if code, err := run("serve", "--config", m.dir+"/missing").Wait(waitTimeout); code != 1 {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"regexp"
 	"strconv"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -33,7 +33,7 @@ type rawConn struct {
 // dialRaw opens a session at m.
 func dialRaw(t *testing.T, m *member) *rawConn {
 	t.Helper()
-	nc, err := net.Dial("tcp", m.zk)
+	nc, err := net.Dial("tcp", m.ZK)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +76,7 @@ func (c *rawConn) next() (jute.ReplyHeader, []byte) {
 // resident returns the resident memory of the process in bytes.
 func (m *member) resident(t *testing.T) int64 {
 	t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.proc.Pid()))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.Pid()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -95,8 +95,8 @@ func TestPipelinedRequestsUseBoundedMemory(t *testing.T) {
 	const requests = 1_000_000
 	m := newMember(t, "one", "--bind", "127.0.0.1:0")
 	// With the default setting, the member may retain up to 96 MiB of garbage.
-	m.wrap = []string{"env", "GOGC=100"}
-	m.start(t)
+	m.Command = launch.Under("env", "GOGC=100")
+	m.StartForTest(t)
 	m.waitReady(t)
 	pipelined, other := dialRaw(t, m), connect(t, 10*time.Second, m)
 	before := m.resident(t)
@@ -151,7 +151,7 @@ func TestLargeSetWatchesLosesNoEvent(t *testing.T) {
 	longtest.Require(t)
 	const watches, batch = 100_000, 1000
 	m := newMember(t, "one", "--bind", "127.0.0.1:0")
-	m.start(t)
+	m.StartForTest(t)
 	m.waitReady(t)
 	before := m.resident(t)
 	watcher, writer := dialRaw(t, m), dialRaw(t, m)
@@ -213,15 +213,15 @@ func TestLargeSetWatchesLosesNoEvent(t *testing.T) {
 func TestConnectionLimitReservesFileDescriptors(t *testing.T) {
 	const files, connections, writes = 400, 500, 60
 	m := newMember(t, "one", "--bind", "127.0.0.1:0")
-	m.wrap = []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, files)}
-	m.start(t)
+	m.Command = launch.Under("sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, files))
+	m.StartForTest(t)
 	m.waitReady(t)
 	client := connect(t, 10*time.Second, m)
 	if _, err := client.Create("/value", nil, 0, zk.WorldACL(zk.PermAll)); err != nil {
 		t.Fatal(err)
 	}
 	for range connections {
-		nc, err := net.Dial("tcp", m.zk)
+		nc, err := net.Dial("tcp", m.ZK)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,13 +233,13 @@ func TestConnectionLimitReservesFileDescriptors(t *testing.T) {
 		}
 	}
 	until(t, "refused connections are counted", func() error {
-		text, err := m.get("/metrics", http.StatusOK)
+		text, err := m.Get("/metrics")
 		if err == nil && !regexp.MustCompile(`(?m)^strata_connections_refused_total [1-9]`).MatchString(text) {
 			err = errors.New("strata_connections_refused_total is 0 or missing")
 		}
 		return err
 	})
-	if n := strings.Count(m.proc.Log(), "connection limit reached"); n != 1 {
+	if n := strings.Count(m.Log(), "connection limit reached"); n != 1 {
 		t.Errorf("the limit was logged %d times, want 1", n)
 	}
 }

@@ -39,9 +39,9 @@ func observe(t *testing.T, m *member) *observer {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
-	c, err := zkclient.Dial(ctx, dialTCP, m.zk, zkclient.Session{Timeout: 40 * time.Second})
+	c, err := zkclient.Dial(ctx, dialTCP, m.ZK, zkclient.Session{Timeout: 40 * time.Second})
 	if err != nil {
-		t.Fatalf("connect to %s: %v", m.name, err)
+		t.Fatalf("connect to %s: %v", m.Name, err)
 	}
 	t.Cleanup(c.Close)
 	return &observer{Conn: c}

@@ -13,12 +13,17 @@ import (
 // awaitResponse waits until path responds with the status code and a body that contains text.
 func (m *member) awaitResponse(t *testing.T, path string, code int, text string) {
 	t.Helper()
-	until(t, m.name+" responds to "+path, func() error {
-		body, err := m.get(path, code)
-		if err == nil && !strings.Contains(body, text) {
+	until(t, m.Name+" responds to "+path, func() error {
+		body, err := m.Get(path)
+		switch {
+		case code == http.StatusOK && err != nil:
+			return err
+		case code != http.StatusOK && !strings.Contains(fmt.Sprint(err), http.StatusText(code)):
+			return fmt.Errorf("GET %s = %v, want status %d", path, err, code)
+		case !strings.Contains(body, text):
 			return fmt.Errorf("no %q in %s", text, body)
 		}
-		return err
+		return nil
 	})
 }
 

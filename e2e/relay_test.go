@@ -32,7 +32,7 @@ func TestAgentClientsSurviveRelayCrashes(t *testing.T) {
 		relays[i] = startAgent(t, c, "--listen", "127.0.0.1:0", "--member-tls-cert",
 			file("relay/cert.pem"))
 	}
-	relayAddrs, web := relays[0].agents+","+relays[1].agents,
+	relayAddrs, web := relays[0].Agents+","+relays[1].Agents,
 		[]string{"--member-tls-cert", file("web/cert.pem")}
 	run := func(args ...string) string {
 		t.Helper()
@@ -57,7 +57,7 @@ func TestAgentClientsSurviveRelayCrashes(t *testing.T) {
 	for _, m := range c { // the watch and the final check read from a member's local state
 		reader := connect(t, 10*time.Second, m)
 		for _, path := range []string{"/config/a", "/services/api/one:1"} {
-			until(t, m.name+" has "+path, reader.checkExists(path, true))
+			until(t, m.Name+" has "+path, reader.checkExists(path, true))
 		}
 	}
 	expectLines, stopWatch := startWatch(t, "/config/a",

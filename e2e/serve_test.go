@@ -5,7 +5,6 @@ package e2e
 import (
 	"bytes"
 	"fmt"
-	"net/http"
 	"strings"
 	"syscall"
 	"testing"
@@ -25,15 +24,15 @@ func TestOneMemberServesBasicWorkloads(t *testing.T) {
 func TestServePrintsRoutesThenReadyLine(t *testing.T) {
 	t.Parallel()
 	m := startOne(t)
-	lines := strings.Split(strings.TrimSpace(m.stdout.String()), "\n")
+	lines := strings.Split(strings.TrimSpace(m.Stdout.String()), "\n")
 	for i, prefix := range []string{"PREFIX", "/ ", "/config ", "/configs ", "/locks ",
 		"/services ", "ready"} {
 		if i >= len(lines) || !strings.HasPrefix(lines[i], prefix) {
-			t.Fatalf("line %d does not begin with %q:\n%s", i, prefix, m.stdout.String())
+			t.Fatalf("line %d does not begin with %q:\n%s", i, prefix, m.Stdout.String())
 		}
 	}
 	if len(lines) != 7 {
-		t.Errorf("stdout has %d lines, want 7:\n%s", len(lines), m.stdout.String())
+		t.Errorf("stdout has %d lines, want 7:\n%s", len(lines), m.Stdout.String())
 	}
 }
 
@@ -41,7 +40,7 @@ func TestAdminListenerReportsStatusAndMetrics(t *testing.T) {
 	t.Parallel()
 	m := startOne(t)
 	for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
-		if _, err := m.get(path, http.StatusOK); err != nil {
+		if _, err := m.Get(path); err != nil {
 			t.Error(err)
 		}
 	}
@@ -50,11 +49,11 @@ func TestAdminListenerReportsStatusAndMetrics(t *testing.T) {
 		t.Fatal(err)
 	}
 	until(t, "status and metrics count the client", func() error {
-		s, err := m.status()
+		s, err := m.Status()
 		if err != nil {
 			return err
 		}
-		scrape, err := m.get("/metrics", http.StatusOK)
+		scrape, err := m.Get("/metrics")
 		if err != nil {
 			return err
 		}
@@ -85,7 +84,7 @@ func TestRestartKeepsData(t *testing.T) {
 		if code := m.signal(t, sig); sig == syscall.SIGTERM && code != 0 {
 			t.Errorf("exit code = %d after %v, want 0", code, sig)
 		}
-		m.start(t)
+		m.StartForTest(t)
 		m.waitReady(t)
 		data, stat, err := connect(t, 4*time.Second, m).Get(path)
 		if err != nil || string(data) != "value" || stat.Version != 1 {
@@ -132,8 +131,8 @@ func TestSIGINTStopsGracefully(t *testing.T) {
 func TestServeRunsWithoutClientAndAdminListeners(t *testing.T) {
 	t.Parallel()
 	m := startOne(t, "--zk-listen", "", "--admin-listen", "")
-	if m.zk != "" || m.admin != "" {
-		t.Errorf("client address = %q, admin address = %q; want neither", m.zk, m.admin)
+	if m.ZK != "" || m.Admin != "" {
+		t.Errorf("client address = %q, admin address = %q; want neither", m.ZK, m.Admin)
 	}
 	if code := m.signal(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("exit code = %d, want 0", code)

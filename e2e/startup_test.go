@@ -14,28 +14,30 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/e2e/internal/launch"
 )
 
 // expectStartupError starts a member that must fail to start. It expects exit code 1, and a single
 // error on the last line of stderr that contains every string in want.
 func expectStartupError(t *testing.T, m *member, want ...string) {
 	t.Helper()
-	m.start(t)
+	m.StartForTest(t)
 	if code := m.wait(t); code != 1 {
 		t.Errorf("exit code %d, want 1", code)
 	}
-	lines := strings.Split(strings.TrimSpace(m.proc.Log()), "\n")
+	lines := strings.Split(strings.TrimSpace(m.Log()), "\n")
 	last := lines[len(lines)-1]
-	if !strings.HasPrefix(last, "strata: ") || strings.Count(m.proc.Log(), "strata: ") != 1 {
-		t.Errorf("want one error at the end of stderr, got:\n%s", m.proc.Log())
+	if !strings.HasPrefix(last, "strata: ") || strings.Count(m.Log(), "strata: ") != 1 {
+		t.Errorf("want one error at the end of stderr, got:\n%s", m.Log())
 	}
 	for _, w := range want {
 		if !strings.Contains(last, w) {
 			t.Errorf("want %q in the error, got: %s", w, last)
 		}
 	}
-	if strings.Contains(m.stdout.String(), "ready") {
-		t.Errorf("stdout has a ready line, want none:\n%s", m.stdout.String())
+	if strings.Contains(m.Stdout.String(), "ready") {
+		t.Errorf("stdout has a ready line, want none:\n%s", m.Stdout.String())
 	}
 }
 
@@ -150,7 +152,7 @@ func TestStartRejectsCorruptDataDirectory(t *testing.T) {
 		expectUnchanged(t, "corrupt "+filepath.Base(path), before, fingerprint(t, m.dir))
 		writeFile(t, path, string(b))
 	}
-	m.start(t)
+	m.StartForTest(t)
 	m.waitReady(t)
 	if err := connect(t, 4*time.Second, m).checkExists("/a/b/c", true)(); err != nil {
 		t.Errorf("read after restoring all files: %v", err)
@@ -162,7 +164,7 @@ func TestStartRejectsUnknownConfigurationKey(t *testing.T) {
 	m := newMember(t, "one", "--bind", freePort(t))
 	file := filepath.Join(t.TempDir(), "strata.yaml")
 	writeFile(t, file, "name: one\ntikc: 2s\n")
-	m.args = append(m.args, "--config", file)
+	m.Args = append(m.Args, "--config", file)
 	expectStartupError(t, m, file+":2", "tikc", "tick")
 	if _, err := os.Stat(m.dir); !os.IsNotExist(err) {
 		t.Errorf("Stat(data directory) = %v, want it not to exist", err)
@@ -176,20 +178,19 @@ func TestStartRejectsZooKeeperDataDirectory(t *testing.T) {
 	file := filepath.Join(dir, "zoo.cfg")
 	writeFile(t, file, "tickTime=500\ndataDir="+dir+"\n")
 	m := newMember(t, "one")
-	m.args = []string{"--config", file, "--bind", freePort(t), "--zk-listen", "127.0.0.1:0",
-		"--admin-listen", "127.0.0.1:0"}
+	m.Args = append(launch.Member{Bind: freePort(t)}.Args("--config", file), freeListeners...)
 	before := fingerprint(t, dir)
 	expectStartupError(t, m, file, "ZooKeeper", "start empty", "--data-dir")
 	expectUnchanged(t, "ZooKeeper's directory", before, fingerprint(t, dir))
-	m.args = append(m.args, "--data-dir", m.dir)
-	m.start(t)
+	m.Args = append(m.Args, "--data-dir", m.dir)
+	m.StartForTest(t)
 	m.waitReady(t)
 }
 
 func TestJoinRejectsDuplicateMemberName(t *testing.T) {
 	t.Parallel()
 	m := startOne(t)
-	duplicate := newMember(t, "one", "--bind", freePort(t), "--join", m.bind)
+	duplicate := newMember(t, "one", "--bind", freePort(t), "--join", m.Bind)
 	expectStartupError(t, duplicate, "one", "--name")
 	if err := connect(t, 4*time.Second, m).checkExists("/", true)(); err != nil {
 		t.Errorf("read at the first member: %v", err)

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -167,7 +166,7 @@ func (w *workload) check(t *testing.T, step string, c cluster) {
 	})
 	for _, m := range c {
 		x := connect(t, 4*time.Second, m)
-		until(t, step+": "+m.name+" has the lock and the registration", func() error {
+		until(t, step+": "+m.Name+" has the lock and the registration", func() error {
 			ok, stat, err := x.Exists(w.lock)
 			if err != nil || !ok || stat.Czxid != w.czxid {
 				return fmt.Errorf("Exists(lock) = %v, %+v, %v; want the original znode", ok, stat, err)
@@ -188,10 +187,10 @@ func (w *workload) check(t *testing.T, step string, c cluster) {
 func restartWith(t *testing.T, m *member, program string) {
 	t.Helper()
 	if code := m.signal(t, syscall.SIGTERM); code != 0 {
-		t.Errorf("exit code of %s = %d, want 0", m.name, code)
+		t.Errorf("exit code of %s = %d, want 0", m.Name, code)
 	}
-	m.program = program
-	m.start(t)
+	m.Program = program
+	m.StartForTest(t)
 	m.waitReady(t)
 }
 
@@ -204,7 +203,7 @@ func (w *workload) compare(t *testing.T, step string, c cluster) {
 	until(t, step+": the members' trees are identical", func() error {
 		var first string
 		for i, m := range c {
-			backup, err := m.get("/v1/backup?stale=true", http.StatusOK)
+			backup, err := m.Get("/v1/backup?stale=true")
 			if err != nil {
 				return err
 			}
@@ -214,8 +213,8 @@ func (w *workload) compare(t *testing.T, step string, c cluster) {
 			if i == 0 {
 				first = tree
 			} else if tree != first {
-				return fmt.Errorf("trees differ: %d bytes at %s, %d at %s", len(first), c[0].name,
-					len(tree), m.name)
+				return fmt.Errorf("trees differ: %d bytes at %s, %d at %s", len(first), c[0].Name,
+					len(tree), m.Name)
 			}
 		}
 		return nil
@@ -233,12 +232,12 @@ func TestRollingUpgrade(t *testing.T) {
 	old := buildRelease(t, "0.1.0")
 	testRollingUpgrade(t, old, binary, "version 0.1.0", func(t *testing.T, c cluster) {
 		expectOldBinaryRejected(t, c[2], old, "was it written by a newer one?")
-		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].bind)
-		fresh.program = old
-		fresh.start(t)
+		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].Bind)
+		fresh.Program = old
+		fresh.StartForTest(t)
 		leader := c.leader(t)
 		until(t, "the leader logs its reason for rejecting 0.1.0", func() error {
-			if log := leader.proc.Log(); !strings.Contains(log,
+			if log := leader.Log(); !strings.Contains(log,
 				"0.1.0, which supports feature levels up to 0") {
 				return errors.New(process.Tail(log, 5))
 			}
@@ -252,12 +251,12 @@ func TestRollingUpgrade(t *testing.T) {
 func TestRollingUpgradeToTheNextRelease(t *testing.T) {
 	testRollingUpgrade(t, binary, buildNext(t), "runs version", func(t *testing.T, c cluster) {
 		expectOldBinaryRejected(t, c[2], binary, "too old for the cluster")
-		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].bind)
-		fresh.start(t)
+		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].Bind)
+		fresh.StartForTest(t)
 		if code := fresh.wait(t); code != 1 ||
-			!strings.Contains(fresh.proc.Log(), "too old for the cluster") {
+			!strings.Contains(fresh.Log(), "too old for the cluster") {
 			t.Errorf("exit code of an outdated new member = %d, want 1 and a version error:\n%s",
-				code, fresh.proc.Log())
+				code, fresh.Log())
 		}
 	})
 }
@@ -271,8 +270,8 @@ func startRelease(t *testing.T, program string, args ...string) cluster {
 		m := newMember(t, name, "--bind", binds[i], "--join", strings.Join(binds, ","),
 			"--bootstrap-expect", "3",
 			"--zk-listen", freePort(t), "--admin-listen", freePort(t))
-		m.program, m.args = program, append(m.args, args...)
-		m.start(t)
+		m.Program, m.Args = program, append(m.Args, args...)
+		m.StartForTest(t)
 		c = append(c, m)
 	}
 	for _, m := range c {
@@ -298,18 +297,18 @@ func testRollingUpgrade(t *testing.T, from, to, refusal string, afterRaise func(
 				expectUpgradeRefused(t, to, c[0], refusal)
 			}
 			restartWith(t, m, step.program)
-			w.check(t, step.name+", "+m.name, c)
+			w.check(t, step.name+", "+m.Name, c)
 		}
 	}
 	until(t, "the feature level is raised", func() error {
-		out, err := run(to, "upgrade", "--yes", "--admin", c[1].admin)
+		out, err := run(to, "upgrade", "--yes", "--admin", c[1].Admin)
 		if err != nil {
 			return errors.New(out)
 		}
 		return nil
 	})
 	w.check(t, "raised", c)
-	if out, err := run(to, "status", "--admin", c[0].admin); err != nil ||
+	if out, err := run(to, "status", "--admin", c[0].Admin); err != nil ||
 		!strings.Contains(out, ", the highest that the members support") {
 		t.Errorf("strata status = %v, %s; want the highest feature level", err, out)
 	}
@@ -322,7 +321,7 @@ func testRollingUpgrade(t *testing.T, from, to, refusal string, afterRaise func(
 // expectUpgradeRefused checks that raising the feature level fails for the given reason.
 func expectUpgradeRefused(t *testing.T, program string, m *member, reason string) {
 	t.Helper()
-	if out, err := run(program, "upgrade", "--yes", "--admin", m.admin); err == nil ||
+	if out, err := run(program, "upgrade", "--yes", "--admin", m.Admin); err == nil ||
 		!strings.Contains(out, "cannot raise the feature level") || !strings.Contains(out, reason) {
 		t.Errorf("strata upgrade with an old member = %v, %s; want a refusal with %q", err, out, reason)
 	}
@@ -332,7 +331,7 @@ func expectUpgradeRefused(t *testing.T, program string, m *member, reason string
 // start and leaves strata.json unchanged. It then restarts m with its current binary.
 func expectOldBinaryRejected(t *testing.T, m *member, old, reason string) {
 	t.Helper()
-	current := m.program
+	current := m.Program
 	if code := m.signal(t, syscall.SIGTERM); code != 0 {
 		t.Errorf("exit code = %d, want 0", code)
 	}
@@ -340,16 +339,16 @@ func expectOldBinaryRejected(t *testing.T, m *member, old, reason string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.program = old
-	m.start(t)
-	if code := m.wait(t); code != 1 || !strings.Contains(m.proc.Log(), reason) {
-		t.Errorf("exit code of the old binary = %d, want 1 and %q in:\n%s", code, reason, m.proc.Log())
+	m.Program = old
+	m.StartForTest(t)
+	if code := m.wait(t); code != 1 || !strings.Contains(m.Log(), reason) {
+		t.Errorf("exit code of the old binary = %d, want 1 and %q in:\n%s", code, reason, m.Log())
 	}
 	if after, err := os.ReadFile(filepath.Join(m.dir, "strata.json")); err != nil ||
 		string(after) != string(before) {
 		t.Errorf("strata.json = %s, %v; want %s", after, err, before)
 	}
-	m.program = current
-	m.start(t)
+	m.Program = current
+	m.StartForTest(t)
 	m.waitReady(t)
 }

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
@@ -54,18 +54,19 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 	members := startRelease(t, old, "--key-file", filepath.Join(dir, "all/strata.key"),
 		"--member-tls-cert", filepath.Join(dir, "all/cert.pem"))
 	startOldAgent := func(name, upstream string, args ...string) *member {
-		a := &member{name: name, command: "agent", program: old, args: append(args,
-			"--members", upstream, "--zk-listen", freePort(t), "--admin-listen", freePort(t),
-			"--dir", t.TempDir(), "--member-tls-cert", filepath.Join(dir, name, "cert.pem"))}
-		a.start(t)
+		a := &member{Server: launch.Server{Name: name, Program: old, Args: append([]string{
+			"agent", "--members", upstream, "--zk-listen", freePort(t), "--admin-listen", freePort(t),
+			"--dir", t.TempDir(), "--member-tls-cert", filepath.Join(dir, name, "cert.pem"),
+		}, args...)}}
+		a.StartForTest(t)
 		a.waitReady(t)
 		return a
 	}
 	relay := startOldAgent("relay", members.binds(), "--listen", freePort(t))
 	agents := cluster{
-		relay, startOldAgent("direct", members.binds()), startOldAgent("leaf", relay.agents),
+		relay, startOldAgent("direct", members.binds()), startOldAgent("leaf", relay.Agents),
 	}
-	backup := []string{"backup", filepath.Join(dir, "nightly"), "--admin", members[0].admin}
+	backup := []string{"backup", filepath.Join(dir, "nightly"), "--admin", members[0].Admin}
 	mustRun(old, backup...)
 
 	load := startWorkload(t, members, true)
@@ -73,7 +74,7 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 	for _, a := range agents {
 		probes = append(probes, newAgentProbe(t, a))
 		if !lossyAgents {
-			load.startWriter(t, "/written-"+a.name, a)
+			load.startWriter(t, "/written-"+a.Name, a)
 		}
 	}
 	runStep := func(step string, action func()) {
@@ -84,7 +85,7 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 		action()
 		load.check(t, step, members)
 		for _, p := range probes {
-			p.check(t, step, !lossyAgents || p.agent.program == binary)
+			p.check(t, step, !lossyAgents || p.agent.Program == binary)
 		}
 	}
 	oldLevel, last := featureLevel(t, members[0]), members[len(members)-1]
@@ -93,12 +94,12 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 		for _, m := range slices.Concat(members, agents) {
 			if program == binary && m == last { // the only old member
 				if raises {
-					expectUpgradeRefused(t, binary, members[0], last.name+" runs version")
+					expectUpgradeRefused(t, binary, members[0], last.Name+" runs version")
 				} else {
 					raiseToNewestLevel(t, members)
 				}
 			}
-			runStep(fmt.Sprintf("%s runs %s", m.name, filepath.Base(program)),
+			runStep(fmt.Sprintf("%s runs %s", m.Name, filepath.Base(program)),
 				func() { restartWith(t, m, program) })
 		}
 	}
@@ -112,7 +113,7 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 	} else {
 		runStep("after a downgrade at the same level", func() { restartWith(t, last, old) })
 	}
-	mustRun(binary, "verify", "--admin", members[0].admin)
+	mustRun(binary, "verify", "--admin", members[0].Admin)
 	mustRun(binary, backup...)
 	load.stop()
 	load.done.Wait()
@@ -121,13 +122,13 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 // featureLevel returns the cluster's feature level, as a member reports it.
 func featureLevel(t *testing.T, m *member) int {
 	t.Helper()
-	body, err := m.get("/v1/status", http.StatusOK)
+	body, err := m.Get("/v1/status")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var status struct{ Upgrade admin.Upgrade }
 	if err := json.Unmarshal([]byte(body), &status); err != nil {
-		t.Fatalf("decode the status of %s: %v", m.name, err)
+		t.Fatalf("decode the status of %s: %v", m.Name, err)
 	}
 	return status.Upgrade.Level
 }
@@ -137,13 +138,13 @@ func featureLevel(t *testing.T, m *member) int {
 func raiseToNewestLevel(t *testing.T, members cluster) {
 	t.Helper()
 	until(t, "strata upgrade succeeds", func() error {
-		if out, err := run(binary, "upgrade", "--yes", "--admin", members[0].admin); err != nil {
+		if out, err := run(binary, "upgrade", "--yes", "--admin", members[0].Admin); err != nil {
 			return errors.New(out)
 		}
 		return nil
 	})
 	for _, m := range members {
-		until(t, m.name+" has the highest feature level", func() error {
+		until(t, m.Name+" has the highest feature level", func() error {
 			if got, want := featureLevel(t, m), int(strong.NewestLevel); got != want {
 				return fmt.Errorf("feature level = %d, want %d", got, want)
 			}
@@ -165,8 +166,8 @@ type agentProbe struct {
 func newAgentProbe(t *testing.T, agent *member) *agentProbe {
 	t.Helper()
 	p := &agentProbe{
-		client: connect(t, 10*time.Second, agent), agent: agent, value: "/config/" + agent.name,
-		ephemerals: []string{"/locks/" + agent.name, "/services/api/" + agent.name},
+		client: connect(t, 10*time.Second, agent), agent: agent, value: "/config/" + agent.Name,
+		ephemerals: []string{"/locks/" + agent.Name, "/services/api/" + agent.Name},
 	}
 	p.makePath(t, p.value)
 	p.makePath(t, "/services/api")
@@ -207,6 +208,6 @@ func (p *agentProbe) check(t *testing.T, step string, checkWatch bool) {
 		until(t, step+": "+path+" exists", p.checkExists(path, true))
 	}
 	if p.sessionsLost() != 0 {
-		t.Fatalf("%s: the client of %s lost its session", step, p.agent.name)
+		t.Fatalf("%s: the client of %s lost its session", step, p.agent.Name)
 	}
 }

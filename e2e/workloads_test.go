@@ -25,10 +25,10 @@ func testDiscovery(t *testing.T, members ...*member) {
 	deletions := make([]<-chan zk.Event, len(members))
 	for i, m := range members {
 		readers[i] = connect(t, 4*time.Second, m)
-		until(t, "the registration is visible at "+m.name, readers[i].checkExists(path, true))
+		until(t, "the registration is visible at "+m.Name, readers[i].checkExists(path, true))
 		data, stat, events, err := readers[i].GetW(path)
 		if err != nil || string(data) != "http/json" || stat.EphemeralOwner != owner.SessionID() {
-			t.Fatalf("Get at %s = %q, %+v, %v; want the owner's registration", m.name, data, stat, err)
+			t.Fatalf("Get at %s = %q, %+v, %v; want the owner's registration", m.Name, data, stat, err)
 		}
 		deletions[i] = events
 	}
@@ -37,13 +37,13 @@ func testDiscovery(t *testing.T, members ...*member) {
 		select {
 		case e := <-deletions[i]:
 			if e.Type != zk.EventNodeDeleted || e.Path != path {
-				t.Errorf("event at %s = %v of %s, want deletion of %s", m.name, e.Type, e.Path, path)
+				t.Errorf("event at %s = %v of %s, want deletion of %s", m.Name, e.Type, e.Path, path)
 			}
 		case <-time.After(waitTimeout):
-			t.Fatalf("%s did not delete the registration of the crashed client", m.name)
+			t.Fatalf("%s did not delete the registration of the crashed client", m.Name)
 		}
 		if err := readers[i].checkExists(path, false)(); err != nil {
-			t.Errorf("at %s, after the event: %v", m.name, err)
+			t.Errorf("at %s, after the event: %v", m.Name, err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func testConfiguration(t *testing.T, members ...*member) {
 	clients := make([]*client, len(members))
 	for i, m := range members {
 		clients[i] = connect(t, 4*time.Second, m)
-		until(t, "the znode is visible at "+m.name,
+		until(t, "the znode is visible at "+m.Name,
 			clients[i].checkExists("/configs/features/dark-mode", true))
 	}
 	for i, writer := range clients {
@@ -78,15 +78,15 @@ func testConfiguration(t *testing.T, members ...*member) {
 			select {
 			case e := <-events[j]:
 				if e.Type != zk.EventNodeDataChanged {
-					t.Errorf("event at %s = %+v, want a data change", members[j].name, e)
+					t.Errorf("event at %s = %+v, want a data change", members[j].Name, e)
 				}
 			case <-time.After(waitTimeout):
-				t.Fatalf("the change at %s did not fire the watch at %s", members[i].name,
-					members[j].name)
+				t.Fatalf("the change at %s did not fire the watch at %s", members[i].Name,
+					members[j].Name)
 			}
 			data, _, err := c.Get("/configs/features/dark-mode")
 			if err != nil || string(data) != value {
-				t.Fatalf("Get at %s after the event = %q, %v; want %q", members[j].name, data, err,
+				t.Fatalf("Get at %s after the event = %q, %v; want %q", members[j].Name, data, err,
 					value)
 			}
 		}

@@ -9,13 +9,11 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
@@ -75,12 +73,12 @@ func withServers(m *testing.M) (int, error) {
 		return 1, err
 	}
 	defer zk.Kill()
-	zooKeeper.Addr = zk.addr
+	zooKeeper.Addr = zk.ZK
 	bin, err := process.Binary(dir)
 	if err != nil {
 		return 1, err
 	}
-	var strata []*server
+	var strata []*launch.Server
 	for _, t := range targets {
 		started, err := t.start(bin, filepath.Join(dir, t.name))
 		for _, s := range started {
@@ -91,50 +89,34 @@ func withServers(m *testing.M) (int, error) {
 		}
 		strata = append(strata, started...)
 	}
-	all := append([]*server{zk}, strata...)
+	all := append([]*launch.Server{zk}, strata...)
 	for _, s := range all {
-		if err := s.waitReady(); err != nil {
+		if err := waitServing(s); err != nil {
 			return 1, err
 		}
 	}
 	code := m.Run()
 	for _, s := range all {
-		if !s.Running() {
-			return 1, fmt.Errorf("%s exited during the tests: %v\n%s", s, s.State(), s.logTail())
+		if err := s.CheckRunning(); err != nil {
+			return 1, err
 		}
 	}
 	if code != 0 {
 		for _, s := range strata {
-			fmt.Fprintf(os.Stderr, "log of %s:\n%s\n", s, s.logTail())
+			fmt.Fprintln(os.Stderr, s.Tail())
 		}
 	}
 	return code, nil
 }
 
-// server is a process that serves the ZooKeeper protocol at addr.
-type server struct {
-	*process.Process
-	addr string
-}
-
-func startServer(name, addr string, cmd *exec.Cmd) (*server, error) {
-	proc, err := process.Start(cmd, process.Options{Name: name})
-	if err != nil {
-		return nil, err
-	}
-	return &server{proc, addr}, nil
-}
-
-func (s *server) logTail() string { return process.Tail(s.Log(), 40) }
-
-// waitReady waits until the server responds to a request.
-func (s *server) waitReady() error {
+// waitServing waits until ZooKeeper or Strata responds to a request.
+func waitServing(s *launch.Server) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	poll := time.NewTicker(50 * time.Millisecond)
 	defer poll.Stop()
 	for {
-		p := Player{Addr: s.addr, Patience: time.Second}
+		p := Player{Addr: s.ZK, Patience: time.Second}
 		t, err := p.Play(&Story{}, "/ready") // an earlier attempt may have created the znode
 		if err == nil && len(t.Heard) > 0 && len(t.Heard[0].Frames) == 2 &&
 			t.Heard[0].Frames[1].Kind == "reply" {
@@ -143,14 +125,14 @@ func (s *server) waitReady() error {
 		select {
 		case <-poll.C:
 		case <-s.Exited():
-			return fmt.Errorf("%s exited during startup: %v\n%s", s, s.State(), s.logTail())
+			return s.CheckRunning()
 		case <-ctx.Done():
-			return fmt.Errorf("%s is not serving: %w\n%s", s, errors.Join(err, ctx.Err()), s.logTail())
+			return fmt.Errorf("%s is not serving: %w\n%s", s, errors.Join(err, ctx.Err()), s.Tail())
 		}
 	}
 }
 
-func startZooKeeper(dir string) (*server, error) {
+func startZooKeeper(dir string) (*launch.Server, error) {
 	if _, err := os.Stat(zookeeperJar); err != nil {
 		return nil, fmt.Errorf("ZooKeeper is missing; install the Debian package zookeeper: %w", err)
 	}
@@ -185,17 +167,21 @@ DigestAuthenticationProvider.superDigest=%s
 	if err := os.WriteFile(jaas, []byte(text), 0o600); err != nil {
 		return nil, err
 	}
-	cmd := exec.Command("java", "-Xmx512m", "-Dzookeeper.extendedTypesEnabled=true",
-		"-Dznode.container.checkIntervalMs=500",
-		"-Dzookeeper.jmx.log4j.disable=true",
-		"-Djava.security.auth.login.config="+jaas, "-Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider", "-cp", zookeeperJar, zookeeperMain, conf)
-	cmd.Dir = dir
-	return startServer("ZooKeeper", addr, cmd)
+	s := &launch.Server{
+		Name: "ZooKeeper", ZK: addr, Command: launch.Under("env", "-C", dir), Program: "java",
+		Args: []string{
+			"-Xmx512m", "-Dzookeeper.extendedTypesEnabled=true", "-Dznode.container.checkIntervalMs=500",
+			"-Dzookeeper.jmx.log4j.disable=true", "-Djava.security.auth.login.config=" + jaas,
+			"-Dzookeeper.authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+			"-cp", zookeeperJar, zookeeperMain, conf,
+		},
+	}
+	return s, s.Start()
 }
 
 // start starts the target's members, and one agent per member if it uses agents. The caller must
 // stop the returned processes, even after an error.
-func (t *target) start(bin, dir string) (started []*server, err error) {
+func (t *target) start(bin, dir string) (started []*launch.Server, err error) {
 	users := dir + "-users.yaml"
 	if err := os.WriteFile(users, []byte("bob: secret\n"), 0o600); err != nil {
 		return nil, err
@@ -211,10 +197,12 @@ func (t *target) start(bin, dir string) (started []*server, err error) {
 		if err != nil {
 			return err
 		}
-		cmd := exec.Command(bin, append(args, "--zk-listen", addr, "--admin-listen", "",
-			"--super-digest", superDigest, "--sasl-users", users, "--four-letter-words", "*")...)
-		s, err := startServer(fmt.Sprintf("%s of target %q", name, t.name), addr, cmd)
-		if err != nil {
+		s := &launch.Server{
+			Name: fmt.Sprintf("%s of target %q", name, t.name), ZK: addr, Program: bin,
+			Args: append(args, "--zk-listen", addr, "--admin-listen", "",
+				"--super-digest", superDigest, "--sasl-users", users, "--four-letter-words", "*"),
+		}
+		if err := s.Start(); err != nil {
 			return err
 		}
 		started = append(started, s)
@@ -222,13 +210,13 @@ func (t *target) start(bin, dir string) (started []*server, err error) {
 	}
 	for i, bind := range binds {
 		name := fmt.Sprintf("m%d", i+1)
-		if err := run("member "+name, "serve", "--name", name,
-			"--data-dir", filepath.Join(dir, name), "--bind", bind,
-			"--join", strings.Join(binds, ","), "--bootstrap-expect", strconv.Itoa(*members),
+		member := launch.Member{Name: name, Dir: filepath.Join(dir, name), Bind: bind, Founders: binds}
+		args := member.Args(
 			"--route", "/="+*route, "--tick", fmt.Sprintf("%dms", tickMillis),
 			"--container-check-interval", "500ms", "--enforce-quota", "--reconfig-enabled",
 			"--disk-deadline", "30s", // a stalled member refuses connections, and stories do not retry
-		); err != nil {
+		)
+		if err := run("member "+name, args...); err != nil {
 			return started, err
 		}
 	}
@@ -240,9 +228,9 @@ func (t *target) start(bin, dir string) (started []*server, err error) {
 		}
 	}
 	listeners := started[len(started)-*members:]
-	t.Addr = listeners[0].addr
+	t.Addr = listeners[0].ZK
 	for _, s := range listeners[1:] {
-		t.Others = append(t.Others, s.addr)
+		t.Others = append(t.Others, s.ZK)
 	}
 	return started, nil
 }

@@ -43,8 +43,8 @@ func TestWritesResumeAfterLeaderFailure(t *testing.T) {
 		revert        func(*member) error
 		median, worst time.Duration // documented limits
 	}{
-		{"SIGKILL", killMember, (*member).start, 200 * time.Millisecond, 350 * time.Millisecond},
-		{"SIGTERM", terminateMember, (*member).start, 100 * time.Millisecond, 100 * time.Millisecond},
+		{"SIGKILL", killMember, (*member).Start, 200 * time.Millisecond, 350 * time.Millisecond},
+		{"SIGTERM", terminateMember, (*member).Start, 100 * time.Millisecond, 100 * time.Millisecond},
 		{"SIGSTOP", pauseMember, resumeMember, 600 * time.Millisecond, time.Second},
 	} {
 		t.Run(x.name, func(t *testing.T) {
@@ -54,8 +54,8 @@ func TestWritesResumeAfterLeaderFailure(t *testing.T) {
 				gaps = append(gaps, gap)
 				if gap > x.worst {
 					for _, m := range c.members {
-						t.Logf("writes stalled for %v; log of %s:\n%s", gap, m.name,
-							process.Tail(m.proc.Log(), 15))
+						t.Logf("writes stalled for %v; log of %s:\n%s", gap, m.Name,
+							process.Tail(m.Log(), 15))
 					}
 				}
 			}
@@ -134,9 +134,9 @@ func (c *cluster) measureWriteStall(t *testing.T, inject, revert func(*member) e
 				// Wait for the last write even after cancellation.
 				r := conn.Do(context.WithoutCancel(ctx),
 					jute.NodeOp{Op: jute.OpSetData, Path: "/gap",
-						Data: fmt.Appendf(nil, "%s.%d", m.name, n), Version: -1})
+						Data: fmt.Appendf(nil, "%s.%d", m.Name, n), Version: -1})
 				if conn.Lost() != nil {
-					t.Errorf("lost the connection to %s, which is still running: %v", m.name, &r)
+					t.Errorf("lost the connection to %s, which is still running: %v", m.Name, &r)
 					return
 				}
 				if r.OK() {
@@ -150,7 +150,7 @@ func (c *cluster) measureWriteStall(t *testing.T, inject, revert func(*member) e
 	awaitWrites := func(n int64) {
 		for _, m := range c.without(leader) {
 			want := acks[m.i].Load() + n
-			until(t, "writes at "+m.name, func() error {
+			until(t, "writes at "+m.Name, func() error {
 				if have := acks[m.i].Load(); have < want {
 					return fmt.Errorf("%d more writes are needed", want-have)
 				}
@@ -176,7 +176,7 @@ func fullLoad(t *testing.T, c *cluster) {
 	const conns, window = 4, 64 // connections per member, and writes in flight on each
 	c.ready()
 	leader := c.leader()
-	before, err := leader.status()
+	before, err := leader.Status()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -219,7 +219,7 @@ func fullLoad(t *testing.T, c *cluster) {
 	}
 	work.Wait()
 	c.ready()
-	after, err := c.leader().status()
+	after, err := c.leader().Status()
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 // limitDescriptors lowers the member's descriptor limit to two above its current use. It then
 // cannot open more connections, log segments or snapshots.
 func limitDescriptors(_ *nemesis, m *member) error {
-	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", m.proc.Pid()))
+	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", m.Pid()))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // another fault has stopped the process
 	}
@@ -34,7 +34,7 @@ func restoreDescriptors(_ *nemesis, m *member) error {
 
 func setDescriptorLimit(m *member, files uint64) error {
 	var now unix.Rlimit
-	pid := m.proc.Pid()
+	pid := m.Pid()
 	err := unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &now)
 	if err == nil {
 		now.Cur = min(files, now.Max)

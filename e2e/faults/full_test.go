@@ -79,7 +79,7 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 	awaitWrites := func(description string, w *writer, n int64) {
 		t.Helper()
 		want := w.done.Load() + n
-		until(t, description+" at "+w.m.name, func() error {
+		until(t, description+" at "+w.m.Name, func() error {
 			if have := w.done.Load(); have < want {
 				return fmt.Errorf("%d more writes are needed; last error: %v", want-have,
 					w.lastErr.Load())
@@ -98,7 +98,7 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 		if err := disks[m.i].fill(); err != nil {
 			t.Fatal(err)
 		}
-		l.rec.Note("the disk of %s is full", m.name)
+		l.rec.Note("the disk of %s is full", m.Name)
 	}
 	minority := 2*len(full) < len(c.members)
 	healthy := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return isFull[m] })
@@ -106,11 +106,11 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 		// The log may not need a new page for a while, and deleted segments can free space
 		// meanwhile, so keep filling.
 		for _, m := range full {
-			until(t, m.name+" reports a full disk", func() error {
+			until(t, m.Name+" reports a full disk", func() error {
 				if err := disks[m.i].fill(); err != nil {
 					return err
 				}
-				s, err := m.status()
+				s, err := m.Status()
 				if err == nil && !strings.Contains(s.Disk, "no space") {
 					err = fmt.Errorf("disk status = %q after %d writes, want no space", s.Disk,
 						l.answered.Load())
@@ -121,12 +121,12 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 	}
 	if minority {
 		now := c.leader(healthy...)
-		t.Logf("%s is the leader %v after %d of %d disks were filled", now.name,
+		t.Logf("%s is the leader %v after %d of %d disks were filled", now.Name,
 			time.Since(begin).Round(time.Millisecond), len(full), size)
 		if left > 0 {
 			until(t, "another member leads", func() error {
 				if c.leader() == full[0] {
-					return errors.New(full[0].name + " is still the leader")
+					return errors.New(full[0].Name + " is still the leader")
 				}
 				return nil
 			})
@@ -137,7 +137,7 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 		case minority && (left > 0 || !isFull[w.m]):
 			awaitWrites("writes while the disk of a minority is full", w, 50)
 		case !minority:
-			until(t, w.m.name+" rejects a write", func() error {
+			until(t, w.m.Name+" rejects a write", func() error {
 				if w.failed.Load() == failed {
 					return errors.New("no write has failed")
 				}
@@ -147,12 +147,12 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 	}
 	for _, m := range c.members {
 		if left > 0 || !minority {
-			until(t, m.name+" serves reads", func() error { return withTimeout(t, m.checkReads) })
+			until(t, m.Name+" serves reads", func() error { return withTimeout(t, m.checkReads) })
 		}
 	}
 	for _, w := range writers {
 		t.Logf("%s (full: %t): %d writes acknowledged, %d failed, %d of them with a connection loss; max latency %v; last error: %v",
-			w.m.name, isFull[w.m], w.done.Load(), w.failed.Load(), w.cut.Load(),
+			w.m.Name, isFull[w.m], w.done.Load(), w.failed.Load(), w.cut.Load(),
 			time.Duration(w.longest.Load()).Round(time.Millisecond), w.lastErr.Load())
 	}
 	freed := time.Now()
@@ -160,7 +160,7 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 		if err := disks[m.i].drop(); err != nil {
 			t.Fatal(err)
 		}
-		l.rec.Note("the disk of %s has free space", m.name)
+		l.rec.Note("the disk of %s has free space", m.Name)
 	}
 	for _, w := range writers {
 		awaitWrites("writes after freeing space", w, 20)
@@ -170,19 +170,19 @@ func fullDisk(t *testing.T, size int, choose func(*cluster) []*member, left int)
 	stop()
 	work.Wait()
 	for _, m := range full {
-		until(t, m.name+" has caught up", func() error {
-			s, err := m.status()
+		until(t, m.Name+" has caught up", func() error {
+			s, err := m.Status()
 			if err != nil {
 				return err
 			}
 			for _, o := range c.members {
-				so, err := o.status()
+				so, err := o.Status()
 				if err != nil {
 					return err
 				}
-				if s.Disk != "" || s.Applied < so.Commit {
+				if s.Disk != "" || s.Applied < so.CommitIndex {
 					return fmt.Errorf("disk status = %q, applied index = %d; want no problem and at least %d",
-						s.Disk, s.Applied, so.Commit)
+						s.Disk, s.Applied, so.CommitIndex)
 				}
 			}
 			return nil
@@ -201,7 +201,7 @@ func (l *load) createWriterNodes(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	tier := l.rec.Client("setup", l.c.members[0].name, &connTier{conn: conn})
+	tier := l.rec.Client("setup", l.c.members[0].Name, &connTier{conn: conn})
 	for i := range fullNodes {
 		if _, err := tier.Submit(ctx,
 			tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpCreate,
@@ -262,9 +262,9 @@ func (w *writer) run(ctx context.Context) {
 				continue
 			}
 			conn, session = next, next.Session()
-			tier = w.l.rec.Client("writer of "+w.m.name, w.m.name, &connTier{conn: conn})
+			tier = w.l.rec.Client("writer of "+w.m.Name, w.m.Name, &connTier{conn: conn})
 		}
-		data := fmt.Appendf(nil, "%s.%d", w.m.name, n)
+		data := fmt.Appendf(nil, "%s.%d", w.m.Name, n)
 		data = append(data, bytes.Repeat([]byte{' '}, payload-len(data))...)
 		begin := time.Now()
 		p := tier.Submit(ctx, tiers.Txn{Session: tiers.SessionID(session.ID), Ops: []tiers.Op{

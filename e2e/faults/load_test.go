@@ -86,7 +86,7 @@ func (c *client) attach(ctx context.Context) bool {
 		return false
 	}
 	c.conn, c.session = conn, conn.Session()
-	c.tier = c.l.rec.Client(c.name, m.name, &connTier{conn: conn})
+	c.tier = c.l.rec.Client(c.name, m.Name, &connTier{conn: conn})
 	return true
 }
 
@@ -252,10 +252,10 @@ func (l *load) prepareRound(ctx context.Context) error {
 	for i, m := range l.c.members {
 		conn, err := m.connect(ctx, zkclient.Session{Timeout: sessionTimeout})
 		if err != nil {
-			return fmt.Errorf("%s: %w", m.name, err)
+			return fmt.Errorf("%s: %w", m.Name, err)
 		}
 		defer conn.Close()
-		tier := l.rec.Client("setup", m.name, &connTier{conn: conn})
+		tier := l.rec.Client("setup", m.Name, &connTier{conn: conn})
 		for _, path := range paths {
 			if i == 0 {
 				if _, err := tier.Submit(ctx,
@@ -265,7 +265,7 @@ func (l *load) prepareRound(ctx context.Context) error {
 				}
 			} else if _, err := tier.Follow(ctx, tiers.Query{Path: path, Want: tiers.WantData,
 				Fresh: true}, nil).Wait(ctx); strings.HasPrefix(path, "/r") && err != nil {
-				return fmt.Errorf("read %s at %s: %w", path, m.name, err)
+				return fmt.Errorf("read %s at %s: %w", path, m.Name, err)
 			}
 		}
 	}
@@ -278,13 +278,13 @@ func (l *load) check(ctx context.Context) error {
 	m := l.c.members[l.round%len(l.c.members)]
 	conn, err := m.connect(ctx, zkclient.Session{Timeout: sessionTimeout})
 	if err != nil {
-		return fmt.Errorf("%s: %w", m.name, err)
+		return fmt.Errorf("%s: %w", m.Name, err)
 	}
 	defer conn.Close()
 	w := walker{tier: &connTier{conn: conn}, round: fmt.Sprint(l.round),
 		found: make(map[string]history.Znode)}
 	if err := w.walk(ctx, "/"); err != nil {
-		return fmt.Errorf("read the tree at %s: %w", m.name, err)
+		return fmt.Errorf("read the tree at %s: %w", m.Name, err)
 	}
 	err = l.rec.Check(history.Options{UniqueData: true, Final: w.found, FinalZxid: w.zxid})
 	l.rec.Cut()

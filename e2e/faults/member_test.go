@@ -4,18 +4,15 @@ package faults
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/process"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -42,19 +39,13 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// member is a strata process in its own network namespace. Only one goroutine at a time may start
-// or stop it.
+// member is a strata process in its own network namespace.
 type member struct {
-	t      *testing.T
-	i      int
-	name   string
-	net    *network
-	argv   []string
-	log    string // file that collects the output of all runs
-	dial   zkclient.Dialer
-	client *http.Client
-
-	proc *process.Process // the latest execution
+	launch.Server
+	t   *testing.T
+	i   int
+	dir string
+	net *network
 }
 
 // cluster is the members of one test.
@@ -70,7 +61,7 @@ func newCluster(t *testing.T, size int, dir func(i int) string, flags ...string)
 	t.Helper()
 	c := newStoppedCluster(t, size, dir, flags...)
 	for _, m := range c.members {
-		if err := m.start(); err != nil {
+		if err := m.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -96,56 +87,32 @@ func newStoppedCluster(t *testing.T, size int, dir func(i int) string, flags ...
 		t.Fatal(err)
 	}
 	for i := range size {
-		m := &member{t: t, i: i, name: fmt.Sprint("m", i), net: c.net, dial: c.net.dialer(i)}
-		m.log = filepath.Join(logs, m.name)
-		data := filepath.Join(t.TempDir(), m.name)
+		name, parent := fmt.Sprint("m", i), t.TempDir()
 		if dir != nil {
-			data = filepath.Join(dir(i), m.name)
+			parent = dir(i)
 		}
-		host := c.net.address(i)
-		m.argv = process.InNamespace(c.net.namespace(i), binary, "serve", "--name", m.name,
-			"--data-dir", data, "--bind", host+":"+memberPort, "--zk-listen", host+":"+zkPort,
-			"--admin-listen", adminAddress, "--join", strings.Join(join, ","),
-			"--bootstrap-expect", fmt.Sprint(size), "--tick", "500ms", "--key-file", key)
-		m.argv = append(m.argv, flags...)
-		m.client = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{
-			DisableKeepAlives: true,
-			DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return m.dial(ctx, addr)
-			},
-		}}
+		m := &member{t: t, i: i, dir: filepath.Join(parent, name), net: c.net}
+		args := launch.Member{Name: name, Dir: m.dir, Bind: join[i], Founders: join}.Args(
+			"--zk-listen", m.host()+":"+zkPort, "--admin-listen", adminAddress,
+			"--tick", "500ms", "--key-file", key)
+		m.Server = launch.Server{
+			Name: name, Program: binary, Args: append(args, flags...),
+			Command: launch.Under(process.InNamespace(c.net.namespace(i))...),
+			LogFile: filepath.Join(logs, name), Dial: c.net.dialer(i), Admin: adminAddress,
+			Timeout: 5 * time.Second, // a paused member must not block a status poll for long
+		}
 		c.members = append(c.members, m)
-		t.Cleanup(m.cleanup)
+		t.Cleanup(func() { m.Cleanup(t) })
 	}
 	return c
 }
 
-func (m *member) start() error {
-	proc, err := process.Start(exec.Command(m.argv[0], m.argv[1:]...),
-		process.Options{Name: m.name, LogFile: m.log})
-	if err == nil {
-		m.proc = proc
-	}
-	return err
-}
-
-// cleanup kills the process, and shows the end of its log if the test has failed.
-func (m *member) cleanup() {
-	if m.proc == nil {
-		return
-	}
-	m.proc.Kill()
-	if m.t.Failed() {
-		m.t.Logf("log of %s:\n%s", m.name, process.Tail(m.proc.Log(), 40))
-	}
-}
-
 // signal sends sig, unless the process has exited.
-func (m *member) signal(sig syscall.Signal) { _ = m.proc.Signal(sig) }
+func (m *member) signal(sig syscall.Signal) { _ = m.Signal(sig) }
 
 // stop sends sig and waits for the process to exit.
 func (m *member) stop(sig syscall.Signal) error {
-	_, err := m.proc.Stop(sig, waitTimeout)
+	_, err := m.Stop(sig, waitTimeout)
 	return err
 }
 
@@ -153,29 +120,7 @@ func (m *member) host() string { return m.net.address(m.i) }
 
 // connect opens a connection to the member.
 func (m *member) connect(ctx context.Context, s zkclient.Session) (*zkclient.Conn, error) {
-	return zkclient.Dial(ctx, m.dial, m.host()+":"+zkPort, s)
-}
-
-// status is the part of /v1/status that the tests use.
-type status struct {
-	Member    string `json:"member"`
-	Ready     bool   `json:"ready"`
-	Reason    string `json:"reason"`
-	Disk      string `json:"disk"` // describes a disk problem, if any
-	RaftState string `json:"raft_state"`
-	Leader    string `json:"leader"`
-	Term      uint64 `json:"term"`
-	Applied   uint64 `json:"applied_index"`
-	Commit    uint64 `json:"commit_index"`
-}
-
-func (m *member) status() (s status, err error) {
-	r, err := m.client.Get("http://" + adminAddress + "/v1/status")
-	if err != nil {
-		return s, err
-	}
-	defer r.Body.Close()
-	return s, json.NewDecoder(r.Body).Decode(&s)
+	return zkclient.Dial(ctx, m.Dial, m.host()+":"+zkPort, s)
 }
 
 // until polls cond until it returns nil, and fails the test after waitTimeout.
@@ -191,23 +136,9 @@ func (c *cluster) leader(among ...*member) (leader *member) {
 	if among == nil {
 		among = c.members
 	}
-	until(c.t, "the members agree on a leader", func() error {
-		leader = nil
-		named := make(map[string]bool)
-		for _, m := range among {
-			s, err := m.status()
-			if err != nil {
-				return err
-			}
-			named[s.Leader] = true
-			if s.RaftState == "leader" {
-				leader = m
-			}
-		}
-		if leader == nil || len(named) != 1 || !named[leader.name] {
-			return fmt.Errorf("reported leaders = %v, want one", named)
-		}
-		return nil
+	until(c.t, "the members agree on a leader", func() (err error) {
+		leader, err = launch.Leader(among)
+		return err
 	})
 	return leader
 }
@@ -226,7 +157,7 @@ func (c *cluster) without(excluded *member) (rest []*member) {
 func (c *cluster) ready() {
 	c.t.Helper()
 	for _, m := range c.members {
-		until(c.t, m.name+" serves strong reads", func() error {
+		until(c.t, m.Name+" serves strong reads", func() error {
 			ctx, cancel := context.WithTimeout(c.t.Context(), 8*time.Second)
 			defer cancel()
 			conn, err := m.connect(ctx, zkclient.Session{Timeout: 4 * time.Second})

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -76,7 +76,7 @@ func (m *member) pipeline(op jute.Opcode, first, n int) int {
 			if r.OK() {
 				succeeded.Add(1)
 			} else if r.Code != jute.CodeSystemError {
-				m.t.Errorf("%v %s at %s = %v, want success or SystemError", op, request.Path, m.name, &r)
+				m.t.Errorf("%v %s at %s = %v, want success or SystemError", op, request.Path, m.Name, &r)
 			}
 			<-window
 			work.Done()
@@ -94,7 +94,7 @@ func TestMembersStayWithinCgroupMemoryLimit(t *testing.T) {
 	c := newStoppedCluster(t, len(groups), nil, "--heartbeat", "500ms")
 	start := func(members ...*member) {
 		for _, m := range members {
-			if err := m.start(); err != nil {
+			if err := m.Start(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -102,18 +102,16 @@ func TestMembersStayWithinCgroupMemoryLimit(t *testing.T) {
 	}
 	kill := func(members ...*member) {
 		for _, m := range members {
-			if _, err := m.status(); err != nil {
-				t.Fatalf("%s is down: %v", m.name, err)
+			if _, err := m.Status(); err != nil {
+				t.Fatalf("%s is down: %v", m.Name, err)
 			}
-			m.proc.Kill()
+			m.Kill()
 		}
 	}
 	for i, m := range c.members {
 		// Unlike "ip netns exec", nsenter does not hide /sys/fs/cgroup.
-		m.argv = append([]string{
-			"sh", "-c", `echo $$ > "$0/cgroup.procs" && exec "$@"`, groups[i],
-			"nsenter", "--net=/run/netns/" + c.net.namespace(i),
-		}, m.argv[slices.Index(m.argv, binary):]...)
+		m.Command = launch.Under("sh", "-c", `echo $$ > "$0/cgroup.procs" && exec "$@"`, groups[i],
+			"nsenter", "--net=/run/netns/"+c.net.namespace(i))
 	}
 	start(c.members...)
 	const attempts = cgroupLimit / 2 / valueBytes
@@ -150,7 +148,7 @@ func TestMembersStayWithinCgroupMemoryLimit(t *testing.T) {
 	if err := other.stop(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.RemoveAll(other.argv[slices.Index(other.argv, "--data-dir")+1]); err != nil {
+	if err := os.RemoveAll(other.dir); err != nil {
 		t.Fatal(err)
 	}
 	start(other)

@@ -143,7 +143,7 @@ func fill(left int) func(*nemesis, *member) error {
 
 func freeDisk(x *nemesis, m *member) error { return x.disks[m.i].drop() }
 
-func restart(_ *nemesis, m *member) error { return m.start() }
+func restart(_ *nemesis, m *member) error { return m.Start() }
 
 func (x *nemesis) next(m *member) int { return (m.i + 1) % len(x.c.members) }
 
@@ -174,8 +174,8 @@ func (x *nemesis) injectRound(ctx context.Context) {
 			m.signal(syscall.SIGKILL)
 		}
 		for _, m := range x.c.members {
-			<-m.proc.Exited()
-			x.report(m, "restart", m.start())
+			<-m.Exited()
+			x.report(m, "restart", m.Start())
 		}
 		pause(ctx, time.Second)
 		return
@@ -186,7 +186,7 @@ func (x *nemesis) injectRound(ctx context.Context) {
 	}
 	if x.rand.IntN(2) == 0 {
 		for i, m := range victims {
-			if s, err := m.status(); err == nil && s.RaftState == "leader" {
+			if s, err := m.Status(); err == nil && s.RaftState == "leader" {
 				victims[0], victims[i] = victims[i], victims[0]
 				break
 			}
@@ -208,8 +208,8 @@ func (x *nemesis) injectRound(ctx context.Context) {
 }
 
 func (x *nemesis) report(m *member, event string, err error) {
-	x.l.rec.Note("%s: %s", m.name, event)
+	x.l.rec.Note("%s: %s", m.Name, event)
 	if err != nil {
-		x.c.t.Errorf("%s: %s: %v", m.name, event, err)
+		x.c.t.Errorf("%s: %s: %v", m.Name, event, err)
 	}
 }

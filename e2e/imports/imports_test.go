@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
@@ -102,20 +103,23 @@ func testServes(t *testing.T, files directory, want *expected) {
 	}
 	check(t, os.RemoveAll(source.root))
 
-	bind, addr, admin := freeAddr(t), freeAddr(t), freeAddr(t)
-	serve := func(name string) (*process.Process, *migrated) {
-		started := time.Now()
-		member := start(t, name, binary, "serve", "--data-dir", target, "--bind", bind,
-			"--zk-listen", addr, "--admin-listen", admin, "--super-digest", zktest.SuperDigest,
-			"--container-check-interval", "200ms")
-		awaitServing(t, member, addr)
-		return member, &migrated{t: t, addr: addr, want: want, started: started}
+	addr := freeAddr(t)
+	member := launch.Server{
+		Name: "strata", Program: binary, Command: command,
+		Args: launch.Member{Dir: target, Bind: freeAddr(t)}.Args("--zk-listen", addr,
+			"--admin-listen", freeAddr(t), "--super-digest", zktest.SuperDigest,
+			"--container-check-interval", "200ms"),
 	}
-	member, m := serve("strata at its first start")
-	m.checkState()
+	serve := func() *migrated {
+		started := time.Now()
+		member.StartForTest(t)
+		check(t, member.WaitReady())
+		return &migrated{t: t, addr: addr, want: want, started: started}
+	}
+	serve().checkState()
 	member.Kill()
 
-	_, m = serve("strata after a restart")
+	m := serve()
 	m.checkState()
 	m.checkWatches()
 	m.checkACLs()

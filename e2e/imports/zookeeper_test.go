@@ -20,9 +20,15 @@ import (
 
 func start(t *testing.T, name, program string, args ...string) *process.Process {
 	t.Helper()
-	cmd := exec.Command(program, args...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd := command(append([]string{program}, args...)...)
 	return process.StartForTest(t, cmd, process.Options{Name: name})
+}
+
+// command returns a command that is killed if the test's process dies.
+func command(argv ...string) *exec.Cmd {
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	return cmd
 }
 
 // awaitServing waits until a server serves clients, and returns its mode and its last zxid.

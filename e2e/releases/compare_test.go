@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -118,9 +119,9 @@ func readTree(t *testing.T, c *zktest.Client, roots ...string) tree {
 }
 
 // readMember returns a member's whole tree, including the ACLs.
-func readMember(t *testing.T, member *server) tree {
+func readMember(t *testing.T, member *launch.Server) tree {
 	t.Helper()
-	c := zktest.Connect(t, member.zk).Super()
+	c := zktest.Connect(t, member.ZK).Super()
 	c.MustCall(jute.OpSync, jute.AppendString(nil, "/"))
 	znodes := readTree(t, c, "/")
 	paths := slices.Collect(maps.Keys(znodes))
@@ -137,7 +138,7 @@ func readMember(t *testing.T, member *server) tree {
 
 // awaitTree waits until a member has exactly the znodes in want. After a start, the eventual tier
 // needs some time to converge.
-func (w *workspace) awaitTree(when string, member *server, want tree) {
+func (w *workspace) awaitTree(when string, member *launch.Server, want tree) {
 	w.t.Helper()
 	description := fmt.Sprintf("%s: %s has the stored znodes", when, member)
 	polltest.UntilNoError(w.t, description, 5*pollInterval, waitTimeout/3, func() error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -25,7 +26,7 @@ import (
 func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 	forEachFixture(t, anyFixture, func(t *testing.T, w *workspace) {
 		want := maps.Clone(w.want.Znodes)
-		var members []*server
+		var members []*launch.Server
 		for i, when := range []string{"first start", "second start", "after the upgrade"} {
 			w.stop(members...)
 			members = w.startCluster()
@@ -107,12 +108,12 @@ func TestAgentServesCacheWithoutMembers(t *testing.T) {
 }
 
 // readAgent returns the cached znodes, and checks the cached large value.
-func (w *workspace) readAgent(agent *server) tree {
+func (w *workspace) readAgent(agent *launch.Server) tree {
 	large := checksum(w.get(agent, "/v1/tree/value?path=/config/late/large"))
 	if want := w.want.Answers["get /config/late/large"]; large != want {
 		w.t.Errorf("cached large value = %s, want %s", large, want)
 	}
-	return readTree(w.t, zktest.Connect(w.t, agent.zk), "/config/late", "/services/shop-late", "/config/app")
+	return readTree(w.t, zktest.Connect(w.t, agent.ZK), "/config/late", "/services/shop-late", "/config/app")
 }
 
 // The Role: Auto directory has a znode in each tier, and a group with 8 shards.
@@ -170,9 +171,9 @@ func TestAutoRoleNodeOpensDataDirectoryOfEarlierReleases(t *testing.T) {
 }
 
 // checkSessions resumes each stored session on a member of its own, if there are enough.
-func (w *workspace) checkSessions(when string, members []*server) {
+func (w *workspace) checkSessions(when string, members []*launch.Server) {
 	for i, stored := range w.want.Sessions {
-		c := zktest.Open(w.t, members[i%len(members)].zk, stored.credentials())
+		c := zktest.Open(w.t, members[i%len(members)].ZK, stored.credentials())
 		if got := c.Session().Timeout; got != time.Hour {
 			w.t.Errorf("%s: timeout of session %#x = %v, want 1h", when, stored.ID, got)
 		}
@@ -184,7 +185,7 @@ func (w *workspace) checkSessions(when string, members []*server) {
 }
 
 func (w *workspace) checkACLsAndQuota(when string) {
-	c := zktest.Connect(w.t, w.target.zk)
+	c := zktest.Connect(w.t, w.target.ZK)
 	for _, path := range []string{"/acl/joe", "/acl/nobody", "/acl/sasl", "/acl/x509", "/config/secret"} {
 		if code := c.Try(zktest.Get(path)); code != jute.CodeNoAuth {
 			w.t.Errorf("%s: anonymous read of %s = %v, want NoAuth", when, path, code)
@@ -198,7 +199,7 @@ func (w *workspace) checkACLsAndQuota(when string) {
 
 // checkCounters checks that sequence numbers and zxids continue. It changes only the Stat of /seq.
 func (w *workspace) checkCounters(when string, next int) {
-	c := zktest.Connect(w.t, w.target.zk)
+	c := zktest.Connect(w.t, w.target.ZK)
 	path := c.Must(zktest.Create("/seq/task-", "", zktest.Sequential))[0].String()
 	if want := fmt.Sprintf("/seq/task-%010d", next); path != want {
 		w.t.Errorf("%s: sequential create = %s, want %s", when, path, want)
@@ -221,7 +222,7 @@ func (w *workspace) checkCounters(when string, next int) {
 // checkStoredFeatures checks that the stored rules, history and limits take effect. It changes the
 // cluster.
 func (w *workspace) checkStoredFeatures() {
-	t, c := w.t, zktest.Connect(w.t, w.target.zk)
+	t, c := w.t, zktest.Connect(w.t, w.target.ZK)
 	for _, part := range parts {
 		dir := "/config/" + part
 
@@ -237,7 +238,7 @@ func (w *workspace) checkStoredFeatures() {
 			t.Errorf("anonymous read of version 0 of /config/secret-%s succeeded, want an error", part)
 		}
 
-		limited, start := zktest.Connect(t, w.target.zk).Auth("tag", "slow-"+part), time.Now()
+		limited, start := zktest.Connect(t, w.target.ZK).Auth("tag", "slow-"+part), time.Now()
 		for range 14 {
 			limited.Must(zktest.Get("/app"))
 		}

@@ -72,7 +72,7 @@ func TestVersion2BackupsKeepEventualACLsAndImplicitParents(t *testing.T) {
 		member := w.startMembers("restored", []string{"one"}, []string{bind},
 			"--container-check-interval", "100ms")[0]
 
-		c := zktest.Connect(t, member.zk).Super()
+		c := zktest.Connect(t, member.ZK).Super()
 		for _, op := range largeACLs() {
 			if got := c.Read(jute.OpGetACL, op.Path)[0].ACLs(); !slices.Equal(got, op.ACL) {
 				t.Fatalf("ACL of %s = %v, want %v", op.Path, got, op.ACL)

@@ -58,7 +58,7 @@ func (r *recorder) useMovesToStrongRoutes(part string) {
 // checkMovesToStrongRoutes checks that the moved directories accept requests that eventual routes
 // refuse, and that their sequence numbers continue.
 func (w *workspace) checkMovesToStrongRoutes(part string) {
-	c := zktest.Connect(w.t, w.target.zk)
+	c := zktest.Connect(w.t, w.target.ZK)
 	for _, dir := range returnedDirs(part) {
 		c.Must(lockRequest(dir))
 		created := c.Must(sequential(dir + "/seq-"))[0].String()
@@ -81,7 +81,7 @@ func (r *recorder) useAllowLocks(part string) {
 // checkAllowLocks checks that only the routes with the option accept locks. It needs several
 // members, because a single member accepts locks on every route.
 func (w *workspace) checkAllowLocks() {
-	c := zktest.Connect(w.t, w.target.zk)
+	c := zktest.Connect(w.t, w.target.ZK)
 	for _, part := range parts {
 		c.Must(lockRequest("/unsafe-" + part))
 		if code := c.Try(lockRequest("/moved-" + part)); code != jute.CodeUnimplemented {
@@ -133,7 +133,7 @@ func (r *recorder) useACLInheritance(part string) {
 
 // checkACLInheritance checks that new znodes still inherit their parents' ACLs.
 func (w *workspace) checkACLInheritance(part string) {
-	c := zktest.Connect(w.t, w.target.zk).Auth("digest", "joe:secret")
+	c := zktest.Connect(w.t, w.target.ZK).Auth("digest", "joe:secret")
 	for _, prefix := range tierPrefixes {
 		path := prefix + "/inherited-" + part + "/new"
 		c.Must(persistent(path, "value"))
@@ -175,7 +175,7 @@ const (
 func (r *recorder) recordHTTPRegistration() {
 	r.main.Must(persistent(registeredService, ""))
 	agent := r.awaitReady(r.startServer("registrar", "agent", "--dir", registrarDir))
-	_, err := agent.request(http.MethodPut, registeredURL, "",
+	_, err := agent.Request(http.MethodPut, registeredURL, "",
 		strings.Replace(instanceJSON, `"30s"`, `"1h"`, 1))
 	check(r.t, err)
 	r.until("the instance is registered", func() bool { return r.main.Exists(registeredService + "/i1") })
@@ -216,7 +216,7 @@ func TestAgentRestoresHTTPRegistrationOfEarlierReleases(t *testing.T) {
 		want[0].(map[string]any)["ttl"] = "1h0m0s"
 		want[0].(map[string]any)["state"] = "passing"
 		polltest.UntilNoError(t, "a member lists the instance", pollInterval, waitTimeout, func() error {
-			body, err := member.request(http.MethodGet, registeredURL, "", "")
+			body, err := member.Get(registeredURL)
 			if err != nil {
 				return err
 			}

@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 )
@@ -37,7 +37,7 @@ func (r *recorder) useSubtreeRestore(part string) {
 
 func (w *workspace) checkSubtreeRestore(part string) {
 	prefix := "/undone-" + part + "/item-"
-	created := zktest.Connect(w.t, w.target.zk).Must(sequential(prefix))[0].String()
+	created := zktest.Connect(w.t, w.target.ZK).Must(sequential(prefix))[0].String()
 	if issued := prefix + "0000000002"; created <= issued {
 		w.t.Errorf("sequential create = %s, want a name after %s", created, issued)
 	}
@@ -46,7 +46,7 @@ func (w *workspace) checkSubtreeRestore(part string) {
 // useEndedSession ends a session whose lease lasts an hour, so its ephemeral znode remains.
 func (r *recorder) useEndedSession(part string) {
 	path := "/ended-" + part
-	c := zktest.Open(r.t, r.members[0].zk, zkclient.Session{Timeout: time.Hour})
+	c := zktest.Open(r.t, r.members[0].ZK, zkclient.Session{Timeout: time.Hour})
 	c.Must(ephemeral(path, ""))
 	session := c.Session()
 	r.run("sessions end %#x --no-wait", session.ID)
@@ -54,10 +54,10 @@ func (r *recorder) useEndedSession(part string) {
 }
 
 // checkEndedSessions checks that no member resumes a session that an administrator has ended.
-func (w *workspace) checkEndedSessions(when string, members []*server) {
+func (w *workspace) checkEndedSessions(when string, members []*launch.Server) {
 	for _, stored := range w.want.Ended {
 		for _, member := range members {
-			c, err := zktest.Dial(w.t, member.zk, stored.credentials())
+			c, err := zktest.Dial(w.t, member.ZK, stored.credentials())
 			if err == nil && c.Session().ID == stored.ID {
 				w.t.Errorf("%s: %s resumed the ended session %#x", when, member, stored.ID)
 			}
@@ -88,9 +88,9 @@ func TestAgentOfEarlierReleasesStillRequiresLocalToken(t *testing.T) {
 	})
 }
 
-func (w *workspace) expectCredentialRequired(s *server) {
+func (w *workspace) expectCredentialRequired(s *launch.Server) {
 	w.t.Helper()
-	_, err := s.request(http.MethodGet, "/v1/status", "", "")
+	_, err := s.Get("/v1/status")
 	if !strings.Contains(fmt.Sprint(err), "401 Unauthorized") {
 		w.t.Errorf("local request without a credential = %v, want status 401", err)
 	}
@@ -143,11 +143,11 @@ func TestAutoRoleNodeKeepsLineageOfEarlierReleases(t *testing.T) {
 }
 
 // probeLevel5 adds the routes and commands that need a request body or a session to end.
-func (p *prober) probeLevel5(leader *server) {
+func (p *prober) probeLevel5(leader *launch.Server) {
 	p.probeRoute("member", leader, "POST /v1/restore/subtree?path=/config/late&dry-run=true", "",
 		p.read("backup.strata"))
 	newSession := func() string {
-		c := zktest.Connect(p.t, leader.zk)
+		c := zktest.Connect(p.t, leader.ZK)
 		c.Must(zktest.Create("/ending-", "", zktest.Ephemeral|zktest.Sequential))
 		return fmt.Sprintf("%#x", c.Session().ID)
 	}

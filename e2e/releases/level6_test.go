@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/backupscan"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
@@ -38,7 +39,7 @@ func (r *recorder) useReplacedTTLs(part string) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()
 	client, err := agent.Open(ctx, agent.Config{
-		Members: []string{r.members[0].bind},
+		Members: []string{r.members[0].Bind},
 		TLS: agent.TLS{
 			Cert: r.path("ca/web/cert.pem"), Key: r.path("ca/web/key.pem"), CA: r.path("ca/web/ca.pem"),
 		},
@@ -82,7 +83,7 @@ func (w *workspace) checkForcedDrain(part string) {
 	const maxSettingsBytes = 256 << 10
 	service := "shop-" + part
 	path := tiers.OwnPath + "/services/" + url.PathEscape("/services/"+service)
-	c := zktest.Connect(w.t, w.target.zk).Super()
+	c := zktest.Connect(w.t, w.target.ZK).Super()
 	c.MustCall(jute.OpSync, jute.AppendString(nil, path))
 	stored := c.Must(zktest.Get(path))[0].Buffer()
 	var settings struct {
@@ -127,7 +128,7 @@ func (r *recorder) requireQuorumHistory() {
 }
 
 // checkQuorumHistory checks that the members can decode that history. They start without it too.
-func (w *workspace) checkQuorumHistory(when string, members []*server) {
+func (w *workspace) checkQuorumHistory(when string, members []*launch.Server) {
 	for _, member := range members {
 		for line := range strings.Lines(member.Log()) {
 			if strings.Contains(line, "times of recent outages") {
@@ -234,7 +235,7 @@ func TestPreviousVoterOfEarlierReleasesNamesVoterAndCanBeRecovered(t *testing.T)
 }
 
 // probeLevel6 adds the fields that need a previous voter or unfinished work.
-func (p *prober) probeLevel6(leader *server) {
+func (p *prober) probeLevel6(leader *launch.Server) {
 	p.redateLastStop(time.Hour)
 	for _, flags := range []string{"--dry-run", "--allow-outdated --yes"} {
 		p.addFields("json strata recover "+flags+":",

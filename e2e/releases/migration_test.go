@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
@@ -45,10 +46,11 @@ func (w *workspace) newMigration() *migration {
 }
 
 // startRun starts "strata migrate run". Its start command fails, because no test rolls back.
-func (m *migration) startRun(bind, stopCommand string) *server {
-	s := &server{zk: m.zk, admin: freeAddr(m.t), bind: bind}
-	s.child = m.start(migratedDir, append(strings.Fields("migrate run "+m.flags),
-		"--bind", bind, "--admin-listen", s.admin, "--stop-command", stopCommand, "--start-command", "false"))
+func (m *migration) startRun(bind, stopCommand string) *launch.Server {
+	admin := freeAddr(m.t)
+	s := m.start(migratedDir, append(strings.Fields("migrate run "+m.flags), "--bind", bind,
+		"--admin-listen", admin, "--stop-command", stopCommand, "--start-command", "false"))
+	s.Admin = admin // this command's ready line omits it
 	return m.awaitReady(s)
 }
 

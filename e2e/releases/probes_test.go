@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -113,7 +114,7 @@ func (p *prober) probeCluster() {
 		"--memory-limit", "2GiB") // some fields and metrics exist only under a limit
 	agent := p.awaitReady(p.startServer("agent",
 		"agent", "--dns-listen", "127.0.0.1:0", "--sync", "/config/app="+p.path("app")))
-	servers := slices.Concat(members, []*server{agent})
+	servers := slices.Concat(members, []*launch.Server{agent})
 	if p.level4 {
 		servers = append(servers, p.awaitReady(p.startServer(tokenDir,
 			"agent", "--dir", tokenDir, "--trust-loopback=false")))
@@ -121,9 +122,9 @@ func (p *prober) probeCluster() {
 	leader, follower := p.findLeader(members)
 	p.target = leader
 	for _, stored := range p.want.Sessions {
-		zktest.Open(p.t, leader.zk, stored.credentials())
+		zktest.Open(p.t, leader.ZK, stored.credentials())
 	}
-	streams := map[string]*child{}
+	streams := map[string]*launch.Server{}
 	for _, line := range streamProbes {
 		streams[line] = p.start(line, strings.Fields(line+" -o json"))
 	}
@@ -134,11 +135,11 @@ func (p *prober) probeCluster() {
 	for line, stream := range streams {
 		p.until("strata "+line+" prints", func() bool {
 			c.Must(zktest.Get("/config/app"))
-			return stream.stdout.String() != ""
+			return stream.Stdout.String() != ""
 		})
 	}
 	p.got.add("route member GET /v1/traffic/requests") // the source of "strata traffic"
-	for _, s := range []*server{leader, agent} {
+	for _, s := range []*launch.Server{leader, agent} {
 		p.until(s.String()+" reports its traffic", func() bool {
 			return strings.Contains(p.get(s, "/metrics"), "\nstrata_traffic_path_requests_per_second{")
 		})
@@ -165,7 +166,7 @@ func (p *prober) probeCluster() {
 	for line, stream := range streams {
 		_, err := stream.Stop(syscall.SIGTERM, waitTimeout)
 		check(p.t, err)
-		p.addFields("json strata "+line+":", stream.stdout.String())
+		p.addFields("json strata "+line+":", stream.Stdout.String())
 	}
 
 	if p.level5 {
@@ -191,12 +192,12 @@ func (p *prober) expand(probe string, pairs ...string) string {
 	return strings.NewReplacer(append(pairs, "SESSION", fmt.Sprintf("%#x", p.session))...).Replace(probe)
 }
 
-func (p *prober) findLeader(members []*server) (leader, follower *server) {
+func (p *prober) findLeader(members []*launch.Server) (leader, follower *launch.Server) {
 	p.until("a member is the leader", func() bool {
 		leader = nil
 		for _, member := range members {
-			var status struct{ Leader string }
-			check(p.t, json.Unmarshal([]byte(p.get(member, "/v1/status")), &status))
+			status, err := member.Status()
+			check(p.t, err)
 			if status.Leader == member.String() {
 				leader = member
 			} else {
@@ -209,9 +210,9 @@ func (p *prober) findLeader(members []*server) (leader, follower *server) {
 }
 
 // generateTraffic makes a server report a tag, an identity, writes, a lock, a watch and errors.
-func (p *prober) generateTraffic(s *server) *zktest.Client {
+func (p *prober) generateTraffic(s *launch.Server) *zktest.Client {
 	// The outcome probes ask about xid 2, which must be a write.
-	c := zktest.Open(p.t, s.zk, zkclient.Session{Timeout: time.Hour})
+	c := zktest.Open(p.t, s.ZK, zkclient.Session{Timeout: time.Hour})
 	c.Must(zktest.Create("/seq/probe-", "", zktest.Sequential),
 		zktest.Create("/locks/a/lock-", "", zktest.Ephemeral|zktest.Sequential))
 	c.Auth("tag", "probe").Auth("digest", "joe:secret")
@@ -233,8 +234,8 @@ var (
 )
 
 // probeServer adds the keys of a server's ready line, its routes and its metrics.
-func (p *prober) probeServer(role string, s *server, routes []string) {
-	for _, key := range keyPattern.FindAllStringSubmatch(readyPattern.FindString(s.stdout.String()), -1) {
+func (p *prober) probeServer(role string, s *launch.Server, routes []string) {
+	for _, key := range keyPattern.FindAllStringSubmatch(readyPattern.FindString(s.Stdout.String()), -1) {
 		p.got.add("ready %s %s", role, key[1])
 	}
 	for _, route := range routes {
@@ -259,9 +260,9 @@ func (p *prober) probeServer(role string, s *server, routes []string) {
 	}
 }
 
-func (p *prober) probeRoute(role string, s *server, route, confirm, body string, placeholders ...string) {
+func (p *prober) probeRoute(role string, s *launch.Server, route, confirm, body string, placeholders ...string) {
 	method, target, _ := strings.Cut(p.expand(route, placeholders...), " ")
-	response, err := s.request(method, target, confirm, body)
+	response, err := s.Request(method, target, confirm, body)
 	if err != nil {
 		p.t.Log(err)
 		return

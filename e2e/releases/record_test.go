@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -74,7 +75,7 @@ func breakBefore(text []byte, key string) []byte {
 // recorder writes a fixture. Everything that expires does so decades later.
 type recorder struct {
 	*workspace
-	members     []*server
+	members     []*launch.Server
 	main, other *zktest.Client // their sessions are stored
 	questions   []string       // the commands whose output is recorded
 }
@@ -102,7 +103,7 @@ func (r *recorder) recordCluster() {
 
 	r.want.Znodes = readMember(r.t, r.members[0])
 	for _, member := range r.members {
-		r.want.Addresses = append(r.want.Addresses, member.bind)
+		r.want.Addresses = append(r.want.Addresses, member.Bind)
 		r.awaitTree("before the stop", member, r.want.Znodes)
 	}
 	for _, command := range []string{"routes", "limit list", "config rule ls", "config release log"} {
@@ -122,7 +123,7 @@ func (r *recorder) recordCluster() {
 		"agent", "--dir", "agent", "--mirror", "/config/late,/services/shop-late"))
 	r.want.AgentZnodes = r.readAgent(agent)
 	// The pipelined reads of readAgent may not make the agent cache /config/app on demand.
-	zktest.Connect(r.t, agent.zk).Must(zktest.Get("/config/app"))
+	zktest.Connect(r.t, agent.ZK).Must(zktest.Get("/config/app"))
 	r.until("the agent has stored its four cached subtrees", func() bool {
 		files, _ := filepath.Glob(r.path("agent/mirror/copy-*"))
 		return len(files) >= 4
@@ -152,8 +153,8 @@ func (r *recorder) recordAutoRole() {
 }
 
 func (r *recorder) connect(main, other zkclient.Session) {
-	r.main = zktest.Open(r.t, r.members[0].zk, main).Super().Auth("digest", "joe:secret")
-	r.other = zktest.Open(r.t, r.members[1].zk, other)
+	r.main = zktest.Open(r.t, r.members[0].ZK, main).Super().Auth("digest", "joe:secret")
+	r.other = zktest.Open(r.t, r.members[1].ZK, other)
 }
 
 // reconnect resumes the sessions after a change of tier, which disconnects the clients.

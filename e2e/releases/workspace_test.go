@@ -3,26 +3,22 @@
 package releases
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"io/fs"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
-	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
 const (
@@ -49,7 +45,7 @@ type workspace struct {
 	*fixture
 	t      *testing.T
 	dir    string
-	target *server // the member to which commands connect; may be nil
+	target *launch.Server // the member to which commands connect; may be nil
 }
 
 func newWorkspace(t *testing.T, f *fixture) *workspace {
@@ -99,7 +95,7 @@ func (w *workspace) command(ctx context.Context, args ...string) *exec.Cmd {
 		cmd.Env = append(cmd.Env, "STRATA_MEMBER_TLS_CERT=ca/web/cert.pem")
 	}
 	if w.target != nil {
-		cmd.Env = append(cmd.Env, "STRATA_MEMBERS="+w.target.bind, "STRATA_ADMIN="+w.target.admin)
+		cmd.Env = append(cmd.Env, "STRATA_MEMBERS="+w.target.Bind, "STRATA_ADMIN="+w.target.Admin)
 	}
 	return cmd
 }
@@ -132,46 +128,32 @@ func (w *workspace) run(format string, args ...any) string {
 	return r.stdout
 }
 
-// child is a background process.
-type child struct {
-	*process.Process
-	stdout process.Buffer
-}
-
-func (w *workspace) start(name string, args []string, env ...string) *child {
+// start runs a server or another command in the background.
+func (w *workspace) start(name string, args []string, env ...string) *launch.Server {
 	w.t.Helper()
-	c, cmd := new(child), w.command(context.Background(), args...)
-	cmd.Stdout, cmd.Env = &c.stdout, append(cmd.Env, env...)
-	c.Process = process.StartForTest(w.t, cmd, process.Options{Name: name})
-	return c
-}
-
-// server is a member or an agent.
-type server struct {
-	*child
-	zk, admin string
-	bind      string // empty for an agent
-}
-
-func (w *workspace) startServer(name string, args ...string) *server {
-	s := &server{zk: freeAddr(w.t), admin: freeAddr(w.t)}
-	s.child = w.start(name, append(args, "--zk-listen", s.zk, "--admin-listen", s.admin))
+	s := &launch.Server{Name: name, Program: binary, Args: args}
+	s.Command = func(argv ...string) *exec.Cmd {
+		cmd := w.command(context.Background(), argv[1:]...)
+		cmd.Env = append(cmd.Env, env...)
+		return cmd
+	}
+	s.StartForTest(w.t)
 	return s
 }
 
-func (w *workspace) awaitReady(s *server) *server {
+// startServer starts a member or an agent. Its addresses are known once it is ready.
+func (w *workspace) startServer(name string, args ...string) *launch.Server {
+	return w.start(name, append(args, "--zk-listen", freeAddr(w.t), "--admin-listen", freeAddr(w.t)))
+}
+
+func (w *workspace) awaitReady(s *launch.Server) *launch.Server {
 	w.t.Helper()
-	w.until(s.String()+" is ready", func() bool {
-		if !s.Running() {
-			w.t.Fatalf("%s did not start: %v", s, s.State())
-		}
-		return strings.Contains(s.stdout.String(), "ready ")
-	})
+	check(w.t, s.WaitReady())
 	return s
 }
 
 // startCluster starts the fixture's members on new addresses.
-func (w *workspace) startCluster(flags ...string) []*server {
+func (w *workspace) startCluster(flags ...string) []*launch.Server {
 	w.t.Helper()
 	var binds []string
 	for range w.want.Members {
@@ -181,31 +163,30 @@ func (w *workspace) startCluster(flags ...string) []*server {
 }
 
 // startMembers starts members whose directories are in folder, and makes the first one the target.
-func (w *workspace) startMembers(folder string, names, binds []string, flags ...string) (members []*server) {
+func (w *workspace) startMembers(folder string, names, binds []string, flags ...string) (members []*launch.Server) {
 	w.t.Helper()
 	users := w.write("users.yaml", "bob: a good password\n")
 	for i, name := range names {
+		member := launch.Member{Name: name, Dir: folder + "/" + name, Bind: binds[i], Founders: binds}
 		args := []string{
-			"serve", "--name", name, "--data-dir", folder + "/" + name, "--bind", binds[i],
 			"--super-digest", zktest.SuperDigest, "--enforce-quota", "--sasl-users", users,
 			"--zk-tls-listen", freeAddr(w.t),
 		}
-		join := []string{"--join", strings.Join(binds, ","), "--bootstrap-expect", strconv.Itoa(len(names))}
 		if w.treeOnly {
 			args = append(args, "--heartbeat", "1s", "--max-session-timeout", "1h",
 				"--tls-cert", "keys/server.pem", "--tls-key", "keys/server.key", "--tls-ca", "keys/ca.pem")
 			if len(names) > 1 {
-				args = append(append(args, join...), "--key-file", "keys/strata.key")
+				args = append(args, "--key-file", "keys/strata.key")
+			} else {
+				member.Founders = nil
 			}
 		} else {
 			keys := "ca/" + name + "/"
-			args = append(append(args, join...), "--heartbeat", "2s",
+			args = append(args, "--heartbeat", "2s",
 				"--member-tls-cert", keys+"cert.pem", "--key-file", keys+"strata.key",
 				"--tls-cert", keys+"cert.pem", "--tls-key", keys+"key.pem", "--tls-ca", keys+"ca.pem")
 		}
-		member := w.startServer(name, append(args, flags...)...)
-		member.bind = binds[i]
-		members = append(members, member)
+		members = append(members, w.startServer(name, member.Args(append(args, flags...)...)...))
 	}
 	for _, member := range members {
 		w.awaitReady(member)
@@ -215,7 +196,7 @@ func (w *workspace) startMembers(folder string, names, binds []string, flags ...
 }
 
 // stop terminates the servers together. Each must exit with code 0.
-func (w *workspace) stop(servers ...*server) {
+func (w *workspace) stop(servers ...*launch.Server) {
 	w.t.Helper()
 	for _, s := range servers {
 		check(w.t, s.Signal(syscall.SIGTERM))
@@ -228,29 +209,9 @@ func (w *workspace) stop(servers ...*server) {
 	w.target = nil
 }
 
-// request sends a request to the admin listener. A status other than 2xx is an error.
-func (s *server) request(method, target, confirm, body string) (string, error) {
-	request, err := http.NewRequest(method, "http://"+s.admin+target, strings.NewReader(body))
-	if err != nil {
-		return "", err
-	}
-	request.Header.Set("Strata-Confirm", confirm)
-	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Do(request)
-	if err != nil {
-		return "", err
-	}
-	defer response.Body.Close()
-	content, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode/100 != 2 {
-		err = fmt.Errorf("%s %s on %s: %s: %.200s", method, target, s, response.Status, bytes.TrimSpace(content))
-	}
-	return string(content), err
-}
-
-func (w *workspace) get(s *server, target string) string {
+func (w *workspace) get(s *launch.Server, target string) string {
 	w.t.Helper()
-	body, err := s.request(http.MethodGet, target, "", "")
+	body, err := s.Get(target)
 	check(w.t, err)
 	return body
 }

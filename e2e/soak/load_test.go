@@ -86,7 +86,7 @@ func newLoad(t *testing.T, d deployment) []*workload {
 			interval *= 2
 		}
 		load = append(load, &workload{
-			name: "ZooKeeper clients of " + s.name, interval: interval, round: s.visit,
+			name: "ZooKeeper clients of " + s.Name, interval: interval, round: s.visit,
 		})
 	}
 	return load
@@ -97,13 +97,13 @@ func newLoad(t *testing.T, d deployment) []*workload {
 func (s *server) visit(ctx context.Context, n int) error {
 	conn, err := zkclient.Dial(ctx, func(ctx context.Context, addr string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
-	}, s.zk, zkclient.Session{Timeout: 20 * time.Second})
+	}, s.ZK, zkclient.Session{Timeout: 20 * time.Second})
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
 	for _, dir := range []string{steady.StrongDir, steady.EventualDir} {
-		path := fmt.Sprintf("%s/%s-%08d", dir, s.name, n)
+		path := fmt.Sprintf("%s/%s-%08d", dir, s.Name, n)
 		if reply := conn.Do(ctx, zktest.Create(path, "", zktest.Ephemeral)); !reply.OK() {
 			return fmt.Errorf("create %s: %v", path, &reply)
 		}

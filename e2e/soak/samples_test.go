@@ -42,20 +42,18 @@ const (
 type history map[resource][]point
 
 // sample measures the server after a garbage collection. It also returns the heap profile.
-func (s *server) sample(ctx context.Context) (map[resource]float64, []byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
-	defer cancel()
-	profile, err := s.get(ctx, "/debug/pprof/heap?gc=1")
+func (s *server) sample() (map[resource]float64, string, error) {
+	profile, err := s.Get("/debug/pprof/heap?gc=1")
 	if err != nil {
-		return nil, nil, err
+		return nil, "", err
 	}
-	text, err := s.get(ctx, "/metrics")
+	text, err := s.Get("/metrics")
 	if err != nil {
-		return nil, nil, err
+		return nil, "", err
 	}
 	disk, err := steady.MeasureDisk(s.dir)
 	if err != nil {
-		return nil, nil, err
+		return nil, "", err
 	}
 	metric := func(name string) float64 {
 		_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
@@ -96,18 +94,18 @@ func (s *server) observe(
 ) history {
 	h := make(history)
 	for sleep(ctx, interval) {
-		values, profile, err := s.sample(t.Context())
+		values, profile, err := s.sample()
 		at := since(start)
 		if err != nil {
-			t.Logf("%v %s: no sample: %v", at, s.name, err)
+			t.Logf("%v %s: no sample: %v", at, s.Name, err)
 			continue
 		}
 		for r, value := range values {
 			h[r] = append(h[r], point{at, value})
 		}
-		t.Logf("%v %s: %s", at, s.name, formatSample(values))
-		name := fmt.Sprintf("%s-%03.0fm.heap", s.name, at.Truncate(10*time.Minute).Minutes())
-		if err := os.WriteFile(filepath.Join(output, name), profile, 0o600); err != nil {
+		t.Logf("%v %s: %s", at, s.Name, formatSample(values))
+		name := fmt.Sprintf("%s-%03.0fm.heap", s.Name, at.Truncate(10*time.Minute).Minutes())
+		if err := os.WriteFile(filepath.Join(output, name), []byte(profile), 0o600); err != nil {
 			t.Log(err)
 		}
 	}

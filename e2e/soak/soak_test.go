@@ -49,7 +49,7 @@ func TestResourcesLevelOff(t *testing.T) {
 	tasks.Wait()
 
 	for _, s := range servers {
-		if err := s.checkRunning(); err != nil {
+		if err := s.CheckRunning(); err != nil {
 			t.Error(err)
 		}
 	}
@@ -66,12 +66,12 @@ func restartInTurn(
 	signals := []syscall.Signal{syscall.SIGKILL, syscall.SIGTERM}
 	for n := 0; sleep(ctx, interval); n++ {
 		s, signal := servers[n%len(servers)], signals[n%len(signals)]
-		if err := s.checkRunning(); err != nil {
+		if err := s.CheckRunning(); err != nil {
 			t.Error(err)
 		}
-		t.Logf("%v %s: restart (%v)", since(start), s.name, signal)
-		if err := s.restart(t.Context(), signal); err != nil {
-			t.Errorf("%v %s: restart: %v", since(start), s.name, err)
+		t.Logf("%v %s: restart (%v)", since(start), s.Name, signal)
+		if err := s.restart(signal); err != nil {
+			t.Errorf("%v %s: restart: %v", since(start), s.Name, err)
 		}
 	}
 }
@@ -107,10 +107,10 @@ func judgeResources(t *testing.T, servers []*server, histories []history, run ti
 				verdict = "run too short"
 			} else if err != nil {
 				verdict = "FAIL"
-				t.Errorf("%s of %s: %v", l.resource, s.name, err)
+				t.Errorf("%s of %s: %v", l.resource, s.Name, err)
 			}
 			rows = append(rows, fmt.Sprintf("%s\t%s\t%.0f\t%.0f\t%.0f\t%.0f\t%.0f\t%.0f\t%s\t%s",
-				s.name, l.resource, sum.first, sum.floors[0], sum.floors[1], sum.floors[2], sum.last,
+				s.Name, l.resource, sum.first, sum.floors[0], sum.floors[1], sum.floors[2], sum.last,
 				sum.peak, rule, verdict))
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/e2e/internal/launch"
 )
 
 const (
@@ -74,10 +76,9 @@ func (d *deployment) listenerFlags(n *node) []string {
 }
 
 func (d *deployment) memberCommand(n *node) []string {
-	argv := append([]string{
-		d.release(n).strata, "serve", "--name", n.name, "--data-dir", n.dir,
-		"--bind", n.host.Addr() + peerPort, "--heartbeat", heartbeat.String(),
-	}, d.listenerFlags(n)...)
+	member := launch.Member{Name: n.name, Dir: n.dir, Bind: n.host.Addr() + peerPort}
+	argv := slices.Concat([]string{d.release(n).strata},
+		member.Args("--heartbeat", heartbeat.String()), d.listenerFlags(n))
 	if !n.standalone.Load() {
 		argv = append(argv, "--join", strings.Join(d.join, ","),
 			"--bootstrap-expect", fmt.Sprint(d.size))

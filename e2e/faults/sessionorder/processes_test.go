@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/netns"
 	"github.com/strata-coord/strata/internal/testkit/process"
@@ -76,10 +77,9 @@ type processes struct {
 }
 
 type node struct {
-	*netns.Host
-	name, dir string
-	argv      []string
-	proc      *process.Process // nil while the node is stopped
+	launch.Server // its process is nil while the node is stopped
+	host          *netns.Host
+	dir           string
 }
 
 func newProcesses(t *testing.T, s sessionorder.Scenario) *processes {
@@ -94,7 +94,10 @@ func newProcesses(t *testing.T, s sessionorder.Scenario) *processes {
 		host, err := d.network.AddHost()
 		d.require(err)
 		name := fmt.Sprint("node", i)
-		d.nodes = append(d.nodes, &node{Host: host, name: name, dir: filepath.Join(d.dir, name)})
+		n := &node{host: host, dir: filepath.Join(d.dir, name)}
+		n.Name, n.LogFile = name, n.dir+".log"
+		n.Command = func(argv ...string) *exec.Cmd { return host.Command(context.Background(), argv...) }
+		d.nodes = append(d.nodes, n)
 	}
 	return d
 }
@@ -127,22 +130,21 @@ func (d *processes) configureStrata(s sessionorder.Scenario, binary string) {
 	for i, n := range d.nodes {
 		var upstream []string
 		for _, other := range s.Upstream(i) {
-			upstream = append(upstream, d.nodes[other].Addr()+peerPort)
+			upstream = append(upstream, d.nodes[other].host.Addr()+peerPort)
 		}
-		role, addrs := "--agent", strings.Join(upstream, ",")
-		n.argv = []string{binary, "agent", "--members", addrs, "--dir", n.dir}
+		role := "--agent"
+		n.Program = binary
+		n.Args = []string{"agent", "--members", strings.Join(upstream, ","), "--dir", n.dir}
 		if i < s.Members {
-			role, n.argv = "--member", []string{
-				binary, "serve", "--name", n.name, "--data-dir", n.dir, "--join", addrs,
-				"--bind", n.Addr() + peerPort, "--bootstrap-expect", fmt.Sprint(s.Members),
-				"--key-file", filepath.Join(ca, n.name, "strata.key"),
-			}
+			role = "--member"
+			member := launch.Member{Name: n.Name, Dir: n.dir, Bind: upstream[i], Founders: upstream}
+			n.Args = member.Args("--key-file", filepath.Join(ca, n.Name, "strata.key"))
 		} else if i < s.Members+s.Relays {
-			n.argv = append(n.argv, "--listen", n.Addr()+peerPort)
+			n.Args = append(n.Args, "--listen", n.host.Addr()+peerPort)
 		}
-		n.argv = append(n.argv, "--zk-listen", clientAddr, "--admin-listen", "",
-			"--member-tls-cert", filepath.Join(ca, n.name, "cert.pem"))
-		issue = append(issue, role, n.name+"="+n.Addr())
+		n.Args = append(n.Args, "--zk-listen", clientAddr, "--admin-listen", "",
+			"--member-tls-cert", filepath.Join(ca, n.Name, "cert.pem"))
+		issue = append(issue, role, n.Name+"="+n.host.Addr())
 	}
 	mustRun(d.t, issue...)
 }
@@ -152,7 +154,7 @@ func (d *processes) configureZooKeeper() {
 		"clientPortAddress=127.0.0.1\nclientPort=2181\nmaxClientCnxns=0\nadmin.enableServer=false\n"
 	for i, n := range d.nodes {
 		if len(d.nodes) > 1 {
-			config += fmt.Sprintf("server.%d=%s:2888:3888\n", i+1, n.Addr())
+			config += fmt.Sprintf("server.%d=%s:2888:3888\n", i+1, n.host.Addr())
 		}
 	}
 	for i, n := range d.nodes {
@@ -160,8 +162,8 @@ func (d *processes) configureZooKeeper() {
 		d.require(os.Mkdir(n.dir, 0o700))
 		d.require(os.WriteFile(file, []byte(config+"dataDir="+n.dir+"\n"), 0o600))
 		d.require(os.WriteFile(filepath.Join(n.dir, "myid"), fmt.Append(nil, i+1), 0o600))
-		n.argv = []string{
-			"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
+		n.Program, n.Args = "java", []string{
+			"-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
 			"-Djdk.net.hosts.file=/etc/hosts", "-Dzookeeper.jmx.log4j.disable=true",
 			"-Dzookeeper.preAllocSize=1024", "-Dorg.slf4j.simpleLogger.showDateTime=true",
 			"-cp", zookeeperJars,
@@ -171,44 +173,38 @@ func (d *processes) configureZooKeeper() {
 }
 
 func (d *processes) Dial(ctx context.Context, i int) (net.Conn, error) {
-	return d.nodes[i].Dial(ctx, clientAddr)
+	return d.nodes[i].host.Dial(ctx, clientAddr)
 }
 
 func (d *processes) Block(pairs [][2]int) (heal func()) {
 	var blocked []netns.Link
 	for _, pair := range pairs {
 		from, to := d.nodes[pair[0]], d.nodes[pair[1]]
-		blocked = append(blocked, netns.Link{From: from.Host, To: to.Host})
+		blocked = append(blocked, netns.Link{From: from.host, To: to.host})
 	}
 	d.require(d.network.Block(blocked))
 	return func() { d.require(d.network.Unblock(blocked)) }
 }
 
 func (d *processes) Pause(i int) (resume func()) {
-	proc := d.nodes[i].proc
+	proc := d.nodes[i].Process
 	d.require(proc.Signal(syscall.SIGSTOP))
 	return func() { d.require(proc.Signal(syscall.SIGCONT)) }
 }
 
-func (d *processes) Start(i int) {
-	n := d.nodes[i]
-	proc, err := process.Start(n.Command(context.Background(), n.argv...),
-		process.Options{Name: n.name, LogFile: n.dir + ".log"})
-	d.require(err)
-	n.proc = proc
-}
+func (d *processes) Start(i int) { d.require(d.nodes[i].Start()) }
 
 func (d *processes) Stop(i int, graceful bool) {
 	n := d.nodes[i]
-	if n.proc == nil {
+	if n.Process == nil {
 		return
 	}
 	if graceful {
-		n.proc.Stop(syscall.SIGTERM, time.Minute) // Kill handles a timeout.
+		n.Stop(syscall.SIGTERM, time.Minute) // Kill handles a timeout.
 	}
-	n.proc.Kill()
-	if state := n.proc.State(); !graceful && state.Exited() {
-		d.t.Errorf("%s stopped by itself: %v", n.name, state)
+	n.Kill()
+	if state := n.State(); !graceful && state.Exited() {
+		d.t.Errorf("%s stopped by itself: %v", n.Name, state)
 	}
-	n.proc = nil
+	n.Process = nil
 }

@@ -1,0 +1,91 @@
+//go:build unix
+
+package launch
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+)
+
+// Request sends a request to the admin listener, and returns the response's body. A status other
+// than 2xx is also an error. The connection is not reused, because the server would count it.
+func (s *Server) Request(method, target, confirm, body string) (string, error) {
+	request, err := http.NewRequest(method, "http://"+s.Admin+target, strings.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	if confirm != "" {
+		request.Header.Set("Strata-Confirm", confirm)
+	}
+	transport := &http.Transport{DisableKeepAlives: true}
+	if s.Dial != nil {
+		transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return s.Dial(ctx, addr)
+		}
+	}
+	response, err := (&http.Client{Timeout: s.timeout(), Transport: transport}).Do(request)
+	if err != nil {
+		return "", err
+	}
+	defer response.Body.Close()
+	content, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode/100 != 2 {
+		err = fmt.Errorf("%s %s at %s = %s: %.200s", method, target, s, response.Status, content)
+	}
+	return string(content), err
+}
+
+// Get sends a GET request with [Server.Request].
+func (s *Server) Get(target string) (string, error) {
+	return s.Request(http.MethodGet, target, "", "")
+}
+
+// Status is the part of /v1/status that the tests use. It is declared here, so that they notice a
+// renamed JSON field.
+type Status struct {
+	Member, Role, Leader, Disk string
+
+	RaftState   string `json:"raft_state"`
+	Term        uint64
+	CommitIndex uint64 `json:"commit_index"`
+	Applied     uint64 `json:"applied_index"`
+
+	Connections, Sessions, Watches int
+
+	Notices []string
+	Members []struct{ Name, Role string }
+	Routes  []struct{ Prefix, Tier string }
+}
+
+// Status requests the server's status.
+func (s *Server) Status() (status Status, err error) {
+	body, err := s.Get("/v1/status")
+	if err == nil {
+		err = json.Unmarshal([]byte(body), &status)
+	}
+	return status, err
+}
+
+// Leader returns the leader if it is one of the members, and all of them report it.
+func Leader[M interface{ Status() (Status, error) }](members []M) (leader M, err error) {
+	found, reported := false, map[string]bool{}
+	for _, m := range members {
+		s, err := m.Status()
+		if err != nil {
+			return leader, err
+		}
+		reported[s.Leader] = true
+		if s.RaftState == "leader" && s.Leader == s.Member {
+			leader, found = m, true
+		}
+	}
+	if !found || len(reported) != 1 {
+		return leader, fmt.Errorf("reported leaders = %v, want one of the members", reported)
+	}
+	return leader, nil
+}
