@@ -4,17 +4,17 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
-// minSharing is the number of commands from which the reference describes a flag or a paragraph
-// only once.
+// minSharing is the number of commands from which the reference describes a flag only once.
 const minSharing = 3
 
 const commonFlagsTitle = "Common flags"
@@ -26,23 +26,19 @@ var flagSetTitles = map[string]string{
 	"admin":   "Admin API flags",
 }
 
-// sharedHelp holds the flags and paragraphs that several commands have in common, each with the
-// title of the section that describes it.
+// sharedHelp holds the flags that several commands have in common, each with the title of the
+// section that describes it.
 type sharedHelp struct {
 	flags      map[string][]*pflag.Flag // by title
 	flagTitles map[string]string        // by flagRow
-	notes      []string                 // paragraphs, in the order of their first use
-	noteTitles map[string]string        // by the paragraph on one line
 }
 
 func findSharedHelp(commands []*cobra.Command) *sharedHelp {
 	s := &sharedHelp{
 		flags:      make(map[string][]*pflag.Flag),
 		flagTitles: make(map[string]string),
-		noteTitles: make(map[string]string),
 	}
 	s.findFlags(commands)
-	s.findNotes(commands)
 	return s
 }
 
@@ -99,53 +95,21 @@ func firstFlagNamed(flags []*pflag.Flag, name string) *pflag.Flag {
 	return nil
 }
 
-var flagName = regexp.MustCompile(`--[a-z][a-z-]*`)
-
-// findNotes titles a shared paragraph after the first flag that it mentions, or else by number.
-func (s *sharedHelp) findNotes(commands []*cobra.Command) {
-	uses := make(map[string]int)
-	for _, cmd := range commands {
-		for _, p := range paragraphs(cmd) {
-			text := oneLine(p)
-			uses[text]++
-			// An indented block belongs to the paragraph before it.
-			if uses[text] != minSharing || strings.HasPrefix(p, " ") {
-				continue
-			}
-			s.notes = append(s.notes, p)
-			name := flagName.FindString(p)
-			title := "Note on `" + name + "`"
-			if name == "" || slices.Contains(slices.Collect(maps.Values(s.noteTitles)), title) {
-				title = fmt.Sprint("Note ", len(s.notes))
-			}
-			s.noteTitles[text] = title
-		}
-	}
-}
-
-// sections returns the sections that describe the shared flags and paragraphs.
+// sections returns the sections that describe the shared flags.
 func (s *sharedHelp) sections() string {
 	var b strings.Builder
-	b.WriteString("\n## Shared flags and notes\n\nEach command links to those that apply to it.\n")
+	b.WriteString("\n## Shared flags\n\nEach command links to those that apply to it.\n")
 	for _, title := range slices.Sorted(maps.Keys(s.flags)) {
 		b.WriteString("\n### " + title + "\n" + flagTable(s.flags[title]))
-	}
-	for _, p := range s.notes {
-		fmt.Fprintf(&b, "\n### %s\n\n%s\n", s.noteTitles[oneLine(p)], helpToMarkdown(p))
 	}
 	return b.String()
 }
 
-// describe returns the help text and the flags of cmd, with links in place of the shared parts.
+// describe returns the help text and the flags of cmd, with links in place of the shared flags. It
+// omits cli.ZnodeHelp, because the page's introduction has the same facts.
 func (s *sharedHelp) describe(cmd *cobra.Command) string {
-	var text, sets, common, notes []string
-	for _, p := range paragraphs(cmd) {
-		if title, ok := s.noteTitles[oneLine(p)]; ok {
-			notes = append(notes, sectionLink(title))
-		} else {
-			text = append(text, p)
-		}
-	}
+	text := strings.ReplaceAll(cmp.Or(cmd.Long, cmd.Short+"."), cli.ZnodeHelp, "")
+	var sets, common []string
 	var own []*pflag.Flag
 	for _, f := range commandFlags(cmd) {
 		switch title := s.flagTitles[flagRow(f)]; {
@@ -157,8 +121,8 @@ func (s *sharedHelp) describe(cmd *cobra.Command) string {
 			sets = append(sets, sectionLink(title))
 		}
 	}
-	description := "\n" + helpToMarkdown(strings.Join(text, "\n\n")) + "\n" + flagTable(own)
-	if links := slices.Concat(sets, common, notes); len(links) > 0 {
+	description := "\n" + helpToMarkdown(text) + "\n" + flagTable(own)
+	if links := slices.Concat(sets, common); len(links) > 0 {
 		description += "\nShared: " + strings.Join(links, ", ") + ".\n"
 	}
 	return description
@@ -166,10 +130,6 @@ func (s *sharedHelp) describe(cmd *cobra.Command) string {
 
 func sectionLink(title string) string {
 	return fmt.Sprintf("[%s](#%s)", strings.ToLower(title[:1])+title[1:], anchor(title))
-}
-
-func paragraphs(cmd *cobra.Command) []string {
-	return strings.Split(cmp.Or(cmd.Long, cmd.Short+"."), "\n\n")
 }
 
 // commandFlags returns the flags of cmd that the command reference describes.
@@ -184,7 +144,7 @@ func TestReferenceDescribesSharedHelpOnce(t *testing.T) {
 	root := &cobra.Command{Use: "strata"}
 	for i := range minSharing + 2 {
 		cmd := &cobra.Command{Use: fmt.Sprint("c", i), Run: func(*cobra.Command, []string) {},
-			Long: fmt.Sprintf("Purpose %d.\n\nEvery command honors --wait.", i)}
+			Long: "Purpose." + cli.ZnodeHelp}
 		cmd.Flags().String("members", "", "the addresses")
 		cmd.Flags().String("secret", "", "the credentials")
 		if i < minSharing {
@@ -196,9 +156,9 @@ func TestReferenceDescribesSharedHelpOnce(t *testing.T) {
 	}
 	page := cliReference(root)
 	for text, want := range map[string]int{
-		"the credentials": 1, "the usual meaning": 1, "another meaning": 1, "Every command honors": 1,
+		"the credentials": 1, "the usual meaning": 1, "another meaning": 1, "The command connects": 0,
 		"`--secret": 1, "(#cluster-connection-flags)": minSharing + 2,
-		"(#note-on---wait)": minSharing + 2, "[`--wait`](#common-flags)": minSharing,
+		"Purpose.": minSharing + 2, "[`--wait`](#common-flags)": minSharing,
 	} {
 		if got := strings.Count(page, text); got != want {
 			t.Errorf("the page has %q %d times, want %d:\n%s", text, got, want, page)

@@ -52,7 +52,7 @@ func subcommands(cmd *cobra.Command) (all []*cobra.Command) {
 const cliIntro = `# Command reference
 
 Commands for znodes, configuration and services connect to a member's ''--bind'' address, given with
-''--members''. Most other commands use the member's admin API, given with ''--admin''.
+''--members'' or ''STRATA_MEMBERS''. Most other commands use the member's admin API, given with ''--admin''.
 
 The command names ''rm'' and ''remove'' are synonyms, and so are ''ls'' and ''list''. To complete command
 names in a shell, load the script that ''strata completion SHELL'' prints.
