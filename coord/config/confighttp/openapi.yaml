@@ -5,8 +5,8 @@ info:
     Read, write and roll back versioned configuration values and releases. Every member and agent
     serves this API on its admin listener. Error responses contain one line of plain text. Status 429
     means that the client exceeded a rate limit, and Retry-After gives the delay in seconds.
-    GET requests require an admin user with the `backup` role, which can read all data, or the
-    `change` role. PUT requests require the `change` role.
+    Configuration data can be secret, so GET requests require an admin user with the `backup` role,
+    which can read all data, or the `change` role. PUT requests require the `change` role.
   version: "1"
 paths:
   /v1/config/log:
@@ -18,8 +18,7 @@ paths:
       responses:
         "200":
           description: >-
-            The versions in the value's history, newest first. Configuration data can be secret, so
-            only admin users whose role can read all data (`backup` or `change`) may request it.
+            The versions in the value's history, newest first.
           content:
             application/json:
               schema:
@@ -45,8 +44,7 @@ paths:
       responses:
         "200":
           description: >-
-            The version's metadata and data. Configuration data can be secret, so only admin users
-            whose role can read all data (`backup` or `change`) may request it.
+            The version's metadata and data.
           content:
             application/json:
               schema:
@@ -88,9 +86,7 @@ paths:
       responses:
         "200":
           description: >-
-            A unified diff, or a summary of the difference if the data is binary. Configuration data
-            can be secret, so only admin users whose role can read all data (`backup` or `change`)
-            may request it.
+            A unified diff, or a summary of the difference if the data is binary.
           content:
             application/json:
               schema:
@@ -131,8 +127,7 @@ paths:
       responses:
         "200":
           description: >-
-            The releases, newest first. Configuration data can be secret, so only admin users whose
-            role can read all data (`backup` or `change`) may request it.
+            The releases, newest first.
           content:
             application/json:
               schema:
@@ -157,9 +152,7 @@ paths:
       responses:
         "200":
           description: >-
-            The release, with the diffs of the values that it changed. Configuration data can be
-            secret, so only admin users whose role can read all data (`backup` or `change`) may
-            request it.
+            The release, with the diffs of the values that it changed.
           content:
             application/json:
               schema:
@@ -217,8 +210,7 @@ paths:
       responses:
         "200":
           description: >-
-            The specification in OpenAPI 3 format. It contains no secrets, but like every GET below
-            /v1/config/, the request requires an admin user with the `backup` or `change` role.
+            The specification in OpenAPI 3 format.
           content: {application/yaml: {schema: {type: object}}}
 components:
   parameters:

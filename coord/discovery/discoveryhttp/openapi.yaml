@@ -4,7 +4,9 @@ info:
   description: >-
     Look up, watch and register service instances. Every member and agent serves this API on its
     admin listener. Error responses contain one line of plain text. Status 429 means that the client
-    exceeded a rate limit, and Retry-After gives the delay in seconds.
+    exceeded a rate limit, and Retry-After gives the delay in seconds. Removing a service, setting
+    its policy, and draining an instance or lifting its drain require an admin user with the
+    `change` role.
   version: "1"
 paths:
   /v1/services:
@@ -86,7 +88,7 @@ paths:
         When the sessions of a service's last ready instances expire, callers keep using those
         instances as a last resort. This request makes callers drop them. It
         also deletes the service's znode, its fail-open or fail-closed policy, and the records of
-        its drained instances. Requires an admin user with the role named `change`.
+        its drained instances.
       operationId: removeService
       responses:
         "204": {description: The service was removed.}
@@ -166,7 +168,7 @@ paths:
         The instance finishes its current calls and receives no new ones, even if it registers
         again, until a DELETE request to the same path lifts the drain. If the service's stored
         drains are full, the oldest drains of unregistered instances are dropped, except forced
-        ones. Requires an admin user with the role named `change`.
+        ones.
       operationId: drainInstance
       parameters:
         - {name: why, in: query, description: "The reason for the drain, which any client can read.", schema: {type: string}}
@@ -183,8 +185,7 @@ paths:
       summary: Lift a drain
       description: >-
         The drained instance receives calls again, provided that it is registered and healthy. You
-        can also lift the drain of an instance that is not currently registered. Requires an admin
-        user with the role named `change`.
+        can also lift the drain of an instance that is not currently registered.
       operationId: undrainInstance
       responses:
         "200": {$ref: "#/components/responses/Marked"}
@@ -220,8 +221,7 @@ paths:
       summary: Set the failure policy of a service
       description: >-
         The policy decides whether callers keep using instances that may be stale. The service need
-        not exist yet, but the cluster must have a quorum. Requires an admin user with the role
-        named `change`.
+        not exist yet, but the cluster must have a quorum.
       operationId: setPolicy
       parameters:
         - name: policy
@@ -313,8 +313,7 @@ components:
     Unsupported:
       description: >-
         The cluster cannot store drains and failure policies, because it is below feature level 2.
-        The feature level is a cluster-wide number that enables the features of newer Strata
-        versions; `strata upgrade` raises it.
+        `strata upgrade` raises the level.
       content: {text/plain: {schema: {type: string}}}
     SettingsFull:
       description: >-
