@@ -279,6 +279,11 @@ func (w *workload) writeUntilFuzzySnapshot(files directory) string {
 			continue
 		}
 		inspected = snapshots[len(snapshots)-2]
+		// A busy server can name a snapshot after a zxid that is far behind its log.
+		logs := files.list(w.t, files.logs, "log")
+		if len(logs) < 2 || logs[1].zxid > snapshots[len(snapshots)-3].zxid {
+			continue
+		}
 		if fuzzy, missingACLs := files.inspect(w.t, inspected); fuzzy && (missingACLs || !w.missingACLs) {
 			w.t.Logf("%s is fuzzy, after %d rounds", inspected.name, w.round)
 			return inspected.name
