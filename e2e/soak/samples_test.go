@@ -56,7 +56,7 @@ func (s *server) sample() (map[resource]float64, string, error) {
 		return nil, "", err
 	}
 	metric := func(name string) float64 {
-		_, rest, _ := strings.Cut(string(text), "\n"+name+" ")
+		_, rest, _ := strings.Cut(text, "\n"+name+" ")
 		line, _, _ := strings.Cut(rest, "\n")
 		value, parseErr := strconv.ParseFloat(line, 64)
 		if parseErr != nil {
