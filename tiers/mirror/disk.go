@@ -184,7 +184,9 @@ func (c *Copy) stored(at *disk.Cluster) (p disk.Point, all *disk.Copy, ok, unsav
 	// root. After a restart, only this zxid shows whether two subtrees hold the same state.
 	zxid := c.zxid
 	if c.replicated {
+		c.mu.RLock() // skipUnchanged writes the position without updateMu
 		zxid = max(zxid, c.progress.Zxid)
+		c.mu.RUnlock()
 	}
 	p = disk.Point{
 		Path: c.path, Sum: c.sum, From: c.resumeToken, Zxid: zxid,

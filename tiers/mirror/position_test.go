@@ -1,9 +1,12 @@
 package mirror
 
 import (
+	"sync"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
 type unchangedFeed struct {
@@ -34,5 +37,23 @@ func TestCacheSkipsOnlyPositionsWithoutChanges(t *testing.T) {
 		if c.progress != x.want {
 			t.Errorf("position of a cache that %s = %+v, want %+v", name, c.progress, x.want)
 		}
+	}
+}
+
+// Only the race detector can find a missing lock here.
+func TestPositionCanBeSavedWhileItAdvances(t *testing.T) {
+	since, through := tiers.Progress{Instance: 1, Zxid: 5}, tiers.Progress{Instance: 1, Zxid: 9}
+	var f tiers.Feed = unchangedFeed{since: since, through: through}
+	c := &Copy{
+		m: &Mirror{clock: sleepclock.System()}, version: 1, provenance: live, replicated: true,
+		progress: since,
+	}
+	c.reporter.Store(&f)
+	var skip sync.WaitGroup
+	skip.Go(c.skipUnchanged)
+	defer skip.Wait()
+	p, _, ok, _ := c.stored(&disk.Cluster{Name: "cluster"})
+	if !ok || p.Zxid != since.Zxid && p.Zxid != through.Zxid {
+		t.Errorf("saved zxid = %v, %t; want %v or %v", p.Zxid, ok, since.Zxid, through.Zxid)
 	}
 }
