@@ -38,8 +38,10 @@ func (b *bench) systems() []system {
 	servers, etcd := cluster.Strata(b.strata), cluster.Etcd(b.program("etcd"))
 	zookeeper := cluster.ZooKeeper(b.classpath(), heap)
 	defaults := cluster.Eureka(b.classpath())
-	// Disable the response cache, and keep the delta queue short.
+	// Disable the read-only response cache, and keep the delta queue short. The other cache must
+	// expire sooner than that queue, or a stale response can hide a change from the callers.
 	tuned := cluster.Eureka(b.classpath(), "--eureka.server.useReadOnlyResponseCache=false",
+		"--eureka.server.responseCacheAutoExpirationInSeconds=1",
 		"--eureka.server.retentionTimeInMSInDeltaQueue=10000",
 		"--eureka.server.deltaRetentionTimerIntervalInMs=1000")
 	java := func(main string, args ...string) []string {
