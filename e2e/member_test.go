@@ -59,6 +59,9 @@ func (m *member) waitReady(t *testing.T) {
 	if err := m.WaitReady(); err != nil {
 		t.Fatal(err)
 	}
+	if m.Bind == "" {
+		t.Fatalf("stdout = %q, want a ready line with a members= address", m.Stdout)
+	}
 }
 
 // signal sends sig to a running process and returns its exit code, or -1 if the signal killed it.
