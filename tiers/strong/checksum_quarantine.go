@@ -105,13 +105,12 @@ func (q *quarantine) run(ctx context.Context) {
 	if !q.await(ctx, t.disk.Spoiled()) {
 		return
 	}
+	// Backdating read-only mode makes new requests fail without waiting for a quorum.
+	t.mode.begin(time.Now().Add(-t.cfg.Patience))
 	tick := time.NewTicker(t.cfg.Heartbeat)
 	defer tick.Stop()
 	for {
-		// Repeat these steps, because requests and ReadIndex rounds may have been in flight.
-		// Backdating read-only mode makes new requests fail without waiting for a quorum.
-		t.mode.takeConfirmed()
-		t.mode.begin(time.Now().Add(-t.cfg.Patience))
+		// Repeat these steps, because requests may have been in flight.
 		t.timeouts.failOverdue(time.Now())
 		t.feeds.feeder.End(t.diverged())
 		handoverCtx, cancel := context.WithTimeout(ctx, t.cfg.Patience)

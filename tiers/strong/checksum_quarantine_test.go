@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/divergence"
@@ -73,6 +74,24 @@ func testConflictWithoutSnapshot(t *testing.T, restart bool) {
 		<-time.After(20 * time.Second)
 		if err := correct.tier.DivergenceErr(); err != nil {
 			t.Errorf("the correct member was quarantined: %v", err)
+		}
+	})
+}
+
+// A ReadIndex round that started before a quarantine may complete at any time after it.
+func TestLateRoundLeavesQuarantinedMemberReadOnly(t *testing.T) {
+	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, leader *member) {
+		tier := c.others(leader)[0].tier
+		synctest.Wait()
+		tier.mode.confirmed(tier.applied.load())
+		tier.quarantine.begin(tier.applied.load())
+		synctest.Wait()
+		if !tier.ReadOnly() {
+			t.Fatal("ReadOnly() = false after a round that preceded the quarantine, want true")
+		}
+		tier.fresh.caughtUp(time.Now().Add(time.Nanosecond))
+		if !tier.ReadOnly() {
+			t.Error("ReadOnly() = false after a round that followed the quarantine, want true")
 		}
 	})
 }

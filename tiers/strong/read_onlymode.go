@@ -20,9 +20,9 @@ import (
 // alike.
 //
 // The member leaves the mode once it has applied the index of a successful round and does not lag.
-// At that point writes can reach a leader, and linearizable reads have no backlog to wait for. The
-// mode only determines which reads may be served without a quorum; it never affects replicated
-// state.
+// At that point writes can reach a leader, and linearizable reads have no backlog to wait for. A
+// quarantined member never leaves it, even if a round that was in flight succeeds. The mode only
+// determines which reads may be served without a quorum; it never affects replicated state.
 type readOnlyMode struct {
 	*engine
 	tree   *tree.Tree
@@ -66,11 +66,11 @@ func (m *readOnlyMode) takeConfirmed() bool {
 }
 
 // begin enters read-only mode and reports whether the mode changed. It does nothing if a ReadIndex
-// round has succeeded since the last tick and the member does not lag.
+// round has succeeded since the last tick, unless the member lags or is quarantined.
 func (m *readOnlyMode) begin(since time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.roundConfirmed && !m.lag.lagging.Load() || m.readOnly.Load() {
+	if m.roundConfirmed && !m.lag.lagging.Load() && m.diverged() == nil || m.readOnly.Load() {
 		return false
 	}
 	m.change(true, since)
@@ -81,7 +81,7 @@ func (m *readOnlyMode) begin(since time.Time) bool {
 func (m *readOnlyMode) end() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.readOnly.Load() {
+	if !m.readOnly.Load() || m.diverged() != nil {
 		return false
 	}
 	m.change(false, time.Time{})
