@@ -13,7 +13,8 @@ import (
 )
 
 // Request sends a request to the admin listener, and returns the response's body. A status other
-// than 2xx is also an error. The connection is not reused, because the server would count it.
+// than 200 for GET, or 2xx for other methods, is also an error. The connection is not reused,
+// because the server would count it.
 func (s *Server) Request(method, target, confirm, body string) (string, error) {
 	request, err := http.NewRequest(method, "http://"+s.Admin+target, strings.NewReader(body))
 	if err != nil {
@@ -34,7 +35,9 @@ func (s *Server) Request(method, target, confirm, body string) (string, error) {
 	}
 	defer response.Body.Close()
 	content, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode/100 != 2 {
+	ok := response.StatusCode == http.StatusOK ||
+		method != http.MethodGet && response.StatusCode/100 == 2
+	if err == nil && !ok {
 		err = fmt.Errorf("%s %s at %s = %s: %.200s", method, target, s, response.Status, content)
 	}
 	return string(content), err
