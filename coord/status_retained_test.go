@@ -8,6 +8,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // Two of three members crash. The survivor keeps their registrations, and Status reports how many
@@ -38,6 +39,12 @@ func TestStatusCountsRegistrationsRetainedWithoutQuorum(t *testing.T) {
 		}
 		defer callers.Close()
 		until(t, "the watcher sees all instances", func() bool { return callers.Set().Len() == 5 })
+		// Sessions are registered in the background. If the last one's entry were committed only
+		// after the outage, m3 would disconnect its client, which this test does not reconnect.
+		until(t, "m3 knows the session that will move", func() bool {
+			_, state := last.member().strong.Lookup(leases[4].ID)
+			return state == strong.SessionLive
+		})
 
 		died := time.Now()
 		for _, m := range c.members[:2] {
