@@ -49,8 +49,8 @@ func TestUnreferencedACLsAreReleased(t *testing.T) {
 	if _, err := d.do(0, set("x"), set("99"), set("y"), createWithPath("/none/x", 0)); err == nil {
 		t.Fatal("multi with a missing parent succeeded, want an error")
 	}
-	if z := d.znode("/a"); len(d.acls.used) != few+1 || d.acls.used[z.acl.key] != z.acl ||
-		z.acl.refs != 1 {
+	if z := d.znode("/a"); len(d.acls.used) != few+1 || d.acls.used[z.acl.key].acl != z.acl ||
+		d.acls.used[z.acl.key].refs != 1 {
 		t.Errorf("%d interned ACLs and /a has %+v, want %d and one reference",
 			len(d.acls.used), z.acl, few+1)
 	}

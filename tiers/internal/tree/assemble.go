@@ -8,6 +8,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -107,16 +109,26 @@ func (l *loader) loadPart(p *part) error {
 // add inserts a znode and adds it to its parent's child list. The parent need not have been loaded
 // yet.
 func (l *loader) add(z *decodedZnode) error {
-	if z.state == nil || l.level < Level2 && z.state.overflowed() ||
+	if !z.state.exists() || l.level < Level2 && z.state.overflowed() ||
 		l.level < Level3 && z.state.implicit() {
 		return fmt.Errorf("the snapshot's record of znode %q is invalid", z.path)
 	}
+
+	// Only this goroutine may intern ACLs, so the decoders leave the splitting to it.
+	acl := l.acls.of(z.state)
+	if z.state.body == nil && len(acl.key) > maxCopiedACL {
+		split := state{acl: acl}
+		z.state.packed.unpack(&split) // shares no data, which would retain the copy of the ACL
+		z.state = split.store()
+		z.sum = z.state.hash(xxhash.Sum64String(z.path))
+	}
+
 	if !l.znodes.load(z.hash, z.mark, z.path, z.state) {
 		return fmt.Errorf("duplicate znode %q", z.path)
 	}
 	l.tally.znodes++
 	l.znodeSum += z.sum
-	l.acls.acquire(l.acls.get(z.state.list()))
+	l.acls.acquire(acl)
 	l.dataBytes += int64(z.state.size())
 	l.znodeBytes += znodeFootprint(z.path, z.state)
 	if strings.HasPrefix(z.path, quotaRoot) {
@@ -128,13 +140,14 @@ func (l *loader) add(z *decodedZnode) error {
 	} else if _, ok := z.state.class(); ok {
 		l.reapable = append(l.reapable, z.path)
 	}
+
 	if z.path == "/" {
 		return nil
 	}
 	parent := z.path[:max(z.slash, 1)]
 	kids := l.lists[parent]
 	if kids == nil {
-		kids = newChildren(nil, l.znodes.seed)
+		kids = newChildren(nil, l.znodes.packed.seed)
 		l.lists[parent] = kids
 	}
 	kids.names.collect(z.name, z.path[z.slash+1:], struct{}{})
@@ -152,7 +165,7 @@ func (l *loader) finish() error {
 	}
 	for _, path := range l.owned {
 		l.ephemerals++
-		if p, _ := l.znodes.get(path); !l.sessions.own(path, p, l.level) {
+		if p, _ := l.znodes.packed.get(path); !l.sessions.own(path, p, l.level) {
 			return fmt.Errorf("%w: the session that owns %q does not exist", ErrCorrupt, path)
 		}
 	}
@@ -172,7 +185,7 @@ func (l *loader) finish() error {
 		}
 	}
 	for _, path := range l.reapable {
-		p, _ := l.znodes.get(path)
+		p, _ := l.znodes.packed.get(path)
 		l.trackCandidate(path, nil, p)
 	}
 	l.reapable = nil

@@ -46,5 +46,6 @@ func (b bugInjector) corruptRestore(current, restored *content) {
 }
 
 func (b bugInjector) injectTables(c *content) {
-	c.znodes.bugs, c.sessions.live.bugs, c.pasts.all.bugs = b, b, b
+	c.znodes.packed.bugs, c.znodes.bodies.bugs = b, b
+	c.sessions.live.bugs, c.pasts.all.bugs = b, b
 }

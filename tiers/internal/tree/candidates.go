@@ -63,7 +63,7 @@ func (c *content) trackCandidate(path string, old, now packed) {
 	class, is := now.class()
 	if is {
 		var z state
-		c.unpack(path, now, &z)
+		c.unpack(path, c.znodes.complete(path, now), &z)
 		is = z.due(func(Lifetime) bool { return true })
 	}
 	if previous, was := old.class(); was && (!is || previous != class) {
@@ -79,7 +79,7 @@ func (c *content) trackCandidate(path string, old, now packed) {
 func (c *content) trackParent(path string) {
 	parent := tiers.ParentPath(path)
 	// The queue retains the table's string, which does not keep the child's path alive.
-	if at := c.znodes.locate(parent, hint{}); at.entry != nil {
+	if at := c.znodes.packed.locate(parent, hint{}); at.entry != nil {
 		c.trackCandidate(at.key, at.value, at.value)
 	}
 }

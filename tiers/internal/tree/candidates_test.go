@@ -163,7 +163,7 @@ func TestDeadlinesFollowEveryKindOfChange(t *testing.T) {
 				d.do(0, ops[r.IntN(len(ops))])
 			}
 			want := [classes]map[string]time.Duration{{}, {}}
-			tr.znodes.each(func(path string, _ packed) bool {
+			tr.znodes.each(func(path string, _ stored) bool {
 				switch z := tr.znode(path); {
 				case z.kids.len() > 0:
 				case z.kind == expiring:

@@ -24,7 +24,7 @@ type changes struct {
 // change is an undo log record, used to roll back a transaction when a later op fails.
 type change struct {
 	path string
-	old  packed // previous state; nil if the znode did not exist
+	old  stored // previous state; zero if the znode did not exist
 
 	session bool // the record is for a session rather than a znode
 	id      tiers.SessionID
@@ -39,14 +39,14 @@ func (c *changes) edit(path string, now *state) {
 
 // editAt is like edit for an existing znode that the caller has already located.
 func (c *changes) editAt(at cursor[string, packed], now *state) {
-	p := now.pack(c.acls.keyOf(now.acl))
+	p := now.store()
 	old := c.znodes.replace(at, p)
 	c.updateDerived(at.key, old, p)
 	c.record(at.key, old)
 }
 
 // record logs a change to the znode at path, for rollback and for its version history.
-func (c *changes) record(path string, old packed) {
+func (c *changes) record(path string, old stored) {
 	c.undo = append(c.undo, change{path: path, old: old})
 	if len(c.pasts.rules) > 0 {
 		c.trackChange(path, old)
@@ -137,6 +137,7 @@ const maxRetainedCap = 4096
 
 // reset clears the undo log and the buffered events for the next commit.
 func (c *changes) reset() {
+	c.acls.sweep()
 	clear(c.undo)
 	clear(c.events)
 	clear(c.steps)

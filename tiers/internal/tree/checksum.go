@@ -33,9 +33,11 @@ type Checksum struct {
 // Sum combines the parts of the checksum.
 func (c Checksum) Sum() uint64 { return hashWords(c.Znodes, c.Sessions, c.Metadata) }
 
-// checksum returns the checksum of the current state in constant time. Each collection keeps the
-// sum of its elements' hashes modulo 2^64, so a change subtracts one hash and adds another.
+// checksum returns the checksum of the current state. Each collection keeps the sum of its
+// elements' hashes modulo 2^64, so a change subtracts one hash and adds another. The caller must
+// hold Tree.mu exclusively.
 func (c *content) checksum() Checksum {
+	c.hashDeferred()
 	return Checksum{
 		Znodes:   c.znodeSum,
 		Sessions: hashWords(c.sessions.sum, c.sessions.ended.size),
@@ -64,8 +66,8 @@ func hashWords(words ...uint64) (h uint64) {
 // znode needs no additional memory.
 const minCachedHash = 96
 
-// newPacked returns the concatenation of head and data. Every packed znode in a tree must come from
-// newPacked. It may overwrite the spare capacity of head.
+// newPacked returns the concatenation of head and data. Every contiguous state in a tree must come
+// from newPacked. It may overwrite the spare capacity of head.
 func newPacked(head, data []byte) packed {
 	size := len(head) + len(data)
 	capacity := size
@@ -91,22 +93,50 @@ func withCachedHash(p packed) packed {
 
 func (p packed) cachedHash() []byte { return p[cap(p)-8 : cap(p)] }
 
-// hash returns the znode's term in the checksum, given the hash of its path. It is 0 if p is nil.
-func (p packed) hash(pathHash uint64) uint64 {
+// hash returns the znode's term in the checksum, given the hash of its path. It is 0 if s is zero.
+func (s stored) hash(pathHash uint64) uint64 {
 	switch {
-	case p == nil:
+	case !s.exists():
 		return 0
-	case len(p) >= minCachedHash:
-		return mix(pathHash + binary.LittleEndian.Uint64(p.cachedHash()))
+	case s.body != nil:
+		if s.body.digest.Load() == 0 {
+			s.body.digest.Store(s.digest())
+		}
+		return mix(pathHash + s.body.digest.Load())
+	case len(s.packed) >= minCachedHash:
+		return mix(pathHash + binary.LittleEndian.Uint64(s.cachedHash()))
 	}
-	return mix(pathHash + xxhash.Sum64(p))
+	return mix(pathHash + xxhash.Sum64(s.packed))
 }
 
-// updateChecksum accounts for a change of the znode at path. A nil state means that the znode does
-// not exist.
-func (c *content) updateChecksum(path string, old, now packed) {
+// hashDeferred adds the states that updateChecksum has deferred to the checksum.
+func (c *content) hashDeferred() {
+	for path, s := range c.unhashed {
+		c.znodeSum += s.hash(xxhash.Sum64String(path))
+	}
+	c.unhashed = nil
+}
+
+// updateChecksum accounts for a change of the znode at path. Hashing a split state reads its whole
+// body, so that is deferred until the checksum is needed. A znode is thus hashed once per log entry,
+// however often the entry changes it.
+func (c *content) updateChecksum(path string, old, now stored) {
 	pathHash := xxhash.Sum64String(path)
-	c.znodeSum += now.hash(pathHash) - old.hash(pathHash)
+	if old.body != nil && c.unhashed[path].exists() {
+		delete(c.unhashed, path)
+	} else {
+		c.znodeSum -= old.hash(pathHash)
+	}
+
+	switch {
+	case now.body == nil:
+		c.znodeSum += now.hash(pathHash)
+	case c.unhashed == nil:
+		c.unhashed = map[string]stored{path: now}
+	default:
+		c.unhashed[path] = now
+	}
+
 	for _, j := range c.journals {
 		j.record(path, old)
 	}

@@ -20,9 +20,10 @@ import (
 // recomputeChecksum computes the checksum of tr without using any incrementally maintained value.
 func recomputeChecksum(tr *Tree) Checksum {
 	c := tr.content
+	c.unhashed = nil
 	c.znodeSum, c.sessions.sum, c.writes.originSum = 0, 0, 0
-	c.znodes.each(func(path string, p packed) bool {
-		c.znodeSum += mix(xxhash.Sum64String(path) + xxhash.Sum64(p))
+	c.znodes.each(func(path string, p stored) bool {
+		c.znodeSum += mix(xxhash.Sum64String(path) + xxhash.Sum64(p.appendTo(nil)))
 		return true
 	})
 	c.sessions.live.each(func(id tiers.SessionID, s *session) bool {
@@ -189,7 +190,7 @@ func TestChecksumDetectsEachKindOfDifference(t *testing.T) {
 		}),
 		"version": edit("/ttl", func(z *state) { z.version++ }),
 		"mtime":   edit("/ttl", func(z *state) { z.mtime++ }),
-		"path":    func(tr *Tree) { tr.put("/other", tr.put("/ttl", nil)) },
+		"path":    func(tr *Tree) { tr.put("/other", tr.put("/ttl", stored{})) },
 		"swap": func(tr *Tree) {
 			secret, _ := tr.znodes.get("/secret")
 			tr.put("/secret", tr.put("/ttl", secret))
@@ -291,7 +292,7 @@ func TestJournalListTruncatesLongPathsAndFailsWhenFull(t *testing.T) {
 		}
 	}
 	for large := make(packed, 1<<20); j.bytes <= maxJournalBytes; {
-		j.record("/a", large)
+		j.record("/a", stored{packed: large})
 	}
 	if _, err := j.List(1); !errors.Is(err, errJournalFull) {
 		t.Errorf("List of a full journal = %v, want %v", err, errJournalFull)

@@ -13,7 +13,7 @@ import (
 // decodedZnode is a znode record decoded from a snapshot.
 type decodedZnode struct {
 	path  string
-	state packed // nil if the record is invalid
+	state stored // zero if the record is invalid
 	// The following fields are precomputed during decoding, while the path is still in the CPU
 	// cache.
 	hash, mark uint32 // hashes of path for the znode table
@@ -24,10 +24,10 @@ type decodedZnode struct {
 
 // decoder decodes the znode records of a snapshot. Each goroutine needs its own.
 type decoder struct {
-	znodes *table[string, packed] // the destination table, used only for its hash seed
+	znodes *znodeTable // the destination table, used only for its hash seed
 	// base, if not nil, holds the znodes that the snapshot replaces, and must not change during a
 	// call. Equal znodes share their memory, so that a member rarely holds its data twice.
-	base  *table[string, packed]
+	base  *znodeTable
 	list  []byte // encoding of the last ACL that passed validation
 	paths []byte // reused buffer
 }
@@ -43,7 +43,7 @@ func (d *decoder) decodeChunk(payload []byte, zs []decodedZnode) (_ []decodedZno
 			return zs, false
 		}
 		paths = append(paths, r.text()...)
-		zs = append(zs, decodedZnode{state: r.bytes(), slash: len(paths)})
+		zs = append(zs, decodedZnode{state: stored{packed: r.bytes()}, slash: len(paths)})
 	}
 	d.paths = paths
 	r.end()
@@ -53,7 +53,7 @@ func (d *decoder) decodeChunk(payload []byte, zs []decodedZnode) (_ []decodedZno
 	all, begin := string(paths), 0
 	for i := range zs {
 		end := zs[i].slash
-		zs[i] = d.validate(all[begin:end], zs[i].state)
+		zs[i] = d.validate(all[begin:end], zs[i].state.packed)
 		begin = end
 	}
 	return zs, true
@@ -88,28 +88,28 @@ func (d *decoder) oldZnodeOf(r *reader) decodedZnode {
 }
 
 // validate checks a path and a packed state from a snapshot, and returns them with their hashes.
-// The result has a nil state if either is invalid.
+// The result has a zero state if either is invalid.
 func (d *decoder) validate(path string, p packed) decodedZnode {
 	if !migration.ValidPath(path) || !p.valid(d.isACL) {
 		return decodedZnode{path: path}
 	}
 	slash := strings.LastIndexByte(path, '/')
-	p = d.retain(path, p)
+	s := d.retain(path, p)
 	return decodedZnode{
-		path: path, state: p, sum: p.hash(xxhash.Sum64String(path)),
-		hash: hashString(path), mark: d.znodes.mark(path),
-		slash: slash, name: markOf(d.znodes.seed, path[slash+1:]),
+		path: path, state: s, sum: s.hash(xxhash.Sum64String(path)),
+		hash: hashString(path), mark: d.znodes.packed.mark(path),
+		slash: slash, name: markOf(d.znodes.packed.seed, path[slash+1:]),
 	}
 }
 
-// retain returns a packed state that equals p but does not alias the snapshot.
-func (d *decoder) retain(path string, p packed) packed {
+// retain returns a state that equals p but does not alias the snapshot.
+func (d *decoder) retain(path string, p packed) stored {
 	if d.base != nil {
-		if old, _ := d.base.get(path); bytes.Equal(old, p) {
+		if old, _ := d.base.get(path); old.equal(stored{packed: p}) {
 			return old
 		}
 	}
-	return newPacked(nil, p)
+	return stored{packed: newPacked(nil, p)}
 }
 
 // isACL reports whether list is the canonical encoding of an ACL other than the open one. It caches

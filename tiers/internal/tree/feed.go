@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
@@ -13,12 +14,14 @@ func (c *changes) recordFeedChanges(history *feed.History, z tiers.Zxid) {
 	for i := range c.undo {
 		switch x := &c.undo[i]; {
 		case x.session:
-		case x.old == nil:
+		case !x.old.exists():
 			history.Created(uint64(z), x.path)
-		case x.old.list() == nil:
-			history.Changed(uint64(z), x.path, nil)
 		default:
-			history.Changed(uint64(z), x.path, c.acls.get(x.old.list()).List)
+			var was *access.List
+			if a := c.acls.of(x.old); a != openACL {
+				was = a.List
+			}
+			history.Changed(uint64(z), x.path, was)
 		}
 	}
 	history.Commit(uint64(z))
@@ -41,11 +44,11 @@ func (m moment) Progress() tiers.Progress { return tiers.Progress{Zxid: m.t.zxid
 
 func (m moment) Read(to *tiers.Change) bool {
 	var z state
-	znodes := m.t.znodes
+	znodes := m.t.znodes.packed
 	e, _ := znodes.live[znodes.shard(to.Path)].probableEntry(znodes.mark(to.Path))
 	if e != nil && e.key == to.Path {
 		to.Path = e.key // share the tree's copy of the string
-		m.t.unpack(e.key, e.value, &z)
+		m.t.unpack(e.key, m.t.znodes.complete(e.key, e.value), &z)
 	} else if m.t.lookup(to.Path, &z) == nil {
 		return false
 	}

@@ -41,7 +41,7 @@ func (t *Tree) Prefetch(paths []string) {
 // prefetch performs the dependent loads of a lookup in separate passes over all paths, so that the
 // cache misses of each pass overlap.
 func (c *content) prefetch(paths []string, hints *[MaxPrefetch]hint) {
-	if len(paths) < minPrefetch || c.znodes.size < prefetchThreshold {
+	if len(paths) < minPrefetch || c.znodes.packed.size < prefetchThreshold {
 		return
 	}
 	var buf [MaxPrefetch]struct {
@@ -51,8 +51,8 @@ func (c *content) prefetch(paths []string, hints *[MaxPrefetch]hint) {
 	}
 	lookups, sum := buf[:len(paths)], 0
 	for i, path := range paths {
-		hints[i].shard = uint32(c.znodes.shard(path))
-		lookups[i].shard, lookups[i].mark = &c.znodes.live[hints[i].shard], c.znodes.mark(path)
+		hints[i].shard = uint32(c.znodes.packed.shard(path))
+		lookups[i].shard, lookups[i].mark = &c.znodes.packed.live[hints[i].shard], c.znodes.packed.mark(path)
 	}
 	for _, l := range lookups {
 		if len(l.shard.marks) > 0 {

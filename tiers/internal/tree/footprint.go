@@ -15,16 +15,18 @@ const (
 	ownedBytes     = 64  // the entry of an ephemeral znode in its session
 	childSetBytes  = 384
 	sessionBytes   = 448
+	versionBytes   = 16  // the overhead of a previous version beyond formerBytes
 	aclBytes       = 256 // an interned ACL, apart from its entries
 	aclEntryFactor = 5   // memory per byte of an interned ACL's encoding
 )
 
-// znodeFootprint estimates the memory of a znode. It is 0 if p is nil.
-func znodeFootprint(path string, p packed) int64 {
-	if p == nil {
+// znodeFootprint estimates the memory of a znode. It is 0 if p is zero. A shared ACL counts for
+// each znode, because snapshots and members of earlier releases repeat it.
+func znodeFootprint(path string, p stored) int64 {
+	if !p.exists() {
 		return 0
 	}
-	n := slotBytes + membudget.Allocated(len(path)) + membudget.Allocated(len(p))
+	n := slotBytes + membudget.Allocated(len(path)) + membudget.Allocated(p.encodedLen())
 	switch p.kind() {
 	case ephemeral:
 		n += ownedBytes
@@ -35,11 +37,12 @@ func znodeFootprint(path string, p packed) int64 {
 	return n
 }
 
-func (a *acl) footprint() int64 { return aclBytes + aclEntryFactor*int64(len(a.key)) }
+// aclFootprint estimates the memory of an interned ACL from the length of its encoding.
+func aclFootprint(size int) int64 { return aclBytes + aclEntryFactor*int64(size) }
 
 func (c *content) footprint() int64 {
 	return c.znodeBytes + c.acls.bytes + c.pasts.bytes + childSetBytes*int64(len(c.lists)) +
-		sessionBytes*int64(c.sessions.live.size)
+		sessionBytes*int64(c.sessions.live.size) + versionBytes*int64(c.pasts.versions)
 }
 
 // Footprint estimates the memory of the znodes, sessions and version histories in bytes. It takes
@@ -109,7 +112,7 @@ func (t *Tree) Growth(txn *tiers.Txn) (n int64) {
 			}
 		}
 		old, _ := t.znodes.get(op.Path)
-		if old == nil || seen[op.Path] || op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
+		if !old.exists() || seen[op.Path] || op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
 			n += opFootprint(op)
 			continue
 		}
@@ -123,7 +126,7 @@ func (t *Tree) Growth(txn *tiers.Txn) (n int64) {
 				n += int64(old.size()) + formerBytes
 			}
 		case tiers.OpSetACL:
-			n += int64(encodedACLSize(op.ACL) - len(old.list()))
+			n += int64(encodedACLSize(op.ACL) - len(t.acls.of(old).encoded()))
 		default:
 		}
 	}

@@ -46,6 +46,7 @@ func TestMemoryEstimateMatchesMeasuredHeap(t *testing.T) {
 		before := int64(liveHeap())
 		d := newDriver(t)
 		d.applyInBatches(x.n, func(i int) []tiers.Op { return x.opsOf(fmt.Sprintf("/znode-%08d", i)) })
+		d.history.Reset(0) // it has its own limit
 		heap, footprint := int64(liveHeap())-before, d.Footprint()
 		if footprint < heap*85/100 || footprint > heap*3/2 {
 			t.Errorf("%s: Footprint = %d, want about the %d bytes of heap", name, footprint, heap)
@@ -62,8 +63,8 @@ func TestDeletesShrinkHashTables(t *testing.T) {
 	d.applyInBatches(n, func(i int) []tiers.Op { return []tiers.Op{createSized(fmt.Sprint("/", i), 0)} })
 	d.applyInBatches(n, func(i int) []tiers.Op { return []tiers.Op{deleteAny(fmt.Sprint("/", i))} })
 	slots := len(d.lists["/"].names.marks)
-	for i := range d.znodes.live {
-		slots += len(d.znodes.live[i].marks)
+	for i := range d.znodes.packed.live {
+		slots += len(d.znodes.packed.live[i].marks)
 	}
 	if slots > (shards+1)*minShrinkSlots || d.Footprint() > 4<<10 {
 		t.Errorf("after the deletes, %d slots remain and Footprint = %d, want both to be small",
@@ -79,7 +80,7 @@ func TestRestoreSharesUnchangedZnodes(t *testing.T) {
 	if err := d.Restore(bytes.NewReader(raw)); err != nil {
 		t.Fatal(err)
 	}
-	if after, _ := d.znodes.get("/a"); &after[0] != &before[0] {
+	if after, _ := d.znodes.get("/a"); &after.packed[0] != &before.packed[0] {
 		t.Error("Restore copied a znode that the tree already held")
 	}
 }

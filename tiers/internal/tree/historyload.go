@@ -34,12 +34,12 @@ func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool
 		l.past = &pathHistory{current: now, bytes: pastBytes + int64(len(path))}
 		l.missing = int(n)
 	case recordFormer:
-		f := packedRevision(bytes.Clone(r.bytes()))
+		f := &former{encoded: bytes.Clone(r.bytes())}
 		if r.err != nil {
 			return false
 		}
 		l.past.old = append(l.past.old, f)
-		l.past.bytes += int64(len(f)) + formerBytes
+		l.past.bytes += f.bytes()
 		l.missing--
 	case recordPasts:
 		l.ended = true

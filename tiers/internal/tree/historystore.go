@@ -9,9 +9,9 @@ import (
 // except for the value that weight points to.
 type pathHistory struct {
 	current revision
-	old     []packedRevision // previous versions, oldest first
-	bytes   int64            // approximate memory use
-	weight  *weights         // shared by the path's successive pathHistory values
+	old     []*former // previous versions, oldest first
+	bytes   int64     // approximate memory use
+	weight  *weights  // shared by the path's successive pathHistory values
 }
 
 const (
@@ -23,7 +23,7 @@ const (
 func (p *pathHistory) replaced(i int) int64 {
 	i++
 	if i < len(p.old) {
-		return p.old[i].at()
+		return p.old[i].encoded.at()
 	}
 	return p.current.at
 }
@@ -100,7 +100,7 @@ func (s *historyStore) shorten(path string, p *pathHistory, n int) {
 	}
 	q := &pathHistory{current: p.current, old: slices.Clone(p.old[n:]), bytes: p.bytes}
 	for _, f := range p.old[:n] {
-		q.bytes -= int64(len(f)) + formerBytes
+		q.bytes -= f.bytes()
 	}
 	s.put(path, q)
 }

@@ -32,7 +32,7 @@ var (
 type Journal struct {
 	t *Tree
 	// The following fields are guarded by Tree.mu.
-	undo  []entry[string, packed] // previous states in the order of the changes; nil if created
+	undo  []entry[string, stored] // previous states in the order of the changes; zero if created
 	marks []journalMark
 	bytes int
 }
@@ -57,9 +57,9 @@ func (t *Tree) OpenJournal() *Journal {
 	return j
 }
 
-func (j *Journal) record(path string, old packed) {
-	if j.reserve(len(path) + len(old)) {
-		j.undo = append(j.undo, entry[string, packed]{old, path})
+func (j *Journal) record(path string, old stored) {
+	if j.reserve(len(path) + old.encodedLen()) {
+		j.undo = append(j.undo, entry[string, stored]{old, path})
 	}
 }
 
@@ -101,7 +101,7 @@ type Listing struct {
 	// Checksum has its Znodes part recomputed from the stored data. It is the sum of BucketSums.
 	Checksum   Checksum
 	BucketSums [Buckets]uint64
-	buckets    [Buckets][]entry[string, packed]
+	buckets    [Buckets][]entry[string, stored]
 }
 
 // List returns the znodes as of a log index that the tree has applied. It holds the tree's read
@@ -110,35 +110,32 @@ func (j *Journal) List(index uint64) (*Listing, error) {
 	t, l := j.t, new(Listing)
 	for i := range l.buckets {
 		t.mu.RLock()
-		l.buckets[i] = make([]entry[string, packed], 0, t.znodes.live[i].size)
-		t.znodes.eachInShard(i, func(path string, p packed) {
-			l.buckets[i] = append(l.buckets[i], entry[string, packed]{p, path})
-		})
+		l.buckets[i] = t.znodes.appendShard(nil, i)
 		t.mu.RUnlock()
 	}
 	undo, sum, err := j.since(index)
 	if err != nil {
 		return nil, err
 	}
-	previous := make(map[string]packed)
+	previous := make(map[string]stored)
 	for _, e := range slices.Backward(undo) {
 		previous[e.key] = e.value
 	}
 	for i := range l.buckets {
-		l.buckets[i] = slices.DeleteFunc(l.buckets[i], func(e entry[string, packed]) bool {
+		l.buckets[i] = slices.DeleteFunc(l.buckets[i], func(e entry[string, stored]) bool {
 			_, changed := previous[e.key]
 			return changed
 		})
 	}
 	for path, p := range previous {
-		if i := hashString(path) % Buckets; p != nil {
-			l.buckets[i] = append(l.buckets[i], entry[string, packed]{p, path})
+		if i := hashString(path) % Buckets; p.exists() {
+			l.buckets[i] = append(l.buckets[i], entry[string, stored]{p, path})
 		}
 	}
 	l.Checksum = Checksum{Sessions: sum.Sessions, Metadata: sum.Metadata}
 	for i, bucket := range l.buckets {
 		for _, e := range bucket {
-			l.BucketSums[i] += mix(xxhash.Sum64String(e.key) + xxhash.Sum64(e.value))
+			l.BucketSums[i] += mix(xxhash.Sum64String(e.key) + e.value.digest())
 		}
 		l.Checksum.Znodes += l.BucketSums[i]
 	}
@@ -146,7 +143,7 @@ func (j *Journal) List(index uint64) (*Listing, error) {
 }
 
 // since returns the changes after a log index, and the checksum at that index.
-func (j *Journal) since(index uint64) ([]entry[string, packed], Checksum, error) {
+func (j *Journal) since(index uint64) ([]entry[string, stored], Checksum, error) {
 	j.t.mu.RLock()
 	defer j.t.mu.RUnlock()
 	i := slices.IndexFunc(j.marks, func(m journalMark) bool { return m.index == index })
@@ -181,10 +178,10 @@ func (l *Listing) Bucket(i int) []ZnodeDigest {
 	digests := make([]ZnodeDigest, len(l.buckets[i]))
 	for n, e := range l.buckets[i] {
 		var z state
-		acl := e.value.unpack(&z)
+		e.value.unpack(&z)
 		digests[n] = ZnodeDigest{
 			Path: e.key, PathHash: xxhash.Sum64String(e.key), DataHash: xxhash.Sum64(z.data),
-			ACLHash: xxhash.Sum64(acl), Hash: xxhash.Sum64(e.value),
+			ACLHash: xxhash.Sum64String(e.value.encodedACL()), Hash: e.value.digest(),
 			Mzxid: z.mzxid, Version: z.version, Size: len(z.data),
 		}
 		if len(e.key) > maxListedPath {

@@ -38,7 +38,7 @@ func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 // expiry.
 func (l *lossTracker) recordRemoved(c *changes) {
 	for i := range c.undo {
-		if x := &c.undo[i]; !x.session && x.old != nil && !c.exists(x.path) {
+		if x := &c.undo[i]; !x.session && x.old.exists() && !c.exists(x.path) {
 			var z state
 			c.unpack(x.path, x.old, &z)
 			l.record(c.content, x.path, &z)

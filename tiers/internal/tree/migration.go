@@ -34,11 +34,12 @@ func (b *Builder) Put(path string, z *migration.Znode) {
 	case z.TTL != 0:
 		s.kind, s.ttl = expiring, z.TTL
 	}
-	b.t.znodes.put(path, s.pack(b.t.acls.keyOf(b.t.acls.intern(z.ACL))))
+	s.acl = b.t.acls.intern(z.ACL)
+	b.t.znodes.put(path, s.store())
 }
 
 // Remove implements migration.Builder.
-func (b *Builder) Remove(path string) { b.t.znodes.remove(path) }
+func (b *Builder) Remove(path string) { b.t.znodes.put(path, stored{}) }
 
 // Tree returns the initial state of the imported cluster c. The result is usable only for taking a
 // snapshot. Members are numbered from 1 in the order of c.Members, and the imported sessions are
@@ -61,18 +62,16 @@ func (b *Builder) Tree(c *migration.Cluster, live migration.Sessions, settings [
 
 // setConfig sets the content of ConfigPath. As in ZooKeeper, its mzxid is the version in that text.
 func (b *Builder) setConfig(text string) {
-	p, ok := b.t.znodes.get(ConfigPath)
-	if !ok {
+	z := b.t.znode(ConfigPath)
+	if z == nil {
 		return // loading the snapshot reports it
 	}
-	var z state
-	list := p.unpack(&z)
 	z.data, z.version, z.mzxid = []byte(text), 0, 0
 	if _, hex, found := strings.Cut(text, "\nversion="); found {
 		version, _ := strconv.ParseInt(hex, 16, 64) // 0 is the version of a static configuration
 		z.version, z.mzxid = -1, tiers.Zxid(version)
 	}
-	b.t.znodes.put(ConfigPath, z.pack(string(list)))
+	b.t.znodes.put(ConfigPath, z.store())
 }
 
 // Verify returns an error if a snapshot of the znodes and the given sessions cannot be loaded.
@@ -112,20 +111,17 @@ func Export(t *Tree) *migration.Export {
 	}
 	x.Unordered = func(yield func(string, *migration.Znode) bool) {
 		var z migration.Znode
-		var batch []entry[string, packed]
+		var batch []entry[string, stored]
 		for shard := range shards {
-			batch = batch[:0]
-			t.znodes.eachInShard(shard, func(path string, p packed) {
-				batch = append(batch, entry[string, packed]{key: path, value: p})
-			})
+			batch = t.znodes.appendShard(batch[:0], shard)
 			touched := 0
 			for i := range batch { // lets the CPU load many znodes in parallel; see walk
 				touched += batch[i].value.touch()
 			}
 			runtime.KeepAlive(touched)
 			for i := range batch {
-				var s state
-				s.acl = t.acls.get(batch[i].value.unpack(&s))
+				s := state{acl: t.acls.of(batch[i].value)}
+				batch[i].value.unpack(&s)
 				if convert(&s, &z) && !yield(batch[i].key, &z) {
 					return
 				}

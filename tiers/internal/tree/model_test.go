@@ -511,6 +511,7 @@ func (m *model) compare(t *testing.T, tr *Tree, when string) {
 	for _, z := range m.znodes {
 		lists[fmt.Sprint(z.acl)] = true
 	}
+	delete(lists, fmt.Sprint(tiers.OpenACL))
 	if len(tr.acls.used) != len(lists) {
 		t.Fatalf("%s: %d interned ACLs, want %d", when, len(tr.acls.used), len(lists))
 	}

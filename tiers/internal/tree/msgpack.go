@@ -76,7 +76,12 @@ func appendBytes(b, v []byte) []byte {
 	if v == nil {
 		return appendNil(b)
 	}
-	switch n := len(v); {
+	return append(appendBytesHeader(b, len(v)), v...)
+}
+
+// appendBytesHeader appends the header of a byte string of length n.
+func appendBytesHeader(b []byte, n int) []byte {
+	switch {
 	case n <= math.MaxUint8:
 		b = append(b, 0xc4, byte(n))
 	case n <= math.MaxUint16:
@@ -84,7 +89,7 @@ func appendBytes(b, v []byte) []byte {
 	default:
 		b = binary.BigEndian.AppendUint32(append(b, 0xc6), uint32(n))
 	}
-	return append(b, v...)
+	return b
 }
 
 var errMalformed = errors.New("malformed msgpack")

@@ -80,7 +80,7 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 	p := &c.parent
 	if access.Inherits(op) {
 		c.list = p.acl.Inherited(op.Inherit, a.txn.Caller)
-	} else if a.level >= aclinherit.MinLevel && p.acl != a.acls.open && a.exists(aclinherit.Path) {
+	} else if a.level >= aclinherit.MinLevel && p.acl != openACL && a.exists(aclinherit.Path) {
 		if how := aclinherit.Implied(op); how != tiers.InheritNone {
 			c.list = p.acl.Inherited(how, a.txn.Caller)
 		}
@@ -184,10 +184,10 @@ func (a *txnApplier) delete(op *tiers.Op) error {
 func (a *txnApplier) target(
 	op *tiers.Op, z *state,
 ) (at cursor[string, packed], list []tiers.ACL, err error) {
-	at = a.znodes.locate(op.Path, a.hint)
+	at = a.znodes.packed.locate(op.Path, a.hint)
 	there := at.entry != nil
 	if there {
-		a.unpack(op.Path, at.value, z)
+		a.unpack(op.Path, a.znodes.complete(at.key, at.value), z)
 	}
 	if !there || op.Kind == tiers.OpSetACL { // the path of an existing znode is valid
 		if list, err = wellFormed(op, a.txn.Caller); err != nil {

@@ -24,13 +24,25 @@ const (
 	flagListed = 1 << 3 // the znode has an ACL other than the open one
 	// flagImplicit marks an implicit parent, whose kind is plain. It is used only from Level3.
 	flagImplicit = 1 << 4
+	// flagSplit marks an encoding without ACL and data; see stored. Snapshots never contain it.
+	flagSplit = 1 << 7
 )
 
 // pack encodes z with the encoded ACL list, which is empty for the open ACL. Afterwards z.data
 // aliases the result.
 func (z *state) pack(list string) packed {
 	var room [256]byte
-	b := append(room[:0], byte(z.kind))
+	head := z.appendHead(room[:0], list)
+	p := newPacked(head, z.data)
+	if z.data != nil {
+		z.data = p[len(head):len(p):len(p)]
+	}
+	return p
+}
+
+// appendHead appends everything but the data to b, which must be empty.
+func (z *state) appendHead(b []byte, list string) []byte {
+	b = append(b, byte(z.kind))
 	if z.data == nil {
 		b[0] |= flagNull
 	}
@@ -57,11 +69,7 @@ func (z *state) pack(list string) packed {
 		b = binary.AppendUvarint(b, uint64(z.ttl))
 	default:
 	}
-	p := newPacked(b, z.data)
-	if z.data != nil {
-		z.data = p[len(b):len(p):len(p)]
-	}
-	return p
+	return b
 }
 
 // unpack decodes all fields except acl and kids into z. It returns the encoded ACL, or nil for the
@@ -87,7 +95,7 @@ func (p packed) unpack(z *state) (list []byte) {
 		z.ttl = time.Duration(varint(&b))
 	default:
 	}
-	if p[0]&flagNull == 0 {
+	if p[0]&(flagNull|flagSplit) == 0 {
 		z.data = b[:size:size]
 	}
 	return list
@@ -155,6 +163,9 @@ func (p packed) owner() tiers.SessionID {
 
 func (p packed) kind() kind { return kind(p[0] & flagKind) }
 
+// isSplit reports whether p belongs to a split state. It is false if p is nil.
+func (p packed) isSplit() bool { return p != nil && p[0]&flagSplit != 0 }
+
 // touch reads the first and last byte of p to prefetch it into the CPU cache. The last byte is that
 // of the cached hash, if there is one; see minCachedHash.
 func (p packed) touch() int { return int(p[0]) + int(p[:cap(p)][cap(p)-1]) }
@@ -165,7 +176,7 @@ func (p packed) size() int {
 	return int(varint(&b))
 }
 
-// list returns the encoded ACL, or nil for the open ACL.
+// list returns the encoded ACL of a contiguous state, or nil for the open ACL.
 func (p packed) list() []byte {
 	if p[0]&flagListed == 0 {
 		return nil

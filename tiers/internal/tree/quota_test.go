@@ -282,7 +282,7 @@ func TestSubtreeTotalsMatchRecount(t *testing.T) {
 				data int64
 			}
 			want := make(map[string]sum)
-			x.znodes.each(func(path string, p packed) bool {
+			x.znodes.each(func(path string, p stored) bool {
 				for up := path; up != "/"; {
 					up = tiers.ParentPath(up)
 					s := want[up]

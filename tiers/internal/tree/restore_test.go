@@ -107,7 +107,7 @@ func TestRestoreRejectsInvalidSnapshots(t *testing.T) {
 		for _, c := range change {
 			c(s)
 		}
-		return appendZnode(nil, path, s.pack(""))
+		return appendZnode(nil, path, stored{packed: s.pack("")})
 	}
 	head := append(recordOf(recordHead, 5, 6), 0xc0)
 	roots := [][]byte{z("/"), z("/zookeeper"), z("/zookeeper/config"), z("/zookeeper/quota")}

@@ -130,6 +130,7 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 	config := old.znode(ConfigPath)
 	config.acl = c.acls.intern(config.acl.Entries)
 	c.set(ConfigPath, config)
+	c.acls.sweep()
 }
 
 // inheritHistories carries the version histories of the running tree over to the restored state c,
@@ -153,13 +154,13 @@ func (c *changes) inheritHistories(old *content) {
 		}
 		return true
 	})
-	old.znodes.each(func(path string, was packed) bool {
+	old.znodes.each(func(path string, was stored) bool {
 		c.trackChange(path, was)
 		return true
 	})
 	old.pasts.all.each(func(path string, _ *pathHistory) bool {
 		if !old.exists(path) && c.exists(path) {
-			c.trackChange(path, nil)
+			c.trackChange(path, stored{})
 		}
 		return true
 	})
@@ -170,7 +171,7 @@ func (c *changes) inheritHistories(old *content) {
 
 // updateAll lets f modify every znode. f must not change a znode's data, ACL or kind.
 func (c *content) updateAll(f func(path string, z *state)) {
-	c.znodes.each(func(path string, p packed) bool {
+	c.znodes.each(func(path string, p stored) bool {
 		var z state
 		c.unpack(path, p, &z)
 		f(path, &z)
@@ -178,11 +179,12 @@ func (c *content) updateAll(f func(path string, z *state)) {
 		if z.creates == 0 && z.kids.len() > 0 && !isReserved(path) && c.level >= Level6 {
 			z.creates = 1
 		}
-		now := z.pack(c.acls.keyOf(z.acl))
-		if !bytes.Equal(now, p) { // otherwise keep p, which may be shared; see decoder.base
+		now := z.store()
+		if !now.equal(p) { // otherwise keep p, which may be shared; see decoder.base
 			c.znodes.put(path, now)
 			c.updateChecksum(path, p, now)
-			c.trackCandidate(path, p, now)
+			c.hashDeferred() // now, because the next checkpoint blocks readers
+			c.trackCandidate(path, p.packed, now.packed)
 			c.znodeBytes += znodeFootprint(path, now) - znodeFootprint(path, p)
 		}
 		return true

@@ -74,7 +74,7 @@ func checkCountersAdvance(t *testing.T, now, old *content) {
 		t.Errorf("%d sessions and %d ephemerals remain, want none",
 			now.sessions.live.size, now.ephemerals)
 	}
-	now.znodes.each(func(path string, _ packed) bool {
+	now.znodes.each(func(path string, _ stored) bool {
 		z, w := now.znode(path), old.znode(path)
 		if z.kind == ephemeral {
 			t.Errorf("%s is ephemeral, want no ephemeral znodes", path)
@@ -134,7 +134,7 @@ func TestBackupRestoreAdvancesCountersBeyondBackupAndCurrentState(t *testing.T) 
 			string(tr.Key()) != "secret" || string(tr.znode(ConfigPath).data) != config {
 			t.Error("the restore changed the write positions, members, key or config znode, want them kept")
 		}
-		saved.znodes.each(func(path string, _ packed) bool {
+		saved.znodes.each(func(path string, _ stored) bool {
 			z := saved.znode(path)
 			switch is := tr.znode(path); {
 			case z.kind == ephemeral || path == ConfigPath:
@@ -269,7 +269,7 @@ func TestNewClusterResetsMembersAndAdvancesCounters(t *testing.T) {
 		if n := tr.Register("c", [16]byte{3}); n < 2+minMemberGap+1 {
 			t.Errorf("Register = %d, want at least %d", n, 2+minMemberGap+1)
 		}
-		tr.znodes.each(func(path string, _ packed) bool {
+		tr.znodes.each(func(path string, _ stored) bool {
 			z := tr.znode(path)
 			if was := old.znode(path); z.kind == container && was.creates == 0 && z.creates != 0 {
 				t.Errorf("unused container %s has a nonzero create count, which makes it due for deletion",

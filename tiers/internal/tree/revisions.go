@@ -16,7 +16,7 @@ type historyView struct {
 	now    revision
 	data   []byte       // data of the current version
 	acl    *access.List // the znode's ACL; nil if the znode is deleted
-	old    []packedRevision
+	old    []*former
 	caller []tiers.Identity
 
 	readable  bool // the current rules let the caller read the path
@@ -101,14 +101,12 @@ func (s *historyView) listOf(r *revision, present bool) *access.List {
 	case present && s.acl != nil:
 		return s.acl
 	case r.list == "":
-		return openList
+		return openACL.List
 	case r.list != s.list:
 		s.list, s.of = r.list, access.New((&reader{b: []byte(r.list)}).acl())
 	}
 	return s.of
 }
-
-var openList = access.New(tiers.OpenACL)
 
 // mayRead reports whether the caller may read version r. Permission to create a deleted znode
 // reveals only the deletion, which has no data, and whose number a release or a conditional write

@@ -95,26 +95,28 @@ func (l *loader) skipRecord(r *reader, kind uint64) bool {
 
 // scanZnode decodes a znode record whose kind has already been read. The result's data aliases r.
 func (l *loader) scanZnode(r *reader, kind uint64) (*backupscan.Znode, error) {
-	var found decodedZnode
+	var path string
+	var p packed
 	if kind == recordOldZnode {
-		found = l.own.oldZnodeOf(r)
+		old := l.own.oldZnodeOf(r)
+		path, p = old.path, old.state.packed
 	} else {
-		found.path, found.state = r.string(), r.bytes() // znodeOf would copy the data
+		path, p = r.string(), r.bytes() // znodeOf would copy the data
 	}
-	if r.err != nil || !migration.ValidPath(found.path) || !found.state.valid(l.own.isACL) {
+	if r.err != nil || !migration.ValidPath(path) || !p.valid(l.own.isACL) {
 		return nil, fmt.Errorf("%w: the snapshot's record of znode %.200q is invalid", ErrCorrupt,
-			found.path)
+			path)
 	}
 	l.tally.znodes++
 	var z state
 	acl := tiers.OpenACL
-	if list := found.state.unpack(&z); list != nil {
+	if list := p.unpack(&z); list != nil {
 		acl = (&reader{b: list}).acl()
 	}
 	stat := z.stat()
 	stat.Cversion = 0
 	return &backupscan.Znode{
-		Path: found.path, Data: z.data, ACL: acl, Stat: stat,
+		Path: path, Data: z.data, ACL: acl, Stat: stat,
 		Container: z.kind == container, Implicit: z.implicit, TTL: z.ttl, Counter: z.creates,
 	}, nil
 }

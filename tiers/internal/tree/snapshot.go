@@ -82,7 +82,7 @@ type Snapshot struct {
 	head     []byte // records of the small tables, encoded by Tree.Snapshot
 	heads    int
 	tally    tally
-	znodes   *table[string, packed] // retained here, because Restore replaces the tree's tables
+	znodes   *znodeTable // retained here, because Restore replaces the tree's tables
 	sessions *table[tiers.SessionID, *session]
 	pasts    *table[string, *pathHistory]
 	ended    *endedSet
@@ -199,7 +199,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	}
 	c.flush(chunkBytes)
 	untouched := func(*session) int { return 0 }
-	walk(s.t, s.sessions, c, untouched, func(id tiers.SessionID, x *session) {
+	walk(s.t, s.sessions.step, s.sessions.hash, c, untouched, func(id tiers.SessionID, x *session) {
 		s.tally.sessions++
 		c.add(appendSession(c.buf, id, x))
 		if x.terminating {
@@ -214,10 +214,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		return c.err == nil
 	})
 	s.writeOutcomes(c)
-	walk(s.t, s.znodes, c, packed.touch, func(path string, p packed) {
-		s.tally.znodes++
-		c.add(appendZnode(c.buf, path, p))
-	})
+	s.writeZnodes(c)
 	c.flush(0)
 	if s.level > FirstLevel {
 		s.writePasts(c)
@@ -233,6 +230,22 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		return c.n, fmt.Errorf("tree: write a snapshot: %w", c.err)
 	}
 	return c.n, nil
+}
+
+// writeZnodes writes all znodes in their contiguous encoding.
+func (s *Snapshot) writeZnodes(c *chunker) {
+	bodies := make(map[string]*body)
+	step := func(to []entry[string, packed]) ([]entry[string, packed], bool) {
+		return s.znodes.step(to, bodies)
+	}
+	walk(s.t, step, hashString, c, packed.touch, func(path string, p packed) {
+		z := stored{packed: p}
+		if p.isSplit() {
+			z.body = bodies[path]
+		}
+		s.tally.znodes++
+		c.add(appendZnode(c.buf, path, z))
+	})
 }
 
 // writeOutcomes writes the window of recent transaction outcomes, oldest first.
@@ -261,7 +274,7 @@ func (s *Snapshot) writePasts(c *chunker) {
 	var room []byte
 	all, formers := uint64(0), uint64(0)
 	untouched := func(*pathHistory) int { return 0 }
-	walk(s.t, s.pasts, c, untouched, func(path string, p *pathHistory) {
+	walk(s.t, s.pasts.step, s.pasts.hash, c, untouched, func(path string, p *pathHistory) {
 		all++
 		room = p.current.pack(room[:0], "")
 		b := appendUint(appendArray(c.buf, recordFields[recordPast]), recordPast)
@@ -269,7 +282,7 @@ func (s *Snapshot) writePasts(c *chunker) {
 		for _, f := range p.old {
 			formers++
 			b := appendUint(appendArray(c.buf, recordFields[recordFormer]), recordFormer)
-			c.add(appendBytes(b, f))
+			c.add(f.appendTo(appendBytesHeader(b, f.encodedLen())))
 		}
 	})
 	b := appendUint(appendArray(c.buf, recordFields[recordPasts]), recordPasts)
@@ -298,9 +311,9 @@ func appendSession(b []byte, id tiers.SessionID, s *session) []byte {
 	return b
 }
 
-func appendZnode(b []byte, path string, p packed) []byte {
+func appendZnode(b []byte, path string, s stored) []byte {
 	b = appendUint(appendArray(b, recordFields[recordZnode]), recordZnode)
-	return appendBytes(appendString(b, path), p)
+	return s.appendTo(appendBytesHeader(appendString(b, path), s.encodedLen()))
 }
 
 // walk encodes the entries of a table as they were when the snapshot was taken, in hash order. It
@@ -310,17 +323,18 @@ func appendZnode(b []byte, path string, p packed) []byte {
 // Most of the time is spent on cache misses. touch reads a few bytes of a value, and calling it in
 // a tight loop lets the CPU load many values in parallel.
 func walk[K cmp.Ordered, V any](
-	t *Tree, x *table[K, V], c *chunker, touch func(V) int, encode func(K, V),
+	t *Tree, step func([]entry[K, V]) ([]entry[K, V], bool), hash func(K) uint32,
+	c *chunker, touch func(V) int, encode func(K, V),
 ) {
 	var es []entry[K, V]
 	var order []uint64 // hash in the high 32 bits, index into es in the low 32 bits
 	for more := true; more && c.err == nil; {
 		t.mu.RLock()
-		es, more = x.step(es[:0])
+		es, more = step(es[:0])
 		t.mu.RUnlock()
 		order = order[:0]
 		for i := range es {
-			order = append(order, uint64(x.hash(es[i].key))<<32|uint64(i))
+			order = append(order, uint64(hash(es[i].key))<<32|uint64(i))
 		}
 		for i := range es {
 			c.touched += touch(es[i].value)

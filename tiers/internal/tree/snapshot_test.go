@@ -293,7 +293,7 @@ func TestSnapshotIsWrittenOnce(t *testing.T) {
 	if _, err := s.WriteTo(io.Discard); err == nil {
 		t.Error("WriteTo after Release succeeded, want an error")
 	}
-	if d.znodes.walking || d.sessions.live.walking {
+	if d.znodes.packed.walking || d.sessions.live.walking {
 		t.Error("a table walk is still active after Release")
 	}
 }

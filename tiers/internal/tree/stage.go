@@ -55,7 +55,7 @@ func (x *staging) drop() {
 // applyStep loads the part of a backup that one log entry carries. It returns the complete state
 // after the last part, and nil before. On error, it discards what was loaded for that restore. It
 // returns the same errors as Tree.Stage. base holds the tree's current znodes.
-func (x *staging) applyStep(s *Stage, base *table[string, packed]) (*content, error) {
+func (x *staging) applyStep(s *Stage, base *znodeTable) (*content, error) {
 	if s.Step == 0 {
 		x.id, x.next, x.loader = s.ID, 0, newLoader()
 		x.on.Store(true)

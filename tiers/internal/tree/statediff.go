@@ -1,7 +1,6 @@
 package tree
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 
@@ -122,15 +121,15 @@ func (d *stateDiff) comparePath(path string) (before, now *state) {
 	d.scratch = [2]state{}
 	p, _ := d.old.znodes.get(path)
 	q, _ := d.now.znodes.get(path)
-	if p != nil {
+	if p.exists() {
 		before = &d.scratch[0]
 		d.old.unpack(path, p, before)
 	}
-	if q != nil {
+	if q.exists() {
 		now = &d.scratch[1]
 		d.now.unpack(path, q, now)
 	}
-	if bytes.Equal(p, q) {
+	if p.equal(q) {
 		return before, now
 	}
 	m := pathEvents{path: path}

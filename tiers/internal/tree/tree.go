@@ -62,7 +62,7 @@ type content struct {
 	key      []byte     // the cluster's secret
 	level    Level
 	settings []byte // see Settings
-	znodes   *table[string, packed]
+	znodes   *znodeTable
 	sessions sessions
 	members  map[uint32]Member // small enough to copy for each snapshot
 	writes   writes
@@ -79,6 +79,8 @@ type content struct {
 	ephemerals  int
 	znodeSum    uint64 // see checksum
 	clusterHash uint64 // see rehashCluster
+	// unhashed holds the split states that znodeSum still omits; see updateChecksum.
+	unhashed map[string]stored
 	// registry lists the members by number. rehashCluster replaces it, and it is never modified.
 	registry []numberedMember
 
@@ -96,7 +98,7 @@ type Member struct {
 
 func newContent() content {
 	return content{
-		znodes:   newTable[string, packed](hashString),
+		znodes:   newZnodeTable(),
 		sessions: newSessions(),
 		members:  make(map[uint32]Member),
 		writes:   newWrites(),
@@ -116,10 +118,10 @@ func New() *Tree {
 	t.writes.outcomes.whole = true
 	anyone := tiers.Identity{Scheme: "world", ID: "anyone"}
 	readOnly := []tiers.ACL{{Perms: tiers.PermRead, Who: anyone}}
-	t.set("/", &state{data: []byte{}, acl: t.acls.open})
-	t.set("/zookeeper", &state{data: []byte{}, acl: t.acls.open})
+	t.set("/", &state{data: []byte{}, acl: openACL})
+	t.set("/zookeeper", &state{data: []byte{}, acl: openACL})
 	t.set(ConfigPath, &state{data: []byte{}, acl: t.acls.intern(readOnly), aversion: -1})
-	t.set("/zookeeper/quota", &state{data: []byte{}, acl: t.acls.open})
+	t.set("/zookeeper/quota", &state{data: []byte{}, acl: openACL})
 	t.rehashCluster()
 	return t
 }
@@ -238,7 +240,7 @@ func (t *Tree) Stats() Stats {
 
 func (c *content) stats() Stats {
 	return Stats{
-		Znodes: c.znodes.size, Ephemerals: c.ephemerals,
+		Znodes: c.znodes.packed.size, Ephemerals: c.ephemerals,
 		Sessions: c.sessions.live.size, DataBytes: c.dataBytes,
 		Versions: c.pasts.versions, PastBytes: c.pasts.bytes,
 	}

@@ -27,6 +27,9 @@ type state struct {
 	kids  *children // current children, or nil if there never were any; guarded by Tree.mu
 	owner tiers.SessionID
 	ttl   time.Duration // set only for TTL znodes
+	// immutable is the start of the large data with which the state was unpacked. While data still
+	// starts there, the next state can share it.
+	immutable *byte
 
 	czxid, mzxid, pzxid tiers.Zxid
 	ctime, mtime        int64
@@ -66,13 +69,14 @@ func (c *content) lookup(path string, z *state) *state {
 
 // exists reports whether there is a znode at path.
 func (c *content) exists(path string) bool {
-	_, there := c.znodes.get(path)
+	_, there := c.znodes.packed.get(path)
 	return there
 }
 
-// unpack decodes p, the packed state of path, into z and resolves its ACL and children.
-func (c *content) unpack(path string, p packed, z *state) {
-	z.acl = c.acls.get(p.unpack(z))
+// unpack decodes p, the state of path, into z and resolves its ACL and children.
+func (c *content) unpack(path string, p stored, z *state) {
+	p.unpack(z)
+	z.acl = c.acls.of(p)
 	if z.creates != 0 || isReserved(path) {
 		z.kids = c.lists[path]
 	}
@@ -80,45 +84,41 @@ func (c *content) unpack(path string, p packed, z *state) {
 
 // set stores the znode at path, or deletes it if the new state is nil, and returns the previous
 // state. Afterwards the new state's data aliases the tree's copy and must not be modified.
-func (c *content) set(path string, now *state) (old packed) {
+func (c *content) set(path string, now *state) (old stored) {
 	if now == nil {
-		return c.put(path, nil)
+		return c.put(path, stored{})
 	}
-	return c.put(path, now.pack(c.acls.keyOf(now.acl)))
+	return c.put(path, now.store())
 }
 
-// put stores a packed znode at path, or deletes the znode if the new value is nil. It updates all
-// derived state, such as child sets, session ownership and counters.
-func (c *content) put(path string, now packed) (old packed) {
-	if now != nil {
-		old, _ = c.znodes.put(path, now)
-	} else {
-		old, _ = c.znodes.remove(path)
-	}
+// put stores a state at path, or deletes the znode if the new state is zero. It updates all derived
+// state, such as child sets, session ownership and counters.
+func (c *content) put(path string, now stored) (old stored) {
+	old = c.znodes.put(path, now)
 	c.updateDerived(path, old, now)
 	return old
 }
 
-// updateDerived updates the indexes and totals after the znode at path has changed. old is nil if
-// the znode was created, and now is nil if it was deleted.
-func (c *content) updateDerived(path string, old, now packed) {
+// updateDerived updates the indexes and totals after the znode at path has changed. old is zero if
+// the znode was created, and now is zero if it was deleted.
+func (c *content) updateDerived(path string, old, now stored) {
 	c.updateChecksum(path, old, now)
-	c.trackCandidate(path, old, now)
+	c.trackCandidate(path, old.packed, now.packed)
+	c.acls.replace(old, now)
 	c.znodeBytes += znodeFootprint(path, now) - znodeFootprint(path, old)
-	if now != nil {
-		c.acls.acquire(c.acls.get(now.list()))
+	if now.exists() {
 		c.dataBytes += int64(now.size())
 	}
-	if old != nil {
-		c.acls.release(c.acls.get(old.list()))
+	if old.exists() {
 		c.dataBytes -= int64(old.size())
 	}
+
 	switch {
-	case old == nil && now != nil:
-		c.index(path, now)
-	case old != nil && now == nil:
-		c.unindex(path, old)
-	case old != nil && path != "/":
+	case !old.exists() && now.exists():
+		c.index(path, now.packed)
+	case old.exists() && !now.exists():
+		c.unindex(path, old.packed)
+	case old.exists() && path != "/":
 		if more := now.size() - old.size(); more != 0 {
 			c.siblings(path).count(0, int64(more))
 		}
@@ -168,11 +168,11 @@ func (c *content) siblings(path string) *children {
 	parent := tiers.ParentPath(path)
 	l := c.lists[parent]
 	if l == nil {
-		l = newChildren(nil, c.znodes.seed)
+		l = newChildren(nil, c.znodes.packed.seed)
 		if parent != "/" {
 			l.up = c.siblings(parent)
 		}
-		c.lists[parent] = l
+		c.lists[c.znodes.key(parent)] = l // parent would retain the path of this child
 	}
 	return l
 }
