@@ -12,7 +12,7 @@ import (
 // Outcome determines the result of a write to the replicated tree whose response was lost. The id
 // comes from the [tiers.UnknownOutcomeError] that the write returned. The write was applied (the
 // outcome has its zxid and first created path), failed, was never applied, or is forgotten because
-// it is older than the cluster's last 65,536 writes.
+// it is older than the cluster's last 65,536 writes, or than the last 31 MiB of their paths.
 //
 // The result is final: if the write has not been applied yet, Outcome ensures that it never will
 // be, even if it is still queued somewhere. Outcome may be called on any member, even after an

@@ -93,7 +93,7 @@ type Outcome struct {
 	Time time.Time // when the transaction was decided, by the leader's clock
 	// Path is the result of the transaction's first create, including any sequence number. Without
 	// a create, it is the path of the first setData that created its znode; see [AutoCreate]. For a
-	// failed transaction, it is the path of the operation that failed.
+	// failed transaction, it is the first KiB of the path of the operation that failed.
 	Path string
 	Op   int   // index of the operation that failed
 	Err  error // for FateFailed, the cause: one of this package's errors

@@ -287,11 +287,10 @@ func (l *loader) outcome(r *reader) (ok bool) {
 	code, op := r.uint(), r.uint()
 	window := &l.writes.outcomes
 	if r.err != nil || code >= uint64(len(outcomeErrors)) || op > math.MaxUint16 ||
-		len(window.chunks) > outcomesKept/outcomeChunk+1 {
+		window.size == outcomesKept+outcomeChunk {
 		return false
 	}
 	o.code, o.op = outcomeCode(code), uint16(op)
-	base := window.base
-	window.add(o, false)
-	return window.base == base // fail if the snapshot has more outcomes than the window holds
+	window.add(o, false) // evicts outcomes if an earlier release kept longer paths
+	return true
 }

@@ -45,7 +45,7 @@ const (
 	recordStanding           // member, rank; follows the member's record unless RankOwn
 	recordStart              // member, earlier incarnation, its last number; oldest first
 	recordPromise            // a blocked write: member, incarnation, number, session, request
-	recordWindow             // number of evicted outcomes, 1 if that number is exact
+	recordWindow             // outcomes.base, 1 if outcomes.whole
 	recordOutcome            // member, incarnation, number, session, request, zxid, at, path, code, op
 	recordZnode              // path, packed state
 	recordLevel              // level, settings; follows the head above FirstLevel

@@ -3,19 +3,32 @@ package tree
 import (
 	"errors"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// The tree retains the outcomes of at least the last outcomesKept transactions, in log order. They
-// are stored in chunks, and the oldest chunk is evicted as a whole. Chunk boundaries depend only on
-// the total number of transactions, so every member evicts the same outcomes at the same entry.
+// The tree retains the outcomes of recent transactions in log order, within two limits:
+//
+//   - When it has outcomesKept+outcomeChunk outcomes, it evicts outcomeChunk of them.
+//   - When their paths exceed maxOutcomePaths, it evicts outcomes until evictedOutcomePaths are free.
+//
+// It always evicts the oldest. A lookup relies on that: it reports a missing write as not applied
+// only if an earlier outcome is still retained. No log entry's result depends on the outcomes, so
+// members of different releases may retain different ones.
 const (
 	outcomeChunk  = 1024
 	outcomesKept  = 64 * outcomeChunk
 	firstOutcomes = 64 // initial capacity of a new tree's first chunk
+
+	maxOutcomePaths     = 32 << 20
+	evictedOutcomePaths = 1 << 20
+	// maxFailedPath is the number of bytes that a failed outcome keeps of its path. That of a
+	// successful outcome is never shortened, because clients return it after a failover.
+	maxFailedPath = 1 << 10
 )
 
 // outcome records the result of one transaction.
@@ -35,9 +48,13 @@ type outcome struct {
 // outcomes is the sliding window of recent transaction outcomes. Its elements are immutable until
 // they are evicted.
 type outcomes struct {
-	chunks [][]outcome // all but the last have outcomeChunk elements
-	base   uint64      // number of outcomes evicted from the window
-	whole  bool        // the eviction count is exact since the tree was created
+	chunks    [][]outcome // each has at least one and at most outcomeChunk elements
+	size      int
+	pathBytes int
+	// base is 0 until an outcome is evicted. Snapshots store it, and readers require a multiple of
+	// outcomeChunk, so it counts only the evictions by number exactly.
+	base  uint64
+	whole bool // the window has existed since the tree was created
 }
 
 // outcomeCode is an index into outcomeErrors. The codes are stored in snapshots and must not
@@ -67,41 +84,77 @@ func codeOf(err error) outcomeCode {
 
 // add appends o to the window. pinned must be true while a clone of w is in use.
 func (w *outcomes) add(o outcome, pinned bool) {
-	last := len(w.chunks) - 1
-	if last < 0 || len(w.chunks[last]) == outcomeChunk {
-		next := w.nextChunk(pinned)
-		w.chunks = append(w.chunks, next)
-		last = len(w.chunks) - 1
+	if o.code != 0 {
+		o.path = failedPath(o.path)
 	}
-	w.chunks[last] = append(w.chunks[last], o)
+
+	var spare []outcome
+	if w.size == outcomesKept+outcomeChunk {
+		spare = w.evict(outcomesKept, maxOutcomePaths)
+		w.base += outcomeChunk
+	}
+	if w.size > 0 && w.pathBytes+len(o.path) > maxOutcomePaths {
+		w.evict(w.size, maxOutcomePaths-evictedOutcomePaths-len(o.path))
+		w.base = max(w.base, outcomeChunk)
+	}
+
+	switch n := len(w.chunks); {
+	case n == 0:
+		w.chunks = append(w.chunks, make([]outcome, 0, firstOutcomes))
+	case len(w.chunks[n-1]) < outcomeChunk:
+	case spare != nil && !pinned:
+		clear(spare)
+		w.chunks = append(w.chunks, spare[:0])
+	default:
+		w.chunks = append(w.chunks, make([]outcome, 0, outcomeChunk))
+	}
+	last := &w.chunks[len(w.chunks)-1]
+	*last = append(*last, o)
+	w.size++
+	w.pathBytes += len(o.path)
 }
 
-// nextChunk returns an empty chunk. If the window is full, it first evicts the oldest chunk, and
-// reuses that unless it is pinned.
-func (w *outcomes) nextChunk(pinned bool) []outcome {
-	if len(w.chunks) == 0 {
-		return make([]outcome, 0, firstOutcomes)
+// failedPath returns a copy of the beginning of path, without splitting a character.
+func failedPath(path string) string {
+	n := min(len(path), maxFailedPath)
+	for n < len(path) && n > maxFailedPath-utf8.UTFMax && !utf8.RuneStart(path[n]) {
+		n--
 	}
-	if len(w.chunks) > outcomesKept/outcomeChunk {
-		evicted := w.chunks[0]
-		w.chunks = slices.Delete(w.chunks, 0, 1)
-		w.base += outcomeChunk
-		if !pinned {
-			return evicted[:0]
+	return strings.Clone(path[:n])
+}
+
+// evict removes the oldest outcomes until the window is within both limits, or empty. It returns a
+// chunk that it has removed, if any. It modifies no chunk, because a clone may share them.
+func (w *outcomes) evict(maxSize, maxPathBytes int) (removed []outcome) {
+	for len(w.chunks) > 0 {
+		first, n := w.chunks[0], 0
+		for ; n < len(first) && (w.size > maxSize || w.pathBytes > maxPathBytes); n++ {
+			w.size--
+			w.pathBytes -= len(first[n].path)
 		}
+		if n < len(first) {
+			if n > 0 {
+				w.chunks[0] = slices.Clone(first[n:]) // the original retains the evicted paths
+			}
+			break
+		}
+		removed = first
+		w.chunks = slices.Delete(w.chunks, 0, 1)
 	}
-	return make([]outcome, 0, outcomeChunk)
+	return removed
 }
 
 // clone returns a window that shares the chunks of w. It stays valid only while all additions to w
 // are pinned.
 func (w *outcomes) clone() outcomes {
-	return outcomes{chunks: slices.Clone(w.chunks), base: w.base, whole: w.whole}
+	c := *w
+	c.chunks = slices.Clone(w.chunks)
+	return c
 }
 
 // oldest returns the oldest retained outcome, or nil if the window is empty.
 func (w *outcomes) oldest() *outcome {
-	if len(w.chunks) == 0 || len(w.chunks[0]) == 0 {
+	if len(w.chunks) == 0 {
 		return nil
 	}
 	return &w.chunks[0][0]
