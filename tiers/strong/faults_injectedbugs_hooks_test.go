@@ -77,8 +77,10 @@ func (f flaw) change(t *Tier) {
 		t.rounds.applied = new(watermark)
 		t.rounds.applied.advance(math.MaxUint64)
 	case flawEarlyAck:
-		t.enqueue = func(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending {
-			p := t.outbox.Add(txn, size, now, from)
+		t.enqueue = func(
+			txn tiers.Txn, size int, acls tree.ACLCost, now time.Time, from tree.Origin,
+		) *tiers.Pending {
+			p := t.outbox.Add(txn, size, acls, now, from)
 			ackEarly(t.tree, &txn, p)
 			return p
 		}
@@ -98,8 +100,10 @@ func (f flaw) change(t *Tier) {
 	case flawOvertake:
 		t.placeOf = func(*tiers.Pending, tiers.SessionID) (uint64, bool) { return 0, false }
 	case flawReorder:
-		t.enqueue = func(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending {
-			p := t.outbox.Add(txn, size, now, from)
+		t.enqueue = func(
+			txn tiers.Txn, size int, acls tree.ACLCost, now time.Time, from tree.Origin,
+		) *tiers.Pending {
+			p := t.outbox.Add(txn, size, acls, now, from)
 			t.outbox.SwapLast()
 			return p
 		}

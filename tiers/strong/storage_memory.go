@@ -53,17 +53,30 @@ func newMemoryMonitor(t *Tier) (*memoryMonitor, error) {
 	return m, nil
 }
 
-// checkWrite returns ErrNoSpace if txn adds data that does not fit in the budget, together with
-// this member's writes in flight.
-func (m *memoryMonitor) checkWrite(txn *tiers.Txn) error {
-	if m.budget.Cap().Bytes == 0 {
-		return nil
+// checkWrite returns the cost of the ACLs that txn stores, or ErrTooLarge if they exceed their
+// limit. It returns ErrNoSpace if txn adds data that does not fit in the budget, together with this
+// member's writes in flight.
+func (m *memoryMonitor) checkWrite(txn *tiers.Txn) (tree.ACLCost, error) {
+	if acls, ok := m.tree.RoughACLCost(txn, m.outbox.ACLs()); ok && m.surelyFits(txn, acls) {
+		return acls, nil // the usual case needs no lock
 	}
+	acls, err := m.tree.ACLCost(txn, m.outbox.ACLs())
+	if err != nil || m.surelyFits(txn, acls) {
+		return acls, err
+	}
+	return acls, m.admit(txn, acls)
+}
+
+// surelyFits reports whether txn fits in the budget even if it frees nothing.
+func (m *memoryMonitor) surelyFits(txn *tiers.Txn, acls tree.ACLCost) bool {
+	return m.budget.Cap().Bytes == 0 ||
+		m.budget.Fits(m.outbox.Growth()+tree.MaxGrowth(txn)+acls.Growth)
+}
+
+// admit implements checkWrite for a transaction that may not fit.
+func (m *memoryMonitor) admit(txn *tiers.Txn, acls tree.ACLCost) error {
 	inFlight := m.outbox.Growth()
-	if m.budget.Fits(inFlight + tree.MaxGrowth(txn)) {
-		return nil // the usual case needs no lock
-	}
-	growth := m.tree.Growth(txn)
+	growth := m.tree.Growth(txn) + acls.Growth
 	if growth <= 0 || requestsDrop(txn) {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -205,4 +206,59 @@ func TestProbeResponseReportsFullMemoryBudgetToOldFollower(t *testing.T) {
 			t.Errorf("response = %q, want the term and the reason", b)
 		}
 	})
+}
+
+func TestAdmissionCountsStoredACLs(t *testing.T) {
+	login := []tiers.Identity{{Scheme: "digest", ID: strings.Repeat("u", valueSize) + ":hash"}}
+	parent := create("/p", "", tiers.Persistent)
+	parent.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "auth"}}}
+	child := create("/p/", "", tiers.PersistentSequential)
+	child.Inherit = tiers.InheritOwned
+	for name, x := range map[string]struct {
+		limit     int64
+		txns, ops int
+		want      error
+	}{
+		"multi without a budget": {0, 1, 700, tiers.ErrTooLarge},
+		"multi":                  {testLimit, 1, 100, tiers.ErrNoSpace},
+		"pipelined creates":      {testLimit, 100, 1, tiers.ErrNoSpace},
+	} {
+		t.Run(name, func(t *testing.T) {
+			limits := derivedLimits(func(string) int64 { return x.limit })
+			runWithSimDisks(t, 3, limits, func(t *testing.T, c *faultCluster) {
+				m := c.members[1]
+				until(t, "the cluster supports inheritance", time.Minute, func() bool {
+					for _, other := range c.members {
+						_ = other.currentTier().RaiseLevel(NewestLevel) // fails on the followers
+					}
+					return m.currentTier().Level() == NewestLevel
+				})
+				if x.limit > 0 {
+					m.awaitCap(t)
+				}
+				submit := func(ops ...tiers.Op) *tiers.Pending {
+					return m.currentTier().Submit(t.Context(), tiers.Txn{Caller: login, Ops: ops})
+				}
+
+				last := submit(parent) // still in flight when its children are submitted
+				for range x.txns {
+					last = submit(slices.Repeat([]tiers.Op{child}, x.ops)...)
+				}
+				if _, err := last.Wait(t.Context()); !errors.Is(err, x.want) {
+					t.Errorf("the last transaction = %v, want %v", err, x.want)
+				}
+
+				if x.txns > 1 {
+					return // the accepted creates have filled the budget
+				}
+				reopen := tiers.Op{Kind: tiers.OpSetACL, Path: "/p", ACL: tiers.OpenACL}
+				if _, err := submit(reopen).Wait(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := submit(slices.Repeat([]tiers.Op{child}, x.ops)...).Wait(t.Context()); err != nil {
+					t.Errorf("the same transaction below an open parent = %v, want success", err)
+				}
+			})
+		})
+	}
 }

@@ -85,7 +85,7 @@ type Tier struct {
 
 // hooks holds the functions that tests replace to inject bugs; see bugInjector.
 type hooks struct {
-	enqueue       func(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending
+	enqueue       func(tiers.Txn, int, tree.ACLCost, time.Time, tree.Origin) *tiers.Pending
 	placeOf       func(p *tiers.Pending, session tiers.SessionID) (number uint64, read bool)
 	sequenceOf    func(n, last uint64, same bool) sequence
 	configured    func(raft.Configuration) // called before Raft uses a configuration

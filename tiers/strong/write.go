@@ -67,24 +67,25 @@ func (t *Tier) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 func (t *Tier) submitChecked(
 	ctx context.Context, txn tiers.Txn, size int, now time.Time,
 ) *tiers.Pending {
-	if err := t.memory.checkWrite(&txn); err != nil {
+	acls, err := t.memory.checkWrite(&txn)
+	if err != nil {
 		return t.refused(largestPath(&txn), err)
 	}
 	if !t.backlog.Pass(size) {
 		return t.submitInTurn(ctx, txn, size)
 	}
-	return t.enter(ctx, txn, size, now)
+	return t.enter(ctx, txn, size, acls, now)
 }
 
 // enter adds txn to the outbox, the queue of transactions to forward to the leader. That fixes its
 // order among this member's transactions.
 func (t *Tier) enter(
-	ctx context.Context, txn tiers.Txn, size int, now time.Time,
+	ctx context.Context, txn tiers.Txn, size int, acls tree.ACLCost, now time.Time,
 ) *tiers.Pending {
 	if err := t.diverged(); err != nil { // the quarantine began while txn was delayed
 		return t.drop(&txn, err)
 	}
-	p := t.enqueue(txn, size, now, t.self.origin())
+	p := t.enqueue(txn, size, acls, now, t.self.origin())
 	t.traces.register(ctx, p)
 	t.memory.observe(&txn, p)
 	p.EndWith(ctx)
@@ -95,11 +96,12 @@ func (t *Tier) enter(
 // log is overloaded (see order.Backlog).
 func (t *Tier) submitInTurn(ctx context.Context, txn tiers.Txn, size int) *tiers.Pending {
 	enter := func() *tiers.Pending {
-		if err := t.memory.checkWrite(&txn); err != nil { // earlier writes may have used the budget
+		acls, err := t.memory.checkWrite(&txn) // earlier writes may have used the budget
+		if err != nil {
 			return t.refused(largestPath(&txn), err)
 		}
 		t.backlog.Count(size)
-		return t.enter(ctx, txn, size, time.Now())
+		return t.enter(ctx, txn, size, acls, time.Now())
 	}
 	p := t.backlog.Submit(&txn, size, urgent(t.tree, &txn), enter, func(why error) *tiers.Pending {
 		return t.refused(firstPath(&txn), why)

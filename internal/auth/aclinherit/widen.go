@@ -30,11 +30,18 @@ func Widen(entries []tiers.ACL, how tiers.Inheritance, creator []tiers.Identity)
 	return widened(entries, func(who tiers.Identity) bool { return who == grantee })
 }
 
-// widened returns the entries, with UsePerms added to the selected ones that grant PermCreate.
+// widened returns the entries, with UsePerms added to the selected ones that grant PermCreate. It
+// copies them only if one changes.
 func widened(entries []tiers.ACL, selected func(tiers.Identity) bool) []tiers.ACL {
+	changes := func(e tiers.ACL) bool {
+		return e.Perms&tiers.PermCreate != 0 && e.Perms&UsePerms != UsePerms && selected(e.Who)
+	}
+	if !slices.ContainsFunc(entries, changes) {
+		return entries
+	}
 	out := slices.Clone(entries)
 	for i, e := range out {
-		if e.Perms&tiers.PermCreate != 0 && selected(e.Who) {
+		if changes(e) {
 			out[i].Perms |= UsePerms
 		}
 	}

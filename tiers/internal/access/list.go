@@ -155,8 +155,7 @@ func Storable(list []tiers.ACL, caller []tiers.Identity) (stored []tiers.ACL, ok
 		}
 		some := false
 		for _, c := range caller {
-			switch c.Scheme {
-			case "digest", "sasl", "x509":
+			if isLogin(c) {
 				stored = append(stored, tiers.ACL{Perms: e.Perms, Who: c})
 				some = true
 			}

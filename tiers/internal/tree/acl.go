@@ -46,6 +46,9 @@ type acls struct {
 	scratch  []byte // encoding buffer, used only by the apply goroutine
 }
 
+// maxScratchBytes is the largest encoding buffer that is reused between commits.
+const maxScratchBytes = 1 << 20
+
 type aclUse struct {
 	*acl
 	refs int // number of znodes
@@ -128,16 +131,17 @@ func (s *acls) release(a *acl) {
 	}
 }
 
-// sweep removes the ACLs that no znode uses anymore, and returns their estimated memory.
-func (s *acls) sweep() (bytes int64) {
+// sweep removes the ACLs that no znode uses anymore.
+func (s *acls) sweep() {
 	for _, u := range s.released {
-		if u.refs == 0 && s.used[u.key] == u {
+		if u.refs == 0 {
 			delete(s.used, u.key)
-			bytes += aclFootprint(len(u.key))
 		}
 	}
 	s.released = nil
-	return bytes
+	if cap(s.scratch) > maxScratchBytes {
+		s.scratch = nil
+	}
 }
 
 // ancestorACL returns the ACL of the nearest existing ancestor of path, which must be valid. The

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"runtime"
-	"strings"
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
@@ -131,10 +130,7 @@ func (l *loader) add(z *decodedZnode) error {
 	l.acls.acquire(acl)
 	l.dataBytes += int64(z.state.size())
 	l.znodeBytes += znodeFootprint(z.path, z.state)
-	if strings.HasPrefix(z.path, quotaRoot) {
-		l.quotas.update(z.path, true)
-	}
-	l.ruled.update(z.path, true)
+	l.indexSettings(z.path, true)
 	if z.state.kind() == ephemeral {
 		l.owned = append(l.owned, z.path)
 	} else if _, ok := z.state.class(); ok {

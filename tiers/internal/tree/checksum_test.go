@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -104,6 +105,12 @@ func randomChange(t *testing.T, w txnGenerator, tr *Tree, at int64, backup []byt
 	for i := range txn.Ops {
 		if w.IntN(4) == 0 { // around the size from which hashes are cached
 			txn.Ops[i].Data = bytes.Repeat([]byte{byte(n)}, minCachedHash-40+w.IntN(60))
+		}
+		if w.IntN(4) == 0 { // around the size from which data is shared
+			txn.Ops[i].Data = bytes.Repeat([]byte{byte(n)}, 1023+w.IntN(6))
+		}
+		if list := txn.Ops[i].ACL; list != nil && w.IntN(4) == 0 { // likewise for ACLs
+			txn.Ops[i].ACL = slices.Concat(list, readers(4+w.IntN(4)))
 		}
 	}
 	incarnation, last := tr.Last(from.Member)

@@ -30,7 +30,7 @@ type children struct {
 	queue   *queue   // nil until it is needed, and while there are no children
 	last    []string // the most recently built sorted list
 	added   []string // added since the last sort; may include duplicates and removed names
-	removed bool     // a name was removed since the last sort
+	removed int      // total length of the paths that were removed since the last sort
 }
 
 func newChildren(up *children, seed maphash.Seed) *children {
@@ -66,17 +66,27 @@ func (c *children) add(name string, bytes int64) {
 	case len(c.added) > len(c.last)/2+16:
 		// Many children were added since the last listing. Stop tracking additions, and sort all
 		// names from scratch at the next listing.
-		c.last, c.added, c.removed = nil, nil, false
+		c.last, c.added, c.removed = nil, nil, 0
 	default:
 		c.added = append(c.added, name)
 	}
 }
 
-func (c *children) remove(name string, bytes int64) {
+// maxStaleBytes is the number of bytes per child that the last sorted list may retain of the paths
+// of removed children.
+const maxStaleBytes = 64
+
+// remove deletes a child. Its name shares the memory of a path of length pathLen.
+func (c *children) remove(name string, pathLen int, bytes int64) {
 	c.names.drop(name)
 	c.count(-1, -bytes)
 	c.sorted.Store(nil)
-	c.removed = c.last != nil
+	if c.last != nil {
+		c.removed += pathLen
+	}
+	if c.removed > maxStaleBytes*c.len() {
+		c.last, c.added, c.removed = nil, nil, 0
+	}
 	if c.queue == nil {
 		return
 	}
@@ -125,7 +135,7 @@ func (c *children) list() []string {
 	} else {
 		l = c.merge()
 	}
-	c.last, c.added, c.removed = l, nil, false
+	c.last, c.added, c.removed = l, nil, 0
 	c.sorted.Store(&l)
 	return l
 }
@@ -145,7 +155,7 @@ func (c *children) merge() []string {
 	old, added := c.last, c.added
 	for len(old) > 0 || len(added) > 0 {
 		if len(added) == 0 || (len(old) > 0 && old[0] <= added[0]) {
-			put(old[0], c.removed)
+			put(old[0], c.removed > 0)
 			old = old[1:]
 		} else {
 			put(added[0], true)

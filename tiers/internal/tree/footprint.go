@@ -3,6 +3,7 @@ package tree
 import (
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/autocreate"
 	"github.com/strata-coord/strata/tiers/internal/duequeue"
 )
@@ -84,7 +85,7 @@ func encodedACLSize(list []tiers.ACL) (n int) {
 		return 0
 	}
 	for _, e := range list {
-		n += len(e.Who.Scheme) + len(e.Who.ID) + 4
+		n += access.EntrySize(e.Who)
 	}
 	return n
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/control"
 )
 
@@ -78,20 +77,13 @@ func (a *txnApplier) create(op *tiers.Op, r *tiers.Result) error {
 	}
 
 	p := &c.parent
-	if access.Inherits(op) {
-		c.list = p.acl.Inherited(op.Inherit, a.txn.Caller)
-	} else if a.level >= aclinherit.MinLevel && p.acl != openACL && a.exists(aclinherit.Path) {
-		if how := aclinherit.Implied(op); how != tiers.InheritNone {
-			c.list = p.acl.Inherited(how, a.txn.Caller)
-		}
-	}
 	if p.creates < math.MaxInt32 {
 		p.creates = cmp.Or(p.creates+1, 1) // an imported counter may be negative; 0 means no children
 	}
 	p.pzxid = a.z
 	p.implicit = p.implicit && op.Version == tiers.Implicit
 	z := state{
-		data: op.Data, acl: a.acls.intern(c.list),
+		data: op.Data, acl: a.createdACL(op, &c),
 		czxid: a.z, mzxid: a.z, pzxid: a.z, ctime: a.at, mtime: a.at,
 		implicit: a.createsImplicit(op),
 	}

@@ -115,9 +115,13 @@ func (c *children) listFor(name string) (names []string) {
 	return slices.Compact(names)
 }
 
+// maxListedNames limits the bytes of names that listQueues adds to the results of one transaction.
+// A client lists the contenders itself if a result has none.
+const maxListedNames = 1 << 20
+
 // listQueues sets tiers.Result.Queue for the lock requests of txn, which has just been committed.
 func (c *content) listQueues(txn *tiers.Txn, results []tiers.Result) {
-	for i := range txn.Ops {
+	for i, listed := 0, 0; i < len(txn.Ops) && listed < maxListedNames; i++ {
 		op := &txn.Ops[i]
 		if op.Version != tiers.Implicit || op.Kind != tiers.OpCreate ||
 			op.Mode != tiers.EphemeralSequential {
@@ -129,6 +133,9 @@ func (c *content) listQueues(txn *tiers.Txn, results []tiers.Result) {
 		}
 		if parent := c.znode(dir); parent != nil && parent.acl.Allows(tiers.PermRead, txn.Caller) {
 			results[i].Queue = new(parent.kids.listFor(name))
+			for _, other := range *results[i].Queue {
+				listed += len(other)
+			}
 		}
 	}
 }

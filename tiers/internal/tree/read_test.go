@@ -205,7 +205,7 @@ func TestChildListStaysSortedAndImmutable(t *testing.T) {
 				names[name] = true
 			} else {
 				if names[name] {
-					c.remove(name, 1)
+					c.remove(name, len(name), 1)
 				}
 				delete(names, name)
 			}

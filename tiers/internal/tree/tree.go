@@ -79,6 +79,8 @@ type content struct {
 	ephemerals  int
 	znodeSum    uint64 // see checksum
 	clusterHash uint64 // see rehashCluster
+	// inheritSetting is set while the znode aclinherit.Path exists.
+	inheritSetting bool
 	// unhashed holds the split states that znodeSum still omits; see updateChecksum.
 	unhashed map[string]stored
 	// registry lists the members by number. rehashCluster replaces it, and it is never modified.

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -134,10 +135,7 @@ func (c *content) index(path string, p packed) {
 			c.trackParent(path)
 		}
 	}
-	if strings.HasPrefix(path, quotaRoot) {
-		c.quotas.update(path, true)
-	}
-	c.ruled.update(path, true)
+	c.indexSettings(path, true)
 	if p.kind() == ephemeral {
 		c.ephemerals++
 		c.sessions.own(path, p, c.level)
@@ -147,18 +145,28 @@ func (c *content) index(path string, p packed) {
 // unindex removes a deleted znode, which must have no children, from the derived indexes.
 func (c *content) unindex(path string, p packed) {
 	siblings := c.siblings(path)
-	siblings.remove(path[strings.LastIndexByte(path, '/')+1:], int64(p.size()))
+	siblings.remove(path[strings.LastIndexByte(path, '/')+1:], len(path), int64(p.size()))
 	if siblings.len() == 0 {
 		c.trackParent(path)
 	}
 	delete(c.lists, path)
-	if strings.HasPrefix(path, quotaRoot) {
-		c.quotas.update(path, false)
-	}
-	c.ruled.update(path, false)
+	c.indexSettings(path, false)
 	if p.kind() == ephemeral {
 		c.ephemerals--
 		c.sessions.disown(path, p)
+	}
+}
+
+// indexSettings updates the indexes of the znodes that act on other paths, after the znode at path
+// was created or deleted.
+func (c *content) indexSettings(path string, exists bool) {
+	switch {
+	case strings.HasPrefix(path, quotaRoot):
+		c.quotas.update(path, exists)
+	case path == aclinherit.Path:
+		c.inheritSetting = exists
+	default:
+		c.ruled.update(path, exists)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // backlogFixture submits transactions to an outbox through a backlog that admits one at a time.
@@ -39,7 +40,7 @@ func (e *backlogFixture) submit(
 ) *tiers.Pending {
 	txn := tiers.Txn{Session: s, Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: path}}}
 	size := Size(&txn)
-	add := func() *tiers.Pending { return e.outbox.Add(txn, size, time.Now(), origin) }
+	add := func() *tiers.Pending { return e.outbox.Add(txn, size, tree.ACLCost{}, time.Now(), origin) }
 	if e.Pass(size) {
 		return add()
 	}

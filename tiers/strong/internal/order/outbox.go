@@ -54,9 +54,10 @@ const (
 // 7. If both writes commit first, PlacedBefore returns the read just before write 8 is applied.
 // Either way, the read sees write 7 and not write 8.
 type Outbox struct {
-	growth      atomic.Int64  // see Growth
-	held        atomic.Bool   // see Hold
-	highestSent atomic.Uint64 // highest number that Next has returned; written with mu held
+	growth      atomic.Int64     // see Growth
+	acls        tree.PendingACLs // see ACLs
+	held        atomic.Bool      // see Hold
+	highestSent atomic.Uint64    // highest number that Next has returned; written with mu held
 
 	mu   sync.Mutex
 	txns []Txn  // pending transactions, numbered consecutively; guarded by mu
@@ -95,7 +96,8 @@ type Outbox struct {
 type Txn struct {
 	number  uint64
 	size    int   // estimated size in bytes
-	growth  int64 // see tree.MaxGrowth
+	growth  int64 // tree.MaxGrowth plus acls.Growth
+	acls    tree.ACLCost
 	Txn     tiers.Txn
 	Pending *tiers.Pending
 
@@ -135,7 +137,9 @@ func (o *Outbox) WasSent(n uint64) bool { return n <= o.highestSent.Load() }
 // Add queues txn to be sent to the leader, and returns a handle for its result. The handle has no
 // write ID, with which to look up the outcome later, if the cluster has not assigned this member
 // its numeric ID yet.
-func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *tiers.Pending {
+func (o *Outbox) Add(
+	txn tiers.Txn, size int, acls tree.ACLCost, now time.Time, from tree.Origin,
+) *tiers.Pending {
 	o.mu.Lock()
 	if o.closeErr != nil {
 		err := o.closeErr
@@ -150,9 +154,12 @@ func (o *Outbox) Add(txn tiers.Txn, size int, now time.Time, from tree.Origin) *
 	}
 	p := tiers.NewPending(id)
 	p.SetPlace(o.placeAt(n, placeTxn))
-	growth := tree.MaxGrowth(&txn)
+	growth := tree.MaxGrowth(&txn) + acls.Growth
 	o.growth.Add(growth)
-	o.push(Txn{number: n, size: size, growth: growth, Txn: txn, Pending: p, queuedAt: now})
+	o.acls.Add(acls)
+	o.push(Txn{
+		number: n, size: size, growth: growth, acls: acls, Txn: txn, Pending: p, queuedAt: now,
+	})
 	o.lastBySession[txn.Session] = n
 	o.mu.Unlock()
 	o.Signal()
@@ -184,6 +191,9 @@ func (o *Outbox) inFlightCost() int64 { return o.addedCost.Load() - o.removedCos
 // Growth estimates how many bytes the pending transactions can add to the tree's memory.
 func (o *Outbox) Growth() int64 { return o.growth.Load() }
 
+// ACLs returns the large ACLs that the pending transactions store.
+func (o *Outbox) ACLs() *tree.PendingACLs { return &o.acls }
+
 // removeThrough removes the transactions up to the given number, and calls removed for each. The
 // caller must hold o.mu.
 func (o *Outbox) removeThrough(number uint64, removed func(*Txn)) {
@@ -192,6 +202,7 @@ func (o *Outbox) removeThrough(number uint64, removed func(*Txn)) {
 	for ; n < len(o.txns) && o.txns[n].number <= number; n++ {
 		x := &o.txns[n]
 		cost, growth = cost+costOf(x.size), growth+x.growth
+		o.acls.Remove(x.acls)
 		if o.lastBySession[x.Txn.Session] == x.number {
 			delete(o.lastBySession, x.Txn.Session)
 		}

@@ -15,7 +15,7 @@ var origin = tree.Origin{Member: 2, Incarnation: 7}
 // write adds a transaction of session s to o.
 func write(o *Outbox, s tiers.SessionID, now time.Time) *tiers.Pending {
 	txn := tiers.Txn{Session: s, Ops: []tiers.Op{{Kind: tiers.OpDelete, Path: "/x"}}}
-	return o.Add(txn, Size(&txn), now, origin)
+	return o.Add(txn, Size(&txn), tree.ACLCost{}, now, origin)
 }
 
 // Transactions are sent in order. After Rewind, sending resumes at the oldest unanswered one.
@@ -65,9 +65,9 @@ func TestOutboxResendsUnansweredWritesAfterRewind(t *testing.T) {
 // A batch is limited in transactions and in bytes, but always has at least one transaction.
 func TestBatchesAreBounded(t *testing.T) {
 	o, now := NewOutbox(), time.Unix(1, 0)
-	o.Add(tiers.Txn{}, 3*MaxBatchBytes, now, origin)
+	o.Add(tiers.Txn{}, 3*MaxBatchBytes, tree.ACLCost{}, now, origin)
 	for range MaxBatchTxns + 1 {
-		o.Add(tiers.Txn{}, 32, now, origin)
+		o.Add(tiers.Txn{}, 32, tree.ACLCost{}, now, origin)
 	}
 	var sizes []int
 	for b, _ := o.Next(origin, now); b != nil; b, _ = o.Next(origin, now) {
@@ -189,7 +189,7 @@ func TestWritesAreNotAppliedAsOneBatchAcrossQueuedRead(t *testing.T) {
 	o := NewOutbox()
 	add := func(n int) {
 		for range n {
-			o.Add(tiers.Txn{}, 1, time.Now(), tree.Origin{Member: 1})
+			o.Add(tiers.Txn{}, 1, tree.ACLCost{}, time.Now(), tree.Origin{Member: 1})
 		}
 	}
 	add(5)
@@ -235,7 +235,7 @@ func TestSnapshotFailsOnlyReadsThatPrecedeWriteOfTheirSession(t *testing.T) {
 func TestWriteThatTimesOutUnsentFailsLaterWritesOfItsPipeline(t *testing.T) {
 	o, now, pipeline := NewOutbox(), time.Unix(1, 0), new(tiers.Pipeline)
 	add := func(at time.Time) *tiers.Pending {
-		return o.Add(tiers.Txn{Session: 1, Pipeline: pipeline}, 100, at, origin)
+		return o.Add(tiers.Txn{Session: 1, Pipeline: pipeline}, 100, tree.ACLCost{}, at, origin)
 	}
 	add(now)
 	second := add(now.Add(time.Second))

@@ -161,7 +161,7 @@ func (m *outboxModel) step() {
 		txn := tiers.Txn{Session: session, Ops: []tiers.Op{{Kind: tiers.OpCreate, Path: "/x"}}}
 		m.writes = append(m.writes, &modelWrite{
 			session: session, growth: tree.MaxGrowth(&txn),
-			pending: m.outbox.Add(txn, Size(&txn), m.now, origin),
+			pending: m.outbox.Add(txn, Size(&txn), tree.ACLCost{}, m.now, origin),
 		})
 	case k < 9:
 		m.read(session, k < 7)
