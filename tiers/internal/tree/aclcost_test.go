@@ -194,3 +194,15 @@ func TestCallersInOneRunInheritTheirOwnACLs(t *testing.T) {
 		t.Errorf("ACL of the second znode = %v, want a grant to its creator", got)
 	}
 }
+
+func TestACLCostAcceptsInvalidPathsAndMissingParents(t *testing.T) {
+	for _, path := range []string{"", "a", "/", "/a/b", "/missing-parent/b", "//"} {
+		op := tiers.Op{Kind: tiers.OpCreate, Path: path, Inherit: tiers.InheritOwned}
+		for _, op.AutoCreate = range []tiers.AutoCreate{{}, inheritedAncestors} {
+			cost, err := New().ACLCost(&tiers.Txn{Ops: repeatOp(1, op)}, new(PendingACLs))
+			if err != nil || cost.Growth != 0 {
+				t.Errorf("ACLCost of a create of %q = %d, %v; want 0", path, cost.Growth, err)
+			}
+		}
+	}
+}

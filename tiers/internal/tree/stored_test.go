@@ -2,10 +2,12 @@ package tree
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
@@ -23,7 +25,7 @@ func readers(n int) (list []tiers.ACL) {
 // Release 0.8.0 stores every state contiguously. The expected digest is the result of running this
 // test in that release, and must be renewed in the same way if randomChange changes.
 func TestSharingChangesNoSnapshotOrChecksum(t *testing.T) {
-	const want = "1ced1d2a785f58cf"
+	const want = "aa3765d65be32d85"
 	all := sha256.New()
 	for seed, level := range []Level{FirstLevel, Level2, Level6} {
 		w := txnGenerator{rand.New(rand.NewPCG(uint64(seed), 8))}
@@ -51,6 +53,11 @@ func TestSharingChangesNoSnapshotOrChecksum(t *testing.T) {
 			}
 			journal.Close()
 			all.Write(fmt.Append(nil, tr.checksum(), tr.Stats(), listing.BucketSums))
+			for i := range Buckets {
+				digests := listing.Bucket(i)
+				slices.SortFunc(digests, func(a, b ZnodeDigest) int { return cmp.Compare(a.Path, b.Path) })
+				all.Write(fmt.Append(nil, digests))
+			}
 
 			switch round % 8 {
 			case 0:

@@ -94,10 +94,13 @@ func TestOutcomeWindowStaysConsecutiveUnderBothLimits(t *testing.T) {
 	const cloned, total = 1500, 2 * outcomesKept
 	for n := uint64(1); n <= total; n++ {
 		o := outcome{number: n}
-		if n < 2*cloned {
+		if n > outcomeChunk && n < 2*cloned { // the first eviction spans two chunks
 			o.path = long
 		}
 		w.add(o, true)
+		if w.pathBytes > maxOutcomePaths {
+			t.Fatalf("after %d outcomes, the paths have %d bytes, want at most 32 MiB", n, w.pathBytes)
+		}
 		if n == cloned {
 			pinned = w.clone()
 		}
