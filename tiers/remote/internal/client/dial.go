@@ -229,6 +229,7 @@ func (cn *connector) dial(
 	}
 	l.Instance = w.Instance
 	if w.Paced {
+		l.ReportProgress = true // on a very slow link, the receipts for whole parts are too rare
 		l.Pace()
 	}
 	return dialResult{addr: addr, link: l, welcome: w}

@@ -95,6 +95,10 @@ type Message struct {
 	Encoded []byte
 	// Departure, if not nil, is postponed while the message waits behind a transfer.
 	Departure *Departure
+	// Written, if not nil, is closed once the link has written the message and no longer retains it.
+	// It stays open if the link fails first. The peer confirms such a message in parts of at most
+	// maxMonitoredPart, so that the sender can monitor its progress. The message must not be urgent.
+	Written chan<- struct{}
 }
 
 // AppendMessage appends the frame of m to b. A response that exceeds MaxFrame is replaced by a

@@ -79,6 +79,9 @@ func NewLink(c net.Conn, buffer int) *Link {
 // Pace lets urgent messages overtake others. The peer must have announced that it supports that.
 func (l *Link) Pace() { l.paced.Store(true) }
 
+// Paced reports whether Pace has been called. The peer then confirms the data that it reads.
+func (l *Link) Paced() bool { return l.paced.Load() }
+
 // Done returns a channel that is closed when the link fails.
 func (l *Link) Done() <-chan struct{} { return l.done }
 

@@ -173,13 +173,19 @@ func (l *Link) writeBatch(b *batch) error {
 		case !l.paced.Load():
 			err = l.Flush(b.out)
 		case len(b.out)-begin > part || omitted != nil:
-			err = l.writeInParts(b.out[:begin], insertOmitted(b.out, begin, omitted), last.Departure)
+			err = l.writeInParts(b.out[:begin], insertOmitted(b.out, begin, omitted), last)
 		default:
-			b.out = l.requestReceipt(b.out, part, now)
+			b.out = l.requestReceipt(b.out, 0, part, now)
 			err = l.Flush(b.out)
 		}
 		if err != nil {
 			return err
+		}
+	}
+
+	for i := range b.messages {
+		if written := b.messages[i].Written; written != nil {
+			close(written)
 		}
 	}
 	return nil
@@ -194,8 +200,8 @@ func insertOmitted(out []byte, begin int, omitted []wire.Omission) net.Buffers {
 	return append(frame, out[begin:])
 }
 
-// writeInParts writes the complete frames in before, and then one long frame as KindPart frames.
-func (l *Link) writeInParts(before []byte, frame net.Buffers, departure *Departure) error {
+// writeInParts writes the complete frames in before, and then the frame of m as KindPart frames.
+func (l *Link) writeInParts(before []byte, frame net.Buffers, m *Message) error {
 	b := batches.Get().(*batch)
 	defer b.release()
 	b.out = append(b.out, before...)
@@ -209,11 +215,18 @@ func (l *Link) writeInParts(before []byte, frame net.Buffers, departure *Departu
 			return err
 		}
 		n := min(part, left)
-		departure.postpone(now)
-		b.out = slices.Grow(appendPrefix(b.out, KindPart, 0, n), n)
-		b.out = b.out[:len(b.out)+n]
-		_, _ = frame.Read(b.out[len(b.out)-n:]) // at least n bytes are left
-		b.out = l.requestReceipt(b.out, part, now)
+		m.Departure.postpone(now)
+		if m.Written != nil {
+			part = min(part, maxMonitoredPart) // several parts then share the write
+		}
+		for rest, counted := n, 0; rest > 0; rest -= part {
+			size := min(part, rest)
+			b.out = slices.Grow(appendPrefix(b.out, KindPart, 0, size), size)
+			b.out = b.out[:len(b.out)+size]
+			_, _ = frame.Read(b.out[len(b.out)-size:]) // at least size bytes are left
+			b.out = l.requestReceipt(b.out, counted, part, now)
+			counted = len(b.out)
+		}
 		if err := l.Flush(b.out); err != nil {
 			return err
 		}
@@ -223,9 +236,9 @@ func (l *Link) writeInParts(before []byte, frame net.Buffers, departure *Departu
 	return nil
 }
 
-// requestReceipt counts out toward the window, and appends a KindConfirm frame if one is due.
-func (l *Link) requestReceipt(out []byte, part int, now time.Time) []byte {
-	if request := l.window.recordWrite(len(out), part, now); request != 0 {
+// requestReceipt counts out[from:] toward the window, and appends any KindConfirm frame that is due.
+func (l *Link) requestReceipt(out []byte, from, part int, now time.Time) []byte {
+	if request := l.window.recordWrite(len(out)-from, part, now); request != 0 {
 		return appendPrefix(out, KindConfirm, request, 0)
 	}
 	return out

@@ -20,6 +20,10 @@ const (
 	partsPerWindow = 8
 	// maxPart limits the body of a KindPart frame.
 	maxPart = 256 << 10
+	// maxMonitoredPart replaces maxPart for a message with Message.Written. If a fast link becomes
+	// slow, the parts in flight would otherwise produce no receipt for many seconds. A smaller part
+	// would not help with TLS, whose records have this size.
+	maxMonitoredPart = 16 << 10
 )
 
 // window limits the bytes that a link has sent, but that the peer's process has not yet read.
