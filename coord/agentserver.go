@@ -20,6 +20,7 @@ const defaultMaxAgents = 10_000
 
 // serveAgents starts the server that accepts agent connections on the member's peer port.
 func serveAgents(m *member) *remote.Server {
+	m.cfg.turns.MemoryLimit = m.memory.Limit()
 	h := remote.Host{
 		Member: m.cfg.Name, Cluster: m.clusterName, Sessions: m.sessions,
 		Tier:    tierWithTurns{m.validating, m.cfg.turns},

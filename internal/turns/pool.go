@@ -62,6 +62,13 @@ func (p *Pool) CountExcess() {
 	p.excessAt = time.Now()
 }
 
+// CountDelay records that work has to wait for a resource other than a slot.
+func (p *Pool) CountDelay() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stats.Delayed++
+}
+
 func (p *Pool) countRefusal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,6 +105,9 @@ type waiter struct {
 
 // NewQueue returns a first-in, first-out queue. Its owner must limit the number of waiters.
 func (p *Pool) NewQueue() *Queue { return &Queue{pool: p, discipline: oldestFirst} }
+
+// NewPriorityQueue returns a queue that precedes the others, for work that has already had a turn.
+func (p *Pool) NewPriorityQueue() *Queue { return &Queue{pool: p, discipline: begun} }
 
 // SetPaused specifies whether the queue's work must wait even if a slot is free.
 func (q *Queue) SetPaused(paused bool) {

@@ -23,6 +23,9 @@ import (
 // Node holds the pools that the tiers and listeners of one node share.
 type Node struct {
 	SubtreeReads, Handshakes *Pool
+	// MemoryLimit is the member's memory limit in bytes, or 0. The server for agents reads it when it
+	// starts, to limit the unsent responses to subtree reads.
+	MemoryLimit int64
 }
 
 // NewNode returns pools that each have a slot for every other processor, and at least one.

@@ -25,6 +25,7 @@ type request struct {
 	// subtreeWeight is not 0 for a read that counts toward subtreeReads instead of the quota, and
 	// unsent is then the size of its response.
 	subtreeWeight, unsent int32
+	reserved              *reservation // set only for a large subtree response
 
 	arrival time.Time // set only for a transaction, whose response reports the session's lease
 
@@ -70,10 +71,13 @@ func (r *request) respond(receipt *tiers.Receipt) {
 	}
 	response := protocol.Message{Kind: protocol.KindResponse, Number: r.number, Size: size, Record: r}
 	if r.subtreeWeight != 0 {
-		r.unsent = int32(size)
+		r.unsent = int32(max(size, viewFootprint(&receipt.View)))
 		r.conn.subtrees.add(0, r.unsent)
 		// The reads of all slots can complete together, which must not look like a slow agent.
-		response.Size = min(size, maxUnsentSubtrees)
+		response.Size = min(int(r.unsent), maxUnsentSubtrees)
+		if r.reserved != nil {
+			response.Written = r.reserved.written
+		}
 		r.conn.link.Send(response)
 		return
 	}
@@ -97,5 +101,9 @@ func (r *request) Code(c *wire.Codec) {
 	response.Code(c)
 	if r.subtreeWeight != 0 {
 		r.conn.subtrees.add(-r.subtreeWeight, -r.unsent)
+		r.result = nil // the link retains r throughout the transfer
+	}
+	if r.reserved != nil {
+		r.conn.server.responses.resize(r.reserved, encodedFootprint(c))
 	}
 }

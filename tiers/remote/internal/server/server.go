@@ -39,6 +39,7 @@ type Server struct {
 	turns  *turns.Node
 	lobby  *turns.Lobby
 
+	responses   responseBudget
 	renewals    renewalQueue
 	quorumPolls pollPacer
 	flusher     protocol.Flusher
@@ -56,6 +57,7 @@ func Serve(l net.Listener, h Config) *Server {
 	s := &Server{cfg: h, l: l, log: h.Logger, conns: make(map[*agentConn]struct{})}
 	s.turns = turns.Of(h.Tier)
 	s.lobby = s.turns.NewLobby()
+	s.responses.limit = s.turns.MemoryLimit / memoryShare
 	s.instance = rand.Uint64() | 1 // zero means unknown
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	// Capture the initial state before accepting connections, so that no change is missed.
@@ -101,7 +103,9 @@ func (s *Server) accept() {
 			return
 		}
 		s.work.Go(func() {
-			if err := s.serve(c); err != nil {
+			if err := s.serve(c); errors.Is(err, errSubtreeStalled) {
+				s.log.Warn("closed the connection of an agent or Go client that stopped reading a subtree while other reads waited: check whether its process is paused or its network is down", "from", c.RemoteAddr())
+			} else if err != nil {
 				s.log.Debug("agent connection closed", "from", c.RemoteAddr(), "err", err)
 			}
 		})

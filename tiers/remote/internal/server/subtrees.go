@@ -2,11 +2,14 @@ package server
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/turns"
+	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -21,7 +24,22 @@ const (
 	maxUnsentSubtrees = 1 << 20
 	// subtreeRetryDelay is the mean delay that a refused read is given.
 	subtreeRetryDelay = 500 * time.Millisecond
+
+	// maxSmallSubtree is the footprint up to which a response needs no reservation.
+	maxSmallSubtree = 512 << 10
+	// resultOverhead and omissionOverhead are the memory of a znode in a tiers.View and of a value
+	// that an encoded response references, without paths and data.
+	resultOverhead, omissionOverhead = 300, 80
+
+	// stallTimeout is how long a silent connection can keep other reads waiting.
+	stallTimeout = 5 * time.Second
+	// silentAfter exceeds the time between the pings of an agent that waits for a response.
+	silentAfter = 2 * time.Second
+	// silenceInterval is the resolution with which both are measured.
+	silenceInterval = 250 * time.Millisecond
 )
+
+var errSubtreeStalled = errors.New("the agent has stopped reading a subtree response while other reads wait")
 
 // subtreeReads limits the subtree reads of one connection. It is safe for concurrent use.
 //
@@ -30,13 +48,14 @@ const (
 //
 // A small request can have a response of 32 MiB. The connection's queue is therefore paused while
 // its responses are not being sent, and the agent's own speed limits the member's work and memory.
+// A [responseBudget] limits the total of all connections.
 type subtreeReads struct {
 	pool  *turns.Pool
 	queue *turns.Queue
 
 	mu     sync.Mutex
 	weight int32 // of the admitted reads whose responses have not been encoded; guarded by mu
-	unsent int   // the estimated size of the queued responses; guarded by mu
+	unsent int   // the footprint of the queued responses; see also awaitGrant; guarded by mu
 }
 
 func (s *subtreeReads) init(pool *turns.Pool) { s.pool, s.queue = pool, pool.NewQueue() }
@@ -72,5 +91,129 @@ func (ac *agentConn) readSubtree(ctx context.Context, f *protocol.Frame, q *tier
 	}
 	ac.reportUnchanged()
 	r := &request{conn: ac, number: f.Number, subtreeWeight: weight, discardable: true}
-	ac.startRead(turns.WithQueue(ctx, ac.subtrees.queue), r, *q)
+	ctx, cancel := context.WithCancel(ctx)
+	ac.setCancel(r.number, cancel)
+	query := *q // capturing q would move the query of every ordinary read to the heap
+	ac.work.Go(func() {
+		v, reserved, err := ac.readWithinBudget(ctx, query)
+		ac.clearCancel(r.number)
+		cancel()
+		if reserved == nil {
+			r.respondView(&v, err)
+			return
+		}
+
+		defer ac.server.responses.release(reserved)
+		r.reserved = reserved
+		r.respondView(&v, err)
+		ac.awaitWritten(reserved.written)
+	})
+}
+
+// readWithinBudget executes a subtree read. The caller must release the reservation, which is nil
+// for a small response.
+func (ac *agentConn) readWithinBudget(
+	ctx context.Context, q tiers.Query,
+) (tiers.View, *reservation, error) {
+	budget := &ac.server.responses
+	v, err := ac.tier.Read(turns.WithQueue(ctx, ac.subtrees.queue), q)
+	for size := viewFootprint(&v); size > maxSmallSubtree; {
+		reserved, granted := budget.reserve(size)
+		if granted {
+			return v, reserved, err
+		}
+		if err := ac.awaitGrant(ctx, reserved); err != nil {
+			budget.release(reserved)
+			return tiers.View{}, nil, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+		}
+
+		// Rate limits have already charged the read. It precedes the new reads, which would only
+		// discard their results while its reservation is unused.
+		q.Waits = false
+		v, err = ac.tier.Read(turns.WithQueue(ctx, ac.subtrees.pool.NewPriorityQueue()), q)
+
+		// A subtree that grows steadily must not wait again and again, so some growth is accepted.
+		accepted := size + size/2
+		size = viewFootprint(&v)
+		if size > maxSmallSubtree && size <= accepted {
+			budget.resize(reserved, size)
+			return v, reserved, err
+		}
+		budget.release(reserved)
+	}
+	return v, nil, err
+}
+
+// awaitGrant waits until r is granted. It fails if ctx is done.
+func (ac *agentConn) awaitGrant(ctx context.Context, r *reservation) error {
+	// Two waiting reads pause the connection's others, which would also discard their results.
+	ac.subtrees.add(0, maxUnsentSubtrees/2)
+	defer ac.subtrees.add(0, -maxUnsentSubtrees/2)
+	ac.subtrees.pool.CountDelay()
+
+	return ac.measureSilence(ctx, r.granted, func(d time.Duration) {
+		r.silent.Store(d >= silentAfter)
+	})
+}
+
+// awaitWritten waits until a large response has been written or the connection has closed. It
+// closes a stalled connection while other reads wait.
+func (ac *agentConn) awaitWritten(written <-chan struct{}) {
+	_ = ac.measureSilence(ac.ctx, written, func(d time.Duration) {
+		// Agents up to release 0.5.0 send no receipts, so only the link's write timeout applies.
+		if d >= stallTimeout && ac.link.Paced() && ac.server.responses.contended() {
+			// Closing a TLS connection can block, which must not delay the reservation's release.
+			ac.work.Go(func() { ac.link.Fail(errSubtreeStalled) })
+		}
+	})
+}
+
+// measureSilence periodically reports for how long nothing has arrived from the agent, until done
+// is closed, ctx is done or the link fails. It counts ticks instead of reading the clock, so that a
+// pause of this process is not attributed to the agent.
+func (ac *agentConn) measureSilence(
+	ctx context.Context, done <-chan struct{}, report func(time.Duration),
+) error {
+	tick := time.NewTicker(silenceInterval)
+	defer tick.Stop()
+	var silence time.Duration
+	for {
+		arrivals := ac.link.Arrivals()
+		select {
+		case <-done:
+			return nil
+		case <-ctx.Done():
+			return ctxerr.Of(ctx)
+		case <-ac.link.Done():
+			return ac.link.Err()
+		case <-tick.C:
+		}
+		silence += silenceInterval
+		if ac.link.Arrivals() != arrivals {
+			silence = 0
+		}
+		report(silence)
+	}
+}
+
+// viewFootprint estimates the memory that the result of a subtree read retains. It includes the
+// values, which the tree shares only until they change.
+func viewFootprint(v *tiers.View) int {
+	size := len(v.Data) + resultOverhead*len(v.Parts)
+	for _, path := range v.Children {
+		size += len(path)
+	}
+	for i := range v.Parts {
+		size += len(v.Parts[i].View.Data)
+	}
+	return size
+}
+
+// encodedFootprint returns the memory that the output of c retains.
+func encodedFootprint(c *wire.Codec) int {
+	size := cap(c.Encoded())
+	for _, o := range c.Omitted() {
+		size += omissionOverhead + len(o.Data)
+	}
+	return size
 }

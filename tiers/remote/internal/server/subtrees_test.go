@@ -45,6 +45,10 @@ type manualAgent struct {
 
 func connectAgent(t *testing.T, s *Server) *manualAgent {
 	here, there := net.Pipe()
+	return connectAgentOver(t, s, here, there)
+}
+
+func connectAgentOver(t *testing.T, s *Server, here, there net.Conn) *manualAgent {
 	r := &manualAgent{
 		t: t, link: protocol.NewLink(here, protocol.ClientBuffer),
 		ac: newAgentConn(s, protocol.NewLink(there, protocol.ClientBuffer), Agent{}, new(quota)),
@@ -60,7 +64,7 @@ func connectAgent(t *testing.T, s *Server) *manualAgent {
 
 // request sends n subtree reads, each once the member is idle.
 func (r *manualAgent) request(n int, path string) {
-	q := protocol.EncodeQuery(&tiers.Query{Path: path, Want: tiers.WantSubtree})
+	q := protocol.EncodeQuery(&tiers.Query{Path: path, Want: tiers.WantSubtree, Waits: true})
 	for range n {
 		r.last++
 		r.link.Send(protocol.Message{Kind: protocol.KindRead, Number: r.last, Record: &q})
