@@ -257,6 +257,34 @@ func TestReservationsFollowASubtreeThatChangesDuringTheWait(t *testing.T) {
 	}
 }
 
+func TestReadWaitsAgainIfItsSubtreeHasOutgrownTheReservation(t *testing.T) {
+	const fit = 4
+	testBudget(t, fit, func(t *testing.T, f *budgetFixture) {
+		all, _ := f.server.responses.reserve(fit * largeSubtree)
+		for range fit {
+			f.reader()
+		}
+		f.setSize(fit * largeSubtree)
+		f.server.responses.release(all)
+		f.expectWaiting(fit - 1)
+	})
+}
+
+func TestResizeFreesCapacityOnlyUntilTheRelease(t *testing.T) {
+	b := responseBudget{limit: 10}
+	first, _ := b.reserve(10)
+	b.reserve(1)
+	b.resize(first, 5)
+	if b.contended() {
+		t.Error("a read waits below the limit")
+	}
+	b.release(first)
+	b.resize(first, 7) // the link's writer can outlast the connection
+	if b.total != 1 {
+		t.Errorf("total = %d, want 1", b.total)
+	}
+}
+
 func TestOneConnectionDoesNotDiscardAllOfItsReads(t *testing.T) {
 	testBudget(t, 1, func(t *testing.T, f *budgetFixture) {
 		first, greedy := f.reader(), f.reader()

@@ -122,9 +122,10 @@ func (ac *agentConn) readWithinBudget(
 		if granted {
 			return v, reserved, err
 		}
+		v = tiers.View{} // a waiting read must not retain its result
 		if err := ac.awaitGrant(ctx, reserved); err != nil {
 			budget.release(reserved)
-			return tiers.View{}, nil, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+			return v, nil, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 		}
 
 		// Rate limits have already charged the read. It precedes the new reads, which would only
