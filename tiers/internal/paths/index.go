@@ -3,19 +3,72 @@ package paths
 
 import "strings"
 
-// Index maps znode paths to values. A lookup descends from the root one component at a time and
-// stops when no values remain below, so its cost is at most linear in the path's length. The zero
-// Index is empty. It is not safe for concurrent use.
+// Index maps znode paths to values. A lookup descends from the root and stops when no values remain
+// below, so its cost is at most linear in the path's length. A value needs at most two nodes, however
+// deep its path is. The zero Index is empty. It is not safe for concurrent use.
 type Index[V any] struct {
 	root node[V]
 	size int
 }
 
-// node is one path component in the trie. It exists only while it or a descendant has a value.
+// node is the root, a path that has a value, or a path at which the trie branches.
 type node[V any] struct {
+	path  string // empty for the root
 	value V
 	set   bool
-	below map[string]*node[V]
+	below map[string]*node[V] // the nearest descendants, by their first component below path
+}
+
+// key returns the key in n.below that leads toward path, which must be a descendant of n.
+func (n *node[V]) key(path string) string {
+	name, _, _ := strings.Cut(path[len(n.path)+1:], "/")
+	return name
+}
+
+// link adds child to n, in place of any node that has the same key.
+func (n *node[V]) link(child *node[V]) {
+	if n.below == nil {
+		n.below = make(map[string]*node[V])
+	}
+	n.below[n.key(child.path)] = child
+}
+
+// next returns the node below n that is path or its ancestor, or nil if there is none. path must be
+// at or below n.
+func (n *node[V]) next(path string) *node[V] {
+	from := len(n.path) + 1
+	if len(path) < from || len(n.below) == 0 {
+		return nil
+	}
+	child := n.below[n.key(path)]
+	if child == nil || !strings.HasPrefix(path[from:], child.path[from:]) ||
+		!endsComponent(path, len(child.path)) {
+		return nil
+	}
+	return child
+}
+
+// insert adds the next node on the way to path, and returns it. That is the node of path itself,
+// unless the trie must first branch above it. n.next(path) must be nil.
+func (n *node[V]) insert(path string) *node[V] {
+	added := &node[V]{path: path}
+	if other := n.below[n.key(path)]; other != nil {
+		added.path = strings.Clone(commonAncestor(path, other.path)) // it may outlive both
+		added.link(other)
+	}
+	n.link(added)
+	return added
+}
+
+// prune removes the given child of n if it neither has a value nor branches.
+func (n *node[V]) prune(child *node[V]) {
+	if child.set || len(child.below) > 1 {
+		return
+	}
+	delete(n.below, n.key(child.path))
+	for _, only := range child.below {
+		n.link(only)
+	}
 }
 
 // Len returns the number of paths that have a value.
@@ -23,17 +76,12 @@ func (x *Index[V]) Len() int { return x.size }
 
 // Set stores v for path, which must begin with a slash.
 func (x *Index[V]) Set(path string, v V) {
+	path = nodePath(path)
 	n := &x.root
-	for rest, more := begin(path); more; {
-		var name string
-		name, rest, more = strings.Cut(rest, "/")
-		next := n.below[name]
+	for len(n.path) < len(path) {
+		next := n.next(path)
 		if next == nil {
-			if n.below == nil {
-				n.below = make(map[string]*node[V])
-			}
-			next = new(node[V])
-			n.below[name] = next
+			next = n.insert(path)
 		}
 		n = next
 	}
@@ -45,33 +93,31 @@ func (x *Index[V]) Set(path string, v V) {
 
 // Remove removes the path's value, if it has one.
 func (x *Index[V]) Remove(path string) {
-	n, top, cut := &x.root, &x.root, "" // top.below[cut] is the branch that leads only to n
-	for rest, more := begin(path); more; {
-		var name string
-		name, rest, more = strings.Cut(rest, "/")
-		if n == &x.root || n.set || len(n.below) > 1 {
-			top, cut = n, name
-		}
-		if n = n.below[name]; n == nil {
-			return
-		}
+	path = nodePath(path)
+	var grandparent, parent *node[V]
+	n := &x.root
+	for n != nil && len(n.path) < len(path) {
+		grandparent, parent, n = parent, n, n.next(path)
 	}
-	if !n.set {
+	if n == nil || !n.set {
 		return
 	}
+
 	x.size--
 	var none V
 	n.value, n.set = none, false
-	if n != &x.root && len(n.below) == 0 {
-		delete(top.below, cut)
+	if parent != nil {
+		parent.prune(n)
+	}
+	if grandparent != nil {
+		grandparent.prune(parent)
 	}
 }
 
 // Above returns a cursor over the values of path and its ancestors, starting at the root. path must
 // begin with a slash.
 func (x *Index[V]) Above(path string) Cursor[V] {
-	rest, more := begin(path)
-	return Cursor[V]{&x.root, rest, more}
+	return Cursor[V]{&x.root, nodePath(path)}
 }
 
 // Nearest returns the value of path or of its nearest ancestor that has one.
@@ -87,20 +133,14 @@ func (x *Index[V]) Nearest(path string) (v V, ok bool) {
 // modified while a cursor is in use.
 type Cursor[V any] struct {
 	at   *node[V]
-	rest string
-	more bool
+	path string
 }
 
 // Next returns the next value; ok is false after the last one.
 func (c *Cursor[V]) Next() (v V, ok bool) {
 	for c.at != nil {
 		n := c.at
-		c.at = nil
-		if c.more && n.below != nil {
-			var name string
-			name, c.rest, c.more = strings.Cut(c.rest, "/")
-			c.at = n.below[name]
-		}
+		c.at = n.next(c.path)
 		if n.set {
 			return n.value, true
 		}
@@ -108,5 +148,25 @@ func (c *Cursor[V]) Next() (v V, ok bool) {
 	return v, false
 }
 
-// begin returns path without its first slash; more is false for the root, which has no components.
-func begin(path string) (rest string, more bool) { return path[1:], len(path) > 1 }
+// nodePath returns path as a node stores it, with one slash before each component.
+func nodePath(path string) string {
+	if len(path) == 1 {
+		return ""
+	}
+	return path
+}
+
+// endsComponent reports whether path[:i] consists of whole components.
+func endsComponent(path string, i int) bool { return i == len(path) || path[i] == '/' }
+
+// commonAncestor returns the longest path that both a and b are at or below.
+func commonAncestor(a, b string) string {
+	i := 1
+	for i < len(a) && i < len(b) && a[i] == b[i] {
+		i++
+	}
+	for !endsComponent(a, i) || !endsComponent(b, i) {
+		i--
+	}
+	return a[:i]
+}

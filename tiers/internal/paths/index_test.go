@@ -5,11 +5,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/heaptest"
 )
 
 func TestIndexMatchesMap(t *testing.T) {
 	all := []string{"/", "/a", "/ab", "/a/b", "/a/b/c", "/a/b/c/d", "/a/bc", "/d/e/f", "/d", "/a/",
-		"//a"}
+		"//a", "//", "/d/e/g", "/d/e/fg", "/a//b"}
 	r := rand.New(rand.NewPCG(1, 2))
 	var x Index[string]
 	m := make(map[string]bool)
@@ -49,5 +51,17 @@ func TestIndexMatchesMap(t *testing.T) {
 	}
 	if len(x.root.below) != 0 {
 		t.Errorf("the empty index has %d nodes, want 0", len(x.root.below))
+	}
+}
+
+func TestIndexMemoryIgnoresDepth(t *testing.T) {
+	deep := strings.Repeat("/a", 10_000)
+	var x Index[int]
+	got := heaptest.Allocated(func() {
+		x.Set(deep+"/b", 1)
+		x.Set(deep+"/c", 2)
+	})
+	if limit := int64(10 * len(deep)); got > limit {
+		t.Errorf("two deep paths allocate %d bytes, want at most %d", got, limit)
 	}
 }
