@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -113,7 +114,7 @@ func (n *logLimiter) allow(what, path string) bool {
 	now := time.Now()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	key := logKey{what, path}
+	key := logKey{what, clip.Text(path)}
 	if at, ok := n.last[key]; ok && now.Sub(at) < logInterval {
 		return false
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -142,8 +143,12 @@ func getOrCreate[K comparable, V any](l *simplelru.LRU[K, *V], k K) *V {
 	return v
 }
 
-// Add analyzes a request. The caller must pass all requests of a client, in order.
-func (a *Adviser) Add(r *traffic.Request) {
+// Add analyzes a request. The caller must pass all requests of a client, in order. The Adviser
+// keeps only a copy of the first KiB of the path and the tag.
+func (a *Adviser) Add(r *traffic.Request) { a.addClipped(new(clip.Request(r))) }
+
+// addClipped analyzes a result of clip.Request.
+func (a *Adviser) addClipped(r *traffic.Request) {
 	client := clientOf(r)
 	switch r.Op {
 	case traffic.OpConnect, traffic.OpReconnect:
@@ -254,7 +259,7 @@ func (a *Adviser) attributeConnection(client clientKey, r *traffic.Request) {
 
 // Left records that a client disconnected without closing its session.
 func (a *Adviser) Left(l *traffic.Left) {
-	getOrCreate(a.connects, clientKey{addr: l.Client.Addr(), tag: l.Tag}).left.add(l.At)
+	getOrCreate(a.connects, clientKey{addr: l.Client.Addr(), tag: clip.Text(l.Tag)}).left.add(l.At)
 }
 
 // trackClaims detects clients that fail to create an ephemeral znode because it exists, and then

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/internal/batch"
 )
@@ -53,7 +54,7 @@ func (l *Live) Record(r *traffic.Request) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.pending.Add(*r, len(r.Path)+len(r.Identity)+len(r.Tag)) {
+	if l.pending.Add(clip.Request(r), len(r.Path)+len(r.Identity)+len(r.Tag)) {
 		l.pending.Flush(l.analyze)
 	}
 }
@@ -61,7 +62,7 @@ func (l *Live) Record(r *traffic.Request) {
 // analyze passes r to the adviser. The caller must hold l.mu.
 func (l *Live) analyze(r *traffic.Request) {
 	if r.Whole {
-		l.adviser.Add(r)
+		l.adviser.addClipped(r)
 	} else {
 		l.adviser.refresh(r)
 	}

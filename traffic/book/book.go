@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -61,8 +62,11 @@ func (b *Book) merge(o *Book) {
 	}
 }
 
-// Add counts a request. It does not retain r.
-func (b *Book) Add(r *traffic.Request) {
+// Add counts a request. It keeps only a copy of the first KiB of its path, identity and tag.
+func (b *Book) Add(r *traffic.Request) { b.addClipped(new(clip.Request(r))) }
+
+// addClipped counts a result of clip.Request.
+func (b *Book) addClipped(r *traffic.Request) {
 	if r.For == 0 {
 		return
 	}
@@ -109,7 +113,7 @@ func (b *Book) AddEvent(e *traffic.Event) {
 	defer b.mu.Unlock()
 	b.extendPeriod(e.At)
 	b.all.events += int64(e.For)
-	for prefix := range prefixes(e.Path) {
+	for prefix := range prefixes(clip.Prefix(e.Path)) {
 		if f := b.tables[byPath].rows[prefix]; f != nil {
 			f.events += int64(e.For)
 		}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/traffic/internal/batch"
 )
@@ -20,6 +21,8 @@ const (
 	// turnTime. A rotating subset of connections has every request recorded, so without this limit
 	// one busy connection could cause any amount of work.
 	maxFullRecords = 20_000
+	// maxQueuedMultiBytes is the memory that multis of equal size can take in a Follower's channel.
+	maxQueuedMultiBytes = 4 << 20
 )
 
 var _ traffic.Sink = (*Recorder)(nil)
@@ -109,7 +112,7 @@ func (r *Recorder) Record(x *traffic.Request) {
 		return
 	}
 	r.totals.add(x)
-	r.enqueue(sample{at: r.noteSample(), request: *x}, len(x.Path)+len(x.Identity)+len(x.Tag))
+	r.enqueue(sample{at: r.noteSample(), request: clip.Request(x)}, len(x.Path)+len(x.Identity)+len(x.Tag))
 }
 
 // RecordEvent counts a sampled watch event.
@@ -132,7 +135,7 @@ func (r *Recorder) enqueue(s sample, bytes int) {
 // count adds s to the statistics. The caller must hold mu.
 func (r *Recorder) count(s *sample) {
 	if b := r.book(s.at); s.request.For != 0 {
-		b.Add(&s.request)
+		b.addClipped(&s.request)
 	} else {
 		b.AddEvent(&s.event)
 	}
@@ -251,7 +254,8 @@ func (r *Recorder) recentBooks(last time.Duration) (books []*Book) {
 
 // Follower is a subscription to individual requests. See [Recorder.Follow].
 type Follower struct {
-	// C delivers the matching requests in the order in which they completed.
+	// C delivers the matching requests in the order in which they completed. Their paths,
+	// identities and tags are truncated to 1 KiB.
 	C <-chan traffic.Request
 
 	c       chan traffic.Request
@@ -272,16 +276,36 @@ func (r *Recorder) Follow(wants func(*traffic.Request) bool) *Follower {
 	return f
 }
 
-// offer delivers a matching request, or drops it if the channel is full.
+// offer delivers a matching request, or drops it if the subscriber is too far behind.
 func (f *Follower) offer(x *traffic.Request) {
 	if !f.wants(x) {
 		return
 	}
+	// A dry run of a limit needs all paths of a multi, so large multis get a shorter queue instead.
+	if len(f.c)*multiBytes(x.Multi) > maxQueuedMultiBytes {
+		f.dropped.Add(1)
+		return
+	}
+
+	kept := clip.Request(x)
+	kept.Multi = x.Multi
 	select {
-	case f.c <- *x:
+	case f.c <- kept:
 	default:
 		f.dropped.Add(1)
 	}
+}
+
+// multiBytes returns the memory of the paths of m, which may be nil.
+func multiBytes(m *traffic.Multi) (n int) {
+	if m == nil {
+		return 0
+	}
+	const stringHeader = 16
+	for _, path := range m.Paths {
+		n += stringHeader + len(path)
+	}
+	return n
 }
 
 // Dropped returns the number of requests that were discarded because the subscriber's channel was

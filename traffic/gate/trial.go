@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/internal/jute"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -60,7 +61,8 @@ func (t *Trial) Add(x *traffic.Request) {
 	if !isConnect && !Limited(op) || !t.meter.clients(&client) || !t.meter.appliesTo(&r, x.At) {
 		return
 	}
-	key := Asker{Client: client.Address.String(), Identity: x.Identity, Tag: x.Tag, Agent: x.Agent}
+	key := Asker{Client: client.Address.String(), Identity: clip.Text(x.Identity),
+		Tag: clip.Text(x.Tag), Agent: x.Agent}
 	if x.Session != 0 && !isConnect { // group a client's new sessions into one row
 		key.Session = sessionName(x.Session)
 	}

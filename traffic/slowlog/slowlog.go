@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -58,7 +59,7 @@ func (l *Log) Record(r *traffic.Request) {
 	for _, x := range [][2]string{{"path", r.Path}, {"tag", r.Tag}, {"identity", r.Identity},
 		{"err", r.Error}} {
 		if x[1] != "" {
-			attrs = append(attrs, x[0], x[1])
+			attrs = append(attrs, x[0], clip.Text(x[1]))
 		}
 	}
 	if r.Client.IsValid() {

@@ -2,7 +2,9 @@ package trafficotel
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"strings"
 	"time"
 
 	"go.opentelemetry.io/otel/attribute"
@@ -10,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -47,6 +50,7 @@ func (t tracer) Begin(
 	propagation.TraceContext{}.Inject(ctx, carrier)
 	return carrier[header], func(at time.Time, err error) {
 		if err != nil {
+			err = clipError(err)
 			span.RecordError(err, trace.WithTimestamp(at))
 			span.SetStatus(codes.Error, err.Error())
 		}
@@ -54,9 +58,19 @@ func (t tracer) Begin(
 	}
 }
 
+// clipError shortens an error that quotes a long path, because exporters queue thousands of spans.
+// It keeps the end of the message, which has the cause.
+func clipError(err error) error {
+	text := err.Error()
+	if len(text) <= 2*clip.MaxBytes {
+		return err
+	}
+	return errors.New(clip.Prefix(text) + "..." + strings.ToValidUTF8(text[len(text)-clip.MaxBytes:], ""))
+}
+
 func attributeOf(a slog.Attr) attribute.KeyValue {
 	if a.Value.Kind() == slog.KindInt64 {
 		return attribute.Int64(a.Key, a.Value.Int64())
 	}
-	return attribute.String(a.Key, a.Value.String())
+	return attribute.String(a.Key, clip.Text(a.Value.String()))
 }
