@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // batchBytes is the approximate size limit of a batch. A larger znode is sent in a batch by itself.
@@ -43,8 +44,8 @@ func splitBatches(changes []tiers.Change, end *checkpoint) (bs []*tiers.Batch) {
 	}
 }
 
-// sizeOf estimates the memory used by a change.
-func sizeOf(c *tiers.Change) int { return len(c.Path) + len(c.Data) + 150 }
+// sizeOf estimates the memory used by a change. An encoded batch repeats the ACL of each.
+func sizeOf(c *tiers.Change) int { return len(c.Path) + len(c.Data) + acltable.Size(c.ACL) + 150 }
 
 // step is one update that is published to the readers of a subtree: all changes since the previous
 // update. Once published, it is immutable except for its cache.

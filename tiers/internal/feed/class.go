@@ -71,6 +71,7 @@ type classTable struct {
 
 	mu    sync.Mutex
 	byKey map[string]*aclClass // guarded by mu
+	key   []byte               // the buffer in which find builds a key; guarded by mu
 }
 
 func newClasses() classTable {
@@ -89,15 +90,16 @@ func (cs *classTable) find(list []tiers.ACL, keep bool) *aclClass {
 	if len(list) == 0 || len(list) == 1 && list[0] == tiers.OpenACL[0] {
 		return cs.open
 	}
-	var room [128]byte
-	key := room[:0]
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	key := cs.key[:0]
 	for _, e := range list {
 		key = binary.AppendVarint(key, int64(e.Perms))
 		key = append(binary.AppendUvarint(key, uint64(len(e.Who.Scheme))), e.Who.Scheme...)
 		key = append(binary.AppendUvarint(key, uint64(len(e.Who.ID))), e.Who.ID...)
 	}
-	cs.mu.Lock()
-	defer cs.mu.Unlock()
+	cs.key = key
+
 	c := cs.byKey[string(key)]
 	if c == nil {
 		c = newClass(string(key), list)

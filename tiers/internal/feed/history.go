@@ -4,6 +4,7 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 const (
@@ -11,6 +12,8 @@ const (
 	// length of their paths.
 	maxHistoryEntries = 1 << 16
 	maxHistoryBytes   = 8 << 20
+	// maxHistoryACLBytes limits the memory of the previous ACLs that the entries keep alive.
+	maxHistoryACLBytes = 32 << 20
 )
 
 // History is a bounded log of which paths changed at which positions. It belongs to a tree and is
@@ -24,8 +27,9 @@ type History struct {
 	entries []entry // ring buffer whose length is a power of two
 	first   int     // index of the oldest entry
 	n       int
-	bytes   int           // total length of the entries' paths
-	wake    notify.Signal // signaled at each commit; nil if there are no feeds
+	bytes   int            // total length of the entries' paths
+	acls    acltable.Usage // of the entries
+	wake    notify.Signal  // signaled at each commit; nil if there are no feeds
 }
 
 // entry records that a commit changed the znode at path.
@@ -45,7 +49,8 @@ func (h *History) Created(at uint64, path string) { h.Changed(at, path, nobody) 
 // Changed records that the commit at the given position modified or deleted the znode at path. The
 // ACL argument is the znode's previous ACL, or nil for the open ACL.
 func (h *History) Changed(at uint64, path string, was *access.List) {
-	for h.n == maxHistoryEntries || h.n > 0 && h.bytes+len(path) > maxHistoryBytes {
+	for h.n == maxHistoryEntries || h.n > 0 && h.bytes+len(path) > maxHistoryBytes ||
+		h.acls.Bytes() > maxHistoryACLBytes {
 		h.dropOldest()
 	}
 	if h.n == len(h.entries) {
@@ -54,6 +59,7 @@ func (h *History) Changed(at uint64, path string, was *access.List) {
 	h.entries[(h.first+h.n)&(len(h.entries)-1)] = entry{path, at, was}
 	h.n++
 	h.bytes += len(path)
+	h.acls.Add(was)
 }
 
 // Commit records that the tree has applied all commits up to the given position, and wakes the
@@ -69,6 +75,7 @@ func (h *History) Commit(at uint64) {
 // after its state was replaced, for example by a snapshot.
 func (h *History) Reset(at uint64) {
 	h.floor, h.entries, h.first, h.n, h.bytes = at, nil, 0, 0, 0
+	h.acls = acltable.Usage{}
 	h.Commit(at)
 }
 
@@ -98,6 +105,7 @@ func (h *History) dropOldest() {
 		e := &h.entries[h.first]
 		h.floor = e.at
 		h.bytes -= len(e.path)
+		h.acls.Remove(e.was)
 		*e = entry{}
 		h.first = (h.first + 1) & (len(h.entries) - 1)
 		h.n--

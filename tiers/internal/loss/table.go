@@ -8,11 +8,12 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 const (
 	// MaxEntries and maxBytes limit how many expired ephemeral znodes a Table remembers. The oldest
-	// are evicted first.
+	// are evicted first. maxBytes applies to their names and data, and separately to their ACLs.
 	MaxEntries = 1 << 15
 	maxBytes   = 16 << 20
 	// window limits how long an expired ephemeral znode is remembered: it is forgotten when a
@@ -28,6 +29,7 @@ type Table struct {
 	parents map[string]*parent
 	queue   []*entry // in order of insertion, including entries that their parent has dropped
 	bytes   int
+	acls    acltable.Usage // of the entries in queue
 }
 
 type parent struct {
@@ -39,8 +41,8 @@ type parent struct {
 
 type entry struct {
 	tiers.Loss
-	acl    *access.List
-	parent *parent
+	acl, dirACL *access.List
+	parent      *parent
 }
 
 // Empty reports whether the table holds no expired znodes, in which case callers can skip Created
@@ -60,20 +62,24 @@ func (t *Table) Add(dir string, l tiers.Loss, acl, dirACL *access.List) {
 	}
 	t.clear(p.byName[l.Name])
 	l.Data = slices.Clone(l.Data) // the original may pin a larger buffer
-	e := &entry{Loss: l, acl: acl, parent: p}
+	e := &entry{Loss: l, acl: acl, dirACL: dirACL, parent: p}
 	p.acl, p.entries, p.byName[l.Name] = dirACL, append(p.entries, e), e
 	t.queue = append(t.queue, e)
 	t.bytes += len(dir) + len(l.Name) + len(l.Data)
+	t.acls.Add(acl)
+	t.acls.Add(dirACL)
 	for l.Time.Sub(p.entries[0].Time) > window {
 		t.dropOldest(p)
 	}
-	for len(t.queue) > MaxEntries || t.bytes > maxBytes {
+	for len(t.queue) > MaxEntries || t.bytes > maxBytes || t.acls.Bytes() > maxBytes {
 		oldest := t.queue[0]
 		t.queue[0], t.queue = nil, t.queue[1:]
 		if p := oldest.parent; len(p.entries) > 0 && p.entries[0] == oldest {
 			t.dropOldest(p)
 		}
 		t.bytes -= len(oldest.parent.path)
+		t.acls.Remove(oldest.acl)
+		t.acls.Remove(oldest.dirACL)
 	}
 }
 
