@@ -48,7 +48,8 @@ type Tier interface {
 	Touch(id SessionID)
 
 	// AddWatch sets a watch that reports subsequent changes to path. The znode does not have to
-	// exist.
+	// exist, but Strata's tiers refuse a recursive watch on a missing path deeper than [MaxDepth]
+	// with ErrBadArguments.
 	AddWatch(path string, scope Scope, w Watcher) error
 
 	// HasWatch reports whether w has a watch with the given scope on exactly this path. It is used

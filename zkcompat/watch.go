@@ -261,7 +261,10 @@ func restorePersistentWatches(c *conn, q *jute.SetWatches) error {
 		}
 	}
 	for _, p := range q.Recursive {
-		if err := c.srv.cfg.Tier.AddWatch(rooted(p), tiers.ScopeRecursive, c); err != nil {
+		// Skip a watch that is too deep. No connection could restore it, and an error would cost the
+		// client its other watches.
+		err := c.srv.cfg.Tier.AddWatch(rooted(p), tiers.ScopeRecursive, c)
+		if err != nil && !errors.Is(err, tiers.ErrBadArguments) {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package zkcompat_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
@@ -355,4 +356,28 @@ func (c *rawClient) addDigestAuth(credential string) {
 	q := jute.AuthRequest{Scheme: "digest", Auth: []byte(credential)}
 	c.sendWithXid(xidAuth, jute.OpAuth, q.Append(nil))
 	c.expectReply(xidAuth, jute.CodeOK)
+}
+
+func TestSetWatchesSkipsOnlyTooDeepWatch(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t)
+	c, other := ts.connect(), ts.connect()
+	deep := strings.Repeat("/d", tiers.MaxDepth+1)
+	c.sendWithXid(1, jute.OpAddWatch, jute.AppendInt(jute.AppendString(nil, deep), jute.AddRecursive))
+	if got := c.recv().Code; got != jute.CodeBadArguments {
+		t.Errorf("addWatch = %v, want BadArguments", got)
+	}
+
+	q := jute.SetWatches{
+		Exist: []string{"/a"}, Recursive: []string{deep, "/b"},
+		Data: []string{}, Children: []string{}, Persistent: []string{},
+	}
+	c.sendWithXid(xidSetWatches, jute.OpSetWatches2, q.Append(nil, true))
+	if got := c.recv().Code; got != jute.CodeOK {
+		t.Fatalf("setWatches = %v, want OK", got)
+	}
+	for _, path := range []string{"/a", "/b"} {
+		other.do(create(path, ""), jute.CodeOK)
+		c.expectEvent(created, path)
+	}
 }

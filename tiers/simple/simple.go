@@ -22,6 +22,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // Store is the storage backend of a [Tier]. It stores znodes by path. All paths are valid according
@@ -115,8 +116,33 @@ func (t *Tier) Read(_ context.Context, q tiers.Query) (tiers.View, error) {
 	return t.readZnode(q)
 }
 
+// AddWatch implements [tiers.Tier].
+func (t *Tier) AddWatch(path string, scope tiers.Scope, to tiers.Watcher) error {
+	if watch.NeedsZnode(path, scope) {
+		t.mu.RLock()
+		defer t.mu.RUnlock()
+		if err := t.checkDeepWatch(path); err != nil {
+			return err
+		}
+	}
+	return t.Watches.AddWatch(path, scope, to)
+}
+
+// checkDeepWatch refuses a watch that needs its znode, if that is missing. The caller must hold t.mu.
+func (t *Tier) checkDeepWatch(path string) error {
+	if _, err := t.read(&tiers.Query{Path: path}); errors.Is(err, tiers.ErrNoNode) {
+		return &tiers.OpError{Op: "watch", Path: path, Err: watch.ErrTooDeep}
+	}
+	return nil
+}
+
 // readZnode executes a query for a single znode. The caller must hold t.mu.
 func (t *Tier) readZnode(q tiers.Query) (tiers.View, error) {
+	if watch.QueryNeedsZnode(&q) {
+		if err := t.checkDeepWatch(q.Path); err != nil {
+			return tiers.View{}, err
+		}
+	}
 	v, err := t.read(&q)
 	t.Arm(&q, &v, err)
 	if err != nil {

@@ -2,6 +2,7 @@ package simple_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -195,3 +196,15 @@ func TestWatchIsRestoredOnlyIfItMissedNoChange(t *testing.T) {
 type idleWatcher struct{ _ byte }
 
 func (*idleWatcher) Notify(tiers.Event) {}
+
+func TestRecursiveWatchBeyondMaxDepthIsRefused(t *testing.T) {
+	tier, deep := open(t, "/", newFaultyStore()), strings.Repeat("/a", tiers.MaxDepth+1)
+	w := &tiers.WatchSpec{Watcher: new(struct{ tiers.Watcher }), Scope: tiers.ScopeRecursive}
+	if err := tier.AddWatch(deep, w.Scope, w.Watcher); !errors.Is(err, tiers.ErrBadArguments) {
+		t.Errorf("AddWatch() = %v, want ErrBadArguments", err)
+	}
+	_, err := tier.Read(t.Context(), tiers.Query{Path: deep, Want: tiers.WantNothing, Watch: w})
+	if !errors.Is(err, tiers.ErrBadArguments) {
+		t.Errorf("Read() = %v, want ErrBadArguments", err)
+	}
+}

@@ -7,8 +7,7 @@ func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	if err := t.diverged(); err != nil {
 		return &tiers.OpError{Op: "watch", Path: path, Err: err}
 	}
-	t.tree.Hub().Add(path, scope, w)
-	return nil
+	return t.tree.AddWatch(path, scope, w)
 }
 
 // HasWatch reports whether w has a watch with the given scope on path.

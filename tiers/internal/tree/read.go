@@ -54,6 +54,9 @@ func (t *Tree) Read(q tiers.Query) (v tiers.View, err error) {
 // readZnode executes a query for a single znode and fills in v. The caller must hold t.mu.
 func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) error {
 	path := readPath(q.Path)
+	if watch.QueryNeedsZnode(q) && t.znode(path) == nil {
+		return &tiers.OpError{Op: "watch", Path: path, Err: watch.ErrTooDeep}
+	}
 	if q.Want == tiers.WantNothing {
 		v.Armed = arm(t.hub, path, nil, q.Watch)
 		return nil
@@ -82,6 +85,19 @@ func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) error {
 		v.ACL = z.acl.Redacted(q.Caller)
 	}
 	v.Armed = arm(t.hub, path, z, q.Watch)
+	return nil
+}
+
+// AddWatch registers a watch without a read. It fails only with [watch.ErrTooDeep].
+func (t *Tree) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	if watch.NeedsZnode(path, scope) {
+		t.mu.RLock()
+		defer t.mu.RUnlock()
+		if t.znode(path) == nil {
+			return &tiers.OpError{Op: "watch", Path: path, Err: watch.ErrTooDeep}
+		}
+	}
+	t.hub.Add(path, scope, w)
 	return nil
 }
 

@@ -340,8 +340,7 @@ func (t *Tier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
 	if t.closed {
 		return &tiers.OpError{Op: "watch", Path: path, Err: tiers.ErrClosed}
 	}
-	t.tree.Hub().Add(path, scope, w)
-	return nil
+	return t.tree.AddWatch(path, scope, w)
 }
 
 // HasWatch reports whether w has a watch with the given scope on path.
