@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // restoreBatch is the number of znodes that a restore writes without releasing view.mu.
@@ -42,6 +43,7 @@ func (m Importer) persistent(include func(*crdt.Record) bool) []Imported {
 // CheckRestore returns tiers.ErrNoSpace if this member lacks the capacity to restore znodes.
 func (m Importer) CheckRestore(znodes []Imported) error {
 	var growth int64
+	var newACLs acltable.Table
 	v := m.t.view
 	for batch := range slices.Chunk(znodes, restoreBatch) {
 		v.mu.RLock()
@@ -51,10 +53,14 @@ func (m Importer) CheckRestore(znodes []Imported) error {
 				growth += int64(len(z.Data) - len(now.data()))
 			} else {
 				growth += (&crdt.Record{Path: z.Path, Data: z.Data, ACL: storedACL(z.ACL)}).Footprint()
+				if v.acls.Find(z.ACL) == nil {
+					newACLs.Share(z.ACL)
+				}
 			}
 		}
 		v.mu.RUnlock()
 	}
+	growth += newACLs.Bytes()
 	if growth <= 0 {
 		return nil
 	}

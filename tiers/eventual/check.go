@@ -24,8 +24,12 @@ func (w *writer) check(txn *tiers.Txn, acls [][]tiers.ACL) (failed int, err erro
 		return 0, refuse(&txn.Ops[0], fmt.Sprintf("a transaction with %d operations", len(txn.Ops)),
 			"submit the operations separately, or "+strongHint)
 	}
+	var expanded copiedBytes // stops the expansion of "auth" entries before it exhausts memory
 	for i := range txn.Ops {
 		if acls[i], err = w.checkOp(txn, &txn.Ops[i]); err != nil {
+			return i, err
+		}
+		if err := expanded.add(acls[i], 0); err != nil {
 			return i, err
 		}
 	}

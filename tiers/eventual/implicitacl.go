@@ -2,7 +2,6 @@ package eventual
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
@@ -28,20 +27,38 @@ func (z *znode) versionedACL() versionedACL {
 func (v *view) deriveACLs(path string, z *znode, old versionedACL) {
 	if z.record == nil && path != "/" {
 		x, above := z.ensureExtra(), v.znodes[tiers.ParentPath(path)].versionedACL()
-		x.acl, x.derivedVersion = nil, 0
+		var acl []tiers.ACL
+		x.derivedVersion = 0
 		if above.List != openList && !v.mounts[path] {
-			x.acl = access.New(above.Inherited(tiers.InheritShared, nil))
+			acl = above.Inherited(tiers.InheritShared, nil)
 			x.derivedVersion = nextVersion(above.version)
 		}
+		v.setACL(z, acl)
 	}
 	if now := z.versionedACL(); now.version == old.version && slices.Equal(now.Entries, old.Entries) {
 		return
 	}
-	for name := range z.extra().kids {
-		below := strings.TrimSuffix(path, "/") + "/" + name
-		if child := v.znodes[below]; child.record == nil {
-			v.recordFeedChange(below, child)
-			v.deriveACLs(below, child, child.versionedACL())
+	for child, below := range v.implicit[z] {
+		v.recordFeedChange(below, child)
+		v.deriveACLs(below, child, child.versionedACL())
+	}
+}
+
+// indexImplicit adds the znode z at path to v.implicit, or removes it. The caller must hold v.mu.
+func (v *view) indexImplicit(path string, z *znode, implicit bool) {
+	if path == "/" {
+		return
+	}
+	parent := v.znodes[tiers.ParentPath(path)]
+	switch children := v.implicit[parent]; {
+	case implicit && children == nil:
+		v.implicit[parent] = map[*znode]string{z: path}
+	case implicit:
+		children[z] = path
+	default:
+		delete(children, z)
+		if len(children) == 0 {
+			delete(v.implicit, parent)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // maxTombstoneData is the maximum size of the data that is kept in the tombstone of an expired
@@ -42,7 +43,7 @@ func setCause(tombstones []*crdt.Record, cause crdt.Cause) {
 // unless a client deleted it or closed its session. It is called when r's path stops being visible,
 // before the znode is pruned. If news of a deliberate close arrives only later, with the tombstone,
 // updateLoss removes the entry. The caller must hold v.mu.
-func (v *view) recordLoss(r *crdt.Record) {
+func (v *view) recordLoss(r *crdt.Record, acl *access.List) {
 	if now := v.records.Of(r.Path, r.Session); now == nil || deliberate(now) {
 		return
 	}
@@ -57,7 +58,7 @@ func (v *view) recordLoss(r *crdt.Record) {
 	if l.Data == nil {
 		l.Data = []byte{}
 	}
-	v.losses.Add(dir, l, aclOf(r), parent.list())
+	v.losses.Add(dir, l, acl, parent.list())
 }
 
 // updateLoss applies the record r of an invisible znode, which has replaced the record old, to the
@@ -119,6 +120,7 @@ func (v *view) restoreLosses() {
 			later[tiers.ParentPath(r.Path)]++
 		}
 	}
+	var acls acltable.Table
 	for _, r := range tombstones {
 		dir, name := tiers.SplitPath(r.Path)
 		if r.Owner() != 0 {
@@ -134,7 +136,7 @@ func (v *view) restoreLosses() {
 		v.losses.Add(dir, tiers.Loss{
 			Name: name, Time: time.UnixMilli(int64(r.Clock >> 16)), Data: r.Data,
 			Siblings: len(parent.extra().kids) + later[dir],
-		}, aclOf(r), parent.list())
+		}, cmp.Or(acls.Compile(r.ACL), openList), parent.list())
 	}
 }
 
@@ -162,11 +164,4 @@ func (v *view) ancestorACL(path string) *access.List {
 			return z.list()
 		}
 	}
-}
-
-func aclOf(r *crdt.Record) *access.List {
-	if r.ACL == nil {
-		return openList
-	}
-	return access.New(r.ACL)
 }

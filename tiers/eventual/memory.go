@@ -5,29 +5,75 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
-// checkMemory returns an error if op adds data that does not fit in the memory budget. Records from
-// other members are always merged, so replicas still converge. The caller must hold t.view.mu.
-func (t *Tier) checkMemory(op *tiers.Op) error {
-	next := crdt.Record{Path: op.Path, Data: op.Data, ACL: op.ACL, Origin: t.origin}
+const (
+	// maxCopiedBytes limits the ACLs and the unchanged data in the records of one transaction. Each
+	// record holds a whole znode, so these can be far larger than the request.
+	maxCopiedBytes = 64 << 20
+	// maxACLBytes limits one stored ACL, so that its record fits in a frame of the journal and in a
+	// message to another member.
+	maxACLBytes = maxFrame / 2
+)
+
+// copiedBytes counts toward maxCopiedBytes.
+type copiedBytes int
+
+// add counts a record with the given ACL and size of unchanged data, and enforces the limits.
+func (n *copiedBytes) add(acl []tiers.ACL, data int) error {
+	size := acltable.Size(acl)
+	if size > maxACLBytes {
+		return fmt.Errorf("%w: the stored ACL would exceed %d MiB: use fewer or shorter identities",
+			tiers.ErrTooLarge, maxACLBytes>>20)
+	}
+	*n += copiedBytes(size + data)
+	if *n > maxCopiedBytes {
+		return fmt.Errorf("%w: its operations would write more than %d MiB of ACLs and unchanged data: split it, or shorten the ACL",
+			tiers.ErrTooLarge, maxCopiedBytes>>20)
+	}
+	return nil
+}
+
+// checkMemory returns an error if op adds data that does not fit in the memory budget. acl is the
+// ACL that its record stores. Records from other members are always merged, so replicas still
+// converge.
+func (r *rehearsal) checkMemory(op *tiers.Op, acl []tiers.ACL) error {
+	t := r.w.t
+	next := crdt.Record{Path: op.Path, Data: op.Data, ACL: acl, Origin: t.origin}
 	old, ephemeral := t.view.records.Get(op.Path), op.Mode.IsEphemeral()
 	var growth int64
 	switch {
 	case op.Kind == tiers.OpDelete:
 	case op.Kind == tiers.OpCreate:
 		if op.Mode.IsSequential() || t.view.znodes[op.Path] == nil {
-			growth = next.Footprint()
+			growth = next.Footprint() + r.newACLFootprint(acl)
 		}
 	case old == nil || old.Deleted:
-		growth = next.Footprint()
+		growth = next.Footprint() + r.newACLFootprint(acl)
 	case op.Kind == tiers.OpSetData:
 		growth, ephemeral = int64(len(op.Data)-len(old.Data)), old.Session != 0
 	default:
 		next.Data = old.Data
 		growth = next.Footprint() - old.Footprint()
+		// Assume that the previous ACL is freed, so that a full budget never prevents a revocation.
+		growth += max(0, r.newACLFootprint(acl)-acltable.Footprint(old.ACL))
 	}
-	return t.admit(growth, ephemeral && len(op.Data) <= smallData)
+
+	// Operations on one znode replace each other's records, but its missing ancestors add up.
+	total := r.ancestorBytes + growth
+	if op.Path != r.txn.Ops[len(r.txn.Ops)-1].Path {
+		r.ancestorBytes = total
+	}
+	return t.admit(total, ephemeral && len(op.Data) <= smallData)
+}
+
+// newACLFootprint returns the memory for sharing acl, which is 0 if another znode already has it.
+func (r *rehearsal) newACLFootprint(acl []tiers.ACL) int64 {
+	if r.w.t.view.acls.Find(acl) != nil || r.acls.Find(acl) != nil {
+		return 0
+	}
+	return acltable.Footprint(acl)
 }
 
 // admit applies the memory budget to a write that adds growth bytes. Deleting znodes does not free
@@ -40,7 +86,8 @@ func (t *Tier) admit(growth int64, urgent bool) error {
 		return nil
 	}
 	v, budget := t.view, t.cfg.Memory
-	retained, capacity := v.records.Footprint()-v.totals.footprint, budget.Cap().Bytes
+	retained := max(0, v.records.Footprint()-v.totals.footprint-v.acls.Bytes())
+	capacity := budget.Cap().Bytes
 	err := budget.Admit(growth+min(retained, capacity/8), urgent)
 	if err == nil {
 		return nil

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // Collect returns the znodes at the paths that the callback selects, sorted by path, so that
@@ -35,6 +36,7 @@ func (m Importer) Collect(within func(path string) bool) (znodes []Imported) {
 			add(path, z)
 		}
 	}
+	var acls acltable.Table
 	for id, paths := range m.t.writer.suspended {
 		for path := range paths {
 			r := v.records.Of(path, int64(id))
@@ -42,6 +44,7 @@ func (m Importer) Collect(within func(path string) bool) (znodes []Imported) {
 				v.znodes[path] == nil && v.znodes[tiers.ParentPath(path)] != nil {
 				z := new(znode)
 				z.setRecord(crdt.Shown{Record: r})
+				z.ensureExtra().acl = acls.Compile(r.ACL)
 				add(path, z)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // rehearsal validates a transaction against the local tree before any record is written.
@@ -23,6 +24,10 @@ type rehearsal struct {
 	w       *writer
 	txn     *tiers.Txn
 	overlay map[string]znodeState // nil for a single operation
+
+	acls          acltable.Table // the ACLs in overlay that no znode has yet
+	copied        copiedBytes
+	ancestorBytes int64 // the footprint of the missing ancestors that were admitted so far
 }
 
 // znodeState holds the properties of a znode that decide whether an operation succeeds.
@@ -34,6 +39,7 @@ type znodeState struct {
 	acl               *access.List // nil means the open ACL
 	version, aversion int32
 	children          int
+	dataSize          int
 }
 
 func (s *znodeState) allows(perm tiers.Perm, caller []tiers.Identity) bool {
@@ -72,6 +78,7 @@ func (r *rehearsal) lookup(path string) znodeState {
 	s := znodeState{exists: true, acl: z.extra().acl, children: len(z.extra().kids)}
 	if x := z.record; x != nil {
 		s.owner, s.version, s.aversion = tiers.SessionID(x.Session), x.Version, x.Aversion
+		s.dataSize = len(x.Data)
 	} else {
 		s.implicit = !v.mounts[path] && path != "/"
 	}
@@ -82,9 +89,6 @@ func (r *rehearsal) run(op *tiers.Op, acl []tiers.ACL) error {
 	if len(op.Data) > maxData {
 		return &tiers.TooLargeError{Size: len(op.Data), Limit: maxData}
 	}
-	if err := r.checkSpace(*op); err != nil {
-		return err
-	}
 	path := op.Path
 	if op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
 		path = numbered(path, 0, 0)
@@ -92,6 +96,12 @@ func (r *rehearsal) run(op *tiers.Op, acl []tiers.ACL) error {
 	if !tiers.ValidPath(path) {
 		return tiers.ErrBadArguments
 	}
+
+	acl = r.recordACL(op, path, acl)
+	if err := r.checkSpace(*op, acl); err != nil {
+		return err
+	}
+
 	switch op.Kind {
 	case tiers.OpCreate:
 		return r.create(op, path, acl)
@@ -102,14 +112,33 @@ func (r *rehearsal) run(op *tiers.Op, acl []tiers.ACL) error {
 	}
 }
 
-func (r *rehearsal) checkSpace(op tiers.Op) error {
+// recordACL returns the ACL in the record that op writes at path. That is the ACL that the operation
+// requests, unless it inherits one or keeps the znode's.
+func (r *rehearsal) recordACL(op *tiers.Op, path string, requested []tiers.ACL) []tiers.ACL {
+	switch {
+	case op.Kind == tiers.OpSetData:
+		return storedACL(cmp.Or(r.lookup(path).acl, openList).Entries)
+	case op.Kind == tiers.OpCreate && access.Inherits(op):
+		parent := r.lookup(tiers.ParentPath(path))
+		if parent.acl != nil && parent.allows(tiers.PermCreate, r.txn.Caller) {
+			return storedACL(parent.acl.Inherited(op.Inherit, r.txn.Caller))
+		}
+	}
+	return requested
+}
+
+func (r *rehearsal) checkSpace(op tiers.Op, acl []tiers.ACL) error {
 	if op.Kind == tiers.OpCheck {
 		return nil
 	}
 	if r.overlay[op.Path].owner != 0 {
 		op.Mode = tiers.Ephemeral // the update of a new registration is as urgent as its create
 	}
-	return cmp.Or(r.w.t.checkDiskSpace(&op), r.w.t.checkMemory(&op))
+	unchanged := 0
+	if op.Kind == tiers.OpSetACL {
+		unchanged = r.lookup(op.Path).dataSize
+	}
+	return cmp.Or(r.copied.add(acl, unchanged), r.w.t.checkDiskSpace(&op), r.checkMemory(&op, acl))
 }
 
 // create validates a create. The path of a sequential znode ends in a placeholder number.
@@ -134,10 +163,7 @@ func (r *rehearsal) create(op *tiers.Op, path string, acl []tiers.ACL) error {
 	case r.overlay == nil:
 		return nil
 	}
-	if access.Inherits(op) {
-		acl = cmp.Or(parent.acl, openList).Inherited(op.Inherit, r.txn.Caller)
-	}
-	z := znodeState{exists: true, created: true, acl: compileACL(acl)}
+	z := znodeState{exists: true, created: true, acl: r.compileACL(acl), dataSize: len(op.Data)}
 	if op.Mode.IsEphemeral() {
 		z.owner = r.txn.Session
 	}
@@ -196,7 +222,9 @@ func (r *rehearsal) update(op *tiers.Op, acl []tiers.ACL) error {
 	}
 	*version = nextVersion(*version)
 	if op.Kind == tiers.OpSetACL {
-		z.acl = compileACL(acl)
+		z.acl = r.compileACL(acl)
+	} else {
+		z.dataSize = len(op.Data)
 	}
 	r.overlay[op.Path] = z
 	return nil
@@ -218,9 +246,9 @@ func (r *rehearsal) checkVersion(op *tiers.Op, z *znodeState, version int32) err
 }
 
 // compileACL compiles a stored ACL. It returns nil for the open ACL.
-func compileACL(acl []tiers.ACL) *access.List {
-	if acl == nil {
-		return nil
+func (r *rehearsal) compileACL(acl []tiers.ACL) *access.List {
+	if list := r.w.t.view.acls.Find(acl); list != nil {
+		return list
 	}
-	return access.New(acl)
+	return r.acls.Compile(acl)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/feed"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // Tier is one member's replica of the eventual tier. It implements [tiers.Tier], and its methods
@@ -227,6 +228,13 @@ func (t *Tier) Touch(id tiers.SessionID) {
 
 // AddWatch sets a watch that reports subsequent changes to path.
 func (t *Tier) AddWatch(path string, s tiers.Scope, w tiers.Watcher) error {
+	if watch.NeedsZnode(path, s) {
+		t.view.mu.RLock()
+		defer t.view.mu.RUnlock()
+		if t.view.znodes[path] == nil {
+			return &tiers.OpError{Op: "watch", Path: path, Err: watch.ErrTooDeep}
+		}
+	}
 	t.view.hub.Add(path, s, w)
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 	"github.com/strata-coord/strata/tiers/internal/duequeue"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 	"github.com/strata-coord/strata/tiers/internal/loss"
@@ -32,6 +33,10 @@ type view struct {
 	znodes  map[string]*znode // the visible znodes, by path; guarded by mu
 	peak    int               // the largest size of znodes since shrink rebuilt it; guarded by mu
 	mounts  map[string]bool   // guarded by mu; see SetMounts
+	acls    acltable.Table    // the ACLs of znodes; guarded by mu
+	// implicit holds the children that have no record and their paths, by parent, so that a change
+	// of an ACL does not visit the other children. Guarded by mu.
+	implicit map[*znode]map[*znode]string
 	// received is the highest clock of the records that came from the journal or from another
 	// member. Guarded by mu.
 	received uint64
@@ -76,6 +81,7 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 		mounts: make(map[string]bool), hosted: make(map[crdt.Origin]map[int64]int),
 		hidden: make(map[crdt.Origin]map[int64]bool), owned: newOwned(),
 		due:         make(map[crdt.Origin]time.Time),
+		implicit:    make(map[*znode]map[*znode]string),
 		precounted:  make(map[string]uint32),
 		unpublished: make(map[string]time.Time)}
 	for _, m := range mounts {
@@ -214,6 +220,7 @@ func (v *view) fire() {
 		v.events[i].Seq = v.seq
 	}
 	v.hub.Fire(v.events...)
+	clear(v.events) // releases their data
 	v.events = v.events[:0]
 }
 
@@ -286,12 +293,15 @@ func (v *view) refresh(path string) {
 		}
 		if now.Record == nil {
 			if was != nil && was.Session != 0 && len(z.extra().kids) == 0 {
-				v.recordLoss(was)
+				v.recordLoss(was, acl.List)
 			}
 			v.prune(path, acl.List)
 		}
 		if v.znodes[path] == nil {
 			return
+		}
+		if was == nil || z.record == nil {
+			v.indexImplicit(path, z, z.record == nil)
 		}
 		v.deriveACLs(path, z, acl)
 		if differ(was, z.record, changed) {
@@ -334,6 +344,9 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 	}
 	up, name := tiers.SplitPath(path)
 	parent := v.ensureZnode(up, []byte{})
+	if z.record == nil {
+		v.indexImplicit(path, z, true)
+	}
 	v.deriveACLs(path, z, z.versionedACL())
 	v.recordFeedChange(up, parent)
 	if kids := parent.ensureExtra().kids; kids == nil {
@@ -362,6 +375,8 @@ func (v *view) prune(path string, acl *access.List) {
 		return
 	}
 	delete(v.znodes, path)
+	v.setACL(z, nil)
+	v.indexImplicit(path, z, false)
 	v.reapable.Remove(path)
 	delete(v.unpublished, path)
 	up, name := tiers.SplitPath(path)
@@ -399,6 +414,23 @@ func (v *view) setRecord(z *znode, now crdt.Shown) {
 	v.count(z.record, -1)
 	v.count(now.Record, 1)
 	z.setRecord(now)
+	if now.Record != nil {
+		v.setACL(z, now.Record.ACL)
+	} else {
+		v.setACL(z, nil)
+	}
+}
+
+// setACL gives z the shared, compiled form of acl, which is nil for the open ACL. The caller must
+// hold v.mu.
+func (v *view) setACL(z *znode, acl []tiers.ACL) {
+	old := z.extra().acl
+	if list := v.acls.Compile(acl); list != old {
+		z.ensureExtra().acl = list
+	}
+	if old != nil {
+		v.acls.Release(old.Entries)
+	}
 }
 
 // read executes q and sets its watch atomically. It fills in the caller's View, which must be zero.
@@ -446,6 +478,9 @@ func (v *view) readLocked(q *tiers.Query, a *tiers.View) error {
 	path, w := q.Path, q.Watch
 	if path == "" {
 		path = "/"
+	}
+	if watch.QueryNeedsZnode(q) && v.znodes[path] == nil {
+		return watch.ErrTooDeep
 	}
 	switch q.Want {
 	case tiers.WantEphemerals:

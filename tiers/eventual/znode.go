@@ -23,7 +23,7 @@ type znodeExtra struct {
 	// created and changed override the record's clocks if they are not zero; see crdt.Shown.
 	created, changed uint64
 
-	acl    *access.List // nil means the open ACL
+	acl    *access.List // nil means the open ACL; see view.setACL
 	kids   map[string]struct{}
 	sorted atomic.Pointer[[]string] // cached sorted child names; rebuilt on demand
 
@@ -68,9 +68,8 @@ func (z *znode) clocks() (created, changed uint64) {
 	return z.record.Clocks()
 }
 
-// setRecord replaces the record and the clocks that clients see for z, and updates its ACL.
+// setRecord replaces the record and the clocks that clients see for z.
 func (z *znode) setRecord(now crdt.Shown) {
-	old := z.record
 	z.record = now.Record
 	if r := now.Record; r != nil {
 		if created, changed := r.Clocks(); created == now.Created && changed == now.Changed {
@@ -79,14 +78,6 @@ func (z *znode) setRecord(now crdt.Shown) {
 	}
 	if z.ext != nil || now.Changed != 0 {
 		z.ensureExtra().created, z.ext.changed = now.Created, now.Changed
-	}
-	switch r := now.Record; {
-	case r == nil || r.ACL == nil:
-		if z.ext != nil {
-			z.ext.acl = nil
-		}
-	case old == nil || !slices.Equal(old.ACL, r.ACL):
-		z.ensureExtra().acl = access.New(r.ACL)
 	}
 }
 

@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"hash/crc32"
+	"strings"
 
 	"github.com/strata-coord/strata/tiers"
 )
@@ -88,7 +89,12 @@ func (m *Map) count(r *Record) (before *Record) {
 	c := m.children[parent]
 	if c == nil {
 		c = new(children)
-		m.children[parent] = c
+		// The key must not keep the path of this child alive, which may be much longer.
+		if up := m.records[parent]; up != nil {
+			m.children[up.Path] = c
+		} else {
+			m.children[strings.Clone(parent)] = c
+		}
 	}
 	last := m.lastChange(parent, r.Origin.Name)
 	switch {

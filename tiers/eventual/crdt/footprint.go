@@ -11,6 +11,9 @@ const (
 	strippedOverhead = 272
 )
 
+// maxUnchargedPath is the length of the longest path that a live parent's counter keeps for free.
+const maxUnchargedPath = 256
+
 // Footprint estimates the memory that r takes on a member, in bytes. It is 0 if r is nil.
 func (r *Record) Footprint() int64 {
 	if r == nil {
@@ -20,14 +23,29 @@ func (r *Record) Footprint() int64 {
 	return recordOverhead + size + size/8 // allocations are rounded up
 }
 
-// Footprint returns the total footprint of the records, including tombstones, and of the child
-// list change counters that outlive their parents. Unlike the other methods, it is safe for
-// concurrent use.
+// Footprint returns the total footprint of the records, including tombstones, of their distinct
+// ACLs, and of the child list change counters that outlive their parents. Unlike the other methods,
+// it is safe for concurrent use.
 func (m *Map) Footprint() int64 { return m.footprint.Load() }
+
+// charge updates the footprint when r replaces old, and makes r share its ACL with other records.
+// Either may be nil. Each record is still charged for its encoded ACL, which the journal and the
+// messages between members repeat.
+func (m *Map) charge(r, old *Record) {
+	before := m.acls.Bytes()
+	if r != nil && r.ACL != nil {
+		r.ACL = m.acls.Share(r.ACL)
+	}
+	if old != nil {
+		m.acls.Release(old.ACL)
+	}
+	m.footprint.Add(r.Footprint() - old.Footprint() + m.acls.Bytes() - before)
+}
 
 // chargeCounter updates the footprint after a change to the records of parent, or to its child list
 // change counter. The counter is charged only while parent has no live record. The number of the
-// other counters is limited by that of the live records, which are charged themselves.
+// other counters is limited by that of the live records, which are charged themselves. Such a
+// counter is charged only for long paths, which it keeps even after their znodes are deleted.
 func (m *Map) chargeCounter(parent string) {
 	c := m.children[parent]
 	if c == nil {
@@ -38,6 +56,12 @@ func (m *Map) chargeCounter(parent string) {
 		size = counterOverhead + int64(len(parent))
 		for _, last := range c.last {
 			size += strippedOverhead + int64(len(last.Path))
+		}
+	} else {
+		for _, last := range c.last {
+			if len(last.Path) > maxUnchargedPath {
+				size += int64(len(last.Path))
+			}
 		}
 	}
 	if size != c.charged {

@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // Vector is a version vector: for each origin (one run of a member), the sequence number up to
@@ -47,8 +48,9 @@ type Map struct {
 	// have one record per owning session, and others holds the remaining ones.
 	records   map[string]*Record
 	others    map[string][]*Record
-	numOthers int          // total number of records in others
-	footprint atomic.Int64 // see Footprint
+	numOthers int            // total number of records in others
+	footprint atomic.Int64   // see Footprint
+	acls      acltable.Table // the ACLs of records and others
 
 	children   map[string]*children // child list change counters, by parent path
 	tombstones map[*Record]uint64   // arrival time of each tombstone; see At
@@ -186,6 +188,8 @@ func (m *Map) arrivalTime(r *Record) uint64 {
 // which case the map retains r. The version vector advances only if r has its origin's next
 // sequence number; [Map.Learn] closes gaps. A record that the vector already covers is ignored, so
 // superseded or forgotten records cannot reappear.
+//
+// To save memory, Merge may replace the Path and the ACL of r with equal values.
 func (m *Map) Merge(r *Record) bool {
 	if m.known.Covers(r.Origin, r.Seq) {
 		return false
@@ -250,7 +254,10 @@ func (m *Map) Cleared(r *Record) (rs []*Record) {
 // place stores r in place of old, the same owner's previous record, or adds it to the path's
 // records if old is nil.
 func (m *Map) place(r, old *Record) {
-	m.footprint.Add(r.Footprint() - old.Footprint())
+	if top := m.records[r.Path]; top != nil {
+		r.Path = top.Path // the indexes keep that string alive
+	}
+	m.charge(r, old)
 	if r.Deleted {
 		m.tombstones[r] = m.arrivalTime(r)
 	}
@@ -283,7 +290,7 @@ func (m *Map) promoteGreatest(path string) {
 
 // remove deletes r from the records of its path.
 func (m *Map) remove(r *Record) {
-	m.footprint.Add(-r.Footprint())
+	m.charge(nil, r)
 	delete(m.tombstones, r)
 	others := m.others[r.Path]
 	if m.records[r.Path] == r {
