@@ -244,3 +244,25 @@ func TestRereadAfterFailoverShowsMissedChanges(t *testing.T) {
 		}
 	})
 }
+
+// An agent without a member cannot know that the member will refuse a watch.
+func TestTooDeepWatchFromOutageDoesNotBlockOtherWatches(t *testing.T) {
+	inEachTopology(t, Config{}, func(t *testing.T, c *cluster, a *Agent) {
+		c.net.Partition([]string{"10.0.0.1"}, []string{"10.0.1.1", "10.0.2.1"})
+		<-time.After(time.Minute)
+		var w eventCounter
+		addWatch(t, a, strings.Repeat("/d", tiers.MaxDepth+1), tiers.ScopeRecursive, &w)
+		addWatch(t, a, "/other", tiers.ScopeRecursive, &w)
+		c.net.Heal()
+		<-time.After(30 * time.Second)
+
+		before := w.events.Load()
+		if _, err := a.Put(t.Context(), "/other", nil); err != nil {
+			t.Fatalf("Put(/other) = %v, want nil", err)
+		}
+		<-time.After(time.Second)
+		if got := w.events.Load() - before; got != 1 {
+			t.Errorf("got %d events, want 1", got)
+		}
+	})
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // Downstream clients may be allowed to read znodes that ACLs hide from this cache. A cache that
@@ -199,8 +200,9 @@ func TestCacheDoesNotListDirectoryWithHiddenChild(t *testing.T) {
 
 // Diverged replicas can give different ACLs the same Stat.
 func TestZnodesWithDifferentACLsAreNotEqual(t *testing.T) {
-	open := newNode(&tiers.Change{Path: "/a"})
-	closed := newNode(&tiers.Change{Path: "/a", ACL: []tiers.ACL{{Who: tiers.Anyone}}})
+	acls := new(acltable.Table)
+	open := newNode(&tiers.Change{Path: "/a"}, acls, acls)
+	closed := newNode(&tiers.Change{Path: "/a", ACL: []tiers.ACL{{Who: tiers.Anyone}}}, acls, acls)
 	if open.equal(closed) {
 		t.Error("equal = true for znodes with different ACLs, want false")
 	}

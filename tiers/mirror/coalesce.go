@@ -10,6 +10,10 @@ const (
 	// 4,096 feeds that a member allows per connection, so that every cached subtree can reopen its
 	// feed after a failover.
 	maxCopies = 3072
+	// maxRootBytes is the length of the longest path at which a subtree is cached on demand. The
+	// agent and its member keep that path even if it does not exist. Paths within a cached subtree
+	// can have any length.
+	maxRootBytes = 4 << 10
 	// coalesceAt is the number of cached subtrees below one route at which the whole route is
 	// cached instead, so that further paths share a single feed.
 	coalesceAt = 64
@@ -80,7 +84,7 @@ func (t *Tier) noteWanted(c *Copy, path string) {
 		return
 	}
 	c.mu.Lock()
-	if len(c.wanted) < maxCopies {
+	if len(c.wanted) < maxCopies && len(path) <= maxRootBytes {
 		c.wanted = append(c.wanted, path)
 	}
 	c.mu.Unlock()

@@ -6,12 +6,14 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 	"github.com/strata-coord/strata/tiers/internal/feed"
 )
 
@@ -68,6 +70,8 @@ type Copy struct {
 	mismatches int
 	// quarantines is the value of Mirror.quarantines before the last full reload. Only run uses it.
 	quarantines uint32
+	// checkedSize is the lowest size since hasOutgrownCache last checked it. Only run uses it.
+	checkedSize int64
 
 	// updateMu is held by run while it applies an update, and by other goroutines that read the
 	// fields that run owns. It must be acquired before all other locks.
@@ -89,7 +93,9 @@ type Copy struct {
 	nodes      map[string]*node // by path; guarded by mu
 	lists      map[string]*list // child lists, by parent path; guarded by mu
 	sum        uint64           // checksum of all znodes, as in tiers.Digest; guarded by mu
-	bytes      int64            // estimated memory use; guarded by mu
+	bytes      int64            // estimated memory use, without acls; guarded by mu
+	acls       acltable.Table   // the ACLs of nodes; guarded by mu
+	maxPath    int              // no cached path has been longer; guarded by mu
 	version    uint64           // incremented by each update; 0 until loaded; guarded by mu
 	provenance provenance       // where the current contents came from; guarded by mu
 	zxid       tiers.Zxid       // if replicated, all commits up to this are cached; guarded by mu
@@ -131,7 +137,8 @@ const stableFeed = time.Second
 
 func newCopy(m *Mirror, path string) *Copy {
 	c := &Copy{
-		m: m, path: path, ready: make(chan struct{}), tried: make(chan struct{}),
+		path: strings.Clone(path), // it may be a prefix of a request's much longer path
+		m:    m, ready: make(chan struct{}), tried: make(chan struct{}),
 		diskLoaded: make(chan struct{}), nodes: make(map[string]*node),
 		lists:  make(map[string]*list),
 		owners: make(map[tiers.SessionID]int),
@@ -169,7 +176,7 @@ func (c *Copy) isReady() bool {
 func (c *Copy) Size() int64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.bytes
+	return c.bytes + c.acls.Bytes()
 }
 
 // Fresh returns an upper bound on the staleness of the cached data. known is false until the
@@ -255,10 +262,12 @@ type pendingUpdate struct {
 	// suspectSince is when this update was first delayed because it might be older than the cached
 	// data (see mustDefer), or zero if it never was.
 	suspectSince time.Time
-	bytes        int64 // estimated memory use of nodes
+	bytes        int64          // estimated memory use of nodes, without acls
+	acls         acltable.Table // the ACLs of nodes that the cache does not have yet
 }
 
-func (d *pendingUpdate) add(b *tiers.Batch) {
+// add merges b into the update. cached holds the ACLs of the cached znodes.
+func (d *pendingUpdate) add(b *tiers.Batch, cached *acltable.Table) {
 	if b.RenewAll {
 		d.replaceAll = true
 		clear(d.nodes)
@@ -278,7 +287,7 @@ func (d *pendingUpdate) add(b *tiers.Batch) {
 		if x := &b.Changes[i]; x.Deleted {
 			d.nodes[x.Path] = nil
 		} else {
-			n := newNode(x)
+			n := newNode(x, cached, &d.acls)
 			d.nodes[x.Path] = n
 			d.bytes += n.size()
 		}
@@ -317,8 +326,8 @@ func (c *Copy) follow(tried func()) error {
 				return err
 			}
 		}
-		d.add(b)
-		if d.bytes > c.maxUpdateBytes() {
+		d.add(b, &c.acls)
+		if d.bytes+d.acls.Bytes() > c.maxUpdateBytes() {
 			return errTooLarge
 		}
 		if !b.Complete {
@@ -331,6 +340,8 @@ func (c *Copy) follow(tried func()) error {
 		switch applied, err := c.applyUpdate(d, b); {
 		case err != nil:
 			return err
+		case applied && c.hasOutgrownCache():
+			return errTooLarge
 		case applied:
 			tried()
 			c.mismatches, c.quarantines = 0, quarantines
@@ -370,6 +381,9 @@ func (c *Copy) steps(d *pendingUpdate) (steps []step) {
 		if old == nil && now == nil || old != nil && now != nil && old.equal(now) &&
 			c.provenance != foreign {
 			continue
+		}
+		if old != nil && now != nil {
+			now.Path = old.Path // the parent's list keeps that string alive
 		}
 		steps = append(steps, step{old, now})
 	}
@@ -543,6 +557,16 @@ func (c *Copy) countOwner(n *node, by int) {
 func (c *Copy) set(s *step) {
 	path := s.path()
 	c.record(s)
+	c.maxPath = max(c.maxPath, len(path))
+
+	// Add the new reference first, so that an unchanged ACL stays in the table.
+	if s.now != nil && s.now.acl != nil {
+		c.acls.Adopt(s.now.acl)
+	}
+	if s.old != nil && s.old.acl != nil {
+		c.acls.Release(s.old.ACL)
+	}
+
 	if s.old != nil {
 		c.bytes -= s.old.size()
 		c.countOwner(s.old, -1)
@@ -553,6 +577,7 @@ func (c *Copy) set(s *step) {
 		c.countOwner(s.now, 1)
 		c.nodes[path] = s.now
 	}
+
 	if path == c.path || (s.old == nil) == (s.now == nil) {
 		return
 	}
@@ -560,7 +585,12 @@ func (c *Copy) set(s *step) {
 	l := c.lists[parent]
 	if l == nil {
 		l = new(list)
-		c.lists[parent] = l
+		// The key must not keep the path of this child alive, which may be much longer.
+		if up := c.nodes[parent]; up != nil {
+			c.lists[up.Path] = l
+		} else {
+			c.lists[strings.Clone(parent)] = l
+		}
 	}
 	l.recordChild(name, s.now != nil)
 	if l.count == 0 {

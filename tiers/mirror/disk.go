@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
@@ -89,12 +90,21 @@ func (c *Copy) loadFromDisk() {
 	if f == nil {
 		return
 	}
+
+	var acls acltable.Table
+	nodes := make([]*node, len(f.Znodes))
+	for i, z := range f.Znodes {
+		nodes[i] = newNode(z, &c.acls, &acls)
+		if acls.Bytes() > c.maxUpdateBytes() { // compiled ACLs are much larger than stored ones
+			return
+		}
+	}
+
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, z := range f.Znodes {
-		n := newNode(z)
+	for _, n := range nodes {
 		c.sum += n.sum
 		c.set(&step{nil, n})
 	}

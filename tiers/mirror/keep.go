@@ -28,7 +28,8 @@ func (m *Mirror) Keep(path string) *Copy {
 
 // Use returns the cached subtree that contains path, and starts caching path if there is none.
 // Unlike with Keep, the subtree is evicted when it becomes idle. Use returns nil if the cache is
-// full or closed, if path contains another route, or if it was recently found to be too large.
+// full or closed, if path contains another route or is longer than 4 KiB, or if it was recently
+// found to be too large.
 func (m *Mirror) Use(path string) *Copy {
 	m.mu.RLock()
 	c, ok := m.copies.Nearest(path)
@@ -64,20 +65,42 @@ func (m *Mirror) split(path string, force bool) *Copy {
 // hasRoom reports whether the cache limits allow path to be cached. The caller must hold m.mu.
 func (m *Mirror) hasRoom(path string) bool {
 	if m.ctx.Err() != nil || len(m.all) >= maxCopies || time.Now().Before(m.refused[path]) ||
-		m.containsRoute(path) {
+		m.containsRoute(path) || len(path) > maxRootBytes {
 		return false
 	}
 	delete(m.refused, path)
-	if m.cfg.Room == 0 {
-		return true
-	}
-	taken := int64(0)
+	return m.cfg.Room == 0 || m.onDemandBytes() < m.cfg.Room
+}
+
+// onDemandBytes returns the size of the subtrees that count toward Config.Room. The caller must hold
+// m.mu.
+func (m *Mirror) onDemandBytes() (taken int64) {
 	for _, c := range m.all {
 		if !c.pinned.Load() {
-			taken += c.Size() + nodeSize
+			taken += c.Size() + nodeSize + int64(len(c.path))
 		}
 	}
-	return taken < m.cfg.Room
+	return taken
+}
+
+// growthChecks is how often the cache's total size is computed while one subtree grows to
+// Config.Room. Each check visits all subtrees.
+const growthChecks = 4096
+
+// hasOutgrownCache reports whether c must be dropped after an update, because it exceeds Config.Room
+// or has taken the total above twice that. hasRoom allows such a total, because it admits a subtree
+// before its size is known. Only run calls it.
+func (c *Copy) hasOutgrownCache() bool {
+	limit, size := c.m.cfg.Room, c.Size()
+	c.checkedSize = min(c.checkedSize, size)
+	if limit == 0 || c.pinned.Load() || size-c.checkedSize <= limit/growthChecks {
+		return false
+	}
+	c.checkedSize = size
+
+	c.m.mu.RLock()
+	defer c.m.mu.RUnlock()
+	return size > limit || c.m.onDemandBytes()/2 > limit
 }
 
 // containsRoute reports whether path cannot be cached because another route begins below it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // node is one immutable version of a cached znode. An update replaces it with a new node.
@@ -23,16 +24,22 @@ type node struct {
 // bytes.
 const nodeSize = 300
 
-func newNode(c *tiers.Change) *node {
+// newNode returns the node for c. It shares the ACL with a cached znode if possible, and otherwise
+// with the other znodes of its update, whose new ACLs are in added.
+func newNode(c *tiers.Change, cached, added *acltable.Table) *node {
 	n := &node{Change: *c, sum: c.Sum()}
 	if len(c.ACL) == 0 || slices.Equal(c.ACL, tiers.OpenACL) {
-		n.ACL = tiers.OpenACL // share one slice to save memory
-	} else {
-		n.acl = access.New(c.ACL)
+		n.ACL = tiers.OpenACL
+		return n
 	}
+	if n.acl = cached.Find(c.ACL); n.acl == nil {
+		n.acl = added.Compile(c.ACL)
+	}
+	n.ACL = n.acl.Entries
 	return n
 }
 
+// size estimates the memory of n without its ACL, which Copy.acls counts.
 func (n *node) size() int64 { return int64(nodeSize + len(n.Path) + len(n.Data)) }
 
 // equal reports whether n and o are the same state of a znode. The checksum covers only the Stat,
@@ -46,8 +53,12 @@ func (n *node) readableBy(caller []tiers.Identity) bool {
 	return n != nil && (n.acl == nil || n.acl.Allows(tiers.PermRead, caller))
 }
 
-// minPending is the number of pending changes that a list may have, however few children it has.
-const minPending = 16
+// maxEagerList is the number of children up to which a list merges each change immediately, because
+// the map of pending changes would take more memory than the names.
+const maxEagerList = 8
+
+// maxRemovedBytes limits the length of the removed names that a list keeps for each of its children.
+const maxRemovedBytes = 32
 
 // list holds the names of a znode's cached children. It is guarded by Copy.mu; readers that share
 // that lock also take list.mu.
@@ -59,6 +70,7 @@ type list struct {
 	mu      sync.Mutex
 	names   []string        // sorted; shared with callers, so it is replaced rather than modified
 	pending map[string]bool // names added (true) or removed (false) since names was built
+	removed int             // the total length of the names removed since then
 }
 
 func (l *list) recordChild(name string, exists bool) {
@@ -66,13 +78,15 @@ func (l *list) recordChild(name string, exists bool) {
 		l.count++
 	} else {
 		l.count--
+		l.removed += len(name)
 	}
 	if l.pending == nil {
 		l.pending = make(map[string]bool)
 	}
 	l.pending[name] = exists
-	if len(l.pending) > 2*l.count+minPending {
-		l.sorted() // discards the removed names, even if no client ever lists the znode
+	// Merging discards the removed names, even if no client ever lists the znode.
+	if l.count <= maxEagerList || len(l.pending) > 2*l.count || l.removed > maxRemovedBytes*l.count {
+		l.sorted()
 	}
 }
 
@@ -99,6 +113,7 @@ func (l *list) sorted() []string {
 		}
 	}
 	l.names, l.pending = append(all, added...), nil
+	l.removed = 0
 	return l.names
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // Need specifies how recent cached data must be to serve a read.
@@ -104,6 +105,9 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 	if c.predatesMove(path) {
 		return false, nil
 	}
+	if watch.QueryNeedsZnode(q) && c.nodes[path] == nil {
+		return false, nil // the member refuses the watch, unless the cache lags
+	}
 	if q.Want == tiers.WantNothing {
 		return c.checkWatch(q.Watch, path, nil, v), nil
 	}
@@ -181,6 +185,9 @@ func (c *Copy) provesMissing(path string) bool {
 	}
 	for path != c.path {
 		path = tiers.ParentPath(path)
+		if len(path) > c.maxPath {
+			continue // hashing every ancestor of a deep path would take quadratic time
+		}
 		if up := c.nodes[path]; up != nil {
 			known := 0
 			if l := c.lists[path]; l != nil {
@@ -193,11 +200,14 @@ func (c *Copy) provesMissing(path string) bool {
 }
 
 // addWatch sets a watch in the cache. It returns false if the subtree has not been loaded or has
-// hidden znodes.
+// hidden znodes, or if the member may have to refuse the watch.
 func (c *Copy) addWatch(path string, scope tiers.Scope, w tiers.Watcher) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if c.version == 0 || !c.whole {
+		return false
+	}
+	if watch.NeedsZnode(path, scope) && c.nodes[path] == nil {
 		return false
 	}
 	c.m.hub.Add(path, scope, w)

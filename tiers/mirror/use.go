@@ -23,7 +23,7 @@ func (t *Tier) candidateRoots(path string) (all []string) {
 	if t.room < 0 || t.up.Contract(path).Linearizable || tiers.AtOrBelow(path, tiers.PiecesPath) {
 		return nil
 	}
-	if t.up.FeedsOnly() {
+	if t.up.FeedsOnly() && len(path) <= maxRootBytes {
 		return []string{path}
 	}
 	for _, prefix := range t.up.Prefixes() {
@@ -39,6 +39,9 @@ func (t *Tier) candidateRoots(path string) (all []string) {
 				next = len(path) - end - 1
 			}
 			end += 1 + next
+			if end > maxRootBytes {
+				break
+			}
 			if end > 1 {
 				all = append(all, path[:end])
 			}
@@ -100,7 +103,7 @@ func (t *Tier) recordMiss(path string, watches bool) {
 		if len(t.recentMisses) >= maxRecentMisses {
 			clear(t.recentMisses)
 		}
-		t.recentMisses[tops[0]] = now
+		t.recentMisses[strings.Clone(tops[0])] = now
 		t.mu.Unlock()
 		if !again || now.Sub(last) > idleTime {
 			return

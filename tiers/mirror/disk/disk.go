@@ -21,6 +21,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 const (
@@ -378,6 +379,7 @@ func (d *Disk) load(name, path string) (*Copy, error) {
 		Cluster: o.Cluster, Who: o.Who, Replicated: h.Replicated, Whole: h.Whole,
 		Point: h.Note.point(d.now()),
 	}
+	var acls acltable.Table
 	for len(c.Znodes) < h.Znodes {
 		var some []znode
 		if err := r.block(&some); err != nil {
@@ -388,6 +390,7 @@ func (d *Disk) load(name, path string) (*Copy, error) {
 		}
 		for i := range some {
 			z := some[i].change()
+			z.ACL = acls.Share(z.ACL)
 			c.Znodes = append(c.Znodes, &z)
 		}
 	}

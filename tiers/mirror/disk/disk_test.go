@@ -255,3 +255,13 @@ func TestOpenRemovesAbandonedTemporaryFiles(t *testing.T) {
 		t.Errorf("the abandoned temporary file was not removed: %v", err)
 	}
 }
+
+func TestLoadSharesEqualACLs(t *testing.T) {
+	d, _ := openDisk(t, t.TempDir(), "web", "a:1")
+	c := newTestCopy("/config", 2)
+	c.Znodes[1].ACL = c.Znodes[0].ACL
+	save(t, d, &testCluster, c)
+	if got := d.Load("/config", 1<<20).Znodes; &got[0].ACL[0] != &got[1].ACL[0] {
+		t.Error("Load() returned two copies of an ACL, want one")
+	}
+}

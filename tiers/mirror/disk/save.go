@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // blockSize is the approximate size of a block of znodes in a subtree file, in bytes.
@@ -102,7 +103,7 @@ func (d *Disk) Save(c *Copy) (int64, error) {
 		size := 0
 		for i, z := range c.Znodes {
 			some = append(some, znodeOf(z))
-			size += 100 + len(z.Path) + len(z.Data)
+			size += 100 + len(z.Path) + len(z.Data) + acltable.Size(z.ACL)
 			if size > blockSize || i == len(c.Znodes)-1 {
 				w.block(some)
 				some, size = some[:0], 0
