@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
 
 // barrierTimeout is how long a change that arrived from a relay waits for the member to deliver the
@@ -29,10 +30,12 @@ type feedBarrier struct {
 	zxid        tiers.Zxid // the highest zxid among the changes
 	rootDeleted bool       // the subtree's root was deleted, so no Stat has that zxid
 	changes     [][]tiers.Change
+	acls        acltable.Table // the ACLs of changes
 }
 
 // add records which changes a batch of the feed contains, so that wait can hold them back until
-// their watch events have been delivered.
+// their watch events have been delivered. The batches of an incomplete update accumulate here and
+// in the feed's reader, so add makes them share equal ACLs.
 func (x *feedBarrier) add(root string, b *tiers.Batch) {
 	x.covered = max(0, x.covered-1)
 	x.changed = x.changed || b.RenewAll || len(b.Renewed)+len(b.Changes) > 0
@@ -41,6 +44,9 @@ func (x *feedBarrier) add(root string, b *tiers.Batch) {
 		c := &b.Changes[i]
 		x.zxid = max(x.zxid, c.Stat.Mzxid, c.Stat.Pzxid)
 		x.rootDeleted = x.rootDeleted || c.Deleted && c.Path == root
+		if !b.Complete {
+			c.ACL = x.acls.Share(c.ACL)
+		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -16,6 +17,7 @@ func EncodeIdentities(ids []tiers.Identity) (to []Identity) {
 
 // EncodeACL returns the wire form of list.
 func EncodeACL(list []tiers.ACL) (to []ACL) {
+	to = slices.Grow(to, len(list))
 	for _, a := range list {
 		to = append(to, ACL{Perms: int32(a.Perms), Scheme: a.Who.Scheme, ID: a.Who.ID})
 	}
@@ -24,6 +26,7 @@ func EncodeACL(list []tiers.ACL) (to []ACL) {
 
 // DecodeACL is the inverse of EncodeACL.
 func DecodeACL(list []ACL) (to []tiers.ACL) {
+	to = slices.Grow(to, len(list))
 	for _, a := range list {
 		to = append(to, tiers.ACL{
 			Perms: tiers.Perm(a.Perms), Who: tiers.Identity{Scheme: a.Scheme, ID: a.ID},
