@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/heaptest"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
@@ -288,4 +290,32 @@ func TestCacheMissesDoNotKeepLongPaths(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestCacheLimitCountsACLsFromDisk(t *testing.T) {
+	d, err := disk.Open(disk.Config{
+		Dir: t.TempDir(), Who: func() string { return "" }, Logger: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+
+	for variants, want := range map[int]int{1: costOps, costOps: 0} {
+		saved := &disk.Copy{Point: disk.Point{Path: "/a"}}
+		for _, c := range protectedChanges(costOps, 40, variants) {
+			saved.Znodes = append(saved.Znodes, &c)
+		}
+		fileSize, err := d.Save(saved)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := New(Config{Disk: d, Room: fileSize})
+		c := newCopy(m, "/a")
+		c.loadFromDisk()
+		m.Close()
+		if got := len(c.nodes); got != want {
+			t.Errorf("%d distinct ACLs: loaded %d znodes, want %d", variants, got, want)
+		}
+	}
 }
