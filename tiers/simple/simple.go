@@ -128,7 +128,7 @@ func (t *Tier) AddWatch(path string, scope tiers.Scope, to tiers.Watcher) error 
 	return t.Watches.AddWatch(path, scope, to)
 }
 
-// checkDeepWatch refuses a watch that needs its znode, if that is missing. The caller must hold t.mu.
+// checkDeepWatch refuses a deep watch if its znode is missing. The caller must hold t.mu.
 func (t *Tier) checkDeepWatch(path string) error {
 	if _, err := t.read(&tiers.Query{Path: path}); errors.Is(err, tiers.ErrNoNode) {
 		return &tiers.OpError{Op: "watch", Path: path, Err: watch.ErrTooDeep}

@@ -4,8 +4,8 @@ package paths
 import "strings"
 
 // Index maps znode paths to values. A lookup descends from the root and stops when no values remain
-// below, so its cost is at most linear in the path's length. A value needs at most two nodes, however
-// deep its path is. The zero Index is empty. It is not safe for concurrent use.
+// below, so its cost is at most linear in the path's length. A value needs at most two nodes at
+// any depth. The zero Index is empty. It is not safe for concurrent use.
 type Index[V any] struct {
 	root node[V]
 	size int
