@@ -106,12 +106,13 @@ func checkMode(op *tiers.Op) error {
 }
 
 func (w *writer) checkACL(op *tiers.Op, caller []tiers.Identity) ([]tiers.ACL, error) {
+	if entries, _ := access.StoredSize(op.ACL, caller); entries > tiers.MaxACL {
+		return nil, fmt.Errorf("%w: the ACL has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
+	}
 	list, ok := access.Storable(op.ACL, caller)
 	switch {
 	case !ok:
 		return nil, tiers.ErrInvalidACL
-	case len(list) > tiers.MaxACL:
-		return nil, fmt.Errorf("%w: the ACL has more than %d entries", tiers.ErrInvalidACL, tiers.MaxACL)
 	case len(list) == 1 && list[0] == tiers.OpenACL[0]:
 		return nil, nil
 	}
