@@ -3,10 +3,9 @@ package tree
 import (
 	"errors"
 	"slices"
-	"strings"
 	"time"
-	"unicode/utf8"
 
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -26,9 +25,6 @@ const (
 
 	maxOutcomePaths     = 32 << 20
 	evictedOutcomePaths = 1 << 20
-	// maxFailedPath is the number of bytes that a failed outcome keeps of its path. That of a
-	// successful outcome is never shortened, because clients return it after a failover.
-	maxFailedPath = 1 << 10
 )
 
 // outcome records the result of one transaction.
@@ -84,8 +80,8 @@ func codeOf(err error) outcomeCode {
 
 // add appends o to the window. pinned must be true while a clone of w is in use.
 func (w *outcomes) add(o outcome, pinned bool) {
-	if o.code != 0 {
-		o.path = failedPath(o.path)
+	if o.code != 0 { // clients return the path of a successful outcome after a failover
+		o.path = clip.Text(o.path)
 	}
 
 	var spare []outcome
@@ -112,15 +108,6 @@ func (w *outcomes) add(o outcome, pinned bool) {
 	*last = append(*last, o)
 	w.size++
 	w.pathBytes += len(o.path)
-}
-
-// failedPath returns a copy of the beginning of path, without splitting a character.
-func failedPath(path string) string {
-	n := min(len(path), maxFailedPath)
-	for n < len(path) && n > maxFailedPath-utf8.UTFMax && !utf8.RuneStart(path[n]) {
-		n--
-	}
-	return strings.Clone(path[:n])
 }
 
 // evict removes the oldest outcomes until the window is within both limits, or empty. It returns a
