@@ -57,6 +57,9 @@ func TestIdleMemberIsUnreadyUntilOriginalFileIsBack(t *testing.T) {
 			paths, _ := filepath.Glob(filepath.Join(dir, name))
 			content, err := os.ReadFile(paths[0])
 			failOnError(t, err)
+			if name == "strata.json" {
+				content[0]++ // an equal copy would be accepted
+			}
 			putBack := moveAway(t, paths[0])
 			for _, state := range []string{"without", "with a copy of"} {
 				<-time.After(time.Second)
@@ -192,6 +195,7 @@ func TestFleetResumesWhenFilesAreBack(t *testing.T) {
 				content, readErr := os.ReadFile(path)
 				putBack = append(putBack, moveAway(t, path))
 				if readErr == nil {
+					content[0]++ // an equal copy would be accepted
 					failOnError(t, os.WriteFile(path, content, 0o600))
 				}
 			}
@@ -207,6 +211,23 @@ func TestFleetResumesWhenFilesAreBack(t *testing.T) {
 			}
 			s.awaitVoters(3)
 			s.requireValue(t, "yes")
+		}
+	})
+}
+
+func TestVoterResumesWithEqualCopiesOfMetadataFiles(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {
+		i := s.boot(3)[0]
+		for _, name := range []string{"instance.json", "member/strata.json"} {
+			path := filepath.Join(s.dir(i), name)
+			synctest.Wait()
+			content, err := os.ReadFile(path)
+			failOnError(t, errors.Join(err, os.Remove(path)))
+			awaitMissing(t, s.node(i))
+			failOnError(t, os.WriteFile(path, content, 0o600))
+			awaitHealthy(t, s.node(i))
+			failOnError(t, putWithin(t, s.node(i), "/a"))
 		}
 	})
 }

@@ -164,7 +164,7 @@ func (d *Dir) Claim() (err error) {
 		return err
 	}
 	d.files.Require(d.path) // so that an error names the directory if all of it is missing
-	d.metaFile = d.files.Hold(filepath.Join(d.path, MetaFile))
+	d.metaFile = d.files.Hold(filepath.Join(d.path, MetaFile), deletion.EqualContentInSameDir)
 	return nil
 }
 

@@ -263,7 +263,7 @@ func (d *Dir) save(s *State) error {
 // holdFile starts to watch instanceFile, which from then on identifies the directory.
 func (d *Dir) holdFile() {
 	if d.file == nil {
-		d.file = d.files.Hold(filepath.Join(d.path, instanceFile))
+		d.file = d.files.Hold(filepath.Join(d.path, instanceFile), deletion.EqualContentInSameDir)
 		d.files.Require(d.path)
 	}
 }

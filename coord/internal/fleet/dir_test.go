@@ -63,3 +63,19 @@ func TestOpenDirAcceptsOnlyDirectoriesOfInstances(t *testing.T) {
 		})
 	}
 }
+
+// The instance has not locked the copy, so another process may be using it.
+func TestInstanceDoesNotWriteToCopyOfItsDirectory(t *testing.T) {
+	path := t.TempDir()
+	d, err := OpenDir(path, "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	if err := errors.Join(os.Rename(path, path+".old"), os.CopyFS(path, os.DirFS(path+".old"))); err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Update(func(*State) bool { return true }); !errors.Is(err, deletion.ErrDeleted) {
+		t.Errorf("Update in a copy of the directory = %v, want ErrDeleted", err)
+	}
+}

@@ -7,7 +7,7 @@
 //
 // Only a definite result of the file system is evidence: a path does not exist, or leads to another
 // file than before. Every other error changes nothing, and a check has no timeout. Checks need no
-// file descriptor.
+// file descriptor, except to examine a new copy of a Held file.
 package deletion
 
 import (
@@ -28,7 +28,8 @@ var ErrDeleted = errors.New("stored data was deleted, moved or replaced")
 
 // Watch holds the files that a restart needs. Once a check finds one of them missing, the Watch
 // reports that until a later check finds all of them in place, so all its users stop and resume
-// together. A copy does not count, because writes to the open original would not reach it.
+// together. A copy of a pinned file does not count, because writes to the open original would not
+// reach it. See Held for the files that a copy can replace.
 //
 // A Watch is safe for concurrent use. The zero value is ready to use, and a nil Watch detects
 // nothing.
@@ -45,6 +46,19 @@ type Watch struct {
 type file struct {
 	path     string      // absolute, because the application may change its working directory
 	identity fs.FileInfo // nil if any file at path is accepted
+	held     *Held       // nil if no copy is accepted
+	isCopy   bool        // identity is that of a copy that held has accepted
+}
+
+// matches reports whether now describes a file that is already accepted.
+func (f *file) matches(now fs.FileInfo) bool {
+	if f.identity == nil {
+		return true
+	}
+	if f.isCopy && (now.Size() != f.identity.Size() || !now.ModTime().Equal(f.identity.ModTime())) {
+		return false
+	}
+	return os.SameFile(f.identity, now)
 }
 
 // Pin watches that path keeps leading to its current file. The caller must keep that file open, or
@@ -53,28 +67,27 @@ type file struct {
 func (w *Watch) Pin(path string) {
 	if w != nil {
 		identity, _ := w.lookUp(path) // without an identity, a deletion is still detected
-		w.add(path, identity)
+		w.add(path, file{path: path, identity: identity})
 	}
 }
 
 // Require watches that path exists. The file may be replaced atomically.
 func (w *Watch) Require(path string) {
 	if w != nil {
-		w.add(path, nil)
+		w.add(path, file{path: path})
 	}
 }
 
-func (w *Watch) add(path string, identity fs.FileInfo) {
-	absolute, err := filepath.Abs(path)
-	if err != nil {
-		absolute = path
+func (w *Watch) add(path string, f file) {
+	if absolute, err := filepath.Abs(f.path); err == nil {
+		f.path = absolute
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.files == nil {
 		w.files = make(map[string]*file)
 	}
-	w.files[path] = &file{absolute, identity}
+	w.files[path] = &f
 }
 
 // Include makes CheckAll check the files of outer too, which may outlive w.
@@ -149,12 +162,19 @@ func (w *Watch) check(path string) (confirmed bool, err error) {
 	switch now, err := w.lookUp(f.path); {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 		finding = "no longer exists"
-	case err == nil && f.identity != nil && !os.SameFile(f.identity, now):
+	case err == nil && !f.matches(now):
 		finding = "is not the one that this process has opened"
+		if f.held != nil {
+			reason := f.held.adopt(f)
+			if reason == nil {
+				return true, nil
+			}
+			finding += ": " + reason.Error()
+		}
 	default:
 		return err == nil, nil
 	}
-	if w.get(path) != f { // its owner has deleted or replaced it meanwhile
+	if w.get(path) != f { // its owner or another check has changed the entry meanwhile
 		return false, nil
 	}
 	return false, fmt.Errorf("%w: %s %s", ErrDeleted, f.path, finding)

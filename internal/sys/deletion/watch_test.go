@@ -116,7 +116,7 @@ func TestOnlyCompleteAndLatestCheckEndsDeletion(t *testing.T) {
 }
 
 // On ext4, a new file gets the inode number of the last deleted one unless that is still open.
-func TestHeldFileIsReplacedOnlyByItsOwner(t *testing.T) {
+func TestHeldFileIsChangedOnlyByItsOwner(t *testing.T) {
 	var w Watch
 	path := filepath.Join(t.TempDir(), "file")
 	replace := func() error {
@@ -124,16 +124,16 @@ func TestHeldFileIsReplacedOnlyByItsOwner(t *testing.T) {
 			w.CheckAll())
 	}
 	must(t, replace())
-	h := w.Hold(path)
+	h := w.Hold(path, EqualContent)
 	defer h.Close()
-	previous := h.file.Load()
+	previous := h.file
 	if err := errors.Join(h.Replace(replace), w.CheckAll()); err != nil {
 		t.Errorf("Replace() = %v, want nil", err)
 	}
 	if err := previous.Close(); !errors.Is(err, fs.ErrClosed) {
 		t.Errorf("Close() of the replaced file = %v, want ErrClosed", err)
 	}
-	must(t, os.Remove(path), os.WriteFile(path, nil, 0o600))
+	must(t, os.Remove(path), os.WriteFile(path, []byte("other"), 0o600))
 	err := h.Replace(func() error {
 		t.Error("Replace has written while the file was missing")
 		return nil
@@ -184,7 +184,7 @@ func TestChangeOfWorkingDirectoryIsNoEvidence(t *testing.T) {
 
 func TestHoldWatchesFileThatItCannotOpen(t *testing.T) {
 	var w Watch
-	defer w.Hold(filepath.Join(t.TempDir(), "file")).Close()
+	defer w.Hold(filepath.Join(t.TempDir(), "file"), EqualSize).Close()
 	if err := w.CheckAll(); !errors.Is(err, ErrDeleted) {
 		t.Errorf("CheckAll() = %v, want ErrDeleted", err)
 	}

@@ -11,7 +11,8 @@ import (
 )
 
 // currentSnapshot is the snapshot from which a restart would begin. The log need not reach back to
-// an older one, so its files are watched like those of the log. Other snapshots are not watched.
+// an older one, so its files are watched. They never change, so a copy from a backup can replace
+// them. Other snapshots are not watched.
 type currentSnapshot struct {
 	snapshotFile
 	files []*deletion.Held
@@ -24,8 +25,8 @@ func (s *Snapshots) setCurrent(x *snapshotFile) {
 	s.current = nil
 	if x != nil {
 		s.current = &currentSnapshot{*x, []*deletion.Held{
-			s.watch.Hold(filepath.Join(x.path, stateFile)),
-			s.watch.Hold(filepath.Join(x.path, snapshotMeta)),
+			s.watch.Hold(filepath.Join(x.path, stateFile), deletion.EqualSize),
+			s.watch.Hold(filepath.Join(x.path, snapshotMeta), deletion.EqualContent),
 		}}
 	}
 	if previous != nil {

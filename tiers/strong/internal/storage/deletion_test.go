@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -111,11 +112,22 @@ func TestDeletionOfAnyStoreFileIsDetected(t *testing.T) {
 			if _, err := s.Snapshots.List(); name == "snapshot metadata" && !errors.Is(err, deletion.ErrDeleted) {
 				t.Errorf("restarted %v: List without the %s = %v, want ErrDeleted", restarted, name, err)
 			}
-			if err := os.WriteFile(paths[0], content, 0o600); err != nil {
+			if err := os.WriteFile(paths[0], append(content, ' '), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			if err := files.CheckAll(); !errors.Is(err, deletion.ErrDeleted) {
-				t.Errorf("restarted %v: CheckAll with a copy of the %s = %v, want ErrDeleted", restarted, name, err)
+				t.Errorf("restarted %v: CheckAll with a longer %s = %v, want ErrDeleted", restarted, name, err)
+			}
+
+			if err := os.Truncate(paths[0], int64(len(content))); err != nil {
+				t.Fatal(err)
+			}
+			want := deletion.ErrDeleted
+			if strings.HasPrefix(name, "snapshot") {
+				want = nil
+			}
+			if err := files.CheckAll(); !errors.Is(err, want) {
+				t.Errorf("restarted %v: CheckAll with a copy of the %s = %v, want %v", restarted, name, err, want)
 			}
 		}
 	}
