@@ -25,9 +25,9 @@ const maxLargeReads = 10
 func getLarge(
 	ctx context.Context, t Tree, path string, v tiers.View,
 ) (value []byte, stat tiers.Stat, err error) {
-	for range maxLargeReads {
+	for attempt := 1; ; attempt++ {
 		value, err = large.Read(ctx, t.Tier(), path, v.Data, value)
-		if !errors.Is(err, large.ErrGone) {
+		if !errors.Is(err, large.ErrGone) || attempt == maxLargeReads {
 			break
 		}
 		v, err = read(ctx, t, "get", tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
