@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -99,12 +100,12 @@ func currentVersion(
 	if _, err := c.Refusal(&set); err != nil {
 		return tiers.Revision{}, tiers.Stat{}, err
 	}
-	v, err := readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+	v, err := versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 	if err == nil && len(v.History) > 0 {
 		return v.History[0], v.Stat, nil
 	}
 	if err == nil || errors.Is(err, tiers.ErrNoHistory) || errors.Is(err, tiers.ErrContract) {
-		v, err = readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantStat, Caller: as})
+		v, err = versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantStat, Caller: as})
 	}
 	if errors.Is(err, tiers.ErrNoNode) {
 		return tiers.Revision{Number: Never}, tiers.Stat{}, nil

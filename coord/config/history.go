@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/revert"
 	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/internal/pathcheck"
+	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -26,7 +25,7 @@ import (
 func Log(
 	ctx context.Context, node Node, path string, as ...tiers.Identity,
 ) ([]tiers.Revision, error) {
-	v, err := readLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
+	v, err := versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +37,7 @@ func Log(
 		if r.Size != large.ManifestSize || r.Deleted {
 			return nil
 		}
-		w, _ := at(ctx, node, path, r.Number, as)
+		w, _ := versions.Read(ctx, node, path, r.Number, as)
 		if size, is := large.Size(path, w.Data); is {
 			r.Size = int(size)
 			collected[i] = i > 0 &&
@@ -60,7 +59,7 @@ func Log(
 func At(
 	ctx context.Context, node Node, path string, number int64, as ...tiers.Identity,
 ) ([]byte, tiers.Revision, error) {
-	v, err := at(ctx, node, path, number, as)
+	v, err := versions.Read(ctx, node, path, number, as)
 	if err != nil {
 		return nil, tiers.Revision{}, err
 	}
@@ -77,58 +76,7 @@ func At(
 // manifest.
 func readFullValue(ctx context.Context, node Node, path string, data []byte) ([]byte, error) {
 	data, err := large.Read(ctx, node.Tier(), path, data, nil)
-	if errors.Is(err, large.ErrGone) { // the chunks were garbage-collected
-		err = &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}
-	}
-	return data, err
-}
-
-// at reads one version like [At]. For a value that is stored in chunks, it returns the manifest
-// that refers to them instead of the content.
-func at(
-	ctx context.Context, node Node, path string, number int64, as []tiers.Identity,
-) (tiers.View, error) {
-	v, err := readLatest(ctx, node, tiers.Query{
-		Path: path, Want: tiers.WantRevision, Revision: number, Caller: as,
-	})
-	if err == nil && len(v.History) != 1 {
-		err = noHistoryError(node, path) // the tier does not support history queries
-	}
-	return v, err
-}
-
-// readLatest reads the latest committed state. Without a quorum, it falls back to the local
-// replica.
-func readLatest(ctx context.Context, node Node, q tiers.Query) (tiers.View, error) {
-	if !tiers.ValidPath(q.Path) {
-		return tiers.View{}, fmt.Errorf("%w: %q: %s",
-			tiers.ErrBadArguments, q.Path, pathcheck.Advice(q.Path, "/config/limits"))
-	}
-	q.Fresh = true
-	v, err := node.Tier().Read(ctx, q)
-	if errors.Is(err, tiers.ErrUnavailable) {
-		q.Fresh, q.Local = false, true
-		if old, again := node.Tier().Read(ctx, q); again == nil {
-			v, err = old, nil
-		}
-	}
-	if errors.Is(err, tiers.ErrNoHistory) {
-		err = noHistoryError(node, q.Path)
-	}
-	return v, err
-}
-
-// noHistoryError returns tiers.ErrNoHistory together with the command that enables history for
-// path.
-func noHistoryError(node Node, path string) error {
-	c := node.Tier().Contract(path)
-	top, _, _ := strings.Cut(path[1:], "/")
-	route := fmt.Sprintf("/%s=%s", top, c.Tier)
-	if c.MaxStaleness > 0 {
-		route += fmt.Sprintf(",max-staleness=%v", c.MaxStaleness)
-	}
-	return fmt.Errorf("%s: %w: enable it with \"strata routes set %s,history=100,"+
-		"history-age=90d --yes\"", path, tiers.ErrNoHistory, route)
+	return data, versions.ChunkError(path, err)
 }
 
 // Put unconditionally sets the value of the znode at path, and stores the message in its version
@@ -182,7 +130,7 @@ func rollback(
 	ctx context.Context, node Node, path string, number int64, seen *int64, message string,
 	as []tiers.Identity,
 ) (int64, error) {
-	old, err := at(ctx, node, path, number, as)
+	old, err := versions.Read(ctx, node, path, number, as)
 	switch {
 	case err != nil:
 		return 0, err
@@ -198,7 +146,7 @@ func rollback(
 	t := &writer{node.Tier(), message, as}
 	var attempts retry.Attempts
 	for {
-		now, err := readLatest(ctx, node,
+		now, err := versions.ReadLatest(ctx, node,
 			tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 		if err != nil {
 			return 0, attempts.Explain(ctx, err)

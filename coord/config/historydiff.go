@@ -2,10 +2,11 @@ package config
 
 import (
 	"bytes"
-	"fmt"
 	"unicode/utf8"
 
 	"github.com/aymanbagabas/go-udiff"
+
+	"github.com/strata-coord/strata/coord/internal/versions"
 )
 
 // Diff describes the difference between two values, or returns "" if they are equal. For text, it
@@ -15,22 +16,13 @@ func Diff(fromName, toName string, from, to []byte) string {
 	if bytes.Equal(from, to) {
 		return ""
 	}
-	if len(from)+len(to) <= maxDiffBytes && isText(from) && isText(to) {
+	if len(from)+len(to) <= versions.MaxDiffBytes && isText(from) && isText(to) {
 		return udiff.Unified(fromName, toName, string(from), string(to))
 	}
-	head := 0
-	for head < min(len(from), len(to)) && from[head] == to[head] {
-		head++
-	}
-	a, b := from[head:], to[head:]
-	for len(a) > 0 && len(b) > 0 && a[len(a)-1] == b[len(b)-1] {
-		a, b = a[:len(a)-1], b[:len(b)-1]
-	}
-	return fmt.Sprintf("%s and %s differ (binary or too large to diff): %d and %d bytes; at offset %d, %d bytes were replaced by %d\n", fromName, toName,
-		len(from), len(to), head, len(a), len(b))
+	summary, _ := versions.Summarize( // reads from memory cannot fail
+		versions.Input{Name: fromName, Size: len(from), Data: bytes.NewReader(from)},
+		versions.Input{Name: toName, Size: len(to), Data: bytes.NewReader(to)})
+	return summary
 }
-
-// maxDiffBytes is the maximum combined size of two values that Diff compares line by line.
-const maxDiffBytes = 4 << 20
 
 func isText(b []byte) bool { return utf8.Valid(b) && bytes.IndexByte(b, 0) < 0 }

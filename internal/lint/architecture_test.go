@@ -42,6 +42,7 @@ var layers = []layer{
 			".!", "session", "coord", "coord/internal/chunkgc",
 			"coord/internal/revert", "coord/internal/servicedir",
 			"coord/internal/sharding", "coord/internal/stage", "coord/internal/steps",
+			"coord/internal/versions",
 		},
 		uses: []string{"interfaces", "shared", "traffic"},
 	},

@@ -31,7 +31,7 @@ var description []byte
 
 const (
 	// requestTimeout is how long a request waits for the cluster. A write gets an additional
-	// timeoutPerMiB for each MiB of data.
+	// timeoutPerMiB for each MiB of data. For reads of large values, see whileProgressing.
 	requestTimeout, timeoutPerMiB = 5 * time.Second, time.Second
 	// maxValueSize limits the size of an uploaded value, in bytes. "strata set" can write larger
 	// ones.
@@ -69,7 +69,7 @@ func New(cfg Config) *Handler {
 func (h *Handler) routes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /v1/config/log":      jsonHandler(h.log),
-		"GET /v1/config/value":    jsonHandler(h.value),
+		"GET /v1/config/value":    h.value,
 		"PUT /v1/config/value":    jsonHandler(h.put),
 		"GET /v1/config/diff":     jsonHandler(h.diff),
 		"PUT /v1/config/rollback": jsonHandler(h.rollback),
@@ -158,42 +158,6 @@ func (h *Handler) log(ctx context.Context, r *http.Request) (any, error) {
 	path := queryParam(r, "path")
 	list, err := config.Log(ctx, h.cfg.Node, path)
 	return LogOf(path, list), err
-}
-
-func (h *Handler) value(ctx context.Context, r *http.Request) (any, error) {
-	path := queryParam(r, "path")
-	n, err := h.versionParam(ctx, r, path, "version", 0)
-	if err != nil {
-		return nil, err
-	}
-	data, x, err := config.At(ctx, h.cfg.Node, path, n)
-	return ValueOf(path, &x, data), err
-}
-
-// Difference is the response of GET /v1/config/diff.
-type Difference struct {
-	Path string `json:"path"`
-	From int64  `json:"from"`
-	To   int64  `json:"to"`
-	Diff string `json:"diff"` // a unified diff, or a summary if the data is binary
-}
-
-func (h *Handler) diff(ctx context.Context, r *http.Request) (any, error) {
-	d := Difference{Path: queryParam(r, "path")}
-	var err error
-	if d.From, err = h.versionParam(ctx, r, d.Path, "from", 1); err != nil {
-		return nil, err
-	}
-	if d.To, err = h.versionParam(ctx, r, d.Path, "to", 0); err != nil {
-		return nil, err
-	}
-	from, _, err := config.At(ctx, h.cfg.Node, d.Path, d.From)
-	if err != nil {
-		return nil, err
-	}
-	to, _, err := config.At(ctx, h.cfg.Node, d.Path, d.To)
-	d.Diff = config.Diff(fmt.Sprint("version ", d.From), fmt.Sprint("version ", d.To), from, to)
-	return d, err
 }
 
 // versionParam returns the version number in the named query parameter. If the parameter is absent,

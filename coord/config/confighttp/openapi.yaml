@@ -44,7 +44,8 @@ paths:
       responses:
         "200":
           description: >-
-            The version's metadata and data.
+            The version's metadata and data. If the read of a large value fails after the response has started,
+            the body is shorter than its Content-Length.
           content:
             application/json:
               schema:

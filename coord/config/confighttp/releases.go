@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/tiers"
@@ -106,7 +105,7 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 	}
 	d.Diffs = make([]Diff, min(maxDiffs, len(x.Changes)))
 	return d, steps.Each(len(d.Diffs), func(i int) error {
-		diff, authors, err := h.diffChange(ctx, &x.Changes[i])
+		diff, authors, err := h.diffChange(r.Context(), &x.Changes[i])
 		if i == 0 {
 			d.Who = authors
 		}
@@ -120,14 +119,7 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 func (h *Handler) diffChange(
 	ctx context.Context, c *release.Changed,
 ) (diff string, authors []string, err error) {
-	var was, is []byte
-	var made tiers.Revision
-	if c.Before != release.None {
-		was, _, err = config.At(ctx, h.cfg.Node, c.Path, c.Before)
-	}
-	if err == nil && c.After != release.None {
-		is, made, err = config.At(ctx, h.cfg.Node, c.Path, c.After)
-	}
+	diff, made, err := h.diffVersions(ctx, c.Path, c.Before, c.After)
 	authors = VersionOf(&made).Who
 	switch {
 	case errors.Is(err, tiers.ErrNoRevision), errors.Is(err, tiers.ErrNoHistory),
@@ -136,7 +128,6 @@ func (h *Handler) diffChange(
 	case err != nil:
 		return "", authors, err
 	}
-	diff = config.Diff(fmt.Sprint("version ", c.Before), fmt.Sprint("version ", c.After), was, is)
 	if len(diff) > maxDiffSize {
 		diff = strings.ToValidUTF8(diff[:maxDiffSize], "") + "\n...\n"
 	}

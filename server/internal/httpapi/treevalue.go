@@ -1,36 +1,62 @@
 package httpapi
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strconv"
 
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
+// maxValueReads limits the attempts to start the download of a value that keeps being replaced.
+const maxValueReads = 10
+
 // sendValue serves GET /v1/tree/value?path=PATH: the complete raw value. The ETag is the version
-// that PUT /v1/config/value expects in its "seen" parameter.
+// that PUT /v1/config/value expects in its "seen" parameter. If sendValue returns an error, it has
+// sent nothing.
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
 		return fmt.Errorf("path=%q: %s: %w", path, pathcheck.Advice(path, "/config"),
 			tiers.ErrBadArguments)
 	}
-	value, stat, err := data.Get(r.Context(), t, path)
+	q := tiers.Query{Path: path, Want: tiers.WantData}
+	var err error
+	for range maxValueReads {
+		if err = streamValue(w, r, t, q); !errors.Is(err, large.ErrGone) {
+			break
+		}
+		q.Fresh = true // a cache may still have the replaced manifest
+	}
+	return err
+}
+
+// streamValue sends the value that q reads, and holds only a few of its chunks at a time.
+func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Query) error {
+	v, err := t.Tier().Read(r.Context(), q)
 	if err != nil {
 		return err
 	}
-	version := confighttp.NumberOf(r.Context(), t, path, &stat)
-	for name, value := range map[string]string{
-		"Content-Type": "application/octet-stream", "Content-Disposition": "attachment",
-		"Content-Length": strconv.Itoa(len(value)), "X-Content-Type-Options": "nosniff",
-		"ETag": strconv.Quote(strconv.FormatInt(version, 10)), "Cache-Control": "no-store",
-	} {
-		w.Header().Set(name, value)
+	size, chunked := large.Size(q.Path, v.Data)
+	if !chunked {
+		size = int64(len(v.Data))
 	}
-	_, _ = w.Write(value) // fails only if the client disconnected
-	return nil
+
+	version := confighttp.NumberOf(r.Context(), t, q.Path, &v.Stat)
+	header := http.Header{}
+	header.Set("Content-Disposition", "attachment")
+	header.Set("ETag", strconv.Quote(strconv.FormatInt(version, 10)))
+	return httpjson.Stream(w, r, httpjson.Body{
+		ContentType: "application/octet-stream", Size: size, Header: header,
+		Write: func(body io.Writer) error {
+			return large.Copy(r.Context(), t.Tier(), q.Path, v.Data, body, nil, 0)
+		},
+	})
 }

@@ -1,0 +1,182 @@
+package confighttp
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// maxValueReads limits the attempts to read a current value that keeps being replaced.
+	maxValueReads = 10
+	// textBlockSize is how many bytes of a value are escaped at a time.
+	textBlockSize = 16 << 10
+)
+
+// value serves GET /v1/config/value.
+func (h *Handler) value(w http.ResponseWriter, r *http.Request) {
+	var err error
+	for range maxValueReads {
+		err = h.sendValue(w, r)
+		replaced := errors.Is(err, tiers.ErrNoRevision) && queryParam(r, "version") == ""
+		if !replaced {
+			break
+		}
+	}
+	if err != nil {
+		httpjson.Error(w, err)
+	}
+}
+
+// sendValue streams the JSON of [ValueOf]. If it returns an error, it has sent nothing.
+func (h *Handler) sendValue(w http.ResponseWriter, r *http.Request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	path := queryParam(r, "path")
+	number, err := h.versionParam(ctx, r, path, "version", 0)
+	if err != nil {
+		return err
+	}
+	v, err := h.openVersion(ctx, path, number)
+	if err != nil {
+		return err
+	}
+	if v.revision.Deleted {
+		httpjson.Write(w, ValueOf(path, &v.revision, nil))
+		return nil
+	}
+
+	// The transfer takes as long as the client needs, so the timeout does not apply to it.
+	body, err := v.jsonBody(r.Context())
+	if err != nil {
+		return err
+	}
+	return httpjson.Stream(w, r, body)
+}
+
+// jsonBody prepares the response for v. Its length and the name of its last field depend on all of
+// the data, so text is read twice. For other data, the first pass ends at the first invalid byte.
+func (v *storedVersion) jsonBody(ctx context.Context) (httpjson.Body, error) {
+	field, encode := "value", v.encodeText
+	var size byteCounter
+	err := whileProgressing(ctx, v.path, func(ctx context.Context) error {
+		return v.encodeText(ctx, &size)
+	})
+	if errors.Is(err, errNotText) {
+		field, encode = "value_base64", v.encodeBase64
+		size = byteCounter(base64.StdEncoding.EncodedLen(v.revision.Size))
+	} else if err != nil {
+		return httpjson.Body{}, err
+	}
+
+	metadata, err := json.Marshal(Value{Path: v.path, Version: VersionOf(&v.revision)})
+	if err != nil {
+		return httpjson.Body{}, fmt.Errorf("encode the metadata of %s: %w", v.path, err)
+	}
+	prefix := fmt.Appendf(metadata[:len(metadata)-len("}")], `,%q:"`, field)
+	const suffix = "\"}\n"
+	return httpjson.Body{
+		ContentType: "application/json",
+		Size:        int64(len(prefix)+len(suffix)) + int64(size),
+		Write: func(w io.Writer) error {
+			out := &prefixWriter{w: w, prefix: prefix}
+			if err := encode(ctx, out); err != nil {
+				return err
+			}
+			_, err := io.WriteString(out, suffix)
+			return err
+		},
+	}, nil
+}
+
+func (v *storedVersion) encodeBase64(ctx context.Context, w io.Writer) error {
+	encoder := base64.NewEncoder(base64.StdEncoding, w)
+	if err := v.copyTo(ctx, encoder); err != nil {
+		return err
+	}
+	return encoder.Close()
+}
+
+// encodeText writes the value as a JSON string without its quotes, or fails with errNotText.
+func (v *storedVersion) encodeText(ctx context.Context, w io.Writer) error {
+	encoder := &textEncoder{w: w}
+	if err := v.copyTo(ctx, encoder); err != nil {
+		return err
+	}
+	if len(encoder.pending) > 0 {
+		return errNotText
+	}
+	return nil
+}
+
+var errNotText = errors.New("the value is not valid UTF-8")
+
+// textEncoder escapes UTF-8 for a JSON string. A rune may span several writes.
+type textEncoder struct {
+	w       io.Writer
+	pending []byte // an incomplete rune
+}
+
+func (e *textEncoder) Write(b []byte) (n int, err error) {
+	for block := range slices.Chunk(b, textBlockSize) {
+		e.pending = append(e.pending, block...)
+		text := trimIncompleteRune(e.pending)
+		if !utf8.Valid(text) {
+			return n, errNotText
+		}
+		quoted, err := json.Marshal(string(text))
+		if err != nil {
+			return n, err
+		}
+		if _, err := e.w.Write(quoted[1 : len(quoted)-1]); err != nil {
+			return n, err
+		}
+		e.pending = slices.Delete(e.pending, 0, len(text))
+		n += len(block)
+	}
+	return n, nil
+}
+
+// trimIncompleteRune removes the final bytes of b if further bytes could make them a valid rune.
+func trimIncompleteRune(b []byte) []byte {
+	for i := max(0, len(b)-utf8.UTFMax); i < len(b); i++ {
+		if !utf8.FullRune(b[i:]) {
+			return b[:i]
+		}
+	}
+	return b
+}
+
+// byteCounter counts and discards the bytes that are written to it.
+type byteCounter int64
+
+func (c *byteCounter) Write(b []byte) (int, error) {
+	*c += byteCounter(len(b))
+	return len(b), nil
+}
+
+// prefixWriter delays a prefix until the first write, so that a response starts only once the first
+// chunk has been read.
+type prefixWriter struct {
+	w      io.Writer
+	prefix []byte // nil once it is written
+}
+
+func (p *prefixWriter) Write(b []byte) (int, error) {
+	if p.prefix != nil {
+		if _, err := p.w.Write(p.prefix); err != nil {
+			return 0, err
+		}
+		p.prefix = nil
+	}
+	return p.w.Write(b)
+}

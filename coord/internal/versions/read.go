@@ -1,0 +1,71 @@
+// Package versions reads and compares the versions of a value without holding a large value in
+// memory. Packages config and confighttp share it.
+package versions
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/pathcheck"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Read reads one version like config.At. For a value that is stored in chunks, it returns the
+// manifest that refers to them instead of the content.
+func Read(
+	ctx context.Context, node tiers.Provider, path string, number int64, as []tiers.Identity,
+) (tiers.View, error) {
+	v, err := ReadLatest(ctx, node, tiers.Query{
+		Path: path, Want: tiers.WantRevision, Revision: number, Caller: as,
+	})
+	if err == nil && len(v.History) != 1 {
+		err = noHistoryError(node, path) // the tier does not support history queries
+	}
+	return v, err
+}
+
+// ReadLatest reads the latest committed state. Without a quorum, it falls back to the local
+// replica.
+func ReadLatest(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
+	if !tiers.ValidPath(q.Path) {
+		return tiers.View{}, fmt.Errorf("%w: %q: %s",
+			tiers.ErrBadArguments, q.Path, pathcheck.Advice(q.Path, "/config/limits"))
+	}
+	q.Fresh = true
+	v, err := node.Tier().Read(ctx, q)
+	if errors.Is(err, tiers.ErrUnavailable) {
+		q.Fresh, q.Local = false, true
+		if old, again := node.Tier().Read(ctx, q); again == nil {
+			v, err = old, nil
+		}
+	}
+	if errors.Is(err, tiers.ErrNoHistory) {
+		err = noHistoryError(node, q.Path)
+	}
+	return v, err
+}
+
+// noHistoryError returns tiers.ErrNoHistory together with the command that enables history for
+// path.
+func noHistoryError(node tiers.Provider, path string) error {
+	c := node.Tier().Contract(path)
+	top, _, _ := strings.Cut(path[1:], "/")
+	route := fmt.Sprintf("/%s=%s", top, c.Tier)
+	if c.MaxStaleness > 0 {
+		route += fmt.Sprintf(",max-staleness=%v", c.MaxStaleness)
+	}
+	return fmt.Errorf("%s: %w: enable it with \"strata routes set %s,history=100,history-age=90d --yes\"",
+		path, tiers.ErrNoHistory, route)
+}
+
+// ChunkError converts the result of fetching a version's chunks. If they were garbage-collected, the
+// version is no longer retained.
+func ChunkError(path string, err error) error {
+	if errors.Is(err, large.ErrGone) {
+		return &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}
+	}
+	return err
+}
