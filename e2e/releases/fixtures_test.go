@@ -41,6 +41,10 @@ type fixture struct {
 	level5 bool
 	// level6 means that the fixture has the content of level6_test.go.
 	level6 bool
+	// hostNames means that the members have saved the host names that their peers advertised.
+	hostNames bool
+	// shardLimits means that the surface has the fields of a shard group that lacks capacity.
+	shardLimits bool
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
 	// surfaces lists the releases whose runtime surface is probed on this cluster.
@@ -128,6 +132,26 @@ var fixtures = []*fixture{
 			"services shop", "services drains", "config release status", "config release log",
 		},
 		surfaces: []string{"0.7.0"},
+		probes: []string{
+			"config release resume late-paused", "config release pause late-paused",
+			"services drains shop-late", "services policy primary-late", "acl get /config/app",
+			"locks", "shards", "routes set /app=eventual --move --dry-run",
+			"verify", "ls -r /config/late", "acl get -r /config/late",
+			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
+			"acl inherit", "routes set /services/api=strong --move --dry-run",
+			"backup verify backup.strata", "token " + tokenDir,
+			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
+			"restore backup.strata --path /undone-early --dry-run",
+			"restore backup.strata --path /undone-early",
+		},
+	},
+	{
+		version: "0.8.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
+		level6: true, hostNames: true, shardLimits: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.8.0"},
 		probes: []string{
 			"config release resume late-paused", "config release pause late-paused",
 			"services drains shop-late", "services policy primary-late", "acl get /config/app",

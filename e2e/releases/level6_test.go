@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/e2e/internal/launch"
@@ -38,13 +37,7 @@ const replacedDir = "/replaced"
 func (r *recorder) useReplacedTTLs(part string) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), waitTimeout)
 	defer cancel()
-	client, err := agent.Open(ctx, agent.Config{
-		Members: []string{r.members[0].Bind},
-		TLS: agent.TLS{
-			Cert: r.path("ca/web/cert.pem"), Key: r.path("ca/web/key.pem"), CA: r.path("ca/web/ca.pem"),
-		},
-	})
-	check(r.t, err)
+	client := r.openClient(ctx)
 	for _, prefix := range tierPrefixes {
 		for _, ttl := range []time.Duration{time.Hour, decades} {
 			_, err := client.Put(ctx, prefix+replacedDir+"/"+part, []byte(ttl.String()), data.TTL(ttl))

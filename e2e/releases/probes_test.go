@@ -4,6 +4,7 @@ package releases
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
@@ -169,6 +171,9 @@ func (p *prober) probeCluster() {
 		p.addFields("json strata "+line+":", stream.Stdout.String())
 	}
 
+	if p.shardLimits {
+		p.probeShardLimits(leader)
+	}
 	if p.level5 {
 		p.probeLevel5(leader)
 	}
@@ -185,6 +190,27 @@ func (p *prober) probeCluster() {
 	for _, s := range servers {
 		s.Kill()
 	}
+}
+
+// probeShardLimits adds the fields of a shard group whose only instance cannot hold all shards.
+func (p *prober) probeShardLimits(leader *launch.Server) {
+	ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout)
+	defer cancel()
+	client := p.openClient(ctx)
+	defer client.Close()
+	cfg := shardConfig(8)
+	cfg.MaxCopies = 2
+	instance, err := shard.Join(ctx, client, shardGroup, cfg)
+	check(p.t, err)
+	defer instance.Close()
+
+	line, output := "shards "+shardGroup, ""
+	p.until("the shard group reports a primary and its shortages", func() bool {
+		output = p.try(line + " -o json").stdout
+		return strings.Contains(output, `"token"`) && strings.Contains(output, `"shortages"`)
+	})
+	p.addFields("json strata "+line+":", output)
+	p.probeRoute("member", leader, "GET /v1/shards?path="+shardGroup, "", "")
 }
 
 // expand replaces SESSION, and other placeholders that are given as pairs with their values.

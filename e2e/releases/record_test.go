@@ -40,7 +40,7 @@ func TestRecordFixture(t *testing.T) {
 	folder := filepath.Join("testdata", f.version)
 	check(t, os.Mkdir(folder, 0o755)) // A release's fixture is never replaced.
 
-	r := recorder{workspace: &workspace{fixture: f, t: t, dir: t.TempDir()}}
+	r := recorder{workspace: &workspace{fixture: f, t: t, dir: t.TempDir(), advertiseNames: true}}
 	f.want = expected{Members: []string{"one", "two", "three"}, Answers: map[string]any{}}
 	r.recordCluster()
 	r.recordAutoRole()

@@ -22,7 +22,7 @@ func (s surface) add(format string, args ...any) { s[fmt.Sprintf(format, args...
 var unstable = regexp.MustCompile(strings.Join([]string{
 	`\.(advice|hangs|notices)\[\]`, `status\S* .*\.(hangs|notices|as_of|reason) `,
 	`debug.*\.locks\[\]`, `\.(minutes|cut|trouble|limit_bytes) `, `v1/traffic\S* \.sessions\[\]\.tag`,
-	`v1/traffic \.sessions\[\]\.via\.agents`,
+	`v1/traffic \.sessions\[\]\.via\.agents`, `shards.* \.moves\[\]`,
 	`strata traffic .*: \.(error|watch) `, `strata_traffic_habits`, ` null$`,
 }, "|"))
 
@@ -150,6 +150,7 @@ func (w *workspace) probeSyncKeys(s surface) {
 		"files": `["/config/app=app"]`, "template": "true", "mode": `"0600"`,
 		"owner": fmt.Sprintf(`"%d"`, os.Getuid()), "allow-empty": "true", "check": `"true"`,
 		"exec": `"true"`, "signal": "HUP", "pid-file": "pid", "login": "joe.login",
+		"hook-timeout": "1m",
 	}
 	config := "sync:\n  -\n"
 	for key, value := range settings {

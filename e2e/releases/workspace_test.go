@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
 	"github.com/strata-coord/strata/e2e/ports"
@@ -46,6 +47,9 @@ type workspace struct {
 	t      *testing.T
 	dir    string
 	target *launch.Server // the member to which commands connect; may be nil
+
+	advertiseNames bool // members advertise "localhost" instead of their IP address
+	omitJoin       bool // members find each other only through their directories
 }
 
 func newWorkspace(t *testing.T, f *fixture) *workspace {
@@ -172,6 +176,12 @@ func (w *workspace) startMembers(folder string, names, binds []string, flags ...
 			"--super-digest", zktest.SuperDigest, "--enforce-quota", "--sasl-users", users,
 			"--zk-tls-listen", freeAddr(w.t),
 		}
+		if w.advertiseNames {
+			args = append(args, "--advertise", byName(binds[i]))
+		}
+		if w.omitJoin {
+			member.Founders = nil
+		}
 		if w.treeOnly {
 			args = append(args, "--heartbeat", "1s", "--max-session-timeout", "1h",
 				"--tls-cert", "keys/server.pem", "--tls-key", "keys/server.key", "--tls-ca", "keys/ca.pem")
@@ -214,4 +224,16 @@ func (w *workspace) get(s *launch.Server, target string) string {
 	body, err := s.Get(target)
 	check(w.t, err)
 	return body
+}
+
+// openClient connects a Go client to the target. The caller must close it.
+func (w *workspace) openClient(ctx context.Context) *agent.Agent {
+	client, err := agent.Open(ctx, agent.Config{
+		Members: []string{w.target.Bind},
+		TLS: agent.TLS{
+			Cert: w.path("ca/web/cert.pem"), Key: w.path("ca/web/key.pem"), CA: w.path("ca/web/ca.pem"),
+		},
+	})
+	check(w.t, err)
+	return client
 }
