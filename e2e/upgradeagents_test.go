@@ -33,15 +33,19 @@ func TestRollingUpgradeWithAgents(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			old := buildRelease(t, version) // before Parallel, so that no build slows down a cluster
 			t.Parallel()
-			rollWithAgents(t, old, version == "0.2.0")
+			rollWithAgents(t, old, version)
 		})
 	}
 }
 
-// rollWithAgents upgrades a deployment of the binary old, downgrades it and upgrades it again. If
-// lossyAgents is set, old agents can lose watches and acknowledge unapplied writes after a
-// failover, so neither is checked.
-func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
+// rollWithAgents upgrades a deployment of the binary old, which has the given version, downgrades it
+// and upgrades it again.
+func rollWithAgents(t *testing.T, old, version string) {
+	// These agents can lose watches and acknowledge unapplied writes after a failover, so neither is
+	// checked.
+	lossyAgents := version == "0.2.0"
+	canVerify := version != "0.2.0" && version != "0.3.0"
+
 	dir := t.TempDir()
 	mustRun := func(program string, args ...string) {
 		t.Helper()
@@ -70,6 +74,7 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 	mustRun(old, backup...)
 
 	load := startWorkload(t, members, true)
+	parents := newLargeParents(t, members[0])
 	var probes []*agentProbe
 	for _, a := range agents {
 		probes = append(probes, newAgentProbe(t, a))
@@ -83,7 +88,11 @@ func rollWithAgents(t *testing.T, old string, lossyAgents bool) {
 			p.watch(t)
 		}
 		action()
+		parents.change(t, members[0])
 		load.check(t, step, members)
+		if canVerify {
+			expectVerified(t, step, members[0])
+		}
 		for _, p := range probes {
 			p.check(t, step, !lossyAgents || p.agent.Program == binary)
 		}
