@@ -38,8 +38,8 @@ func TestRollingUpgradeWithAgents(t *testing.T) {
 	}
 }
 
-// rollWithAgents upgrades a deployment of the binary old, which has the given version, downgrades it
-// and upgrades it again.
+// rollWithAgents upgrades a deployment of the binary old, which has the given version, downgrades
+// it and upgrades it again.
 func rollWithAgents(t *testing.T, old, version string) {
 	// These agents can lose watches and acknowledge unapplied writes after a failover, so neither is
 	// checked.

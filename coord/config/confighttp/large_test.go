@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/largetest"
@@ -128,6 +129,32 @@ func TestLargeReadFailsOnlyWithoutProgressOrChunks(t *testing.T) {
 					t.Errorf("GET %s with %s chunks = %d %.200s, want %d", route, name, w.Code, w.Body, c.want)
 				}
 			}
+		}
+	})
+}
+
+func TestReleaseDetailsCompareCreatedAndDeletedValuesWithNothing(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		x, deleted := largetest.New(t), make([]byte, 5<<20)
+		x.Put(deleted)
+		p, err := release.Prepare(t.Context(), x, release.Release{Name: "sale", Changes: []release.Change{
+			{Path: largetest.Path, Delete: true}, {Path: "/config/new", Value: []byte("a\n")},
+		}})
+		if err == nil {
+			_, err = p.Apply(t.Context())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		want := []confighttp.Diff{
+			{Path: largetest.Path, Diff: config.Diff("version 0", "version 1", deleted, nil)},
+			{Path: "/config/new", Diff: config.Diff("version -1", "version 0", nil, []byte("a\n"))},
+		}
+		var got confighttp.ReleaseDetails
+		err = json.Unmarshal(getRoute(x, "releases/sale").Body.Bytes(), &got)
+		if err != nil || !slices.Equal(got.Diffs, want) {
+			t.Errorf("diffs = %q, %v, want %q", got.Diffs, err, want)
 		}
 	})
 }

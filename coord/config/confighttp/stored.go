@@ -11,8 +11,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// storedVersion is a version of a value whose chunks, if it has any, have not been fetched. The zero
-// value has empty data.
+// storedVersion is a version of a value whose chunks, if it has any, have not been fetched. The
+// zero value has empty data.
 type storedVersion struct {
 	tier     tiers.Tier
 	path     string

@@ -61,8 +61,8 @@ func noHistoryError(node tiers.Provider, path string) error {
 		path, tiers.ErrNoHistory, route)
 }
 
-// ChunkError converts the result of fetching a version's chunks. If they were garbage-collected, the
-// version is no longer retained.
+// ChunkError converts the result of fetching a version's chunks. If they were garbage-collected,
+// the version is no longer retained.
 func ChunkError(path string, err error) error {
 	if errors.Is(err, large.ErrGone) {
 		return &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}

@@ -18,10 +18,10 @@ type Body struct {
 	Write func(io.Writer) error
 }
 
-// Stream sends body with status 200. If body.Write fails before its first write, Stream returns that
-// error and leaves w untouched, so that the caller can retry or send an error response. After a
-// later failure, it aborts the response, which is then shorter than its Content-Length, and returns
-// nil.
+// Stream sends body with status 200. If body.Write fails before its first write, Stream returns
+// that error and leaves w untouched, so that the caller can retry or send an error response. After
+// a later failure, it aborts the response, which is then shorter than its Content-Length, and
+// returns nil.
 func Stream(w http.ResponseWriter, r *http.Request, body Body) error {
 	s := &stream{w: w, body: body, headersOnly: r.Method == http.MethodHead}
 	err := body.Write(s)

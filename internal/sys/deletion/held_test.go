@@ -77,6 +77,12 @@ func TestAcceptedCopyReleasesOriginalAndStaysWatched(t *testing.T) {
 		t.Errorf("Close() of the original = %v, want ErrClosed", err)
 	}
 
+	held := h.file
+	must(t, w.CheckAll())
+	if h.file != held {
+		t.Error("CheckAll() has opened the unchanged copy again, want only a stat")
+	}
+
 	accepted, err := os.Stat(path)
 	must(t, err)
 	for content, modified := range map[string]time.Time{"ones": accepted.ModTime(), "two": time.Unix(1, 0)} {

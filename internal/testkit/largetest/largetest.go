@@ -1,5 +1,5 @@
-// Package largetest provides an in-memory tree whose values are stored in chunks, and whose reads of
-// chunks can be observed and made to fail.
+// Package largetest provides an in-memory tree whose values are stored in chunks, and whose reads
+// of chunks can be observed and made to fail.
 package largetest
 
 import (
