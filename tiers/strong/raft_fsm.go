@@ -59,12 +59,12 @@ const decodeAhead = 8
 // ApplyBatch applies committed entries. It returns only nil results, because clients receive their
 // results through the outbox.
 func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
-	next := func(l *raft.Log) decoded { return decode(&f.decoder, l) }
+	next := func(l *raft.Log) decoded { return f.decode(&f.decoder, l) }
 	if len(ls) >= decodeAhead {
 		ahead := make(chan decoded, decodeAhead)
 		go func() { // exits after the last entry, which the loop below always receives
 			for _, l := range ls {
-				ahead <- decode(new(tree.EntryDecoder), l)
+				ahead <- f.decode(new(tree.EntryDecoder), l)
 			}
 		}()
 		next = func(*raft.Log) decoded { return <-ahead }
@@ -93,6 +93,12 @@ type decoded struct {
 	err error
 }
 
+// decode reports its own panics, because it can run on another goroutine, ahead of applyDecoded.
+func (f *fsm) decode(decoder *tree.EntryDecoder, l *raft.Log) decoded {
+	defer reportApplyPanic(f.log, l.Index)
+	return decode(decoder, l)
+}
+
 func decode(decoder *tree.EntryDecoder, l *raft.Log) (d decoded) {
 	if l.Type == raft.LogCommand {
 		d.e, d.err = decoder.Decode(l.Data)
@@ -110,6 +116,7 @@ func (f *fsm) Apply(l *raft.Log) any {
 // nothing further: other members may be able to read the entry, so skipping it would make the
 // replicas diverge.
 func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
+	defer reportApplyPanic(f.log, l.Index)
 	<-f.started
 	f.installed.Store(0)
 	if f.cfg.firstRelease && d.err == nil && max(f.tree.Level(), d.e.Level) > tree.FirstLevel {
@@ -152,6 +159,7 @@ func (f *fsm) announceCommit(l *raft.Log) {
 // StoreConfiguration advances the applied index past a configuration entry. This ensures that the
 // applied index reaches every commit index that a ReadIndex round can return.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
+	defer reportApplyPanic(f.log, index)
 	if f.disk.Damage() == nil {
 		f.publish(index)
 	}
