@@ -107,17 +107,19 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 type Remains struct {
 	Member   string    // name of the member that owns the directory
 	Members  []Member  // last known membership; Role identifies the voters
-	Index    uint64    // index of the last log entry
-	LogTerm  uint64    // term of the last log entry
+	Index    uint64    // index of the last log entry that is kept
+	LogTerm  uint64    // term of that entry
 	Term     uint64    // highest Raft term that the member has seen
 	Snapshot uint64    // index of the snapshot that precedes the log, or 0 if none
 	Changed  time.Time // leader's timestamp of the last change, or zero if none
 	Zxid     tiers.Zxid
 	Tree     TreeStatus
 	Unread   int // number of log entries that this release cannot decode
+	// Discarded is the number of log entries that [RecoverOptions.BeforeIndex] discards.
+	Discarded uint64
 	// Damage lists the corrupt or missing files, and the data that is lost as a result.
 	Damage []string
-	// Kept is the path at which recovery left the original files. They are no longer needed.
+	// Kept is the path at which recovery left the original files. The member does not need them.
 	Kept string
 
 	// PreviousVoter is set if the directory belongs to an instance with Role Auto that had lost its
@@ -138,7 +140,12 @@ type RecoverOptions struct {
 	DryRun bool
 	// AllowOutdated permits the recovery of data that is [Remains.Outdated].
 	AllowOutdated bool
-	// Logger receives the storage's messages. If nil, they are discarded.
+	// BeforeIndex, if not 0, discards the log entry with this index and all later ones, even if they
+	// were acknowledged. It is the last resort for an entry that stops every member. RecoverDir fails
+	// unless the entry is in the log after the snapshot, which it no longer is after a recovery.
+	BeforeIndex uint64
+	// Logger receives the storage's messages and, at the debug level, the index of each log entry
+	// before it is applied. If nil, logging is disabled.
 	Logger *slog.Logger
 }
 
@@ -185,7 +192,7 @@ func RecoverDir(dir string, o RecoverOptions) (found Remains, zxid tiers.Zxid, e
 
 // recoverMember implements RecoverDir for a member's data directory.
 func recoverMember(dir string, o RecoverOptions) (_ Remains, _ tiers.Zxid, err error) {
-	s, err := openSurvivor(dir, o.Logger)
+	s, err := openSurvivor(dir, o)
 	if err != nil {
 		return Remains{}, 0, err
 	}
@@ -207,7 +214,7 @@ type survivor struct {
 }
 
 // openSurvivor locks and inspects a member's data directory. The caller must close survivor.dir.
-func openSurvivor(dir string, log *slog.Logger) (*survivor, error) {
+func openSurvivor(dir string, o RecoverOptions) (*survivor, error) {
 	d, err := datadir.Open(dir, "")
 	if err != nil {
 		return nil, err
@@ -216,8 +223,11 @@ func openSurvivor(dir string, log *slog.Logger) (*survivor, error) {
 		return nil, fmt.Errorf("coord: %s: %w", dir, ErrNoState)
 	}
 	s := &survivor{
-		dir:  d,
-		self: strong.Alone{Name: d.Meta().Name, Identity: d.ID(), Time: time.Now(), Logger: log},
+		dir: d,
+		self: strong.Alone{
+			Name: d.Meta().Name, Identity: d.ID(), Time: time.Now(), Logger: o.Logger,
+			BeforeIndex: o.BeforeIndex,
+		},
 	}
 	if s.found, _, err = strong.Recover(s.raftDir(), s.self, true); err != nil {
 		return nil, errors.Join(s.explain(err), d.Close())
@@ -235,10 +245,25 @@ func (s *survivor) rewrite() (err error) {
 			s.self.Address = x.Address
 		}
 	}
+	if err := s.revertSettings(); err != nil {
+		return err
+	}
 	if s.found, s.zxid, err = strong.Recover(s.raftDir(), s.self, false); err != nil {
 		return s.explain(err)
 	}
 	return s.clearIdentity()
+}
+
+// revertSettings removes the settings of discarded entries from the directory. The member would
+// otherwise commit them again, and their routes could hide recovered znodes. This step precedes the
+// replacement of the log, which restores those settings if the recovery is abandoned.
+func (s *survivor) revertSettings() error {
+	if s.found.RevertedSettings == nil || s.dir.Cluster() == nil {
+		return nil
+	}
+	identity := *s.dir.Cluster()
+	identity.Settings = s.found.RevertedSettings
+	return s.dir.SaveIdentity(&identity)
 }
 
 // clearIdentity discards the previous cluster's identity. The member saves the new one at its next
@@ -268,7 +293,7 @@ func (s *survivor) remains() Remains {
 	x := Remains{
 		Member: s.self.Name, Index: r.LastIndex, LogTerm: r.LastTerm, Term: r.Term,
 		Snapshot: r.Snapshot, Changed: r.LastEntry, Zxid: r.Zxid, Unread: r.Unread,
-		Damage: r.Damage, Kept: r.Kept,
+		Discarded: r.Discarded, Damage: r.Damage, Kept: r.Kept,
 		Tree: TreeStatus{Znodes: r.Tree.Znodes, Ephemerals: r.Tree.Ephemerals,
 			Sessions: r.Tree.Sessions, DataBytes: r.Tree.DataBytes},
 	}

@@ -32,7 +32,7 @@ func recoverInstance(dir string, o RecoverOptions) (_ Remains, _ tiers.Zxid, err
 	if previous && datadir.StoredName(memberDir) == "" {
 		return Remains{}, 0, fmt.Errorf("coord: %s: %w: instance %s has no voter's data: recover the directory of an instance that has been a voter", dir, ErrNoState, d.State().Name)
 	}
-	s, err := openSurvivor(memberDir, o.Logger)
+	s, err := openSurvivor(memberDir, o)
 	if err != nil {
 		return Remains{}, 0, err
 	}
@@ -108,7 +108,7 @@ func resumeRecovery(dir string, d *fleet.Dir, log *slog.Logger) error {
 	}
 	log.Warn("finishing an interrupted recovery of this instance's directory", "dir", dir)
 	// The inspection also installs the new Raft directory, if only its final rename is missing.
-	s, err := openSurvivor(filepath.Join(dir, fleet.MemberDir), log)
+	s, err := openSurvivor(filepath.Join(dir, fleet.MemberDir), RecoverOptions{Logger: log})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"os"
@@ -107,6 +108,33 @@ func TestRecoverCommandRequiresStoppedMemberAndConfirmation(t *testing.T) {
 	if code != 0 || !strings.HasPrefix(stdout, dry) || !strings.Contains(stdout, "recovered: one") {
 		t.Fatalf("recover --yes: exit %d, %s%s, want 0, the plan and a confirmation",
 			code, stdout, stderr)
+	}
+	startMember(t, "one", dir)
+}
+
+func TestRecoverCommandDiscardsEntriesOnlyAfterConfirmation(t *testing.T) {
+	t.Parallel()
+	dir := filepath.Join(t.TempDir(), "d")
+	startMember(t, "one", dir).stop()
+	_, _, log := runStrata("recover", "--data-dir", dir, "--dry-run", "--verbose")
+	entries := strings.Count(log, "applying a log entry")
+	before := func(index int, flags ...string) []string {
+		return append([]string{"recover", "--data-dir", dir, "--before-index", fmt.Sprint(index)}, flags...)
+	}
+	expectFailure(t, []string{"not in the log"}, before(0, "--yes")...)
+	expectFailure(t, []string{"the log ends"}, before(entries+1, "--yes")...)
+	expectFailureOnLastLine(t, "discards 1 log entry", before(entries)...)
+	for _, step := range []struct {
+		args []string
+		want string
+	}{
+		{before(entries-1, "--dry-run", "-o", "json"), `"discarded":2`},
+		{before(1, "--yes"), fmt.Sprintf("discards   %d log entries (indexes 1 to %[1]d)", entries)},
+	} {
+		code, stdout, stderr := runStrata(step.args...)
+		if code != 0 || !strings.Contains(stdout, step.want) {
+			t.Fatalf("%v: exit %d, %s%s, want 0 and %s", step.args, code, stdout, stderr, step.want)
+		}
 	}
 	startMember(t, "one", dir)
 }

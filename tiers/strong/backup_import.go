@@ -61,7 +61,7 @@ func ExportDir(dir string) (*migration.Export, error) {
 	if err != nil {
 		return nil, fmt.Errorf("strong: read the state in %s: %w", dir, err)
 	}
-	r := &recovery{Remains: Remains{Damage: left.Damage}, tree: tree.New()}
+	r := newRecovery(left, 0, nil)
 	switch err := r.read(left); {
 	case err != nil:
 		return nil, err

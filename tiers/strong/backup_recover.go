@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -26,7 +27,7 @@ var ErrNoState = errors.New(
 // Remains describes the cluster state that Recover found in a member's data directory.
 type Remains struct {
 	Servers   []Server  // members in the latest stored Raft configuration
-	LastIndex uint64    // index of the last readable log entry
+	LastIndex uint64    // index of the last log entry that is kept
 	LastTerm  uint64    // term of that entry
 	Term      uint64    // highest term that the member had seen
 	Snapshot  uint64    // last index of the snapshot used, or 0 if there is none
@@ -36,6 +37,11 @@ type Remains struct {
 	Unread    int      // number of entries that this release could not decode
 	Damage    []string // descriptions of corrupt or missing files and lost entries
 	Kept      string   // directory holding the original files after recovery
+	// Discarded is the number of log entries from Alone.BeforeIndex on.
+	Discarded uint64
+	// RevertedSettings is nil unless a discarded entry has changed the cluster settings. It then
+	// holds the previous ones, which may be empty, and must replace any that the caller has stored.
+	RevertedSettings []byte
 }
 
 // Alone describes the only member of a cluster that is created by Recover or Seed.Plant.
@@ -45,6 +51,9 @@ type Alone struct {
 	Address  string
 	Time     time.Time // the current time
 	Logger   *slog.Logger
+	// BeforeIndex, if not 0, makes Recover discard the log entry with this index and all later ones.
+	// The entry must be in the log after the snapshot.
+	BeforeIndex uint64
 }
 
 // Recover turns the data directory dir into a new cluster that consists of the one given member. It
@@ -69,27 +78,35 @@ func Recover(dir string, a Alone, dry bool) (_ Remains, zxid tiers.Zxid, err err
 	case err != nil:
 		return Remains{}, 0, fmt.Errorf("strong: read the remaining state in %s: %w", dir, err)
 	}
-	x := &recovery{Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New()}
+	x := newRecovery(left, a.BeforeIndex, a.Logger)
 	if err := x.read(left); err != nil {
 		return Remains{}, 0, err
 	}
 	if dry {
 		return x.Remains, 0, nil
 	}
+
+	reseed, index, term := x.tree.Reseed, x.LastIndex, x.LastTerm
+	if x.discarded != nil {
+		// The new snapshot covers the discarded indexes, so that a repeated call fails instead of
+		// discarding the new cluster's entries.
+		reseed, index, term = x.discarded.Reseed, left.Last(), x.Term
+	}
+	if err := resetCluster(reseed, a); err != nil {
+		return Remains{}, 0, err
+	}
 	incarnation := left.Incarnation
 	if last := x.lastIncarnation(a.Identity); incarnation == 0 || incarnation < last {
 		incarnation = last + incarnationGap
 	}
 	incarnation += randomBelow(incarnationGap) // a copy of the directory may be recovered too
-	if err := resetCluster(x.tree, a); err != nil {
-		return Remains{}, 0, err
-	}
+
 	o := storage.Options{Logger: newHCLog(a.Logger)}
 	x.Kept, err = storage.Replace(dir, o, func(s *storage.Stores) error {
 		starts := binary.BigEndian.AppendUint32(nil, incarnation)
 		return errors.Join(
 			s.Stable.Set(storage.IncarnationKey, starts),
-			writeSingleMemberState(s, x.tree, a, x.LastIndex, x.LastTerm, x.Term),
+			writeSingleMemberState(s, x.tree, a, index, term, x.Term),
 		)
 	})
 	if err != nil {
@@ -107,6 +124,19 @@ const incarnationGap = 4096
 type recovery struct {
 	Remains
 	tree *tree.Tree
+	log  *slog.Logger
+
+	before       uint64            // see Alone.BeforeIndex
+	discarded    *tree.Discarded   // nil if before is 0
+	incarnations map[uint32]uint32 // the highest in the discarded entries, by member number
+}
+
+func newRecovery(left *storage.Remains, before uint64, log *slog.Logger) *recovery {
+	return &recovery{
+		Remains: Remains{Term: left.Term, Damage: left.Damage}, tree: tree.New(),
+		log:    cmp.Or(log, slog.New(slog.DiscardHandler)),
+		before: before, incarnations: make(map[uint32]uint32),
+	}
 }
 
 func (x *recovery) read(left *storage.Remains) error {
@@ -163,45 +193,71 @@ func (x *recovery) readSnapshot(left *storage.Remains) error {
 	return nil
 }
 
-// readLog applies the log entries that follow the snapshot, and stops at the first corrupt entry.
+// readLog applies the log entries that follow the snapshot, except for those that it must discard.
 func (x *recovery) readLog(left *storage.Remains) error {
-	for l, err := range left.Entries(x.LastIndex + 1) {
-		if err != nil {
-			x.Damage = append(x.Damage, err.Error())
-			break
-		}
-		var e *tree.Entry
-		if l.Type == raft.LogCommand {
-			e, err = tree.DecodeEntry(l.Data)
-		}
-		if errors.Is(err, tree.ErrChecksum) {
-			x.Damage = append(x.Damage, fmt.Sprintf("log entry %d: %v", l.Index, err))
-			break
-		}
-		x.LastIndex, x.LastTerm = l.Index, l.Term
-		switch {
-		case l.Type == raft.LogConfiguration:
-			x.Servers = serversOf(raft.DecodeConfiguration(l.Data))
-		case err != nil:
-			x.Unread++ // reported to the caller, which decides whether to proceed
-		case e != nil:
-			replay(x.tree, e)
+	if x.before != 0 {
+		if err := x.checkBeforeIndex(left); err != nil {
+			return err
 		}
 	}
-	if last := left.Last(); last > x.LastIndex {
+	if err := x.replayLog(left); err != nil {
+		x.Damage = append(x.Damage, err.Error())
+	}
+	if x.before != 0 {
+		if err := x.discardLog(left); err != nil {
+			return err
+		}
+	}
+	if read, last := x.LastIndex+x.Discarded, left.Last(); last > read {
 		x.Damage = append(x.Damage,
-			fmt.Sprintf("the changes in log entries %d to %d are lost", x.LastIndex+1, last))
+			fmt.Sprintf("the changes in log entries %d to %d are lost", read+1, last))
 	}
 	return nil
 }
 
-// lastIncarnation returns the highest incarnation (start counter) that the tree has recorded for
-// the member with this identity.
+// replayLog applies entries until it reaches x.before or a corrupt entry, whose error it returns.
+func (x *recovery) replayLog(left *storage.Remains) error {
+	for l, err := range left.Entries(x.LastIndex + 1) {
+		if err != nil || l.Index == x.before {
+			return err
+		}
+		if err := x.replayEntry(l); err != nil {
+			return err
+		}
+		x.LastIndex, x.LastTerm = l.Index, l.Term
+	}
+	return nil
+}
+
+// replayEntry applies one entry. It logs the index first, because an out-of-memory kill leaves no
+// other trace of it.
+func (x *recovery) replayEntry(l *raft.Log) error {
+	defer reportApplyPanic(x.log, l.Index)
+	x.log.Debug("applying a log entry", "index", l.Index, "bytes", len(l.Data))
+	if l.Type == raft.LogConfiguration {
+		x.Servers = serversOf(raft.DecodeConfiguration(l.Data))
+	}
+	if l.Type != raft.LogCommand {
+		return nil
+	}
+	switch e, err := tree.DecodeEntry(l.Data); {
+	case errors.Is(err, tree.ErrChecksum):
+		return fmt.Errorf("log entry %d: %w", l.Index, err)
+	case err != nil:
+		x.Unread++ // reported to the caller, which decides whether to proceed
+	default:
+		replay(x.tree, e)
+	}
+	return nil
+}
+
+// lastIncarnation returns the highest incarnation (start counter) that the tree or a discarded
+// entry has recorded for the member with this identity.
 func (x *recovery) lastIncarnation(identity [16]byte) (incarnation uint32) {
 	for n, m := range x.tree.Members() {
 		if m.Identity == identity {
 			last, _ := x.tree.Last(n)
-			incarnation = max(incarnation, last)
+			incarnation = max(incarnation, last, x.incarnations[n])
 		}
 	}
 	return incarnation
@@ -245,7 +301,7 @@ func ReadSeed(r io.Reader) (*Seed, error) {
 // of the one given member. It can be called only once per Seed.
 func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	t := s.im.Tree()
-	if err := resetCluster(t, a); err != nil {
+	if err := resetCluster(t.Reseed, a); err != nil {
 		return Restored{}, err
 	}
 	stores, err := storage.Open(storage.Options{Dir: dir, Logger: newHCLog(a.Logger)})
@@ -259,11 +315,11 @@ func (s *Seed) Plant(dir string, a Alone) (_ Restored, err error) {
 	return Restored{Backup: s.Info, Zxid: t.Zxid(), Ended: s.Info.Tree.Sessions}, nil
 }
 
-// resetCluster turns t into the initial tree of a new cluster, with a new random secret.
-func resetCluster(t *tree.Tree, a Alone) error {
+// resetCluster calls reseed with a new random secret, to make the initial tree of a new cluster.
+func resetCluster(reseed func(at int64, key []byte, identity [16]byte) error, a Alone) error {
 	key := make([]byte, 32)
 	rand.Read(key)
-	if err := t.Reseed(a.Time.UnixMilli(), key, a.Identity); err != nil {
+	if err := reseed(a.Time.UnixMilli(), key, a.Identity); err != nil {
 		return fmt.Errorf("strong: initialize a new cluster: %w", err)
 	}
 	return nil

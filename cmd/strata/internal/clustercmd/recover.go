@@ -16,6 +16,8 @@ import (
 
 func NewRecover() *cobra.Command {
 	dir, output, dry, yes, allowOutdated := "", "", false, false, false
+	var beforeIndex uint64
+	var verbose bool
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
 		Short: "Recover from one surviving member after permanent quorum loss",
@@ -36,6 +38,10 @@ how old its data is. Data that is more than a minute older than the instance's l
 Writes that reached only the lost members are lost, and all sessions expire. Fencing tokens, zxids
 and sequence numbers skip ahead so that none is reused.
 
+If one log entry stops every member, first try more memory or a fixed binary, as
+docs/troubleshooting.md describes. As a last resort, --before-index discards that entry and all later
+ones, even if they were acknowledged. The entry must be in the log after the snapshot.
+
 If you can still restore a quorum, do that instead, because it loses no data. A member with corrupt
 files in a running cluster needs no recovery: restart it with an empty data directory.`,
 		Example: `  strata recover --data-dir /var/lib/strata --dry-run
@@ -49,9 +55,20 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 			if err := cli.CheckOutput(output); err != nil {
 				return err
 			}
-			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(),
-				&slog.HandlerOptions{Level: slog.LevelError}))
-			r, _, err := coord.Recover(dir, true, log)
+			if beforeIndex == 0 && cmd.Flags().Changed("before-index") {
+				return errors.New("--before-index 0 is not in the log, which starts at 1: specify the first log entry to discard")
+			}
+
+			level := slog.LevelError
+			if verbose {
+				level = slog.LevelDebug
+			}
+			// This log is not queued, so its last line survives an out-of-memory kill.
+			log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: level}))
+			options := coord.RecoverOptions{
+				DryRun: true, AllowOutdated: allowOutdated, BeforeIndex: beforeIndex, Logger: log,
+			}
+			r, _, err := coord.RecoverDir(dir, options)
 			if err != nil {
 				return err
 			}
@@ -68,11 +85,14 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 				return nil
 			case !yes && r.Outdated && !allowOutdated:
 				return errors.New("recovery discards all writes that this outdated directory lacks: if no directory or backup is more recent, pass --allow-outdated and --yes to confirm")
+			case !yes && r.Discarded > 0:
+				return fmt.Errorf("recovery discards %s, including any acknowledged writes: if neither more memory nor a fixed binary helps, pass --yes to confirm", describeDiscarded(&r))
 			case !yes:
 				return errors.New("recovery discards writes that reached only the lost members: if the quorum cannot be restored, pass --yes to confirm")
 			}
-			done, zxid, err := coord.RecoverDir(dir,
-				coord.RecoverOptions{AllowOutdated: allowOutdated, Logger: log})
+
+			options.DryRun = false
+			done, zxid, err := coord.RecoverDir(dir, options)
 			if err != nil {
 				return err
 			}
@@ -95,6 +115,10 @@ files in a running cluster needs no recovery: restart it with an empty data dire
 	f.BoolVar(&yes, "yes", false, "confirm the recovery, which can discard writes")
 	f.BoolVar(&allowOutdated, "allow-outdated", false,
 		"accept a previous voter's data that is more than a minute older than its last stop")
+	f.Uint64Var(&beforeIndex, "before-index", 0,
+		"discard log entry `N` and all later ones; the last resort if that entry stops every member")
+	f.BoolVar(&verbose, "verbose", false,
+		"log each entry's index before applying it, to find an entry that exhausts the memory")
 	cli.OutputFlag(f, &output)
 	return cmd
 }
@@ -113,8 +137,12 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 	if !r.Changed.IsZero() {
 		changed = r.Changed.Format(time.RFC3339)
 	}
-	fmt.Fprintf(&b, "last entry term %d, index %d (compare survivors by these, in this order)\n",
-		r.LogTerm, r.Index)
+	fmt.Fprintf(&b, "last entry term %d, index %d ", r.LogTerm, r.Index)
+	if r.Discarded > 0 {
+		fmt.Fprintf(&b, "(the last one that is kept)\ndiscards   %s\n", describeDiscarded(r))
+	} else {
+		b.WriteString("(compare survivors by these, in this order)\n")
+	}
 	fmt.Fprintf(&b, "term       %d\nzxid       %v\nchanged    %s\n"+
 		"holds      %d znodes (%d ephemeral); %d sessions\n", r.Term, r.Zxid, changed,
 		r.Tree.Znodes, r.Tree.Ephemerals, r.Tree.Sessions)
@@ -137,6 +165,14 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 	fmt.Fprintf(&b, "lost       any writes committed after index %d; this member cannot determine how many\n", r.Index)
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// describeDiscarded returns the number and the indexes of the entries that --before-index discards.
+func describeDiscarded(r *coord.Remains) string {
+	if r.Discarded == 1 {
+		return fmt.Sprintf("1 log entry (index %d)", r.Index+1)
+	}
+	return fmt.Sprintf("%d log entries (indexes %d to %d)", r.Discarded, r.Index+1, r.Index+r.Discarded)
 }
 
 // describeAge says how old the data of a previous voter is.
@@ -166,7 +202,7 @@ func survivorJSON(r *coord.Remains) map[string]any {
 		"term": r.Term, "zxid": r.Zxid.String(), "znodes": r.Tree.Znodes,
 		"ephemerals": r.Tree.Ephemerals, "sessions": r.Tree.Sessions, "unread": r.Unread,
 		"damage": append([]string{}, r.Damage...), "previous_voter": r.PreviousVoter,
-		"outdated": r.Outdated,
+		"outdated": r.Outdated, "discarded": r.Discarded,
 	}
 	if r.PreviousVoter {
 		fields["as_of"] = r.AsOf
