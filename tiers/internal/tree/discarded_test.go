@@ -144,3 +144,28 @@ func checkDiscardedCounters(t *testing.T, level Level, entries []*Entry, kept in
 		t.Errorf("/q has %d children from discarded entries, want none", n)
 	}
 }
+
+func TestDiscardedEntriesAdvanceNoCounterNeedlessly(t *testing.T) {
+	const now, highCounter = discardTime + 60_000, 1 << 30
+	tr := treeWithQueue(t, NewestLevel, entryOfOps(createWithPath("/box", tiers.Container)))
+	refused := entryOfOps(tiers.Op{Kind: seqgap.OpRaise, Path: "/q", Version: highCounter})
+	refused.Batches[0].Txns[0].Caller = nil
+	d := tr.Discard()
+	d.Add(refused)
+	d.Add(entryOfOps(createWithPath("/box/child", 0)))
+	d.Add(&Entry{At: discardTime + 10*dayMS})
+	d.Add(&Entry{At: discardTime, Rewind: discardTime})
+	if err := d.Reseed(now, []byte("key"), [16]byte{1}); err != nil {
+		t.Fatal(err)
+	}
+
+	if got := tr.znode("/q").creates; got >= highCounter {
+		t.Errorf("counter after an unauthorized raise = %d, want less than %d", got, highCounter)
+	}
+	if got := tr.znode("/box").creates; got != 0 {
+		t.Errorf("counter of an unused container = %d, want 0, which prevents its deletion", got)
+	}
+	if limit := zxidAt(now + precisionMS); tr.zxid > limit {
+		t.Errorf("zxid after a corrected clock = %d, want at most %d", tr.zxid, limit)
+	}
+}
