@@ -49,12 +49,7 @@ func (t *Tree) Discard() *Discarded {
 	}
 	if l := t.staging.loader; l != nil { // a discarded entry may complete this restore
 		d.beginRestore(t.staging.id, l)
-		l.znodes.each(func(path string, p packed) bool {
-			var z state
-			p.unpack(&z)
-			d.addBackupZnode(path, z.creates)
-			return true
-		})
+		l.updateAll(func(path string, z *state) { d.addBackupZnode(path, z.creates) })
 		t.staging.drop()
 	}
 	return d
