@@ -221,7 +221,8 @@ func (x *recovery) replayLog(left *storage.Remains) error {
 		if err != nil || l.Index == x.before {
 			return err
 		}
-		if err := x.replayEntry(l); err != nil {
+		logApplyPanic(x.log, l.Index, func() { err = x.replayEntry(l) })
+		if err != nil {
 			return err
 		}
 		x.LastIndex, x.LastTerm = l.Index, l.Term
@@ -232,7 +233,6 @@ func (x *recovery) replayLog(left *storage.Remains) error {
 // replayEntry applies one entry. It logs the index first, because an out-of-memory kill leaves no
 // other trace of it.
 func (x *recovery) replayEntry(l *raft.Log) error {
-	defer reportApplyPanic(x.log, l.Index)
 	x.log.Debug("applying a log entry", "index", l.Index, "bytes", len(l.Data))
 	if l.Type == raft.LogConfiguration {
 		x.Servers = serversOf(raft.DecodeConfiguration(l.Data))

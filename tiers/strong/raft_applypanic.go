@@ -2,7 +2,6 @@ package strong
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -12,21 +11,23 @@ import (
 // panicFlushTimeout limits how long a slow log output keeps a member alive after a panic.
 const panicFlushTimeout = time.Second
 
-// reportApplyPanic adds the index of a log entry to a panic, which continues. A function that
-// decodes or applies the entry must defer it directly.
+// logApplyPanic calls step, which decodes or applies a log entry. If step panics, it logs the
+// entry's index, and waits for the queued log to write it.
 //
-// The process must end, because the tree may be half changed, and skipping the entry would make the
-// replicas diverge. The index is also in the panic's value, which the runtime prints with the
-// original stack, because the log may be disabled, full or stalled.
-func reportApplyPanic(log *slog.Logger, index uint64) {
-	cause := recover()
-	if cause == nil {
-		return
-	}
-	log.Error("panic while applying a log entry; if it recurs, see docs/troubleshooting.md#a-log-entry-stops-every-member",
-		"index", index, "panic", fmt.Sprint(cause))
-	ctx, cancel := context.WithTimeout(context.Background(), panicFlushTimeout)
-	defer cancel()
-	logqueue.Flush(ctx, log)
-	panic(fmt.Sprintf("strong: apply log entry %d: %v", index, cause)) //nolint:forbidigo // continues a panic
+// The panic then continues. The process must end, because the tree may be half changed, and
+// skipping the entry would make the replicas diverge.
+func logApplyPanic(log *slog.Logger, index uint64, step func()) {
+	returned := false
+	defer func() {
+		if returned {
+			return
+		}
+		log.Error("panic while applying a log entry; if it recurs, see docs/troubleshooting.md#a-log-entry-stops-every-member",
+			"index", index)
+		ctx, cancel := context.WithTimeout(context.Background(), panicFlushTimeout)
+		defer cancel()
+		logqueue.Flush(ctx, log)
+	}()
+	step()
+	returned = true
 }

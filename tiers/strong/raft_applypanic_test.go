@@ -2,7 +2,6 @@ package strong
 
 import (
 	"bytes"
-	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/internal/tree"
+	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
 // delayedOutput is a log output that takes some time for each write.
@@ -26,18 +26,22 @@ func (o *delayedOutput) Write(b []byte) (int, error) {
 	return o.Buffer.Write(b)
 }
 
-func panicText(f func()) (text string) {
-	defer func() { text = fmt.Sprint(recover()) }()
+func panics(f func()) (panicked bool) {
+	defer func() { panicked = recover() != nil }()
 	f()
-	return ""
+	return false
 }
 
 func TestApplyPanicLogsIndexAndContinues(t *testing.T) {
-	const index = 4711
+	const index = snapshotOfDirWithLog + 1
 	entry := func(index uint64, e *tree.Entry) *raft.Log {
 		return &raft.Log{Index: index, Data: tree.AppendEntry(nil, e)}
 	}
 	faulty := entry(index, &tree.Entry{Level: tree.NewestLevel, Settings: []byte("faulty")})
+	left, err := storage.Salvage(dirWithLog(t, faulty))
+	if err != nil {
+		t.Fatal(err)
+	}
 	applyBatch := func(neighbors uint64) func(*testing.T, *slog.Logger) {
 		return func(t *testing.T, log *slog.Logger) {
 			// The member is not bootstrapped, so Raft applies nothing concurrently.
@@ -60,7 +64,7 @@ func TestApplyPanicLogsIndexAndContinues(t *testing.T) {
 			(&fsm{engine: &engine{log: log}}).decode(nil, faulty)
 		},
 		"recovery with a nil tree": func(_ *testing.T, log *slog.Logger) {
-			(&recovery{log: log}).replayEntry(faulty)
+			(&recovery{Remains: Remains{LastIndex: index - 1}, log: log}).replayLog(left)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,11 +73,11 @@ func TestApplyPanicLogsIndexAndContinues(t *testing.T) {
 				logs := logqueue.Open(slog.New(
 					slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelError})))
 				defer logs.Close(t.Context())
-				if got := panicText(func() { apply(t, logs.Logger) }); !strings.Contains(got, "entry 4711") {
-					t.Errorf("panic = %s, want one that names entry 4711", got)
+				if !panics(func() { apply(t, logs.Logger) }) {
+					t.Error("the call returned, want the panic to continue")
 				}
-				if !strings.Contains(out.String(), "index=4711") {
-					t.Errorf("log at the time of the panic = %q, want index=4711", out)
+				if !strings.Contains(out.String(), "index=11") {
+					t.Errorf("log at the time of the panic = %q, want index=11", out)
 				}
 			})
 		})

@@ -78,7 +78,7 @@ func (f *fsm) ApplyBatch(ls []*raft.Log) []any {
 			f.announceCommit(l) // otherwise reads on followers wait for Raft's CommitTimeout
 			f.StoreConfiguration(l.Index, raft.Configuration{})
 		} else {
-			f.applyDecoded(l, d)
+			logApplyPanic(f.log, l.Index, func() { f.applyDecoded(l, d) })
 			if d.e != nil && len(ls) < decodeAhead {
 				f.decoder.Release(d.e)
 			}
@@ -93,10 +93,10 @@ type decoded struct {
 	err error
 }
 
-// decode reports its own panics, because it can run on another goroutine, ahead of applyDecoded.
-func (f *fsm) decode(decoder *tree.EntryDecoder, l *raft.Log) decoded {
-	defer reportApplyPanic(f.log, l.Index)
-	return decode(decoder, l)
+// decode logs its own panics, because it can run on another goroutine, ahead of applyDecoded.
+func (f *fsm) decode(decoder *tree.EntryDecoder, l *raft.Log) (d decoded) {
+	logApplyPanic(f.log, l.Index, func() { d = decode(decoder, l) })
+	return d
 }
 
 func decode(decoder *tree.EntryDecoder, l *raft.Log) (d decoded) {
@@ -116,7 +116,6 @@ func (f *fsm) Apply(l *raft.Log) any {
 // nothing further: other members may be able to read the entry, so skipping it would make the
 // replicas diverge.
 func (f *fsm) applyDecoded(l *raft.Log, d decoded) {
-	defer reportApplyPanic(f.log, l.Index)
 	<-f.started
 	f.installed.Store(0)
 	if f.cfg.firstRelease && d.err == nil && max(f.tree.Level(), d.e.Level) > tree.FirstLevel {
@@ -159,9 +158,8 @@ func (f *fsm) announceCommit(l *raft.Log) {
 // StoreConfiguration advances the applied index past a configuration entry. This ensures that the
 // applied index reaches every commit index that a ReadIndex round can return.
 func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
-	defer reportApplyPanic(f.log, index)
 	if f.disk.Damage() == nil {
-		f.publish(index)
+		logApplyPanic(f.log, index, func() { f.publish(index) })
 	}
 }
 
