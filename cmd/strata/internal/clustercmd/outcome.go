@@ -45,7 +45,7 @@ znode instead.
   applied    the write changed the tree                                   0
   failed     the write was rejected with an error and changed nothing     3
   never      the write was not applied, and never will be                 4
-  forgotten  the write is older than the retained 65,536 outcomes         5
+  forgotten  the write is older than the retained outcomes                5
   open       the write may still be applied (only with --look)            6
   ambiguous  the session may have used the xid for several writes         7
 
