@@ -289,9 +289,14 @@ func TestOneConnectionDoesNotDiscardAllOfItsReads(t *testing.T) {
 	testBudget(t, 1, func(t *testing.T, f *budgetFixture) {
 		first, greedy := f.reader(), f.reader()
 		greedy.request(9, "/large")
-		f.expectWaiting(2)
+		greedy.request(1, "/small")
+		greedy.expect(1, false)
+		f.expectWaiting(10)
+
+		greedy.request(10, "/large")
+		f.expectWaiting(maxWaitingSubtrees)
 		first.expect(1, false)
-		greedy.expect(10, false)
+		greedy.expect(20, false)
 	})
 }
 

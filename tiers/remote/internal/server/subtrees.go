@@ -27,6 +27,9 @@ const (
 
 	// maxSmallSubtree is the footprint up to which a response needs no reservation.
 	maxSmallSubtree = 512 << 10
+	// maxWaitingSubtrees is the number of reads that wait for a reservation at which a connection's
+	// other reads wait too. A burst would otherwise execute all its reads only to discard the results.
+	maxWaitingSubtrees = 16
 	// resultOverhead and omissionOverhead are the memory of a znode in a tiers.View and of a value
 	// that an encoded response references, without paths and data.
 	resultOverhead, omissionOverhead = 300, 80
@@ -147,9 +150,8 @@ func (ac *agentConn) readWithinBudget(
 
 // awaitGrant waits until r is granted. It fails if ctx is done.
 func (ac *agentConn) awaitGrant(ctx context.Context, r *reservation) error {
-	// Two waiting reads pause the connection's others, which would also discard their results.
-	ac.subtrees.add(0, maxUnsentSubtrees/2)
-	defer ac.subtrees.add(0, -maxUnsentSubtrees/2)
+	ac.subtrees.add(0, maxUnsentSubtrees/maxWaitingSubtrees)
+	defer ac.subtrees.add(0, -maxUnsentSubtrees/maxWaitingSubtrees)
 	ac.subtrees.pool.CountDelay()
 
 	return ac.measureSilence(ctx, r.granted, func(d time.Duration) {
