@@ -7,7 +7,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
-	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/autocreate"
@@ -98,7 +97,7 @@ func (t *Tree) ACLCost(txn *tiers.Txn, pending *PendingACLs) (ACLCost, error) {
 	defer t.mu.RUnlock()
 	p := aclPlanner{
 		tree: &t.content, pending: pending, caller: txn.Caller, implied: t.impliesInheritance(),
-		changed: make(map[string]*plannedACL),
+		changed: make(map[string]*plannedACL), inherited: make(map[inheritance]*plannedACL),
 	}
 	for i := range txn.Ops {
 		ops := txn.Ops[i : i+1]
@@ -125,10 +124,10 @@ type aclPlanner struct {
 	implied      bool // see content.impliesInheritance
 	ancestorCost int
 
-	changed map[string]*plannedACL // the results of earlier ops; nil for a deleted znode
-	last    inheritance[*plannedACL]
-	fresh   map[uint64]bool // hashes of the derived ACLs that the tree has yet to intern
-	scratch []byte
+	changed   map[string]*plannedACL // the results of earlier ops; nil for a deleted znode
+	inherited map[inheritance]*plannedACL
+	fresh     map[uint64]bool // hashes of the derived ACLs that the tree has yet to intern
+	scratch   []byte
 
 	total int64 // size of all stored ACLs
 	cost  ACLCost
@@ -152,15 +151,7 @@ func (p *aclPlanner) plan(op *tiers.Op) {
 	}
 	a := p.storedBy(op)
 	p.total += int64(a.size)
-
-	// A create of an existing znode must report that, even if the budget is full.
-	conflicts := op.Kind == tiers.OpCreate && !op.Mode.IsSequential() && p.exists(op.Path)
-	if sent := encodedACLSize(op.ACL); a.size > sent && !conflicts {
-		p.cost.Growth += int64(a.size-sent) + p.internedGrowth(a)
-		if op.Kind == tiers.OpCreate {
-			p.cost.Growth += membudget.Allocated(a.size) - int64(a.size)
-		}
-	}
+	p.cost.Growth += p.growth(op, a)
 
 	path := op.Path
 	if op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
@@ -174,6 +165,25 @@ func (p *aclPlanner) plan(op *tiers.Op) {
 		}
 		p.cost.large[path] = a
 	}
+}
+
+// growth returns the share of ACLCost.Growth for an op that stores the ACL a.
+func (p *aclPlanner) growth(op *tiers.Op, a *plannedACL) int64 {
+	sent := encodedACLSize(op.ACL)
+	switch {
+	case a.size <= sent:
+		return 0
+	case op.Kind == tiers.OpSetACL:
+		// Assume that the previous ACL is freed, so that a full budget never prevents a revocation.
+		interned := p.internedGrowth(a)
+		if z := p.tree.znode(op.Path); z != nil && z.acl != openACL {
+			interned = max(0, interned-aclFootprint(len(z.acl.key)))
+		}
+		return int64(a.size-sent) + interned
+	case !op.Mode.IsSequential() && p.exists(op.Path):
+		return 0 // the create must report that its znode exists, even if the budget is full
+	}
+	return estimateZnode(op.Path, len(op.Data)+a.size) - opFootprint(op) + p.internedGrowth(a)
 }
 
 // anySequence stands for the number of a sequential znode that has yet to be created. No valid path
@@ -197,14 +207,15 @@ func (p *aclPlanner) storedBy(op *tiers.Op) *plannedACL {
 		return planACL(nil)
 	}
 
-	if !p.last.matches(parent.entries, how) {
+	key := inheritanceFrom(parent.entries, how)
+	if p.inherited[key] == nil {
 		list := parent.list
 		if list == nil {
 			list = access.New(parent.entries)
 		}
-		p.last = inheritance[*plannedACL]{parent.entries, how, planACL(list.Inherited(how, p.caller))}
+		p.inherited[key] = planACL(list.Inherited(how, p.caller))
 	}
-	return p.last.child
+	return p.inherited[key]
 }
 
 // lookup returns the ACL of the znode at path, or nil if there will be none. A pending transaction

@@ -129,13 +129,19 @@ func TestACLCostRefusesMoreThan64MiB(t *testing.T) {
 
 func TestWritesThatStoreNothingNewHaveNoGrowth(t *testing.T) {
 	r := newCostRig(t)
-	r.caller = []tiers.Identity{loginOfSize(40_000)}
-	r.do(0, tiers.Op{Kind: tiers.OpSetACL, Path: "/p", ACL: creatorACL})
-	for _, kind := range []tiers.OpKind{tiers.OpCreate, tiers.OpSetACL} {
-		txn := &tiers.Txn{Caller: r.caller, Ops: []tiers.Op{{Kind: kind, Path: "/p", ACL: creatorACL}}}
+	both := slices.Concat(creatorACL, grantTo(tiers.PermAll, bob))
+	heir := tiers.Op{Kind: tiers.OpCreate, Path: "/p/a", ACL: tiers.OpenACL, Inherit: tiers.InheritOwned}
+	r.do(0, tiers.Op{Kind: tiers.OpSetACL, Path: "/p", ACL: both}, heir)
+	for name, ops := range map[string][]tiers.Op{
+		"repeated create": {heir},
+		"repeated setACL": {{Kind: tiers.OpSetACL, Path: "/p", ACL: both}},
+		"revocation":      {{Kind: tiers.OpSetACL, Path: "/p", ACL: creatorACL}},
+		"replacement":     {deleteAny(heir.Path), heir},
+	} {
+		txn := &tiers.Txn{Caller: r.caller, Ops: ops}
 		cost, err := r.ACLCost(txn, new(PendingACLs))
 		if growth := r.Growth(txn) + cost.Growth; err != nil || growth > 0 {
-			t.Errorf("growth of a repeated %v = %d, %v; want none", kind, growth, err)
+			t.Errorf("growth of a %s = %d, %v; want none", name, growth, err)
 		}
 	}
 }
@@ -185,7 +191,8 @@ func TestOverLimitDoesNotExpandLogins(t *testing.T) {
 
 func TestCallersInOneRunInheritTheirOwnACLs(t *testing.T) {
 	r := newCostRig(t)
-	r.do(0, tiers.Op{Kind: tiers.OpSetACL, Path: "/p", ACL: grantTo(tiers.PermCreate, tiers.Anyone)})
+	list := append(readers(10), grantTo(tiers.PermCreate, tiers.Anyone)...)
+	r.do(0, tiers.Op{Kind: tiers.OpSetACL, Path: "/p", ACL: list})
 	ops := repeatOp(2, tiers.Op{Kind: tiers.OpCreate, Path: "/p/#", Inherit: tiers.InheritOwned})
 	r.ApplyBatch(1, &Batch{Origin: Origin{1, 1}, First: r.n + 1, Txns: []tiers.Txn{
 		{Caller: []tiers.Identity{alice}, Ops: ops[:1]}, {Caller: []tiers.Identity{bob}, Ops: ops[1:]},

@@ -24,18 +24,19 @@ func inheritanceOf(op *tiers.Op, implied bool) tiers.Inheritance {
 	return tiers.InheritNone
 }
 
-// inheritance caches the ACL that a transaction has derived last, so that creating many siblings
-// does not copy their parent's ACL for each.
-type inheritance[A any] struct {
-	parent []tiers.ACL
-	how    tiers.Inheritance
-	child  A
+// inheritance identifies a derived ACL within one transaction. It is the key of caches, so that
+// creating many siblings does not copy their parent's ACL for each.
+type inheritance struct {
+	parent  *tiers.ACL // the first entry, or nil if there is none
+	entries int
+	how     tiers.Inheritance
 }
 
-// matches reports whether the cached ACL was derived from the same slice in the same way.
-func (x *inheritance[A]) matches(parent []tiers.ACL, how tiers.Inheritance) bool {
-	return how == x.how && len(parent) == len(x.parent) &&
-		(len(parent) == 0 || &parent[0] == &x.parent[0])
+func inheritanceFrom(parent []tiers.ACL, how tiers.Inheritance) inheritance {
+	if len(parent) == 0 {
+		return inheritance{how: how}
+	}
+	return inheritance{&parent[0], len(parent), how}
 }
 
 // createdACL returns the interned ACL of the znode that op creates.
@@ -44,9 +45,16 @@ func (a *txnApplier) createdACL(op *tiers.Op, c *creation) *acl {
 	if how == tiers.InheritNone {
 		return a.acls.intern(c.list)
 	}
-	if !a.inherited.matches(parent.Entries, how) {
-		child := a.acls.intern(parent.Inherited(how, a.txn.Caller))
-		a.inherited = inheritance[*acl]{parent.Entries, how, child}
+	if len(parent.key) <= maxCopiedACL {
+		return a.acls.intern(parent.Inherited(how, a.txn.Caller))
 	}
-	return a.inherited.child
+
+	key := inheritanceFrom(parent.Entries, how)
+	if a.inherited == nil {
+		a.inherited = make(map[inheritance]*acl)
+	}
+	if a.inherited[key] == nil {
+		a.inherited[key] = a.acls.intern(parent.Inherited(how, a.txn.Caller))
+	}
+	return a.inherited[key]
 }

@@ -30,7 +30,7 @@ func (t *Tree) apply(
 	}
 	a.at, a.z, a.txn, a.results, a.readBytes = t.clock(at), t.zxid+1, a.atLevel(txn), results, 0
 	a.ancestorCost = 0
-	a.inherited.how = tiers.InheritNone // the cached ACL depends on the caller
+	a.inherited = nil // the cached ACLs depend on the caller
 	failed, err := a.applyOps(n)
 	if err == nil {
 		t.commit(a.z, a.from, txn)
@@ -100,7 +100,7 @@ type txnApplier struct {
 
 	readBytes    int // total size of the results of get ops so far
 	ancestorCost int // total cost of the ancestors that the ops have created; see autocreate.MaxCost
-	inherited    inheritance[*acl]
+	inherited    map[inheritance]*acl
 }
 
 // fail rolls back the transaction after op i has failed, and builds its results and error.

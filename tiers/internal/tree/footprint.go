@@ -65,9 +65,7 @@ func MaxGrowth(txn *tiers.Txn) (n int64) {
 const maxAncestorFootprint = 2 * autocreate.MaxCost
 
 // ancestorFootprint estimates the memory of a znode that tiers.AutoCreate creates without data.
-func ancestorFootprint(path string) int64 {
-	return slotBytes + membudget.Allocated(len(path)) + membudget.Allocated(headerBytes)
-}
+func ancestorFootprint(path string) int64 { return estimateZnode(path, 0) }
 
 // opFootprint estimates the memory of the znode that op writes, counting only the parts that op
 // supplies.
@@ -75,8 +73,12 @@ func opFootprint(op *tiers.Op) int64 {
 	if op.Kind != tiers.OpCreate && op.Kind != tiers.OpSetData && op.Kind != tiers.OpSetACL {
 		return 0
 	}
-	return slotBytes + membudget.Allocated(len(op.Path)) +
-		membudget.Allocated(headerBytes+len(op.Data)+encodedACLSize(op.ACL))
+	return estimateZnode(op.Path, len(op.Data)+encodedACLSize(op.ACL))
+}
+
+// estimateZnode estimates the memory of a new znode from the total size of its data and ACL.
+func estimateZnode(path string, size int) int64 {
+	return slotBytes + membudget.Allocated(len(path)) + membudget.Allocated(headerBytes+size)
 }
 
 // encodedACLSize estimates the size of an ACL in a packed znode.
@@ -119,8 +121,9 @@ func (t *Tree) Growth(txn *tiers.Txn) (n int64) {
 		}
 		seen[op.Path] = true
 		switch op.Kind {
-		case tiers.OpDelete:
-			n -= znodeFootprint(op.Path, old)
+		case tiers.OpDelete: // it frees at least the cost of creating an equal znode
+			size := old.size() + len(t.acls.of(old).encoded())
+			n -= max(znodeFootprint(op.Path, old), estimateZnode(op.Path, size))
 		case tiers.OpCreate, tiers.OpSetData: // a create succeeds if a delete is in flight
 			n += int64(len(op.Data) - old.size())
 			if old.kind() != ephemeral && t.pasts.rule(op.Path) != nil {
