@@ -70,8 +70,6 @@ type Copy struct {
 	mismatches int
 	// quarantines is the value of Mirror.quarantines before the last full reload. Only run uses it.
 	quarantines uint32
-	// checkedSize is the lowest size since hasOutgrownCache last checked it. Only run uses it.
-	checkedSize int64
 
 	// updateMu is held by run while it applies an update, and by other goroutines that read the
 	// fields that run owns. It must be acquired before all other locks.
@@ -340,8 +338,6 @@ func (c *Copy) follow(tried func()) error {
 		switch applied, err := c.applyUpdate(d, b); {
 		case err != nil:
 			return err
-		case applied && c.hasOutgrownCache():
-			return errTooLarge
 		case applied:
 			tried()
 			c.mismatches, c.quarantines = 0, quarantines

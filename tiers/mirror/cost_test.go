@@ -230,8 +230,8 @@ func TestCacheLimitCountsDistinctACLs(t *testing.T) {
 	}{
 		"one ACL":          {variants: 1, perUpdate: costOps, cached: true},
 		"one large update": {variants: costOps, perUpdate: costOps},
-		"gradual growth":   {variants: costOps, perUpdate: 1},
-		"pinned":           {variants: costOps, perUpdate: 1, pinned: true, cached: true},
+		"gradual growth":   {variants: costOps, perUpdate: 1, cached: true},
+		"pinned":           {variants: costOps, perUpdate: costOps, pinned: true, cached: true},
 		"replaced ACLs":    {variants: costOps, perUpdate: 1, oneZnode: true, cached: true},
 	} {
 		withCostRig(t, limit, func(r *costRig) {
@@ -248,11 +248,15 @@ func TestCacheLimitCountsDistinctACLs(t *testing.T) {
 			if got := cached(); got != x.cached {
 				t.Errorf("%s: cached = %v, want %v", name, got, x.cached)
 			}
+			distinct := x.variants > 1 && !x.oneZnode
+			if size := r.cache.Size(); x.cached && (size > limit) != distinct {
+				t.Errorf("%s: Size() = %d, want above %d only for distinct ACLs", name, size, limit)
+			}
 		})
 	}
 }
 
-func TestGrowingSubtreesShareCacheLimit(t *testing.T) {
+func TestGrownSubtreesStayCachedAndExcludeNewOnes(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const limit = 100_000
 		tree := memtier.New(memtier.Options{})
@@ -268,8 +272,11 @@ func TestGrowingSubtreesShareCacheLimit(t *testing.T) {
 			applyOps(t, tree, create(path), set(path, strings.Repeat("x", limit*3/4)))
 			<-time.After(time.Second)
 		}
-		if got := len(m.Copies()); got != 2 {
-			t.Errorf("%d subtrees are cached, want the 2 that fit in twice the limit", got)
+		if got := len(m.Copies()); got != len(paths) {
+			t.Errorf("%d subtrees are cached, want all %d, for reads during an outage", got, len(paths))
+		}
+		if m.Use("/e") != nil {
+			t.Error("a full cache accepts another subtree")
 		}
 	})
 }

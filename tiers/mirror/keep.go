@@ -83,26 +83,6 @@ func (m *Mirror) onDemandBytes() (taken int64) {
 	return taken
 }
 
-// growthChecks is how often the cache's total size is computed while one subtree grows to
-// Config.Room. Each check visits all subtrees.
-const growthChecks = 4096
-
-// hasOutgrownCache reports whether c must be dropped after an update, because it exceeds Config.Room
-// or has taken the total above twice that. hasRoom allows such a total, because it admits a subtree
-// before its size is known. Only run calls it.
-func (c *Copy) hasOutgrownCache() bool {
-	limit, size := c.m.cfg.Room, c.Size()
-	c.checkedSize = min(c.checkedSize, size)
-	if limit == 0 || c.pinned.Load() || size-c.checkedSize <= limit/growthChecks {
-		return false
-	}
-	c.checkedSize = size
-
-	c.m.mu.RLock()
-	defer c.m.mu.RUnlock()
-	return size > limit || c.m.onDemandBytes()/2 > limit
-}
-
 // containsRoute reports whether path cannot be cached because another route begins below it.
 func (m *Mirror) containsRoute(path string) bool {
 	return m.spansRoutes != nil && m.spansRoutes(path) && !tiers.AtOrBelow(tiers.OwnPath, path)
