@@ -21,9 +21,11 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/sessioncmd"
 	"github.com/strata-coord/strata/cmd/strata/internal/trafficcmd"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/yield"
 )
 
 func main() {
+	yield.SetDedicated()
 	if len(os.Args) > 1 && (os.Args[1] == "serve" || os.Args[1] == "agent") {
 		raiseTimerSlack()
 	}

@@ -4,11 +4,11 @@ import (
 	"container/list"
 	"context"
 	"errors"
-	"runtime"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/yield"
 )
 
 // overloadedAfter is how long work must wait for a Pool, without interruption, before the Pool
@@ -119,7 +119,7 @@ func (q *Queue) SetPaused(paused bool) {
 
 // tryTake takes a slot if that needs no waiting.
 //
-// It then yields to the runnable goroutines, so that the rest of a burst finds the slot taken and
+// It may then yield to other goroutines, so that the rest of a burst finds the slot taken and
 // blocks. On a single processor, each would otherwise finish its turn before the next one asks for
 // it, and the whole burst would stay in the scheduler's queue.
 func (q *Queue) tryTake() bool {
@@ -131,7 +131,7 @@ func (q *Queue) tryTake() bool {
 	}
 	p.mu.Unlock()
 	if free && q.discipline != begun {
-		runtime.Gosched()
+		yield.InBurst()
 	}
 	return free
 }
@@ -150,7 +150,7 @@ func (q *Queue) take(ctx context.Context) error {
 	case err := <-w.result:
 		if q.discipline == newestFirst {
 			// A new client causes more work after its turn. Let that of the previous ones run first.
-			runtime.Gosched()
+			yield.InBurst()
 		}
 		return err
 	case <-ctx.Done():

@@ -1,17 +1,18 @@
 package protocol
 
 import (
-	"runtime"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/strata-coord/strata/internal/yield"
 )
 
 const (
 	// coalesceDelay is how long a Flusher waits for further messages.
 	coalesceDelay = 5 * time.Millisecond
-	// A Flusher yields after each group of writes. A group has at least minFlushGroup links, and is
-	// large enough that a message waits for at most maxFlushGroups of them.
+	// A Flusher may yield after each group of writes. A group has at least minFlushGroup links, and
+	// is large enough that a message waits for at most maxFlushGroups of them.
 	minFlushGroup, maxFlushGroups = 16, 32
 )
 
@@ -58,7 +59,7 @@ func (f *Flusher) run() {
 			for _, l := range group {
 				l.writeDelayed()
 			}
-			runtime.Gosched()
+			yield.InBurst()
 		}
 		f.mu.Lock()
 		more = len(f.links) > 0

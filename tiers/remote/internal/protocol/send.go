@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/wire"
+	"github.com/strata-coord/strata/internal/yield"
 )
 
 const (
@@ -231,7 +232,7 @@ func (l *Link) writeInParts(before []byte, frame net.Buffers, m *Message) error 
 			return err
 		}
 		b.out, left = b.out[:0], left-n
-		runtime.Gosched() // hundreds of transfers must not each fill their window before a heartbeat runs
+		yield.InBurst() // hundreds of transfers must not each fill their window before a heartbeat runs
 	}
 	return nil
 }
