@@ -150,10 +150,15 @@ func (r *readRounds) signal() {
 	r.wake.Set()
 }
 
+// maxReadGathering ends yieldForMoreReads. In a busy application, each yield takes so long that
+// another read always arrives during it.
+const maxReadGathering = time.Millisecond
+
 // yieldForMoreReads yields the processor until no more reads arrive. This lets the clients that the
 // previous round woke issue their next reads, so that they all share the next round.
 func (r *readRounds) yieldForMoreReads() {
-	for before := -1; ; {
+	start := time.Now()
+	for before := -1; time.Since(start) < maxReadGathering; {
 		r.mu.Lock()
 		n := len(r.waiting)
 		if r.nextGroup != nil {
