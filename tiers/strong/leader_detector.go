@@ -132,8 +132,7 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 	if e != d.monitored || e != current { // the leader can change between ticks
 		return // ignore the round trip too: the old leader may have been stalled
 	}
-	// Record the round trip only if this process was not suspended during it.
-	if err == nil && sent.After(d.resumedAt) && now.Sub(d.lastTick) <= 2*d.interval {
+	if err == nil && !d.spansLongPause(sent, now) {
 		d.lastRTT = now.Sub(sent)
 		d.rtts.Observe(d.lastRTT, now)
 		d.minRTT.Observe(d.lastRTT, window.MinLength, now)
@@ -149,6 +148,15 @@ func (d *detector) recordProbe(e, current epoch, sent, now time.Time, leads, dea
 			d.lastAck = sent
 		}
 	}
+}
+
+// spansLongPause reports whether a round trip exceeds the longest timeout, and this process was late
+// during it. Such a round trip does not predict the next ones. A shorter one counts even if the
+// process was late, because a process at its CPU limit always is, and the timeout must adapt to
+// that. The caller must hold d.mu.
+func (d *detector) spansLongPause(sent, now time.Time) bool {
+	late := !sent.After(d.resumedAt) || now.Sub(d.lastTick) > 2*d.interval
+	return late && now.Sub(sent) > d.maxTimeout
 }
 
 // repliedSince reports whether a leader has confirmed a probe after the given time.

@@ -248,6 +248,32 @@ func TestFailureTimeoutAdaptsToWANLatency(t *testing.T) {
 	})
 }
 
+func TestDetectorDiscardsOnlyLongRoundTripsOfLateProcess(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for _, tc := range []struct {
+		name            string
+		rtt, tick, want time.Duration
+	}{
+		{"late ticks", 400 * ms, 200 * ms, 1600 * ms},
+		{"reply before the late tick", 400 * ms, time.Hour, 1600 * ms},
+		{"pause of MaxHeartbeat", 2000 * ms, 2000 * ms, 2000 * ms},
+		{"long pause", 2001 * ms, 2000 * ms, 300 * ms},
+		{"reply before the tick after a long pause", 3000 * ms, time.Hour, 300 * ms},
+		{"slow link", 3000 * ms, 50 * ms, 2000 * ms},
+	} {
+		sent, e := time.Now(), epoch{"m1", 3}
+		d := newDetector(200*ms, 2*time.Second, sent)
+		for elapsed := time.Duration(0); elapsed <= tc.rtt; elapsed += tc.tick {
+			d.tick(e, sent.Add(elapsed))
+		}
+		d.recordProbe(e, e, sent, sent.Add(tc.rtt), true, false, nil)
+		if got, _ := d.timings(); got != tc.want {
+			t.Errorf("%s: timeout = %v, want %v", tc.name, got, tc.want)
+		}
+	}
+}
+
 func TestDetectorReportsLeaderFailure(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
