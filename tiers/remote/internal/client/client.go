@@ -2,16 +2,15 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/netip"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -55,6 +54,8 @@ type Client struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	work sync.WaitGroup
+	// yield waits behind the runnable goroutines; see monitor. Tests replace it with a delay.
+	yield func()
 
 	routes       routeTable
 	seen         atomic.Int64 // highest zxid received from a member
@@ -93,11 +94,11 @@ var (
 
 // Open returns a client that connects in the background. It returns tiers.ErrBadArguments if cfg
 // lacks member addresses or a dial function.
-func Open(cfg Config) (*Client, error) { return open(cfg, nil) }
+func Open(cfg Config) (*Client, error) { return open(cfg, nil, runtime.Gosched) }
 
 // open starts a client. If primary is not nil, the new client only reads chunks of large values for
 // it, and is restricted to the same cluster.
-func open(cfg Config, primary *Client) (*Client, error) {
+func open(cfg Config, primary *Client, yield func()) (*Client, error) {
 	if len(cfg.Members) == 0 && cfg.Find == nil || cfg.Dial == nil {
 		return nil, fmt.Errorf("remote: %w: no members to connect to", tiers.ErrBadArguments)
 	}
@@ -107,7 +108,7 @@ func open(cfg Config, primary *Client) (*Client, error) {
 	if cfg.Timeout == 0 {
 		cfg.Timeout = defaultTimeout
 	}
-	c := &Client{cfg: cfg, log: cfg.Logger, pin: newClusterPin(cfg.Pins)}
+	c := &Client{cfg: cfg, log: cfg.Logger, pin: newClusterPin(cfg.Pins), yield: yield}
 	if primary != nil {
 		c.chunksOnly, c.pin = true, primary.pin
 	}
@@ -247,68 +248,6 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	reading.Go(func() { c.connector.probeQuorum(ctx, l, w.Relayed) })
 	<-l.Done()
 	return l.Err()
-}
-
-// errSilent closes a connection on which nothing arrives. The peer's host may be down.
-var errSilent = errors.New("the member is not responding")
-
-// A client with outstanding requests pings the member after pingInterval without any data, and then
-// waits for pingIntervals more. That equals peernet.MaxRoundTrip, so a sudden rise in latency
-// causes no failover. monitor uses a shorter interval if a session's timeout is below eight
-// seconds.
-const (
-	pingIntervals = 4
-	pingInterval  = peernet.MaxRoundTrip / pingIntervals
-)
-
-// monitor closes l if the member stops responding. Without outstanding requests it pings less
-// often, because the responses to session heartbeats already show that the member is alive.
-//
-// Any data from the member's process is a sign of life, including part of a frame and the receipts
-// for an upload. The acknowledgements of its kernel or of a relay are not, because a paused member
-// causes them too.
-func (c *Client) monitor(l *protocol.Link) {
-	heard, since := uint64(0), time.Now() // l.Arrivals, and when it last changed
-	unanswered := 0                       // the intervals that have begun since the ping
-	// A progress report is outstanding like a response, so that a relay detects a silent member as
-	// early as its agents. The requests before an interval with frames count as served.
-	var reportsServed uint64
-	var progress uint64 // l.Progress at the end of the previous interval
-	for {
-		reportsRequested := c.feeds.progressRequests.Load()
-		active := c.connected.Load()
-		least := c.sessions.minTimeout()
-		rtt := time.Duration(l.RoundTrip.Load())
-		interval := min(pingInterval, max(least/16, 2*rtt/pingIntervals, 20*time.Millisecond))
-		select {
-		case <-time.After(interval):
-		case <-l.Done():
-			return
-		}
-		if active {
-			c.stall.recordInterval(interval, l.Progress() != progress)
-		}
-		progress = l.Progress()
-		if now := l.Arrivals(); now != heard {
-			heard, since, unanswered, reportsServed = now, time.Now(), 0, reportsRequested
-			continue
-		}
-		c.rpc.mu.Lock()
-		waits := len(c.rpc.calls) > 0 || c.feeds.progressRequests.Load() > reportsServed
-		c.rpc.mu.Unlock()
-		switch {
-		case unanswered == pingIntervals:
-			l.Fail(errSilent)
-			return
-		case unanswered > 0:
-			unanswered++
-		case waits || time.Since(since) > least/4:
-			unanswered = 1
-			sent := time.Now()
-			c.rpc.start(&call{kind: protocol.KindPing, link: l, urgent: true,
-				done: func([]byte, error) { l.RoundTrip.Store(int64(time.Since(sent))) }})
-		}
-	}
 }
 
 // receive handles frames from the member until the connection closes, and returns the cause.

@@ -419,11 +419,17 @@ func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 		}
 		sent, progress := time.Now(), l.Progress()
 		var b protocol.ClockResponse
-		ctx, cancel := context.WithTimeout(c.ctx, clockInterval)
+		ctx, cancel := context.WithTimeout(c.ctx, maxSilence)
+		overdue := time.AfterFunc(clockInterval, func() {
+			c.yield() // the response may be waiting for this process; see monitor
+			cancel()
+		})
 		_, err := c.rpc.roundTrip(ctx, l, protocol.KindClock, nil, &b)
+		timedOut := err != nil && ctx.Err() != nil && c.ctx.Err() == nil
+		overdue.Stop()
 		cancel()
 		switch {
-		case errors.Is(err, context.DeadlineExceeded) && l.Progress() == progress:
+		case timedOut && l.Progress() == progress:
 			l.Fail(errSilent)
 		case err == nil && b.Err.Decode() == nil:
 			s.recordClock(sent, b.Now)
