@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -141,6 +142,37 @@ func verifyWithQuorum(ctx context.Context, captures []capture) error {
 			if err := c.source.verify(ctx, c); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// verifyRollouts checks that no staged value hides a write that followed the start of its rollout.
+// That write may belong to a release whose other values are visible. The controller rolls such a
+// rollout back at its next check, which ends the error.
+func (g *Group) verifyRollouts(ctx context.Context, captures []capture) error {
+	starts := make(map[string]tiers.Zxid) // by release
+	for i := range captures {
+		path, state := captures[i].path, &captures[i].known.stage
+		if state.value == nil {
+			continue
+		}
+
+		name := state.value.release
+		if starts[name] == 0 {
+			view, err := g.plans.tier.Read(ctx,
+				tiers.Query{Path: stage.ValuesPath + "/" + name, Want: tiers.WantStat, Fresh: true})
+			if errors.Is(err, tiers.ErrNoNode) { // the rollout has ended
+				return fmt.Errorf("%s: %w", path, errCatchingUp)
+			} else if err != nil {
+				return err
+			}
+			starts[name] = view.Stat.Czxid
+		}
+
+		deleted := state.base == 0 && !state.value.created
+		if deleted || state.base > starts[name] {
+			return fmt.Errorf("%s: %w: the value has changed during the rollout of release %s, which has not been rolled back yet", path, tiers.ErrUnavailable, name)
 		}
 	}
 	return nil

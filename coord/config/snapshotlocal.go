@@ -23,7 +23,10 @@ const quorumWait = time.Second
 // state.
 func (g *Group) verify(ctx context.Context, captures []capture) error {
 	if anyStaged(captures) {
-		return verifyWithQuorum(ctx, captures)
+		if err := verifyWithQuorum(ctx, captures); err != nil {
+			return err
+		}
+		return g.verifyRollouts(ctx, captures)
 	}
 	wait := quorumWait
 	if deadline, ok := ctx.Deadline(); ok {

@@ -45,6 +45,7 @@ type stagedValue struct {
 	release string
 	data    []byte
 	deleted bool       // the release deletes the znode
+	created bool       // the znode did not exist when the rollout began
 	under   tiers.Zxid // the real znode's Mzxid, or 0 if it does not exist
 	list    int32      // the real znode's ACL version
 }
@@ -217,7 +218,7 @@ func (s *stagedTier) load(ctx context.Context, stat *tiers.Stat) error {
 	}
 	s.shown = &stagedValue{
 		release: r.Name, data: data, deleted: r.Changes[s.change].Deleted,
-		under: stat.Mzxid, list: stat.Aversion,
+		created: r.Changes[s.change].Created, under: stat.Mzxid, list: stat.Aversion,
 	}
 	s.since = s.at
 	return nil

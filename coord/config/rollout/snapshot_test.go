@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -89,4 +90,57 @@ func TestGroupSnapshotFailsWhileStagedValueIsUnhealthy(t *testing.T) {
 		synctest.Wait()
 		f.must(cached.Snapshot(f.Context()))
 	})
+}
+
+// A release can overwrite a path of a running rollout. Until the controller rolls that rollout back,
+// its staged value hides a part of the release on the canaries.
+func TestGroupSnapshotNeverCombinesStagedValueWithLaterRelease(t *testing.T) {
+	for name, conflict := range map[string]release.Change{
+		"update":   {Path: "/config/a", Value: []byte("max: 7")},
+		"deletion": {Path: "/config/a", Delete: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFleet(t, 1, func(f *fleet) {
+				f.stageRelease(time.Minute, "web-0")
+				f.awaitCanaries()
+				bind := func() (g *config.Group, values []*config.Value[limits]) {
+					g = config.NewGroup(config.On(f, config.Host{Name: "web-0"}))
+					for _, path := range []string{"/config/a", "/config/new"} {
+						v, err := config.Bind(f.Context(), g, path, config.YAML, config.WithDefault(limits{}))
+						f.must(nil, err)
+						f.Cleanup(v.Close)
+						values = append(values, v)
+					}
+					return g, values
+				}
+				running, values := bind()
+				f.must(running.Snapshot(f.Context()))
+
+				plan, err := release.Prepare(f.Context(), f, release.Release{
+					Name:    "later",
+					Changes: []release.Change{conflict, {Path: "/config/new", Value: []byte("max: 7")}},
+				})
+				f.must(nil, err)
+				f.must(plan.Apply(f.Context()))
+				synctest.Wait()
+				started, _ := bind()
+				for name, g := range map[string]*config.Group{"running": running, "started": started} {
+					ctx, cancel := context.WithTimeout(f.Context(), time.Millisecond)
+					if _, err := g.Snapshot(ctx); !errors.Is(err, context.DeadlineExceeded) {
+						f.Errorf("%s group: Snapshot before the rollback = %v, want a timeout", name, err)
+					}
+					cancel()
+				}
+
+				s, err := running.Snapshot(f.Context())
+				f.must(nil, err)
+				if got := values[0].In(s).Max; !conflict.Delete && got != 7 {
+					f.Errorf("overwritten value = %d, want 7", got)
+				}
+				if got := values[1].In(s).Max; got != 7 {
+					f.Errorf("created value = %d, want 7", got)
+				}
+			})
+		})
+	}
 }
