@@ -19,9 +19,10 @@
 // # Failover
 //
 // An agent is connected to one member at a time, and opens a second connection only while it reads
-// large values. If its member fails, the agent fails over to another within a fraction of a second.
-// Its sessions, ephemeral znodes, watches and in-flight writes are preserved, so callers notice
-// only a pause.
+// large values. If its member fails, the agent fails over to another. Its sessions, ephemeral
+// znodes, watches and in-flight writes are preserved, so callers notice only a pause. If the member
+// vanishes without closing its connections, as in a power failure, writes pause until the other
+// members have detected that, which takes 2 to 5 seconds.
 //
 // An agent pins the cluster that it first connects to and rejects peers of any other. It adopts a
 // rebuilt cluster only after that has taken over most of the previous cluster's addresses. Its
