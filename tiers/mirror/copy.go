@@ -122,6 +122,8 @@ type Copy struct {
 
 	reporter  atomic.Pointer[tiers.Feed] // the open feed, if it reports positions
 	reportDue atomic.Bool                // a progress report was requested after the last batch
+	// futileReports counts the reports that misses have requested since a read last found its zxid.
+	futileReports atomic.Int32
 
 	readers atomic.Int64  // number of open downstream feeds
 	feeder  *feed.Feeder  // serves downstream feeds; nil until the first; guarded by mu

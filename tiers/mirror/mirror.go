@@ -72,6 +72,8 @@ type Mirror struct {
 
 	// lagging is signaled when a subtree may be behind a position that a session has seen.
 	lagging notify.Signal
+	// misses holds the next miss for Tier.trackProgress. It is nil without a Tier.
+	misses chan positionMiss
 	// connectivity is replaced by a Tier. Without one, the source always counts as online.
 	connectivity func() watch.Connectivity
 	// notifying is called before a watcher receives an event that shows the given commit. A Tier

@@ -3,19 +3,8 @@ package mirror
 import (
 	"time"
 
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
-	"github.com/strata-coord/strata/tiers/internal/watch"
-)
-
-const (
-	// progressDelay is how long a lagging subtree may catch up by itself before the cache requests
-	// a progress report. A subtree that has changed needs none.
-	progressDelay = 25 * time.Millisecond
-	// progressPause is the pause after each requested report. It limits an agent with many subtrees
-	// to 200 reports per second.
-	progressPause = 5 * time.Millisecond
 )
 
 // position is a state of a tree that a member has reported in a response or an event. Every cache
@@ -108,56 +97,4 @@ func (c *Copy) skipUnchanged() {
 	for _, notify := range callbacks {
 		notify()
 	}
-}
-
-// trackProgress keeps the cached subtrees at the positions that sessions have seen, even if nothing
-// reads them, because it is too late for that once the members have failed. It runs until Close,
-// and is idle unless responses or events arrive.
-func (t *Tier) trackProgress() {
-	m, delay := t.mirror, time.NewTimer(progressDelay)
-	defer delay.Stop()
-	for {
-		select {
-		case <-m.lagging:
-		case <-m.ctx.Done():
-			return
-		}
-		delay.Reset(progressDelay)
-		select {
-		case <-delay.C:
-		case <-m.ctx.Done():
-			return
-		}
-		select {
-		case <-m.lagging: // this round covers the signals that arrived during the delay
-		default:
-		}
-		pause := time.Duration(t.refreshLagging()) * progressPause
-		_ = retry.Sleep(m.ctx, pause) // Close ends the loop
-	}
-}
-
-// refreshLagging requests progress reports for the subtrees that some session could not read, and
-// returns their number.
-func (t *Tier) refreshLagging() (requests int) {
-	zxid, other := t.marks.highest()
-	confirmed := t.stream == nil || zxid <= t.up.Zxid()
-	for _, c := range t.mirror.Copies() {
-		c.skipUnchanged()
-		c.mu.RLock()
-		needsZxid := c.replicated && c.zxidNow() < zxid
-		lags := len(c.barriers) > 0 || needsZxid && c.progress.Zxid < zxid ||
-			!c.replicated && !c.hasReached(other)
-		c.mu.RUnlock()
-		if lags {
-			c.requestProgress()
-			requests++
-		}
-		if needsZxid && !confirmed && t.connectivity() == watch.Online {
-			// Only an event has shown the zxid, and zxidNow needs a response.
-			t.up.Follow(t.mirror.ctx, tiers.Query{Path: c.path, Want: tiers.WantNothing}, nil)
-			confirmed = true
-		}
-	}
-	return requests
 }

@@ -75,12 +75,20 @@ func (m *Mirror) copyFor(path string) *Copy {
 }
 
 // isRecent reports whether c is recent enough to serve q, and sets the zxid and the staleness of
-// v. The caller must hold c.mu.
+// v. If c lacks a zxid, it reports that miss. The caller must hold c.mu.
 func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
-	at := c.zxidNow()
-	if !c.canServe() || c.isBlocked() || c.replicated && at < max(q.AtLeast, need.Zxid) {
+	if !c.canServe() || c.isBlocked() {
 		return false
 	}
+	at := c.zxidNow()
+	if seen := max(q.AtLeast, need.Zxid); c.replicated && at < seen {
+		c.reportPositionMiss(seen)
+		return false
+	}
+	if c.futileReports.Load() != 0 { // most hits avoid the write to shared memory
+		c.futileReports.Store(0)
+	}
+
 	v.Zxid, v.Staleness = at, max(c.m.clock.Now().Sub(c.fresh), 1)
 	if need.Age > 0 && v.Staleness > need.Age {
 		return false

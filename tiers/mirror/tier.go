@@ -131,6 +131,7 @@ func Over(up Upstream, o Options) *Tier {
 		Moved: t.marks.forget,
 	})
 	t.marks.raised = t.mirror.lagging
+	t.mirror.misses = make(chan positionMiss, 1)
 	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {
 		source.OnClusterChange(t.mirror.reset)
 	}
