@@ -65,8 +65,8 @@ func (i *Instance) Middleware(key func(*http.Request) string, next http.Handler)
 // Under the limits of [Router.Do], it retries requests that [Instance.Middleware] rejected or for
 // which no connection could be made. After another network error, it retries once, and only
 // idempotent requests as net/http defines them: GET, HEAD, OPTIONS, TRACE, and those with an
-// Idempotency-Key header. A request with a body is retried only if it has GetBody, which
-// http.NewRequest sets for in-memory bodies.
+// Idempotency-Key header. Once it has been sent, a request with a body is retried only if it has
+// GetBody, which http.NewRequest sets for in-memory bodies.
 //
 // An attempt that is still waiting for its response after the shard has moved is canceled (see
 // [Router.Guard]) and counts as a network error. If the request has no deadline, the response's

@@ -9,9 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"net/http/httptrace"
 	"sync/atomic"
 )
 
@@ -24,23 +22,29 @@ type Call struct {
 	base    http.RoundTripper
 	request *http.Request
 
-	bodyUsed bool // an attempt has consumed request.Body
-	bodyLost bool // GetBody has failed
-	unsent   bool // the last attempt was certainly not executed
-	// deliveries counts the attempts that may have been executed. Nested calls share it.
-	deliveries *atomic.Int32
+	bodyUsed    bool // an attempt has consumed request.Body
+	bodyLost    bool // GetBody has failed
+	unsent      bool // the last attempt was certainly not executed
+	unconnected bool // the last attempt ended for lack of a connection
+	*history
 }
 
-type deliveriesKey struct{}
+// history is shared by the calls of nested transports.
+type history struct {
+	attempts   atomic.Int32
+	deliveries atomic.Int32 // the attempts that may have been executed
+}
+
+type historyKey struct{}
 
 // NewCall returns a call that sends r through base, and never modifies r. The caller must call
 // [Call.Close].
 func NewCall(base http.RoundTripper, r *http.Request) *Call {
-	deliveries, nested := r.Context().Value(deliveriesKey{}).(*atomic.Int32)
+	h, nested := r.Context().Value(historyKey{}).(*history)
 	if !nested {
-		deliveries = new(atomic.Int32)
+		h = new(history)
 	}
-	return &Call{base: Base(base), request: r, deliveries: deliveries}
+	return &Call{base: Base(base), request: r, history: h}
 }
 
 // Base returns base, or http.DefaultTransport if base is nil.
@@ -78,13 +82,21 @@ type Attempt struct {
 // The response's Request has the caller's URL, against which redirects are resolved, and the
 // headers that were sent.
 func (c *Call) Send(a Attempt) (*http.Response, error) {
+	c.unconnected = false
 	body, err := c.nextBody()
 	if err != nil {
 		return nil, err
 	}
+	var loan *bodyLoan
+	if !c.rewindable() {
+		loan = &bodyLoan{body: body}
+		body = loan
+	}
+
 	var progress connectionTrace
+	number := c.attempts.Add(1)
 	delivered := c.deliveries.Load()
-	ctx := context.WithValue(c.request.Context(), deliveriesKey{}, c.deliveries)
+	ctx := context.WithValue(c.request.Context(), historyKey{}, c.history)
 	ctx, cancel := context.WithCancelCause(progress.attach(ctx))
 	release := func() { cancel(nil) }
 	if a.Lifetime != nil {
@@ -98,11 +110,20 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 		}
 		return c.base.RoundTrip(sent)
 	}()
+
 	cause := context.Cause(ctx)
-	c.unsent = err != nil && progress.provesUnsent(c.request, err, cause != nil)
+	_, direct := c.base.(*http.Transport)
+	nestedUnsent := c.attempts.Load() > number && c.deliveries.Load() == delivered
+	standard := direct || nestedUnsent
+	c.unconnected = err != nil && progress.failedToConnect(err, standard, cause != nil)
+	c.unsent = c.unconnected && !progress.sentEarlier(standard, idempotent(c.request))
 	if !c.unsent {
 		c.deliveries.CompareAndSwap(delivered, delivered+1) // unless a nested call has counted it
 	}
+	if loan != nil {
+		c.bodyUsed = !loan.end(c.unsent)
+	}
+
 	if err == nil && (cause == nil || a.Guard == nil) {
 		restoreLocation(sent, response)
 		if response.Request != nil {
@@ -168,13 +189,20 @@ func (c *Call) Discard(response *http.Response) {
 // Unsent reports whether the last attempt was certainly not executed.
 func (c *Call) Unsent() bool { return c.unsent }
 
+// FailedToConnect reports whether the last attempt ended for lack of a connection, which includes
+// the TLS handshake and a proxy's tunnel.
+func (c *Call) FailedToConnect() bool { return c.unconnected }
+
 // Replayable reports whether the request may be repeated even if it has been executed.
 func (c *Call) Replayable() bool { return c.rewindable() && idempotent(c.request) }
 
 // CanRetry reports whether another attempt may follow a failed one. The caller must limit the
 // attempts that are not executed.
 func (c *Call) CanRetry() bool {
-	return c.rewindable() && (c.unsent || c.Replayable() && c.deliveries.Load() < maxDeliveries)
+	if c.unsent {
+		return !c.bodyUsed || c.rewindable()
+	}
+	return c.Replayable() && c.deliveries.Load() < maxDeliveries
 }
 
 // Close closes the request's body if no attempt has used it, as a RoundTripper must.
@@ -199,33 +227,4 @@ func idempotent(r *http.Request) bool {
 	_, standard := r.Header["Idempotency-Key"]
 	_, prefixed := r.Header["X-Idempotency-Key"]
 	return standard || prefixed
-}
-
-// connectionTrace records whether an attempt obtained a connection.
-type connectionTrace struct {
-	connecting atomic.Bool // the attempt is waiting for a connection
-	connected  atomic.Bool // it has had one
-}
-
-func (t *connectionTrace) attach(ctx context.Context) context.Context {
-	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
-		GetConn: func(string) { t.connecting.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) {
-			t.connected.Store(true)
-			t.connecting.Store(false)
-		},
-	})
-}
-
-// provesUnsent reports whether the attempt that failed with err cannot have been executed. If the
-// base transport calls no hooks, only a dial error proves that.
-func (t *connectionTrace) provesUnsent(r *http.Request, err error, canceled bool) bool {
-	var op *net.OpError
-	dialFailed := errors.As(err, &op) && (op.Op == "dial" || op.Op == "proxyconnect")
-	if t.connected.Load() {
-		// The base transport has retried on its own. It does so with a request that is not
-		// idempotent only if it has written nothing.
-		return dialFailed && t.connecting.Load() && !idempotent(r)
-	}
-	return dialFailed || canceled && t.connecting.Load()
 }
