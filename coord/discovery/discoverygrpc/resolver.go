@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/attributes"
@@ -15,6 +17,7 @@ import (
 	"google.golang.org/grpc/serviceconfig"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -25,6 +28,11 @@ const (
 	// resumeTimeout is how long a gRPC channel that leaves idle mode waits for the cluster before
 	// it uses the last known instances.
 	resumeTimeout = time.Second
+	// An update of a channel takes time in proportion to the instances, and each of them may report
+	// its load once a second. Updates that change no address are therefore separated by
+	// pausePerInstance times the number of instances, up to maxPause.
+	pausePerInstance = 500 * time.Microsecond
+	maxPause         = time.Second
 )
 
 // Scheme is the URI scheme of gRPC targets that name a service, as in strata:///services/api.
@@ -132,10 +140,48 @@ func (r *serviceResolver) run(ctx context.Context) {
 		return
 	}
 	defer w.Close()
-	for change := range w.Changes(ctx) {
-		r.builder.lastKnown.Store(r.dir, change.Set)
-		r.publish(r.resolve(change.Set))
+
+	changed, urgent := notify.NewSignal(), notify.NewSignal()
+	var latest atomic.Pointer[discovery.Set]
+	r.work.Go(func() {
+		for change := range w.Changes(ctx) {
+			r.builder.lastKnown.Store(r.dir, change.Set)
+			previous := latest.Swap(change.Set)
+			if previous == nil || r.changesAddresses(previous, change) {
+				urgent.Set()
+			} else {
+				changed.Set()
+			}
+		}
+	})
+
+	var pause <-chan time.Time
+	var batch notify.Signal // changed, or nil during a pause
+	for {
+		select {
+		case <-urgent:
+		case <-batch:
+		case <-pause:
+			batch = changed
+			continue
+		case <-ctx.Done():
+			return
+		}
+		set := latest.Load()
+		r.publish(r.resolve(set))
+		batch = nil
+		pause = time.After(min(time.Duration(set.Len())*pausePerInstance, maxPause))
 	}
+}
+
+// changesAddresses reports whether a change may affect which addresses receive calls. Delaying it
+// could send calls to an instance that has shut down.
+func (r *serviceResolver) changesAddresses(previous *discovery.Set, change discovery.Change) bool {
+	return len(change.Added) > 0 || len(change.Removed) > 0 ||
+		slices.ContainsFunc(change.Updated, func(i *discovery.Instance) bool {
+			was := previous.Get(i.ID)
+			return was.Ready() != i.Ready() || was.AddrOf(r.builder.Port) != i.AddrOf(r.builder.Port)
+		})
 }
 
 // follow opens a watcher, or returns nil when ctx is done. It retries failures itself, because gRPC
