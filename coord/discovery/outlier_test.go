@@ -114,8 +114,34 @@ func TestTransportUsesEjectedHostsAsLastResort(t *testing.T) {
 		n.set("b:1", "hangs")
 		countFailures(h, 2)
 		n.set("b:1", "")
-		if failed := countFailures(h, 10); failed > 1 {
+		// One request can reach a:1 before b:1 responds, and one checks whether it has recovered too.
+		if failed := countFailures(h, 10); failed > 2 {
 			t.Errorf("%d of 10 requests failed after one host recovered", failed)
+		}
+	})
+}
+
+func TestTransportSpreadsRequestsAfterSharedFault(t *testing.T) {
+	for _, fault := range []string{"hangs", "drops", "refuses"} {
+		t.Run(fault, func(t *testing.T) {
+			withClient(t, func(t *testing.T, _ *cluster, n *fakeNet, h *http.Client) {
+				h.Timeout = time.Second
+				for _, state := range []string{fault, ""} {
+					n.set("a:1", state)
+					n.set("b:1", state)
+					countFailures(h, 4)
+				}
+				wantInRotation(t, n, h, "a:1")
+			})
+		})
+	}
+}
+
+func TestTransportEjectsHostWhoseHandshakeFails(t *testing.T) {
+	withClient(t, func(t *testing.T, _ *cluster, n *fakeNet, h *http.Client) {
+		n.set("a:1", "has expired")
+		if failed := countFailures(h, 10); failed > 0 || n.count("a:1") != 1 {
+			t.Errorf("%d requests failed, and a:1 got %d, want 0 and 1", failed, n.count("a:1"))
 		}
 	})
 }

@@ -21,16 +21,20 @@ import (
 // Requests go only to instances that [Watcher.Pick] can return. If there are none, RoundTrip fails
 // immediately with [ErrNoInstance].
 //
-// A request fails over to another instance if the connection cannot be established. An idempotent
-// request (GET, HEAD, OPTIONS, TRACE, or any with an Idempotency-Key header) also fails over if the
-// connection breaks before the response, or if its instance fails its check or disappears. Failover
-// of a request with a body requires http.Request.GetBody, which http.NewRequest sets. Requests to a
+// A request fails over to another instance if the connection cannot be established, which includes
+// the TLS handshake. An idempotent request (GET, HEAD, OPTIONS, TRACE, or any with an
+// Idempotency-Key header) also fails over if the connection breaks before the response, or if its
+// instance fails its check or disappears. Once Base has read from a request's body, failover
+// requires http.Request.GetBody, which http.NewRequest sets for in-memory bodies. Requests to a
 // draining instance run to completion.
 //
-// An instance is ejected for 5 seconds if it refuses a connection, and for 10 to 30 seconds if a
-// request times out while the instance responds to no other request. It then receives one trial
-// request. Timeouts come from the request's deadline, http.Client.Timeout or Base: Transport sets
-// none. A canceled request never ejects an instance. If all instances are ejected, all are used.
+// An instance is ejected for 5 seconds if a connection to it fails. It is ejected for 10 to 30
+// seconds if connecting times out, or if a request times out while the instance responds to no
+// other request. It then receives one trial request. Timeouts come from the request's deadline,
+// http.Client.Timeout or Base: Transport sets none. A canceled request never ejects an instance.
+//
+// An ejected instance still gets a request if its replacement is at least as busy and has done no
+// better, as after a stall of all instances, or if there is no replacement.
 //
 // Its methods may be called concurrently.
 //
@@ -87,7 +91,11 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 			attempt.Responded()
 			return response, nil
 		}
-		attempt.Unanswered(ctx, err)
+		if call.FailedToConnect() {
+			attempt.FailedToConnect(ctx, err)
+		} else {
+			attempt.Unanswered(ctx, err)
+		}
 		tried = append(tried, i.Addr)
 		if !call.CanRetry() || len(tried) == maxTries || ctx.Err() != nil || outlier.DeadlinePassed(ctx) {
 			return nil, fmt.Errorf("call %s at %s: %w", t.Service.dir, i.Addr, err)
@@ -128,7 +136,7 @@ func (t *Transport) beginAttempt(tried []string) (*Instance, *outlier.Attempt, e
 }
 
 func endpointOf(i *Instance) outlier.Endpoint {
-	return outlier.Endpoint{Addr: i.Addr, Since: i.Since, Weight: i.Weight}
+	return outlier.Endpoint{Addr: i.Addr, Since: i.Since, Weight: i.Weight, Zone: i.Zone}
 }
 
 // CloseIdleConnections closes the idle connections of Base.

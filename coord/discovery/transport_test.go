@@ -2,6 +2,7 @@ package discovery_test
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -53,6 +54,8 @@ func (f *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 	switch fault {
 	case "refuses":
 		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	case "has expired":
+		return nil, &tls.CertificateVerificationError{Err: errors.New("expired")}
 	case "breaks":
 		return nil, errReset
 	case "hangs":

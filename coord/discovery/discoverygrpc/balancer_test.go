@@ -304,6 +304,19 @@ func TestEjectedInstanceIsLastResort(t *testing.T) {
 	})
 }
 
+func TestCallsAreSpreadAfterSharedStall(t *testing.T) {
+	t.Parallel()
+	withPair(t, func(_ *testing.T, x *fleet, c channel, a *fakeInstance) {
+		for _, stalled := range []bool{true, false} {
+			for _, i := range x.instances {
+				i.hangs.Store(stalled)
+			}
+			c.countFailures(4, callTimeout)
+		}
+		c.wantCalls(a, 5, "after the stall")
+	})
+}
+
 // Each channel makes one call. Chance alone fails a case less than once in a billion runs.
 func TestFirstCallsOfNewChannelsAreBalanced(t *testing.T) {
 	t.Parallel()

@@ -46,7 +46,7 @@ func (p *picker) Pick(call balancer.PickInfo) (balancer.PickResult, error) {
 }
 
 func endpointOf(i *discovery.Instance) outlier.Endpoint {
-	return outlier.Endpoint{Addr: i.ID, Since: i.Since, Weight: i.Weight}
+	return outlier.Endpoint{Addr: i.ID, Since: i.Since, Weight: i.Weight, Zone: i.Zone}
 }
 
 // recordOutcome finishes an attempt when gRPC reports its end. ctx is the call's context, which

@@ -18,7 +18,8 @@ const (
 	inconclusive outcome = iota // for example, the caller canceled the request
 	responded
 	respondedEarlier
-	refused
+	refused // connecting failed, other than by a timeout
+	connectTimedOut
 	timedOut
 )
 
@@ -28,6 +29,7 @@ type Attempt struct {
 	host    *host
 	number  uint64 // see Tracker.begun
 	start   time.Time
+	endless bool      // see Pick
 	trial   time.Time // for a trial request, the value that it gave host.until
 }
 
@@ -41,11 +43,16 @@ func (a *Attempt) RespondedEarlier() { a.tracker.finish(a, respondedEarlier) }
 // Unanswered records that the request ended without a response. ctx is the request's context, and
 // err is nil if the request was never sent.
 func (a *Attempt) Unanswered(ctx context.Context, err error) {
-	a.tracker.finish(a, classify(ctx, a.start, err))
+	a.tracker.finish(a, classify(ctx, a.start, err, false))
+}
+
+// FailedToConnect is like Unanswered, for a request that ended for lack of a connection.
+func (a *Attempt) FailedToConnect(ctx context.Context, err error) {
+	a.tracker.finish(a, classify(ctx, a.start, err, true))
 }
 
 // classify decides what an unanswered request reveals about the health of its host.
-func classify(ctx context.Context, start time.Time, err error) outcome {
+func classify(ctx context.Context, start time.Time, err error, connecting bool) outcome {
 	var netErr net.Error
 	timeout := errors.As(err, &netErr) && netErr.Timeout()
 	switch {
@@ -56,8 +63,11 @@ func classify(ctx context.Context, start time.Time, err error) outcome {
 	}
 	switch {
 	case timeout && time.Since(start) >= minTimeout:
+		if connecting {
+			return connectTimedOut
+		}
 		return timedOut
-	case isDialError(err) && !DeadlinePassed(ctx):
+	case connecting && !DeadlinePassed(ctx):
 		return refused
 	}
 	return inconclusive
@@ -69,10 +79,4 @@ func classify(ctx context.Context, start time.Time, err error) outcome {
 func DeadlinePassed(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && !time.Now().Before(deadline)
-}
-
-// isDialError reports whether no connection was made, so the host cannot have seen the request.
-func isDialError(err error) bool {
-	var op *net.OpError
-	return errors.As(err, &op) && op.Op == "dial"
 }

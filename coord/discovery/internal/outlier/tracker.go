@@ -1,10 +1,15 @@
 // Package outlier temporarily ejects instances from load balancing when requests to them fail. It
 // serves discovery.Transport and the gRPC balancer.
 //
-// An instance is ejected if it refuses a connection, or if a request times out while the instance
+// An instance is ejected if a connection to it fails, or if a request times out while the instance
 // responds to no other request. When the ejection expires, the instance receives one trial request.
-// A response returns it to full service, and another timeout ejects it for longer. Ejected
-// instances are still used if there is no other choice.
+// A response returns it to full service, and another timeout ejects it for longer.
+//
+// A failure need not be the instance's fault. A stall of a shared database ejects all instances,
+// and the first one to respond would then get every request. Therefore, an ejected instance still
+// gets a request if its replacement is at least as busy and has done no better; see
+// host.keepsRequest. It is also used if there is no replacement. TestSimulatedCases compares this
+// rule with the alternatives.
 package outlier
 
 import (
@@ -21,8 +26,7 @@ const (
 	// the same time again, up to maxEjection.
 	timeoutEjection = 10 * time.Second
 	maxEjection     = 30 * time.Second
-	// ejectionRetention is how long a host's failure record is kept after its ejection has expired,
-	// if no request goes to the host.
+	// ejectionRetention is how long a host's record is kept after its last request or ejection.
 	ejectionRetention = 5 * time.Minute
 )
 
@@ -31,31 +35,52 @@ type Endpoint struct {
 	Addr   string
 	Since  time.Time // changes with a new registration, which lifts an ejection
 	Weight float64   // positive
+	Zone   string
 }
 
 // Tracker records the outcomes of one caller's requests to a service. The zero value is ready to
 // use, and it is safe for concurrent use.
 type Tracker struct {
 	mu    sync.Mutex
-	hosts map[string]*host // by Endpoint.Addr; only hosts that are in use or ejected
-	swept time.Time        // when expired ejections were last deleted
+	hosts map[string]*host // by Endpoint.Addr; only recently used hosts
+	swept time.Time        // when unused hosts were last deleted
 	// begun counts the requests, and so numbers them from 1. The numbers order requests and
 	// responses even if the clock has not advanced between them.
-	begun uint64
+	begun    uint64
+	answered uint64 // the highest number of a request that got a response
 }
 
 // host is the state of one address. It is guarded by Tracker.mu.
 type host struct {
 	addr     string
 	since    time.Time // the latest Endpoint.Since
+	used     time.Time // when the latest request ended
 	inFlight int
+	waiting  int    // the requests in flight that are not endless
+	tried    uint64 // number of the latest request
 	// responded is the number of the latest request after whose start the host is known to have
 	// responded, to that request or another.
 	responded uint64
 	failed    uint64    // number of the request that caused the ejection
 	timeouts  int       // consecutive ejections caused by timeouts
 	until     time.Time // end of the ejection; zero if the host is in full service
+	cause     fault     // of the latest failure
+	// singledOut is set if, since the host's last response, one of its requests has failed while
+	// a later request got a response.
+	singledOut bool
+	// lastFault holds the value of Tracker.begun when the host last had each fault. An ejected host
+	// has its fault until it responds.
+	lastFault [faultKinds]uint64
 }
+
+// fault is a kind of failure.
+type fault uint8
+
+const (
+	noResponse fault = iota
+	noConnection
+	faultKinds
+)
 
 // Remove discards the state of an address whose instance has left the service. The outcomes of its
 // requests in flight are ignored.
@@ -87,7 +112,11 @@ func (t *Tracker) begin(e Endpoint, now time.Time, endless bool) *Attempt {
 	}
 	t.begun++
 	h.inFlight++
-	a := &Attempt{tracker: t, host: h, number: t.begun, start: now}
+	if !endless {
+		h.waiting++
+	}
+	h.tried = t.begun
+	a := &Attempt{tracker: t, host: h, number: t.begun, start: now, endless: endless}
 	if !endless && !h.until.IsZero() && !now.Before(h.until) {
 		h.until = now.Add(maxEjection) // exclude other requests until the trial has a result
 		a.trial = h.until
@@ -101,31 +130,67 @@ func (t *Tracker) finish(a *Attempt, result outcome) {
 	defer t.mu.Unlock()
 	h, now := a.host, time.Now()
 	trial := !a.trial.IsZero() && a.trial.Equal(h.until)
-	switch {
-	case result == responded:
-		h.recordResponse(t.begun)
-	case result == respondedEarlier:
-		h.recordResponse(a.number)
-	case result == refused:
-		h.failed, h.until = a.number, now.Add(refusedEjection)
-	// A timeout ejects the host, unless it has responded to another request meanwhile, which shows
-	// that only this request was slow. Requests that were already in flight when the host was
-	// ejected do not extend the ejection.
-	case result == timedOut && h.responded < a.number && (trial || h.until.IsZero()):
-		h.timeouts++
-		h.failed, h.until = a.number, now.Add(min(time.Duration(h.timeouts)*timeoutEjection, maxEjection))
-	case trial:
-		h.until = now // the next request becomes the trial request
+	switch result {
+	case responded, respondedEarlier:
+		t.recordSuccess(a, result)
+	case refused, connectTimedOut, timedOut:
+		t.recordFailure(a, result, trial, now)
 	}
+	if trial && a.trial.Equal(h.until) && h.failed != a.number {
+		h.until = now // the trial was inconclusive, so the next request repeats it
+	}
+
+	h.used = now
 	h.inFlight--
-	if h.inFlight == 0 && h.until.IsZero() && t.hosts[h.addr] == h {
-		delete(t.hosts, h.addr)
+	if !a.endless {
+		h.waiting--
 	}
 	if now.Sub(t.swept) > ejectionRetention {
 		t.swept = now
+		cutoff := now.Add(-ejectionRetention)
 		maps.DeleteFunc(t.hosts, func(_ string, h *host) bool {
-			return h.inFlight == 0 && now.Sub(h.until) > ejectionRetention
+			return h.inFlight == 0 && h.used.Before(cutoff) && h.until.Before(cutoff)
 		})
+	}
+}
+
+// recordSuccess handles a request that got a response. The caller must hold t.mu.
+func (t *Tracker) recordSuccess(a *Attempt, result outcome) {
+	h := a.host
+	t.answered = max(t.answered, a.number)
+	if !h.until.IsZero() {
+		h.lastFault[h.cause] = t.begun
+	}
+	if result == responded {
+		h.recordResponse(t.begun)
+	} else {
+		h.recordResponse(a.number)
+	}
+}
+
+// recordFailure handles a request that timed out or could not connect. The caller must hold t.mu.
+func (t *Tracker) recordFailure(a *Attempt, result outcome, trial bool, now time.Time) {
+	h := a.host
+	cause := noConnection
+	if result == timedOut {
+		cause = noResponse
+	}
+	h.lastFault[cause] = t.begun
+	if cause == noResponse && h.responded >= a.number {
+		return // the host has responded meanwhile, so only this request was slow
+	}
+
+	// The timeout of an older request does not show that the host accepts connections again.
+	if cause == noConnection || a.number > h.failed {
+		h.cause = cause
+	}
+	h.singledOut = h.singledOut || t.answered > a.number
+	switch {
+	case result == refused:
+		h.failed, h.until = a.number, now.Add(refusedEjection)
+	case trial || h.until.IsZero(): // other timeouts do not extend an ejection
+		h.timeouts++
+		h.failed, h.until = a.number, now.Add(min(time.Duration(h.timeouts)*timeoutEjection, maxEjection))
 	}
 }
 
@@ -135,5 +200,6 @@ func (h *host) recordResponse(request uint64) {
 	h.responded = max(h.responded, request)
 	if request >= h.failed {
 		h.until, h.timeouts = time.Time{}, 0
+		h.singledOut = false
 	}
 }

@@ -93,6 +93,49 @@ func TestLateResponseLiftsEjection(t *testing.T) {
 	})
 }
 
+func TestTimeoutWhileConnectingAlwaysEjects(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		tracker, set := new(Tracker), newPair()
+		_, older := set.begin(tracker)
+		_, connecting := set.begin(tracker)
+		older.Responded()
+		<-time.After(minTimeout)
+		connecting.FailedToConnect(t.Context(), os.ErrDeadlineExceeded)
+		wantPick(t, tracker, set, "b")
+
+		_, b := set.begin(tracker)
+		timeOut(t, b)
+		wantPick(t, tracker, set, "b") // even as the last resort
+	})
+}
+
+func TestTimeoutAtReplacementCostsEjectedInstanceOneRequest(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		tracker, set := new(Tracker), newPair()
+		beginEndless := func() string {
+			e, _ := Pick(tracker, set, func(e *Endpoint) Endpoint { return *e },
+				func(*Endpoint) bool { return true }, true)
+			return e.Addr
+		}
+		beginEndless() // a stream does not make a busier than b
+		_, pending := set.begin(tracker)
+		_, a := set.begin(tracker)
+		timeOut(t, a)
+		_, slow := set.begin(tracker)
+		_, fast := set.begin(tracker)
+		fast.Responded()
+		timeOut(t, slow)
+		wantPick(t, tracker, set, "b") // a is busier
+		timeOut(t, pending)
+
+		if got := beginEndless(); got != "b" {
+			t.Errorf("Pick() for an endless request = %s, want b", got)
+		}
+		wantPick(t, tracker, set, "a")
+		wantPick(t, tracker, set, "b")
+	})
+}
+
 func TestUnsentTrialIsRepeated(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		tracker, set := new(Tracker), newPair()
@@ -107,12 +150,12 @@ func TestUnsentTrialIsRepeated(t *testing.T) {
 	})
 }
 
-func TestTrackerKeepsOnlyRecentFailures(t *testing.T) {
+func TestTrackerKeepsOnlyRecentlyUsedHosts(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		tracker, set := new(Tracker), newPair()
 		_, a := set.begin(tracker)
 		timeOut(t, a)
-		for _, want := range []int{1, 1, 0} {
+		for _, want := range []int{2, 2, 1} {
 			wantPick(t, tracker, set[1:], "b")
 			if len(tracker.hosts) != want {
 				t.Errorf("%d hosts are tracked at %v, want %d", len(tracker.hosts), time.Now(), want)
