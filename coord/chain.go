@@ -6,6 +6,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/audit"
+	"github.com/strata-coord/strata/internal/panics"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 	"github.com/strata-coord/strata/traffic"
@@ -26,7 +27,7 @@ import (
 // member's own background tasks enter at validation, and so are never audited.
 func (m *member) assembleChain() {
 	cfg := &m.cfg
-	validating := newValidatingTier(m.sessions.Tier(), m.strong, cfg.CheckValues)
+	validating := newValidatingTier(m.sessions.Tier(), m.strong, cfg.CheckValues, m.log)
 	validating.migration, validating.Feeder = m.agreement.Migration, localFeeder{m}
 	validating.observe = m.observeWrite
 	m.inheritance = newACLInheritance(m.strong, m.dir)
@@ -34,6 +35,7 @@ func (m *member) assembleChain() {
 	m.tier, m.validating = validating, validating
 	m.audit = audit.New(m.log, cfg.AuditWrites)
 	m.tierForApp = &auditingTier{validating, m.audit, audit.Origin{DefaultTag: cfg.Tag}}
+	sink := panics.GuardSink(cfg.Traffic, m.log)
 	m.tierForAgent = func(from net.Addr, who *remote.Agent) tiers.Tier {
 		client, _ := netip.ParseAddrPort(from.String()) // zero if the address is unknown
 		var t tiers.Tier = &auditingTier{validating, m.audit, audit.Origin{
@@ -41,7 +43,7 @@ func (m *member) assembleChain() {
 		}}
 		if cfg.Traffic != nil || cfg.Tracer != nil {
 			t = tally.New(tally.Config{
-				Client: client, Sink: sinkForAgent(cfg.Traffic, client, who), Mute: who.Name,
+				Client: client, Sink: sinkForAgent(sink, client, who), Mute: who.Name,
 				Tracer: cfg.Tracer, Kind: traffic.Serves,
 			}).Over(t)
 		}

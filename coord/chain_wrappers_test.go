@@ -15,7 +15,7 @@ func TestWrappersForwardCapabilities(t *testing.T) {
 	wrappertest.Check(t, wrappertest.Wrapper{
 		Type: "validatingTier",
 		Wrap: func(inner tiers.Tier) tiers.Tier {
-			v := newValidatingTier(&sessions.Tier{Tier: inner}, m.strong, nil)
+			v := newValidatingTier(&sessions.Tier{Tier: inner}, m.strong, nil, nil)
 			v.Feeder, v.inheritance = feederOf{inner}, m.inheritance
 			return v
 		},

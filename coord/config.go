@@ -200,7 +200,7 @@ type Config struct {
 	// functions see only writes submitted through this member, so configure the same ones on all
 	// members. By contrast, the rules of package coord/config/rules are stored in the cluster and
 	// enforced by every member. The functions block the write, may be called concurrently, and must
-	// not call the Node.
+	// not call the Node. If one panics, the member rejects the value and logs the stack.
 	CheckValues map[string]func(path string, value []byte) error
 
 	// MaxTxn is the maximum encoded size in bytes of a replicated transaction. The default and
@@ -241,7 +241,7 @@ type Config struct {
 	// AgentByToken, if not nil, authenticates agents that present a token instead of a certificate.
 	// It returns the agent's name, or false if the token is invalid. In ACLs, the agent has the
 	// identity x509:CN=NAME, as if it had a certificate. AgentByToken requires TLS, and may be
-	// called concurrently.
+	// called concurrently. If it panics, the member rejects the token and logs the stack.
 	//
 	// It is called again every second for each open connection, so it must not block. The
 	// connection is closed if the token is no longer valid or maps to another name.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/panics"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -44,6 +46,17 @@ type validatingTier struct {
 type customCheck struct {
 	prefix string
 	check  func(path string, value []byte) error
+	guard  *panics.Guard
+}
+
+// run calls the application's function, and returns a panic as an error. That includes a panic in
+// the methods of the function's error, such as a nil pointer.
+func (c customCheck) run(op *tiers.Op) (err error) {
+	defer c.guard.Recover(&err)
+	if err := c.check(op.Path, op.Data); err != nil {
+		return valueError(err)
+	}
+	return nil
 }
 
 // compiledRule is the compiled form of one version of a validation rule.
@@ -60,10 +73,12 @@ const maxCompiledRules = 1000
 
 func newValidatingTier(
 	t *sessions.Tier, s *strong.Tier, own map[string]func(path string, value []byte) error,
+	log *slog.Logger,
 ) *validatingTier {
 	c := &validatingTier{Tier: t, strong: s, compiled: make(map[string]*compiledRule)}
 	for prefix, f := range own {
-		c.custom = append(c.custom, customCheck{prefix, f})
+		guard := panics.NewGuard("Config.CheckValues for "+prefix, log)
+		c.custom = append(c.custom, customCheck{prefix, f, guard})
 	}
 	slices.SortFunc(c.custom, func(a, b customCheck) int { return cmp.Compare(a.prefix, b.prefix) })
 	return c
@@ -150,7 +165,7 @@ func (c *validatingTier) validate(op *tiers.Op) (known tiers.Zxid, err error) {
 		}
 	}
 	for _, check := range own {
-		if err := check.check(op.Path, op.Data); err != nil {
+		if err := check.run(op); err != nil {
 			return 0, valueError(err)
 		}
 	}
@@ -194,7 +209,7 @@ func (c *validatingTier) withLargeValue(op *tiers.Op) (*tiers.Op, error) {
 }
 
 func valueError(err error) error {
-	if e := (*tiers.ValueError)(nil); errors.As(err, &e) {
+	if e := (*tiers.ValueError)(nil); errors.As(err, &e) && e != nil {
 		return e
 	}
 	return &tiers.ValueError{Reason: err.Error()}

@@ -2,6 +2,7 @@ package zkcompat
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -156,20 +157,15 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	case token == nil:
 		return malformedAuthError(jute.ErrNull)
 	}
-	cfg := c.srv.cfg.SASL
 	failed := jute.CodeAuthFailed
 	if slices.Contains(c.srv.cfg.EnforceAuth, "sasl") {
 		failed = jute.CodeRequireAuth
 	}
-	if cfg == nil {
+	if c.srv.cfg.SASL == nil {
 		return l.refuse(s, failed, "sasl", "SASL is not configured on this server")
 	}
-	if l.state = cmp.Or(l.state, new(loginState)); l.state.exchange == nil {
-		if l.state.exchange = cfg.begin(token); l.state.exchange == nil {
-			return l.refuse(s, failed, "sasl", "the client did not send a Kerberos ticket, and DIGEST-MD5 is not configured on this server")
-		}
-	}
-	reply, user, err := l.state.exchange.Step(token)
+	l.state = cmp.Or(l.state, new(loginState))
+	reply, user, err := l.state.stepSASL(c.srv, token)
 	if err != nil {
 		return l.refuse(s, failed, "sasl", err.Error())
 	}
@@ -180,6 +176,17 @@ func (l *login) sasl(s *slot, d *jute.Decoder) error {
 	s.zxid = zxidNone
 	s.appendBody = func(b []byte) []byte { return jute.AppendBuffer(b, reply) }
 	return c.reply(s, jute.CodeOK)
+}
+
+// stepSASL passes a token to the connection's exchange, which it begins if necessary.
+func (l *loginState) stepSASL(srv *Server, token []byte) (reply []byte, user string, err error) {
+	defer srv.saslGuard.Recover(&err)
+	if l.exchange == nil {
+		if l.exchange = srv.cfg.SASL.begin(token); l.exchange == nil {
+			return nil, "", errors.New("the client did not send a Kerberos ticket, and DIGEST-MD5 is not configured on this server")
+		}
+	}
+	return l.exchange.Step(token)
 }
 
 // malformedAuthError returns the error that closes a connection after an undecodable authentication

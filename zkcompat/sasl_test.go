@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -44,6 +45,20 @@ func TestFirstTokenSelectsSASLMechanism(t *testing.T) {
 		}
 		c.expectClosed()
 	}
+}
+
+func TestServerSurvivesPanicsInCallbacks(t *testing.T) {
+	t.Parallel()
+	c := newTestServer(t, func(c *zkcompat.Config) {
+		c.SASL = &zkcompat.SASL{Users: func(string) (string, bool) { panic("users") }}
+		c.Traffic = struct{ traffic.Sink }{} // every method panics
+	}).connect()
+	_, challenge := c.saslToken([]byte{})
+	response, _ := digestResponse(t, challenge, "bob", "")
+	if code, _ := c.saslToken(response); code != jute.CodeAuthFailed {
+		t.Errorf("login code = %d, want AuthFailed", code)
+	}
+	c.expectClosed()
 }
 
 func withSASL(c *zkcompat.Config) {

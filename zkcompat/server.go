@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/panics"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	counted "github.com/strata-coord/strata/traffic/tally"
@@ -28,6 +29,8 @@ type Server struct {
 	stop   context.CancelFunc
 	work   sync.WaitGroup // tracks the accept loops, background tasks and connections
 	totals *totals
+	// saslGuard turns a panic in the callbacks of Config.SASL into a failed authentication.
+	saslGuard *panics.Guard
 	// readCtx is the context of the clients' reads, and is never canceled. It makes an agent's cache
 	// treat each session as a client of its own.
 	readCtx context.Context
@@ -72,8 +75,10 @@ func Listen(cfg Config) (*Server, error) {
 	}
 	logs := logqueue.Open(cfg.Logger)
 	cfg.Logger = logs.Logger
+	cfg.Traffic = panics.GuardSink(cfg.Traffic, cfg.Logger)
 	s := &Server{cfg: cfg, logs: logs, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
 	s.hostActivity, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
+	s.saslGuard = panics.NewGuard("Config.SASL", cfg.Logger)
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
 	s.readCtx = tiers.ForClient(context.Background())
