@@ -35,7 +35,9 @@ type Check struct {
 	// 5s. Each interval is randomly shortened by up to 10%, so that instances do not probe in
 	// lockstep. Probes are more frequent until the first one succeeds.
 	Every time.Duration
-	// Timeout limits each probe. The default is the probe interval, but at least 1s.
+	// Timeout limits each probe. The default is the probe interval, but at least 1s. While a
+	// registered instance is healthy, the default for its own check is at least 10s, so that an
+	// instance that is only busy stays in service. Set Timeout to detect a hang sooner.
 	Timeout time.Duration
 	// Failures is the number of consecutive failures that make the instance unhealthy. The default
 	// is 1.
@@ -67,10 +69,23 @@ func (c *Check) setDefaults() {
 	if c.Every <= 0 {
 		c.Every = 5 * time.Second
 	}
-	if c.Timeout <= 0 {
-		c.Timeout = max(c.Every, time.Second)
-	}
 	c.Failures, c.Passes = max(c.Failures, 1), max(c.Passes, 1)
+}
+
+const (
+	// minProbeTimeout is the lower bound of the default of Check.Timeout.
+	minProbeTimeout = time.Second
+	// minHealthyProbeTimeout replaces it for a healthy instance's own check. In a traffic spike, a
+	// probe waits as long as the requests do, and removing the instance would overload the others.
+	minHealthyProbeTimeout = 10 * time.Second
+)
+
+// timeout returns c.Timeout if it is set, and otherwise the probe interval, but at least floor.
+func (c *Check) timeout(floor time.Duration) time.Duration {
+	if c.Timeout > 0 {
+		return c.Timeout
+	}
+	return max(c.Every, floor)
 }
 
 // none reports whether c is the zero Check, which performs no checks.

@@ -132,7 +132,7 @@ func (a *confirmer) list() (all []*Instance) {
 
 // probe checks one instance, and records the result if its reachability has changed.
 func (a *confirmer) probe(ctx context.Context, i *Instance, x *probeState) {
-	err := x.prober.run(ctx, a.check.probeFor(i), a.check.Timeout)
+	err := x.prober.run(ctx, a.check.probeFor(i), a.check.timeout(minProbeTimeout))
 	if ctx.Err() != nil {
 		x.prober.end()
 		return

@@ -38,12 +38,20 @@ func (r *Registration) probe(ctx context.Context, p *prober) {
 		r.mu.Lock()
 		is := r.is
 		r.mu.Unlock()
-		err := p.run(ctx, check.probeFor(&is), check.Timeout)
+		err := p.run(ctx, check.probeFor(&is), r.probeTimeout())
 		if ctx.Err() != nil {
 			return
 		}
 		r.applyCheckResult(err)
 	}
+}
+
+// probeTimeout returns the timeout of the next probe. Only Register and probe may call it.
+func (r *Registration) probeTimeout() time.Duration {
+	if r.verdict.healthy {
+		return r.check.timeout(minHealthyProbeTimeout)
+	}
+	return r.check.timeout(minProbeTimeout)
 }
 
 // awaitHeartbeats applies each heartbeat, and fails the check if none arrives within the TTL. It

@@ -141,7 +141,7 @@ func TestHangingProbeFailsAndIsNotRunConcurrently(t *testing.T) {
 			}}})
 		wantInstances(t, w, "a:1")
 		hangs.Store(true)
-		advance(2200 * time.Millisecond)
+		advance(11200 * time.Millisecond) // the interval, the timeout and the time to return
 		wantInstances(t, w, "")
 		if err := r.Err(); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Err() = %v, want DeadlineExceeded", err)
@@ -244,4 +244,44 @@ func TestLoadReportsAreThrottled(t *testing.T) {
 		unregister(t, r)
 		r.Report(1)
 	})
+}
+
+func TestDefaultProbeTimeoutIsLongerWhileHealthy(t *testing.T) {
+	const s = time.Second
+	for name, x := range map[string]struct {
+		check discovery.Check
+		want  [4]time.Duration // only the second probe fails
+	}{
+		"default":      {discovery.Check{Every: s / 2}, [...]time.Duration{s, 10 * s, s, 10 * s}},
+		"mark":         {discovery.Check{Mark: true}, [...]time.Duration{5 * s, 10 * s, 5 * s, 10 * s}},
+		"two failures": {discovery.Check{Failures: 2}, [...]time.Duration{5 * s, 10 * s, 10 * s, 10 * s}},
+		"rare":         {discovery.Check{Every: 15 * s}, [...]time.Duration{15 * s, 15 * s, 15 * s, 15 * s}},
+		"explicit":     {discovery.Check{Timeout: s}, [...]time.Duration{s, s, s, s}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				m := c.member()
+				defer m.Leave()
+				var got [4]time.Duration
+				probes := 0
+				x.check.Probe = func(ctx context.Context) error {
+					if deadline, _ := ctx.Deadline(); probes < len(got) {
+						got[probes] = time.Until(deadline)
+					}
+					probes++
+					if probes == 2 {
+						return errUnhealthy
+					}
+					return nil
+				}
+
+				r := m.register(t, discovery.Instance{Addr: "a:1", Check: x.check})
+				advance(time.Minute)
+				unregister(t, r)
+				if got != x.want {
+					t.Errorf("probe timeouts = %v, want %v", got, x.want)
+				}
+			})
+		})
+	}
 }

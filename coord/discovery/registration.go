@@ -120,7 +120,7 @@ func Register(
 	case r.check.TTL > 0:
 		r.applyCheckResult(nil) // registering counts as the first heartbeat
 	case !r.check.none():
-		r.applyCheckResult(p.run(ctx, r.check.probeFor(&r.is), r.check.Timeout))
+		r.applyCheckResult(p.run(ctx, r.check.probeFor(&r.is), r.probeTimeout()))
 	}
 	if err := r.first(ctx); err != nil {
 		p.end()

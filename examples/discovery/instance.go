@@ -48,10 +48,12 @@ func serve(ctx context.Context, name, member string, orders io.Reader) error {
 	defer web.Close()
 	defer rpc.Stop()
 
+	check := discovery.HTTP("/healthz", 200*time.Millisecond)
+	check.Timeout = time.Second // detects the demo's hang quickly; the default tolerates a busy instance
 	registration, err := discovery.Register(ctx, cluster, service, discovery.Instance{
 		ID: name, Addr: webPort.Addr().String(),
 		Ports: map[string]int{"grpc": rpcPort.Addr().(*net.TCPAddr).Port},
-		Check: discovery.HTTP("/healthz", 200*time.Millisecond),
+		Check: check,
 	})
 	if err != nil {
 		return err

@@ -141,6 +141,9 @@ func (x *checkFlags) read() (discovery.Check, error) {
 		return all, errors.New(
 			"--check-every, --check-timeout, --check-failures and --check-passes must be positive")
 	}
+	if all.Timeout == 0 { // unlike the library's default, the flag's does not depend on the health
+		all.Timeout = max(all.Every, time.Second)
+	}
 	config, err := x.tlsConfig()
 	if err != nil {
 		return all, err

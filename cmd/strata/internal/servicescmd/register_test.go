@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 	"google.golang.org/grpc"
@@ -151,5 +152,18 @@ func write(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestCheckTimeoutDefaultsToInterval(t *testing.T) {
+	t.Parallel()
+	for flag, want := range map[string]time.Duration{
+		"--check-every=3s":    3 * time.Second,
+		"--check-every=100ms": time.Second,
+		"--check-timeout=2s":  2 * time.Second,
+	} {
+		if check, err := parseCheckFlags("--check-tcp", flag); err != nil || check.Timeout != want {
+			t.Errorf("timeout with %s = %v, %v; want %v", flag, check.Timeout, err, want)
+		}
 	}
 }
