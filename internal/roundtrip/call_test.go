@@ -27,6 +27,7 @@ func TestRetryCountDependsOnMethodAndFailure(t *testing.T) {
 		want             int
 	}{
 		{name: "refused POST", method: "POST", op: "dial", want: unlimited},
+		{name: "refused GET", method: "GET", op: "dial", want: unlimited},
 		{name: "proxy down", method: "POST", op: "proxyconnect", want: unlimited},
 		{name: "broken POST", method: "POST", op: "read", want: 1},
 		{name: "broken GET", method: "GET", op: "read", want: 2},

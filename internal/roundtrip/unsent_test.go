@@ -180,3 +180,20 @@ func TestStreamedBodyIsClosedExactlyOnce(t *testing.T) {
 		}
 	}
 }
+
+// After an HTTP/2 GOAWAY, net/http redials for a request that the server has not processed.
+func TestPostIsUnsentIfStandardTransportFailsToRedial(t *testing.T) {
+	base := new(http.Transport)
+	base.RegisterProtocol("fake", transportFunc(func(r *http.Request) (*http.Response, error) {
+		trace := httptrace.ContextClientTrace(r.Context())
+		trace.GotConn(httptrace.GotConnInfo{})
+		trace.WroteHeaders()
+		trace.GetConn("")
+		return nil, &net.OpError{Op: "dial", Err: io.EOF}
+	}))
+	r, _ := http.NewRequest(http.MethodPost, "fake://users/", nil)
+	call := roundtrip.NewCall(base, r)
+	if _, err := call.Send(roundtrip.Attempt{}); !call.Unsent() {
+		t.Errorf("Unsent() after %v = false, want true", err)
+	}
+}

@@ -182,3 +182,12 @@ func TestSearchForSubstituteFollowsWeights(t *testing.T) {
 		}
 	})
 }
+
+func TestBusyReplacementReturnsRequestsOnlyToReachableHost(t *testing.T) {
+	for cause, want := range map[fault]bool{noResponse: true, noConnection: false} {
+		ejected := &host{cause: cause, tried: 1, failed: 1}
+		if got := ejected.keepsRequest(&host{waiting: 100}, true); got != want {
+			t.Errorf("keepsRequest() after fault %d = %v, want %v", cause, got, want)
+		}
+	}
+}
