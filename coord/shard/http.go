@@ -3,8 +3,10 @@ package shard
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 
 	"github.com/strata-coord/strata/coord/internal/sharding"
@@ -135,7 +137,7 @@ func (t *Transport) attempt(
 		},
 	})
 	switch {
-	case err != nil && call.Unsent():
+	case err != nil && call.Unsent() && !isTLSMismatch(err):
 		return nil, fmt.Errorf("%w: connect to %s: %w", ErrNotPrimary, addr, err)
 	case err != nil && (interrupted || limit.Err() != nil):
 		return nil, fmt.Errorf("request to shard %d at %s may have been executed: %w", route.Shard,
@@ -151,6 +153,18 @@ func (t *Transport) attempt(
 		return nil, fmt.Errorf("request to shard %d at %s: %w", route.Shard, addr, errTokenWithheld)
 	}
 	return response, nil
+}
+
+// isTLSMismatch reports whether the TLS settings of the two sides disagree. A retry would reach the
+// same primary, and only delay the error.
+func isTLSMismatch(err error) bool {
+	var (
+		certificate *tls.CertificateVerificationError
+		plaintext   tls.RecordHeaderError
+		alert       *net.OpError
+	)
+	return errors.As(err, &certificate) || errors.As(err, &plaintext) ||
+		errors.As(err, &alert) && alert.Op == "remote error"
 }
 
 // CloseIdleConnections closes the idle connections of Base.

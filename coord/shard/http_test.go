@@ -3,6 +3,7 @@ package shard_test
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -199,6 +200,23 @@ func TestTransportStopsAtDefaultOrCallerDeadline(t *testing.T) {
 						time.Since(start), err)
 				}
 			}
+		}
+	})
+}
+
+func TestTransportDoesNotRetryInvalidCertificate(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 1}, func(t *testing.T, g *group) {
+		g.join("a", shard.Config{})
+		router := g.router()
+		g.expect(router, "a:1")
+		invalid, attempts := &tls.CertificateVerificationError{Err: errors.New("expired")}, 0
+		transport := pipeTransport(t, router, true)
+		transport.Base = roundTripper(func(*http.Request) (*http.Response, error) {
+			attempts++
+			return nil, invalid
+		})
+		if _, err := fetch(t.Context(), transport, "POST", "/"); !errors.Is(err, invalid) || attempts != 1 {
+			t.Errorf("POST = %v after %d attempts, want the certificate's error after 1", err, attempts)
 		}
 	})
 }
