@@ -6,7 +6,6 @@ import (
 
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/audit"
-	"github.com/strata-coord/strata/internal/panics"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 	"github.com/strata-coord/strata/traffic"
@@ -35,7 +34,6 @@ func (m *member) assembleChain() {
 	m.tier, m.validating = validating, validating
 	m.audit = audit.New(m.log, cfg.AuditWrites)
 	m.tierForApp = &auditingTier{validating, m.audit, audit.Origin{DefaultTag: cfg.Tag}}
-	sink := panics.GuardSink(cfg.Traffic, m.log)
 	m.tierForAgent = func(from net.Addr, who *remote.Agent) tiers.Tier {
 		client, _ := netip.ParseAddrPort(from.String()) // zero if the address is unknown
 		var t tiers.Tier = &auditingTier{validating, m.audit, audit.Origin{
@@ -43,7 +41,7 @@ func (m *member) assembleChain() {
 		}}
 		if cfg.Traffic != nil || cfg.Tracer != nil {
 			t = tally.New(tally.Config{
-				Client: client, Sink: sinkForAgent(sink, client, who), Mute: who.Name,
+				Client: client, Sink: sinkForAgent(cfg.Traffic, client, who), Mute: who.Name,
 				Tracer: cfg.Tracer, Kind: traffic.Serves,
 			}).Over(t)
 		}

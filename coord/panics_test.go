@@ -1,7 +1,6 @@
 package coord
 
 import (
-	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -10,28 +9,7 @@ import (
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/traffic"
 )
-
-// panickingTracer panics when it begins a server's span, and when it ends any other.
-type panickingTracer struct{}
-
-func (panickingTracer) Begin(_ context.Context, s *traffic.Step) (string, func(time.Time, error)) {
-	if s.Kind == traffic.Serves {
-		panic("begin")
-	}
-	return "id", func(time.Time, error) { panic("end") }
-}
-
-type panickingSink struct{ traffic.Sink }
-
-func (panickingSink) Sample(uint32) (int, bool, bool) { return 1, true, true }
-
-func (panickingSink) Record(r *traffic.Request) {
-	if r.Agent != "" {
-		panic("record")
-	}
-}
 
 func TestMemberSurvivesPanicsInCallbacks(t *testing.T) {
 	t.Parallel()
@@ -41,7 +19,7 @@ func TestMemberSurvivesPanicsInCallbacks(t *testing.T) {
 		withTLS := x.members()
 		c := newTestCluster(t, 1, 1, func(cfg *Config) {
 			withTLS(cfg)
-			cfg.Logger, cfg.Tracer, cfg.Traffic = log.logger(), panickingTracer{}, panickingSink{}
+			cfg.Logger = log.logger()
 			cfg.AgentByToken = func(token string) (string, bool) {
 				if token != "token of web" {
 					panic("token")
@@ -76,7 +54,7 @@ func TestMemberSurvivesPanicsInCallbacks(t *testing.T) {
 		}
 
 		<-time.After(time.Second)
-		for _, callback := range []string{"CheckValues", "AgentByToken", "Tracer", "Traffic"} {
+		for _, callback := range []string{"CheckValues", "AgentByToken"} {
 			if log.lines("Config."+callback, "panics_test.go") == 0 {
 				t.Errorf("the log has no stack of the panic in Config.%s", callback)
 			}

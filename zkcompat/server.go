@@ -75,7 +75,6 @@ func Listen(cfg Config) (*Server, error) {
 	}
 	logs := logqueue.Open(cfg.Logger)
 	cfg.Logger = logs.Logger
-	cfg.Traffic = panics.GuardSink(cfg.Traffic, cfg.Logger)
 	s := &Server{cfg: cfg, logs: logs, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
 	s.hostActivity, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
 	s.saslGuard = panics.NewGuard("Config.SASL", cfg.Logger)

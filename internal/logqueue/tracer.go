@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/strata-coord/strata/internal/panics"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -14,11 +13,9 @@ const spanSize = 1 << 10
 
 // Tracer ends the spans of another tracer through a queue. The span of a write ends on the
 // goroutine that applies the Raft log, and a synchronous exporter does its I/O in that call.
-// Beginning a span does no I/O, and must return the span's ID, so it is not queued. A panic in the
-// other tracer is logged, and loses only the span.
+// Beginning a span does no I/O, and must return the span's ID, so it is not queued.
 type Tracer struct {
 	output traffic.Tracer
-	guard  *panics.Guard
 	queue  queue
 }
 
@@ -28,7 +25,7 @@ func OpenTracer(tracer *traffic.Tracer, log *slog.Logger) *Tracer {
 	if *tracer == nil {
 		return nil
 	}
-	t := &Tracer{output: *tracer, guard: panics.NewGuard("Config.Tracer", log)}
+	t := &Tracer{output: *tracer}
 	t.queue.report = func(_ time.Time, lost counts) error {
 		log.Warn("trace spans were dropped because the tracer is too slow",
 			"dropped", lost[Diagnostics])
@@ -40,23 +37,13 @@ func OpenTracer(tracer *traffic.Tracer, log *slog.Logger) *Tracer {
 
 // Begin implements traffic.Tracer.
 func (t *Tracer) Begin(ctx context.Context, s *traffic.Step) (string, func(time.Time, error)) {
-	id, end := t.beginOutput(ctx, s)
-	if end == nil {
-		return id, func(time.Time, error) {}
-	}
+	id, end := t.output.Begin(ctx, s)
 	return id, func(at time.Time, err error) {
 		t.queue.add(item{records: 1, size: spanSize, write: func(int) error {
-			defer t.guard.Recover(nil)
 			end(at, err)
 			return nil
 		}})
 	}
-}
-
-// beginOutput begins a span of the other tracer. It returns zero values if that panics.
-func (t *Tracer) beginOutput(ctx context.Context, s *traffic.Step) (string, func(time.Time, error)) {
-	defer t.guard.Recover(nil)
-	return t.output.Begin(ctx, s)
 }
 
 // Close ends the queued spans, with the bounds of [Log.Close]. t may be nil.

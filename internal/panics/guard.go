@@ -1,4 +1,4 @@
-// Package panics recovers from the panics of application callbacks that run on a client's request.
+// Package panics recovers from the panics of application callbacks that check a client's input.
 //
 // A client that loses its server resends the request to the next one. Without a guard, one request
 // that makes a callback panic would therefore crash every process of the cluster in turn.
@@ -25,7 +25,7 @@ type Guard struct {
 	logged time.Time // guarded by mu
 }
 
-// NewGuard returns a guard for the callback with the given name, such as "Config.Tracer".
+// NewGuard returns a guard for the callback with the given name, such as "Config.SASL".
 func NewGuard(callback string, log *slog.Logger) *Guard {
 	return &Guard{callback: callback, log: log}
 }
