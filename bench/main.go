@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/bench/config"
 	"github.com/strata-coord/strata/bench/discovery"
 	"github.com/strata-coord/strata/bench/discovery/driver/burst"
+	"github.com/strata-coord/strata/bench/discovery/driver/service"
 	"github.com/strata-coord/strata/bench/fair"
 	"github.com/strata-coord/strata/bench/index"
 	"github.com/strata-coord/strata/bench/member"
@@ -36,7 +37,7 @@ const usage = `Usage:
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
   bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, index,
-                                     overload, shards or watchers
+                                     library, overload, shards or watchers
   bench/run availability [flags]     apply faults to each system (about 15 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
@@ -57,12 +58,12 @@ Environment:
                        otherwise profile-guided if packaging/strata.pgo exists)
   STRATA_BIN           measure this server instead of building the working tree
 
-` + availability.Usage + "\n" + overload.Usage + "\n" + watchers.Usage
+` + availability.Usage + "\n" + overload.Usage + "\n" + overload.LibraryUsage + "\n" + watchers.Usage
 
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
 	"agents": agents.Run, "config": config.Run, "discovery": discovery.Run, "fair": fair.Run,
-	"index": index.Run, "overload": overload.Run, "shards": shards.Run,
+	"index": index.Run, "library": overload.RunLibrary, "overload": overload.Run, "shards": shards.Run,
 	"watchers": func(ctx context.Context, args []string, w io.Writer) error {
 		return watchers.Run(ctx, args, describeMachine(), w)
 	},
@@ -123,6 +124,11 @@ func runCommand(ctx context.Context, args []string) error {
 			return fmt.Errorf("usage: bench %s SPEC", name)
 		}
 		return burst.Serve(ctx, args[0], overload.OpenClient, os.Stdin, os.Stdout)
+	case service.Command:
+		if len(args) != 1 {
+			return fmt.Errorf("usage: bench %s SPEC", name)
+		}
+		return service.Serve(ctx, args[0], overload.OpenLibrary)
 	case watchers.HelperCommand:
 		return watchers.ServeHelper(ctx, os.Stdin, os.Stdout)
 	case "help":

@@ -59,6 +59,19 @@ func TestQuickBurstsPrintEveryRow(t *testing.T) {
 	}
 }
 
+func TestQuickLibraryTableHasMemberAndClient(t *testing.T) {
+	var out strings.Builder
+	err := scenarios["library"](t.Context(), strings.Fields("-quick -systems strata -requests 2"), &out)
+	if errors.Is(err, cluster.ErrNoCgroups) {
+		t.Skip(err)
+	} else if err != nil {
+		t.Fatalf("library -quick: %v", err)
+	}
+	if want := "| Spike: registrations lost | 0 of 3 | 0 of 3 |\n"; !strings.HasSuffix(out.String(), want) {
+		t.Errorf("library -quick printed:\n%s\nwant the last row %q", &out, want)
+	}
+}
+
 func TestScenariosRejectUnknownArguments(t *testing.T) {
 	for name := range scenarios {
 		err := runCommand(t.Context(), []string{name, "extra"})

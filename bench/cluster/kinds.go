@@ -24,7 +24,8 @@ const (
 	portElection // used only by ZooKeeper
 	portTLSClients
 
-	portAdmin = portElection // used only by Strata
+	portAdmin   = portElection // used only by Strata
+	portService = portElection // used only by Service
 )
 
 // WithTick returns a Kind whose tick, the unit of session timeouts, is d. If d is 0, the default

@@ -21,6 +21,7 @@ import (
 	"go.etcd.io/etcd/server/v3/embed"
 
 	"github.com/strata-coord/strata/bench/discovery/driver/burst"
+	"github.com/strata-coord/strata/bench/discovery/driver/service"
 )
 
 func main() {
@@ -35,7 +36,7 @@ func main() {
 
 func command(ctx context.Context, args []string) error {
 	if len(args) < 2 {
-		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN | etcd index SERVERS PLAN | etcd burst-clients SPEC")
+		return errors.New("usage: etcd serve FLAGS | etcd drive SPEC | etcd discover SERVERS | etcd values SERVERS PLAN | etcd index SERVERS PLAN | etcd burst-clients SPEC | etcd service SPEC")
 	}
 	switch args[0] {
 	case "serve":
@@ -48,6 +49,8 @@ func command(ctx context.Context, args []string) error {
 		return drive(ctx, spec, &output{enc: json.NewEncoder(os.Stdout)}, os.Stdin)
 	case burst.Command:
 		return burst.Serve(ctx, args[1], openBurstClient, os.Stdin, os.Stdout)
+	case service.Command:
+		return service.Serve(ctx, args[1], openLibrary)
 	case "discover":
 		return discover(ctx, args[1])
 	case "values":
@@ -62,8 +65,8 @@ func command(ctx context.Context, args []string) error {
 	return fmt.Errorf("unknown command %q", args[0])
 }
 
-// serve runs one member until ctx is canceled.
-func serve(ctx context.Context, args []string) error {
+// startMember starts a member with the flags of the command serve.
+func startMember(args []string) (*embed.Etcd, error) {
 	flags := flag.NewFlagSet("serve", flag.ContinueOnError)
 	member := flags.Int("member", 0, "index of this member in -clients and -peers")
 	clients := flags.String("clients", "", "comma-separated client addresses of all members")
@@ -73,14 +76,14 @@ func serve(ctx context.Context, args []string) error {
 	tlsDir := flags.String("tls-dir", "", "directory with cert.pem, key.pem and ca.pem; enables TLS")
 	tlsListen := flags.String("tls-listen", "", "host:port for TLS clients, with -tls-dir")
 	if err := flags.Parse(args); err != nil {
-		return err
+		return nil, err
 	}
 	config := embed.NewConfig()
 	config.Name, config.Dir, config.LogLevel = fmt.Sprintf("m%d", *member), *dir, "error"
 	config.QuotaBackendBytes = 8 << 30 // the default cannot hold a million keys and their history
 	client, peer := strings.Split(*clients, ","), strings.Split(*peers, ",")
 	if *member >= len(client) || *member >= len(peer) {
-		return fmt.Errorf("-clients or -peers has no address for member %d", *member)
+		return nil, fmt.Errorf("-clients or -peers has no address for member %d", *member)
 	}
 	config.ListenClientUrls = []url.URL{{Scheme: "http", Host: client[*member]}}
 	peerScheme := "http"
@@ -102,7 +105,12 @@ func serve(ctx context.Context, args []string) error {
 		initial = append(initial, fmt.Sprintf("m%d=%s://%s", i, peerScheme, p))
 	}
 	config.InitialCluster = strings.Join(initial, ",")
-	server, err := embed.StartEtcd(config)
+	return embed.StartEtcd(config)
+}
+
+// serve runs one member until ctx is canceled.
+func serve(ctx context.Context, args []string) error {
+	server, err := startMember(args)
 	if err != nil {
 		return err
 	}

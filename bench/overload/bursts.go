@@ -22,10 +22,13 @@ const (
 
 // measurement is a load that runs under a CPU quota.
 type measurement struct {
-	name    string
-	header  string // of its table
-	tls     bool
-	perform func(*trial, context.Context) (cells []string, err error)
+	name   string
+	header string // of its table
+	tls    bool
+	// instances is the size of the service, whose first instances embed the members. If it is 0,
+	// the members are servers.
+	instances int
+	perform   func(*trial, context.Context) (cells []string, err error)
 }
 
 var measurements = []measurement{
@@ -33,7 +36,14 @@ var measurements = []measurement{
 	{name: "reader", header: burstHeader, perform: (*trial).readFromOneClient},
 	{name: "crash", header: burstHeader, tls: true, perform: (*trial).crashFollower},
 	{name: upgrade, header: burstHeader, tls: true, perform: (*trial).upgradeMembers},
+	{name: "herd", header: burstHeader, tls: true, instances: members, perform: (*trial).crashFollower},
+	{name: "busy-members", header: spikeHeader, tls: true, instances: members, perform: (*trial).spikeMembers},
+	{name: "busy-clients", header: spikeHeader, tls: true, instances: 2 * members, perform: (*trial).spikeClients},
 	{name: "idle", header: idleHeader, perform: (*trial).measureIdleCost},
+}
+
+func (m measurement) appliesTo(system string) bool {
+	return system == strata || m.name != upgrade && m.instances == 0
 }
 
 // loadFromFleet starts many clients concurrently, each of which reads the subtree once.
@@ -107,7 +117,9 @@ func (t *trial) prepareReads(ctx context.Context) error {
 // startHolders starts the lock holders, and records the state of the cluster before the burst.
 func (t *trial) startHolders(ctx context.Context) (err error) {
 	first, second := t.newGroup(burst.Write, holders/2), t.newGroup(burst.Write, holders/2)
-	second.Go, second.Servers = false, t.cluster.Servers() // for Strata, these are ZooKeeper clients
+	if t.instances == 0 { // an embedded member has no ZooKeeper listener
+		second.Go, second.Servers = false, t.cluster.Servers() // for Strata, these are ZooKeeper clients
+	}
 	if err := t.start(ctx, first, second); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 // Package overload measures how excessive load affects other clients: bulk writes to Strata, and
 // bursts of reads or reconnects to Strata, ZooKeeper and etcd under a CPU quota. It also measures
-// the cost of idle clients. bench/README.md describes the method.
+// the cost of idle clients, and the library inside a busy service.
+// bench/README.md describes the method.
 package overload
 
 import (
@@ -21,7 +22,8 @@ import (
 // Usage describes the flags of Run.
 const Usage = `Flags of overload, which needs root except with -only writes:
   -systems LIST    strata, zookeeper or etcd (default: all three)
-  -only LIST       writes, fleet, reader, crash, upgrade or idle (default: all but upgrade)
+  -only LIST       any of writes, fleet, reader, crash and idle (default: all five), and for
+                   Strata also upgrade, herd, busy-members and busy-clients
   -quota CORES     each member's CPU quota during a burst, from 0.01 to 1 (default 0.1)
   -check           fail if one of Strata's bursts costs a lock or the quorum, or does not end
   -previous DIR    for upgrade: an earlier release's strata, and bench/overload/goclient/driver
@@ -80,6 +82,9 @@ type plan struct {
 	limit   time.Duration // bounds the other bursts
 	settle  time.Duration // the time after a burst in which losses still count
 
+	calls int           // of each kind, whose cost is measured at each instance of the service
+	spike time.Duration // the length of a spike in the service's traffic
+
 	// These fields hold the flags.
 	systems, only []string
 	quota         float64
@@ -92,11 +97,13 @@ var (
 		writers: 100, probes: 10, length: 10 * time.Second,
 		keys: 10_000, fleet: 300, callers: 200, herd: 1500, idle: 1000,
 		window: 20 * time.Second, limit: 40 * time.Second, settle: burst.SessionTimeout,
+		calls: 500, spike: 40 * time.Second,
 	}
 	quick = plan{
 		writers: 5, probes: 2, length: 300 * time.Millisecond,
 		keys: 100, fleet: 6, callers: 4, herd: 30, idle: 20,
 		window: time.Second, limit: 20 * time.Second, settle: 500 * time.Millisecond,
+		calls: 10, spike: time.Second,
 	}
 )
 
@@ -128,7 +135,7 @@ func (p *plan) runTrials(ctx context.Context, w io.Writer) error {
 	var header string
 	for _, m := range measurements {
 		for _, system := range p.systems {
-			if !slices.Contains(p.only, m.name) || (m.name == upgrade && system != strata) {
+			if !slices.Contains(p.only, m.name) || !m.appliesTo(system) {
 				continue
 			}
 			t := &trial{plan: p, measurement: m, system: system}

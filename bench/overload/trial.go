@@ -111,7 +111,11 @@ func (t *trial) startCluster(ctx context.Context, dir string) (err error) {
 	case t.name == upgrade:
 		kind = cluster.Strata(filepath.Join(t.previous, "strata"))
 	}
-	kind = kind.WithMaxAgents(maxAgents).WithCPU(members, cluster.CPU{Weight: memberWeight, Quota: setupQuota})
+	if t.instances > 0 {
+		kind = cluster.Service(t.driver, members)
+	}
+	size := max(members, t.instances)
+	kind = kind.WithMaxAgents(maxAgents).WithCPU(size, cluster.CPU{Weight: memberWeight, Quota: setupQuota})
 	if t.tls {
 		certs, err := cluster.NewCertificates(ctx, t.binary, dir, members)
 		if err != nil {
@@ -119,7 +123,7 @@ func (t *trial) startCluster(ctx context.Context, dir string) (err error) {
 		}
 		kind, t.tlsDir = kind.WithTLS(certs), certs.AgentDir()
 	}
-	t.cluster, err = cluster.Start(ctx, kind, members, port, filepath.Join(dir, "cluster"))
+	t.cluster, err = cluster.Start(ctx, kind, size, port, filepath.Join(dir, "cluster"))
 	return err
 }
 

@@ -33,6 +33,7 @@ type Role string
 
 // These are the roles.
 const (
+	Connect Role = "connect" // only opens its client
 	Fill    Role = "fill"    // creates the configuration value, and its share of the subtree
 	Load    Role = "load"    // reads the subtree once
 	Read    Role = "read"    // keeps reading the subtree from Spec.Callers goroutines
