@@ -12,7 +12,7 @@ import (
 
 // These are numbers of requests in flight at each busy instance. Each request adds about 9 ms to
 // the application's latency.
-const mildSpike, usualSpike, severeSpike = 25, 60, 300
+const mildSpike, usualSpike, severeSpike = 25, 60, 180
 
 const (
 	newClients   = 30 // connect to a busy fleet
