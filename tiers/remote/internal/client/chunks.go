@@ -56,7 +56,7 @@ func (p *chunkReader) source(c *Client) *Client {
 			_, members := c.Whereabouts()
 			return members
 		},
-	}, c, c.yield)
+	}, c, c.delay.yield)
 	if err != nil { // unreachable: c was opened with the same addresses
 		return nil
 	}

@@ -54,8 +54,6 @@ type Client struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	work sync.WaitGroup
-	// yield waits behind the runnable goroutines; see monitor. Tests replace it with a delay.
-	yield func()
 
 	routes       routeTable
 	seen         atomic.Int64 // highest zxid received from a member
@@ -79,6 +77,7 @@ type Client struct {
 	connector connector
 	chunks    chunkReader
 	stall     stallMeter
+	delay     delayMeter
 
 	// chunksOnly marks a secondary client that only reads chunks of large values; see chunkReader.
 	chunksOnly bool
@@ -108,7 +107,8 @@ func open(cfg Config, primary *Client, yield func()) (*Client, error) {
 	if cfg.Timeout == 0 {
 		cfg.Timeout = defaultTimeout
 	}
-	c := &Client{cfg: cfg, log: cfg.Logger, pin: newClusterPin(cfg.Pins), yield: yield}
+	c := &Client{cfg: cfg, log: cfg.Logger, pin: newClusterPin(cfg.Pins)}
+	c.delay.yield = yield
 	if primary != nil {
 		c.chunksOnly, c.pin = true, primary.pin
 	}

@@ -419,18 +419,15 @@ func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 		}
 		sent, progress := time.Now(), l.Progress()
 		var b protocol.ClockResponse
-		ctx, cancel := context.WithTimeout(c.ctx, maxSilence)
-		overdue := time.AfterFunc(clockInterval, func() {
-			c.yield() // the response may be waiting for this process; see monitor
-			cancel()
-		})
+		timeout := max(clockInterval, c.delay.allowance())
+		ctx, cancel := context.WithTimeout(c.ctx, timeout)
 		_, err := c.rpc.roundTrip(ctx, l, protocol.KindClock, nil, &b)
-		timedOut := err != nil && ctx.Err() != nil && c.ctx.Err() == nil
-		overdue.Stop()
 		cancel()
 		switch {
-		case timedOut && l.Progress() == progress:
-			l.Fail(errSilent)
+		case errors.Is(err, context.DeadlineExceeded) && l.Progress() == progress:
+			if c.delay.allowance() <= timeout { // otherwise, this process has become busier meanwhile
+				l.Fail(errSilent)
+			}
 		case err == nil && b.Err.Decode() == nil:
 			s.recordClock(sent, b.Now)
 		}

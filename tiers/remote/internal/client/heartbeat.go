@@ -8,12 +8,23 @@ import (
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
 
-// Touch queues a heartbeat for the session, to be sent with the next batch.
+// Touch queues a heartbeat for the session, to be sent with the next batch. If that batch is
+// overdue, Touch sends it: in a busy application, run can wait seconds for a processor, while the
+// caller already has one.
 func (t *sessionTable) Touch(id tiers.SessionID) {
 	t.mu.Lock()
 	t.touched[id] = true
+	if t.batchStart.IsZero() {
+		t.batchStart = time.Now()
+	}
+	overdue := time.Since(t.batchStart) > 2*maxHeartbeatDelay
 	t.mu.Unlock()
-	t.wakeSender()
+
+	if overdue {
+		t.flush(false) // the descriptions need locks that the caller may hold
+	} else {
+		t.wakeSender()
+	}
 }
 
 // wakeSender notifies run of queued heartbeats.
@@ -44,7 +55,7 @@ func (t *sessionTable) run() {
 			last = time.Now()
 			own.Reset(every)
 		}
-		t.flush()
+		t.flush(true)
 	}
 }
 
@@ -70,8 +81,9 @@ func (t *sessionTable) touchOwn() {
 }
 
 // flush sends the queued heartbeats. While disconnected, it retains only those of sessions with a
-// running lease, because attaching to the next member counts as a heartbeat.
-func (t *sessionTable) flush() {
+// running lease, because attaching to the next member counts as a heartbeat. If describe is set,
+// it adds the changed descriptions of the clients.
+func (t *sessionTable) flush(describe bool) {
 	t.c.rpc.mu.Lock()
 	l := t.c.rpc.link
 	t.c.rpc.mu.Unlock()
@@ -87,14 +99,17 @@ func (t *sessionTable) flush() {
 		}
 	}
 	clear(t.touched)
+	t.batchStart = time.Time{}
 	t.mu.Unlock()
 	if l == nil || len(ids) == 0 {
 		t.retryUnconfirmed(ids)
 		return
 	}
 	x := &call{kind: protocol.KindTouch, record: ids, link: l}
-	if updates := t.clientUpdates(ids); len(updates) > 0 {
-		x.extension = updates
+	if describe {
+		if updates := t.clientUpdates(ids); len(updates) > 0 {
+			x.extension = updates
+		}
 	}
 	x.done = func(body []byte, err error) {
 		defer t.retryUnconfirmed(ids)

@@ -20,9 +20,6 @@ const (
 	pingInterval  = peernet.MaxRoundTrip / pingIntervals
 )
 
-// maxSilence is how long a ping or a clock request may remain unanswered in a busy process.
-const maxSilence = 10 * time.Second
-
 // monitor closes l if the member stops responding. Without outstanding requests it pings less
 // often, because the responses to session heartbeats already show that the member is alive.
 //
@@ -30,10 +27,7 @@ const maxSilence = 10 * time.Second
 // for an upload. The acknowledgements of its kernel or of a relay are not, because a paused member
 // causes them too.
 //
-// In an application at its CPU limit, timers fire on time, but the link's writer and reader each
-// wait behind the application's goroutines. That delay is not the member's. monitor discounts it by
-// waiting in the same queue, with c.yield: once for the writer of a ping, and once for the reader
-// of the response. In an idle process, that takes no time.
+// A busy process waits longer for the response to a ping; see delayMeter.
 func (c *Client) monitor(l *protocol.Link) {
 	heard, since := uint64(0), time.Now() // l.Arrivals, and when it last changed
 	unanswered := 0                       // the intervals that have begun since the ping
@@ -42,18 +36,6 @@ func (c *Client) monitor(l *protocol.Link) {
 	var reportsServed uint64
 	var progress uint64 // l.Progress at the end of the previous interval
 	var pinged time.Time
-
-	// awaitScheduler needs a timer, because a yield cannot be interrupted.
-	awaitScheduler := func(heard uint64) {
-		limit := time.AfterFunc(maxSilence-time.Since(pinged), func() {
-			if l.Arrivals() == heard {
-				l.Fail(errSilent)
-			}
-		})
-		defer limit.Stop()
-		c.yield()
-	}
-
 	for {
 		reportsRequested := c.feeds.progressRequests.Load()
 		active := c.connected.Load()
@@ -64,9 +46,6 @@ func (c *Client) monitor(l *protocol.Link) {
 		case <-time.After(interval):
 		case <-l.Done():
 			return
-		}
-		if unanswered == pingIntervals {
-			awaitScheduler(heard)
 		}
 
 		if active {
@@ -83,9 +62,12 @@ func (c *Client) monitor(l *protocol.Link) {
 		c.rpc.mu.Unlock()
 		switch {
 		case unanswered == pingIntervals:
-			l.Fail(errSilent)
-			return
+			if time.Since(pinged) >= c.delay.allowance() {
+				l.Fail(errSilent)
+				return
+			}
 		case unanswered > 0:
+			c.delay.sample(&c.work)
 			unanswered++
 		case waits || time.Since(since) > least/4:
 			unanswered = 1
@@ -93,7 +75,6 @@ func (c *Client) monitor(l *protocol.Link) {
 			c.rpc.start(&call{kind: protocol.KindPing, link: l, urgent: true,
 				done: func([]byte, error) { l.RoundTrip.Store(int64(time.Since(sent))) }})
 			pinged = sent
-			awaitScheduler(heard)
 		}
 	}
 }

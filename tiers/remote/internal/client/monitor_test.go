@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -30,10 +31,7 @@ func (h *testCluster) busyClient(delay time.Duration) (*Client, *protocol.Link) 
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	h.t.Cleanup(func() {
-		c.Close()
-		time.Sleep(delay) // ends the last yield
-	})
+	h.t.Cleanup(func() { c.Close() })
 	if err := c.Ready(h.t.Context()); err != nil {
 		h.t.Fatal(err)
 	}
@@ -64,7 +62,8 @@ func TestBusyClientKeepsResponsiveMember(t *testing.T) {
 func TestClientLeavesSilentMemberAfterItsOwnDelay(t *testing.T) {
 	const idle = pingIntervals * pingInterval
 	for delay, want := range map[time.Duration]time.Duration{
-		0: idle, time.Second: idle + 2*time.Second, 6 * time.Second: maxSilence, time.Minute: maxSilence,
+		0: idle, 400 * time.Millisecond: idle, time.Second: 4 * time.Second,
+		6 * time.Second: maxAllowance, time.Minute: maxAllowance,
 	} {
 		faketime.Test(t, func(t *testing.T) {
 			h := newTestCluster(t, 1, memtier.Options{})
@@ -84,4 +83,25 @@ func TestClientLeavesSilentMemberAfterItsOwnDelay(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAllowanceFollowsLongestRecentYield(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		var m delayMeter
+		for i, step := range []struct{ pause, yield, want time.Duration }{
+			{0, time.Second, 4 * time.Second},
+			{0, time.Millisecond, 4 * time.Second},
+			{0, 2 * time.Second, 8 * time.Second},
+			{delayMemory, time.Millisecond, 4 * time.Millisecond},
+		} {
+			time.Sleep(step.pause)
+			var work sync.WaitGroup
+			m.yield = func() { time.Sleep(step.yield) }
+			m.sample(&work)
+			work.Wait()
+			if got := m.allowance(); got != step.want {
+				t.Errorf("step %d: allowance() = %v, want %v", i, got, step.want)
+			}
+		}
+	})
 }
