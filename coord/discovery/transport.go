@@ -26,7 +26,8 @@ import (
 // Idempotency-Key header) also fails over if the connection breaks before the response, or if its
 // instance fails its check or disappears. Once Base has read from a request's body, failover
 // requires http.Request.GetBody, which http.NewRequest sets for in-memory bodies. Requests to a
-// draining instance run to completion.
+// draining instance run to completion. If Base itself retries a request and cannot connect,
+// Transport trusts that the retry was safe.
 //
 // An instance is ejected for 5 seconds if a connection to it fails. It is ejected for 10 to 30
 // seconds if connecting times out, or if a request times out while the instance responds to no

@@ -116,7 +116,7 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 	nestedUnsent := c.attempts.Load() > number && c.deliveries.Load() == delivered
 	standard := direct || nestedUnsent
 	c.unconnected = err != nil && progress.failedToConnect(err, standard, cause != nil)
-	c.unsent = c.unconnected && !progress.sentEarlier(standard, idempotent(c.request))
+	c.unsent = c.unconnected && !progress.sentEarlier(standard || isConnectError(err), idempotent(c.request))
 	if !c.unsent {
 		c.deliveries.CompareAndSwap(delivered, delivered+1) // unless a nested call has counted it
 	}

@@ -44,9 +44,10 @@ func (t *connectionTrace) failedToConnect(err error, standard, canceled bool) bo
 
 // sentEarlier reports whether an attempt that failed to connect may have delivered the request on a
 // previous connection, after which the base transport retried on its own. net/http retries a
-// request that is not idempotent only if the server cannot have processed it.
-func (t *connectionTrace) sentEarlier(standard, idempotent bool) bool {
-	return t.connected.Load() && (idempotent || !standard && t.wrote.Load())
+// request that is not idempotent only if the server cannot have processed it, as after a GOAWAY.
+// redialed is set if the failure is that of such a retry, even behind a wrapper.
+func (t *connectionTrace) sentEarlier(redialed, idempotent bool) bool {
+	return t.connected.Load() && (idempotent || !redialed && t.wrote.Load())
 }
 
 func isConnectError(err error) bool {

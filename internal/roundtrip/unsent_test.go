@@ -123,11 +123,18 @@ func TestCustomTransportMustShowThatPostIsUnsent(t *testing.T) {
 			trace.TLSHandshakeDone(tls.ConnectionState{}, io.EOF)
 			return io.ErrUnexpectedEOF
 		}, false},
-		{"redials after sending", func(trace *httptrace.ClientTrace) error {
+		{"redials after a GOAWAY", func(trace *httptrace.ClientTrace) error {
 			trace.GotConn(httptrace.GotConnInfo{})
 			trace.WroteHeaders()
 			trace.GetConn("")
 			return &net.OpError{Op: "dial", Err: io.EOF}
+		}, true},
+		{"fails another handshake after sending", func(trace *httptrace.ClientTrace) error {
+			trace.GotConn(httptrace.GotConnInfo{})
+			trace.WroteHeaders()
+			trace.GetConn("")
+			trace.TLSHandshakeDone(tls.ConnectionState{}, io.EOF)
+			return io.EOF
 		}, false},
 	} {
 		base := transportFunc(func(r *http.Request) (*http.Response, error) {
