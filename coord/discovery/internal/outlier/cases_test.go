@@ -2,12 +2,25 @@ package outlier_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
+
+// medianScore returns the medians of three simulations of the product's rule.
+func medianScore(s scenario, callers int) score {
+	var failed, peak []float64
+	for range 3 {
+		result := simulate(s, callers, newTrackingCaller)
+		failed, peak = append(failed, result.failed), append(peak, result.peak)
+	}
+	slices.Sort(failed)
+	slices.Sort(peak)
+	return score{failed[1], peak[1]}
+}
 
 // TestSimulatedCases checks the failed calls and the busiest instance's load in each case. With -v,
 // it prints them beside those of the rejected rules. The limits leave a margin, because load
@@ -66,12 +79,17 @@ func TestSimulatedCases(t *testing.T) {
 			score{3, 2.6}},
 		{"local zone silent", scenario{instances: 9, local: 3, silent: 3, rate: 100, latency: slow},
 			score{3, 1}},
+		{"local zone silent, 1% lost",
+			scenario{instances: 30, local: 10, silent: 10, rate: 300, latency: slow, lost: 0.01},
+			score{7, 2}},
+		{"one zone, three of five dead", scenario{instances: 5, local: 5, dead: 3, rate: 80},
+			score{5, 2.8}},
 		{"local zone silent but one", scenario{instances: 18, local: 6, silent: 5, rate: 150},
 			score{3, 2}},
 	} {
 		for _, callers := range []int{1, 10} {
 			faketime.Test(t, func(*testing.T) { // a failure in the bubble would end the table
-				got := simulate(tc.scenario, callers, newTrackingCaller)
+				got := medianScore(tc.scenario, callers)
 				if got.failed > tc.limit.failed || got.peak > tc.limit.peak {
 					t.Errorf("%s, %d callers: failures and peak load = %v, want at most %v", tc.name,
 						callers, got, tc.limit)

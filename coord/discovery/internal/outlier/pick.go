@@ -97,8 +97,13 @@ func (s *search[I]) choose(first *I, endless bool) *I {
 		}
 		return healthy
 	})
-	if replacement == nil || s.overloadsZone(replacement, ejected) {
+	if replacement == nil {
 		replacement = s.pickAny(s.isHealthy)
+	} else if s.overloadsZone(replacement, ejected) {
+		// Another instance of the same zone already gets its share from load balancing.
+		if i := s.pickAny(s.isHealthy); s.describe(i).Zone != s.describe(replacement).Zone {
+			replacement = i
+		}
 	}
 	if replacement == nil {
 		// The search has advanced round robin by maxPicks+1 steps, a prime. In a service with a
@@ -134,22 +139,13 @@ func (s *search[I]) overloadsZone(replacement *I, ejected []*I) bool {
 		!slices.ContainsFunc(ejected, func(i *I) bool { return s.describe(i).Zone != zone })
 }
 
-// pickLastResort chooses an instance when all acceptable ones are ejected. It avoids those to which
-// connecting times out. A refusal is harmless, because the request fails over.
+// pickLastResort chooses an instance when all acceptable ones are ejected. It ignores their faults,
+// because an instance that is never tried cannot show that it has recovered.
 func (s *search[I]) pickLastResort(first *I) *I {
-	reachable := func(i *I) bool {
-		h := s.tracker.hosts[s.describe(i).Addr]
-		return s.accept(i) && (h.cause != noConnection || h.timeouts == 0)
+	if i := s.pickBalanced(first, s.accept); i != nil {
+		return i
 	}
-	for _, suitable := range []func(*I) bool{reachable, s.accept} {
-		if i := s.pickBalanced(first, suitable); i != nil {
-			return i
-		}
-		if i := s.pickAny(suitable); i != nil {
-			return i
-		}
-	}
-	return nil
+	return s.pickAny(s.accept)
 }
 
 // pickBalanced returns the earliest suitable instance among first and the next picks, or nil. Load

@@ -65,6 +65,7 @@ type host struct {
 	timeouts  int       // consecutive ejections caused by timeouts
 	until     time.Time // end of the ejection; zero if the host is in full service
 	cause     fault     // of the latest failure
+	failing   bool      // the latest conclusive outcome was a failure
 	// singledOut is set if, since the host's last response, one of its requests has failed while
 	// a later request got a response.
 	singledOut bool
@@ -157,6 +158,7 @@ func (t *Tracker) finish(a *Attempt, result outcome) {
 // recordSuccess handles a request that got a response. The caller must hold t.mu.
 func (t *Tracker) recordSuccess(a *Attempt, result outcome) {
 	h := a.host
+	h.failing = false
 	t.answered = max(t.answered, a.number)
 	if !h.until.IsZero() {
 		h.lastFault[h.cause] = t.begun
@@ -175,9 +177,17 @@ func (t *Tracker) recordFailure(a *Attempt, result outcome, trial bool, now time
 	if result == timedOut {
 		cause = noResponse
 	}
-	h.lastFault[cause] = t.begun
-	if cause == noResponse && h.responded >= a.number {
-		return // the host has responded meanwhile, so only this request was slow
+
+	// At a host that has responded meanwhile, only consecutive slow requests show an overload. A
+	// timeout while connecting may just have been a wait for a pooled connection.
+	responsive := result != refused && h.responded >= a.number
+	slow := responsive && cause == noResponse
+	if !responsive || slow && h.failing {
+		h.lastFault[cause] = t.begun
+	}
+	h.failing = true
+	if slow {
+		return
 	}
 
 	// The timeout of an older request does not show that the host accepts connections again.

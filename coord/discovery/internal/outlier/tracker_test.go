@@ -1,6 +1,7 @@
 package outlier
 
 import (
+	"context"
 	"iter"
 	"os"
 	"slices"
@@ -105,11 +106,11 @@ func TestTimeoutWhileConnectingAlwaysEjects(t *testing.T) {
 
 		_, b := set.begin(tracker)
 		timeOut(t, b)
-		wantPick(t, tracker, set, "b") // even as the last resort
+		wantPick(t, tracker, set, "a") // the last resort ignores the kind of fault
 	})
 }
 
-func TestTimeoutAtReplacementCostsEjectedInstanceOneRequest(t *testing.T) {
+func TestConsecutiveTimeoutsAtReplacementCostEjectedInstanceOneRequest(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		tracker, set := new(Tracker), newPair()
 		beginEndless := func() string {
@@ -122,9 +123,11 @@ func TestTimeoutAtReplacementCostsEjectedInstanceOneRequest(t *testing.T) {
 		_, a := set.begin(tracker)
 		timeOut(t, a)
 		_, slow := set.begin(tracker)
+		_, slower := set.begin(tracker)
 		_, fast := set.begin(tracker)
 		fast.Responded()
 		timeOut(t, slow)
+		timeOut(t, slower)
 		wantPick(t, tracker, set, "b") // a is busier
 		timeOut(t, pending)
 
@@ -134,6 +137,25 @@ func TestTimeoutAtReplacementCostsEjectedInstanceOneRequest(t *testing.T) {
 		wantPick(t, tracker, set, "a")
 		wantPick(t, tracker, set, "b")
 	})
+}
+
+func TestIsolatedTimeoutAtReplacementKeepsInstanceEjected(t *testing.T) {
+	for _, fail := range []func(*Attempt, context.Context, error){
+		(*Attempt).Unanswered, (*Attempt).FailedToConnect,
+	} {
+		faketime.Test(t, func(t *testing.T) {
+			tracker, set := new(Tracker), newPair()
+			_, a := set.begin(tracker)
+			<-time.After(minTimeout)
+			fail(a, t.Context(), os.ErrDeadlineExceeded)
+
+			_, slow := set.begin(tracker)
+			_, fast := set.begin(tracker)
+			fast.Responded()
+			timeOut(t, slow)
+			wantPick(t, tracker, set, "b")
+		})
+	}
 }
 
 func TestUnsentTrialIsRepeated(t *testing.T) {
