@@ -112,11 +112,16 @@ func (r *Registration) readStat(ctx context.Context) (tiers.View, error) {
 
 // known returns the znode's metadata, and avoids a read if the cached state is still valid.
 func (r *Registration) known(ctx context.Context, s *session.Session) (tiers.View, error) {
+	_, ownerEnded := r.past[r.seen.EphemeralOwner]
 	switch {
 	case r.session == nil && len(r.past) == 0:
 		// On first registration, assume that the znode is missing. The create fails if it is not.
 		return tiers.View{}, tiers.ErrNoNode
 	case r.session == s && r.there && !r.watcher.isDirty():
+		return tiers.View{Stat: r.seen}, nil
+	case r.session == nil && ownerEnded && !r.watcher.isDirty():
+		// The takeover must arrive before the cluster ends the previous session. In a busy process,
+		// one more round trip can take longer than that.
 		return tiers.View{Stat: r.seen}, nil
 	}
 	return r.readStat(ctx)

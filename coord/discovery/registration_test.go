@@ -14,7 +14,9 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // failingTier rejects reads while fail is set.
@@ -485,5 +487,32 @@ func TestReplacedRegistrationDoesNotRaceTakeover(t *testing.T) {
 		}
 		unregister(t, a)
 		unregister(t, b)
+	})
+}
+
+// slowReadTier delays each read, as a process at its CPU limit does.
+type slowReadTier struct{ tiers.Tier }
+
+func (s slowReadTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	<-time.After(5 * time.Second)
+	return s.Tier.Read(ctx, q)
+}
+
+func TestRegistrationMovesToNewSessionWithoutWaitingForRead(t *testing.T) {
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, base *clustertest.Cluster) {
+		c := &cluster{Cluster: base, t: t}
+		m := c.member()
+		m.Backend = slowReadTier{m.Tier()}
+		defer m.Leave()
+		r := m.register(t, discovery.Instance{Addr: "a:1"})
+		advance(time.Minute)
+
+		old := m.LastSession()
+		old.Abandon(t.Context(), tiers.ErrSessionExpired) // the cluster still has the session
+		advance(time.Second)
+		if _, owner := c.data(t, "a:1"); owner == old.ID() {
+			t.Errorf("owner = %v, which has ended, want the new session", owner)
+		}
+		r.Abandon()
 	})
 }
