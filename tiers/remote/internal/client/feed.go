@@ -401,10 +401,12 @@ func (s *feedTable) failAll() {
 }
 
 // syncClock samples the peer's clock until l closes, while l has feeds or outstanding requests. It
-// closes l if the peer does not respond, unless a transfer is making progress.
+// closes l if the peer does not respond, unless a transfer is making progress. In a busy
+// process, one response can wait long, so nothing at all must have arrived during two requests.
 func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 	every := time.NewTicker(clockInterval)
 	defer every.Stop()
+	var previous, latest uint64 // l.Arrivals at the last two requests
 	for {
 		select {
 		case <-every.C:
@@ -419,13 +421,14 @@ func (s *feedTable) syncClock(c *Client, l *protocol.Link) {
 		}
 		sent, progress := time.Now(), l.Progress()
 		var b protocol.ClockResponse
-		timeout := max(clockInterval, c.delay.allowance())
-		ctx, cancel := context.WithTimeout(c.ctx, timeout)
+		previous, latest = latest, l.Arrivals()
+		c.delay.sample(&c.work)
+		ctx, cancel := context.WithTimeout(c.ctx, clockInterval)
 		_, err := c.rpc.roundTrip(ctx, l, protocol.KindClock, nil, &b)
 		cancel()
 		switch {
 		case errors.Is(err, context.DeadlineExceeded) && l.Progress() == progress:
-			if c.delay.allowance() <= timeout { // otherwise, this process has become busier meanwhile
+			if c.delay.allowance() <= pingIntervals*pingInterval || l.Arrivals() == previous {
 				l.Fail(errSilent)
 			}
 		case err == nil && b.Err.Decode() == nil:

@@ -62,7 +62,7 @@ func TestBusyClientKeepsResponsiveMember(t *testing.T) {
 func TestClientLeavesSilentMemberAfterItsOwnDelay(t *testing.T) {
 	const idle = pingIntervals * pingInterval
 	for delay, want := range map[time.Duration]time.Duration{
-		0: idle, 400 * time.Millisecond: idle, time.Second: 4 * time.Second,
+		0: idle, 200 * time.Millisecond: idle, time.Second: 8 * time.Second,
 		6 * time.Second: maxAllowance, time.Minute: maxAllowance,
 	} {
 		faketime.Test(t, func(t *testing.T) {
@@ -89,10 +89,10 @@ func TestAllowanceFollowsLongestRecentYield(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var m delayMeter
 		for i, step := range []struct{ pause, yield, want time.Duration }{
-			{0, time.Second, 4 * time.Second},
-			{0, time.Millisecond, 4 * time.Second},
-			{0, 2 * time.Second, 8 * time.Second},
-			{delayMemory, time.Millisecond, 4 * time.Millisecond},
+			{0, time.Second, 8 * time.Second},
+			{0, time.Millisecond, 8 * time.Second},
+			{0, 2 * time.Second, maxAllowance},
+			{delayMemory, time.Millisecond, 8 * time.Millisecond},
 		} {
 			time.Sleep(step.pause)
 			var work sync.WaitGroup

@@ -8,7 +8,7 @@ import (
 const (
 	// The allowance is delayFactor times the longest delay of the last delayMemory. With the time
 	// before a ping, maxAllowance makes a client leave a member that has been silent for ten seconds.
-	delayFactor  = 4
+	delayFactor  = 8
 	delayMemory  = 30 * time.Second
 	maxAllowance = 10*time.Second - 2*pingInterval
 )
