@@ -7,7 +7,7 @@ import (
 )
 
 // AutoMemoryLimit is the value of Config.MemoryLimit that derives the limit from the cgroups of the
-// process and from GOMEMLIMIT, whichever is lowest.
+// process and from GOMEMLIMIT, whichever is lowest. It ignores the application's own heap.
 const AutoMemoryLimit = -1
 
 // MemoryStatus describes a member's memory budget. Sizes are in bytes.
