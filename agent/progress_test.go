@@ -71,7 +71,6 @@ func TestCacheMissRequestsPositionWithinRateLimit(t *testing.T) {
 	}{
 		"one subtree":          {1, 1, 25, 150, 25},
 		"many unread subtrees": {30, 1, 25, 300, rateLimit + 35}, // a round precedes its pause
-		"constant writes":      {1, 1, 1000, reads, 50},          // no report can help
 		"frequent writes":      {1, 1, 250, reads, rateLimit + 5},
 		"many read subtrees":   {30, 30, 1000, reads, rateLimit + 35},
 	} {
@@ -97,6 +96,25 @@ func TestCacheMissRequestsPositionWithinRateLimit(t *testing.T) {
 			})
 		})
 	}
+}
+
+// No report can help a client that writes before every read, so only the periodic ones remain.
+func TestCacheStopsRequestingFutilePositions(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c, a, reports := cacheSubtrees(t, 1)
+		const delay = 1013 * time.Microsecond // so that no report coincides with a write
+		c.net.SetDelay(delay, delay)
+		for start := time.Now(); time.Since(start) < time.Second; {
+			txn := tiers.Txn{Ops: []tiers.Op{set("/lock", "")}}
+			if _, err := tiers.Do(t.Context(), a.Tier(), txn); err != nil {
+				t.Fatal(err)
+			}
+			getData(t, a, "/config/0", nil)
+		}
+		if n := reports.requests.Load(); n > 50 {
+			t.Errorf("requested reports = %d, want at most 50", n)
+		}
+	})
 }
 
 // One change can send an event to every agent, so their reads must cause no further requests.
