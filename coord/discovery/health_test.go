@@ -264,7 +264,8 @@ func TestDefaultProbeTimeoutIsLongerWhileHealthy(t *testing.T) {
 				defer m.Leave()
 				var got [4]time.Duration
 				probes := 0
-				x.check.Probe = func(ctx context.Context) error {
+				check := x.check // the tiers run in parallel
+				check.Probe = func(ctx context.Context) error {
 					if deadline, _ := ctx.Deadline(); probes < len(got) {
 						got[probes] = time.Until(deadline)
 					}
@@ -275,7 +276,7 @@ func TestDefaultProbeTimeoutIsLongerWhileHealthy(t *testing.T) {
 					return nil
 				}
 
-				r := m.register(t, discovery.Instance{Addr: "a:1", Check: x.check})
+				r := m.register(t, discovery.Instance{Addr: "a:1", Check: check})
 				advance(time.Minute)
 				unregister(t, r)
 				if got != x.want {
