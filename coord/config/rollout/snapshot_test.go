@@ -103,6 +103,7 @@ func TestGroupSnapshotNeverCombinesStagedValueWithLaterRelease(t *testing.T) {
 			onFleet(t, 1, func(f *fleet) {
 				f.stageRelease(time.Minute, "web-0")
 				f.awaitCanaries()
+				<-time.After(time.Second / 2) // between two checks of the controller
 				bind := func() (g *config.Group, values []*config.Value[limits]) {
 					g = config.NewGroup(config.On(f, config.Host{Name: "web-0"}))
 					for _, path := range []string{"/config/a", "/config/new"} {
