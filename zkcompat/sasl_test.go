@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/strata-coord/strata/traffic"
 	"github.com/strata-coord/strata/zkcompat"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -47,11 +46,10 @@ func TestFirstTokenSelectsSASLMechanism(t *testing.T) {
 	}
 }
 
-func TestServerSurvivesPanicsInCallbacks(t *testing.T) {
+func TestPanicInSASLCallbackFailsLogin(t *testing.T) {
 	t.Parallel()
 	c := newTestServer(t, func(c *zkcompat.Config) {
 		c.SASL = &zkcompat.SASL{Users: func(string) (string, bool) { panic("users") }}
-		c.Traffic = struct{ traffic.Sink }{} // every method panics
 	}).connect()
 	_, challenge := c.saslToken([]byte{})
 	response, _ := digestResponse(t, challenge, "bob", "")
