@@ -124,6 +124,9 @@ func TestReleaseCommandsStartAndWithdrawStagedRelease(t *testing.T) {
 		errs string // a substring of stderr; if empty, stderr must be empty
 	}{
 		{"apply|" + file + "|--stage|0%", 1, "", "above 0%"},
+		{"apply|" + file + "|--stage|1%,10%,100%|--detach", 1, "", "--stage 1% --stage 10%"},
+		{"apply|" + file + "|--for|1m|--dry-run", 0, "+500", "warning: --for"},
+		{"apply|" + file + "|--dry-run", 0, "+500", ""},
 		{"apply|" + file + "|--watch-service|/services/a", 1, "", "--stage"},
 		{"apply|" + file + "|--stage|10%|--while|errors", 1, "", "such as errors<0.01"},
 		{"apply|" + inFile, 1, "", "such as errors<0.01"},

@@ -60,7 +60,7 @@ func (h *How) check() error {
 	}
 	for i, s := range h.Stages {
 		if _, err := ParseStage(s.String()); err != nil || s.Percent < 0 || s.Percent > 100 {
-			return fmt.Errorf("%w: stage %d: want a percentage such as 10%%, host names or labels",
+			return fmt.Errorf("%w: stage %d: want one percentage such as 10%%, host names or labels",
 				tiers.ErrBadArguments, i+1)
 		}
 	}

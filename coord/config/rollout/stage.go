@@ -19,28 +19,38 @@ type Stage struct {
 }
 
 // ParseStage parses a comma-separated list of a percentage, host names and labels, such as "10%",
-// "web-1,web-2" or "zone=b".
-func ParseStage(text string) (s Stage, err error) {
+// "web-1,web-2" or "zone=b". The list describes one stage, so a second percentage is an error.
+func ParseStage(text string) (Stage, error) {
+	s, percentages, err := parseStage(text)
+	if err == nil && percentages > 1 {
+		err = fmt.Errorf(`stage %q has several percentages: give each its own stage, as in "--stage 1%% --stage 10%%", or "stage: [1%%, 10%%]" in a release file`, text)
+	}
+	return s, err
+}
+
+// parseStage parses a stage and counts its percentages, of which the last applies.
+func parseStage(text string) (s Stage, percentages int, err error) {
 	for word := range strings.SplitSeq(text, ",") {
 		word = strings.TrimSpace(word)
 		share, isShare := strings.CutSuffix(word, "%")
 		key, _, isLabel := strings.Cut(word, "=")
 		switch {
 		case isShare:
+			percentages++
 			s.Percent, err = strconv.ParseFloat(strings.TrimSpace(share), 64)
 			if err != nil || !(s.Percent > 0 && s.Percent <= 100) {
-				return s, fmt.Errorf("stage %q: want a percentage above 0%% and up to 100%%",
+				return s, 0, fmt.Errorf("stage %q: want a percentage above 0%% and up to 100%%",
 					text)
 			}
 		case word == "" || isLabel && key == "":
-			return s, fmt.Errorf("stage %q: want a percentage (10%%), host names (web-1,web-2) or a label (zone=b)", text)
+			return s, 0, fmt.Errorf("stage %q: want a percentage (10%%), host names (web-1,web-2) or a label (zone=b)", text)
 		case isLabel:
 			s.Labels = append(s.Labels, word)
 		default:
 			s.Hosts = append(s.Hosts, word)
 		}
 	}
-	return s, nil
+	return s, percentages, nil
 }
 
 // String returns the stage in the format that [ParseStage] accepts.
@@ -55,9 +65,10 @@ func (s Stage) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (s Stage) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler.
+// UnmarshalText implements encoding.TextUnmarshaler. It accepts several percentages and uses the
+// last, so that every stored [Record] stays readable. Use [ParseStage] for a new release.
 func (s *Stage) UnmarshalText(text []byte) (err error) {
-	*s, err = ParseStage(string(text))
+	*s, _, err = parseStage(string(text))
 	return err
 }
 

@@ -99,6 +99,9 @@ rollout was rolled back or paused.`,
 			if len(how.Stages) > 0 {
 				return c.applyInStages(ctx, cmd, t, r, how, dry, s.detach)
 			}
+			if how.For != 0 {
+				fmt.Fprintln(cmd.ErrOrStderr(), `strata: warning: --for, or "for" in the release file, has no effect without a stage, so all hosts receive the release together: add --stage to start with canaries`)
+			}
 			p, err := release.Prepare(ctx, t, r)
 			return c.apply(ctx, cmd, p, err, dry)
 		}),
