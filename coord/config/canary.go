@@ -59,11 +59,11 @@ type canary struct {
 	rejected  bool           // the application cannot use the release
 	denied    bool           // the cluster denied permission to write the heartbeat
 
-	usage    usage                         // the most recently published usage
-	applied  bool                          // a staged value has been in use
-	failure  string                        // the first failure, safe to publish
-	breaches map[stage.Condition]time.Time // the start of each ongoing violation
-	stopped  stage.Mark                    // the heartbeat that close has stopped; see reportExit
+	usage    usage                // the most recently published usage
+	applied  bool                 // a staged value has been in use
+	failure  string               // the first failure, safe to publish
+	breaches map[breach]time.Time // the start of each ongoing violation
+	stopped  stage.Mark           // the heartbeat that close has stopped; see reportExit
 
 	mu   sync.Mutex
 	sent map[stage.Mark]bool // includes reports in flight; guarded by mu
@@ -90,8 +90,8 @@ type suspicion struct {
 func (p *plans) newCanary(h stage.Host, r *stage.Release, ids ...tiers.Identity) *canary {
 	return &canary{
 		tier: tiers.As(p.tier, ids...), beats: &p.beats, host: h, release: r,
-		key:      heartbeatKey{r.Name, fmt.Sprintf("%q", ids)},
-		breaches: make(map[stage.Condition]time.Time), sent: make(map[stage.Mark]bool),
+		key:  heartbeatKey{r.Name, fmt.Sprintf("%q", ids)},
+		sent: make(map[stage.Mark]bool),
 	}
 }
 

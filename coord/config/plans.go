@@ -37,6 +37,8 @@ type plans struct {
 	failed time.Time             // when that read failed; guarded by mu
 
 	generation uint32 // tiers.Contract.Generation of data; guarded by mu
+
+	samples map[string]sample // the latest results of the users' metrics, by name; guarded by mu
 }
 
 // planUser is notified when the rollout plan changes. Its method must not block.
@@ -46,6 +48,7 @@ func newPlans(node Node) *plans {
 	return &plans{
 		tier: tiers.Uncached(node.Tier()), users: make(map[planUser]struct{}),
 		entering: make(chan struct{}, 1), reading: make(chan struct{}, 1),
+		samples: make(map[string]sample),
 	}
 }
 
