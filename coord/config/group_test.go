@@ -80,3 +80,43 @@ func TestGroupSharesFreshnessChecks(t *testing.T) {
 		}
 	})
 }
+
+// staleTier serves the state of one instant, like an offline agent. It counts the calls of
+// Contract, which a group makes for each value that it visits.
+type staleTier struct {
+	tiers.Tier
+	asOf   time.Time
+	visits atomic.Int64
+}
+
+func (s *staleTier) Contract(path string) tiers.Contract {
+	s.visits.Add(1)
+	return s.Tier.Contract(path)
+}
+
+func (s *staleTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	v, err := s.Tier.Read(ctx, q)
+	v.Staleness = time.Since(s.asOf)
+	return v, err
+}
+
+func TestGroupDoesLinearWorkDuringOutage(t *testing.T) {
+	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
+		const values, seconds, maxVisitsPerSecond = 100, 10, 5
+		op.put(path, "1")
+		tier := &staleTier{Tier: app, asOf: time.Now()}
+		all := config.NewGroup(reader{tier})
+		for range values {
+			bindInt(t, all, path)
+		}
+		<-time.After(seconds * time.Second)
+		if got, limit := tier.visits.Load(), int64(values*seconds*maxVisitsPerSecond); got > limit {
+			t.Errorf("the group visited its values %d times, want at most %d", got, limit)
+		}
+		for _, s := range all.Status() {
+			if !errors.Is(s.Err, tiers.ErrStale) {
+				t.Fatalf("Err = %v, want ErrStale", s.Err)
+			}
+		}
+	})
+}

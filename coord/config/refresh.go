@@ -50,7 +50,9 @@ func (v *Value[T]) refresh(ctx context.Context) error {
 		v.known.failed = err
 		return err
 	}
-	v.group.confirm(&c, now.Add(-view.Staleness))
+	asOf := now.Add(-view.Staleness)
+	v.confirm(&c, asOf) // the group may skip this confirmation
+	v.group.confirm(&c, asOf)
 	return nil
 }
 
@@ -63,9 +65,9 @@ func (v *Value[T]) isUnchanged(c *tiers.Contract) bool {
 		k.tree == treeOf(*c)
 }
 
-// confirm records that the value was still current at the time asOf, based on another value's read
-// from a tier with the consistency guarantees c. It does nothing if this value has a pending change
-// or its tier has different guarantees.
+// confirm records that the value was still current at the time asOf, based on any value's read from
+// a tier with the consistency guarantees c. It does nothing if this value has a pending change or
+// its tier has different guarantees.
 func (v *Value[T]) confirm(c *tiers.Contract, asOf time.Time) {
 	own := v.tier.Contract(v.path)
 	v.mu.Lock()

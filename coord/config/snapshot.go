@@ -37,7 +37,7 @@ func (v *Value[T]) In(s *Snapshot) T {
 // on eventual routes. Missing, deleted and expired values are the same as for Load.
 //
 // While no value has changed, Snapshot returns the previous result from memory. After a change it
-// waits for the other values to catch up and confirms each with a read that requires a quorum.
+// waits for the other values to catch up and confirms them with reads that require a quorum.
 //
 // If no quorum responds within a second, or within half of the time that ctx leaves, Snapshot
 // succeeds if all values match one local state, such as an agent's saved cache. That requires that
@@ -127,24 +127,6 @@ func (g *Group) trySnapshot(ctx context.Context) (*Snapshot, error) {
 	defer g.mu.Unlock()
 	g.snapshot = s
 	return s, nil
-}
-
-// verifyWithQuorum checks that each captured value is still current.
-func verifyWithQuorum(ctx context.Context, captures []capture) error {
-	// Verify missing znodes first. A version that is still current has been so since its capture,
-	// but a znode can be missing again, after a release and its rollback.
-	for _, missing := range []bool{true, false} {
-		for i := range captures {
-			c := &captures[i]
-			if c.known.isMissing() != missing {
-				continue
-			}
-			if err := c.source.verify(ctx, c); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // verifyRollouts checks that no staged value hides a write that followed the start of its rollout.
@@ -238,18 +220,14 @@ func (v *Value[T]) capture() capture {
 	}
 }
 
-// verify checks that the captured value c still matches its znode, using a read that requires a
-// quorum.
-func (v *Value[T]) verify(ctx context.Context, c *capture) error {
-	view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantStat, Fresh: true})
-	k := &c.known
-	if err == nil && k.stage.value == nil && view.Stat.Mzxid < k.at { // matches needs the data
-		view, err = v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData, Fresh: true})
-	}
+// verify checks that the captured value c still matches its znode, given the result of a read that
+// required a quorum.
+func (v *Value[T]) verify(c *capture, view *tiers.View, err error) error {
 	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
 		return err
 	}
-	current := k.matches(&view, err)
+	k := &c.known
+	current := k.matches(view, err)
 	if k.stage.value != nil {
 		current = view.Stat.Mzxid == k.stage.base
 	}

@@ -19,22 +19,27 @@ import (
 // need much longer to detect that it has no quorum.
 const quorumWait = time.Second
 
-// verify checks the captured values with a quorum if there is one, and otherwise with the local
-// state.
-func (g *Group) verify(ctx context.Context, captures []capture) error {
-	if anyStaged(captures) {
-		if err := verifyWithQuorum(ctx, captures); err != nil {
-			return err
-		}
-		return g.verifyRollouts(ctx, captures)
-	}
+// withQuorumWait limits ctx to quorumWait, and leaves half of its time for an alternative.
+func withQuorumWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	wait := quorumWait
 	if deadline, ok := ctx.Deadline(); ok {
 		wait = min(wait, time.Until(deadline)/2)
 	}
-	limited, cancel := context.WithTimeout(ctx, wait)
+	return context.WithTimeout(ctx, wait)
+}
+
+// verify checks the captured values with a quorum if there is one, and otherwise with the local
+// state.
+func (g *Group) verify(ctx context.Context, captures []capture) error {
+	if anyStaged(captures) {
+		if err := g.verifyWithQuorum(ctx, captures); err != nil {
+			return err
+		}
+		return g.verifyRollouts(ctx, captures)
+	}
+	limited, cancel := withQuorumWait(ctx)
 	defer cancel()
-	err := verifyWithQuorum(limited, captures)
+	err := g.verifyWithQuorum(limited, captures)
 	timedOut := err != nil && limited.Err() != nil
 	if errors.Is(err, errCatchingUp) || !timedOut && !retry.Transient(err) {
 		return err
@@ -43,7 +48,7 @@ func (g *Group) verify(ctx context.Context, captures []capture) error {
 		return firstInvalid(captures)
 	}
 	if timedOut { // the quorum may only be slow
-		return verifyWithQuorum(ctx, captures)
+		return g.verifyWithQuorum(ctx, captures)
 	}
 	return err
 }
