@@ -66,6 +66,16 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		case errors.Is(err, tiers.ErrNodeExists) && pathOf(err) == recordPath(p.Name):
 			record, err = p.applied(ctx, &record)
 			return record, attempts.Explain(ctx, err)
+		case errors.Is(err, tiers.ErrNodeExists) && len(p.Also) == 0:
+			// Another client may have created a missing parent, which is no conflict. Each retry
+			// has fewer operations, so the retries end. A plan with additional operations is not
+			// retried, because those may set the ACL of a parent that it expected to create.
+			shorter, readErr := p.txn(ctx, &record)
+			if readErr != nil || len(shorter.Ops) >= len(txn.Ops) {
+				return Record{}, p.failure(ctx, cmp.Or(readErr, err))
+			}
+			txn = shorter
+			continue
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 			lost = err
 		case lost == nil || !retry.Transient(err):
