@@ -28,17 +28,33 @@ type Codec interface {
 // In DotEnv, a $ is literal unless it starts a reference to a variable from an earlier line. If B
 // is $A and [Value.Update] changes A, it rewrites B as a literal with its previous value. NAME=
 // clears the default of a string, list or map field, and other types keep their default.
+//
+// A secret's type may mask it when it is marshaled, for example as "***". [Value.Update] can change
+// the fields beside such a secret, but Update and [Value.Set] fail if the secret would be read back
+// differently. They recognize a mask by calling the marshaler with similar strings, and accept
+// types that only normalize their value. A marshaler that replaces all unknown strings with one
+// fallback counts as masking them, unless the unmarshaler does the same.
+//
+// These masks go undetected, so that a write can store the mask or keep the previous secret:
+//
+//   - The masking type's underlying type is not string. Examples are a byte slice, a struct that
+//     wraps a string, and a struct whose marshaler masks one of its plain fields.
+//   - The marshaler only deletes a part of some strings, such as the password of a URL.
+//   - The mask covers less than 1% of a long string.
 type Format string
 
 const (
 	// JSON uses the tags and marshalers of encoding/json. Durations may also be strings like "30s".
 	JSON Format = "json"
-	// YAML reads a single YAML document and uses the struct tags of github.com/goccy/go-yaml.
+	// YAML reads a single YAML document and uses the struct tags of github.com/goccy/go-yaml. The
+	// node unmarshalers of yaml.v3, UnmarshalYAML(*yaml.Node), are not called. Implement
+	// UnmarshalYAML(func(any) error) or encoding.TextUnmarshaler instead.
 	YAML Format = "yaml"
 	// TOML uses the struct tags of github.com/pelletier/go-toml/v2.
 	TOML Format = "toml"
 	// DotEnv reads NAME=value lines into a map[string]string, or into a struct with the tags of
-	// github.com/caarlos0/env. It can encode only the map.
+	// github.com/caarlos0/env. It can encode only the map. The tag envDefault is ignored; use
+	// [WithFieldDefaults] instead.
 	DotEnv Format = "dotenv"
 )
 

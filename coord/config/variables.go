@@ -29,6 +29,8 @@ type variables struct {
 // when Bind is called. T must be a struct with github.com/caarlos0/env tags, and prefix is
 // prepended to each tag: with the prefix SHOP_, SHOP_LIMIT sets the field tagged env:"LIMIT". Empty
 // variables are ignored. Set and Update do not write the overrides to the znode.
+//
+// The tag envDefault is ignored, because it would override the document. Use [WithFieldDefaults].
 func WithEnv[T any](prefix string) Option[T] {
 	return func(b *Value[T]) {
 		v := variables{from: "the environment", prefix: prefix, values: make(map[string]string)}

@@ -15,7 +15,8 @@ import (
 )
 
 // Set unconditionally replaces the value, creating the znode and its parents if they are missing.
-// For a read-modify-write, use [Value.Update], which does not overwrite concurrent changes.
+// For a read-modify-write, use [Value.Update], which does not overwrite concurrent changes. With a
+// built-in [Format], Set fails rather than store the mask of a secret.
 //
 // When Set returns nil, Load on this Value returns t or a newer value; other processes see it
 // shortly afterwards. After tiers.ErrUnknownOutcome, the value may or may not have been written,
@@ -66,7 +67,8 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 //
 // With a built-in Format, Update writes only the fields that f changes. All other keys keep their
 // value, spelling and order, and YAML keeps its comments. Update fails if f changes a list whose
-// elements have fields that T lacks.
+// elements have fields that T lacks, or if a masked secret would be read back differently; see
+// [Format].
 //
 // When Update returns nil, Load returns the new value or a newer one. Nothing is written if f
 // leaves an existing value unchanged or returns an error, which Update returns unwrapped. Update
@@ -162,8 +164,12 @@ func (v *Value[T]) edit(doc []byte, missing bool, next *T, f func(*T) error) ([]
 	if err == nil {
 		doc, err = editor.Update(doc, *before, *next)
 	}
+	read := v.newTarget()
 	if err == nil {
-		err = v.codec.Decode(doc, v.newTarget()) // a codec that embeds a Format may add validation
+		err = v.codec.Decode(doc, read) // a codec that embeds a Format may add validation
+	}
+	if err == nil {
+		err = document.CheckMasked(editor.Format, next, read)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("update %s: %w", v.path, err)
@@ -197,11 +203,12 @@ func (v *Value[T]) copyDefault(into *T) error {
 	return v.codec.Decode(data, into)
 }
 
-// encode encodes t and verifies that the result can be decoded.
+// encode encodes t and verifies that the result can be decoded, and has lost no masked string.
 func (v *Value[T]) encode(t T) ([]byte, error) {
 	var data []byte
 	var err error
-	if editor, ok := v.editor(); ok && editor.Defaults != nil {
+	editor, builtIn := v.editor()
+	if builtIn && editor.Defaults != nil {
 		data, err = editor.Encode(t)
 	} else {
 		data, err = v.codec.Encode(t)
@@ -209,9 +216,16 @@ func (v *Value[T]) encode(t T) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", v.path, err)
 	}
+
 	// Every reader would reject a document that the codec cannot decode.
-	if err := v.codec.Decode(data, v.newTarget()); err != nil {
+	read := v.newTarget()
+	if err := v.codec.Decode(data, read); err != nil {
 		return nil, fmt.Errorf("encode %s: the codec cannot decode its own output: %w", v.path, err)
+	}
+	if builtIn {
+		if err := document.CheckMasked(editor.Format, &t, read); err != nil {
+			return nil, fmt.Errorf("encode %s: %w", v.path, err)
+		}
 	}
 	return data, nil
 }

@@ -1,9 +1,11 @@
 package document
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -13,7 +15,8 @@ var (
 )
 
 // Editor creates and updates documents from values of type T. It decodes its own output, and fails
-// rather than return a document that yields a different value.
+// rather than return a document that yields a different value. It compares the values in their
+// encoded form, so callers also need [CheckMasked].
 type Editor[T any] struct {
 	Format Format
 	// Defaults returns a new T with the default values, into which readers decode the document. If
@@ -22,12 +25,14 @@ type Editor[T any] struct {
 	Defaults func() *T
 }
 
-func (e Editor[T]) merger() merger { return merger{e.Format, e.Defaults != nil} }
+func (e Editor[T]) merger() merger {
+	return merger{e.Format, e.Defaults != nil, make(originalStrings)}
+}
 
 // Encode returns a new document for v.
 func (e Editor[T]) Encode(v T) (data []byte, err error) {
 	defer finish(&e.Format, &err)
-	tree, err := toTree(v, e.Format)
+	tree, err := toTree(v, e.Format, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -39,11 +44,12 @@ func (e Editor[T]) Encode(v T) (data []byte, err error) {
 // and order. If nothing differs, Update returns data.
 func (e Editor[T]) Update(data []byte, before, after T) (updated []byte, err error) {
 	defer finish(&e.Format, &err)
-	from, err := toTree(before, e.Format)
+	m := e.merger()
+	from, err := toTree(before, e.Format, m.originals)
 	if err != nil {
 		return nil, err
 	}
-	to, err := toTree(after, e.Format)
+	to, err := toTree(after, e.Format, m.originals)
 	if err != nil {
 		return nil, err
 	} else if equal(from, to) {
@@ -53,7 +59,7 @@ func (e Editor[T]) Update(data []byte, before, after T) (updated []byte, err err
 	if err != nil {
 		return nil, err
 	}
-	root, err := e.merger().merge(d.Root, from, to)
+	root, err := m.merge(d.Root, from, to)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +100,7 @@ func (e Editor[T]) roundTrip(n *Node) (*Node, error) {
 	if err := (&Document{Root: n, format: e.Format}).Decode(v, false); err != nil {
 		return nil, err
 	}
-	return toTree(*v, e.Format)
+	return toTree(*v, e.Format, nil)
 }
 
 // merger performs a three-way merge of a stored tree with the application's view of it before and
@@ -102,6 +108,7 @@ func (e Editor[T]) roundTrip(n *Node) (*Node, error) {
 type merger struct {
 	format    Format
 	keepEmpty bool
+	originals originalStrings // of both views
 }
 
 func (m merger) omits(n *Node) bool {
@@ -217,15 +224,16 @@ func (m merger) mergeList(stored, before, after *Node) (*Node, error) {
 	merged.Items = make([]*Node, len(after.Items))
 	unused, candidates := slices.Clone(stored.Items), make(map[string][]int)
 	for i, item := range before.Items {
-		if i < len(after.Items) && equal(item, after.Items[i]) {
+		if i < len(after.Items) && equal(item, after.Items[i]) &&
+			bytes.Equal(m.appendOriginals(nil, item), m.appendOriginals(nil, after.Items[i])) {
 			merged.Items[i], unused[i] = unused[i], nil
 		} else {
-			id := string(appendJSON(nil, item))
+			id := m.elementID(item)
 			candidates[id] = append(candidates[id], i)
 		}
 	}
 	for i, item := range after.Items {
-		if id := string(appendJSON(nil, item)); merged.Items[i] == nil && len(candidates[id]) > 0 {
+		if id := m.elementID(item); merged.Items[i] == nil && len(candidates[id]) > 0 {
 			j := candidates[id][0]
 			merged.Items[i], unused[j], candidates[id] = unused[j], nil, candidates[id][1:]
 		}
@@ -243,6 +251,23 @@ func (m merger) mergeList(stored, before, after *Node) (*Node, error) {
 		}
 	}
 	return merged, nil
+}
+
+// elementID identifies a list element by its content. That includes the strings behind masks, or an
+// element could receive the stored secret of another.
+func (m merger) elementID(n *Node) string {
+	return string(m.appendOriginals(appendJSON(nil, n), n))
+}
+
+// appendOriginals appends the original strings of n and its descendants.
+func (m merger) appendOriginals(b []byte, n *Node) []byte {
+	if text, ok := m.originals[n]; ok {
+		b = strconv.AppendQuote(b, text)
+	}
+	for _, item := range n.Items {
+		b = m.appendOriginals(b, item)
+	}
+	return b
 }
 
 // hasUnknown reports whether the stored node contains a key that the application's type does not

@@ -29,7 +29,7 @@ func Encode(v any, f Format) (data []byte, err error) {
 	case TOML:
 		return toml.Marshal(v)
 	}
-	n, err := toTree(v, f)
+	n, err := toTree(v, f, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -37,12 +37,12 @@ func Encode(v any, f Format) (data []byte, err error) {
 }
 
 // toTree converts v to a tree of Nodes. Empty fields that a tag such as omitempty would drop are
-// kept, and marked as omittable.
-func toTree(v any, f Format) (*Node, error) {
+// kept, and marked as omittable. If originals is not nil, toTree adds to it.
+func toTree(v any, f Format, originals originalStrings) (*Node, error) {
 	if _, ok := v.(map[string]string); f == DotEnv && !ok {
 		return nil, fmt.Errorf("cannot encode %T as dotenv: use a map[string]string", v)
 	}
-	e := encoder{fieldCache: newFieldCache(f)}
+	e := encoder{fieldCache: newFieldCache(f), originals: originals}
 	n, err := e.encode(reflect.ValueOf(v))
 	if err == nil && n.Kind == Null { // would be rejected as an empty document
 		switch reflect.ValueOf(v).Kind() {
@@ -55,9 +55,14 @@ func toTree(v any, f Format) (*Node, error) {
 	return n, err
 }
 
+// originalStrings maps the output of a string's custom marshaler to that string. It distinguishes
+// secrets that have the same mask.
+type originalStrings map[*Node]string
+
 type encoder struct {
 	fieldCache
-	depth int
+	depth     int
+	originals originalStrings // may be nil
 }
 
 func (e *encoder) encode(v reflect.Value) (*Node, error) {
@@ -76,6 +81,9 @@ func (e *encoder) encode(v reflect.Value) (*Node, error) {
 		v = addressable
 	}
 	if n, err := e.encodeCustom(v); n != nil || err != nil {
+		if e.originals != nil && v.Kind() == reflect.String {
+			e.originals[n] = v.String()
+		}
 		return n, err
 	}
 	switch kind := v.Kind(); {
