@@ -11,8 +11,20 @@ import (
 type Codec interface {
 	Encode(v any) ([]byte, error)
 	// Decode parses a znode's data, which it must not modify or retain. The destination points to a
-	// zero value, or to a copy of the defaults given to WithFieldDefaults.
+	// zero value, or to a copy of the defaults given to WithFieldDefaults. A [Value] treats a panic
+	// like an error.
 	Decode(data []byte, into any) error
+}
+
+// decode calls the codec, and converts a panic to an error. All readers receive a document at the
+// same time, so one that the codec does not expect would otherwise crash them all.
+func (v *Value[T]) decode(data []byte, into *T) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("the codec %T panicked: %v", v.codec, p)
+		}
+	}()
+	return v.codec.Decode(data, into)
 }
 
 // Format is a built-in [Codec]. It ignores fields that the Go type lacks, so that older

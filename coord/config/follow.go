@@ -210,7 +210,7 @@ func (v *Value[T]) applyData(data []byte, stat *tiers.Stat, tree treeID, asOf ti
 		return
 	}
 	next := v.newTarget()
-	err := v.codec.Decode(data, next)
+	err := v.decode(data, next)
 	if err == nil {
 		err = v.override(next)
 	}

@@ -118,7 +118,7 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 	next := v.newTarget()
 	if missing {
 		err = v.copyDefault(next)
-	} else if err = v.codec.Decode(doc, next); err != nil {
+	} else if err = v.decode(doc, next); err != nil {
 		err = &DecodeError{Path: v.path, Version: view.Stat.Version, Err: err}
 	}
 	if err != nil {
@@ -160,13 +160,13 @@ func (v *Value[T]) edit(doc []byte, missing bool, next *T, f func(*T) error) ([]
 		return v.encode(*next)
 	}
 	before := v.newTarget()
-	err := v.codec.Decode(doc, before)
+	err := v.decode(doc, before)
 	if err == nil {
 		doc, err = editor.Update(doc, *before, *next)
 	}
 	read := v.newTarget()
 	if err == nil {
-		err = v.codec.Decode(doc, read) // a codec that embeds a Format may add validation
+		err = v.decode(doc, read) // a codec that embeds a Format may add validation
 	}
 	if err == nil {
 		err = document.CheckMasked(editor.Format, next, read)
@@ -200,7 +200,7 @@ func (v *Value[T]) copyDefault(into *T) error {
 	if err != nil {
 		return err
 	}
-	return v.codec.Decode(data, into)
+	return v.decode(data, into)
 }
 
 // encode encodes t and verifies that the result can be decoded, and has lost no masked string.
@@ -219,7 +219,7 @@ func (v *Value[T]) encode(t T) ([]byte, error) {
 
 	// Every reader would reject a document that the codec cannot decode.
 	read := v.newTarget()
-	if err := v.codec.Decode(data, read); err != nil {
+	if err := v.decode(data, read); err != nil {
 		return nil, fmt.Errorf("encode %s: the codec cannot decode its own output: %w", v.path, err)
 	}
 	if builtIn {
