@@ -4,9 +4,8 @@ import (
 	"bytes"
 	"unicode/utf8"
 
-	"github.com/aymanbagabas/go-udiff"
-
 	"github.com/strata-coord/strata/coord/internal/versions"
+	"github.com/strata-coord/strata/internal/linediff"
 )
 
 // Diff describes the difference between two values, or returns "" if they are equal. For text, it
@@ -17,7 +16,7 @@ func Diff(fromName, toName string, from, to []byte) string {
 		return ""
 	}
 	if len(from)+len(to) <= versions.MaxDiffBytes && isText(from) && isText(to) {
-		return udiff.Unified(fromName, toName, string(from), string(to))
+		return linediff.Unified(fromName, toName, string(from), string(to))
 	}
 	summary, _ := versions.Summarize( // reads from memory cannot fail
 		versions.Input{Name: fromName, Size: len(from), Data: bytes.NewReader(from)},

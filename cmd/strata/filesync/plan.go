@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	udiff "github.com/aymanbagabas/go-udiff"
+	"github.com/strata-coord/strata/internal/linediff"
 )
 
 // managedFile is a file that a Syncer keeps up to date, together with the state that it retains
@@ -151,7 +151,7 @@ func (c *change) diff() string {
 	if c.desired.largePath == "" && size <= maxRenderedSize {
 		old, err := os.ReadFile(name)
 		if err == nil && !slices.Contains(old, 0) && !slices.Contains(c.desired.data, 0) {
-			if d := udiff.Unified(name, c.File, string(old), string(c.desired.data)); d != "" {
+			if d := linediff.Unified(name, c.File, string(old), string(c.desired.data)); d != "" {
 				return d
 			}
 		}

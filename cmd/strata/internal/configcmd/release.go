@@ -10,7 +10,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/aymanbagabas/go-udiff"
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
@@ -19,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/linediff"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -264,8 +264,8 @@ func diffText(path string, was, now []byte, existed, exists bool) string {
 	if !exists {
 		to, now = "/dev/null", nil
 	}
-	if d := udiff.Unified(from, to, string(was), string(now)); d != "" {
-		return strings.TrimSuffix(d, "\n") + "\n"
+	if d := linediff.Unified(from, to, string(was), string(now)); d != "" {
+		return d
 	}
 	return fmt.Sprintf("--- %s\n+++ %s\n", from, to) // an empty value is created or deleted
 }
