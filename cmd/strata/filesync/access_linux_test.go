@@ -28,7 +28,8 @@ const (
 	defaultACL = "system.posix_acl_default"
 )
 
-// newSharedFixture returns a fixture with the directory "etc", which other users can reach.
+// newSharedFixture returns a fixture with the directories "etc" and "tmp", which other users can
+// reach.
 func newSharedFixture(t *testing.T) *fixture {
 	if os.Geteuid() != 0 {
 		t.Skip("acting as other users requires root")
@@ -40,6 +41,7 @@ func newSharedFixture(t *testing.T) *fixture {
 	l.dir = dir
 	l.must(os.Mkdir(l.file("etc"), 0o755))
 	l.must(errors.Join(os.Chmod(dir, 0o755), os.Chmod(l.file("etc"), 0o755)))
+	l.must(errors.Join(os.Mkdir(l.file("tmp"), 0o700), os.Chmod(l.file("tmp"), 0o777|fs.ModeSticky)))
 	l.put("/config/a", "new")
 	return l
 }
@@ -89,10 +91,11 @@ func (l *fixture) expectOwner(name, want string) {
 	}
 }
 
-var versionName = regexp.MustCompile(`^(a|\.a\d+|\.a\.strata-old)$`)
+var versionName = regexp.MustCompile(`^(a|a\.db|\.a\d+|\.a\.strata-old)$`)
 
 // expectReaders checks which users can read each version of the file "a": the file itself, its
-// candidate, its backup and its copy for the check. It returns the number of versions.
+// candidate, its backup, its compiled form and their copies for the check. It returns the number of
+// versions.
 func (l *fixture) expectReaders(want ...int) (versions int) {
 	l.t.Helper()
 	err := filepath.WalkDir(l.dir, func(path string, e fs.DirEntry, err error) error {
@@ -115,16 +118,6 @@ func (l *fixture) expectReaders(want ...int) (versions int) {
 		l.t.Error(err)
 	}
 	return versions
-}
-
-// onOutput is called with a hook's output, while the temporary files of that step still exist.
-type onOutput func(text string)
-
-func (f onOutput) Write(b []byte) (int, error) {
-	if len(b) > 0 {
-		f(strings.TrimSpace(string(b)))
-	}
-	return len(b), nil
 }
 
 func TestEveryVersionOfFileHasSameReaders(t *testing.T) {
@@ -152,8 +145,8 @@ func TestEveryVersionOfFileHasSameReaders(t *testing.T) {
 			l.setACL("etc", accessACL, filesync.NewACL(0o755, 5, stranger, 0, 0))
 		}, []int{service, colleague}},
 	} {
-		for _, mainFile := range []string{"", "main"} {
-			t.Run(c.name+"/"+mainFile, func(t *testing.T) {
+		for _, tree := range []string{"in tmp", "in etc", "outside etc"} {
+			t.Run(c.name+"/tree "+tree, func(t *testing.T) {
 				l := newSharedFixture(t)
 				l.write("etc/a", "old")
 				l.setAccess("etc/a", 0, 0, 0o644)
@@ -162,8 +155,11 @@ func TestEveryVersionOfFileHasSameReaders(t *testing.T) {
 				config := filesync.Config{Targets: oneTarget("/config/a", l.file("etc/a")),
 					Check: "echo check", Exec: l.inDir("echo reload; test -e ok || grep -q old etc/a"),
 					Output: onOutput(func(string) { versions = max(versions, l.expectReaders(c.readers...)) })}
-				if mainFile != "" { // the tree for the check is then outside etc
-					config.Targets = append(oneTarget("/config/a", l.file(mainFile)), config.Targets...)
+				if tree != "in tmp" {
+					l.must(os.Chmod(l.file("tmp"), 0o777))
+				}
+				if tree == "outside etc" {
+					config.Targets = append(oneTarget("/config/a", l.file("main")), config.Targets...)
 				}
 				pass := l.newSyncer(config)
 				l.expectError(pass(), "previous files restored")
@@ -275,6 +271,7 @@ func TestCheckAsOtherUserEntersDirectoryWhoseGroupIsNotCopied(t *testing.T) {
 	l := newSharedFixture(t)
 	l.setAccess("etc", service, colleague, 0o750)
 	l.setACL("etc", accessACL, filesync.NewACL(0o750, 5, stranger, 0, 0))
+	l.must(os.Chmod(l.file("tmp"), 0o755)) // the tree is then in etc
 	versions := 0
 	l.must(asUser(service, l.newSyncer(filesync.Config{Check: "echo check",
 		Targets: oneTarget("/config/a", l.file("etc/a")),
@@ -338,6 +335,7 @@ func TestSingleFileIsCheckedEvenIfTreeCannotBeBuilt(t *testing.T) {
 	l := newSharedFixture(t)
 	l.setAccess("etc", service, service, 0o755)
 	l.must(os.MkdirAll(l.file("etc/.a.strata-check/leftover"), 0o700)) // only root can remove it
+	l.must(os.Chmod(l.file("tmp"), 0o755))
 	pass := l.newSyncer(filesync.Config{Targets: oneTarget("/config/a", l.file("etc/a")),
 		Check: `grep -q new "$STRATA_FILE"`})
 	l.must(asUser(service, pass))
@@ -359,6 +357,7 @@ func TestTreeForCheckIsRemovedByProcessThatCanOnlyChangeOwners(t *testing.T) {
 		return errors.Join(unix.Capset(&header, &sets[0]), pass())
 	}))
 	l.expectOwner("etc/a", "61002:61002 644")
+	l.expectNoTrees()
 	l.dir = l.file("etc")
 	l.expectFiles("a=new")
 }
@@ -371,5 +370,22 @@ func TestNewPublicFileCausesNoWarning(t *testing.T) {
 		Logger: slog.New(slog.NewTextHandler(&log, nil))}))
 	if log.Len() > 0 {
 		t.Errorf("log = %s, want no warning", &log)
+	}
+}
+
+func TestCopyOfDerivedFileHasSameReaders(t *testing.T) {
+	l := newSharedFixture(t)
+	l.setAccess("etc", service, service, 0o755)
+	for name, owner := range map[string]int{"a": service, "a.db": service, "a.key": 0} {
+		l.write("etc/"+name, "old")
+		l.setAccess("etc/"+name, owner, owner, 0o600)
+	}
+	versions := 0
+	l.must(asUser(service, l.newSyncer(filesync.Config{
+		Targets: oneTarget("/config/a", l.file("etc/a")),
+		Check:   `test -L "$STRATA_FILE.key" && echo check`, // an unreadable file is linked
+		Output:  onOutput(func(string) { versions = l.expectReadersFromRootThread(service) })})))
+	if versions != 5 {
+		t.Errorf("found %d versions during the check, want two files, their copies and a candidate", versions)
 	}
 }

@@ -51,7 +51,12 @@ func readAttributes(path string) (attributes, error) {
 	if err != nil {
 		return attributes{}, err
 	}
-	a := attributes{ownership: ownershipOf(info), mode: info.Mode().Perm()}
+	return attributesOf(path, info)
+}
+
+// attributesOf returns the attributes of the file at path, which info describes.
+func attributesOf(path string, info fs.FileInfo) (a attributes, err error) {
+	a = attributes{ownership: ownershipOf(info), mode: info.Mode().Perm()}
 	if info.IsDir() {
 		a.mode |= info.Mode() & (fs.ModeSetgid | fs.ModeSticky)
 	}

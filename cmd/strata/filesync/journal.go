@@ -19,7 +19,7 @@ const (
 	backupSidecar = "old"    // backup of the previous file
 	absentSidecar = "none"   // marks that there was no previous file
 	reloadSidecar = "reload" // marks that the service may not have loaded the current file
-	checkSidecar  = "check"  // the root of a shadowTree
+	checkSidecar  = "check"  // the root of a shadowTree, if the temporary directory is unusable
 	lockSidecar   = "lock"   // held by the process that uses the other sidecars; see lock
 )
 

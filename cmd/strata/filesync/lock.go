@@ -65,9 +65,14 @@ func (s *Syncer) unlock() {
 	s.locked = false
 	for _, f := range s.files {
 		if f.lock != nil {
-			_ = os.Remove(f.lock.Name()) // a leftover lock file is harmless
-			f.lock.Close()
+			releaseLock(f.lock)
 			f.lock = nil
 		}
 	}
+}
+
+// releaseLock releases a lock that tryLock has returned.
+func releaseLock(lock *os.File) {
+	_ = os.Remove(lock.Name()) // a leftover lock file is harmless
+	lock.Close()
 }

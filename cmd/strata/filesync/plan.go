@@ -23,6 +23,7 @@ type managedFile struct {
 
 	verified verification
 	warned   bool     // the warning about a world-readable file has been logged
+	swept    bool     // abandoned shadow trees have been removed
 	lock     *os.File // the locked lockSidecar, or nil
 }
 

@@ -58,6 +58,7 @@ func (l *fixture) newSyncer(c filesync.Config) func() error {
 	}
 	s, err := filesync.New(c)
 	l.must(err)
+	s.SetTempDir(l.tempDir())
 	return func() error {
 		_, err := s.Sync(l.t.Context())
 		return err

@@ -2,23 +2,40 @@ package filesync
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // shadowTree is a directory that shows the file system as it will be after an update, so that a
 // check sees the new files under their own names, and resolves relative includes to them. It
-// contains copies of the candidates under their final paths. All other entries of their ancestor
-// directories are links to the originals.
+// contains copies of the candidates under their final paths. It also has copies of derived files,
+// which are named FILE.*, because a check such as postmap overwrites FILE.db. All other entries of
+// the ancestor directories are links to the originals.
 //
 // The copies and directories have the attributes of their originals, so that a check can run as the
 // service's user, and no other user gains access.
 type shadowTree struct {
 	root    string
-	partial bool // a directory could not be listed, so links are missing
+	files   []shadowFile // the files to check, starting with the main file
+	partial bool         // a directory could not be listed, so links are missing
+}
+
+// shadowFile is a file that a shadow tree shows at the path target, with the content of source.
+type shadowFile struct{ target, source string }
+
+// buildShadowTree creates a tree at root, replacing any previous one. The caller must discard it.
+func buildShadowTree(root string, files []shadowFile) (*shadowTree, error) {
+	t := &shadowTree{root: root, files: files}
+	if err := t.build(); err != nil {
+		t.discard()
+		return nil, err
+	}
+	return t, nil
 }
 
 func (t *shadowTree) path(file string) string { return filepath.Join(t.root, file) }
@@ -48,22 +65,18 @@ func (t *shadowTree) remove() error {
 	return errors.Join(fs.WalkDir(parent.FS(), filepath.Base(t.root), reclaim), os.RemoveAll(t.root))
 }
 
-// build creates the temporary directory tree in which the check command sees the new files. The
-// main configuration file is copied rather than linked even if it is unchanged, because the command
-// may resolve links before it looks for included files.
-func (t *shadowTree) build(changes []*change, main string) error {
+// discard removes the tree if possible. The next start reports any leftovers.
+func (t *shadowTree) discard() { _ = t.remove() }
+
+func (t *shadowTree) build() error {
 	if err := t.remove(); err != nil {
 		return err
 	}
-	sources := map[string]string{main: main}
-	for _, c := range changes {
-		sources[c.File] = c.candidate.name()
-	}
 	var dirs []string
 	holdsCopy := make(map[string]bool)
-	for file := range sources {
-		dirs = append(dirs, ancestors(file)...)
-		holdsCopy[filepath.Dir(file)] = true
+	for _, f := range t.files {
+		dirs = append(dirs, ancestors(f.target)...)
+		holdsCopy[filepath.Dir(f.target)] = true
 	}
 	slices.Sort(dirs) // parents precede their children
 	dirs = slices.Compact(dirs)
@@ -80,15 +93,15 @@ func (t *shadowTree) build(changes []*change, main string) error {
 		}
 		defer opened[dir].Close()
 	}
-	for file, source := range sources {
-		if err := t.copy(file, source); err != nil {
+	for _, f := range t.files {
+		if err := t.copy(f.target, f.source); err != nil {
 			return err
 		}
 	}
 	// Create the symbolic links after the files, so that no file is written through one into the
 	// real tree. Open the root to other users last, so that they cannot interfere.
 	for _, dir := range slices.Backward(dirs) {
-		if err := t.linkEntries(dir); err != nil {
+		if err := t.addEntries(dir); err != nil {
 			return err
 		}
 		if err := t.copyDirAttributes(opened[dir], dir, holdsCopy[dir]); err != nil {
@@ -121,7 +134,8 @@ func (t *shadowTree) copyDirAttributes(d *os.File, dir string, holdsCopy bool) e
 	return attrs.applyOr(d, fallback)
 }
 
-func (t *shadowTree) linkEntries(dir string) error {
+// addEntries adds the entries of dir that the tree does not have yet.
+func (t *shadowTree) addEntries(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrPermission) { // an ancestor need not be listable
 		t.partial = true
@@ -133,11 +147,55 @@ func (t *shadowTree) linkEntries(dir string) error {
 			continue
 		}
 		file := filepath.Join(dir, e.Name())
-		if err := os.Symlink(file, t.path(file)); err != nil && !errors.Is(err, fs.ErrExist) {
+		add := t.link
+		if e.Type().IsRegular() && t.isDerived(file) {
+			add = t.copyDerived
+		}
+		if err := add(file); err != nil && !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
 	return nil
+}
+
+func (t *shadowTree) link(file string) error { return os.Symlink(file, t.path(file)) }
+
+// isDerived reports whether file is named FILE.* after a checked file in the same directory.
+func (t *shadowTree) isDerived(file string) bool {
+	return slices.ContainsFunc(t.files, func(f shadowFile) bool {
+		return strings.HasPrefix(file, f.target+".") && filepath.Dir(file) == filepath.Dir(f.target)
+	})
+}
+
+// copyDerived copies a derived file, or links it if this user cannot read it. The copy keeps the
+// modification time, by which a check may decide to rebuild it.
+func (t *shadowTree) copyDerived(file string) error {
+	src, err := openEntry(file)
+	if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
+		return t.link(file)
+	} else if err != nil {
+		return err
+	}
+	defer src.Close()
+	info, err := src.Stat()
+	if err != nil {
+		return err
+	}
+	if !info.Mode().IsRegular() { // it was replaced after the directory was listed
+		return t.link(file)
+	}
+	attrs, err := attributesOf(file, info)
+	if err != nil {
+		return err
+	}
+
+	dst, err := os.OpenFile(t.path(file), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(dst, src)
+	return errors.Join(err, os.Chtimes(dst.Name(), time.Time{}, info.ModTime()),
+		attrs.applyOrRestrict(dst), dst.Close())
 }
 
 // copy makes the copy of file equal to source.

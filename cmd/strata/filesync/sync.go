@@ -19,6 +19,7 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"text/template"
@@ -81,6 +82,7 @@ type Syncer struct {
 	cfg     Config
 	owner   ownership     // from Config.Owner
 	grace   time.Duration // shutdownGrace, except in tests
+	tempDir string        // os.TempDir, except in tests
 	files   []*managedFile
 	values  *config.Reader
 	library template.FuncMap
@@ -109,7 +111,7 @@ func New(c Config) (*Syncer, error) {
 	if c.HookTimeout < 0 || c.HookTimeout > maxHookTimeout {
 		return nil, fmt.Errorf("--hook-timeout %v: want a positive duration of at most 24h", c.HookTimeout)
 	}
-	s := &Syncer{cfg: c, grace: shutdownGrace, owner: ownership{-1, -1},
+	s := &Syncer{cfg: c, grace: shutdownGrace, tempDir: os.TempDir(), owner: ownership{-1, -1},
 		values: config.NewReader(c.Tree, nil), library: newLibrary()}
 	seen := make(map[string]bool)
 	for _, t := range c.Targets {
@@ -187,6 +189,7 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 
 // reconcile runs one pass: it renders the desired content and updates the files to match.
 func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
+	s.removeAbandonedTrees()
 	s.reloaded = false
 	defer s.unlock()
 	desired, err := s.render(ctx)

@@ -42,6 +42,14 @@ func newFixture(t *testing.T) *fixture {
 
 func (l *fixture) file(name string) string { return filepath.Join(l.dir, name) }
 
+// tempDir returns the temporary directory of the Syncers from newSyncer: "tmp" if that exists.
+func (l *fixture) tempDir() string {
+	if _, err := os.Stat(l.file("tmp")); err == nil {
+		return l.file("tmp")
+	}
+	return os.TempDir()
+}
+
 func (l *fixture) put(path, value string) {
 	l.t.Helper()
 	if _, err := data.Put(l.t.Context(), tree{l.Tier}, path, []byte(value)); err != nil {

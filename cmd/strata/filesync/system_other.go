@@ -28,4 +28,6 @@ func runWithOutput(*exec.Cmd, io.Writer) error { return errSystem }
 
 func isMountPointError(error) bool { return false }
 
+func openEntry(string) (*os.File, error) { return nil, errSystem }
+
 func tryLock(string) (*os.File, error) { return nil, errSystem }

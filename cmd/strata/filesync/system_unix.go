@@ -99,6 +99,11 @@ func killGroupOnCancel(c *exec.Cmd) {
 // isMountPointError reports whether a rename failed because its destination is a mount point.
 func isMountPointError(err error) bool { return errors.Is(err, syscall.EBUSY) }
 
+// openEntry opens a file for reading, without following a symbolic link or waiting for a FIFO.
+func openEntry(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+}
+
 // tryLock creates and locks the file at path, or returns errLocked. It does not follow a symbolic
 // link. The holder must remove the file before closing it.
 func tryLock(path string) (*os.File, error) {
