@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
@@ -18,14 +19,18 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 			"cross-origin request rejected: it was sent by a page of another site")
 		return
 	}
-	who, no := h.cfg.Access.authorize(r, role)
-	if no != nil && role != Changes && h.cfg.Access.admitsAnonymous(r) {
-		who, no = caller{name: "anonymous"}, nil
-	}
+	who, no := h.admit(r, role)
 	if (role == Changes || role == Registers) && who.name != "" {
 		var record func()
 		w, r, record = h.auditChange(w, r, who, role)
 		defer record()
+	}
+	switch {
+	case no != nil:
+	case longpoll.Requested(r):
+		no = h.serveLongPoll(role, next, w, withCaller(r, who))
+	default:
+		next(w, withCaller(r, who))
 	}
 	if no != nil {
 		h.auditDenial(r, who.name, no)
@@ -36,9 +41,16 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 			w.Header().Set(localtoken.Header, no.tokenFile)
 		}
 		httpjson.Text(w, no.code, no.text)
-		return
 	}
-	next(w, withCaller(r, who))
+}
+
+// admit is like Access.authorize, but also admits the callers that need no credentials.
+func (h handler) admit(r *http.Request, role Role) (caller, *refusal) {
+	who, no := h.cfg.Access.authorize(r, role)
+	if no != nil && role != Changes && h.cfg.Access.admitsAnonymous(r) {
+		return caller{name: "anonymous"}, nil
+	}
+	return who, no
 }
 
 // crossSite reports whether r is a cross-origin browser request that must be rejected. Plain links

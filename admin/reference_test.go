@@ -186,6 +186,9 @@ func (w *referenceWriter) writeOperation(
 		strings.TrimSpace(op.Summary+". "+op.Description), w.role(endpoint))
 	for _, ref := range parameters {
 		p, required := ref.Value, ""
+		if p.In == openapi3.ParameterInHeader {
+			fmt.Fprintf(w, "- Header `%s`: %s\n", p.Name, p.Description)
+		}
 		if p.In != openapi3.ParameterInQuery {
 			continue
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterquery"
@@ -130,14 +131,18 @@ func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) 
 
 func (s *Server) adminConfig() admin.Config {
 	api := &s.api
+	waiting := make(longpoll.Limit, maxWaiting())
 	c := admin.Config{
 		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
 		Connections: adminConnections(), Public: api.limits.Throttle,
-		Services: &api.services, Configuration: &api.configuration, Tree: &api.znodes,
+
+		Services:      httpapi.LimitWaiting(waiting, &api.services),
+		Configuration: httpapi.LimitWaiting(waiting, &api.configuration),
+
+		Tree: &api.znodes, Sessions: &api.sessions,
 		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,
-		Sessions: &api.sessions,
 		Metrics: []prometheus.Collector{
 			s.dns.metrics, &api.limits, trafficprom.New(api.requests.Recorder, api.requests.Advice),
 			&httpapi.ShardMetrics{Groups: api.shards.LabeledGroups},

@@ -16,11 +16,15 @@ func maxClientsFor(files uint64) int {
 func maxAgentsFor(files uint64) int { return int(min(max(files/16, 1), 10_000)) }
 
 // adminConnections returns the connection limit of the admin listener. It grows with the open file
-// limit, because discovery clients hold long polls there.
+// limit, because clients hold long polls there.
 func adminConnections() int {
 	files, _ := openFiles()
 	return int(min(max(files/64, 256), 1024))
 }
+
+// maxWaiting returns the limit of long polls and event streams. It leaves half of the admin
+// connections for other requests.
+func maxWaiting() int { return adminConnections() / 2 }
 
 // maxConnections returns the limit of ZooKeeper connections, or 0 for none.
 func (s *Server) maxConnections() int {

@@ -217,7 +217,7 @@ func (s *Server) attach(a attachment) error {
 	s.logs.node.Store(entry.Log)
 	s.useTurns(entry.Turns)
 	s.api.queries.Start(entry.Cluster)
-	s.api.configuration.Start(a.tree)
+	s.api.configuration.Start(s.running, a.tree)
 	s.api.znodes.Start(a.tree)
 	s.api.shards.Start(tally.Below(a.tree.Tier()))
 	s.api.limits.Start(a.own)
@@ -231,7 +231,7 @@ func (s *Server) attach(a attachment) error {
 	}
 	err := s.api.services.Start(discoveryhttp.Config{
 		Node: a.own, Options: s.discoveryOptions(), Storage: storage,
-		MaxWaiting: adminConnections() / 2, // leaves half of the connections for other requests
+		MaxWaiting: maxWaiting(),
 	}, users)
 	if err != nil {
 		return err

@@ -23,6 +23,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -48,14 +49,18 @@ type Config struct {
 }
 
 // Handler serves the paths under /v1/config. Its methods may be called concurrently.
+//
+// It serves up to 512 long polls at a time. To end them at a shutdown, cancel the contexts of their
+// requests, for example through http.Server.BaseContext.
 type Handler struct {
-	cfg Config
-	mux *http.ServeMux
+	cfg     Config
+	mux     *http.ServeMux
+	waiting longpoll.Limit
 }
 
 // New returns a Handler that serves the configuration of cfg.Node.
 func New(cfg Config) *Handler {
-	h := &Handler{cfg: cfg, mux: http.NewServeMux()}
+	h := &Handler{cfg: cfg, mux: http.NewServeMux(), waiting: make(longpoll.Limit, longpoll.DefaultLimit)}
 	if cfg.Caller == nil {
 		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
 	}
@@ -130,13 +135,15 @@ func LogOf(path string, list []tiers.Revision) Log {
 type Value struct {
 	Path string `json:"path"`
 	Version
+	// Index is a hash that identifies the version. A long poll passes it back to wait for a change.
+	Index       uint64  `json:"index"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"`
 }
 
 // ValueOf converts a revision and its data to their JSON form.
 func ValueOf(path string, r *tiers.Revision, data []byte) Value {
-	v := Value{Path: path, Version: VersionOf(r)}
+	v := Value{Path: path, Version: VersionOf(r), Index: indexOf(r)}
 	text := string(data)
 	if r.Deleted {
 		return v
@@ -190,7 +197,7 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 	}
-	seen, known, err := expectedVersion(r)
+	cond, err := parseCondition(r)
 	if err != nil {
 		return nil, err
 	}
@@ -200,30 +207,18 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	defer cancel()
 	var stat tiers.Stat
 	message, caller := queryParam(r, "message"), h.cfg.Caller(r)
-	if known {
-		stat, err = config.PutIf(ctx, h.cfg.Node, path, data, seen, message, caller...)
-	} else {
-		stat, err = config.Put(ctx, h.cfg.Node, path, data, message, caller...)
-	}
+	err = cond.write(func(seen *int64) (err error) {
+		if seen != nil {
+			stat, err = config.PutIf(ctx, h.cfg.Node, path, data, *seen, message, caller...)
+		} else {
+			stat, err = config.Put(ctx, h.cfg.Node, path, data, message, caller...)
+		}
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}
 	return Written{Path: path, Version: NumberOf(ctx, h.cfg.Node, path, &stat)}, nil
-}
-
-// expectedVersion parses the optional query parameter "seen". If it is present, a write succeeds
-// only if the value still has that version.
-func expectedVersion(r *http.Request) (version int64, known bool, err error) {
-	text := queryParam(r, "seen")
-	if text == "" {
-		return 0, false, nil
-	}
-	version, err = strconv.ParseInt(text, 10, 64)
-	if err != nil || version < config.Never {
-		err = fmt.Errorf("%w: seen=%s: want a version number, or -1 for none",
-			tiers.ErrBadArguments, text)
-	}
-	return version, true, err
 }
 
 // NumberOf returns the number under which a write appears in the path's version history, given the
@@ -250,17 +245,21 @@ func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	seen, known, err := expectedVersion(r)
+	cond, err := parseCondition(r)
 	if err != nil {
 		return nil, err
 	}
 	message, caller := queryParam(r, "message"), h.cfg.Caller(r)
-	if known {
-		n, err = config.RollbackIf(ctx, h.cfg.Node, path, n, seen, message, caller...)
-	} else {
-		n, err = config.Rollback(ctx, h.cfg.Node, path, n, message, caller...)
-	}
-	return Written{Path: path, Version: n}, err
+	var created int64
+	err = cond.write(func(seen *int64) (err error) {
+		if seen != nil {
+			created, err = config.RollbackIf(ctx, h.cfg.Node, path, n, *seen, message, caller...)
+		} else {
+			created, err = config.Rollback(ctx, h.cfg.Node, path, n, message, caller...)
+		}
+		return err
+	})
+	return Written{Path: path, Version: created}, err
 }
 
 // queryParam returns a URL query parameter. Unlike r.FormValue, it never reads the request body.

@@ -35,12 +35,28 @@ paths:
       - {$ref: "#/components/parameters/path"}
     get:
       summary: Get the current or an earlier version of a value
+      description: >-
+        With the index parameter, the request is a long poll: it returns the current version when
+        the value is changed, deleted or recreated, or when the wait expires. It can skip
+        intermediate versions. The caller's permissions are checked again before the response.
       operationId: getValue
       parameters:
         - name: version
           in: query
           description: The version number. The default is the current version.
           schema: {type: integer, format: int64, minimum: 0}
+        - name: index
+          in: query
+          description: >-
+            The index field of the previous response. The request waits until the index changes.
+            Pass 0 at first and after status 404, which waits only while the path has no version.
+            It cannot be combined with the version parameter.
+          schema: {type: integer, format: int64, minimum: 0}
+        - name: wait
+          in: query
+          description: How long to wait for a change, as a duration with a unit. The maximum is 10m.
+          schema: {type: string, default: 30s}
+          example: 1m
       responses:
         "200":
           description: >-
@@ -52,9 +68,10 @@ paths:
                 allOf:
                   - {$ref: "#/components/schemas/Version"}
                   - type: object
-                    required: [path]
+                    required: [path, index]
                     properties:
                       path: {type: string}
+                      index: {type: integer, format: int64, description: A hash that identifies this version at every server.}
                       value: {type: string, description: The data as text. Omitted if this version is a deletion or is not UTF-8.}
                       value_base64: {type: string, description: The data in Base64 if it is not valid UTF-8.}
         default: {$ref: "#/components/responses/Error"}
@@ -64,6 +81,8 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/message"}
         - {$ref: "#/components/parameters/seen"}
+        - {$ref: "#/components/parameters/ifMatch"}
+        - {$ref: "#/components/parameters/ifNoneMatch"}
       requestBody:
         description: The raw value, up to 64 MiB.
         content: {"*/*": {schema: {type: string, format: binary}}}
@@ -112,6 +131,8 @@ paths:
           schema: {type: integer, format: int64, minimum: 0}
         - {$ref: "#/components/parameters/message"}
         - {$ref: "#/components/parameters/seen"}
+        - {$ref: "#/components/parameters/ifMatch"}
+        - {$ref: "#/components/parameters/ifNoneMatch"}
       responses:
         "200": {$ref: "#/components/responses/Written"}
         default: {$ref: "#/components/responses/Error"}
@@ -236,6 +257,20 @@ components:
         history, pass the znode's ZooKeeper version. If the condition does not hold, nothing is
         written and the status is 409.
       schema: {type: integer, format: int64, minimum: -1}
+    ifMatch:
+      name: If-Match
+      in: header
+      description: >-
+        Makes the write conditional. Pass the ETag of GET /v1/tree/value, which is the number for
+        `seen` in double quotes, or `*` to require that the znode exists. If the condition does not
+        hold, nothing is written and the status is 412.
+      schema: {type: string}
+      example: '"3"'
+    ifNoneMatch:
+      name: If-None-Match
+      in: header
+      description: The opposite of If-Match. Pass `*` to require that the znode does not exist.
+      schema: {type: string}
     name:
       name: name
       in: path
@@ -257,8 +292,9 @@ components:
       description: >-
         The body explains the error. 400: the request is invalid. 403: permission
         was denied. 404: the znode, version or release does not exist. 409: the value was modified
-        concurrently, or its route keeps no version history. 422: a validation rule rejected the
-        value. 503: the cluster is unavailable.
+        concurrently, or its route keeps no version history. 412: If-Match or If-None-Match does not
+        hold. 422: a validation rule rejected the value. 503: the cluster is unavailable, or the
+        server is stopping or has too many long polls.
       content: {text/plain: {schema: {type: string}}}
   schemas:
     Version:

@@ -22,9 +22,14 @@ const (
 	textBlockSize = 16 << 10
 )
 
-// value serves GET /v1/config/value.
+// value serves GET /v1/config/value as a plain read or a long poll.
 func (h *Handler) value(w http.ResponseWriter, r *http.Request) {
-	var err error
+	err := h.waitIfRequested(r)
+	if err != nil {
+		httpjson.Error(w, err)
+		return
+	}
+
 	for range maxValueReads {
 		err = h.sendValue(w, r)
 		replaced := errors.Is(err, tiers.ErrNoRevision) && queryParam(r, "version") == ""
@@ -78,7 +83,9 @@ func (v *storedVersion) jsonBody(ctx context.Context) (httpjson.Body, error) {
 		return httpjson.Body{}, err
 	}
 
-	metadata, err := json.Marshal(Value{Path: v.path, Version: VersionOf(&v.revision)})
+	metadata, err := json.Marshal(Value{
+		Path: v.path, Version: VersionOf(&v.revision), Index: indexOf(&v.revision),
+	})
 	if err != nil {
 		return httpjson.Body{}, fmt.Errorf("encode the metadata of %s: %w", v.path, err)
 	}

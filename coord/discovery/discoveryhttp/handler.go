@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -61,7 +62,7 @@ type Handler struct {
 	mux       *http.ServeMux
 	directory *discovery.Directory
 	registrar *registrar
-	waiting   chan struct{} // semaphore for long polls and event streams
+	waiting   longpoll.Limit
 	bodies    bodyCache
 	indexes   indexCache
 
@@ -79,7 +80,7 @@ func New(cfg Config) (*Handler, error) {
 		cfg.Dir = "/services"
 	}
 	if cfg.MaxWaiting == 0 {
-		cfg.MaxWaiting = 512
+		cfg.MaxWaiting = longpoll.DefaultLimit
 	}
 	switch {
 	case cfg.Node == nil:
@@ -93,7 +94,7 @@ func New(cfg Config) (*Handler, error) {
 	}
 	h := &Handler{
 		node: cfg.Node, caller: cfg.Caller, operator: cfg.Operator,
-		dir: cfg.Dir, mux: http.NewServeMux(), waiting: make(chan struct{}, cfg.MaxWaiting),
+		dir: cfg.Dir, mux: http.NewServeMux(), waiting: make(longpoll.Limit, cfg.MaxWaiting),
 		directory: discovery.NewDirectory(cfg.Node, cfg.Dir, maxServices, cfg.Options...),
 		registrar: newRegistrar(cfg.Node, cfg.Dir, cfg.Storage),
 	}
@@ -229,7 +230,7 @@ func (h *Handler) instance(w http.ResponseWriter, r *http.Request) {
 // fail sends err as the response.
 func fail(w http.ResponseWriter, err error) {
 	if errors.Is(err, tiers.ErrClosed) {
-		err = errStopping
+		err = longpoll.ErrStopping
 	}
 	httpjson.Error(w, err, lostRaces...)
 }
@@ -244,8 +245,6 @@ var lostRaces = []httpjson.Mapping{
 	{Err: tiers.ErrNoNode, Status: http.StatusServiceUnavailable},
 	{Err: tiers.ErrBadVersion, Status: http.StatusServiceUnavailable},
 }
-
-var errStopping = errors.New("this server is stopping: retry at another member or agent")
 
 // refuse returns an error that is sent with the given status.
 func refuse(status int, text string) error { return httpjson.WithStatus(status, errors.New(text)) }

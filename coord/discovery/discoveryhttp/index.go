@@ -8,17 +8,13 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 )
 
-const (
-	// indexMask limits a service's content hash, its index, to the 53 bits that a JavaScript number
-	// represents exactly.
-	indexMask = 1<<53 - 1
-	// replacedWindow is how long after a change a client that presents the service's previous
-	// content hash is assumed to be behind. After that, the client may have received the hash from
-	// a member with a different view.
-	replacedWindow = 2 * time.Second
-)
+// replacedWindow is how long after a change a client that presents the service's previous content
+// hash is assumed to be behind. After that, the client may have received the hash from a member
+// with a different view.
+const replacedWindow = 2 * time.Second
 
 // indexOf returns a service's index: a hash of its instances that long polls use to detect changes.
 // Members and agents with the same view of a service compute the same index, so a long poll can
@@ -31,7 +27,7 @@ func indexOf(s *discovery.Set) uint64 {
 	for i := range s.All() {
 		index += hashInstance(i)
 	}
-	return index & indexMask
+	return index & longpoll.IndexMask
 }
 
 // updateIndex returns a service's content hash after change c, computed incrementally from the
@@ -46,7 +42,7 @@ func updateIndex(index uint64, previous *discovery.Set, c *discovery.Change) uin
 	for _, i := range c.Removed {
 		index -= hashInstance(i)
 	}
-	return index & indexMask
+	return index & longpoll.IndexMask
 }
 
 // hashInstance hashes the fields of an instance that are equal on all members and agents. It omits

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
@@ -187,7 +188,7 @@ func (h *Handler) put(w http.ResponseWriter, r *http.Request) {
 
 func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code int, err error) {
 	if !g.begin() {
-		return 0, errStopping
+		return 0, longpoll.ErrStopping
 	}
 	defer g.work.Done()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -387,7 +388,7 @@ func (h *Handler) awaitVisible(
 
 func (g *registrar) delete(ctx context.Context, at instanceKey) error {
 	if !g.begin() {
-		return errStopping
+		return longpoll.ErrStopping
 	}
 	defer g.work.Done()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

@@ -4,66 +4,31 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/api/longpoll"
 )
 
-const (
-	// defaultWait and maxWait are the default and maximum durations of a long poll.
-	defaultWait = 30 * time.Second
-	maxWait     = 10 * time.Minute
-	// catchUpTime is how long a long poll waits for this process to catch up if the client presents
-	// a content hash (index) that this process has not seen. It also limits the request rate of a
-	// client that alternates between members with different views of the service, for example
-	// during a partition.
-	catchUpTime = 500 * time.Millisecond
-	// keepAliveInterval is how often an idle event stream sends a keep-alive comment.
-	keepAliveInterval = 15 * time.Second
-)
+// keepAliveInterval is how often an idle event stream sends a keep-alive comment.
+const keepAliveInterval = 15 * time.Second
 
 // waitOptions describes whether a GET request for a service is a plain read, a long poll or a
 // stream.
 type waitOptions struct {
+	longpoll.Options
 	stream bool
-	index  uint64        // a long poll waits until the service's index differs from this one
-	wait   time.Duration // the long poll's timeout, or 0 to respond immediately
 }
 
 func parseWaitOptions(r *http.Request) (waitOptions, error) {
-	q := r.URL.Query()
-	index, wait := q.Get("index"), q.Get("wait")
-	switch {
-	case r.Method == http.MethodHead:
-		return waitOptions{}, nil
-	case strings.Contains(r.Header.Get("Accept"), "text/event-stream"):
+	if r.Method != http.MethodHead && strings.Contains(r.Header.Get("Accept"), "text/event-stream") {
 		return waitOptions{stream: true}, nil
 	}
-	if index == "" {
-		if wait != "" {
-			return waitOptions{}, refuse(http.StatusBadRequest,
-				"the wait parameter requires index=N, the index from the previous response")
-		}
-		return waitOptions{}, nil
-	}
-	x := waitOptions{wait: defaultWait}
-	var err error
-	if x.index, err = strconv.ParseUint(index, 10, 64); err != nil {
-		return x, refuse(http.StatusBadRequest, fmt.Sprintf(
-			"index=%q: want the index from the previous response", index))
-	}
-	if wait == "" {
-		return x, nil
-	}
-	if x.wait, err = confparse.ParseDuration(wait); err != nil || x.wait <= 0 || x.wait > maxWait {
-		return x, refuse(http.StatusBadRequest, fmt.Sprintf("wait=%q: want a duration with its unit, like 30s, and at most 10m", wait))
-	}
-	return x, nil
+	poll, err := longpoll.Parse(r)
+	return waitOptions{Options: poll}, err
 }
 
 // service serves GET /v1/services/{service} as a plain read, a long poll or an event stream.
@@ -77,15 +42,12 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
-	if x.stream || x.wait > 0 {
-		select {
-		case h.waiting <- struct{}{}:
-			defer func() { <-h.waiting }()
-		default:
-			fail(w, fmt.Errorf("this server has reached its limit of %d long polls and streams: use another member, or run an agent on each host",
-				cap(h.waiting)))
+	if x.stream || x.Wait > 0 {
+		if err := h.waiting.Acquire(); err != nil {
+			fail(w, err)
 			return
 		}
+		defer h.waiting.Release()
 	}
 	watcher, release := h.useWatcher(w, r, at.service)
 	if watcher == nil {
@@ -100,7 +62,7 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	set := watcher.Set()
-	if x.wait > 0 {
+	if x.Wait > 0 {
 		set = h.poll(ctx, at.service, watcher, x)
 	}
 	send(w, "application/json", h.bodies.get(bodyKey{service: at.service}, set,
@@ -112,22 +74,22 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 func (h *Handler) poll(
 	ctx context.Context, service string, watcher *discovery.Watcher, x waitOptions,
 ) *discovery.Set {
-	ctx, cancel := context.WithTimeout(ctx, x.wait)
+	ctx, cancel := context.WithTimeout(ctx, x.Wait)
 	defer cancel()
 	await := func(ctx context.Context, same bool) {
 		for change := range watcher.Changes(ctx) {
-			if (h.indexes.lookup(service, change.Set).index == x.index) == same {
+			if (h.indexes.lookup(service, change.Set).index == x.Index) == same {
 				return
 			}
 		}
 	}
 	switch current := h.indexes.lookup(service, watcher.Set()); {
-	case x.index == 0, current.justReplaced(x.index):
+	case x.Index == 0, current.justReplaced(x.Index):
 		return watcher.Set()
-	case x.index != current.index:
+	case x.Index != current.index:
 		// The client's content hash is unknown here. It may come from a member that is ahead of
 		// this one or disagrees with it.
-		catchUp, cancel := context.WithTimeout(ctx, catchUpTime)
+		catchUp, cancel := context.WithTimeout(ctx, longpoll.CatchUpTime)
 		defer cancel()
 		await(catchUp, true)
 	}

@@ -33,7 +33,7 @@ func forEachDownloadRoute(t *testing.T, test func(*testing.T, *download)) {
 				x := largetest.New(t)
 				tree, config, mux := new(Tree), new(Config), http.NewServeMux()
 				tree.Start(x)
-				config.Start(x)
+				config.Start(t.Context(), x)
 				mux.Handle("/v1/tree/", tree)
 				mux.Handle("/v1/config/", config)
 				d := &download{x, mux, "/v1/" + api + "/value?path=" + largetest.Path, largetest.Random(3 << 20)}

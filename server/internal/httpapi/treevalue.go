@@ -19,8 +19,8 @@ import (
 const maxValueReads = 10
 
 // sendValue serves GET /v1/tree/value?path=PATH: the complete raw value. The ETag is the version
-// that PUT /v1/config/value expects in its "seen" parameter. If sendValue returns an error, it has
-// sent nothing.
+// that PUT /v1/config/value expects in If-Match or its "seen" parameter. If sendValue returns an
+// error, it has sent nothing.
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {

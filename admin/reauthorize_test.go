@@ -1,0 +1,62 @@
+package admin_test
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestLongPollIsAuthorizedAgainBeforeItsResponse(t *testing.T) {
+	const token, secret = "token-of-16-letters", "hunter2"
+	const value, service = "/v1/config/value?index=1", "/v1/services/api?index=1"
+	for _, c := range []struct {
+		name, target string
+		after        admin.User
+		want         int
+	}{
+		{"unchanged", value, admin.User{Role: admin.Changes, Token: token}, 200},
+		{"token replaced", value, admin.User{Role: admin.Changes, Token: "another"}, 401},
+		{"role too low", value, admin.User{Role: admin.Reads, Token: token}, 403},
+		{"identity lost", value, admin.User{Role: admin.BacksUp, Token: token}, 403},
+		{"service", service, admin.User{Role: admin.Changes, Token: "another"}, 401},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			user := admin.User{Name: "ann", Role: admin.Changes, Token: token}
+			poll := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				user = c.after
+				httpjson.Stream(w, r, httpjson.Body{
+					Size: int64(len(secret)), Header: http.Header{"Etag": {secret}},
+					Write: func(w io.Writer) error { _, err := io.WriteString(w, secret); return err },
+				})
+			})
+			s := serve(t, admin.Config{Status: leaderStatus, Configuration: poll, Services: poll,
+				Access: &admin.Access{
+					Users: func() []admin.User { return []admin.User{user} },
+					Identities: func(u admin.User) []tiers.Identity {
+						return []tiers.Identity{{Scheme: "x509", ID: u.Role.String()}}
+					},
+				}})
+
+			r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, s.URL+c.target, nil)
+			r.Header.Set("Authorization", "Bearer "+token)
+			response, err := s.Client().Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer response.Body.Close()
+			body, err := io.ReadAll(response.Body)
+			if err != nil || response.StatusCode != c.want {
+				t.Errorf("response = %d %s, %v, want status %d", response.StatusCode, body, err, c.want)
+			}
+			sent := string(body) + response.Header.Get("ETag")
+			if strings.Contains(sent, secret) != (c.want == http.StatusOK) {
+				t.Errorf("body and ETag = %q, want the data only with status 200", sent)
+			}
+		})
+	}
+}

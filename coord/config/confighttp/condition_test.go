@@ -1,0 +1,120 @@
+package confighttp_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+const valuePath = "/config/x"
+
+// fixture is a Handler over an in-memory tree.
+type fixture struct {
+	t       *testing.T
+	tree    *memtier.Tier
+	handler *confighttp.Handler
+}
+
+func newFixture(t *testing.T) *fixture {
+	tree := memtier.New(memtier.Options{Histories: 10})
+	t.Cleanup(tree.Close)
+	return &fixture{t, tree, confighttp.New(confighttp.Config{Node: node{tree}})}
+}
+
+// send makes a request for valuePath. The target has the form "ROUTE?QUERY".
+func (f *fixture) send(method, target, header string) *httptest.ResponseRecorder {
+	r := httptest.NewRequestWithContext(f.t.Context(), method,
+		"/v1/config/"+target+"&path="+valuePath, strings.NewReader("data"))
+	if name, value, found := strings.Cut(header, ":"); found {
+		r.Header.Set(name, value)
+	}
+	w := httptest.NewRecorder()
+	f.handler.ServeHTTP(w, r)
+	return w
+}
+
+// change applies the steps "put" and "delete" to valuePath.
+func (f *fixture) change(steps string) {
+	for step := range strings.FieldsSeq(steps) {
+		if step == "put" {
+			f.send(http.MethodPut, "value?", "")
+			continue
+		}
+		tiers.Do(f.t.Context(), f.tree, tiers.Txn{Ops: []tiers.Op{
+			{Kind: tiers.OpDelete, Path: valuePath, Version: tiers.AnyVersion},
+		}})
+	}
+}
+
+func TestConditionalHeadersGuardWrites(t *testing.T) {
+	for _, c := range []struct {
+		history, target, header string
+		want                    int
+	}{
+		{"put put", "value?", `If-Match: "1"`, 200},
+		{"put put", "value?", `If-Match: "0"`, 412},
+		{"put put", "value?", `If-Match: "x", "1"`, 200},
+		{"put put", "value?", `If-Match: W/"1"`, 412},
+		{"put put", "value?", `If-Match: 1"`, 400},
+		{"put put", "value?", `If-Match: "1`, 400},
+		{"put put", "value?", `If-Match:`, 400},
+		{"put put", "value?", `If-Match: *`, 200},
+		{"", "value?", `If-Match: *`, 412},
+		{"", "value?", `If-Match: "-1"`, 412},
+		{"put delete", "value?", `If-Match: *`, 412},
+		{"put delete", "value?", `If-Match: "1"`, 412},
+		{"put delete put", "value?", `If-Match: "0"`, 412},
+		{"put delete put", "value?", `If-Match: "2"`, 200},
+		{"put put", "value?seen=1", `If-Match: "1"`, 200},
+		{"put put", "value?seen=1", `If-Match: "0"`, 412},
+		{"put put", "value?seen=-1", `If-Match: "1"`, 409},
+		{"put put", "rollback?version=0", `If-Match: "0"`, 412},
+		{"put put", "rollback?version=0", `If-Match: "1"`, 200},
+		{"", "value?", `If-None-Match: *`, 200},
+		{"put delete", "value?seen=-1", `If-None-Match: *`, 200},
+		{"put delete", "value?seen=0", `If-None-Match: *`, 409},
+		{"put", "value?", `If-None-Match: *`, 412},
+		{"put", "value?", `If-None-Match: "0"`, 412},
+		{"put", "value?", `If-None-Match: W/"0"`, 412},
+	} {
+		t.Run(c.history+"/"+c.target+c.header, func(t *testing.T) {
+			f := newFixture(t)
+			f.change(c.history)
+			before := f.tree.Zxid()
+			if w := f.send(http.MethodPut, c.target, c.header); w.Code != c.want {
+				t.Errorf("PUT = %d %s, want %d", w.Code, w.Body, c.want)
+			}
+			if written := f.tree.Zxid() != before; written != (c.want == http.StatusOK) {
+				t.Errorf("written = %v, want a write only with status 200", written)
+			}
+		})
+	}
+}
+
+func TestIfMatchIsAtomicWithConcurrentWrites(t *testing.T) {
+	const writers = 8
+	for header, want := range map[string]int32{`If-Match: "0"`: 1, `If-Match: *`: writers} {
+		f := newFixture(t)
+		f.change("put")
+		var all sync.WaitGroup
+		var succeeded atomic.Int32
+		for range writers {
+			all.Go(func() {
+				if f.send(http.MethodPut, "value?", header).Code == http.StatusOK {
+					succeeded.Add(1)
+				}
+			})
+		}
+		all.Wait()
+		if got := succeeded.Load(); got != want {
+			t.Errorf("%s: %d writes succeeded, want %d", header, got, want)
+		}
+	}
+}
