@@ -69,6 +69,7 @@ func (h handler) paths(metrics http.Handler) []path {
 		open("GET /readyz", h.readyz),
 		open("GET /metrics", metrics.ServeHTTP),
 
+		operators("POST /page/diff", always(BacksUp), previewEdit),
 		operators("GET /v1/access", always(Reads), h.access),
 		operators("GET /v1/security", always(Reads), h.security),
 		operators("GET /v1/disk", always(Reads), h.disk),

@@ -41,6 +41,7 @@ var endpoints = [][2]string{
 	{"Console, probes and metrics"},
 	{"GET /", "Serves the console to browsers. Other clients need the 'read' role and receive a list of endpoints."},
 	{"GET /page/{file}", "Serves the console's scripts and style sheets."},
+	{"POST /page/diff", "Compares two texts for the console's preview of an edit. It is not for other clients."},
 	{"GET /healthz", "Returns 200 while the process is running, or 503 if an application has closed the embedded node."},
 	{"GET /readyz", "Returns 200 if the process serves clients, or 503 with the reason. 'for=discovery' requires only service discovery, 'for=reads' also accepts cached reads, and 'for=quorum' additionally requires a connection to a quorum."},
 	{"GET /metrics", "Returns the [Prometheus metrics](metrics.md)."},

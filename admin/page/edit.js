@@ -3,7 +3,7 @@ import {ask, patient, query, whole} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {link, page} from "./page.js";
 import {button, diff, h, nothing} from "./parts.js";
-import {bytes, difference} from "./text.js";
+import {bytes} from "./text.js";
 
 // What is being written: path, message, the version that was seen, and either text or file. was is
 // the former text. lineEnd is that of its lines. below is set for a new value.
@@ -60,16 +60,27 @@ export function create(below) {
   document.getElementById("draft-path")?.focus();
 }
 
+// compare shows the server's diff of two texts.
+async function compare(from, to) {
+  const old = new Blob([from]),
+    body = new Blob([old, to]);
+  if (body.size > mostCompared) return nothing("The value is too large to compare.");
+  let text = await ask(query("/page/diff", {split: old.size}), {method: "POST", body, ...patient()});
+  if (from && to && from.endsWith("\n") !== to.endsWith("\n"))
+    text += `@ ${to.endsWith("\n") ? "added" : "removed"} newline at end of value`;
+  return diff(text);
+}
+
 // change tells what the draft does to the value.
 async function change() {
   const {path, below, file, size, text, was} = draft;
-  if (!file) return diff(difference(was, text));
+  if (!file) return compare(was, text);
   const sizes = `${file.name}, ${bytes(file.size)}` + (below ? "" : `, replaces ${bytes(size)}.`);
   let lines;
   if (file.size + size <= mostCompared) {
     const old = below || !size ? "" : await textOf((await whole(path)).blob),
       fresh = await textOf(file);
-    if (old !== undefined && fresh !== undefined) lines = diff(difference(old, fresh));
+    if (old !== undefined && fresh !== undefined) lines = await compare(old, fresh);
   }
   return [h("p", {}, sizes), lines];
 }

@@ -36,7 +36,7 @@ func TestUntrustedLoopbackServesOnlyHealthAndMetricsAnonymously(t *testing.T) {
 			if !ok {
 				method, path = http.MethodGet, p.Pattern
 			}
-			if strings.HasPrefix(path, "/page/") { // the console's static files
+			if path == "/page/{file}" { // the console's static files
 				continue
 			}
 			path = strings.NewReplacer("{$}", "", "{", "", "}", "").Replace(path)
