@@ -331,7 +331,7 @@ func TestCheckFindsIncludeInDirectoryThatCannotBeListed(t *testing.T) {
 	l.expectFile("etc/a", "new")
 }
 
-func TestSingleFileIsCheckedEvenIfTreeCannotBeBuilt(t *testing.T) {
+func TestOnlySingleFileIsCheckedIfTreeCannotBeBuilt(t *testing.T) {
 	l := newSharedFixture(t)
 	l.setAccess("etc", service, service, 0o755)
 	l.must(os.MkdirAll(l.file("etc/.a.strata-check/leftover"), 0o700)) // only root can remove it
@@ -342,6 +342,10 @@ func TestSingleFileIsCheckedEvenIfTreeCannotBeBuilt(t *testing.T) {
 	l.put("/config/a", "typo")
 	l.expectError(asUser(service, pass), "check failed")
 	l.expectFile("etc/a", "new")
+
+	pass = l.newSyncer(filesync.Config{Check: "true",
+		Targets: append(oneTarget("/config/a", l.file("etc/a")), oneTarget("/config/a", l.file("etc/b"))...)})
+	l.expectError(asUser(service, pass), "prepare files for the check")
 }
 
 func TestTreeForCheckIsRemovedByProcessThatCanOnlyChangeOwners(t *testing.T) {
