@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
 )
 
 func TestLongPollEndsOnChangeOrTimeout(t *testing.T) {
@@ -94,6 +95,18 @@ func TestLongPollWithoutQuorumDelaysUnknownIndex(t *testing.T) {
 			if took := time.Since(began); w.Code != http.StatusOK || took != want {
 				t.Errorf("poll with index %d = %d after %v, want 200 after %v", index, w.Code, took, want)
 			}
+		}
+	})
+}
+
+func TestLongPollFailsImmediatelyIfValueCannotBeRead(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.tree.SetUnavailable(tiers.ErrUnavailable)
+		began := time.Now()
+		w := f.send(http.MethodGet, "value?index=0", "")
+		if took := time.Since(began); w.Code != http.StatusServiceUnavailable || took > 0 {
+			t.Errorf("poll = %d after %v, want 503 immediately", w.Code, took)
 		}
 	})
 }
