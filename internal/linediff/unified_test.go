@@ -134,7 +134,7 @@ func generate(size int, line func(int) string) (lines []string) {
 
 // At full size, two documents have the 4 MiB up to which config.Diff compares lines.
 func TestDiffOfLargeDocumentsAppliesAndShowsOnlyEdits(t *testing.T) {
-	size := longtest.PickQuick(64<<10, 2<<20)
+	const quickSize, fullSize = 64 << 10, 2 << 20
 	var random *rand.Rand
 	for name, line := range map[string]func(int) string{
 		"unique lines": func(i int) string { return fmt.Sprint("key", i) },
@@ -143,6 +143,10 @@ func TestDiffOfLargeDocumentsAppliesAndShowsOnlyEdits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			random = rand.New(rand.NewPCG(3, 4))
+			size := longtest.Pick(quickSize, fullSize)
+			if name == "unique lines" {
+				size = longtest.PickQuick(quickSize, fullSize)
+			}
 			lines := generate(size, line)
 			from := strings.Join(lines, "")
 			for _, changes := range []int{10, 500, len(lines) / 5} {
