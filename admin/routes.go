@@ -34,6 +34,9 @@ type MovePlan struct {
 	// strong tier's guarantees. Gaps explains why that list may be incomplete.
 	Clients []AffectedClient `json:"clients"`
 	Gaps    []string         `json:"gaps"`
+	// DisabledRules lists the prefixes of the validation rules that stop applying to the moved
+	// paths, because the eventual tier enforces none. The rules still apply to their other paths.
+	DisabledRules []string `json:"disabled_rules,omitempty"`
 }
 
 // AffectedClient describes a client that may break if its paths move to the eventual tier. It

@@ -27,6 +27,9 @@ type MovePlan struct {
 	// Gaps gives the reasons why Clients may be incomplete, such as members that keep no traffic
 	// statistics.
 	Gaps []string `json:"gaps"`
+	// DisabledRules lists the prefixes of the validation rules that stop applying to the moved
+	// paths, because the eventual tier enforces none. The rules still apply to their other paths.
+	DisabledRules []string `json:"disabled_rules,omitempty"`
 }
 
 // AffectedClient describes a client that may break if its paths move to the eventual tier. It
@@ -51,7 +54,7 @@ func publicMovePlan(p *routing.MovePlan) *MovePlan {
 	}
 	return &MovePlan{
 		Znodes: p.Znodes, Ephemerals: p.Ephemerals, Sessions: p.Sessions, Bytes: p.Bytes,
-		Discarded: p.Discarded, Obstacles: p.Obstacles, Gaps: p.Gaps,
+		Discarded: p.Discarded, Obstacles: p.Obstacles, Gaps: p.Gaps, DisabledRules: p.DisabledRules,
 		Clients: convertAll(p.Clients,
 			func(u strongops.Use) AffectedClient { return AffectedClient(u) }),
 	}

@@ -52,6 +52,7 @@ func (v *memberBackend) changeRoutes(
 			Znodes: m.Znodes, Ephemerals: m.Ephemerals, Sessions: m.Sessions, Bytes: m.Bytes,
 			Discarded: m.Discarded, Obstacles: append([]string{}, m.Obstacles...),
 			Clients: []admin.AffectedClient{}, Gaps: append([]string{}, m.Gaps...),
+			DisabledRules: m.DisabledRules,
 		}
 		for _, c := range m.Clients {
 			a.Move.Clients = append(a.Move.Clients, admin.AffectedClient(c))

@@ -71,3 +71,11 @@ func TestRoutesCommandPreviewsAndAppliesChanges(t *testing.T) {
 		t.Errorf("remove: exit %d, %s %s, want no route for /jobs", code, out, errs)
 	}
 }
+
+func TestMovePlanNamesDisabledRules(t *testing.T) {
+	startTarget(t)
+	expectCommand(t, "config rule set --format json /jobs/a", 0, "")
+	expectCommand(t, "config rule set --format json /other", 0, "")
+	expectCommand(t, "routes set /jobs=eventual --dry-run -o json", 0, `"disabled_rules"`)
+	expectCommand(t, "routes set /jobs=eventual --move --yes", 0, "moved paths:\n  - /jobs/a\n")
+}

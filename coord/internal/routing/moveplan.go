@@ -40,6 +40,8 @@ type MovePlan struct {
 	Obstacles  []string        `json:"obstacles"`
 	Clients    []strongops.Use `json:"clients"`
 	Gaps       []string        `json:"gaps"`
+
+	DisabledRules []string `json:"disabled_rules,omitempty"`
 }
 
 func (p *MovePlan) addObstacle(format string, args ...any) {
@@ -94,6 +96,7 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	}
 	plan := result.Move
 	r.collect(m, plan)
+	plan.DisabledRules = m.disabledRules(r.rulePrefixes())
 	if level := r.raft.Level(); level < m.level() {
 		plan.addObstacle("the cluster is at feature level %d, so members may be too old to move znodes: upgrade all members, then run \"strata upgrade\"", level)
 		return result, nil
@@ -118,6 +121,37 @@ func (r *Rerouter) planMove(ctx context.Context, m *Move) (*ChangeResult, error)
 	}
 	plan.mergeClients()
 	return result, nil
+}
+
+// rulePrefixes returns the prefixes that have a validation rule in the local replicated tree.
+func (r *Rerouter) rulePrefixes() (prefixes []string) {
+	// The read fails if no rule has ever been set.
+	v, _ := r.raft.ReadLocal(tiers.Query{
+		Path: tiers.RulesPath, Want: tiers.WantChildren, Caller: []tiers.Identity{{Scheme: "super"}},
+	})
+	for _, name := range v.Children {
+		if prefix, ok := tiers.RulePrefix(tiers.RulesPath + "/" + name); ok {
+			prefixes = append(prefixes, prefix)
+		}
+	}
+	return prefixes
+}
+
+// disabledRules takes the prefixes of validation rules, and returns those that cover a path that m
+// moves to the eventual tier, sorted.
+func (m *Move) disabledRules(rules []string) (disabled []string) {
+	if m.Back {
+		return nil
+	}
+	moving := m.prefixes()
+	for _, rule := range rules {
+		covered := func(prefix string) bool { return tiers.AtOrBelow(prefix, rule) }
+		if m.has(rule) || slices.ContainsFunc(moving, covered) {
+			disabled = append(disabled, rule)
+		}
+	}
+	slices.Sort(disabled)
+	return disabled
 }
 
 // znodeSize returns the size that a znode contributes to MovePlan.Bytes.

@@ -89,3 +89,19 @@ func TestMovePlanSumsClientTrafficAndReportsIncompleteStatistics(t *testing.T) {
 		t.Errorf("gaps = %q, want %q", p.Gaps, want)
 	}
 }
+
+func TestMoveNamesTheRulesThatItDisables(t *testing.T) {
+	rules := []string{"/b", "/ab", "/a/locks/x", "/a/b", "/a", "/"}
+	for _, c := range []struct{ from, to, want string }{
+		{"/=strong", "/=strong /a=eventual", "/ /a /a/b /a/locks/x"},
+		{"/=strong", "/=strong /a=eventual /a/locks=strong", "/ /a /a/b"},
+		{"/=strong", "/=strong /ab/c=eventual", "/ /ab"},
+		{"/=strong /a/b=eventual", "/=strong /a=eventual", "/ /a /a/locks/x"},
+		{"/=strong /a=eventual", "/=strong", ""},
+	} {
+		got := newMove(routesOf(c.from), routesOf(c.to)).disabledRules(rules)
+		if strings.Join(got, " ") != c.want {
+			t.Errorf("%s to %s: disabled rules = %v, want %q", c.from, c.to, got, c.want)
+		}
+	}
+}

@@ -52,6 +52,10 @@ func printMove(w io.Writer, effects []admin.RouteEffect, m *admin.MovePlan) erro
 	if m.Discarded > 0 {
 		fmt.Fprintf(&b, "deletes %d znodes that are hidden in the new tier\n", m.Discarded)
 	}
+	if len(m.DisabledRules) > 0 {
+		fmt.Fprintf(&b, "\nThe eventual tier enforces no validation rules, so these stop applying to the moved paths:\n  - %s\n",
+			strings.Join(m.DisabledRules, "\n  - "))
+	}
 	if len(m.Obstacles) > 0 {
 		fmt.Fprintf(&b, "\nThe move is not possible:\n  - %s\n",
 			strings.Join(m.Obstacles, "\n  - "))
