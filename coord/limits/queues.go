@@ -50,7 +50,7 @@ type queuedTxn struct {
 // Waited flags determine whether it is queued, rejected or sent anyway.
 func (l *writeQueues) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	defer l.unlock()
 	if txn.Waited {
 		l.flush(txn.Session) // flush earlier transactions first to preserve their order
 		return l.program.Tier.Submit(ctx, txn)
@@ -73,7 +73,6 @@ func (l *writeQueues) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 	}
 	l.of[txn.Session] = x
 	if x.timer == nil {
-		l.any.Store(true)
 		x.timer = time.AfterFunc(min(x.blockedBy.After, tiers.MaxThrottleDelay),
 			func() { l.advance(txn.Session, x) })
 	}
@@ -86,7 +85,7 @@ func (l *writeQueues) submit(ctx context.Context, txn tiers.Txn) *tiers.Pending 
 // advance sends the queued transactions of a session that the limits now allow.
 func (l *writeQueues) advance(id tiers.SessionID, x *writeQueue) {
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	defer l.unlock()
 	for l.of[id] == x {
 		s, now := x.steps[0], time.Now()
 		ticket, no := l.program.admit(s.txn.Caller, id, &s.asked)
@@ -101,6 +100,13 @@ func (l *writeQueues) advance(id tiers.SessionID, x *writeQueue) {
 	}
 }
 
+// unlock updates any and releases mu. Until then, the last transaction of a queue may still be in
+// validation, and later requests must not bypass it.
+func (l *writeQueues) unlock() {
+	l.any.Store(len(l.of) > 0)
+	l.mu.Unlock()
+}
+
 // pop removes and returns the first transaction of a queue. The caller must hold mu.
 func (l *writeQueues) pop(id tiers.SessionID, x *writeQueue) *queuedTxn {
 	s := x.steps[0]
@@ -108,7 +114,6 @@ func (l *writeQueues) pop(id tiers.SessionID, x *writeQueue) *queuedTxn {
 	if x.steps = x.steps[1:]; len(x.steps) == 0 {
 		x.timer.Stop()
 		delete(l.of, id)
-		l.any.Store(len(l.of) > 0)
 	}
 	return s
 }
@@ -128,7 +133,7 @@ func (p *limitedTier) Throttles() bool { return p.gate.Any() || p.queues.any.Loa
 // ignoring the limits.
 func (p *limitedTier) LetGo(id tiers.SessionID) {
 	p.queues.mu.Lock()
-	defer p.queues.mu.Unlock()
+	defer p.queues.unlock()
 	p.queues.flush(id)
 }
 
@@ -137,7 +142,7 @@ func (p *limitedTier) LetGo(id tiers.SessionID) {
 func (p *limitedTier) Drop(id tiers.SessionID) {
 	l := &p.queues
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	defer l.unlock()
 	for at, x := range l.of {
 		for id == 0 || id == at {
 			s := l.pop(at, x)

@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -100,6 +101,42 @@ func TestWriteQueuesThrottleInOrder(t *testing.T) {
 		start = time.Now()
 		if inOrder(create(4)); since() != 15*time.Second {
 			t.Errorf("4 writes took %v, want 15s", since())
+		}
+	})
+}
+
+// hookedTier calls a function in place of a validation.
+type hookedTier struct {
+	tiers.Tier
+	validate func()
+}
+
+func (h *hookedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	h.validate()
+	return h.Tier.Submit(ctx, txn)
+}
+
+func TestQueueCannotBeBypassedWhileItsLastWriteIsValidated(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		tree, g := memtier.New(memtier.Options{}), new(Gate)
+		defer tree.Close()
+		if err := g.Set([]Limit{{Client: "10.0.0.7", Op: "create", Rate: 1}}); err != nil {
+			t.Fatal(err)
+		}
+		hooked := &hookedTier{Tier: tree}
+		p := Over(hooked, g, netip.MustParseAddr("10.0.0.7"), "").(*limitedTier)
+		var mayBypass bool
+		hooked.validate = func() { mayBypass = !p.queues.any.Load() }
+		var last *tiers.Pending
+		for i := range 3 {
+			last = p.Submit(t.Context(), tiers.Txn{Ops: []tiers.Op{{
+				Kind: tiers.OpCreate, Path: fmt.Sprint("/", i), ACL: tiers.OpenACL}}})
+		}
+		if _, err := last.Wait(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if mayBypass {
+			t.Error("a later request could bypass the last queued write during its validation")
 		}
 	})
 }
