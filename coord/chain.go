@@ -32,6 +32,7 @@ func (m *member) assembleChain() {
 	m.inheritance = newACLInheritance(m.strong, m.dir)
 	validating.inheritance = m.inheritance
 	m.tier, m.validating = validating, validating
+	cfg.turns.SetValidates(validating.validates)
 	m.audit = audit.New(m.log, cfg.AuditWrites)
 	m.tierForApp = &auditingTier{validating, m.audit, audit.Origin{DefaultTag: cfg.Tag}}
 	m.tierForAgent = func(from net.Addr, who *remote.Agent) tiers.Tier {

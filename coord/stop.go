@@ -229,6 +229,9 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 	if m.sessions != nil {
 		step("the session table to close", quiet(m.sessions.Stop))
 	}
+	if m.validating != nil {
+		m.cfg.turns.SetValidates(nil) // a node with Role Auto outlives its member
+	}
 	if m.peers != nil {
 		step("session handovers", m.peers.Close)
 	}

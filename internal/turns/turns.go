@@ -15,6 +15,7 @@ package turns
 import (
 	"context"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -26,6 +27,8 @@ type Node struct {
 	// MemoryLimit is the member's memory limit in bytes, or 0. The server for agents reads it when it
 	// starts, to limit the unsent responses to subtree reads.
 	MemoryLimit int64
+
+	validates atomic.Pointer[func(*tiers.Op) bool] // see SetValidates
 }
 
 // NewNode returns pools that each have a slot for every other processor, and at least one.
