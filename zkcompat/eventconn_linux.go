@@ -27,7 +27,8 @@ type eventConn struct {
 	late   atomic.Bool // the handshake or the wait for the client's close timed out
 	hungUp atomic.Bool // the client has closed its side; unread input may remain
 
-	stage stage
+	stage    stage
+	onWorker bool // the reader is a worker, which may block
 	// in holds unprocessed input: requests that had to wait, or an incomplete request.
 	in        []byte
 	postponed func() error // the blocking remainder of a request, for a worker to run
@@ -133,14 +134,17 @@ func (e *eventConn) runBlocking() {
 		e.end()
 		return
 	}
-	if e.closeErr == nil {
+	// A postponed request runs even if the connection is closing, because it holds resources.
+	if e.closeErr == nil && e.postponed == nil {
 		e.closeErr = c.closeReason()
-	}
-	if e.closeErr == nil && e.late.Load() {
-		e.closeErr = errLate
+		if e.closeErr == nil && e.late.Load() {
+			e.closeErr = errLate
+		}
 	}
 	if e.closeErr == nil {
+		e.onWorker = true
 		e.closeErr = e.processBlocked()
+		e.onWorker = false
 	}
 	if e.closeErr == nil {
 		if c.out.tryClaim() {
@@ -417,6 +421,17 @@ func (e *eventConn) busy() bool {
 func (e *eventConn) postpone(f func() error) error {
 	e.postponed = f
 	return errPostponed
+}
+
+// runValidation runs f, which submits a transaction that the tier validates, on a worker.
+func (e *eventConn) runValidation(f func() error) error {
+	if !e.onWorker {
+		return e.postpone(func() error { return e.runValidation(f) })
+	}
+	running := e.loop.all.validations
+	running <- struct{}{}
+	defer func() { <-running }()
+	return f()
 }
 
 // handshake handles the connection's first frame and returns the remaining input. TLS connections

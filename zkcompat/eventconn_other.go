@@ -28,4 +28,5 @@ func (e *eventConn) resume()      {}
 func (e *eventConn) runBlocking() {}
 
 func (e *eventConn) postpone(f func() error) error           { return f() }
+func (e *eventConn) runValidation(f func() error) error      { return f() }
 func (e *eventConn) blockingWriter() (io.WriteCloser, error) { return nil, errors.ErrUnsupported }

@@ -29,6 +29,9 @@ type loops struct {
 	// next is the index of the loop that gets the next connection. Only the first loop, which
 	// accepts connections, uses it.
 	next int
+	// validations is a semaphore with one slot per loop. It limits the workers that validate a
+	// transaction, and so their memory and the runnable goroutines.
+	validations chan struct{}
 
 	// handshakes times out connections that have no session yet. hangUps times out closing
 	// connections whose clients have not closed their side.
@@ -84,6 +87,7 @@ func (s *Server) startLoops(l net.Listener) (*loops, error) {
 		}
 		ls.all = append(ls.all, x)
 	}
+	ls.validations = make(chan struct{}, len(ls.all))
 	// Accepted sockets inherit these options from the listener.
 	outer := ls.rawListener.Control(func(fd uintptr) {
 		ls.fd = int(fd)

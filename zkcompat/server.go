@@ -51,6 +51,7 @@ type Server struct {
 	leases     leases
 	implicit   implicitReads
 
+	turns       *turns.Node
 	tls         *turns.Acceptor // nil without Config.TLS
 	credentials certs.Monitor   // see TLS.Reverify and ExpiringCertificates
 
@@ -78,6 +79,7 @@ func Listen(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, logs: logs, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
 	s.hostActivity, s.contract, s.interruptions = tcpActivity, cfg.Tier.Contract, notify.NewSignal()
 	s.saslGuard = panics.NewGuard("Config.SASL", cfg.Logger)
+	s.turns = node
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
 	s.readCtx = tiers.ForClient(context.Background())

@@ -148,13 +148,39 @@ func (c *conn) submit(s *slot, ops ...tiers.Op) error {
 	if !c.open(s) {
 		return errGone
 	}
+	if c.srv.turns.Validates(ops) {
+		return c.submitValidated(s, ops)
+	}
+	c.submitOpened(s, ops)
+	return nil
+}
+
+// submitValidated is like submitOpened for a transaction that the tier validates. That blocks the
+// reader, which must therefore not be an event loop.
+func (c *conn) submitValidated(s *slot, ops []tiers.Op) error {
+	c.out.letSend()
+	run := func() error {
+		if err := c.out.closeReason(); err != nil {
+			s.answer(tiers.Receipt{}, tiers.ErrClosed) // releases the request's memory and ticket
+			return err
+		}
+		c.submitOpened(s, ops)
+		return nil
+	}
+	if c.stream == nil {
+		return c.event.runValidation(run)
+	}
+	return run()
+}
+
+// submitOpened passes the transaction of s, which is in the reply queue, to the tier.
+func (c *conn) submitOpened(s *slot, ops []tiers.Op) {
 	l := c.lease.Load()
 	p := writeorder.Submit(context.Background(), c.srv.cfg.Tier, tiers.Txn{
 		Session: l.ID, Request: requestID(l.xids.Epoch(), s.xid), Caller: c.out.caller, Ops: ops,
 		Waited: true, Pipeline: l.Pipeline,
 	})
 	c.track(s, p, s.answer)
-	return nil
 }
 
 // requestID returns the ID under which the cluster records the outcome of the current request. If
