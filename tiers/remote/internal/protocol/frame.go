@@ -46,8 +46,8 @@ const (
 	// KindConfirm requests a KindReceipt with the same number. It has no body.
 	KindConfirm Kind = 33
 	// KindReceipt confirms that the data before a KindConfirm has been read. With the number 0, it
-	// only reports that a frame is still arriving. Its body is the sender's clock in nanoseconds
-	// (8 bytes).
+	// only reports that a frame is still arriving or being validated. Its body is the sender's
+	// clock in nanoseconds (8 bytes).
 	KindReceipt Kind = 34
 
 	KindResponse    Kind = 64

@@ -43,6 +43,9 @@ type Link struct {
 	// reading goroutine.
 	Borrow  bool
 	MaxBody int // longest body that Read returns; owned by the reading goroutine
+	// ReturnConfirms makes Read return KindConfirm frames, which the caller must answer with
+	// SendReceipt. It is owned by the reading goroutine.
+	ReturnConfirms bool
 	// ReportProgress makes Read send receipts while a long frame arrives, which shows the peer that
 	// this process is alive. It is owned by the reading goroutine.
 	ReportProgress     bool

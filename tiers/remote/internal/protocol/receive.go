@@ -36,7 +36,7 @@ func (l *Link) Read() (Frame, error) {
 		case KindPart:
 			f, complete, err = l.readPart(size)
 		case KindConfirm:
-			err = l.handleConfirm(f.Number, size)
+			complete, err = l.ReturnConfirms, l.handleConfirm(f.Number, size)
 		case KindReceipt:
 			err = l.handleReceipt(f.Number, size)
 		default:
@@ -131,11 +131,14 @@ func (l *Link) handleConfirm(number uint64, size int) error {
 		return fmt.Errorf("%w: a request for a receipt has a body of %d bytes", ErrFrame, size)
 	}
 	l.progress.Add(1)
-	l.sendReceipt(number)
+	if !l.ReturnConfirms {
+		l.SendReceipt(number)
+	}
 	return nil
 }
 
-func (l *Link) sendReceipt(number uint64) {
+// SendReceipt queues a KindReceipt frame.
+func (l *Link) SendReceipt(number uint64) {
 	body := binary.BigEndian.AppendUint64(nil, uint64(time.Since(l.opened)))
 	l.Send(Message{Kind: KindReceipt, Number: number, Urgent: true, Encoded: body, Size: 100})
 }
@@ -178,7 +181,7 @@ func (r *progressReader) Read(b []byte) (int, error) {
 	l.progress.Add(1)
 	if l.ReportProgress && time.Since(r.reported) >= progressInterval {
 		r.reported = time.Now()
-		l.sendReceipt(0)
+		l.SendReceipt(0)
 	}
 	return n, err
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
@@ -32,10 +33,11 @@ type agentConn struct {
 	// description is the result of describeAgent. It is immutable once the connection is served.
 	description sessioninfo.Description
 
+	backlog  backlog
 	pending  inFlight
 	subtrees subtreeReads
 	// resuming is the batch of KindAttach requests that has not started; see attach.go. It is owned
-	// by the reading goroutine.
+	// by the handler; see backlog.
 	resuming []resume.Request
 
 	mu sync.Mutex
@@ -58,23 +60,35 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 	ac.ctx, ac.cancel = context.WithCancel(s.ctx)
 	ac.detached = context.Background()
 	ac.subtrees.init(s.turns.SubtreeReads)
+	ac.backlog = backlog{link: l, limit: maxBacklog, handle: ac.handle, flush: ac.startResuming}
 	return ac
 }
 
 // run handles requests until the connection closes, releases the agent's watches and sessions, and
 // returns the cause.
 func (ac *agentConn) run() error {
-	ac.link.Borrow = true // handle decodes each body before it returns
-	ac.link.BeforeWait(ac.startResuming)
+	ac.link.Borrow = true // receive decodes or copies each body before it returns
+	ac.link.ReturnConfirms = true
+	ac.link.BeforeWait(func() {
+		if !ac.backlog.active.Load() {
+			ac.startResuming()
+		}
+	})
 	var err error
 	for err == nil {
 		var f protocol.Frame
 		if f, err = ac.link.Read(); err == nil {
-			err = ac.handle(f)
+			err = ac.receive(f)
 		}
+	}
+
+	if errors.Is(err, io.EOF) {
+		ac.backlog.worker.Wait() // the agent's last frames may close or detach its sessions
 	}
 	ac.link.Fail(err)
 	ac.cancel()
+	ac.backlog.worker.Wait() // the worker uses the state that is released below
+
 	ac.startResuming() // releases the quota of a batch that precedes an invalid request
 	ac.mu.Lock()
 	watches, leases := ac.watches, ac.leases
@@ -95,11 +109,32 @@ func (ac *agentConn) run() error {
 	return ac.link.Err()
 }
 
-// handle dispatches a request. It does not wait for the tier. An error closes the connection.
-func (ac *agentConn) handle(f protocol.Frame) error {
+// receive handles or queues a frame that the reader has read. An error closes the connection.
+func (ac *agentConn) receive(f protocol.Frame) error {
+	switch {
+	case !ac.backlog.inUse():
+		return ac.handle(f, 0)
+	case f.Kind == protocol.KindPing, f.Kind == protocol.KindTouch, f.Kind == protocol.KindClock:
+		return ac.dispatch(f, 0) // these use none of the handler's state
+	}
+	return ac.backlog.add(f)
+}
+
+// handle handles the next frame in order, which has waited in the backlog for the given time. Only
+// the handler calls it.
+func (ac *agentConn) handle(f protocol.Frame, waited time.Duration) error {
+	if f.Kind == protocol.KindConfirm {
+		ac.link.SendReceipt(f.Number)
+		return nil
+	}
 	if f.Kind != protocol.KindAttach {
 		ac.startResuming()
 	}
+	return ac.dispatch(f, waited)
+}
+
+// dispatch starts a request. It does not wait for the result.
+func (ac *agentConn) dispatch(f protocol.Frame, waited time.Duration) error {
 	if f.Oversize > 0 {
 		return ac.rejectOversize(f)
 	}
@@ -118,7 +153,7 @@ func (ac *agentConn) handle(f protocol.Frame) error {
 	case protocol.KindRead, protocol.KindFollow:
 		return ac.read(f)
 	case protocol.KindSubmit:
-		return ac.submit(f, time.Now())
+		return ac.submit(f, time.Now().Add(-waited))
 	case protocol.KindCancel:
 		ac.mu.Lock()
 		cancel := ac.cancels[f.Number]
@@ -131,7 +166,7 @@ func (ac *agentConn) handle(f protocol.Frame) error {
 	case protocol.KindUnwatch:
 		ac.removeWatch(f.Number)
 	case protocol.KindOpen, protocol.KindAttach:
-		return ac.attach(f, time.Now())
+		return ac.attach(f, time.Now().Add(-waited))
 	case protocol.KindTouch:
 		return ac.touch(f, time.Now())
 	case protocol.KindDetach:

@@ -13,9 +13,9 @@ import (
 
 // An agent that fails over sends a KindAttach request for each of its sessions, without waiting for
 // the responses. Consecutive requests that have arrived together form a batch, which the session
-// table resumes far more cheaply; see package resume. The reading goroutine starts the batch before
+// table resumes far more cheaply; see package resume. The handler starts the batch before
 // it handles any other request, and before it can block. A request therefore never waits for its
-// batch to fill, and the read buffer limits the size of a batch.
+// batch to fill, and the read buffer or the backlog limits the size of a batch.
 
 // attach opens or attaches a session for the agent. Later messages refer to the attached session by
 // this request's number.
@@ -81,8 +81,8 @@ func resumeRequest(q *protocol.Attach, client *sessioninfo.Record, cut func(erro
 	}
 }
 
-// startResuming starts the batch of KindAttach requests, if there is one. Only the reading goroutine
-// may call it.
+// startResuming starts the batch of KindAttach requests, if there is one. Only the handler may
+// call it.
 func (ac *agentConn) startResuming() {
 	if len(ac.resuming) == 0 {
 		return
@@ -164,8 +164,23 @@ func (h *holder) cut(cause error) {
 		return
 	}
 	ac.quota.removeSession()
-	ac.dropThrottled(l.ID)
-	ac.link.Send(protocol.Message{
+	if !ac.backlog.inUse() || !ac.throttles() {
+		h.reportLoss(l.ID, cause)
+		return
+	}
+
+	// The rate limiter is locked during a validation, for which the session table must not wait.
+	ac.mu.Lock()
+	defer ac.mu.Unlock()
+	if ac.leases != nil { // otherwise the connection has closed
+		ac.work.Go(func() { h.reportLoss(l.ID, cause) })
+	}
+}
+
+// reportLoss rejects the session's throttled transactions, and then notifies the agent.
+func (h *holder) reportLoss(id tiers.SessionID, cause error) {
+	h.ac.dropThrottled(id)
+	h.ac.link.Send(protocol.Message{
 		Kind: protocol.KindSessionLost, Number: h.number, Size: 100,
 		Body: func() []any {
 			x := protocol.EncodeError(cause)

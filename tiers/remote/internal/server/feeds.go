@@ -25,7 +25,7 @@ type feedTable struct {
 	open   map[uint64]*feedSender // by request number; guarded by mu
 
 	eventSent     atomic.Bool // an event was sent after the last KindUnchanged
-	nextUnchanged time.Time   // the earliest time for another one; owned by the connection's reader
+	nextUnchanged time.Time   // the earliest time for another one; owned by the handler
 }
 
 // feedSender is the flow control state of one feed.

@@ -62,13 +62,8 @@ func (ac *agentConn) read(f protocol.Frame) error {
 // linearizable read of the replicated tree, unless rate limits apply, which Follow ignores.
 func (ac *agentConn) readsLikeFollow(q *tiers.Query) bool {
 	if q.Want > tiers.WantData || q.Session != 0 || q.Watch != nil || q.Prefix || q.Local ||
-		q.AtLeast != 0 || q.IsPiece() {
+		q.AtLeast != 0 || q.IsPiece() || ac.throttles() {
 		return false
-	}
-	if _, limited := ac.tier.(Throttler); limited {
-		if t, ok := ac.tier.(interface{ Throttles() bool }); !ok || t.Throttles() {
-			return false
-		}
 	}
 	c := ac.tier.Contract(q.Path)
 	return c.Linearizable && c.ReplicatedZxids

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -58,8 +59,26 @@ func (ac *agentConn) submit(f protocol.Frame, arrival time.Time) error {
 	}
 	r := ac.newRequest(&f, asked.Session)
 	r.arrival = arrival
-	r.await(writeorder.Submit(ctx, ac.tier, asked))
+	// An agent without a paced link does not expect a heartbeat to overtake its request for a lock.
+	if ac.link.Paced() && ac.server.turns.Validates(asked.Ops) {
+		ac.submitValidated(ctx, r, asked)
+	} else {
+		r.await(writeorder.Submit(ctx, ac.tier, asked))
+	}
 	return nil
+}
+
+// submitValidated submits a transaction that the tier validates, without blocking the reader.
+func (ac *agentConn) submitValidated(ctx context.Context, r *request, txn tiers.Txn) {
+	b := &ac.backlog
+	b.run(func() {
+		p := writeorder.Submit(ctx, ac.tier, txn)
+		if !txn.Waited && ac.throttles() {
+			b.throttled.Add(1)
+			p.Then(func(tiers.Receipt, error) { b.throttled.Add(-1) })
+		}
+		r.await(p)
+	})
 }
 
 // joinPipeline assigns txn to the pipeline of the attachment that its record names. It fails if
