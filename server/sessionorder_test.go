@@ -4,6 +4,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"sync"
 	"testing"
@@ -24,24 +25,56 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-var orderSearch = sessionorder.NewSearch(flag.CommandLine, 1, 1)
+var (
+	orderSearch    = sessionorder.NewSearch(flag.CommandLine, 1, 1)
+	alwaysValidate = flag.Bool("order.validate", false, "validate slowly with every seed")
+)
 
 // TestSessionOrder checks the session ordering rules on fake time. It is in this package because it
 // replaces the server's ZooKeeper listener with one on the simulated network.
 func TestSessionOrder(t *testing.T) {
 	checked := longtest.SafetySearch(t, "responses", "watch events",
 		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends,
-		searchcluster.CachedReads, searchcluster.AgentResends)
+		searchcluster.CachedReads, searchcluster.AgentResends, slowValidations)
 	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
 		// Twelve seeds cover all scenarios. Every second dozen has enough voters for direct rounds.
 		if (s.Seed-1)/12%2 == 1 && s.Members == 3 {
 			s.Members = 5
 		}
 		faketime.Test(t, func(t *testing.T) {
-			responses, events := sessionorder.Run(t, s, newSearchSimulation(t, s, checked, nil))
+			var options []coordtest.Option
+			if s.Seed%13%2 == 1 || *alwaysValidate { // no other choice depends on the seed modulo 13
+				options = append(options, validateSlowly(t, s.Seed, checked))
+			}
+			responses, events := sessionorder.Run(t, s, newSearchSimulation(t, s, checked, nil, options...))
 			checked.Add("responses", responses)
 			checked.Add("watch events", events)
 		})
+	})
+}
+
+const slowValidations = "slow validations"
+
+// validateSlowly makes the members validate all values, or those of one route. Some validations
+// take a few round trips, and a few outlast an agent's wait for a silent member.
+func validateSlowly(t *testing.T, seed uint64, checked *longtest.Coverage) coordtest.Option {
+	var mu sync.Mutex
+	rng := rand.New(rand.NewPCG(seed, 1))
+	prefix := []string{"/", "/strong", "/config"}[rng.IntN(3)]
+	t.Logf("seed %d validates the values below %s slowly", seed, prefix)
+	return withCheck(prefix, func([]byte) {
+		mu.Lock()
+		n, fraction := rng.IntN(1000), rng.Float64()
+		mu.Unlock()
+		limit := 20 * time.Millisecond
+		switch {
+		case n >= 100:
+			return
+		case n < 2:
+			limit = 6 * time.Second
+		}
+		checked.Add(slowValidations, 1)
+		time.Sleep(time.Duration(fraction * float64(limit)))
 	})
 }
 
