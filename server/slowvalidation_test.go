@@ -82,6 +82,9 @@ func testSlowValidation(t *testing.T, scenario sessionorder.Scenario) {
 		}
 	}
 
+	if len(replies) != sent {
+		t.Fatalf("%d requests have a reply after the validation, want %d", len(replies), sent)
+	}
 	for range sent {
 		if r := <-replies; !r.OK() {
 			t.Fatalf("reply = %v, want success", &r)

@@ -134,6 +134,18 @@ func TestOnlyLivenessRequestsOvertakeValidation(t *testing.T) {
 	})
 }
 
+func TestUnpacedConnectionValidatesOnItsReader(t *testing.T) {
+	runBacklogTest(t, func(t *testing.T, x *backlogTest) {
+		old := &backlogTest{manualAgent: connectAgent(t, x.ac.server)}
+		old.write(validatedPath, nil)
+		if old.ac.backlog.inUse() {
+			t.Error("heartbeats can overtake the writes of an agent that does not expect it")
+		}
+		x.finishValidation()
+		x.wantSubmitted(validatedPath)
+	})
+}
+
 // flood sends a write that is validated and then more than a backlog holds, and returns the paths.
 func (x *backlogTest) flood() []string {
 	paths, data := []string{validatedPath}, make([]byte, 32<<10)
@@ -148,7 +160,10 @@ func (x *backlogTest) flood() []string {
 func TestWindowKeepsBacklogFromFilling(t *testing.T) {
 	runBacklogTest(t, func(_ *testing.T, x *backlogTest) {
 		x.link.Pace()
-		paths := x.flood()
+		x.write(validatedPath, nil)
+		x.validated <- struct{}{} // the next worker reuses the timer for progress reports
+		synctest.Wait()
+		paths := append([]string{validatedPath}, x.flood()...)
 		time.Sleep(time.Minute) // longer than a window may stay full without progress
 		x.wantAnswered(x.send(protocol.KindPing))
 		x.finishValidation()
