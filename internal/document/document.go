@@ -53,6 +53,9 @@ type Document struct {
 	format     Format // selects struct tags and conversions
 	text       []byte // UTF-8 with LF line endings
 	head, foot string // YAML comments around the root
+
+	builtNodes    int // YAML and dotenv: including those that were merged or replaced
+	expandedBytes int // see Effort
 }
 
 // Parse parses data, which is UTF-8, or UTF-16 with a byte-order mark. If f is empty, Parse
@@ -145,6 +148,17 @@ func detect(text []byte) Format {
 
 // FoldsCase reports whether an application may match the document's keys case-insensitively.
 func (d *Document) FoldsCase() bool { return d.Syntax.foldsCase() }
+
+// copiesPerParsedByte is the number of bytes that can be copied or hashed in the time that parsing
+// one byte takes.
+const copiesPerParsedByte = 16
+
+// Effort measures the work that parsing the document took, including the expansion of YAML aliases
+// and dotenv references. It returns the number of nodes built and of bytes parsed. Bytes that were
+// only copied count in proportion to their lower cost.
+func (d *Document) Effort() (nodes, bytes int) {
+	return max(d.builtNodes, d.Root.count()), len(d.text) + d.expandedBytes
+}
 
 // Value returns the document as nil, bool, int64, uint64 (only above math.MaxInt64), float64,
 // string, []any and map[string]any values. Dates and dotenv values are strings.

@@ -42,6 +42,8 @@ func parseDotEnv(d *Document) error {
 		if budget < 0 {
 			return &Error{Line: line, Err: errExpansion}
 		}
+		d.builtNodes++
+		d.expandedBytes += len(n.Text) / copiesPerParsedByte
 		n.Line, n.keyStart, n.start, n.raw = line, offset, offset+len(name[0]), raw
 		d.Root.set(string(name[1]), n)
 		d.Root.appendAt, rest = n.start+len(raw), rest[len(raw):]

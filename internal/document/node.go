@@ -124,6 +124,15 @@ func (n *Node) Depth() (depth int) {
 	return depth
 }
 
+// count returns the number of nodes in the tree of n.
+func (n *Node) count() int {
+	total := 1
+	for _, item := range n.Items {
+		total += item.count()
+	}
+	return total
+}
+
 // convert turns the tree into nested Go maps and slices, using the given function to convert each
 // scalar.
 func (n *Node) convert(scalar func(*Node) any) any {

@@ -20,6 +20,9 @@ var (
 		`^did not find expected (',' or|key|'-' indicator|node content|<document start>)`)
 )
 
+// ErrSecondDocument indicates a YAML stream with more than one document.
+var ErrSecondDocument = errors.New("a second YAML document: keep one")
+
 func parseYAML(d *Document) error {
 	text := d.text
 	if at := yaml12Directive.FindIndex(text); at != nil {
@@ -31,6 +34,8 @@ func parseYAML(d *Document) error {
 	for stream := yaml.NewDecoder(bytes.NewReader(text)); ; {
 		var doc yaml.Node
 		if err := stream.Decode(&doc); errors.Is(err, io.EOF) {
+			d.builtNodes = b.nodesBuilt
+			d.expandedBytes = b.bytesRead
 			return nil
 		} else if err != nil {
 			return yamlSyntaxError(err)
@@ -41,7 +46,7 @@ func parseYAML(d *Document) error {
 			return err
 		case root.Kind == Null:
 		case d.Root.Kind != Null:
-			return &Error{Line: root.Line, Err: errors.New("a second YAML document: keep one")}
+			return &Error{Line: root.Line, Err: ErrSecondDocument}
 		default:
 			d.Root, d.head, d.foot = root, doc.HeadComment, doc.FootComment
 		}
@@ -68,7 +73,10 @@ func yamlSyntaxError(err error) error {
 }
 
 // yamlBuilder converts a syntax tree to Nodes, expanding aliases within a budget.
-type yamlBuilder struct{ nodesLeft, bytesLeft int }
+type yamlBuilder struct {
+	nodesLeft, bytesLeft  int
+	nodesBuilt, bytesRead int // see Document.Effort
+}
 
 func resolveAlias(y *yaml.Node) *yaml.Node {
 	if y.Kind == yaml.AliasNode {
@@ -83,6 +91,7 @@ func (b *yamlBuilder) build(y *yaml.Node, depth int) (*Node, error) {
 	n := &Node{Line: y.Line, source: source{yaml: y}}
 	y = resolveAlias(y)
 	b.nodesLeft--
+	b.nodesBuilt++
 	b.bytesLeft -= len(y.Value)
 	switch {
 	case depth > maxDepth:
@@ -92,6 +101,9 @@ func (b *yamlBuilder) build(y *yaml.Node, depth int) (*Node, error) {
 	case y.Kind == yaml.MappingNode:
 		return n, b.buildMap(n, y, depth)
 	case y.Kind == yaml.ScalarNode:
+		if y.Tag != "!!str" { // aliases share a string, but parse any other scalar again
+			b.bytesRead += len(y.Value)
+		}
 		return n, resolveYAMLScalar(n, y)
 	}
 	n.Kind = List
@@ -111,6 +123,7 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 	for pair := range slices.Chunk(y.Content, 2) {
 		key := resolveAlias(pair[0])
 		b.bytesLeft -= len(key.Value)
+		b.bytesRead += len(key.Value) / copiesPerParsedByte
 		item, err := b.build(pair[1], depth+1)
 		if err != nil {
 			return err
@@ -140,6 +153,8 @@ func (b *yamlBuilder) buildMap(n *Node, y *yaml.Node, depth int) error {
 			return &Error{Line: base.Line, Err: errExpansion}
 		}
 		for i, key := range base.Keys {
+			const mergeBytes = 8 // merging a key takes as long as parsing this many bytes
+			b.bytesRead += mergeBytes + len(key)/copiesPerParsedByte
 			if n.Get(key) == nil {
 				base.Items[i].fromAnchor = true
 				n.set(key, base.Items[i])
