@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/subtree"
+	"github.com/strata-coord/strata/coord/internal/validation"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/backupscan"
@@ -188,7 +189,7 @@ func (m *member) writeSubtree(
 			return routing.Lookup(routes, path).Tier == TierEventual
 		},
 		Validate: func(op *tiers.Op) error {
-			_, err := m.validating.validate(op)
+			_, err := m.validating.validate(op, new(validation.Budget))
 			return err
 		},
 	}, archive, options)

@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -10,9 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/sessions"
+	"github.com/strata-coord/strata/coord/internal/validation"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/panics"
 	"github.com/strata-coord/strata/tiers"
@@ -63,7 +64,7 @@ func (c customCheck) run(op *tiers.Op) (err error) {
 type compiledRule struct {
 	zxid tiers.Zxid // identifies the version of the rule; immutable
 	once sync.Once  // initializes Checker and err
-	*rules.Checker
+	*validation.Checker
 	err error
 }
 
@@ -105,6 +106,7 @@ func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 	if c.migration != nil {
 		txn.Ops = withExplicitTTLs(c.migration, txn.Ops)
 	}
+	var budget validation.Budget
 	for i := range txn.Ops {
 		op := &txn.Ops[i]
 		var known tiers.Zxid
@@ -113,7 +115,7 @@ func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 			err = checkReversible(c.migration(), op)
 		}
 		if err == nil && (op.Kind == tiers.OpSetData || op.Kind == tiers.OpCreate) {
-			known, err = c.validate(op)
+			known, err = c.validate(op, &budget)
 		}
 		if err != nil {
 			err = &tiers.OpError{Op: op.Kind.String(), Path: op.Path, Err: err}
@@ -135,9 +137,11 @@ func (c *validatingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 
 // validate returns an error if the value that op writes is invalid. On success, it returns the zxid
 // of the validation rules that it used, or 0 if no rule covers the path.
-func (c *validatingTier) validate(op *tiers.Op) (known tiers.Zxid, err error) {
+func (c *validatingTier) validate(
+	op *tiers.Op, budget *validation.Budget,
+) (known tiers.Zxid, err error) {
 	if tiers.AtOrBelow(op.Path, tiers.OwnPath) {
-		return 0, c.checkControlData(op)
+		return 0, c.checkControlData(op, budget)
 	}
 	found, at := strong.RulesOf(c.strong, op.Path)
 	if len(found) == 0 && len(c.custom) == 0 {
@@ -152,15 +156,16 @@ func (c *validatingTier) validate(op *tiers.Op) (known tiers.Zxid, err error) {
 		return known, nil
 	}
 	if size, is := large.Size(op.Path, op.Data); is {
-		if len(found) > 0 && size > rules.MaxValue { // reject the value without reading its chunks
-			return 0, rules.TooLarge(found[0].Prefix, size)
+		if len(found) > 0 && size > validation.MaxValue { // reject it without reading its chunks
+			return 0, validation.TooLarge(found[0].Prefix, size)
 		}
 		if op, err = c.withLargeValue(op); err != nil {
 			return 0, err
 		}
 	}
+	value := validation.Value{Path: op.Path, Data: op.Data}
 	for i := range found {
-		if err := c.applyRule(&found[i], op); err != nil {
+		if err := c.applyRule(&found[i], &value, budget); err != nil {
 			return 0, err
 		}
 	}
@@ -215,8 +220,20 @@ func valueError(err error) error {
 	return &tiers.ValueError{Reason: err.Error()}
 }
 
-// applyRule validates the value of op against one rule, compiling the rule on first use.
-func (c *validatingTier) applyRule(rule *strong.Rule, op *tiers.Op) error {
+// applyRule validates a value against one rule.
+func (c *validatingTier) applyRule(
+	rule *strong.Rule, value *validation.Value, budget *validation.Budget,
+) error {
+	checker, err := c.compileStored(rule)
+	if err != nil {
+		return &tiers.ValueError{Rule: rule.Prefix, Reason: "this member cannot compile the validation rule: " +
+			err.Error()}
+	}
+	return checker.Check(value, budget)
+}
+
+// compileStored returns the compiled form of a stored rule, compiling it on first use.
+func (c *validatingTier) compileStored(rule *strong.Rule) (*validation.Checker, error) {
 	c.mu.Lock()
 	r := c.compiled[rule.Prefix]
 	if r == nil || r.zxid != rule.Zxid {
@@ -227,25 +244,18 @@ func (c *validatingTier) applyRule(rule *strong.Rule, op *tiers.Op) error {
 		c.compiled[rule.Prefix] = r
 	}
 	c.mu.Unlock()
-	r.once.Do(func() { r.Checker, r.err = compile(rule.Prefix, rule.Text) })
-	if r.err != nil {
-		return &tiers.ValueError{Rule: rule.Prefix, Reason: "this member cannot compile the validation rule: " +
-			r.err.Error()}
-	}
-	return r.Check(op.Path, op.Data)
-}
-
-func compile(prefix string, text []byte) (*rules.Checker, error) {
-	r, err := rules.Decode(text)
-	if err != nil {
-		return nil, err
-	}
-	return rules.Compile(prefix, r)
+	r.once.Do(func() {
+		var decoded validation.Rule
+		if r.err = validation.Decode(rule.Text, &decoded); r.err == nil {
+			r.Checker, r.err = validation.CompileStored(rule.Prefix, decoded)
+		}
+	})
+	return r.Checker, r.err
 }
 
 // checkRule returns an error if text is not a valid validation rule for prefix, or if the cluster's
 // feature level or the route does not support the rule.
-func (c *validatingTier) checkRule(prefix string, text []byte) error {
+func (c *validatingTier) checkRule(prefix string, text []byte, budget *validation.Budget) error {
 	contract := c.Contract(prefix)
 	switch {
 	case c.strong.Level() == 0:
@@ -255,13 +265,28 @@ func (c *validatingTier) checkRule(prefix string, text []byte) error {
 		return &tiers.ContractError{Tier: contract.Tier, Path: prefix, What: "a validation rule",
 			Hint: "route the path to the readonly or the strong tier"}
 	}
-	if r, err := rules.Decode(text); err == nil && r.Format == "dotenv" && c.strong.Level() < 2 {
+
+	var r validation.Rule
+	err := validation.Decode(text, &r)
+	if err == nil && r.Format == "dotenv" && c.strong.Level() < 2 {
 		return &tiers.ContractError{Tier: "cluster at level 1", Path: prefix,
 			What: "a validation rule with the format dotenv",
 			Hint: `members of release 0.2.0 cannot check it: run "strata upgrade"`}
 	}
-	if _, err := compile(prefix, text); err != nil {
+	if err == nil && !c.isStoredRule(prefix, text) {
+		_, err = validation.CompileNew(prefix, r, budget)
+	}
+	if err != nil {
 		return valueError(fmt.Errorf("invalid validation rule: %w", err))
 	}
 	return nil
+}
+
+// isStoredRule reports whether text is the current rule of prefix. Such a rule may be written again
+// even if it would be refused as a new one.
+func (c *validatingTier) isStoredRule(prefix string, text []byte) bool {
+	v, err := c.strong.ReadLocal(tiers.Query{
+		Path: tiers.RulePath(prefix), Want: tiers.WantData, Caller: []tiers.Identity{{Scheme: "super"}},
+	})
+	return err == nil && bytes.Equal(v.Data, text)
 }

@@ -7,15 +7,16 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/coord/internal/validation"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // checkControlData validates the data of a write to Strata's own znodes, below tiers.OwnPath. It
 // does not check permissions, which the replicated tree does.
-func (c *validatingTier) checkControlData(op *tiers.Op) error {
+func (c *validatingTier) checkControlData(op *tiers.Op, budget *validation.Budget) error {
 	if prefix, ok := tiers.RulePrefix(op.Path); ok {
-		return c.checkRule(prefix, op.Data)
+		return c.checkRule(prefix, op.Data, budget)
 	}
 	if op.Path == aclinherit.Path {
 		return c.inheritance.checkLevel()
@@ -39,7 +40,7 @@ func (c *validatingTier) checkControlData(op *tiers.Op) error {
 	}); err != nil {
 		write.Kind = tiers.OpCreate
 	}
-	_, err := c.validate(&write)
+	_, err := c.validate(&write, budget)
 	return err
 }
 

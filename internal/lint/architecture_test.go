@@ -42,7 +42,7 @@ var layers = []layer{
 			".!", "session", "coord", "coord/internal/chunkgc",
 			"coord/internal/revert", "coord/internal/servicedir",
 			"coord/internal/sharding", "coord/internal/stage", "coord/internal/steps",
-			"coord/internal/versions",
+			"coord/internal/validation", "coord/internal/versions",
 		},
 		uses: []string{"interfaces", "shared", "traffic"},
 	},
@@ -101,7 +101,7 @@ var forbiddenDependencies = []struct {
 		from: []string{"agent", "session", "coord", "zkcompat", "tiers"},
 		except: []string{
 			"coord!", "coord/coordtest", "coord/config/confighttp", "coord/config/rollout",
-			"coord/config/rules",
+			"coord/config/rules", "coord/internal/validation",
 		},
 		to:     []string{"cel.dev/cel-go", "github.com/santhosh-tekuri/jsonschema"},
 		reason: "clients do not evaluate validation rules",

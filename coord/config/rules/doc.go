@@ -17,6 +17,8 @@
 // write returns a *tiers.ValueError with the offending line and key.
 //
 // A rule also rejects JSON with duplicate keys, a miscapitalized key, and a value that exceeds 1
-// MiB or takes more than about half a second to check. A rule on / does not apply to the system
-// znodes under /zookeeper.
+// MiB or takes too much work to check. Work is counted in steps, so the result does not depend on
+// the speed of a member. The limit corresponds to a few seconds, and the values of one
+// transaction may together take six times as much. A rule on / does not apply to the system znodes
+// under /zookeeper.
 package rules

@@ -2,9 +2,10 @@ package rules
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 
+	"github.com/strata-coord/strata/coord/internal/validation"
+	"github.com/strata-coord/strata/internal/document"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -19,6 +20,19 @@ type Rule struct {
 	Checks []Check         `json:"checks,omitempty"`
 }
 
+// Format is the syntax of the documents that a rule checks.
+type Format string
+
+const (
+	JSON Format = "json"
+	YAML Format = "yaml"
+	TOML Format = "toml"
+	// DotEnv is NAME=value lines. All values are strings. It is never detected automatically.
+	DotEnv Format = "dotenv"
+	// Text disables parsing: a rule's CEL checks receive the raw text as the variable "value".
+	Text Format = "text"
+)
+
 // Check is a validation condition written in CEL, the Common Expression Language.
 type Check struct {
 	// CEL is an expression that must evaluate to true. It can use the variables value (the parsed
@@ -31,10 +45,9 @@ type Check struct {
 
 // These constants limit rules and the values that they cover.
 const (
-	MaxRule   = 256 << 10 // maximum size of an encoded rule, in bytes
-	MaxChecks = 32
-	MaxValue  = 1 << 20 // maximum size of a validated value, in bytes
-	maxDepth  = 200     // maximum nesting depth of a document
+	MaxRule   = validation.MaxRule   // maximum size of an encoded rule: 256 KiB
+	MaxChecks = validation.MaxChecks // maximum number of checks in a rule: 32
+	MaxValue  = validation.MaxValue  // maximum size of a validated value: 1 MiB
 )
 
 // encode returns the rule in its stored JSON form.
@@ -51,85 +64,39 @@ func (r *Rule) encode() ([]byte, error) {
 
 // Decode parses a rule in the form in which it is stored at tiers.RulePath.
 func Decode(data []byte) (r Rule, err error) {
-	if len(data) > MaxRule {
-		return r, fmt.Errorf("the validation rule is too large: %d bytes, the limit is %d", len(data), MaxRule)
+	err = validation.Decode(data, &r)
+	return r, err
+}
+
+func (r *Rule) toInternal() validation.Rule {
+	rule := validation.Rule{Format: document.Format(r.Format), Schema: r.Schema}
+	for _, c := range r.Checks {
+		rule.Checks = append(rule.Checks, validation.Check(c))
 	}
-	if err := json.Unmarshal(data, &r); err != nil {
-		return r, fmt.Errorf("invalid rule: %w: set rules with \"strata config rule set\"", err)
-	}
-	return r, nil
+	return rule
 }
 
 // Checker is a compiled rule. It is safe for concurrent use.
-type Checker struct {
-	prefix string
-	format Format
-	schema *schema // nil if the rule has no schema
-	checks []*condition
-	// document is true if values must be parsed, and false if the rule checks only their text.
-	document bool
-}
-
-var errEmptyRule = errors.New("the rule is empty: specify a schema, a check or a format for validation")
+type Checker struct{ compiled validation.Checker }
 
 // Compile compiles a rule for the values at and below prefix. It returns an error if the rule is
-// invalid.
+// invalid. It accepts every rule that a cluster may have stored, including those that [Set] refuses
+// as new rules.
 func Compile(prefix string, r Rule) (*Checker, error) {
-	c := &Checker{prefix: prefix, format: r.Format, document: r.Format != "" && r.Format != Text}
-	switch {
-	case !r.Format.known():
-		return nil, fmt.Errorf("format %q: want json, yaml, toml, dotenv or text", r.Format)
-	case len(r.Checks) > MaxChecks:
-		return nil, fmt.Errorf("the validation rule has %d checks: the maximum per rule is %d", len(r.Checks), MaxChecks)
-	case r.Format == "" && len(r.Schema) == 0 && len(r.Checks) == 0:
-		return nil, errEmptyRule
+	c, err := validation.CompileStored(prefix, r.toInternal())
+	if err != nil {
+		return nil, err
 	}
-	if len(r.Schema) > 0 {
-		var err error
-		if c.schema, err = compileSchema(r.Schema); err != nil {
-			return nil, fmt.Errorf("schema: %w", err)
-		}
-		c.document = true
-	}
-	for _, x := range r.Checks {
-		one, err := compileCheck(x)
-		if err != nil {
-			return nil, fmt.Errorf("check %q: %w", x.CEL, err)
-		}
-		c.checks = append(c.checks, one)
-		c.document = c.document || one.document
-	}
-	return c, nil
+	return &Checker{*c}, nil
 }
 
 // Check validates a value for path. It returns a *tiers.ValueError if the rule rejects the value.
 func (c *Checker) Check(path string, value []byte) error {
-	bad := c.check(path, value)
-	if bad == nil {
-		return nil
-	}
-	bad.Rule = c.prefix
-	return bad
+	return c.compiled.Check(&validation.Value{Path: path, Data: value}, new(validation.Budget))
 }
 
 // TooLarge returns the error for a value of the given size that exceeds [MaxValue]. Every rule
 // rejects such values. prefix is the path of the rule.
 func TooLarge(prefix string, size int64) *tiers.ValueError {
-	return &tiers.ValueError{Rule: prefix, Reason: fmt.Sprintf("the value has %d bytes, and rules can validate at most %d: use a path without a rule", size, MaxValue)}
-}
-
-func (c *Checker) check(path string, value []byte) *tiers.ValueError {
-	if len(value) > MaxValue {
-		return TooLarge(c.prefix, int64(len(value)))
-	}
-	d, bad := read(value, c.format, c.document)
-	if bad != nil {
-		return bad
-	}
-	if c.schema != nil {
-		if bad := c.schema.check(d); bad != nil {
-			return bad
-		}
-	}
-	return checkAll(c.checks, path, d)
+	return validation.TooLarge(prefix, size)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/tiers"
@@ -55,7 +54,7 @@ func TestSchemaViolationsNameLineInEachFormat(t *testing.T) {
 		{"max: [", "line *invalid YAML: *"},
 		{"{\"max\": 5,\n}", "line 1: invalid JSON: invalid character ','*"},
 		{"host = \"db\"\nmax = ", "line 2: *invalid TOML: *"},
-		{"max: 1\n---\nmax: 2", "line 3: invalid YAML: a second YAML document: keep one"},
+		{"max: 1\n---\nmax: 2", "line 3: invalid YAML: a second YAML document: store each*--format text*"},
 		{"{\"max\": 5} 6", "line 1: invalid JSON: unexpected data after the end of the document"},
 		{"", "the document is empty"},
 		{"null", "the document is empty"},
@@ -161,31 +160,15 @@ func TestCompileRejectsInvalidRules(t *testing.T) {
 // A check with excessive cost fails at its limit, and the checker remains usable.
 func TestExpensiveRulesStopAtCostLimit(t *testing.T) {
 	t.Parallel()
-	deep := strings.Repeat(`{"a":`, 40) + "1" + strings.Repeat("}", 40)
-	twice := `{"type": "object", "anyOf": [{"properties": {"a": {"$ref": "#"}}},
-		{"properties": {"a": {"$ref": "#"}, "b": {}}}]}`
-	long := fmt.Sprintf(`{"a": %q}`, strings.Repeat("a", 900_000))
-	for name, x := range map[string]struct {
-		rule  rules.Rule
-		value string
-	}{
-		"a recursive schema": {rules.Rule{Schema: []byte(twice)}, deep},
-		"the same, negated":  {rules.Rule{Schema: []byte(`{"not": ` + strings.ReplaceAll(twice, "#", "#/not") + `}`)}, deep},
-		"a pattern":          {rules.Rule{Schema: []byte(`{"properties": {"a": {"pattern": "(a?){500}b"}}}`)}, long},
-		"comprehensions": {rules.Rule{Checks: []rules.Check{{
-			CEL: "text.split('').all(a, text.split('').all(b, a == b))"}}}, long},
+	// The work of these operations is counted in advance, so they reach the limit quickly.
+	costly := fmt.Sprintf("%q", strings.Repeat(`(?i)[b-\x{1e900}]`, 5000))
+	for _, rule := range []rules.Rule{
+		{Schema: []byte(`{"format": "regex"}`)},
+		{Checks: []rules.Check{{CEL: "value.indexOf(value + 'b') < 0"}}},
 	} {
-		start := time.Now()
-		c := compile(t, x.rule)
-		for range 2 {
-			if err := c.Check("/a", []byte(x.value)); err == nil {
-				t.Errorf("%s: Check succeeded, want an error", name)
-			} else if text := err.Error(); !strings.Contains(text, "too long") && !strings.Contains(text, "limit exceeded") {
-				t.Errorf("%s: Check = %.300s, want a cost limit error", name, text)
-			}
-		}
-		t.Log(name, time.Since(start))
-		wantResult(t, c, `{"b": 1, "c": 1}`, map[bool]string{true: "*"}[name == "the same, negated" || name == "comprehensions"])
+		c := compile(t, rule)
+		wantResult(t, c, costly, "*work limit exceeded*")
+		wantResult(t, c, `"a"`, "")
 	}
 }
 

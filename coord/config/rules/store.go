@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/coord/internal/validation"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
@@ -68,6 +70,9 @@ const propagationDelay = 500 * time.Millisecond
 // nil, every member enforces the rule, and bad lists the values that violate it nevertheless,
 // because of [KeepValues] or a concurrent write.
 //
+// A new or changed rule is invalid if its schema refers to a file, or if compiling it would take
+// too much work.
+//
 // Set also fails if the rule is invalid, with tiers.ErrContract on eventual routes and at feature
 // level 0, with tiers.ErrNoAuth unless the caller has admin permission on prefix and on every
 // descendant that has children, and with the errors of data.Put. After tiers.ErrUnknownOutcome,
@@ -80,9 +85,15 @@ func Set(
 		f(&o)
 	}
 	record, err := r.encode()
-	if err == nil {
-		bad, *o.hidden, err = checkExisting(ctx, t, prefix, r)
+	if err != nil {
+		return nil, err
 	}
+	c, err := compileCandidate(ctx, t, prefix, r)
+	if err != nil {
+		return nil, err
+	}
+
+	bad, *o.hidden, err = checkExisting(ctx, t, prefix, c)
 	switch {
 	case err != nil:
 		return nil, err
@@ -98,7 +109,7 @@ func Set(
 	if err != nil {
 		return nil, fmt.Errorf("rule for %s: %w", prefix, err)
 	}
-	bad, *o.hidden, err = checkExisting(ctx, t, prefix, r)
+	bad, *o.hidden, err = checkExisting(ctx, t, prefix, c)
 	return bad, err
 }
 
@@ -129,19 +140,35 @@ func enforce(ctx context.Context, t tiers.Tier, path string, stat *tiers.Stat) e
 // caller may not read. It changes nothing. It fails if the rule is invalid, with tiers.ErrContract
 // on eventual routes, and with the errors of data.Watch.
 func Try(ctx context.Context, t Tree, prefix string, r Rule) (bad []BadValue, err error) {
-	bad, _, err = checkExisting(ctx, t, prefix, r)
+	c, err := compileCandidate(ctx, t, prefix, r)
+	if err != nil {
+		return nil, err
+	}
+	bad, _, err = checkExisting(ctx, t, prefix, c)
 	return bad, err
+}
+
+// compileCandidate compiles a rule as a member does when the rule is written: the restrictions on
+// new rules do not apply if the same text is already stored.
+func compileCandidate(ctx context.Context, t Tree, prefix string, r Rule) (*Checker, error) {
+	c, refusal := validation.CompileNew(prefix, r.toInternal(), new(validation.Budget))
+	if refusal == nil {
+		return &Checker{*c}, nil
+	}
+	if record, err := r.encode(); err == nil && validation.OnlyIfNew(refusal) {
+		current, _, err := data.Get(ctx, t, tiers.RulePath(prefix))
+		if err == nil && bytes.Equal(current, record) {
+			return Compile(prefix, r)
+		}
+	}
+	return nil, fmt.Errorf("rule for %s: %w", prefix, refusal)
 }
 
 // checkExisting returns the stored values that a rule would reject, and the number of znodes that
 // the caller may not read.
 func checkExisting(
-	ctx context.Context, t Tree, prefix string, r Rule,
+	ctx context.Context, t Tree, prefix string, c *Checker,
 ) (bad []BadValue, hidden int, err error) {
-	c, err := Compile(prefix, r)
-	if err != nil {
-		return nil, 0, fmt.Errorf("rule for %s: %w", prefix, err)
-	}
 	tier := t.Tier()
 	if !tier.Contract(prefix).ReplicatedZxids {
 		return nil, 0, &tiers.ContractError{Tier: tier.Contract(prefix).Tier, Path: prefix,
