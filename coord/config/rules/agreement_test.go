@@ -90,6 +90,7 @@ func TestRulesRejectAmbiguousKeysAndValues(t *testing.T) {
 		{`{"properties": {"a": {"maximum": 1}}}`, "true", "a: .nan", "*"},
 		{`{"properties": {"a": {"maximum": 1}}}`, "true", "a = inf", "*"},
 		{`{}`, "value.all(s, !has(s.max))", `[{"Max": 1}]`, `key "Max"*`},
+		{`{"not": {"required": ["max"]}}`, "!has(value.max)", "Max: 1", ""}, // YAML keys are exact
 		{`{}`, "value.all(k, value[k] > 0)", `{"a": 1, "A": 2}`, ""},
 		{`{"required": ["host"]}`, "value.host == 1 && value.h == {'Host': 2} && size(value) == 2",
 			`{"host": 1, "h": {"Host": 2}}`, ""},

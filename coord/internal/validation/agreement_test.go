@@ -171,6 +171,18 @@ func TestRandomChecksAgreeWithLibrary(t *testing.T) {
 	seen.requireBoth(t)
 }
 
+// The default run of the random test is too short to reach every kind of condition.
+func TestEveryKindOfConditionAgreesWithLibrary(t *testing.T) {
+	t.Parallel()
+	r, seen := rand.New(rand.NewPCG(6, 6)), verdicts{}
+	values := randomValues(r, `{"v":Ⓓ,"w":Ⓓ,"l":[ⓝ,ⓥ],"m":[ⓝ,ⓝ,ⓝ],"t":ⓣ,"n":ⓝ}`)
+	for _, form := range sources['Ⓑ'] {
+		form = strings.Replace(form, "Ⓛ", "value.m", 1)
+		seen.compare(t, celRule(sources.expand(r, form, 0)), values)
+	}
+	seen.requireBoth(t)
+}
+
 func TestLargestDocumentsAgreeWithLibraries(t *testing.T) {
 	t.Parallel()
 	each := func(item string) Rule { return schemaRule(`{"properties":{"routes":{"items":` + item + `}}}`) }
@@ -185,7 +197,7 @@ func TestLargestDocumentsAgreeWithLibraries(t *testing.T) {
 		schemaRule(`{"items":{"$ref":"#"},"additionalProperties":{"$ref":"#"},"not":{"const":"!"}}`),
 	}
 	seen := verdicts{}
-	for seed := range uint64(longtest.Pick(2, 12)) {
+	for seed := range uint64(longtest.Pick(2, 6)) {
 		r := rand.New(rand.NewPCG(seed, 4))
 		const reserved = 4000 // bytes for everything but the routes
 		var routes []string

@@ -97,6 +97,7 @@ func TestExpensiveChecksStopAtLimit(t *testing.T) {
 			"value.l.all(a, value.l.all(b, true))",
 			"value.l.all(a, a in value.l && !(-1 in value.l))",
 			"value.l.all(a, value == value)",
+			"value.l.all(a, value in [value])",
 			"value.l.all(a, value.?l == value.?l)",
 			"value.l.all(a, size(value.s) > 0)",
 			"value.l.all(a, value.long + value.s != '')",
