@@ -22,10 +22,17 @@ type Stage struct {
 // "web-1,web-2" or "zone=b". The list describes one stage, so a second percentage is an error.
 func ParseStage(text string) (Stage, error) {
 	s, percentages, err := parseStage(text)
-	if err == nil && percentages > 1 {
+	// In "1,10,100%", the numbers would be host names without any effect.
+	omitsSigns := s.Percent == 100 && slices.ContainsFunc(s.Hosts, isNumber)
+	if err == nil && (percentages > 1 || omitsSigns) {
 		err = fmt.Errorf(`stage %q has several percentages: give each its own stage, as in "--stage 1%% --stage 10%%", or "stage: [1%%, 10%%]" in a release file`, text)
 	}
 	return s, err
+}
+
+func isNumber(word string) bool {
+	_, err := strconv.ParseFloat(word, 64)
+	return err == nil
 }
 
 // parseStage parses a stage and counts its percentages, of which the last applies.

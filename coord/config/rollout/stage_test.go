@@ -11,7 +11,7 @@ import (
 
 func TestOnlyStoredStageMayHaveSeveralPercentages(t *testing.T) {
 	onFleet(t, 0, func(f *fleet) {
-		for _, text := range []string{"1%,10%,100%", "1%, web-1, 100 %", "100%,100%"} {
+		for _, text := range []string{"1%,10%,100%", "1,10,100%", "1%, web-1, 100 %", "100%,100%"} {
 			if s, err := rollout.ParseStage(text); err == nil {
 				f.Errorf("ParseStage(%q) = %v, want an error", text, s)
 			}
