@@ -81,7 +81,7 @@ func (s *Syncer) checkInstalled(ctx context.Context, files []shadowFile) error {
 // validateBesideTarget is like validate, but builds the tree in the directory of a changed file.
 func (s *Syncer) validateBesideTarget(ctx context.Context, changes []*change, reason error) error {
 	file, files := changes[0].File, s.filesToCheck(changes)
-	s.cfg.Logger.Warn("file sync is checking new content below the file's own directory, where a service that reads subdirectories can load it: make sure that TMPDIR names a writable directory that the check can read",
+	s.cfg.Logger.Warn("file sync is checking new content below the file's own directory, where a service that reads subdirectories can load it: if this also happens with valid content, make sure that TMPDIR names a writable directory that the check can read",
 		"file", file, "temp_dir", s.tempDir, "reason", reason)
 
 	tree, err := buildShadowTree(sidecarPath(file, checkSidecar), files)
