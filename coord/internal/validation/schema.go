@@ -56,7 +56,10 @@ func (s *schema) check(in input, left *work) *tiers.ValueError {
 
 	err := errCheckWork // remains if spend exits the goroutine
 	var running sync.WaitGroup
-	running.Go(func() { err = s.root.Validate(in.value) })
+	running.Go(func() {
+		defer recoverLibraryPanic(&err)
+		err = s.root.Validate(in.value)
+	})
 	running.Wait()
 	*left = s.run.left
 
@@ -67,6 +70,14 @@ func (s *schema) check(in input, left *work) *tiers.ValueError {
 		return valueError(err)
 	}
 	return nil
+}
+
+// recoverLibraryPanic converts a panic to an error. It must be deferred directly. A client resends
+// its request after a failover, so a panic would otherwise crash every member in turn.
+func recoverLibraryPanic(err *error) {
+	if cause := recover(); cause != nil {
+		*err = fmt.Errorf("the JSON Schema library panicked: %v", cause)
+	}
 }
 
 // schemaURL is the placeholder URL under which a rule's schema is compiled. Changing it would
@@ -82,7 +93,8 @@ type schemaCompiler struct {
 	subschemas map[*jsonschema.Schema]*subschema
 }
 
-func compileSchema(text json.RawMessage, b *Budget) (*schema, error) {
+func compileSchema(text json.RawMessage, b *Budget) (_ *schema, err error) {
+	defer recoverLibraryPanic(&err)
 	source, err := jsonschema.UnmarshalJSON(bytes.NewReader(text))
 	if err != nil {
 		return nil, err
