@@ -119,7 +119,10 @@ func compileSchema(text json.RawMessage, b *Budget) (_ *schema, err error) {
 		// The library reports an exhausted budget as an invalid pattern.
 		return nil, cmp.Or(b.spendCompiling(0), explainCompileError(err))
 	}
-	s.root, err = c.addGate(root, required)
+	s.root = root
+	if !acceptsAll(root) {
+		s.root, err = c.addGate(root, required)
+	}
 	return s, err
 }
 

@@ -20,6 +20,10 @@ import (
 // million. Once it holds maxKeptErrors, a gate replaces the errors of alternatives with a shared
 // placeholder, and skips a required subschema if another one has already failed the parent. Neither
 // changes whether the document is valid.
+//
+// The library rejects NaN and the infinities before it calls an extension, but true and {} accept
+// them. These two subschemas therefore get no gate where they apply to the root, a property or an
+// item. Their parent counts the work instead.
 type gate struct {
 	*subschema
 	role role
@@ -57,6 +61,7 @@ type subschema struct {
 
 	anyOf, oneOf           choice
 	objectWork, numberWork work
+	childWork              work // for each property or item, of the subschemas without a gate
 }
 
 // frame describes one application of a subschema.
@@ -83,15 +88,14 @@ func (g *gate) Validate(ctx *jsonschema.ValidatorContext, v any) {
 	}
 	r.spend(gateWork + overhead)
 	full := kept >= maxKeptErrors
-	alwaysValid := g.body.Bool != nil && *g.body.Bool
-	if alwaysValid || full && parent.failed && g.role == required {
+	if acceptsAll(g.body) || full && parent.failed && g.role == required {
 		return
 	}
 
 	var err error
 	mismatch := g.keywords.check(v, r)
 	if mismatch == nil {
-		r.spend(applyWork + overhead + g.workFor(v))
+		r.spend(applyWork + overhead + g.workFor(v) + work(length(v))*g.childWork)
 		if r.ambiguity == nil {
 			r.ambiguity = g.guard.check(v, r.input)
 		}
@@ -122,6 +126,9 @@ func (g *gate) Validate(ctx *jsonschema.ValidatorContext, v any) {
 		r.kept += 1 + (length(v)+int(g.objectWork/nameWork))/namesPerError
 	}
 }
+
+// acceptsAll reports whether x is true or {}. x may be nil.
+func acceptsAll(x *jsonschema.Schema) bool { return x != nil && x.Bool != nil && *x.Bool }
 
 // apply makes the library apply the subschema, without the alternatives that cannot match.
 func (s *subschema) apply(ctx *jsonschema.ValidatorContext, v any) error {
@@ -202,7 +209,7 @@ func (c *schemaCompiler) addGate(x *jsonschema.Schema, r role) (*jsonschema.Sche
 			return nil, err
 		}
 		c.subschemas[x] = s // before the recursion, because references can form cycles
-		if err := c.addGatesBelow(x); err != nil {
+		if err := c.addGatesBelow(s); err != nil {
 			return nil, err
 		}
 	}
@@ -250,8 +257,8 @@ func (c *schemaCompiler) newSubschema(x *jsonschema.Schema) (*subschema, error) 
 	return s, nil
 }
 
-// addGatesBelow replaces each link from x to a subschema with a gate, in place.
-func (c *schemaCompiler) addGatesBelow(x *jsonschema.Schema) (err error) {
+// addGatesBelow replaces the links from s to other subschemas with gates, in place.
+func (c *schemaCompiler) addGatesBelow(s *subschema) (err error) {
 	one := func(y *jsonschema.Schema, r role) *jsonschema.Schema {
 		if y != nil && err == nil {
 			y, err = c.addGate(y, r)
@@ -263,41 +270,72 @@ func (c *schemaCompiler) addGatesBelow(x *jsonschema.Schema) (err error) {
 			all[i] = one(y, r)
 		}
 	}
-	untyped := func(y any) any {
-		switch y := y.(type) {
-		case *jsonschema.Schema:
-			return one(y, required)
-		case []*jsonschema.Schema:
-			list(y, required)
-		}
-		return y
-	}
 
-	for _, link := range []**jsonschema.Schema{&x.Not, &x.If, &x.Contains} {
-		*link = one(*link, alternative)
-	}
+	x := s.body
+	x.Not = one(x.Not, alternative)
+	x.If = one(x.If, alternative)
 	list(x.AnyOf, alternative)
 	list(x.OneOf, alternative)
 
 	for _, link := range []**jsonschema.Schema{&x.Ref, &x.Then, &x.Else, &x.PropertyNames,
-		&x.UnevaluatedProperties, &x.Items2020, &x.UnevaluatedItems, &x.ContentSchema} {
+		&x.ContentSchema} {
 		*link = one(*link, required)
 	}
 	list(x.AllOf, required)
-	list(x.PrefixItems, required)
-	for _, byName := range []map[string]*jsonschema.Schema{x.Properties, x.DependentSchemas} {
-		for name, y := range byName {
-			byName[name] = one(y, required)
+	for name, y := range x.DependentSchemas {
+		x.DependentSchemas[name] = one(y, required)
+	}
+	for name, dependency := range x.Dependencies {
+		if y, ok := dependency.(*jsonschema.Schema); ok {
+			x.Dependencies[name] = one(y, required)
 		}
 	}
+	if err != nil {
+		return err
+	}
+	return c.addChildGates(s)
+}
+
+// addChildGates is the part of addGatesBelow for the subschemas of properties and items.
+func (c *schemaCompiler) addChildGates(s *subschema) (err error) {
+	one := func(y *jsonschema.Schema, r role) *jsonschema.Schema {
+		if acceptsAll(y) {
+			s.childWork = max(s.childWork, gateWork)
+		} else if y != nil && err == nil {
+			y, err = c.addGate(y, r)
+		}
+		return y
+	}
+	list := func(all []*jsonschema.Schema) {
+		for i, y := range all {
+			all[i] = one(y, required)
+		}
+	}
+
+	x := s.body
 	for re, y := range x.PatternProperties {
+		if acceptsAll(y) {
+			s.childWork += gateWork // a key can match every pattern
+		}
 		x.PatternProperties[re] = one(y, required)
 	}
-	for _, link := range []*any{&x.AdditionalProperties, &x.Items, &x.AdditionalItems} {
-		*link = untyped(*link)
+	for name, y := range x.Properties {
+		x.Properties[name] = one(y, required)
 	}
-	for name, y := range x.Dependencies {
-		x.Dependencies[name] = untyped(y)
+
+	x.Contains = one(x.Contains, alternative)
+	list(x.PrefixItems)
+	for _, link := range []**jsonschema.Schema{&x.UnevaluatedProperties, &x.Items2020,
+		&x.UnevaluatedItems} {
+		*link = one(*link, required)
+	}
+	for _, link := range []*any{&x.AdditionalProperties, &x.Items, &x.AdditionalItems} {
+		switch y := (*link).(type) {
+		case *jsonschema.Schema:
+			*link = one(y, required)
+		case []*jsonschema.Schema:
+			list(y)
+		}
 	}
 	return err
 }
