@@ -45,6 +45,7 @@ func TestLinearChecksTakeLittleWork(t *testing.T) {
 		"unique NaNs":        {schemaRule(`{"uniqueItems":true}`), "--- " + listOf(30, ".nan")},
 		"long repetition":    {schemaRule(`{"items":{"pattern":"^\\w{1,900}$"}}`), names},
 		"patterns as values": {schemaRule(`{"items":{"format":"regex"}}`), listOf(999, `"a{999}"`)},
+		"literal hyphens":    {schemaRule(`{"items":{"format":"regex"}}`), listOf(999, `"(?i)a-中"`)},
 		"map":                {celRule("value.map(x, [x]).size() == size(value)"), numbers},
 		"distinct names":     {celRule("value.distinct() == value"), names},
 		"distinct numbers":   {celRule("value.distinct() == value"), numbers},

@@ -61,7 +61,8 @@ func parseWork(text string) work {
 	}
 
 	w += classes * foldedClassWork
-	var low rune // the start of a range, or less if that is written as an escape
+	_, text, _ = strings.Cut(text, "[") // a hyphen before the first class is a literal
+	var low rune                        // the start of a range, or less if that is written as an escape
 	for part := range strings.SplitSeq(text, "-") {
 		high, _ := utf8.DecodeRuneInString(part)
 		if escape, ok := strings.CutPrefix(part, `\x{`); ok {
