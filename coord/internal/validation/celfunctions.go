@@ -183,7 +183,7 @@ func (e *evaluation) computedPattern(text string) (*pattern, error) {
 func compileCELPattern(text string, spend func(work) error) (*pattern, error) {
 	p, err := compilePattern(text, spend)
 	if err == nil && len(p.program.Inst) > maxPattern {
-		return nil, fmt.Errorf("regex program size %d exceeds limit of %d", len(p.program.Inst), maxPattern)
+		return nil, fmt.Errorf("regex program size %d exceeds limit of %d: use smaller repetition counts, or a \"pattern\" in a schema", len(p.program.Inst), maxPattern)
 	}
 	return p, err
 }
