@@ -45,7 +45,7 @@ func (v *Value[T]) decode(data []byte, into *T) (err error) {
 // the fields beside such a secret, but Update and [Value.Set] fail if the secret would be read back
 // differently. They recognize a mask by calling the marshaler with similar strings, and accept
 // types that only normalize their value. A marshaler that replaces all unknown strings with one
-// fallback counts as masking them, unless the unmarshaler does the same.
+// fallback counts as masking them, unless the unmarshaler does the same or the string is empty.
 //
 // These masks go undetected, so that a write can store the mask or keep the previous secret:
 //
@@ -53,6 +53,7 @@ func (v *Value[T]) decode(data []byte, into *T) (err error) {
 //     wraps a string, and a struct whose marshaler masks one of its plain fields.
 //   - The marshaler only deletes a part of some strings, such as the password of a URL.
 //   - The mask covers less than 1% of a long string.
+//   - The secret is empty, and its mask looks like the default of an enum, such as "none".
 type Format string
 
 const (

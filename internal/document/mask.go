@@ -2,6 +2,7 @@ package document
 
 import (
 	"reflect"
+	"regexp"
 	"strings"
 )
 
@@ -43,6 +44,27 @@ func (c fieldCache) masks(v reflect.Value) bool {
 		return !m.isStable(output)
 	}
 	return !isSubsequence(Fold(output.Text), Fold(text)) || m.ignoresPartOf(sampleSecret)
+}
+
+var (
+	enumName = regexp.MustCompile(`^\pL[\pL\pN_./-]*$`)
+	maskWord = regexp.MustCompile(`(?i)redact|hidden|secret|sensitive|password|mask|censor|filter|xxx`)
+)
+
+// isDefault reports whether one of the strings is empty, and the other is the default that their
+// type writes in its place.
+//
+// An enum that writes "info" for all unknown values behaves exactly like a mask, so only the text
+// can distinguish them. A mistake loses no secret, because one of the strings is empty.
+func (c fieldCache) isDefault(a, b reflect.Value) bool {
+	if b.Kind() != reflect.String || a.Len() > 0 && b.Len() > 0 {
+		return false
+	}
+	m := stringMarshaler{c, a.Type()}
+	output := m.marshal("")
+	text, ok := m.unmarshal(output)
+	return ok && text == a.String()+b.String() && m.isStable(output) &&
+		enumName.MatchString(text) && !maskWord.MatchString(text)
 }
 
 // stringMarshaler calls the custom marshaler of a type whose kind is string.

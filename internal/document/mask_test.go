@@ -124,3 +124,21 @@ func TestCheckMaskedNamesKeyOfDifferingSecret(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckMaskedAcceptsDefaultOfUnsetEnum(t *testing.T) {
+	for _, c := range []struct {
+		written, read any
+		accepted      bool
+	}{
+		{lenientLevel(""), lenientLevel("info"), true},
+		{lenientLevel(""), lenientLevel("previous"), false},
+		{lenientLevel("in"), lenientLevel("fo"), false},
+		{fixedMask(""), fixedMask("xxx"), false},
+		{yamlMask(""), yamlMask("<secret>"), false},
+		{digestMask(""), digestMask(fmt.Sprintf("%x", sha256.Sum256(nil))), false},
+	} {
+		if err := CheckMasked(YAML, c.written, c.read); (err == nil) != c.accepted {
+			t.Errorf("CheckMasked(%T(%[1]q), %q) = %v, want accepted = %v", c.written, c.read, err, c.accepted)
+		}
+	}
+}

@@ -58,7 +58,7 @@ func (c *maskChecker) check(v, other reflect.Value) error {
 	case reflect.String:
 		same := other.Kind() == reflect.String && other.String() == v.String() ||
 			!other.IsValid() && v.Len() == 0
-		if !same && c.masks(v) {
+		if !same && c.masks(v) && !c.isDefault(v, other) {
 			return c.maskError(v)
 		}
 		return nil
