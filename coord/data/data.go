@@ -133,6 +133,11 @@ func checkPath(what, path string) error {
 
 // opError wraps err with the operation and the path, and appends a remedy if one is known.
 func opError(what, path string, err error) error {
+	return &tiers.OpError{Op: what, Path: path, Err: explainCause(path, err)}
+}
+
+// explainCause returns err with any known remedy, and without a wrapper that only repeats path.
+func explainCause(path string, err error) error {
 	var inner *tiers.OpError
 	if errors.As(err, &inner) && inner.Path == path {
 		err = inner.Err
@@ -140,7 +145,7 @@ func opError(what, path string, err error) error {
 	if do := remedy(err); do != "" {
 		err = fmt.Errorf("%w: %s", err, do)
 	}
-	return &tiers.OpError{Op: what, Path: path, Err: err}
+	return err
 }
 
 // remedy returns the advice that opError appends to err, or "".

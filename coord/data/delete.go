@@ -15,7 +15,8 @@ func MissingOK() Option { return func(o *options) { o.missingOK = true } }
 
 // Delete deletes the znode at path. It fails with tiers.ErrNoNode if the znode does not exist, unless
 // [MissingOK] is given. With [Recursive], it first deletes all descendants. A recursive delete is
-// not atomic: readers can see a partially deleted subtree, and an error can leave one behind.
+// not atomic: readers can see a partially deleted subtree, and an error can leave one behind. The
+// error's message then says so.
 //
 // Delete accepts the conditions [IfVersion], [IfMzxid] and [IfCzxid]. With Recursive, it checks
 // them before it deletes any descendant, and again when it deletes the znode at path.
@@ -32,8 +33,9 @@ func Delete(ctx context.Context, t Tree, path string, opts ...Option) error {
 	case errors.Is(err, tiers.ErrNoNode) && o.missingOK:
 		return nil
 	case errors.Is(err, tiers.ErrNotEmpty) && o.recursive:
-		if err = deleteAll(ctx, tier, o.condition); errors.Is(err, tiers.ErrBadArguments) {
-			err = fmt.Errorf("%w: route roots cannot be deleted, so the subtree may be partly deleted: remove the route, and retry", err)
+		d := subtreeDeleter{tier: tier}
+		if err = d.deleteRoot(ctx, o.condition); err != nil {
+			return d.describeFailure(path, err)
 		}
 	case errors.Is(err, tiers.ErrBadArguments):
 		err = fmt.Errorf("%w: route roots and reserved znodes cannot be deleted: delete the children instead", tiers.ErrBadArguments)
@@ -61,15 +63,22 @@ const (
 	maxDeletePasses = 10
 )
 
-// deleteAll deletes a znode and its descendants, depth first. It holds one child list per tree
-// level in memory.
-func deleteAll(ctx context.Context, t tiers.Tier, c condition) error {
-	path := c.path
+// subtreeDeleter holds the progress of one recursive delete. It works depth first, and holds one
+// child list and one batch per tree level in memory. A batch can span several parents, so that many
+// small directories share their fsyncs as the children of a large one do.
+type subtreeDeleter struct {
+	tier      tiers.Tier
+	deleted   int  // descendants that are known to be deleted
+	uncertain bool // a deletion has an unknown outcome
+}
+
+// deleteRoot deletes the descendants of the znode that c refers to, and then the znode if c holds.
+func (d *subtreeDeleter) deleteRoot(ctx context.Context, c condition) error {
 	for range maxDeletePasses {
-		if err := deleteBelow(ctx, t, path); err != nil {
+		if err := d.deleteBelow(ctx, []string{c.path}); err != nil {
 			return err
 		}
-		_, err := deleteIf(ctx, t, c)
+		_, err := deleteIf(ctx, d.tier, c)
 		if errors.Is(err, tiers.ErrNoNode) { // a container znode is deleted with its last child
 			return nil
 		}
@@ -77,56 +86,98 @@ func deleteAll(ctx context.Context, t tiers.Tier, c condition) error {
 			return err
 		}
 	}
-	return &tiers.OpError{Op: "delete", Path: path, Err: fmt.Errorf(
-		"%w: other clients keep creating children: stop them and retry", tiers.ErrNotEmpty)}
+	return refilledError(c.path)
 }
 
-// deleteBelow deletes all descendants of path.
-func deleteBelow(ctx context.Context, t tiers.Tier, path string) error {
-	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren, Fresh: true})
-	if errors.Is(err, tiers.ErrNoNode) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	for names := v.Children; len(names) > 0; {
-		some := names[:min(len(names), deleteBatchSize)]
-		names = names[len(some):]
-		parents, err := deleteLeaves(ctx, t, path, some)
-		if err != nil {
+// deleteBelow deletes all descendants of the given znodes.
+func (d *subtreeDeleter) deleteBelow(ctx context.Context, parents []string) error {
+	var batch []string
+	for _, parent := range parents {
+		v, err := d.tier.Read(ctx, tiers.Query{Path: parent, Want: tiers.WantChildren, Fresh: true})
+		if errors.Is(err, tiers.ErrNoNode) {
+			continue
+		} else if err != nil {
 			return err
 		}
-		for _, name := range parents {
-			if err := deleteAll(ctx, t, optionsOf(join(path, name)).condition); err != nil {
-				return err
+
+		for _, name := range v.Children {
+			if len(batch) == deleteBatchSize {
+				if err := d.deleteBatch(ctx, batch); err != nil {
+					return err
+				}
+				batch = batch[:0]
 			}
+			batch = append(batch, join(parent, name))
 		}
 	}
-	return nil
+	return d.deleteBatch(ctx, batch)
 }
 
-// deleteLeaves deletes the named children that are leaves, and returns the names of those that have
-// children of their own.
-func deleteLeaves(
-	ctx context.Context, t tiers.Tier, path string, names []string,
+// deleteBatch deletes the given znodes and their descendants.
+func (d *subtreeDeleter) deleteBatch(ctx context.Context, paths []string) error {
+	for pass := 0; ; pass++ {
+		parents, err := d.deleteLeaves(ctx, paths)
+		if err != nil || len(parents) == 0 {
+			return err
+		}
+		if pass == maxDeletePasses {
+			return refilledError(parents[0])
+		}
+		if err := d.deleteBelow(ctx, parents); err != nil {
+			return err
+		}
+		paths = parents
+	}
+}
+
+// deleteLeaves deletes those of the given znodes that have no children, and returns the others.
+func (d *subtreeDeleter) deleteLeaves(
+	ctx context.Context, paths []string,
 ) (parents []string, err error) {
 	if err := ctxerr.Of(ctx); err != nil {
 		return nil, err
 	}
-	sent := make([]*tiers.Pending, len(names))
-	for i, name := range names {
-		txn := tiers.Txn{Ops: []tiers.Op{deletion(join(path, name))}}
-		sent[i] = t.Submit(context.WithoutCancel(ctx), txn) // Wait handles cancellation
+	sent := make([]*tiers.Pending, len(paths))
+	for i, path := range paths {
+		txn := tiers.Txn{Ops: []tiers.Op{deletion(path)}}
+		sent[i] = d.tier.Submit(context.WithoutCancel(ctx), txn) // Wait handles cancellation
 	}
+
 	for i, p := range sent {
 		switch _, e := p.Wait(ctx); {
+		case e == nil:
+			d.deleted++
 		case errors.Is(e, tiers.ErrNotEmpty):
-			parents = append(parents, names[i])
-		case e != nil && !errors.Is(e, tiers.ErrNoNode) && err == nil:
-			err = e
+			parents = append(parents, paths[i])
+		case !errors.Is(e, tiers.ErrNoNode):
+			d.uncertain = d.uncertain || errors.Is(e, tiers.ErrUnknownOutcome)
+			if err == nil {
+				err = e
+			}
 		}
 	}
 	return parents, err
+}
+
+// describeFailure returns the error of a recursive delete of path that cause has stopped.
+func (d *subtreeDeleter) describeFailure(path string, cause error) error {
+	cause = explainCause(path, cause)
+	if errors.Is(cause, tiers.ErrBadArguments) {
+		cause = fmt.Errorf("%w: route roots cannot be deleted: remove the route, and retry", cause)
+	}
+	switch {
+	case d.deleted > 0:
+		cause = fmt.Errorf("the subtree is partly deleted (at least %d of its znodes): %w",
+			d.deleted, cause)
+	case d.uncertain:
+		cause = fmt.Errorf("the subtree may be partly deleted: %w", cause)
+	}
+	return &tiers.OpError{Op: "delete", Path: path, Err: cause}
+}
+
+func refilledError(path string) error {
+	return &tiers.OpError{Op: "delete", Path: path, Err: fmt.Errorf(
+		"%w: other clients keep creating children: stop them and retry", tiers.ErrNotEmpty)}
 }
 
 func join(parent, name string) string {

@@ -3,6 +3,8 @@ package data_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/coord/data"
@@ -64,5 +66,60 @@ func TestTxnDeleteWithMissingOKFollowsConcurrentChanges(t *testing.T) {
 				wantValues(t, tr, "/t", map[string]string{"/t": ""})
 			}
 		}
+	})
+}
+
+func TestRecursiveDeleteReportsPartialResult(t *testing.T) {
+	onStrong(t, func(t *testing.T, tr *tree) {
+		for name, c := range map[string]struct {
+			failing string // the prefix of the paths whose deletion fails
+			cause   error
+			want    string
+		}{
+			"one denied":  {"/t/d/b", tiers.ErrNoAuth, "/t/d: the subtree is partly deleted (at least 1 of"},
+			"all denied":  {"/t/d/", tiers.ErrNoAuth, "/t/d: " + tiers.ErrNoAuth.Error()},
+			"all unknown": {"/t/d/", tiers.ErrUnknownOutcome, "the subtree may be partly deleted"},
+			"route root":  {"/t/d/b", tiers.ErrBadArguments, "remove the route"},
+			"refilled":    {"/t/d/b", tiers.ErrNotEmpty, "keep creating children"},
+		} {
+			tr.put("/t/d/a", "")
+			tr.put("/t/d/b", "")
+			failing := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+				if strings.HasPrefix(txn.Ops[0].Path, c.failing) {
+					return tiers.Completed(tiers.Receipt{}, c.cause)
+				}
+				return tr.Submit(ctx, txn)
+			}}
+			err := data.Delete(t.Context(), memNode{failing}, "/t/d", data.Recursive())
+			wantOpError(t, err, c.cause, "/t/d")
+			if !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("%s: Delete = %v, want it to contain %q", name, err, c.want)
+			}
+		}
+	})
+}
+
+func TestRecursiveDeleteBatchesAcrossDirectories(t *testing.T) {
+	onStrong(t, func(t *testing.T, tr *tree) {
+		const directories, maxRounds = 300, 10
+		for i := range directories {
+			tr.put(fmt.Sprintf("/t/d/%d/leaf", i), "")
+		}
+		// Each change of depth has to wait for the previous deletions.
+		rounds, depth := 0, 0
+		counting := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+			if d := strings.Count(txn.Ops[0].Path, "/"); d != depth {
+				depth = d
+				rounds++
+			}
+			return tr.Submit(ctx, txn)
+		}}
+		if err := data.Delete(t.Context(), memNode{counting}, "/t/d", data.Recursive()); err != nil {
+			t.Fatalf("Delete = %v, want success", err)
+		}
+		if rounds > maxRounds {
+			t.Errorf("Delete took %d rounds, want at most %d", rounds, maxRounds)
+		}
+		wantValues(t, tr, "/t", map[string]string{"/t": ""})
 	})
 }
