@@ -14,7 +14,8 @@ import (
 
 // remove serves DELETE /v1/tree?path=PATH&version=N, which requires the header "Strata-Confirm:
 // delete". N is the expected version, and the optional changed_zxid is the expected zxid of the
-// last change. With below=true, descendants are deleted first.
+// last change. With below=true, descendants are deleted first, and an error says whether some of
+// them have been deleted.
 func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	q := r.URL.Query()
 	path := q.Get("path")
@@ -37,7 +38,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	as := attributedTree{attributedTier{t.Tier(), callerOf(r)}}
+
 	names, err := data.Children(r.Context(), t, path)
 	if err != nil {
 		return nil, err
@@ -46,49 +47,76 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 		return nil, fmt.Errorf("%s has %d children: add below=true to delete them too: %w", path,
 			len(names), tiers.ErrNotEmpty)
 	}
-	op := tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion}
-	var checks []tiers.Op
-	if t.Tier().Contract(path).Conditional {
-		op.Version = int32(version)
-		if checks, err = checkUnchanged(r, t.Tier(), &op); err != nil {
-			return nil, err
+
+	as := attributedTree{attributedTier{t.Tier(), callerOf(r)}}
+	conditions, err := deleteIfUnchanged(r, as, path, int32(version))
+	if errors.Is(err, tiers.ErrNotEmpty) && q.Get("below") == "true" {
+		if err = checkNoRouteBelow(r.Context(), t.Tier(), path); err == nil {
+			err = data.Delete(r.Context(), as, path, append(conditions, data.Recursive())...)
 		}
-	}
-	for _, name := range names {
-		if err := data.Delete(r.Context(), as, path+"/"+name, data.Recursive()); err != nil {
-			return nil, err
-		}
-	}
-	_, err = tiers.Do(r.Context(), as.attributedTier, tiers.Txn{Ops: append(checks, op)})
-	if len(checks) > 0 && errors.Is(err, tiers.ErrContract) { // below feature level 3
-		_, err = tiers.Do(r.Context(), as.attributedTier, tiers.Txn{Ops: []tiers.Op{op}})
 	}
 	return struct {
 		Deleted string `json:"deleted"`
 	}{path}, err
 }
 
-// checkUnchanged compares the znode that op deletes with the request's version and zxid, before any
-// descendant is deleted. It returns the checks that keep op from deleting a recreated znode.
-func checkUnchanged(r *http.Request, t tiers.Tier, op *tiers.Op) ([]tiers.Op, error) {
-	v, err := t.Read(r.Context(), tiers.Query{Path: op.Path, Want: tiers.WantStat, Fresh: true})
+// deleteIfUnchanged deletes a znode that has no children, and has the request's version and zxid.
+// It returns the conditions that the tier and the feature level support, for a recursive delete to
+// use after tiers.ErrNotEmpty.
+func deleteIfUnchanged(
+	r *http.Request, t data.Tree, path string, version int32,
+) ([]data.Condition, error) {
+	contract := t.Tier().Contract(path)
+	if !contract.Conditional {
+		return nil, data.Delete(r.Context(), t, path)
+	}
+	zxid, err := checkUnchanged(r, t.Tier(), path, version)
 	if err != nil {
 		return nil, err
+	}
+
+	if contract.ExtendedOps {
+		conditions := []data.Condition{data.IfVersion(version), data.IfMzxid(zxid)}
+		err := data.Delete(r.Context(), t, path, conditions...)
+		// An agent learns only from the refusal that its cluster is below feature level 3.
+		if !errors.Is(err, tiers.ErrContract) || errors.Is(err, tiers.ErrUnknownOutcome) {
+			return conditions, err
+		}
+	}
+	conditions := []data.Condition{data.IfVersion(version)}
+	return conditions, data.Delete(r.Context(), t, path, conditions...)
+}
+
+// checkUnchanged compares a znode with the request's version and zxid, and returns its zxid. Below
+// feature level 3, this is the only check that detects a recreated znode.
+func checkUnchanged(r *http.Request, t tiers.Tier, path string, version int32) (tiers.Zxid, error) {
+	v, err := t.Read(r.Context(), tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
+	if err != nil {
+		return 0, err
 	}
 	zxid := int64(v.Stat.Mzxid)
 	if text := r.URL.Query().Get("changed_zxid"); text != "" {
 		if zxid, err = strconv.ParseInt(text, 0, 64); err != nil {
-			return nil, fmt.Errorf("changed_zxid=%q: want a zxid like 0x1f: %w", text,
+			return 0, fmt.Errorf("changed_zxid=%q: want a zxid like 0x1f: %w", text,
 				tiers.ErrBadArguments)
 		}
 	}
-	switch {
-	case v.Stat.Version != op.Version || v.Stat.Mzxid != tiers.Zxid(zxid):
-		return nil, &tiers.OpError{Op: "delete", Path: op.Path, Err: tiers.ErrBadVersion}
-	case !t.Contract(op.Path).ExtendedOps:
-		return nil, nil
+	if v.Stat.Version != version || v.Stat.Mzxid != tiers.Zxid(zxid) {
+		return 0, &tiers.OpError{Op: "delete", Path: path, Err: tiers.ErrBadVersion}
 	}
-	return []tiers.Op{{Kind: tiers.OpCheckMzxid, Path: op.Path, AsOf: v.Stat.Mzxid}}, nil
+	return v.Stat.Mzxid, nil
+}
+
+// checkNoRouteBelow refuses a subtree that contains the root of another tree, at which a recursive
+// delete would fail halfway. Tiers do not list their routes, but the router refuses to read such a
+// subtree. Other errors of that read, such as its size limit, do not prevent a delete.
+func checkNoRouteBelow(ctx context.Context, t tiers.Tier, path string) error {
+	_, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantSubtree})
+	if refusal, ok := errors.AsType[*tiers.ContractError](err); ok && refusal.Tier == "router" {
+		return fmt.Errorf("cannot delete %s: it contains the root of another tier's route: remove that route, or delete the other children separately: %w",
+			path, tiers.ErrBadArguments)
+	}
+	return nil
 }
 
 // attributedTier adds the admin user's identity to every write, so that the version history shows
