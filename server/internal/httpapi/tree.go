@@ -53,6 +53,13 @@ type shownZnode struct {
 	Value  string `json:"value,omitempty"`
 	Cut    bool   `json:"cut,omitempty"`
 	Binary bool   `json:"binary,omitempty"` // the data is not UTF-8
+	// Head is the beginning of the value in hexadecimal, if the request has head=true.
+	Head string `json:"head,omitempty"`
+	// Tier names the znode's tier. Conditional is set if that tier compares versions, which
+	// PUT /v1/config/value requires. ChildTiers holds the listed children that have another tier.
+	Tier        string            `json:"tier"`
+	Conditional bool              `json:"conditional"`
+	ChildTiers  map[string]string `json:"child_tiers,omitempty"`
 	// Children holds one page of the sorted child names, and ChildCount is their total number.
 	// ChildOffset is the number of names that precede the page.
 	Children    []string `json:"children"`
@@ -117,15 +124,23 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	z := &shownZnode{
 		Path: path, Version: v.Stat.Version, Size: stat.DataLength,
 		Changed: time.UnixMilli(v.Stat.Mtime).UTC(), ChangedZxid: v.Stat.Mzxid.String(),
 		Children:   append([]string{}, names[first:end]...),
 		ChildCount: len(names), ChildOffset: first,
 	}
+	z.setTiers(t.Tier())
 	z.ACL = readShownACL(r.Context(), t, path)
 	if v.Stat.EphemeralOwner != 0 {
 		z.Owner = v.Stat.EphemeralOwner.String()
+	}
+
+	if r.URL.Query().Get("head") == "true" {
+		if z.Head, err = readHead(r.Context(), t.Tier(), path, v.Data); err != nil {
+			return nil, err
+		}
 	}
 	if _, is := large.Size(path, v.Data); is { // its chunks are in other znodes
 		z.Cut = true
@@ -140,6 +155,19 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		z.Value = string(begin)
 	}
 	return z, nil
+}
+
+// setTiers fills in the tiers of the znode and of its listed children.
+func (z *shownZnode) setTiers(t tiers.Tier) {
+	contract := t.Contract(z.Path)
+	z.Tier, z.Conditional = contract.Tier, contract.Conditional
+	z.ChildTiers = make(map[string]string)
+	prefix := strings.TrimSuffix(z.Path, "/") + "/"
+	for _, name := range z.Children {
+		if tier := t.Contract(prefix + name).Tier; tier != z.Tier {
+			z.ChildTiers[name] = tier
+		}
+	}
 }
 
 // childPage returns the bounds of the page that a request selects from the sorted names: at most

@@ -29,6 +29,7 @@ type foundZnode struct {
 	Changed  time.Time `json:"changed"`
 	Children int32     `json:"children"`
 	Size     int32     `json:"size"`
+	Tier     string    `json:"tier"`
 }
 
 // findings is the response of /v1/tree/find.
@@ -70,6 +71,9 @@ func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	}
 	s.rank()
 	s.Znodes = append([]foundZnode{}, s.Znodes...)
+	for i := range s.Znodes {
+		s.Znodes[i].Tier = s.tier.Contract(s.Znodes[i].Path).Tier
+	}
 	return &s.findings, err
 }
 
