@@ -60,7 +60,7 @@ function health() {
   if (s.lagging) return ["bad", "this member is lagging"];
   if (s.disk) return ["bad", s.disk];
   if (s.read_only || (!isAgent() && !s.leader))
-    return ["bad", "no quorum: writes to strong paths fail"];
+    return ["bad", "no quorum: strong reads, strong writes and configuration writes fail"];
   const problem = s.hangs?.[0] || s.warnings?.[0];
   if (problem) return ["warn", problem];
   return ["good", "healthy"];
@@ -74,8 +74,7 @@ function signIn(e) {
 
 const signOut = () => {
   token.set("");
-  now.access = undefined;
-  look();
+  location.reload(); // discards the drafts and values that the next user may not read
 };
 
 // Without users, this machine may do everything, but not by a page that anybody may have left open.
