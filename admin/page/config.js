@@ -28,6 +28,8 @@ const readValues = seldom(3000, async (below, like) => {
       .toSorted((a, b) => (a.changed < b.changed ? 1 : -1))
       .slice(0, shownValues),
     count: all.reduce((n, a) => n + a.count, 0),
+    hidden: all.reduce((n, a) => n + (a.hidden ?? 0), 0),
+    whole: all.every((a) => a.whole),
   };
 });
 
@@ -78,7 +80,9 @@ export function view(place) {
         ),
         values && more(values.count - values.znodes.length, "use the search box to find them"),
         hidden(values?.hidden, "znode"),
-        values &&
+        values?.whole === false && nothing("The search timed out, so the list is incomplete."),
+        isAgent() && nothing("An agent lists only /config. Open a member's console for all routes."),
+        values?.whole &&
           !values.count &&
           nothing(
             wanted
@@ -90,6 +94,6 @@ export function view(place) {
     ),
     place.tab === "release"
       ? releases.details(place.rest)
-      : place.rest && panel("znode", "/" + place.rest, value.view()),
+      : place.rest && panel("znode", "/" + place.rest, value.view("/" + place.rest)),
   );
 }

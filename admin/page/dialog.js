@@ -38,6 +38,7 @@ async function act(e) {
     page.look();
   } catch (why) {
     question.why = why;
+    if (open !== question) say(why.message); // the dialog was closed during the request
   }
   question.busy = false;
   page.draw();
@@ -84,7 +85,9 @@ export function dialogs() {
           h(
             "p",
             {class: "actions"},
-            button(open.act ? "Cancel" : "Close", (e) => e.target.closest("dialog").close()),
+            button(open.act && !open.busy ? "Cancel" : "Close", (e) =>
+              e.target.closest("dialog").close(),
+            ),
             open.busy && soft("Working…"),
             open.act &&
               h(

@@ -4,6 +4,9 @@ import {confirm} from "./dialog.js";
 import {link, page} from "./page.js";
 import {button, diff, h, nothing} from "./parts.js";
 import {bytes} from "./text.js";
+import {editableText, formatJSON, isJSONDocument} from "./valuetext.js";
+import {jsonWarning, rolloutWarnings} from "./valuewarnings.js";
+import {nearestContract, saveRestriction} from "./znodetier.js";
 
 // What is being written: path, message, the version that was seen, and either text or file. was is
 // the former text. lineEnd is that of its lines. below is set for a new value.
@@ -39,14 +42,15 @@ export async function download(path) {
 // edit begins to change a value. Text that is shown whole and its version come from one answer, so
 // that nobody's change is lost. For others, version is the one that is shown.
 export async function edit({path, cut, binary, size}, version) {
-  if (cut || binary) {
-    draft = {path, size, seen: taken.get(path) ?? version, message: ""};
+  const present = cut || binary ? undefined : await whole(path),
+    editable = present && editableText(await textOf(present.blob));
+  if (editable) {
+    draft = {path, size, ...editable, was: editable.text, seen: present.version, message: ""};
   } else {
-    const present = await whole(path),
-      text = (await textOf(present.blob)) || "";
-    const was = text.replaceAll("\r\n", "\n"); // as fields for text have it
-    const lineEnd = was === text ? "\n" : "\r\n";
-    draft = {path, size, text: was, was, lineEnd, seen: present.version, message: ""};
+    const reason = cut
+      ? "This value is too large for the text editor."
+      : "The text editor would alter this value, which is binary or has irregular line endings.";
+    draft = {path, size, reason, seen: taken.get(path) ?? version, message: ""};
   }
   page.draw();
   document.getElementById("draft")?.focus();
@@ -74,15 +78,14 @@ async function compare(from, to) {
 // change tells what the draft does to the value.
 async function change() {
   const {path, below, file, size, text, was} = draft;
-  if (!file) return compare(was, text);
+  if (!file) return [jsonWarning(was, text), await compare(was, text)];
   const sizes = `${file.name}, ${bytes(file.size)}` + (below ? "" : `, replaces ${bytes(size)}.`);
-  let lines;
-  if (file.size + size <= mostCompared) {
-    const old = below || !size ? "" : await textOf((await whole(path)).blob),
-      fresh = await textOf(file);
-    if (old !== undefined && fresh !== undefined) lines = await compare(old, fresh);
-  }
-  return [h("p", {}, sizes), lines];
+  if (file.size + size > mostCompared)
+    return [h("p", {}, sizes), nothing("The value is too large to compare or to check as JSON.")];
+  const old = below || !size ? "" : await textOf((await whole(path)).blob),
+    fresh = await textOf(file);
+  const lines = old !== undefined && fresh !== undefined && (await compare(old, fresh));
+  return [jsonWarning(old, fresh), h("p", {}, sizes), lines];
 }
 
 async function review() {
@@ -91,7 +94,9 @@ async function review() {
     throw new Error(`${file.name} is too large (${bytes(file.size)}): use "strata set" for values
       over ${bytes(mostSent)}`);
   }
-  const what = await change();
+  const restriction = below && saveRestriction(await nearestContract(path));
+  if (restriction) return confirm({title: "Cannot create " + path, body: () => nothing(restriction)});
+  const what = await Promise.all([rolloutWarnings(path), change()]);
   confirm({
     title: (below ? "Create " : "Update ") + path + "?",
     word: "Save",
@@ -135,6 +140,7 @@ export function editor() {
         "Path",
         h("input", {id: "draft-path", value: path, onInput: set("path"), spellcheck: false}),
       ),
+    draft.reason && h("p", {}, draft.reason + " Upload a file to replace it."),
     text === undefined &&
       nothing(
         `The upload succeeds only if version ${seen}, which you ` +
@@ -154,6 +160,13 @@ export function editor() {
           spellcheck: false,
         }),
       ),
+    text !== undefined &&
+      !file &&
+      isJSONDocument(text) &&
+      button("Format JSON", () => {
+        draft.text = formatJSON(text);
+        page.draw();
+      }),
     h(
       "label",
       {},

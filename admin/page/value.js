@@ -1,33 +1,46 @@
 // One znode: its value, its versions, and the ways to change it.
-import {Refusal, ask, query} from "./ask.js";
+import {Refusal, ask, patient, query} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {download, edit, editor, isOpen} from "./edit.js";
-import {mayChange, page} from "./page.js";
-import {button, diff, h, more, nothing, problem, soft, when} from "./parts.js";
+import {mayChange, now, page} from "./page.js";
+import {button, diff, h, nothing, problem, soft, when} from "./parts.js";
+import {Preview} from "./preview.js";
 import {bytes, count, who} from "./text.js";
+import {refreshRollouts, rolloutNotices, rolloutWarnings} from "./valuewarnings.js";
+import {nearestContract, saveRestriction, tierSummary} from "./znodetier.js";
 
 let shown = {}; // path, znode, log, why; compared: the version whose change is shown, and its diff
 
-const shownVersions = 30;
+const versionsPerStep = 200; // a route can keep 10,000, which are slow to draw
 
 // load reads a znode, unless somebody has gone elsewhere meanwhile. It returns the znode.
 // children holds the parameters of /v1/tree that select its children.
 export async function load(path, children = {}) {
-  if (shown.path !== path) shown = {path};
+  if (shown.path !== path) shown = {path, preview: new Preview(path)};
   const here = shown;
   try {
     const [znode, log] = await Promise.all([
       ask(query("/v1/tree", {path, ...children})),
       versions(path),
     ]);
-    Object.assign(here, {znode, log, why: undefined});
+    await here.preview.load(znode);
+    Object.assign(here, {znode, log, contract: znode, why: undefined});
   } catch (why) {
     if (!(why instanceof Refusal)) throw why;
+    if (why.status === 404) here.contract ??= await nearestContract(path);
     Object.assign(here, {why, znode: undefined});
     here.log = await versions(path);
   }
+  if (here.contract?.conditional) refreshRollouts(path);
   return here.znode;
 }
+
+// maySave reports whether to offer Edit and Create at path, once load has read it.
+export const maySave = (path) =>
+  mayChange() &&
+  shown.path === path &&
+  Boolean(shown.znode || shown.why) &&
+  !saveRestriction(shown.contract);
 
 // versions are undefined where the route keeps none, and of what never was.
 async function versions(path) {
@@ -64,10 +77,14 @@ async function back(version) {
   const change = log[0].deleted
     ? {diff: ""}
     : await ask(query("/v1/config/diff", {path, from: seen, to: version}));
+  const warnings = await rolloutWarnings(path);
   confirm({
     title: `Roll back ${path} to version ${version}?`,
     word: "Roll back",
-    body: () => diff(change.diff || (log[0].deleted ? "The znode is recreated.\n" : "No differences.\n")),
+    body: () => [
+      warnings,
+      diff(change.diff || (log[0].deleted ? "The znode is recreated.\n" : "No differences.\n")),
+    ],
     act: async () => {
       const done = await ask(query("/v1/config/rollback", {path, version, seen}), {method: "PUT"});
       return `Rolled back ${path} to version ${version}, saved as version ${done.version}`;
@@ -75,24 +92,31 @@ async function back(version) {
   });
 }
 
-function remove() {
-  const {path, znode} = shown,
+// restoreAdvice says whether a deletion can be undone. A rollback recreates one persistent znode.
+function restoreAdvice({child_count, owner, cut, value, binary}, log) {
+  if (!log || owner) return "This cannot be undone.";
+  if (child_count) return "This cannot be undone: a znode's history does not include its children.";
+  const chunked = cut && !value && !binary;
+  if (chunked) return "The history may drop a value of this size. Download it first to keep a copy.";
+  return "You can restore it from the version history.";
+}
+
+async function remove() {
+  const {path, znode, log} = shown,
     below = znode.child_count;
+  const warnings = znode.conditional && (await rolloutWarnings(path, {recursive: true}));
   confirm({
     title: `Delete ${path}?`,
     word: "Delete",
     danger: true,
     typed: below ? path.split("/").at(-1) : "",
     body: () => [
+      warnings,
       below > 0 &&
         h("p", {}, `This also deletes ${count(below, "child", "children")} and all descendants.`),
       znode.owner &&
         h("p", {}, "This znode is ephemeral. Any lock or registration that uses it is lost."),
-      h(
-        "p",
-        {class: "soft"},
-        shown.log ? "You can restore it from the version history." : "This cannot be undone.",
-      ),
+      nothing(restoreAdvice(znode, log)),
     ],
     act: async () => {
       const {version, changed_zxid} = znode;
@@ -100,6 +124,11 @@ function remove() {
       await ask(query("/v1/tree", values), {
         method: "DELETE",
         headers: {"Strata-Confirm": "delete"},
+        ...patient(),
+      }).catch((error) => {
+        if (error instanceof Refusal) throw error;
+        const outcome = below ? "partly or completely deleted" : "deleted";
+        throw new Error(`The server did not respond, so ${path} may be ${outcome}.`);
       });
       return "Deleted " + path;
     },
@@ -107,13 +136,13 @@ function remove() {
 }
 
 function history() {
-  const {log, compared} = shown;
+  const {log, compared, listed = versionsPerStep} = shown;
   return [
-    h("h3", {}, "Version history"),
+    h("h3", {}, "Version history", soft(count(log.length, "version"))),
     h(
       "ul",
       {id: "versions", class: "rows"},
-      log.slice(0, shownVersions).map((v, i) =>
+      log.slice(0, listed).map((v, i) =>
         h(
           "li",
           {key: v.version},
@@ -143,18 +172,13 @@ function history() {
         ),
       ),
     ),
-    more(log.length - shownVersions),
-  ];
-}
-
-// content is the value, or as much of it as is shown.
-function content({binary, cut, size, value}) {
-  if (binary) return nothing("The value is binary and cannot be displayed.");
-  if (!size) return nothing("The value is empty.");
-  if (!value) return nothing("The value is too large to display.");
-  return [
-    h("pre", {id: "value", tabIndex: 0}, value + (cut ? "\n…" : "")),
-    cut && nothing(`Showing the first ${bytes(new Blob([value]).size)} of ${bytes(size)}.`),
+    log.length > listed &&
+      button(`Show older versions (${log.length - listed} more)`, () => {
+        shown.listed = listed + versionsPerStep;
+        page.draw();
+      }),
+    log.at(-1).version > 0 &&
+      nothing(`The history has no versions before version ${log.at(-1).version}.`),
   ];
 }
 
@@ -173,14 +197,24 @@ const acl = (entries) => [
   h("ul", {id: "acl", class: "rows"}, entries.map(aclEntry)),
 ];
 
+// These roles may read znodes, so only an ACL can have refused them.
+const aclAdvice = (error) =>
+  error?.status === 403 &&
+  ["backup", "change"].includes(now.access?.role) &&
+  nothing(`To read a protected znode, sign in to a member's console with the "change" role.`);
+
 // view shows what load has read.
-export function view() {
-  const {path, znode, log, why} = shown;
+export const view = (path) => shown.path === path && [rolloutNotices(path), details()];
+
+function details() {
+  const {path, znode, log, why, preview} = shown;
   if (isOpen(path)) return editor();
-  if (!znode) return [problem(why), log && history()];
+  if (!znode) return [problem(why), aclAdvice(why), log && history()];
   const version = log?.[0].version ?? znode.version,
     facts = [bytes(znode.size), "version " + version],
     changes = mayChange() && path !== "/";
+  const reserved = (path + "/").startsWith("/zookeeper/"),
+    restriction = saveRestriction(znode);
   if (new Date(znode.changed) > 0) facts.push(when(znode.changed)); // the first never were
   return [
     h(
@@ -189,14 +223,17 @@ export function view() {
       facts.map((f) => h("span", {}, f)),
       znode.owner && h("span", {}, "ephemeral, owned by session " + znode.owner),
     ),
-    content(znode),
+    tierSummary(znode),
+    preview.view(znode),
     h(
       "p",
       {class: "actions"},
-      changes && button("Edit", () => edit(znode, version)),
+      changes && maySave(path) && button("Edit", () => edit(znode, version)),
       znode.size > 0 && button("Download", () => download(path)),
-      changes && button("Delete", remove, "danger"),
+      changes && !reserved && button("Delete", remove, "danger"),
     ),
+    restriction && nothing(restriction),
+    !mayChange() && nothing('To change znodes, sign in as a user with the "change" role.'),
     znode.acl && acl(znode.acl),
     log && history(),
   ];

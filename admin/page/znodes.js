@@ -1,13 +1,16 @@
 // The tree of all znodes, with search.
 import {ask, query} from "./ask.js";
 import {create} from "./edit.js";
-import {link, mayChange, now, page, typing} from "./page.js";
+import {link, now, page, typing} from "./page.js";
+import {pager, savePosition, savedPosition} from "./paging.js";
 import {button, finder, h, hidden, more, nothing, panel, when} from "./parts.js";
 import * as value from "./value.js";
+import {tierBadge} from "./znodetier.js";
 
 export const title = "Znodes";
 
 const shownNames = 200;
+let visited; // the place to which the following state belongs
 let znode; // where one is
 let cursors = []; // the last child name of each page before the current one
 let wanted = ""; // what is searched below it
@@ -16,33 +19,28 @@ let failed; // why there is none
 
 const pathOf = (place) => "/" + place.rest;
 
+// enter restores the page and the search after a navigation.
+function enter(place) {
+  if (place === visited) return;
+  visited = place;
+  znode = found = failed = undefined;
+  ({cursors, search: wanted} = savedPosition());
+  if (wanted) search();
+}
+
 export async function load(place) {
-  const path = pathOf(place);
-  if (znode?.path !== path) [znode, wanted, found, cursors] = [undefined, "", undefined, []];
+  if (place !== now.place) return;
+  enter(place);
   const pages = cursors;
-  const read = await value.load(path, {limit: shownNames, after: pages.at(-1) ?? ""});
-  if (pathOf(now.place) === path && pages === cursors) znode = read;
+  const read = await value.load(pathOf(place), {limit: shownNames, after: pages.at(-1) ?? ""});
+  if (place === now.place && pages === cursors) znode = read && {...read, cursors};
 }
 
-async function turnTo(pages) {
+function turnTo(pages) {
   cursors = pages;
-  await load(now.place);
-  page.draw();
-}
-
-function pager(z) {
-  const before = z.child_offset ?? 0,
-    last = before + z.children.length;
-  if (!cursors.length && last === z.child_count) return undefined;
-  const [from, to, all] = [before + 1, last, z.child_count].map((n) => n.toLocaleString("en"));
-  const earlier = cursors;
-  return h(
-    "nav",
-    {id: "pages", class: "row", "aria-label": "Pages of children"},
-    h("span", {class: "soft wide"}, last > before ? `${from}–${to} of ${all}` : "No more children."),
-    earlier.length > 0 && button("Previous", () => turnTo(earlier.slice(0, -1))),
-    last < z.child_count && button("Next", () => turnTo([...earlier, z.children.at(-1)])),
-  );
+  savePosition({cursors, search: wanted});
+  document.getElementById("pages").scrollIntoView({block: "nearest"});
+  page.look();
 }
 
 const search = typing(async () => {
@@ -90,6 +88,7 @@ function results() {
           {key: z.path, class: "row"},
           h("a", {class: "wide", href: link("znodes", z.path)}, z.path),
           h("span", {class: "soft"}, new Date(z.changed) > 0 && when(z.changed)),
+          tierBadge(z.tier),
         ),
       ),
     ),
@@ -100,19 +99,27 @@ function results() {
   ];
 }
 
+const child = ({path, tier, child_tiers: others = {}}, name) =>
+  h(
+    "a",
+    {class: "row", href: link("znodes", join(path, name))},
+    h("span", {class: "wide"}, name),
+    tierBadge(Object.hasOwn(others, name) ? others[name] : tier),
+  );
+
 const children = (z) => [
+  pager("pages", z, z.cursors, turnTo),
   h(
     "ul",
     {id: "children", class: "rows"},
-    z.children.map((name) =>
-      h("li", {key: name}, h("a", {class: "row", href: link("znodes", join(z.path, name))}, name)),
-    ),
+    z.children.map((name) => h("li", {key: name}, child(z, name))),
   ),
-  pager(z),
+  pager("pages-bottom", z, z.cursors, turnTo),
   !z.child_count && nothing("This znode has no children."),
 ];
 
 export function view(place) {
+  enter(place);
   const path = pathOf(place);
   return h(
     "div",
@@ -123,12 +130,13 @@ export function view(place) {
       way(path),
       finder("search", "Search under " + path, wanted, (text) => {
         [wanted, found] = [text, undefined];
+        savePosition({cursors, search: wanted});
         page.draw();
         if (text) search();
       }),
+      value.maySave(path) && !znode?.owner && button("Create child znode", () => create(path)),
       wanted ? results() : znode && children(znode),
-      mayChange() && button("Create child znode", () => create(path)),
     ),
-    panel("znode", path, value.view()),
+    panel("znode", path, value.view(path)),
   );
 }
