@@ -3,6 +3,7 @@ import {ask, query, serviceAt} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {link, mayChange, now, page, seldom, typing} from "./page.js";
 import {button, finder, h, hidden, more, nothing, panel, soft, state, when} from "./parts.js";
+import {findDirectories} from "./servicedirs.js";
 import {count, number} from "./text.js";
 
 export const title = "Services";
@@ -11,11 +12,13 @@ const shownRows = 100;
 let wanted = "",
   among = ""; // what is looked for: a service, an instance
 let answer; // that of /v1/services
+let directories = new Set(); // the names in answer that only contain nested services
 let service; // the one that is looked at
 let settings; // its policy and drains; undefined if they could not be read
 
 const read = seldom(1500, async (like) => {
   answer = await ask(query("/v1/services", {counts: true, like}));
+  directories = findDirectories(answer);
 });
 
 // Settings can change without a new index, as when a drain of an unregistered instance is lifted.
@@ -38,7 +41,7 @@ async function change(path, method) {
 }
 
 export async function load(place = {rest: ""}) {
-  await read(wanted);
+  await read(now.place.tab === "services" ? wanted : "");
   const name = place.rest;
   if (!name) return;
   if (service?.service !== name) among = "";
@@ -79,9 +82,9 @@ const rank = {bad: 0, warn: 1, good: 2};
 
 // counts are the services, those that are worst first.
 export const counts = () =>
-  (answer?.counts || []).toSorted(
-    (a, b) => rank[health(a)] - rank[health(b)] || a.service.localeCompare(b.service),
-  );
+  (answer?.counts || [])
+    .filter((c) => !directories.has(c.service))
+    .toSorted((a, b) => rank[health(a)] - rank[health(b)] || a.service.localeCompare(b.service));
 
 export const row = (c) =>
   h(
@@ -252,6 +255,12 @@ function instances() {
   ];
 }
 
+const directory = (name) => [
+  nothing("This directory has no instances of its own. It contains these services:"),
+  h("ul", {class: "rows"}, counts().filter((c) => c.service.startsWith(name + "/")).map(row)),
+  unasked(),
+];
+
 export function view(place) {
   const list = counts();
   return h(
@@ -265,7 +274,7 @@ export function view(place) {
         search();
       }),
       h("ul", {class: "rows"}, list.slice(0, shownRows).map(row)),
-      answer && more(answer.services.length - Math.min(list.length, shownRows), "use the search box to find them"),
+      answer && more(answer.services.length - directories.size - Math.min(list.length, shownRows), "use the search box to find them"),
       hidden(answer?.hidden, "service"),
       unasked(),
       answer &&
@@ -278,9 +287,9 @@ export function view(place) {
       panel(
         "service",
         service.service,
-        h("p", {class: "soft"}, count(service.instances.length, "instance")),
-        controls(),
-        instances(),
+        directories.has(service.service)
+          ? directory(service.service)
+          : [h("p", {class: "soft"}, count(service.instances.length, "instance")), controls(), instances()],
         unlistedDrains(),
       ),
   );
