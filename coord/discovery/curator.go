@@ -123,7 +123,7 @@ func (c *curator) applyTo(i *Instance) {
 		i.setPort(sslPort, *c.SSLPort)
 	}
 	if c.RegisteredAt > 0 {
-		i.Since = time.UnixMilli(c.RegisteredAt).UTC()
+		i.Since = sanitizeTime(time.UnixMilli(c.RegisteredAt))
 	}
 	var payload map[string]any
 	if json.Unmarshal(c.Payload, &payload) == nil {

@@ -189,7 +189,7 @@ func (r *record) applyTo(i *Instance) {
 	}
 	i.State, i.By, i.Why = stateNamed(r.State), short(r.By, maxBy), short(r.Why, maxWhy)
 	if since, err := time.Parse(time.RFC3339Nano, r.Since); err == nil {
-		i.Since = since
+		i.Since = sanitizeTime(since)
 	}
 	if ttl, err := time.ParseDuration(r.TTL); err == nil {
 		i.TTL = max(ttl, 0)

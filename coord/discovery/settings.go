@@ -69,6 +69,10 @@ func parseSettings(data []byte) *settings {
 	if len(data) > 0 && json.Unmarshal(data, &doc) != nil {
 		doc.FailClosed = true
 	}
+	for key, d := range doc.Drains {
+		d.Since = sanitizeTime(d.Since)
+		doc.Drains[key] = d
+	}
 	return &settings{failClosed: doc.FailClosed, drains: doc.Drains}
 }
 

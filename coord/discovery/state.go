@@ -82,3 +82,17 @@ func short(text string, n int) string {
 
 // stamp converts t to the precision stored in znodes: UTC, in milliseconds.
 func stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
+
+// sanitizeTime converts a time that another client has stored to UTC. It returns the zero time,
+// which means unknown, if t is impossible, as when the client wrote microseconds for milliseconds.
+//
+// JSON cannot encode a year outside 0 to 9999 or a zone offset of 24 hours, so one such time would
+// break the listing of a whole service. The year 9999 is excluded too, because draining an instance
+// requires a time after the stored one.
+func sanitizeTime(t time.Time) time.Time {
+	t = t.UTC()
+	if t.Year() < 1 || t.Year() >= 9999 {
+		return time.Time{}
+	}
+	return t
+}

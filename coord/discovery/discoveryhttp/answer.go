@@ -45,7 +45,8 @@ func encode(v any) []byte {
 }
 
 // encodeTo returns a function that appends values to b as lines of JSON. Encoding cannot fail,
-// because the values have this package's own types.
+// because the values have this package's own types, and package discovery discards the stored times
+// and numbers that JSON cannot represent.
 func encodeTo(b *bytes.Buffer) func(any) {
 	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false)
