@@ -47,4 +47,7 @@ type Claimant struct {
 // ShardGroups is the response of /v1/shards without a path.
 type ShardGroups struct {
 	Groups []string `json:"groups"` // the paths of groups with running instances
+	// Hidden is like LockList.Hidden, because groups are found through their coordinators' locks.
+	Hidden int    `json:"hidden,omitempty"`
+	Note   string `json:"note,omitempty"` // set if this process could not search every path
 }

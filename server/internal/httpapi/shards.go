@@ -67,7 +67,12 @@ func (s *Shards) list(r *http.Request) (*api.ShardGroups, error) {
 		}
 	}
 	slices.Sort(groups)
-	return &api.ShardGroups{Groups: groups}, nil
+
+	list := &api.ShardGroups{Groups: groups, Hidden: all.Hidden}
+	if all.Note != "" {
+		list.Note = "This server cannot search every path. A member that has a quorum lists all groups."
+	}
+	return list, nil
 }
 
 func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {
