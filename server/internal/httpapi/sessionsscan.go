@@ -14,7 +14,7 @@ import (
 const (
 	// maxEphemerals limits the paths that are listed for each session, and maxEphemeralsByID does
 	// so for a session that was selected by its ID.
-	maxEphemerals, maxEphemeralsByID = 10, 1000
+	maxEphemerals, maxEphemeralsByID = 10, 10_000
 	// maxPathBytes limits the total length of the paths in a member's reply.
 	maxPathBytes = 1 << 20
 )

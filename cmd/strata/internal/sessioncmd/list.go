@@ -34,7 +34,7 @@ func New() *cobra.Command {
 		Short:      "List sessions with their clients and ephemeral znodes",
 		SuggestFor: []string{"clients", "connections"},
 		Long: `List the sessions of the whole cluster, sorted by ID. With an ID, show that session and
-up to 1,000 of its ephemeral znodes. Paths that you may not read are counted, but not shown.
+up to 10,000 of its ephemeral znodes. Paths that you may not read are counted, but not shown.
 
 Members that do not respond are named on stderr. Their sessions are still listed if they have owned
 an ephemeral znode, with the last known client and without a watch count.
