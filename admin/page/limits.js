@@ -162,6 +162,7 @@ export const list = () =>
           "No rate limits are set." +
             (mayChange() ? " To throttle a client, click Limit in a table below." : ""),
         ),
+    !mayChange() && nothing("To set or remove a limit, sign in with the change role."),
     limits.length > 0 &&
       coverage?.scope === "cluster" &&
       h(Coverage, {id: "limits-coverage", of: coverage, notes: [agentsNote]}),

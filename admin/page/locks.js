@@ -1,22 +1,23 @@
 // Who holds which lock, and who waits since when.
 import {ask, query} from "./ask.js";
 import {Coverage} from "./coverage.js";
-import {link, page, seldom, typing} from "./page.js";
-import {finder, h, hidden, more, nothing, panel, when} from "./parts.js";
+import {endSessionButton, endSessionHint} from "./endsession.js";
+import {shorten} from "./longlist.js";
+import {link, now, page, seldom, typing} from "./page.js";
+import {finder, h, hidden, more, nothing, panel, state, when} from "./parts.js";
 import {count, span, age} from "./text.js";
 
 export const title = "Locks";
 
 let wanted = "";
 let answer; // that of /v1/locks
-const open = new Set(); // locks of which all who wait are shown
 
 const read = seldom(1500, async (like) => {
   answer = await ask(query("/v1/locks", {like}));
 });
 
 export async function load() {
-  await read(wanted);
+  await read(now.place.tab === "locks" ? wanted : "");
 }
 
 const search = typing(() => page.look());
@@ -47,44 +48,37 @@ export function claimant(c, does) {
       [...known, does].join(" · ") + " ",
       when(c.since, does === "waiting for" ? "" : " ago"),
     ),
+    c.ending ? state("warn", "ending") : does !== "waiting for" && endSessionButton(c.session),
   );
 }
 
 function lock(l) {
-  const few = open.has(l.path) ? l.waiting.length : 3;
+  const holders = shorten("holders of " + l.path, l.holders, 10, "holder");
+  const waiters = shorten("waiters for " + l.path, l.waiting, 3, "waiter");
+  const rest = 'list them with "strata sessions --path LOCK --limit 1000"';
   return h(
     "li",
-    {key: l.path, class: "lock"},
+    {key: l.path, class: "lock", style: {overflowWrap: "anywhere"}},
     h(
       "h3",
       {},
       h("a", {href: link("znodes", l.path)}, l.path),
+      l.holder_count > 1 && h("span", {class: "soft", style: {marginLeft: "auto"}}, count(l.holder_count, "holder")),
       l.waiting_count > 0 &&
         h(
           "span",
-          {class: age(l.waiting[0].since) > 60 ? "state warn" : "soft"},
+          {class: "soft"},
           `${count(l.waiting_count, "waiter")}, longest wait ${span(age(l.waiting[0].since))}`,
         ),
     ),
     h(
       "ul",
       {class: "rows"},
-      l.holders.slice(0, few).map((c) => claimant(c, (c.reads ? "reader" : "holder") + ", requested")),
-      l.waiting.slice(0, few).map((c) => claimant(c, "waiting for")),
+      holders.items.map((c) => claimant(c, (c.reads ? "reader" : "holder") + ", requested")),
     ),
-    l.waiting_count > few &&
-      h(
-        "button",
-        {
-          type: "button",
-          class: "quiet",
-          onClick: () => {
-            open.add(l.path);
-            page.draw();
-          },
-        },
-        `Show ${count(l.waiting_count - few, "more waiter")}`,
-      ),
+    holders.button || more(l.holder_count - l.holders.length, rest),
+    h("ul", {class: "rows"}, waiters.items.map((c) => claimant(c, "waiting for"))),
+    waiters.button || more(l.waiting_count - l.waiting.length, rest),
   );
 }
 
@@ -96,6 +90,7 @@ export function view() {
       wanted = text;
       search();
     }),
+    answer?.count > 0 && endSessionHint(),
     answer && h("ul", {class: "locks"}, answer.locks.map(lock)),
     answer && more(answer.count - answer.locks.length, "use the search box to find them"),
     answer &&
@@ -105,8 +100,6 @@ export function view() {
     hidden(answer?.hidden, "znode"),
     answer?.note && nothing(answer.note),
     answer?.coverage && h(Coverage, {of: answer.coverage}),
-    answer?.count > 0 &&
-      nothing('To free a lock whose holder is stuck, run "strata sessions end SESSION".'),
   );
 }
 

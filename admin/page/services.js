@@ -1,6 +1,8 @@
 // Services with the health of their instances.
 import {ask, query, serviceAt} from "./ask.js";
 import {confirm} from "./dialog.js";
+import {filterInstances, renderAttributes} from "./instances.js";
+import {shorten} from "./longlist.js";
 import {link, mayChange, now, page, seldom, typing} from "./page.js";
 import {button, finder, h, hidden, more, nothing, panel, soft, state, when} from "./parts.js";
 import {findDirectories} from "./servicedirs.js";
@@ -225,7 +227,7 @@ const instance = (i) =>
       i.why && h("div", {class: "soft"}, i.why, i.by && ` (${i.by})`),
     ),
     soft(
-      [i.address !== i.id && i.address, i.version, i.zone && "zone " + i.zone, i.state]
+      [i.address !== i.id && i.address, i.state]
         .filter(Boolean)
         .join(" · "),
       " ",
@@ -236,22 +238,26 @@ const instance = (i) =>
         ? button("Undrain", () => drain(i, true))
         : button("Drain", () => drain(i))),
     mayChange() && i.retained && button("Remove", () => removeInstance(i)),
+    renderAttributes(i),
   );
 
 function instances() {
-  const found = service.instances.filter((i) => (i.id + " " + i.address).includes(among));
+  const found = filterInstances(service.instances, among);
   const worst = found.toSorted((a, b) => a.ready - b.ready); // those of one kind stay sorted by id
+  const shown = shorten("instances of " + service.service, worst, shownRows, "instance");
   return [
     service.rule !== "live" &&
       h("p", {class: "problem"}, ruleTexts[service.rule]?.long, " ", soft(service.rule_why)),
-    service.instances.length > 10 &&
-      finder("among", "Search instances", among, (text) => {
+    service.instances.length > 0 &&
+      finder("among", "Search instances, e.g. version=2 canary", among, (text) => {
         among = text;
         page.draw();
       }),
-    h("ul", {id: "instances", class: "rows"}, worst.slice(0, shownRows).map(instance)),
-    more(worst.length - shownRows, "use the search box to find them"),
-    !worst.length && nothing("No instances found."),
+    among && nothing(`The search matches ${number(found.length)} of ${count(service.instances.length, "instance")}.`),
+    h("ul", {id: "instances", class: "rows"}, shown.items.map(instance)),
+    shown.button,
+    !worst.length && !among && nothing("No instances found."),
+    !mayChange() && nothing("To drain an instance or set the policy, sign in with the change role."),
   ];
 }
 

@@ -1,7 +1,8 @@
 // The Shards tab: the groups, and the instances, errors, moves and owners of the selected one.
 import {ask, query} from "./ask.js";
+import {shorten} from "./longlist.js";
 import {link, page, seldom} from "./page.js";
-import {finder, h, more, nothing, panel, soft, state} from "./parts.js";
+import {finder, h, hidden, nothing, panel, soft, state} from "./parts.js";
 
 export const title = "Shards";
 
@@ -17,13 +18,14 @@ const kinds = {
 };
 
 let groups; // the paths from /v1/shards
+let omitted = {}; // its fields "hidden" and "note"
 let loaded; // the path and status of the group that was read last
 let filter = "";
 
 const selected = (place) => (place.rest ? "/" + place.rest : groups?.[0]);
 
 const readGroups = seldom(5000, async () => {
-  groups = (await ask("/v1/shards")).groups;
+  ({groups, ...omitted} = await ask("/v1/shards"));
 });
 
 const readStatus = seldom(3000, async (path) => {
@@ -38,11 +40,14 @@ export async function load(place) {
 const row = (name, ...details) =>
   h("li", {class: "row"}, h("span", {class: "wide"}, name), ...details);
 
-const list = (heading, items, show, hint) => [
-  h("h3", {}, heading),
-  items.length ? h("ul", {class: "rows"}, items.slice(0, maxRows).map(show)) : nothing("None."),
-  more(items.length - maxRows, hint),
-];
+function list(heading, items, show) {
+  const shown = shorten(`${heading} of ${loaded.path}`, items, maxRows, "row");
+  return [
+    h("h3", {}, heading),
+    items.length ? h("ul", {class: "rows"}, shown.items.map(show)) : nothing("None."),
+    shown.button,
+  ];
+}
 
 const instance = (i) =>
   row(
@@ -91,9 +96,10 @@ function group({path, status}) {
     path,
     list("Instances", status.instances, instance),
     status.errors && list("Errors", status.errors, failure),
+    status.errors && nothing("Each instance reports only its recent errors."),
     status.shortages && list("Blocked by MaxCopies", status.shortages, shortage),
     list("Pending moves", status.moves, move),
-    list("Owners", status.routes.filter(matches), route, "search for them"),
+    list("Owners", status.routes.filter(matches), route),
   );
 }
 
@@ -107,7 +113,9 @@ export function view(place) {
         {class: "rows"},
         groups?.map((path) => row(h("a", {href: link("shards", path)}, path))),
       ),
-      groups?.length === 0 && nothing("No shard group has running instances."),
+      groups?.length === 0 && nothing("No shard group with running instances was found."),
+      hidden(omitted.hidden, "znode"),
+      omitted.note && nothing(omitted.note),
       loaded &&
         finder("shard-search", "Find a shard by number or owner", filter, (text) => {
           filter = text;

@@ -4,6 +4,7 @@ import {ask, query} from "./ask.js";
 import {Coverage} from "./coverage.js";
 import {isAgent, link, now, page} from "./page.js";
 import * as limits from "./limits.js";
+import {shorten} from "./longlist.js";
 import {bars, chart, h, more, nothing, panel, when} from "./parts.js";
 import {bytes, count, few, number} from "./text.js";
 
@@ -20,7 +21,10 @@ const shown = (place = now.place) => (place.tab === "traffic" ? scope : "local")
 const current = () => reports[shown()];
 const rates = () => (shown() === "cluster" ? clusterRates : now.rates);
 
-export async function load(place, rows = 10) {
+// A table has up to maxRows. One more is requested, to detect that it is incomplete.
+const maxRows = 50;
+
+export async function load(place, rows = maxRows + 1) {
   const of = shown(place),
     cluster = of === "cluster";
   [reports[of]] = await Promise.all([
@@ -82,7 +86,8 @@ export function table(of, rows) {
   const {title, href, whom} = ways[of],
     report = current(),
     s = seconds(report),
-    list = (report[of] || []).slice(0, rows);
+    all = report[of] || [],
+    {items: list, button} = shorten(`${now.place.tab} by ${of}`, all.slice(0, maxRows), rows, "row");
   return panel(
     "by-" + of,
     title,
@@ -103,6 +108,7 @@ export function table(of, rows) {
           })),
         )
       : nothing("No requests in this period."),
+    button || (all.length > maxRows && nothing(`Only the ${maxRows} busiest are listed.`)),
   );
 }
 
