@@ -46,19 +46,24 @@ func (h *Handler) diffVersions(
 		} else if pair[i], err = h.openVersion(ctx, path, number); err != nil {
 			return "", tiers.Revision{}, err
 		}
+		pair[i].label = fmt.Sprint("version ", pair[i].revision.Number)
 	}
-	compare := diffInMemory
-	if pair[0].revision.Size+pair[1].revision.Size > versions.MaxDiffBytes {
-		compare = diffStreams
-	}
-	err = whileProgressing(ctx, path, func(ctx context.Context) (err error) {
-		diff, err = compare(ctx, &pair[0], &pair[1])
-		return err
-	})
+	diff, err = diffStored(ctx, path, &pair[0], &pair[1])
 	return diff, pair[1].revision, err
 }
 
-func (v *storedVersion) label() string { return fmt.Sprint("version ", v.revision.Number) }
+// diffStored returns the config.Diff of two values of path. It applies its own timeouts.
+func diffStored(ctx context.Context, path string, from, to *storedVersion) (diff string, err error) {
+	compare := diffInMemory
+	if from.revision.Size+to.revision.Size > versions.MaxDiffBytes {
+		compare = diffStreams
+	}
+	err = whileProgressing(ctx, path, func(ctx context.Context) (err error) {
+		diff, err = compare(ctx, from, to)
+		return err
+	})
+	return diff, err
+}
 
 func diffInMemory(ctx context.Context, from, to *storedVersion) (string, error) {
 	a, err := from.read(ctx)
@@ -69,7 +74,7 @@ func diffInMemory(ctx context.Context, from, to *storedVersion) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	return config.Diff(from.label(), to.label(), a, b), nil
+	return config.Diff(from.label, to.label, a, b), nil
 }
 
 // diffStreams compares two values while it fetches them.
@@ -84,7 +89,7 @@ func diffStreams(ctx context.Context, from, to *storedVersion) (string, error) {
 		r, w := io.Pipe()
 		defer r.Close()
 		fetches.Go(func() { _ = w.CloseWithError(v.copyTo(ctx, w)) })
-		inputs = append(inputs, versions.Input{Name: v.label(), Size: v.revision.Size, Data: r})
+		inputs = append(inputs, versions.Input{Name: v.label, Size: v.revision.Size, Data: r})
 	}
 	return versions.Summarize(inputs[0], inputs[1])
 }

@@ -43,8 +43,8 @@ const (
 type Config struct {
 	Node config.Node
 	// Caller returns the ACL identities of the client that sent a request. A change is authorized
-	// and logged with them, in addition to the identities of Node. If Caller is nil, only those of
-	// Node apply.
+	// and logged with them, in addition to the identities of Node. The values in a rollout's diff
+	// are read with them too. If Caller is nil, only those of Node apply.
 	Caller func(*http.Request) []tiers.Identity
 }
 
@@ -82,6 +82,9 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 
 		"GET /v1/config/releases/{name}":          jsonHandler(h.release),
 		"PUT /v1/config/releases/{name}/rollback": jsonHandler(h.rollbackRelease),
+		"GET /v1/config/releases/{name}/diff":     jsonHandler(h.diffRollout),
+		"PUT /v1/config/releases/{name}/pause":    jsonHandler(h.pause),
+		"PUT /v1/config/releases/{name}/resume":   jsonHandler(h.resume),
 		"GET /v1/config/openapi.yaml": func(w http.ResponseWriter, _ *http.Request) {
 			httpjson.Send(w, http.StatusOK, "application/yaml", description)
 		},
@@ -287,5 +290,6 @@ func jsonHandler(f func(context.Context, *http.Request) (any, error)) http.Handl
 var releaseStatuses = []httpjson.Mapping{
 	{Err: release.ErrNoRelease, Status: http.StatusNotFound},
 	{Err: release.ErrNothing, Status: http.StatusConflict},
+	{Err: rollout.ErrNoRollout, Status: http.StatusNotFound},
 	{Err: rollout.ErrState, Status: http.StatusConflict},
 }

@@ -225,6 +225,73 @@ paths:
             application/json:
               schema: {$ref: "#/components/schemas/Release"}
         default: {$ref: "#/components/responses/Error"}
+  /v1/config/releases/{name}/diff:
+    parameters:
+      - {$ref: "#/components/parameters/name"}
+    get:
+      summary: Compare the values of an unfinished rollout with the current values
+      description: >-
+        The values are read with the caller's ACL identities. The status is 409 if the rollout has
+        ended.
+      operationId: diffRollout
+      responses:
+        "200":
+          description: The diffs of the first 100 paths that the rollout changes.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [diffs, count]
+                properties:
+                  diffs:
+                    type: array
+                    items:
+                      type: object
+                      required: [path, diff]
+                      properties:
+                        path: {type: string}
+                        diff:
+                          type: string
+                          description: >-
+                            A unified diff, or a summary for binary and very large values. After
+                            64 KiB, it is truncated and ends with the line `...`.
+                        created: {type: boolean}
+                        deleted: {type: boolean}
+                        denied: {type: boolean, description: True if the diff is empty because the caller may not read the value.}
+                  count: {type: integer, description: The total number of paths that the rollout changes.}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/config/releases/{name}/pause:
+    parameters:
+      - {$ref: "#/components/parameters/name"}
+    put:
+      summary: Pause a rollout
+      description: >-
+        Hosts that have the new values keep them, and no further hosts receive them.
+        The caller needs permission to change all of the release's znodes.
+      operationId: pauseRollout
+      responses:
+        "200":
+          description: The rollout in its new state.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Staged"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/config/releases/{name}/resume:
+    parameters:
+      - {$ref: "#/components/parameters/name"}
+    put:
+      summary: Resume a rollout
+      description: >-
+        A paused rollout continues from the start of its current stage.
+        The caller needs permission to change all of the release's znodes.
+      operationId: resumeRollout
+      responses:
+        "200":
+          description: The rollout in its new state.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/Staged"}
+        default: {$ref: "#/components/responses/Error"}
   /v1/config/openapi.yaml:
     get:
       summary: Get the OpenAPI specification of the configuration API
@@ -292,7 +359,8 @@ components:
       description: >-
         The body explains the error. 400: the request is invalid. 403: permission
         was denied. 404: the znode, version or release does not exist. 409: the value was modified
-        concurrently, or its route keeps no version history. 412: If-Match or If-None-Match does not
+        concurrently, its route keeps no version history, or the rollout's state does not allow the
+        request. 412: If-Match or If-None-Match does not
         hold. 422: a validation rule rejected the value. 503: the cluster is unavailable, or the
         server is stopping or has too many long polls.
       content: {text/plain: {schema: {type: string}}}

@@ -128,10 +128,15 @@ func (h *Handler) diffChange(
 	case err != nil:
 		return "", authors, err
 	}
+	return truncateDiff(diff), authors, nil
+}
+
+// truncateDiff limits a diff to maxDiffSize bytes. The console recognizes the final line "...".
+func truncateDiff(diff string) string {
 	if len(diff) > maxDiffSize {
-		diff = strings.ToValidUTF8(diff[:maxDiffSize], "") + "\n...\n"
+		return strings.ToValidUTF8(diff[:maxDiffSize], "") + "\n...\n"
 	}
-	return diff, authors, nil
+	return diff
 }
 
 // rollbackRelease rolls back a configuration release by applying a new release that restores the

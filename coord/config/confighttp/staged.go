@@ -28,25 +28,29 @@ type Staged struct {
 	Log     []rollout.Step `json:"log"`
 }
 
+func stagedOf(r *rollout.Record) Staged {
+	x := Staged{Name: r.Name, Message: r.Message, By: r.By, State: r.State, Why: r.Why,
+		Stages: []string{}, Stage: r.Stage, While: append([]string{}, r.While...),
+		Paths: []string{}, Time: r.Begun(),
+		Log: append([]rollout.Step{}, r.Log...)}
+	for _, s := range r.Stages {
+		x.Stages = append(x.Stages, s.String())
+	}
+	for _, c := range r.Changes {
+		x.Paths = append(x.Paths, c.Path)
+	}
+	return x
+}
+
+// staged returns all unfinished and rolled-back rollouts. The list needs no limit of its own,
+// because the cluster retains a limited number of records.
 func (h *Handler) staged(ctx context.Context) ([]Staged, error) {
 	all, err := rollout.List(ctx, h.cfg.Node)
 	list := []Staged{}
 	for i := range all {
-		r := &all[i]
-		if r.State == rollout.Released || len(list) == defaultReleases {
-			continue
+		if all[i].State != rollout.Released {
+			list = append(list, stagedOf(&all[i]))
 		}
-		x := Staged{Name: r.Name, Message: r.Message, By: r.By, State: r.State, Why: r.Why,
-			Stages: []string{}, Stage: r.Stage, While: append([]string{}, r.While...),
-			Paths: []string{}, Time: r.Begun(),
-			Log: append([]rollout.Step{}, r.Log...)}
-		for _, s := range r.Stages {
-			x.Stages = append(x.Stages, s.String())
-		}
-		for _, c := range r.Changes {
-			x.Paths = append(x.Paths, c.Path)
-		}
-		list = append(list, x)
 	}
 	return list, err
 }
@@ -56,6 +60,31 @@ func (h *Handler) staged(ctx context.Context) ([]Staged, error) {
 type callerTree struct{ tier tiers.Tier }
 
 func (t callerTree) Tier() tiers.Tier { return t.tier }
+
+// asCaller returns the tree with the ACL identities of the client that sent r, and that client's
+// name for a rollout's log.
+func (h *Handler) asCaller(r *http.Request) (tree callerTree, operator string) {
+	caller := h.cfg.Caller(r)
+	if len(caller) > 0 {
+		operator = caller[0].ID
+		if caller[0].Scheme == "digest" { // the record is public, so omit the password hash
+			operator, _, _ = strings.Cut(operator, ":")
+		}
+	}
+	return callerTree{tiers.As(h.cfg.Node.Tier(), caller...)}, operator
+}
+
+func (h *Handler) pause(ctx context.Context, r *http.Request) (any, error) {
+	tree, operator := h.asCaller(r)
+	record, err := rollout.Pause(ctx, tree, r.PathValue("name"), operator)
+	return stagedOf(&record), err
+}
+
+func (h *Handler) resume(ctx context.Context, r *http.Request) (any, error) {
+	tree, operator := h.asCaller(r)
+	record, err := rollout.Resume(ctx, tree, r.PathValue("name"), operator)
+	return stagedOf(&record), err
+}
 
 // withdraw rolls back a staged release that has not reached all hosts. done is false if the request
 // does not name such a release.
@@ -70,14 +99,7 @@ func (h *Handler) withdraw(
 	case err != nil:
 		return x, true, err
 	}
-	caller, operator := h.cfg.Caller(r), ""
-	if len(caller) > 0 {
-		operator = caller[0].ID
-		if caller[0].Scheme == "digest" { // the record is public, so omit the password hash
-			operator, _, _ = strings.Cut(operator, ":")
-		}
-	}
-	tree := callerTree{tiers.As(h.cfg.Node.Tier(), caller...)}
+	tree, operator := h.asCaller(r)
 	staged, err = rollout.Withdraw(ctx, tree, name, operator, "")
 	return Release{Name: name, Message: staged.Why, Undid: name, Time: time.Now().UTC(),
 		Changes: []release.Changed{}}, true, err

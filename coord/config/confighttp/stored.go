@@ -18,6 +18,7 @@ type storedVersion struct {
 	path     string
 	revision tiers.Revision // Size is that of the complete value
 	raw      []byte         // the value or its manifest; must not be modified
+	label    string         // names the value in a diff
 }
 
 // openVersion is like config.At, but fetches no chunks.
@@ -29,11 +30,16 @@ func (h *Handler) openVersion(ctx context.Context, path string, number int64) (s
 		return storedVersion{}, err
 	}
 	v := storedVersion{tier: h.cfg.Node.Tier(), path: path, revision: view.History[0], raw: view.Data}
-	v.revision.Size = len(v.raw)
-	if size, chunked := large.Size(path, v.raw); chunked {
-		v.revision.Size = int(size)
-	}
+	v.revision.Size = completeSize(path, v.raw)
 	return v, nil
+}
+
+// completeSize returns the size of a value, given the value itself or its manifest.
+func completeSize(path string, raw []byte) int {
+	if size, chunked := large.Size(path, raw); chunked {
+		return int(size)
+	}
+	return len(raw)
 }
 
 // read returns the complete value, which the caller must not modify.
