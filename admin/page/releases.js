@@ -1,17 +1,30 @@
 // Releases: how far they are, what they have changed, and the way back.
 import {Refusal, ask} from "./ask.js";
 import {confirm} from "./dialog.js";
-import {link, mayChange, seldom} from "./page.js";
-import {button, diff, h, more, nothing, panel, problem, soft, state, when} from "./parts.js";
+import {link, mayChange, now, page, seldom} from "./page.js";
+import {button, h, more, nothing, panel, problem, soft, state, when} from "./parts.js";
+import * as rollout from "./rolloutview.js";
 import {count, who} from "./text.js";
 
 let known; // the answer of /v1/config/releases
 let release; // the one that is looked at
 let failed; // why nothing is known
+let limit = 20; // the number of applied releases, and of rolled-back rollouts, in the list
+let reader; // the user for whom the state above was loaded
+
+// A diff can contain protected values, so one user's must not be shown to the next.
+function forgetPreviousUser() {
+  const user = JSON.stringify(now.access);
+  if (user === reader) return;
+  reader = user;
+  known = release = failed = undefined;
+  rollout.forgetDiff();
+  read.soon();
+}
 
 const read = seldom(10000, async () => {
   try {
-    [known, failed] = [await ask("/v1/config/releases?most=20"), undefined];
+    [known, failed] = [await ask("/v1/config/releases?most=" + limit), undefined];
   } catch (why) {
     if (!(why instanceof Refusal)) throw why;
     failed = why;
@@ -22,8 +35,13 @@ const at = (name) => "/v1/config/releases/" + encodeURIComponent(name);
 
 // load reads them, and the one of that name.
 export async function load(name) {
-  await read();
+  forgetPreviousUser();
+  if (name && rollout.isUnfinished(release)) read.soon();
+  await read(name); // a new name forces a request, because its rollout may have just started
+  // A rollout that has completed must not appear to run, even if the user may not read its release.
+  if (release?.state && !known?.staged.some((r) => r.name === release.name)) release = undefined;
   if (name) release = known?.staged.find((r) => r.name === name) || (await ask(at(name)));
+  if (name && rollout.isUnfinished(release)) rollout.loadDiff(release);
 }
 
 const kinds = {paused: "warn", back: "warn"};
@@ -60,14 +78,19 @@ function confirmRollback() {
       ),
     ],
     act: async () => {
-      const done = await ask(at(name) + "/rollback", {method: "PUT"});
+      const done = await ask(at(name) + "/rollback", {method: "PUT"}).catch(rollout.explainDenial);
       read.soon();
       return "Rolled back " + name + (done.name === name ? "" : ` with release ${done.name}`);
     },
   });
 }
 
-const way = () => h("p", {class: "actions"}, button("Roll back", confirmRollback));
+const way = (...others) =>
+  mayChange()
+    ? h("p", {class: "actions"}, ...others, button("Roll back", confirmRollback))
+    : nothing(
+        `To ${others.length ? "pause, resume or " : ""}roll back this release, sign in with the change role.`,
+      );
 
 const head = (r, by) => [
   h("p", {class: "soft facts"}, standing(r), h("span", {}, when(r.time)), h("span", {}, by)),
@@ -77,20 +100,22 @@ const head = (r, by) => [
 const staged = (r) => [
   head(r, r.by),
   h("p", {}, r.why),
+  rollout.isUnfinished(r) && way(rollout.renderPauseButton(r, read.soon)),
   h("h3", {}, "Rollout stages"),
   h(
     "ol",
     {class: "rows"},
     [...r.stages, "all hosts"].map((name, i) =>
-      h("li", {key: name, class: "row"}, i === r.stage ? state("good", name) : soft(name)),
+      h(
+        "li",
+        {key: name, class: "row"},
+        h("span", {class: "wide"}, name),
+        i === r.stage ? standing(r) : soft(i < r.stage ? "passed" : "not started"),
+      ),
     ),
   ),
-  h("h3", {}, "Values"),
-  h(
-    "ul",
-    {class: "rows"},
-    r.paths.map((path) => h("li", {key: path}, h("a", {href: link("config", path)}, path))),
-  ),
+  h("h3", {}, "Changes"),
+  rollout.renderChanges(r),
   h("h3", {}, "History"),
   h(
     "ul",
@@ -99,7 +124,7 @@ const staged = (r) => [
       h("li", {key: s.time, class: "row"}, h("span", {class: "wide"}, s.what), soft(when(s.time))),
     ),
   ),
-  mayChange() && r.state !== "back" && way(),
+  r.log.length >= 50 && nothing("The history keeps only its first and last 25 events."),
 ];
 
 const since = (s) =>
@@ -116,17 +141,21 @@ const applied = (r) => [
       "div",
       {key: d.path},
       h("h3", {}, h("a", {href: link("config", d.path)}, d.path), soft(changeOf(r.changes[i]))),
-      diff(d.diff || "No differences.\n"),
+      rollout.renderValueDiff(r.name, d.diff),
     ),
   ),
-  more(r.changes.length - r.diffs.length),
-  mayChange() && !r.undone && !r.since.length && way(),
+  more(r.changes.length - r.diffs.length, rollout.fullDiffHint(r.name)),
+  !r.undone && !r.since.length && way(),
 ];
 
 // details shows the one of that name, once it is read.
-export const details = (name) =>
-  release?.name === name &&
-  panel("release", name, release.state ? staged(release) : applied(release));
+export function details(name) {
+  forgetPreviousUser();
+  return (
+    release?.name === name &&
+    panel("release", name, release.state ? staged(release) : applied(release))
+  );
+}
 
 const row = (r) =>
   h(
@@ -141,13 +170,32 @@ const row = (r) =>
     ),
   );
 
+function showMore() {
+  limit += 100;
+  read.soon();
+  page.look();
+}
+
+// Unfinished rollouts come first, and are never omitted.
+function renderRows() {
+  const shown = [
+    ...known.staged.filter(rollout.isUnfinished),
+    ...known.staged.filter((r) => !rollout.isUnfinished(r)).slice(0, limit),
+    ...known.releases,
+  ];
+  const omitted = known.staged.length + known.count - shown.length;
+  return [
+    h("ul", {class: "rows"}, shown.map(row)),
+    omitted > 0 && button(`Show more (${count(omitted, "older release")})`, showMore, "quiet"),
+  ];
+}
+
 export const list = () =>
   panel(
     "releases",
     "Releases",
     problem(failed),
-    known && h("ul", {class: "rows"}, [...known.staged, ...known.releases].map(row)),
-    known && more(known.count - known.releases.length),
+    known && renderRows(),
     known &&
       !known.count &&
       !known.staged.length &&
