@@ -123,7 +123,7 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 	lines = append(lines, s.Unfinished...)
 	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
 		lines = append(lines,
-			fmt.Sprintf("member %s has no quorum: requests to strong paths fail", s.Member))
+			fmt.Sprintf("member %s has no quorum: requests to strong paths fail, and so do configuration writes", s.Member))
 	}
 	lines = append(lines, s.MemoryBudget.warnings()...)
 	lines = append(lines, refusalWarnings(s.Refusals, now)...)

@@ -1,7 +1,9 @@
 // The overview: the warnings, the state of the cluster, and the metrics of the serving process.
 import {ask} from "./ask.js";
+import {describeOutage, renderLongWaits, summarizeServices} from "./findings.js";
 import {isAgent, link, now, seldom} from "./page.js";
 import {h, nothing, panel, soft, state} from "./parts.js";
+import {loadRoutes, renderRoutes} from "./routelist.js";
 import {age, bytes, count, few, number, span} from "./text.js";
 import * as locks from "./locks.js";
 import * as services from "./services.js";
@@ -39,6 +41,7 @@ export async function load(place) {
   // A stalled process would block the security check, so "strata status" skips it too.
   const results = await Promise.allSettled([
     loadMembers(),
+    loadRoutes(now.status),
     now.status.hangs?.length || loadSecurity(),
     traffic.load(place),
     others(),
@@ -85,6 +88,8 @@ function needs() {
     all.push(
       h("li", {key: text}, h("span", {class: "state " + kind}, href ? h("a", {href}, text) : text)),
     );
+  const outage = describeOutage(s, services.counts());
+  if (outage) add("bad", outage);
   for (const text of [s.disk, ...(s.hangs || []), ...(s.notices || [])]) if (text) add("bad", text);
   for (const text of s.warnings || []) add("bad", text);
   for (const f of s.files || []) if (f.problem) add("warn", `${f.file} may be stale: ${f.problem}`);
@@ -93,20 +98,7 @@ function needs() {
       add("bad", `${m.name} is ${stateText(m)}`);
   for (const text of s.notes || []) add("warn", text);
   for (const text of security) add("warn", text);
-  for (const c of services.counts()) {
-    if (c.instances && !c.ready)
-      add("bad", `service ${c.service} has no ready instances`, link("services", c.service));
-    else if (c.rule && c.rule !== "live") {
-      add(
-        "warn",
-        `${c.service}: ${services.ruleTexts[c.rule]?.short}`,
-        link("services", c.service),
-      );
-    }
-  }
-  for (const l of locks.waits()) {
-    add("warn", `lock ${l.path} has ${count(l.waiting_count, "waiter")}`, link("locks"));
-  }
+  for (const w of summarizeServices(services.counts())) add(w.kind, w.text, w.href);
   return [...all, ...traffic.advice()];
 }
 
@@ -185,6 +177,7 @@ function cluster() {
           )
         : h("ul", {class: "rows"}, members.map(member)),
     ),
+    renderRoutes(s),
     panel(
       "services",
       "Services",
@@ -192,8 +185,10 @@ function cluster() {
         ? h("ul", {class: "rows"}, list.slice(0, 8).map(services.row))
         : nothing("No services are registered."),
       services.unasked(),
-      list.length > 8 && h("p", {}, h("a", {href: link("services")}, "All services")),
+      list.length > 8 &&
+        h("p", {}, h("a", {href: link("services")}, `and ${number(list.length - 8)} more: All services`)),
     ),
+    renderLongWaits(locks.waits()),
   );
 }
 
