@@ -63,6 +63,11 @@ def request(server, role, method, path):
         return e.code, e.read().decode()
 
 
+def service_rules(member):
+    with urllib.request.urlopen(f"http://{member.admin}/v1/services?counts=true", timeout=30) as response:
+        return {service["rule"] for service in json.load(response)["counts"]}
+
+
 def check_rendering(page):
     """Checks that no markup was interpreted, and that the page fits a narrow screen."""
     assert page.driver.execute_script("return document.images.length") == 0, "markup was interpreted"
@@ -97,7 +102,10 @@ def routes_show_what_works_during_an_outage():
         page.shows("health", "no quorum", "strong reads", "configuration writes")
         page.shows("routes", "/locks" + strong_fails, f"/configs{stale}fail", f"/services{stale}work",
                    f"{TAG}\nreads fail: the data is too stale")
-        page.shows("services", "partitioned")
+        until("discovery notices the outage", lambda: service_rules(member) == {"kept-cut"})
+        page.driver.refresh()
+        page.shows("services", "shop-0")
+        assert "partitioned" not in page.text("services"), page.text("services")
         warnings = page.text("needs")
         assert warnings.count("no quorum") == 1, warnings
         assert "shop-" not in warnings, warnings

@@ -150,7 +150,8 @@ const scope = (id, title, note, tiles, ...panels) =>
 
 function cluster() {
   const s = now.status,
-    list = services.counts();
+    // The warnings report a partition once, so the rows do not repeat it.
+    list = services.counts().map((c) => (c.rule === "kept-cut" ? {...c, rule: ""} : c));
   return scope(
     "cluster",
     "Cluster",
