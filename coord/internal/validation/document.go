@@ -9,11 +9,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-const (
-	// plainText is the format of values that are not parsed.
-	plainText document.Format = "text"
-	maxDepth                  = 200 // maximum nesting depth of a document
-)
+// plainText is the format of values that are not parsed.
+const plainText document.Format = "text"
+
+const maxDepth = 200 // maximum nesting depth of a document
 
 // These weights are the work of reading a value.
 const (
