@@ -101,7 +101,7 @@ const explain = () =>
       h(
         "label",
         {},
-        'With --insecure-members, you can instead enter the output of "strata token DIR"',
+        'Or start the server with --trust-loopback=false, and enter the output of "strata token DATA-DIR". From another host or outside its container, this also needs --insecure-members.',
         h("input", {id: "local-token", type: "password", autocomplete: "off", required: true}),
       ),
     ],
@@ -166,7 +166,9 @@ const door = () =>
         autofocus: true,
       }),
     ),
-    nothing('Enter a token from the --admin-users file, or the output of "strata token DIR".'),
+    nothing(
+      'Enter a token from the --admin-users file. If the server runs with --trust-loopback=false, "strata token DATA-DIR" also prints one.',
+    ),
     token.get() && problem(unknown),
     h("button", {class: "main"}, "Sign in"),
   );

@@ -2,6 +2,7 @@
 import {Refusal, ask, patient, query} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {download, edit, editor, isOpen} from "./edit.js";
+import {endSessionButton} from "./endsession.js";
 import {mayChange, now, page} from "./page.js";
 import {button, diff, h, nothing, problem, soft, when} from "./parts.js";
 import {Preview} from "./preview.js";
@@ -230,6 +231,7 @@ function details() {
       {class: "actions"},
       changes && maySave(path) && button("Edit", () => edit(znode, version)),
       znode.size > 0 && button("Download", () => download(path)),
+      znode.owner && endSessionButton(znode.owner),
       changes && !reserved && button("Delete", remove, "danger"),
     ),
     restriction && nothing(restriction),
