@@ -87,10 +87,10 @@ var endpoints = [][2]string{
 	{"GET /v1/limits/cluster/trial", "Like '/v1/limits/trial', for all members. Each client has the field 'member', and 'coverage' names the members that did not respond."},
 
 	{"Znodes and locks"},
-	{"GET /v1/tree", "Returns the metadata, ACL, children and first 64 KiB of the znode 'path'. 'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' select a page of them."},
+	{"GET /v1/tree", "Returns the metadata, tier, ACL, children and first 64 KiB of the znode 'path'. 'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' select a page of them. 'head=true' adds the first 512 bytes in hexadecimal."},
 	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version."},
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits empty znodes."},
-	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also deletes its descendants. Requires the header 'Strata-Confirm: delete'."},
+	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also deletes its descendants. That is not atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},
 	{"GET /v1/sessions", "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. The filters are 'id', 'client', 'agent', 'identity', 'tag', 'member' and 'path'. 'limit' is 100 by default and at most 1,000, and 'count' includes the omitted sessions. 'coverage' names the members that did not respond."},
 	{"GET /v1/shards", "Lists the shard groups. With 'path', returns that group's instances, owners and pending moves."},
