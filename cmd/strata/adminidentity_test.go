@@ -104,7 +104,7 @@ func TestACLGrantAddsPermissionsAndCreatesMissingZnodes(t *testing.T) {
 	dir := t.TempDir()
 	m := startMember(t, "one", dir, "--trust-loopback=false") // for ip identities
 	// Without the local token, commands run as they would for an ordinary user.
-	if err := os.Remove(tokenFileOf(dir, m.addrs["members"])); err != nil {
+	if err := os.Remove(peerTokenFileOf(dir, m.addrs["members"])); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("STRATA_MEMBERS", m.addrs["members"])

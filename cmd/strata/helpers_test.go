@@ -241,3 +241,8 @@ func requestServices(t *testing.T, method, admin, path string) string {
 	}
 	return string(text)
 }
+
+func peerTokenFileOf(dir, addr string) string {
+	_, port, _ := net.SplitHostPort(addr)
+	return filepath.Join(dir, "admin-peer-"+port+".token")
+}

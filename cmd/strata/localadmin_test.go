@@ -21,7 +21,7 @@ func TestLocalAdminRepairsACLsOfSingleMember(t *testing.T) {
 	expectCommand(t, "acl set -r / world:anyone:r"+members, 0, "")
 
 	// Other users cannot read the token.
-	file := tokenFileOf(dir, m.addrs["members"])
+	file := peerTokenFileOf(dir, m.addrs["members"])
 	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("token file: %v, %v; want mode 0600", info, err)
 	}

@@ -44,7 +44,7 @@ func (p *Port) issueLocalToken() {
 	if !ok || p.opts.LocalTokenDir == "" {
 		return
 	}
-	token, err := localtoken.New(p.opts.LocalTokenDir, addr.AddrPort())
+	token, err := localtoken.NewForPeerPort(p.opts.LocalTokenDir, addr.AddrPort())
 	if err == nil {
 		p.localToken, err = token, token.Write()
 	}

@@ -5,9 +5,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
-// Find loads the newest token in a data directory. Older ones were left by processes that crashed.
+// Find loads the newest token of an admin listener in a data directory. Older ones were left by
+// processes that crashed.
 func Find(dir string) (*Token, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -15,8 +17,11 @@ func Find(dir string) (*Token, error) {
 	}
 	var newest fs.FileInfo
 	for _, e := range entries {
+		if !IsFile(e.Name()) || strings.HasPrefix(e.Name(), peerFilePrefix) {
+			continue
+		}
 		info, err := e.Info()
-		if err == nil && IsFile(e.Name()) && (newest == nil || info.ModTime().After(newest.ModTime())) {
+		if err == nil && (newest == nil || info.ModTime().After(newest.ModTime())) {
 			newest = info
 		}
 	}

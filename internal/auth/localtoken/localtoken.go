@@ -27,6 +27,9 @@ const Header = "Strata-Token-File"
 const (
 	// A token has the form "strata-local/ADDRESS/SECRET".
 	prefix = "strata-local/"
+	// peerFilePrefix starts the file name of a peer port's token. Earlier releases accept only
+	// names that start with "admin-".
+	peerFilePrefix = "admin-peer-"
 	// maxSize is the maximum size of a token file in bytes.
 	maxSize = 256
 	// retryInterval is the delay before a failed write of a token is retried.
@@ -42,10 +45,18 @@ type Token struct {
 	stopRetrying func() // nil unless Write has failed
 }
 
-// New generates a token for the listener at addr, to be stored in dir. The file is named after the
-// port, so that a second process that is started with the same directory cannot replace it.
-func New(dir string, addr netip.AddrPort) (*Token, error) {
-	file, err := filepath.Abs(filepath.Join(dir, fmt.Sprintf("admin-%d.token", addr.Port())))
+// New generates a token for the admin listener at addr, to be stored in dir. The file is named
+// after the port, so that a second process with the same directory cannot replace it.
+func New(dir string, addr netip.AddrPort) (*Token, error) { return generate(dir, "admin-", addr) }
+
+// NewForPeerPort is like New for a member's peer port. The admin listener rejects such a token, so
+// Find skips it.
+func NewForPeerPort(dir string, addr netip.AddrPort) (*Token, error) {
+	return generate(dir, peerFilePrefix, addr)
+}
+
+func generate(dir, filePrefix string, addr netip.AddrPort) (*Token, error) {
+	file, err := filepath.Abs(filepath.Join(dir, fmt.Sprintf("%s%d.token", filePrefix, addr.Port())))
 	if err != nil {
 		return nil, fmt.Errorf("locate the local admin token in %s: %w", dir, err)
 	}

@@ -41,6 +41,23 @@ func TestTokenMatchesOnlyLoopbackAddressesOfItsListener(t *testing.T) {
 	}
 }
 
+func TestFindSkipsTokenOfPeerPort(t *testing.T) {
+	dir := t.TempDir()
+	peer, err := NewForPeerPort(dir, netip.MustParseAddrPort("127.0.0.1:7400"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := peer.Write(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Read(peer.File); err != nil {
+		t.Errorf("Read(%s) = %v, want the token", peer.File, err)
+	}
+	if found, err := Find(dir); err == nil {
+		t.Errorf("Find() = %s, want no token", found.File)
+	}
+}
+
 func TestWriteReplacesWorldReadableTokenFileWithPrivateOne(t *testing.T) {
 	token, err := New(t.TempDir(), netip.MustParseAddrPort("127.0.0.1:80"))
 	if err != nil {
