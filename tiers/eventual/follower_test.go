@@ -197,6 +197,7 @@ func TestFollowerChecksRestartedMemberImmediately(t *testing.T) {
 		c.options = append(c.options, func(cfg *Config) { cfg.JoinInterval = time.Hour })
 		peer, moved := c.members[0], c.members[2]
 		c.move(peer, peer.ip)
+		c.expectConnected()
 		c.stop(moved)
 		c.until("m3 is dead", func() bool { return peer.tier.gossip.member("m3").State == Dead })
 		<-time.After(2 * time.Second)
