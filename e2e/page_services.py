@@ -95,6 +95,8 @@ def instances_are_found_by_their_attributes():
         for search in "canary", "version=2.1", "weight=0.25", "9443", "WEST  passing":
             page.write("among", search)
             page.shows("service", "matches 1 of 4 instances", "127.0.0.1:81")
+        page.write("among", "ersion=2.1")  # a name must be complete
+        page.shows("service", "matches 0 of 4 instances")
         page.write("among", "canary onerror")
         page.shows("service", "matches 0 of 4 instances")
 
@@ -102,7 +104,8 @@ def instances_are_found_by_their_attributes():
         for place in "overview", "services/shop":
             visit(page, member, place, "read")
             page.shows("services", "idle\nno instances", "shop/cart\n", "shop/cart/eu\n")
-            assert "shop\n" not in page.text("services"), page.text("services")
+            assert "shop\nno instances" not in page.text("services"), page.text("services")
+        page.shows("services", "shop\nonly nested services")
         page.shows("service", "This directory", "shop/cart/eu")
         check_rendering(page)
 

@@ -29,18 +29,29 @@ const groupAttributes = ({version, zone, weight, ports, metadata}) => [
 ];
 
 /**
- * Returns the instances that contain every word of the search, ignoring case.
+ * Returns the instances that match every word of the search, ignoring case. NAME=VALUE must be the
+ * beginning of an attribute, and must equal it if any instance has exactly that attribute, so that
+ * weight=1 does not find weight=10. Other words can occur anywhere.
  * @param {Instance[]} instances
  * @param {string} search
  */
 export function filterInstances(instances, search) {
   const words = search.toLowerCase().match(/\S+/g);
   if (!words) return instances;
-  return instances.filter((i) => {
+  const terms = instances.map((i) => {
     const pairs = groupAttributes(i).flatMap((group) => group.pairs);
-    const text = [i.id, i.address, i.state, ...pairs].join(" ").toLowerCase();
-    return words.every((word) => text.includes(word));
+    return [i.id, i.address, i.state, ...pairs].join(" ").toLowerCase().split(/\s+/);
   });
+  const known = new Set(terms.flat());
+
+  /** @type {(term: string, word: string) => boolean} */
+  const matches = (term, word) => {
+    if (!word.includes("=")) return term.includes(word);
+    return known.has(word) ? term === word : term.startsWith(word);
+  };
+  return instances.filter((_, n) =>
+    words.every((word) => terms[n].some((term) => matches(term, word))),
+  );
 }
 
 const lineStyle = {

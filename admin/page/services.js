@@ -99,9 +99,10 @@ export const row = (c) =>
         href: link("services", c.service),
         "aria-current": c.service === now.place.rest ? "true" : undefined,
       },
-      h("span", {class: "wide state " + health(c)}, c.service),
+      h("span", {class: c.directory ? "wide" : "wide state " + health(c)}, c.service),
       soft(
         c.error ||
+          (c.directory && "only nested services") ||
           (c.instances
             ? `${number(c.ready)} of ${number(c.instances)} instances ready`
             : "no instances"),
@@ -268,7 +269,7 @@ const directory = (name) => [
 ];
 
 export function view(place) {
-  const list = counts();
+  const list = [...counts(), ...[...directories].map((service) => ({service, directory: true}))];
   return h(
     "div",
     {class: "split"},
@@ -280,7 +281,7 @@ export function view(place) {
         search();
       }),
       h("ul", {class: "rows"}, list.slice(0, shownRows).map(row)),
-      answer && more(answer.services.length - directories.size - Math.min(list.length, shownRows), "use the search box to find them"),
+      answer && more(answer.services.length - Math.min(list.length, shownRows), "use the search box to find them"),
       hidden(answer?.hidden, "service"),
       unasked(),
       answer &&
@@ -294,7 +295,7 @@ export function view(place) {
         "service",
         service.service,
         directories.has(service.service)
-          ? directory(service.service)
+          ? [controls(), directory(service.service)]
           : [h("p", {class: "soft"}, count(service.instances.length, "instance")), controls(), instances()],
         unlistedDrains(),
       ),

@@ -113,7 +113,7 @@ func checkUnchanged(r *http.Request, t tiers.Tier, path string, version int32) (
 func checkNoRouteBelow(ctx context.Context, t tiers.Tier, path string) error {
 	_, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantSubtree})
 	if refusal, ok := errors.AsType[*tiers.ContractError](err); ok && refusal.Tier == "router" {
-		return fmt.Errorf("cannot delete %s: it contains the root of another tier's route: remove that route, or delete the other children separately: %w",
+		return fmt.Errorf("cannot delete %s: it contains the root of another tier's route: find it with \"strata routes\" and remove it, or delete the other children separately: %w",
 			path, tiers.ErrBadArguments)
 	}
 	return nil
