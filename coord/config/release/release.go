@@ -120,7 +120,9 @@ func (e *ChangedError) Error() string {
 			text += fmt.Sprintf(" is at version %d, not %d", d.Is.Number, d.Want)
 		}
 		for _, id := range d.Is.Who {
-			text += ", by " + printable(id.ID)
+			if id.ID != "" { // the scheme "super" has none
+				text += ", by " + printable(id.ID)
+			}
 		}
 		if d.Is.Note != "" {
 			text += fmt.Sprintf(" (%s)", printable(d.Is.Note))
