@@ -110,6 +110,9 @@ def routes_show_what_works_during_an_outage():
         assert warnings.count("no quorum") == 1, warnings
         assert "shop-" not in warnings, warnings
         check_rendering(page)
+        page.click("tabs", "Services")
+        page.shows("services", "partitioned")
+        assert page.text("services").count("partitioned") == 1, page.text("services")
 
         page.driver.get(f"http://{agent.admin}/")
         page.shows("routes", "strong" + strong_fails, f"eventual{stale}work", "Open the console of member one")

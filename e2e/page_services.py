@@ -128,6 +128,11 @@ def ending_a_session_frees_its_lock():
             assert "End session" not in page.text("locks"), role
         page.shows("locks", "the console of member one")
 
+        visit(page, member, "znodes/locks", "change")
+        page.click("znode", "Delete")
+        page.shows("dialog", f"The lock /locks/{EVIL} is held", "two holders")
+        page.click("dialog", "Cancel")
+
         visit(page, member, "locks", "change")
         page.click("locks", "End session")
         page.shows("dialog", f"End session {session}?", "1,102 ephemeral znodes")

@@ -106,6 +106,10 @@ async function review() {
         method: "PUT",
         body: file || text.replaceAll("\n", lineEnd),
         ...patient(),
+      }).catch((error) => {
+        if (error.status === 409 && !below)
+          error.message += ". Copy your changes, cancel this edit, and then edit the current version.";
+        throw error;
       });
       taken.delete(path);
       draft = undefined;
@@ -183,7 +187,7 @@ export function editor() {
     h(
       "label",
       {},
-      "Change message (stored in the version history)",
+      "Change message (stored if the route keeps a history)",
       h("input", {id: "draft-message", value: message, onInput: set("message"), maxLength: 500}),
     ),
     h(

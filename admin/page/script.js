@@ -101,7 +101,7 @@ const explain = () =>
       h(
         "label",
         {},
-        'Or start the server with --trust-loopback=false, and enter the output of "strata token DATA-DIR". From another host or outside its container, this also needs --insecure-members.',
+        'Or start the server with --trust-loopback=false, and enter the output of "strata token DATA-DIR". From another host or outside its container, this also needs --insecure-members, which is safe only on a trusted network.',
         h("input", {id: "local-token", type: "password", autocomplete: "off", required: true}),
       ),
     ],

@@ -106,7 +106,7 @@ export const row = (c) =>
           (c.instances
             ? `${number(c.ready)} of ${number(c.instances)} instances ready`
             : "no instances"),
-        ruleTexts[c.rule] && ", " + ruleTexts[c.rule].short,
+        c.rule === "kept-lost" && ", " + ruleTexts[c.rule].short,
       ),
     ),
   );
@@ -280,6 +280,7 @@ export function view(place) {
         wanted = text;
         search();
       }),
+      list.some((c) => c.rule === "kept-cut") && nothing(ruleTexts["kept-cut"].long),
       h("ul", {class: "rows"}, list.slice(0, shownRows).map(row)),
       answer && more(answer.services.length - Math.min(list.length, shownRows), "use the search box to find them"),
       hidden(answer?.hidden, "service"),

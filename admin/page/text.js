@@ -29,4 +29,4 @@ export const age = (time) => (Date.now() - new Date(time)) / 1000;
 
 // who is who made a version, without the schemes of the identities.
 export const who = (identities) =>
-  (identities || []).map((id) => id.replace(/^(tag|ip|digest|sasl|x509):/, "")).join(", ");
+  (identities || []).filter((id, _, all) => id !== "super:" || all.length === 1).map((id) => id.replace(/^(tag|ip|digest|sasl|x509):/, "")).join(", ");

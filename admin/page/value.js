@@ -7,7 +7,7 @@ import {mayChange, now, page} from "./page.js";
 import {button, diff, h, nothing, problem, soft, when} from "./parts.js";
 import {Preview} from "./preview.js";
 import {bytes, count, who} from "./text.js";
-import {refreshRollouts, rolloutNotices, rolloutWarnings} from "./valuewarnings.js";
+import {lockWarning, refreshRollouts, rolloutNotices, rolloutWarnings} from "./valuewarnings.js";
 import {nearestContract, saveRestriction, tierSummary} from "./znodetier.js";
 
 let shown = {}; // path, znode, log, why; compared: the version whose change is shown, and its diff
@@ -99,13 +99,18 @@ function restoreAdvice({child_count, owner, cut, value, binary}, log) {
   if (child_count) return "This cannot be undone: a znode's history does not include its children.";
   const chunked = cut && !value && !binary;
   if (chunked) return "The history may drop a value of this size. Download it first to keep a copy.";
-  return "You can restore it from the version history.";
+  return "You can restore it from the version history. Keep this page's address, because no list shows deleted znodes.";
 }
 
 async function remove() {
   const {path, znode, log} = shown,
     below = znode.child_count;
-  const warnings = znode.conditional && (await rolloutWarnings(path, {recursive: true}));
+  const warnings =
+    znode.conditional &&
+    (await Promise.all([
+      rolloutWarnings(path, {recursive: true}),
+      (below > 0 || znode.owner) && lockWarning(path, Boolean(znode.owner)),
+    ]));
   confirm({
     title: `Delete ${path}?`,
     word: "Delete",

@@ -1,6 +1,6 @@
 // @ts-check
-// Warnings about a change to a value: it rolls back a rollout, or it breaks the value's JSON.
-import {ask} from "./ask.js";
+// Warnings about a change to a value: it rolls back a rollout, deletes a held lock or breaks JSON.
+import {ask, query} from "./ask.js";
 import {link, page, seldom} from "./page.js";
 import {h} from "./parts.js";
 import {jsonError} from "./valuetext.js";
@@ -62,11 +62,40 @@ export async function rolloutWarnings(path, {recursive} = {}) {
 }
 
 /**
+ * Warns if a recursive delete of path would remove a contender of a held lock.
+ * @param {string} path
+ * @param {boolean} ephemeral path may itself be a contender, whose parent is the lock
+ */
+export async function lockWarning(path, ephemeral) {
+  const like = ephemeral ? path.slice(0, path.lastIndexOf("/")) : path;
+  try {
+    /** @type {{locks: {path: string}[]}} */
+    const {locks} = await ask(query("/v1/locks", {like}));
+    const held = locks.find((l) => l.path === like || l.path.startsWith(path + "/"));
+    return (
+      held &&
+      warning(
+        `The lock ${held.path} is held. Its holder may not notice a deletion, so the lock can then have two holders. To free it safely, use "End session" on the Locks page.`,
+      )
+    );
+  } catch (error) {
+    const {message} = /** @type {Error} */ (error);
+    return warning(`Could not check whether this deletes a held lock: ${message}`);
+  }
+}
+
+/**
  * Warns if valid JSON is replaced by anything else. An undefined value is not UTF-8.
  * @param {string | undefined} before
  * @param {string | undefined} after
  */
 export function jsonWarning(before, after) {
+  // A byte-order mark is valid only if the value's readers already accept one.
+  const bom = "\uFEFF";
+  if (before?.startsWith(bom)) {
+    before = before.slice(1);
+    if (after?.startsWith(bom)) after = after.slice(1);
+  }
   const error = !jsonError(before) && jsonError(after);
   return error && warning(`This replaces valid JSON with invalid JSON: ${error}`);
 }
