@@ -150,8 +150,7 @@ const scope = (id, title, note, tiles, ...panels) =>
 
 function cluster() {
   const s = now.status,
-    // The warnings report a partition once, so the rows do not repeat it.
-    list = services.counts().map((c) => (c.rule === "kept-cut" ? {...c, rule: ""} : c));
+    list = services.counts();
   return scope(
     "cluster",
     "Cluster",

@@ -74,7 +74,6 @@ export const ruleTexts = {
     long: "No instance is ready, so callers use unreachable ones as a last resort.",
   },
   "kept-cut": {
-    short: "this server is partitioned from the cluster",
     long: "This server is partitioned from the cluster and may be missing changes.",
   },
 };
