@@ -33,6 +33,15 @@ func (m *member) followLimits(ctx context.Context) {
 	if g == nil {
 		return
 	}
+
+	// Reads fail until the member reaches a leader. If Follow started earlier, its backoff would
+	// leave a ready member without limits for up to a second.
+	select {
+	case <-m.strong.Registration():
+	case <-ctx.Done():
+		return
+	}
+
 	err := limits.Follow(ctx, limitsReader{m.tier, &m.limitsWatcher}, g, func(all []limits.Limit) {
 		names := make([]string, len(all))
 		for i := range all {

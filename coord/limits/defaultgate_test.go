@@ -1,8 +1,11 @@
 package limits_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -100,4 +104,42 @@ func TestRoleAutoEnforcesClusterLimits(t *testing.T) {
 			t.Errorf("after throttling: %v, want a live session and a ready node", err)
 		}
 	})
+}
+
+func TestRestartedMemberLoadsLimitsWithoutBackoff(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		var loaded atomic.Bool
+		c := seeded.NewCluster(t, 3, coordtest.Configure(func(i int, cfg *coord.Config) {
+			if i == 0 {
+				cfg.Logger = slog.New(slog.NewTextHandler(limitsLog{&loaded}, nil))
+			}
+		}))
+		c.WaitReady()
+		if err := limits.Set(t.Context(), c.Node(0), limits.Limit{Tag: "x", Rate: 1}); err != nil {
+			t.Fatal(err)
+		}
+
+		for range 5 { // a backoff has jitter, so one restart could pass by chance
+			c.Crash(0)
+			c.Isolate(0)
+			loaded.Store(false)
+			c.Restart(0)
+			<-time.After(5 * time.Second)
+			c.Heal()
+			if err := c.Node(0).Ready(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			polltest.Until(t, "the member loads its limits", time.Millisecond, 50*time.Millisecond, loaded.Load)
+		}
+	})
+}
+
+// limitsLog receives a member's log, and records that the member has loaded the limits.
+type limitsLog struct{ loaded *atomic.Bool }
+
+func (l limitsLog) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("client rate limits changed")) {
+		l.loaded.Store(true)
+	}
+	return len(line), nil
 }
