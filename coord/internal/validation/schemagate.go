@@ -62,6 +62,8 @@ type subschema struct {
 	anyOf, oneOf           choice
 	objectWork, numberWork work
 	childWork              work // for each property or item, of the subschemas without a gate
+
+	dependencyWork map[string]work // for an object that has the key
 }
 
 // frame describes one application of a subschema.
@@ -123,7 +125,7 @@ func (g *gate) Validate(ctx *jsonschema.ValidatorContext, v any) {
 	default:
 		ctx.AddErr(err)
 		const namesPerError = 16 // an error can list all missing or additional keys
-		r.kept += 1 + (length(v)+int(g.objectWork/nameWork))/namesPerError
+		r.kept += 1 + (length(v)+int(g.requiredWork(v)/nameWork))/namesPerError
 	}
 }
 
@@ -179,6 +181,25 @@ func (s *subschema) delegates() bool {
 		len(x.AllOf)+len(x.AnyOf)+len(x.OneOf)+len(x.DependentSchemas)+len(x.Dependencies) > 0
 }
 
+// lookupWork returns the work of looking up names in an object.
+func lookupWork(names []string) (w work) {
+	for _, name := range names {
+		w += nameWork + work(len(name)/16)
+	}
+	return w
+}
+
+// requiredWork returns the work of checking that v has its required keys.
+func (s *subschema) requiredWork(v any) work {
+	w := s.objectWork
+	if object, ok := v.(map[string]any); ok && len(s.dependencyWork) > 0 {
+		for key := range object {
+			w += s.dependencyWork[key]
+		}
+	}
+	return w
+}
+
 // workFor returns the part of an application's work that depends on the value.
 func (s *subschema) workFor(v any) work {
 	switch v := v.(type) {
@@ -188,7 +209,7 @@ func (s *subschema) workFor(v any) work {
 		}
 		return work(len(v))
 	case map[string]any:
-		w := s.objectWork
+		w := s.requiredWork(v)
 		for key := range v {
 			w += keyWork + work(len(key)/16)
 		}
@@ -234,18 +255,16 @@ func (c *schemaCompiler) newSubschema(x *jsonschema.Schema) (*subschema, error) 
 		anyOf: choice{alternatives: x.AnyOf}, oneOf: choice{alternatives: x.OneOf, exclusive: true},
 		omitted: &jsonschema.ValidationError{ErrorKind: omittedError{}}}
 
-	names := slices.Clone(x.Required)
-	names = slices.AppendSeq(names, maps.Keys(x.DependentSchemas))
+	s.dependencyWork = make(map[string]work)
 	for name, others := range x.DependentRequired {
-		names = append(append(names, name), others...)
+		s.dependencyWork[name] += lookupWork(others)
 	}
 	for name, dependency := range x.Dependencies {
 		others, _ := dependency.([]string)
-		names = append(append(names, name), others...)
+		s.dependencyWork[name] += lookupWork(others)
 	}
-	for _, name := range names {
-		s.objectWork += nameWork + work(len(name)/16)
-	}
+	s.objectWork = lookupWork(slices.Concat(x.Required,
+		slices.Collect(maps.Keys(x.DependentSchemas)), slices.Collect(maps.Keys(s.dependencyWork))))
 
 	for _, bound := range []*big.Rat{
 		x.Minimum, x.Maximum, x.ExclusiveMinimum, x.ExclusiveMaximum, x.MultipleOf,
