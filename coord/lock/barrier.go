@@ -107,10 +107,12 @@ func (b *Barrier) Remove(ctx context.Context) error {
 	return nil
 }
 
-// Wait blocks until the barrier does not exist. If ctx is done first, the error wraps the cause of
-// ctx. Wait keeps waiting during leader elections and loss of quorum.
+// Wait blocks while the barrier exists. A removal ends the wait even if the barrier is then created
+// again. If ctx is done first, the error wraps the cause of ctx. Wait keeps waiting during leader
+// elections and loss of quorum.
 func (b *Barrier) Wait(ctx context.Context) error {
 	wake := notify.NewSignal()
+	var awaited tiers.Zxid // creation zxid of the barrier that this call found
 	var attempts retry.Attempts
 	err := attempts.Do(ctx, retry.Recoverable, func() error {
 		s, err := b.queue.session(ctx)
@@ -120,7 +122,7 @@ func (b *Barrier) Wait(ctx context.Context) error {
 		t := steps.Consistent(s.Tier())
 		defer t.Unwatch(wake, "", tiers.ScopeAny)
 		for {
-			_, err := t.Read(ctx, tiers.Query{
+			view, err := t.Read(ctx, tiers.Query{
 				Path: b.queue.path, Want: tiers.WantStat, Watch: &tiers.WatchSpec{Watcher: wake,
 					Scope: tiers.ScopeData}})
 			if errors.Is(err, tiers.ErrNoNode) {
@@ -128,6 +130,11 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			} else if err != nil {
 				return err
 			}
+			if awaited != 0 && view.Stat.Czxid != awaited {
+				return nil
+			}
+			awaited = view.Stat.Czxid
+
 			attempts.Forget()
 			select {
 			case <-wake:

@@ -119,3 +119,35 @@ func TestBarrierBlocksWaitersDespiteLostResponses(t *testing.T) {
 		})
 	}
 }
+
+func TestBarrierReleasesWaitersEvenIfCreatedAgain(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member(nil)
+		defer m.Leave()
+		barrier := lock.NewBarrier(m, path)
+		if err := barrier.Create(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		waitAfter := func(ops ...tiers.Op) error {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			done := make(chan error, 1)
+			go func() { done <- barrier.Wait(ctx) }()
+			synctest.Wait()
+			c.do(0, ops...)
+			return <-done
+		}
+
+		// In one transaction, so that the waiter cannot see the barrier missing.
+		err := waitAfter(tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion},
+			tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: tiers.OpenACL})
+		if err != nil {
+			t.Errorf("Wait for a barrier that was replaced = %v, want nil", err)
+		}
+
+		err = waitAfter(tiers.Op{Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Wait for a barrier whose data changed = %v, want DeadlineExceeded", err)
+		}
+	})
+}
