@@ -133,3 +133,26 @@ func TestFailingShardKeepsCopiesUntilOneConfirms(t *testing.T) {
 		t.Errorf("loads after a confirmation = %d, want %d", s.loads, limit+1)
 	}
 }
+
+// The marker of a dropped copy remains until its instance has seen the drop. If the shard moves
+// back meanwhile, that marker must not justify unloading the source.
+func TestStaleMarkerDoesNotJustifyDrop(t *testing.T) {
+	s := newSimulation(t, Spec{Shards: 1, Secondaries: 1}, 1)
+	s.startLoaded("primary", "a", Primary)
+	source := s.startSettled("source", "b", Secondary)
+	target := s.start("target", "b", 1)
+	s.settle()
+	s.expectLoaded("before the move", target, false)
+
+	target.loaded[0], target.cannotLoad = true, true
+	s.setWeight(source, 0)
+	s.run(time.Second)
+	target.loaded[0] = false
+	s.dirty.add(0)
+	s.settle()
+	s.expectLoaded("while the target is loading", source, true)
+
+	target.cannotLoad = false
+	s.settle()
+	s.expectLoaded("after the move", source, false)
+}

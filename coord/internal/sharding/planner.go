@@ -239,9 +239,14 @@ func (p *planner) edit(n int, change func(*placement)) {
 	p.unbalanced = true
 }
 
+// addCopy assigns shard n to an instance, and restarts the shard's stableTime. The copy may look
+// loaded from the start, because the marker of a copy that was just dropped there remains until the
+// instance has seen the drop.
 func (p *planner) addCopy(n int, in *instance) *shardCopy {
+	s := &p.shards[n]
 	c := &shardCopy{instance: in}
-	p.shards[n].copies = append(p.shards[n].copies, c)
+	s.copies = append(s.copies, c)
+	s.stableAt = time.Time{}
 	in.held.add(n)
 	return c
 }
