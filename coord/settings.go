@@ -77,7 +77,7 @@ func (c *Config) explicitSettings() (s routing.Settings, err error) {
 func (m *member) newAgreement(explicit routing.Settings) (*routing.Agreement, error) {
 	c := &m.cfg
 	return routing.NewAgreement(routing.AgreementConfig{
-		Name: c.Name, Explicit: explicit,
+		Name: c.Name, Explicit: explicit, InitialACLInherit: c.InitialACLInherit,
 		Initial: routing.Settings{
 			Routes: internalRoutes(c.Routes), Tick: c.Tick,
 			MinSessionTimeout: c.MinSessionTimeout, MaxSessionTimeout: c.MaxSessionTimeout,

@@ -26,6 +26,8 @@ type AgreementConfig struct {
 	Stored []byte
 	// Established is set if the data directory shows that the member belongs to a cluster.
 	Established bool
+	// InitialACLInherit is set if a new cluster turns on ACL inheritance.
+	InitialACLInherit bool
 	// HasTier reports whether the application provides the named tier.
 	HasTier func(name string) bool
 	// PublicError converts a *MismatchError or *ConflictError before it can reach the application.
@@ -71,6 +73,7 @@ type Agreement struct {
 	publicError func(error) error
 	explicit    Settings // constant
 	initial     Settings // constant
+	inheritACLs bool     // constant
 	cluster     Cluster
 	peers       Caller
 	notices     Notices
@@ -101,7 +104,7 @@ func NewAgreement(c AgreementConfig) (*Agreement, error) {
 	a := &Agreement{
 		self: c.Name, log: c.Logger, hasTier: c.HasTier, publicError: c.PublicError,
 		explicit: c.Explicit, initial: c.Initial, established: c.Established,
-		cluster: c.Cluster, peers: c.Peers, notices: c.Notices,
+		cluster: c.Cluster, peers: c.Peers, notices: c.Notices, inheritACLs: c.InitialACLInherit,
 		changed: notify.NewSignal(), current: c.Initial.clone(),
 	}
 	a.valid, a.invalidate = context.WithCancelCause(context.Background())
@@ -151,13 +154,21 @@ func (a *Agreement) Current() Settings {
 	return a.current.clone()
 }
 
-// Provisional reports whether this member is new and the first committed settings will move
-// tiers.OwnPath to another store. That hides earlier writes there, and disconnects agents.
+// Provisional reports whether this member is new, and must not serve clients until the cluster has
+// committed its first settings. That is the case if the commit changes the result of a request:
+//
+//   - It moves tiers.OwnPath to another store, which hides earlier writes and disconnects agents.
+//   - It turns on ACL inheritance, without which a create would leave its znode open.
+//   - It creates placeholders, without which a route's first znode would have no parent.
 func (a *Agreement) Provisional() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return !a.established && a.current.Revision == 0 &&
-		Lookup(a.current.Routes, tiers.OwnPath).tree() != TierStrong
+	if a.established || a.current.Revision > 0 {
+		return false
+	}
+	routes := a.current.Routes
+	return Lookup(routes, tiers.OwnPath).tree() != TierStrong || a.inheritACLs ||
+		len(placeholderPaths(routes)) > 0
 }
 
 // History returns the version retention rules of the current routes.

@@ -103,7 +103,9 @@ func (c *Committer) Run(ctx context.Context) {
 			continue
 		}
 		s, interval := c.agreement.Current(), compareInterval
-		c.maintainPlaceholders(ctx, &s)
+		if s.Revision > 0 {
+			c.maintainPlaceholders(ctx, &s)
+		}
 		if s.Move != nil {
 			interval = finishInterval
 		}
@@ -146,9 +148,26 @@ func (c *Committer) reconcile(ctx context.Context) error {
 	if now.Move != nil {
 		return c.finishMove(ctx)
 	}
+	return c.commitProposal(ctx)
+}
+
+// commitProposal commits the result of Propose if it is new. The caller holds the lock.
+func (c *Committer) commitProposal(ctx context.Context) error {
+	now := c.agreement.Current()
 	s, err := c.Propose(ctx)
 	if err != nil || s.Revision == now.Revision {
 		return err
+	}
+
+	// New members become ready at the first commit, so the tree must be prepared before it; see
+	// Agreement.Provisional.
+	if s.Revision == 1 {
+		if c.initCluster != nil {
+			if err := c.initCluster(c.agreement.established); err != nil {
+				return err
+			}
+		}
+		c.maintainPlaceholders(ctx, &Settings{Routes: s.Routes})
 	}
 	return c.Commit(&s)
 }
@@ -208,11 +227,6 @@ func (c *Committer) reopen() error {
 
 // Commit writes the cluster-wide settings s to the Raft log. The caller holds the Committer's lock.
 func (c *Committer) Commit(s *Settings) error {
-	if s.Revision == 1 && c.initCluster != nil {
-		if err := c.initCluster(c.agreement.established); err != nil {
-			return err
-		}
-	}
 	b, err := json.Marshal(s)
 	if err != nil {
 		return fmt.Errorf("encode the cluster's settings: %w", err)

@@ -126,7 +126,7 @@ func (r strongStore) registerOwners(ctx context.Context, znodes []eventual.Impor
 func (r *Rerouter) graft(ctx context.Context, s *Settings, znodes []strong.Znode) error {
 	for len(znodes) > 0 {
 		encoded := r.raft.Settings()
-		if now, err := decodeSettings(encoded); err != nil || now.Revision != s.Revision {
+		if !hasRevision(encoded, s.Revision) {
 			return errSuperseded
 		}
 		n := 0
@@ -143,6 +143,16 @@ func (r *Rerouter) graft(ctx context.Context, s *Settings, znodes []strong.Znode
 		znodes = znodes[n:]
 	}
 	return nil
+}
+
+// hasRevision reports whether the settings of the replicated tree have the given revision. They are
+// empty before the first commit.
+func hasRevision(encoded []byte, revision uint64) bool {
+	if len(encoded) == 0 {
+		return revision == 0
+	}
+	s, err := decodeSettings(encoded)
+	return err == nil && s.Revision == revision
 }
 
 func (r strongStore) purge(ctx context.Context, s *Settings, confirm confirmFunc) error {

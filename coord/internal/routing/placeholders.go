@@ -26,6 +26,18 @@ func ancestorsOf(paths []string) (all []string) {
 	return slices.DeleteFunc(slices.Compact(all), func(path string) bool { return path == "/" })
 }
 
+// placeholderPaths returns the paths that need a placeholder under the given routes, parents first.
+func placeholderPaths(routes []Route) []string {
+	var prefixes []string
+	for _, route := range routes {
+		if route.tree() == TierStrong && !isAtOrBelow(route.Prefix, "/zookeeper") {
+			prefixes = append(prefixes, route.Prefix)
+		}
+	}
+	return slices.DeleteFunc(ancestorsOf(prefixes),
+		func(path string) bool { return Lookup(routes, path).tree() != TierEventual })
+}
+
 // strongZnode returns the znode at path in the local replicated tree, or nil.
 func (r *Rerouter) strongZnode(path string) (found *strong.Znode) {
 	strong.Walk(r.raft, path, func(z *strong.Znode) bool {
@@ -57,19 +69,10 @@ func (r *Rerouter) createAncestors(ctx context.Context, s *Settings) error {
 // updatePlaceholders maintains the placeholders of the current routes. That also covers routes that
 // were set without a move, and a tree that a restore has replaced.
 func (r *Rerouter) updatePlaceholders(ctx context.Context, s *Settings) error {
-	if r.raft.Level() < moveBackLevel || s.Revision == 0 || len(s.Closed) > 0 {
+	if r.raft.Level() < moveBackLevel || len(s.Closed) > 0 {
 		return nil
 	}
-	var prefixes []string
-	for _, route := range s.Routes {
-		if route.tree() == TierStrong && !isAtOrBelow(route.Prefix, "/zookeeper") {
-			prefixes = append(prefixes, route.Prefix)
-		}
-	}
-	for _, path := range ancestorsOf(prefixes) {
-		if Lookup(s.Routes, path).tree() != TierEventual {
-			continue
-		}
+	for _, path := range placeholderPaths(s.Routes) {
 		if err := r.updatePlaceholder(ctx, s, path); err != nil {
 			return fmt.Errorf("update the placeholder of %q in the strong tier: %w", path, err)
 		}

@@ -84,6 +84,13 @@ func (r *Rerouter) Change(ctx context.Context, call *ChangeRequest) *peerrpc.Rep
 // them from the new tier. No client can therefore see both tiers' data. The caller holds the
 // committer's lock.
 func (r *Rerouter) reroute(ctx context.Context, c *Change) (*ChangeResult, error) {
+	// A change can arrive before Committer.Run has committed the cluster's first settings.
+	if r.raft.Level() > 0 && r.agreement.Current().Revision == 0 {
+		if err := r.committer.commitProposal(ctx); err != nil {
+			return nil, err
+		}
+	}
+
 	var unfinished error
 	if !c.Dry {
 		unfinished = r.finishMove(ctx)
