@@ -82,8 +82,8 @@ func (k *valueStore) Read(ctx context.Context, times int) error {
 
 func (k *valueStore) ReadLatest(ctx context.Context, times int) error { return k.get(ctx, times) }
 
-// Versions reads all revisions concurrently. A watch could also replay them, but takes 100 ms to
-// start.
+// Versions reads all revisions concurrently, with linearizable reads as Strata does. A watch could
+// also replay them, but takes 100 ms to start.
 func (k *valueStore) Versions(ctx context.Context, n int) error {
 	now, err := k.first.Get(ctx, valueKey)
 	if err != nil {
@@ -93,8 +93,7 @@ func (k *valueStore) Versions(ctx context.Context, n int) error {
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() { // revisions are consecutive, because no other key is written
-			_, errs[i] = k.first.Get(ctx, valueKey, clientv3.WithRev(now.Header.Revision-int64(i)),
-				clientv3.WithSerializable())
+			_, errs[i] = k.first.Get(ctx, valueKey, clientv3.WithRev(now.Header.Revision-int64(i)))
 		})
 	}
 	all.Wait()
