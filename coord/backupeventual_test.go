@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -205,5 +206,24 @@ func TestRestoreDoesNotReplaceValueWithHiddenEventualZnode(t *testing.T) {
 		putValue(t, n, "/services/app", "visible")
 		failOnError(t, second(n.Restore(t.Context(), bytes.NewReader(backup(t, n)))))
 		awaitRestoredValue(t, n, "/services/app", "visible")
+	})
+}
+
+func TestRestoreOnNewRouteIsExemptFromValidationRules(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "one", Dir: t.TempDir(),
+			InitialRoutes: []Route{{Prefix: "/app/hosts", Tier: TierEventual}}})
+		ready(t, n)
+		awaitSettings(t, n)
+		failOnError(t, second(rules.Set(t.Context(), n, "/app", rules.Rule{Format: "json"})))
+		putValue(t, n, "/app/hosts/a", "not JSON")
+		raw := backup(t, n)
+		putValue(t, n, "/app/hosts/a", "{}")
+		failOnError(t, second(n.ChangeRoutes(t.Context(),
+			RouteChange{Move: true, Set: []Route{{Prefix: "/app/hosts", Tier: TierStrong}}})))
+
+		failOnError(t, second(n.Restore(t.Context(), bytes.NewReader(raw))))
+		awaitRestoredValue(t, n, "/app/hosts/a", "not JSON")
 	})
 }

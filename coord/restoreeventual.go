@@ -144,11 +144,15 @@ func (m *member) restoreMoved(ctx context.Context, znodes []eventual.Imported) e
 	return nil
 }
 
-// putReplicated creates or overwrites z in the replicated tree.
+// putReplicated creates or overwrites z in the replicated tree. Like the rest of the backup, z is
+// exempt from validation rules.
 func (m *member) putReplicated(ctx context.Context, z *eventual.Imported) error {
 	write := func(ops ...tiers.Op) error {
-		_, err := tiers.Do(ctx, m.strong,
-			tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}}, Ops: ops})
+		txn := tiers.Txn{Caller: []tiers.Identity{{Scheme: "super"}}, Ops: ops}
+		if rules, at := strong.RulesOf(m.strong, z.Path); len(rules) > 0 {
+			txn.Checked = at // otherwise the tree rejects the write
+		}
+		_, err := tiers.Do(ctx, m.strong, txn)
 		return err
 	}
 	op := tiers.Op{Kind: tiers.OpCreate, Path: z.Path, Data: z.Data, ACL: z.ACL}
