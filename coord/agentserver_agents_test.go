@@ -307,3 +307,34 @@ func agentsOutliveMembers(t *testing.T, secured, relayed bool) {
 		}
 	})
 }
+
+func TestAutoNonVoterRedirectsAgentWithToken(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 1, 1, func(t *testing.T, s *testFleet) {
+		x := &credentials{t, newCA(t)}
+		withTLS := x.members()
+		s.tune = func(i int, c *Config) {
+			c.Name, c.Voters = fmt.Sprint("m", i+1), 1
+			withTLS(c)
+		}
+		s.start(0)
+		ready(t, s.node(0))
+		s.start(1)
+		ready(t, s.node(1))
+
+		cfg := agent.Config{
+			Members: []string{fleetHost(1) + ":7400"}, Network: s.net.Host("10.0.1.2"),
+			TLS: x.token("web"),
+		}
+		a, err := agent.Open(t.Context(), cfg)
+		failOnError(t, err)
+		defer a.Close()
+		failOnError(t, second(a.Put(t.Context(), "/a", nil)))
+
+		failOnError(t, os.WriteFile(cfg.TLS.Token, []byte("an unknown token\n"), 0o600))
+		if other, err := agent.Open(t.Context(), cfg); err == nil {
+			other.Close()
+			t.Error("Open with an unknown token succeeded, want an error")
+		}
+	})
+}

@@ -103,7 +103,7 @@ func (h *instanceHost) Listen(
 	}
 	port, err := peernet.Open(cfg.Network, cfg.Bind, peernet.Options{
 		Keys: keys, Certificates: certificates, Mixed: cfg.TLS.Optional, Logger: cfg.Logger,
-		Turns: cfg.turns,
+		Turns: cfg.turns, AgentByToken: cfg.agentByToken(),
 		Only:  []peernet.Protocol{peernet.Hello, peernet.Agents},
 		Admin: peernet.AdminLocation{Member: cfg.Name, URL: cfg.AdminURL},
 	})
