@@ -162,14 +162,18 @@ func (m *member) quorumErr() error {
 	if leader, _ := m.strong.Leader(); leader == "" || m.readOnly() {
 		return errNoQuorum
 	}
-	votes := slices.ContainsFunc(m.strong.Servers(),
-		func(s strong.Server) bool { return s.Name == m.cfg.Name && s.Voter })
 	self := membership.Peer{
 		Member: membership.Member{Name: m.cfg.Name}, Identity: m.affiliation.Identity(),
 	}
 	demoted := membership.RankOf(m.strong.Registered(), self) == strong.RankReplica
-	if m.cfg.Role == Voter && !votes && !demoted {
+	if m.cfg.Role == Voter && !m.hasVote() && !demoted {
 		return errNoVoteYet
 	}
 	return nil
+}
+
+// hasVote reports whether this member is a voter in the Raft configuration.
+func (m *member) hasVote() bool {
+	return slices.ContainsFunc(m.strong.Servers(),
+		func(s strong.Server) bool { return s.Name == m.cfg.Name && s.Voter })
 }

@@ -34,7 +34,7 @@ func describeProcess(cfg *Config, b backend) sessioninfo.Description {
 }
 
 func (d *sessionDirectory) Member() (name string, votes bool) {
-	return d.m.cfg.Name, d.m.cfg.Role != Replica
+	return d.m.cfg.Name, d.m.hasVote()
 }
 
 func (d *sessionDirectory) Err() error       { return d.m.strong.DivergenceErr() }

@@ -119,3 +119,26 @@ func TestLeaderCountsOnlyLearnersInContact(t *testing.T) {
 		}
 	}
 }
+
+func TestDemotedMemberReportsThatItHasNoVote(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := seeded.NewCluster(t, 2)
+		node := c.Node(1 - c.Leader())
+		for _, step := range []struct {
+			change coord.MemberChange
+			mode   string
+		}{{coord.DemoteMember, "observer"}, {coord.PromoteMember, "follower"}} {
+			polltest.UntilNoError(t, string(step.change), time.Second, 10*time.Second, func() error {
+				return node.ChangeMember(t.Context(), node.Name(), step.change, false)
+			})
+			polltest.UntilNoError(t, "the mode "+step.mode, time.Second, 10*time.Second, func() error {
+				_, votes := entryOf(node).Sessions().Member()
+				if got := mode(node.Status()); got != step.mode || votes != (got == "follower") {
+					return fmt.Errorf("mode = %s, and receives all heartbeats = %v", got, votes)
+				}
+				return nil
+			})
+		}
+	})
+}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -230,14 +231,18 @@ func (v *memberBackend) sessionList() (list []zkcompat.SessionInfo) {
 	return list
 }
 
-// mode returns ZooKeeper's name for the member's role.
+// mode returns ZooKeeper's name for the member's role. A member that only waits for its vote, as
+// after joining, already counts as a follower.
 func mode(n coord.Status) string {
+	nonVoter := slices.ContainsFunc(n.Members, func(m coord.Member) bool {
+		return m.Name == n.Member && m.Role == string(coord.Replica)
+	})
 	switch {
 	case n.RaftState == "leader" && len(n.Members) <= 1:
 		return "standalone"
 	case n.RaftState == "leader":
 		return "leader"
-	case n.Role == coord.Replica:
+	case n.Role == coord.Replica, nonVoter && !slices.Contains(n.Demoted, n.Member):
 		return "observer"
 	}
 	return "follower"
