@@ -67,14 +67,17 @@ func (v *memberBackend) changeRoutes(
 func (v *memberBackend) followRoutes(ctx context.Context, node *coord.Node) {
 	rerouted, hidden := node.Rerouted(), node.ZnodesHidden()
 	for {
+		// Read the routes after subscribing, so that no change is missed. That includes a change
+		// since zkConfig has read them.
+		if clients := v.srv.clients.Load(); clients != nil {
+			clients.SetMajorityOnly(allNeedQuorum(node.Settings().Routes))
+		}
+
 		select {
 		case <-ctx.Done():
 			return
 		case <-rerouted:
-			rerouted = node.Rerouted() // before reading the routes, so that no change is missed
-			if clients := v.srv.clients.Load(); clients != nil {
-				clients.SetMajorityOnly(allNeedQuorum(node.Settings().Routes))
-			}
+			rerouted = node.Rerouted()
 		case <-hidden:
 			hidden = node.ZnodesHidden()
 			if clients := v.srv.clients.Load(); clients != nil {
