@@ -20,11 +20,11 @@ const (
 
 // discardStagedValues deletes the new values of all configuration rollouts that were in progress in
 // a backup, which makes the leader end those rollouts. None may resume, because it may have been
-// rolled back after the backup.
-func (c *content) discardStagedValues() {
+// rolled back after the backup. It returns the deleted paths.
+func (c *content) discardStagedValues() []string {
 	paths := c.subtreePaths(stagedValuesRoot)
 	if len(paths) < 2 {
-		return
+		return nil
 	}
 	for _, path := range slices.Backward(paths[1:]) {
 		c.set(path, nil)
@@ -32,6 +32,7 @@ func (c *content) discardStagedValues() {
 	root := c.znode(stagedValuesRoot)
 	root.pzxid = c.zxid
 	c.set(stagedValuesRoot, root)
+	return paths[1:]
 }
 
 // inheritChunks copies the chunks of large values from the running tree to the restored state c,

@@ -42,3 +42,17 @@ func TestRestoreKeepsLargeValueChunksAndDiscardsStagedValues(t *testing.T) {
 		}
 	}
 }
+
+func TestReseedDiscardsHistoriesOfStagedValues(t *testing.T) {
+	d := newDriver(t)
+	d.Raise(NewestLevel)
+	d.SetHistory(&History{Room: 1 << 20, Rules: []HistoryRule{{Prefix: tiers.OwnPath, Versions: 3}}})
+	d.mustAsSuper(createWithPath(tiers.OwnPath, 0), createWithPath(stagedValuesRoot, 0),
+		createWithPath(stagedValuesRoot+"/sale", 0))
+	if err := d.Reseed(9000, []byte("key"), [16]byte{9}); err != nil {
+		t.Fatal(err)
+	}
+	if d.reloaded().exists(stagedValuesRoot + "/sale") {
+		t.Error("the staged value exists after Reseed, want it to be discarded")
+	}
+}
