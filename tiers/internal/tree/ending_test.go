@@ -156,3 +156,21 @@ func TestRestoreDeletesEphemeralsOfEndingSession(t *testing.T) {
 		}
 	}
 }
+
+func TestLeftoverEphemeralsAreLostOnlyAfterExpiry(t *testing.T) {
+	for _, closed := range []bool{true, false} {
+		d := treeWithLargeSession(t, NewestLevel)
+		if closed {
+			d.must(1, closeSessionOp)
+		} else {
+			s, _ := d.Session(1)
+			d.Expire(d.At(), []Expiry{{1, s.Since}})
+		}
+		d.Reap(d.At(), 0, []Reaping{{Path: "/hosts/7"}})
+
+		v, err := d.Read(tiers.Query{Path: "/hosts", Want: tiers.WantLosses})
+		if err != nil || (len(v.Losses) == 0) != closed {
+			t.Errorf("losses with closed=%v: %v, %v; want one only after an expiry", closed, v.Losses, err)
+		}
+	}
+}

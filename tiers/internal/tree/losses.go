@@ -35,13 +35,15 @@ func (t *Tree) readLosses(q *tiers.Query) (tiers.View, error) {
 }
 
 // recordRemoved records the ephemeral znodes that the current commit has deleted as lost to session
-// expiry.
+// expiry. It skips the leftovers of sessions that their clients have closed.
 func (l *lossTracker) recordRemoved(c *changes) {
 	for i := range c.undo {
 		if x := &c.undo[i]; !x.session && x.old.exists() && !c.exists(x.path) {
 			var z state
 			c.unpack(x.path, x.old, &z)
-			l.record(c.content, x.path, &z)
+			if !l.closed.has(z.owner) {
+				l.record(c.content, x.path, &z)
+			}
 		}
 	}
 }
@@ -96,12 +98,14 @@ func (c *closedSessions) add(id tiers.SessionID) {
 	c.current[id] = true
 }
 
+func (c *closedSessions) has(id tiers.SessionID) bool { return c.current[id] || c.previous[id] }
+
 // RecentlyClosed reports whether a client has recently closed the session. It returns false for a
 // session that expired, and for one whose end this member learned from a snapshot.
 func (t *Tree) RecentlyClosed(id tiers.SessionID) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.losses.closed.current[id] || t.losses.closed.previous[id]
+	return t.losses.closed.has(id)
 }
 
 // update keeps the list of expired ephemeral znodes current after a client's transaction: znodes
