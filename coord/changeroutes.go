@@ -98,6 +98,7 @@ func (n *Node) changeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 		r, err := n.forward(ctx, forwardRequest{Op: forwardRoutes, Routes: c}, nil)
 		return r.Plan, err
 	}
+
 	fail := func(err error) (RoutePlan, error) {
 		return RoutePlan{}, fmt.Errorf("coord: change the routes: %w", err)
 	}
@@ -112,6 +113,7 @@ func (n *Node) changeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	if err != nil {
 		return fail(err)
 	}
+
 	m, err := n.asMember(ctx, "change the routes")
 	if err != nil {
 		return RoutePlan{}, err
@@ -119,6 +121,7 @@ func (n *Node) changeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	if err := m.checkAllowLocks(c.Set); err != nil {
 		return fail(err)
 	}
+
 	call := &routing.ChangeRequest{Change: b}
 	a, err := m.leader.Do(ctx, &peerrpc.LeaderCall{
 		Method: peerrpc.MethodRoutes, Request: call,
@@ -131,6 +134,7 @@ func (n *Node) changeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 	if err := json.Unmarshal(a.Data, &t); err != nil {
 		return fail(fmt.Errorf("decode the leader's response: %w", err))
 	}
+
 	m.catchUp(ctx)
 	effects := convertAll(t.Effects, func(e routing.Effect) RouteEffect { return RouteEffect(e) })
 	return RoutePlan{

@@ -340,12 +340,14 @@ func (c *Config) complete() error {
 	if err := c.checkAccess(); err != nil {
 		return err
 	}
+
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.Network == nil {
 		c.Network = peernet.System()
 	}
+
 	if len(c.Tag) > traffic.MaxTag {
 		return fmt.Errorf("coord: Config.Tag is %d bytes long; the limit is %d", len(c.Tag),
 			traffic.MaxTag)
@@ -355,6 +357,7 @@ func (c *Config) complete() error {
 		return fmt.Errorf("coord: Config.Join: %w", err)
 	}
 	c.Join = join
+
 	switch c.Role {
 	case Voter, Replica:
 		err = c.checkMember()
@@ -374,6 +377,7 @@ func (c *Config) complete() error {
 	if err != nil || c.Role == Agent {
 		return err
 	}
+
 	c.MaxTxn = max(c.MaxTxn, 4<<20)
 	return c.completeRoutes()
 }

@@ -95,6 +95,7 @@ func (s *forwardServer) execute(
 	if q.Cluster == "" || q.Cluster != m.clusterName() {
 		return fmt.Errorf("voter %s: %w", m.cfg.Name, ErrOtherCluster)
 	}
+
 	n := &Node{backend: m} // the operations use only the node's member
 	switch q.Op {
 	case forwardProbe:

@@ -102,6 +102,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := ctxerr.Of(ctx); err != nil {
 		return nil, fmt.Errorf("coord: open a node: %w", err)
 	}
+
 	n := &Node{stopping: shutdownState{done: make(chan struct{})}}
 	n.running, n.stop = context.WithCancel(context.Background())
 	cfg.queries, cfg.turns = new(fanout.Responder), turns.NewNode()
@@ -109,6 +110,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg.Logger = n.logs.Logger
 	n.spans = logqueue.OpenTracer(&cfg.Tracer, cfg.Logger)
 	n.names = cfg.openResolver()
+
+	// A backend is returned even after an error, so that Abort can release what it has opened.
 	var err error
 	switch cfg.Role {
 	case Agent:
@@ -122,6 +125,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, errors.Join(err, n.Abort())
 	}
+
 	n.meter = tally.New(tally.Config{Tag: cfg.Tag, Sink: cfg.Traffic, Sums: true,
 		Tracer: cfg.Tracer, Kind: spanKindOf(cfg.Role)})
 	n.tier, n.sessions = n.backend.access()
@@ -136,6 +140,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if cfg.countsRequests() {
 		n.tier = n.meter.Over(n.tier)
 	}
+
 	n.entry.Sessions = n.sessionDirectory
 	own := sessioninfo.Label(n.sessions, describeProcess(&cfg, n.backend))
 	n.own = session.NewKeeper("node "+n.name, n.tier, simhook.Sessions(cfg.Network, own), n.log)

@@ -40,6 +40,7 @@ func (m *member) sessionList() []SessionInfo {
 		}
 		return known[id]
 	}
+
 	names := make(map[uint32]string)
 	for _, r := range m.strong.Registered() {
 		names[r.Number] = r.Name
@@ -49,6 +50,8 @@ func (m *member) sessionList() []SessionInfo {
 		x.Timeout, x.Heard, x.Local, x.Member = s.Timeout, heard, false, names[s.Host]
 		x.Ending = s.Terminating
 	})
+
+	// The session table comes second, because it overrides the host that the log has recorded.
 	m.sessions.Each(func(id tiers.SessionID, timeout time.Duration, heard time.Time) {
 		x := at(id)
 		x.Member = m.cfg.Name
@@ -59,11 +62,13 @@ func (m *member) sessionList() []SessionInfo {
 			x.Heard = heard
 		}
 	})
+
 	for _, t := range m.table.Trees() {
 		for _, id := range t.Owners() {
 			at(id)
 		}
 	}
+
 	list := make([]SessionInfo, 0, len(known))
 	for id, x := range known {
 		x.Ephemerals = ephemeralsIn(m.table.Trees(), id)

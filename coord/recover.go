@@ -74,6 +74,8 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	if err != nil {
 		return Restored{}, err
 	}
+
+	// Verify the whole backup before writing. Its digest identifies a repetition of this restore.
 	digest := sha256.New()
 	seed, err := strong.ReadSeed(io.TeeReader(r, digest))
 	if err == nil {
@@ -82,6 +84,7 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	if err != nil {
 		return Restored{}, fmt.Errorf("coord: %w", err)
 	}
+
 	input := datadir.RestoreInput{Backup: hex.EncodeToString(digest.Sum(nil)), Name: cfg.Name, Address: cfg.Bind}
 	err = d.BeginRestore(input, datadir.Lineage{Ancestors: []string{seed.Info.Cluster}, Time: time.Now()})
 	if errors.Is(err, datadir.ErrOtherRestore) {
@@ -90,6 +93,7 @@ func restoreDir(r io.Reader, cfg *Config) (_ Restored, err error) {
 	if err != nil {
 		return Restored{}, err
 	}
+
 	done, err := seed.Plant(filepath.Join(cfg.Dir, datadir.StrongDir), strong.Alone{
 		Name: cfg.Name, Identity: d.ID(), Address: cfg.Bind, Time: time.Now(),
 		Logger: cfg.Logger,

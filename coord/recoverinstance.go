@@ -27,6 +27,7 @@ func recoverInstance(dir string, o RecoverOptions) (_ Remains, _ tiers.Zxid, err
 		return Remains{}, 0, err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+
 	memberDir := filepath.Join(dir, fleet.MemberDir)
 	previous := !d.State().Votes && !d.RecoveryUnfinished()
 	if previous && datadir.StoredName(memberDir) == "" {
@@ -37,6 +38,7 @@ func recoverInstance(dir string, o RecoverOptions) (_ Remains, _ tiers.Zxid, err
 		return Remains{}, 0, err
 	}
 	defer func() { err = errors.Join(err, s.dir.Close()) }()
+
 	found := s.remains()
 	if previous {
 		if err := describeAge(&found, s, d.LastAlive()); err != nil {
@@ -49,6 +51,7 @@ func recoverInstance(dir string, o RecoverOptions) (_ Remains, _ tiers.Zxid, err
 	case found.Outdated && !o.AllowOutdated:
 		return Remains{}, 0, outdatedError(dir, &found)
 	}
+
 	if err := finishRecovery(dir, d, s); err != nil { // an interrupted one
 		return Remains{}, 0, err
 	}

@@ -43,6 +43,7 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 				prefix, from, to)
 		}
 	}
+
 	var unmoved, moved []eventual.Imported
 	for _, z := range b.znodes {
 		// A backup of release 0.4.0 has no routes, and can contain znodes that were hidden. Those
@@ -54,6 +55,8 @@ func (m *member) restoreAttachment(ctx context.Context, b *eventualBackup) error
 			unmoved = append(unmoved, z)
 		}
 	}
+
+	// List the open znodes before the restore changes their ACLs; see protectSurvivors.
 	wasOpen := eventual.NewImporter(m.eventual).OpenPaths()
 	if err := m.restoreEventual(ctx, b, unmoved); err != nil {
 		return err

@@ -135,6 +135,7 @@ func fillArchive(
 	if err != nil {
 		return "", err
 	}
+
 	routes, err := routing.SavedRoutes(summary.Settings)
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrBackup, err)
@@ -145,6 +146,7 @@ func fillArchive(
 	if !isReplicatedThroughout(routes, prefix) {
 		omitted = strings.Join(scope.Omitted, "; ")
 	}
+
 	err = archive.Finish(summary, routes)
 	if !errors.Is(err, subtree.ErrNotInBackup) {
 		return omitted, err

@@ -45,6 +45,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 		}
 		return nil, errors.New("the file is not valid YAML: " + wantAdminUsers)
 	}
+
 	var users []admin.User
 	var ignored authfile.Ignored
 	for _, doc := range file.Docs {
@@ -69,6 +70,7 @@ func parseAdminUsers(src []byte) ([]admin.User, error) {
 			users = append(users, u)
 		}
 	}
+
 	if len(users) == 0 {
 		return nil, errors.Join(
 			fmt.Errorf("the file has %w: %s", authfile.ErrNoUsers, wantAdminUsers), ignored.Err())
@@ -97,6 +99,7 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 	if err != nil || len(fields) == 0 {
 		return u, errors.New(wantAdminUsers)
 	}
+
 	for _, f := range fields {
 		key := f.Key.GetToken().Value
 		values, list, err := confparse.YAMLScalars(f.Value)
@@ -123,6 +126,7 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 			return u, fmt.Errorf("unknown key %q: want role, token or certificate", key)
 		}
 	}
+
 	switch {
 	case u.Role == 0:
 		return u, errors.New("has no role: want read, register, backup or change")

@@ -105,11 +105,13 @@ func (v *memberBackend) status() admin.Status {
 	if node == nil {
 		return s
 	}
+
 	cluster := node.Settings()
 	s.Routes = adminRoutes(cluster.Routes)
 	if !cluster.Since.IsZero() {
 		s.RoutesSince = &cluster.Since
 	}
+
 	n := node.Status()
 	if v.srv.agent != nil { // an Auto instance generates its name, and its role changes
 		s.Member, s.Role = n.Member, string(n.Role)
@@ -135,6 +137,7 @@ func (v *memberBackend) status() admin.Status {
 		s.Members = append(s.Members, memberOf(m))
 	}
 	s.Upgrade = upgradeStatus(n.Upgrade)
+
 	s.Agents, s.Sessions, s.Watches = n.Agents, n.Sessions.Hosted,
 		v.ownWatches.countClients(node)
 	s.Znodes, s.Ephemerals, s.DataBytes = n.Tree.Znodes, n.Tree.Ephemerals, n.Tree.DataBytes
@@ -146,6 +149,7 @@ func (v *memberBackend) status() admin.Status {
 	d := n.Discovery
 	s.EventualZnodes, s.EventualEphemerals, s.EventualDataBytes = d.Znodes, d.Ephemerals,
 		d.DataBytes
+
 	s.RefusalsTotal = n.RefusalsTotal
 	s.StopDelay, s.Demoted, s.Unfinished = n.StopDelay, n.Demoted, n.Unfinished
 	for _, r := range n.Refusals {

@@ -18,6 +18,7 @@ func (v *memberBackend) changeRoutes(
 	if err != nil {
 		return a, err
 	}
+
 	change := coord.RouteChange{Remove: c.Remove, Hide: c.Hide, Move: c.Move, Dry: c.Dry,
 		DiscardHidden: c.DiscardHidden}
 	for _, spec := range c.Set {
@@ -31,6 +32,7 @@ func (v *memberBackend) changeRoutes(
 	if err != nil {
 		return a, err
 	}
+
 	a.Routes = adminRoutes(plan.Routes)
 	if !c.Dry {
 		a.Since = new(node.Settings().Since)
@@ -39,6 +41,7 @@ func (v *memberBackend) changeRoutes(
 			a.Since = o.Routes.Since
 		}
 	}
+
 	for _, e := range plan.Effects {
 		x := admin.RouteEffect{Prefix: e.Prefix, From: e.From, To: e.To, Hidden: e.Hidden,
 			Ephemerals: e.Ephemerals, Appear: e.Appear, Sessions: []string{}}
@@ -47,6 +50,7 @@ func (v *memberBackend) changeRoutes(
 		}
 		a.Effects = append(a.Effects, x)
 	}
+
 	if m := plan.Move; m != nil {
 		a.Move = &admin.MovePlan{
 			Znodes: m.Znodes, Ephemerals: m.Ephemerals, Sessions: m.Sessions, Bytes: m.Bytes,
