@@ -115,15 +115,18 @@ func (a *Attempts) Explain(ctx context.Context, err error) error {
 		}
 		return err
 	}
+
 	a.Record(ctx, err)
 	if a.last == nil && a.unknown == nil {
 		return err
 	}
+
 	op, err := splitOp(err)
 	e := &AbandonedError{last: a.last, undecided: a.unknown != nil}
 	if op == nil {
 		op, e.last = splitOp(e.last)
 	}
+
 	canceled := ctxerr.Of(ctx)
 	switch {
 	case !e.undecided:
@@ -140,6 +143,7 @@ func (a *Attempts) Explain(ctx context.Context, err error) error {
 			e.matches = append(e.matches, e.last)
 		}
 	}
+
 	if e.last != nil && !strings.Contains(e.text, e.last.Error()) {
 		e.text += lastFailure + e.last.Error()
 	}

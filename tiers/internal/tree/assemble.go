@@ -159,6 +159,7 @@ func (l *loader) finish() error {
 			return fmt.Errorf("%w: znode %s is missing from the snapshot", ErrCorrupt, path)
 		}
 	}
+
 	for _, path := range l.owned {
 		l.ephemerals++
 		if p, _ := l.znodes.packed.get(path); !l.sessions.own(path, p, l.level) {
@@ -168,6 +169,8 @@ func (l *loader) finish() error {
 	l.owned = nil
 	l.rehashCluster()
 	l.sessions.ended.recount()
+
+	// The child sets support no lookups until they are rehashed.
 	for path, kids := range l.lists {
 		kids.names.rehash(0)
 		z := l.znode(path)
@@ -180,11 +183,14 @@ func (l *loader) finish() error {
 			kids.up = l.siblings(path)
 		}
 	}
+
 	for _, path := range l.reapable {
 		p, _ := l.znodes.packed.get(path)
 		l.trackCandidate(path, nil, p)
 	}
 	l.reapable = nil
+
+	// Counting adds to the totals of all ancestors, so reset every total before the first count.
 	own := make(map[*children]int64, len(l.lists)) // data size of the direct children only
 	for _, kids := range l.lists {
 		own[kids], kids.bytes = kids.bytes, 0
@@ -192,6 +198,7 @@ func (l *loader) finish() error {
 	for kids, bytes := range own {
 		kids.count(kids.len(), bytes)
 	}
+
 	if err := l.histories.finish(&l.content, l.own.isACL); err != nil {
 		return err
 	}

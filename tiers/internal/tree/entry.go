@@ -154,6 +154,8 @@ func CheckEntry(b []byte) error {
 func AppendEntry(b []byte, e *Entry) []byte {
 	start := len(b)
 	b = append(b, entryVersion, 0, 0, 0, 0)
+
+	// The last field that is set determines how many are encoded.
 	fields := minFields
 	switch {
 	case e.Terminate != 0:
@@ -185,6 +187,7 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	case len(e.Reap) > 0:
 		fields = reapField
 	}
+
 	b = appendInt(appendArray(b, fields), e.At)
 	b = appendArray(b, len(e.Batches))
 	for i := range e.Batches {
@@ -205,6 +208,7 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	for _, x := range e.Expire {
 		b = appendInt(appendInt(appendArray(b, 2), int64(x.Session)), int64(x.Since))
 	}
+
 	if fields >= reapField {
 		b = appendArray(b, len(e.Reap))
 		for _, x := range e.Reap {
@@ -238,6 +242,7 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	if fields >= stageField {
 		b = appendMaybeStage(b, e.Stage)
 	}
+
 	if fields >= levelField {
 		b = appendUint(b, uint64(e.Level))
 	}
@@ -354,6 +359,7 @@ func (r *reader) entry(e *Entry) {
 	case fields < minFields:
 		r.fail("an encoded record has too few fields")
 	}
+
 	e.At = r.int()
 	if n := r.array(minBatchSize); n > 0 {
 		e.Batches = make([]Batch, n)
@@ -378,6 +384,7 @@ func (r *reader) entry(e *Entry) {
 			e.Expire[i] = Expiry{tiers.SessionID(r.int()), tiers.Zxid(r.int())}
 		}
 	}
+
 	if fields < reapField {
 		return
 	}
@@ -391,6 +398,7 @@ func (r *reader) entry(e *Entry) {
 	if fields >= enforceField {
 		e.EnforceQuota = r.uint() != 0
 	}
+
 	if fields < standingsField {
 		return
 	}
@@ -407,6 +415,7 @@ func (r *reader) entry(e *Entry) {
 	if b := r.bytes(); len(b) > 0 {
 		e.Config = b
 	}
+
 	if fields < sealField {
 		return
 	}
@@ -423,6 +432,7 @@ func (r *reader) entry(e *Entry) {
 	if fields >= stageField && r.err == nil && !r.absent() {
 		e.Stage = r.stage()
 	}
+
 	if fields >= levelField {
 		if r.err == nil && r.absent() { // this release writes a number or omits the field
 			r.err = fmt.Errorf("%w: the log entry has an empty feature level", ErrVersion)
@@ -453,6 +463,7 @@ func (r *reader) entry(e *Entry) {
 	if fields >= terminateField {
 		e.Terminate = tiers.SessionID(r.int())
 	}
+
 	if r.err == nil {
 		r.err = e.Level.known()
 	}

@@ -98,6 +98,7 @@ func encodedACLSize(list []tiers.ACL) (n int) {
 func (t *Tree) Growth(txn *tiers.Txn) (n int64) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+
 	seen := make(map[string]bool) // only the first op on a path replaces the stored znode
 	var ancestors int64
 	for i := range txn.Ops {
@@ -105,6 +106,7 @@ func (t *Tree) Growth(txn *tiers.Txn) (n int64) {
 		if op.Kind.IsReadOnly() {
 			continue
 		}
+
 		for path := range autocreate.Paths(op) {
 			if ancestors >= maxAncestorFootprint || seen[path] || t.exists(path) {
 				break
@@ -114,11 +116,13 @@ func (t *Tree) Growth(txn *tiers.Txn) (n int64) {
 				ancestors += ancestorFootprint(path)
 			}
 		}
+
 		old, _ := t.znodes.get(op.Path)
 		if !old.exists() || seen[op.Path] || op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
 			n += opFootprint(op)
 			continue
 		}
+
 		seen[op.Path] = true
 		switch op.Kind {
 		case tiers.OpDelete: // it frees at least the cost of creating an equal znode

@@ -169,6 +169,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 	case l.headed == (kind == recordHead):
 		return false, errors.New("the snapshot's header record is missing or duplicated")
 	}
+
 	ok := true
 	switch kind {
 	case recordHead:
@@ -256,6 +257,7 @@ func (l *loader) record(r *reader) (done bool, err error) {
 		}
 		return true, nil
 	}
+
 	if !ok && r.err == nil {
 		err = fmt.Errorf("invalid or duplicate snapshot record of kind %d", kind)
 	}

@@ -99,6 +99,7 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		c.zxid = restoredZxid(c.zxid, old.zxid, c.at, max(at, old.at), restore[:])
 	}
 	c.at = max(c.at, old.at, at)
+
 	c.endAll(c.zxid)
 	if !same {
 		c.sessions.ended = newEndedSet()
@@ -115,9 +116,11 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		c.sessions.put(id, &kept)
 		return true
 	})
+
 	c.level, c.settings = old.level, old.settings
 	c.key, c.members, c.writes = old.key, maps.Clone(old.members), old.writes.clone()
 	c.rehashCluster()
+
 	if c.level >= Level2 {
 		c.discardStagedValues()
 		c.inheritChunks(old)
@@ -126,7 +129,10 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 		z.implicit = z.implicit && c.level >= Level3
 		z.supersede(old.znode(path), c.zxid, l, same)
 	})
+
+	// The histories record the final versions, so they follow updateAll.
 	c.inheritHistories(old)
+
 	config := old.znode(ConfigPath)
 	config.acl = c.acls.intern(config.acl.Entries)
 	c.set(ConfigPath, config)

@@ -139,6 +139,7 @@ func (s *Snapshot) encodeHead(c *content) {
 		b = appendHistory(b, h)
 		s.heads++
 	}
+
 	for _, n := range slices.Sorted(maps.Keys(c.members)) {
 		m := c.members[n]
 		b = appendUint(appendArray(b, recordFields[recordMember]), recordMember)
@@ -151,6 +152,8 @@ func (s *Snapshot) encodeHead(c *content) {
 			s.heads++
 		}
 	}
+
+	// The loader checks earlier incarnations against the current ones, so those come first.
 	for _, n := range slices.Sorted(maps.Keys(c.writes.origins)) {
 		p := c.writes.origins[n]
 		b = appendUint(appendArray(b, recordFields[recordOrigin]), recordOrigin)
@@ -164,6 +167,7 @@ func (s *Snapshot) encodeHead(c *content) {
 			s.heads++
 		}
 	}
+
 	s.head, s.heads = b, s.heads+1+len(c.writes.origins)
 }
 
@@ -188,6 +192,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 	if s.used.Swap(true) {
 		return 0, fmt.Errorf("tree: write a snapshot: %w", errWritten)
 	}
+
 	c := &chunker{w: w}
 	c.write(magicOf(s.level))
 	c.buf, c.records = append(c.buf, s.head...), s.heads
@@ -198,6 +203,7 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		c.records++
 	}
 	c.flush(chunkBytes)
+
 	untouched := func(*session) int { return 0 }
 	walk(s.t, s.sessions.step, s.sessions.hash, c, untouched, func(id tiers.SessionID, x *session) {
 		s.tally.sessions++
@@ -213,12 +219,16 @@ func (s *Snapshot) WriteTo(w io.Writer) (int64, error) {
 		c.add(appendUint(appendUint(c.buf, first), n))
 		return c.err == nil
 	})
+
+	// The znodes end with a flush, because Scan skips the chunks of histories as a whole.
 	s.writeOutcomes(c)
 	s.writeZnodes(c)
 	c.flush(0)
 	if s.level > FirstLevel {
 		s.writePasts(c)
 	}
+
+	// The end record must be the only one in its chunk; see isLast.
 	c.buf = appendUint(appendArray(c.buf, recordFields[recordEnd]), recordEnd)
 	all := &s.tally
 	for _, n := range []uint64{all.members, all.origins, all.sessions, all.ended, all.znodes} {

@@ -132,6 +132,7 @@ func (d *stateDiff) comparePath(path string) (before, now *state) {
 	if p.equal(q) {
 		return before, now
 	}
+
 	m := pathEvents{path: path}
 	event := func(to *[]tiers.Event, e tiers.EventType, z *state) {
 		*to = append(*to, eventOf(e, path, z, d.now.zxid))
@@ -152,6 +153,7 @@ func (d *stateDiff) comparePath(path string) (before, now *state) {
 			event(&m.rest, tiers.NodeChildrenChanged, now)
 		}
 	}
+
 	if len(m.gone)+len(m.rest) > 0 {
 		d.found = append(d.found, m)
 	}

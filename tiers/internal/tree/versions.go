@@ -80,6 +80,7 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 		x.now.unpack(&now)
 		next.size, next.null = len(now.data), now.data == nil
 	}
+
 	p, known := c.pasts.all.get(x.path)
 	if !known {
 		if !x.was.exists() {
@@ -92,6 +93,7 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 		}
 		p = &pathHistory{bytes: pastBytes + int64(len(x.path)), current: initialRevision(&was)}
 	}
+
 	next.number = p.current.number + 1
 	if x.was.exists() && x.now.exists() { // a restore can advance the version by more than one
 		next.number = p.current.number + int64(max(1, now.version-was.version))
@@ -99,6 +101,7 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 	if next.author == p.current.author {
 		next.author = p.current.author // share the string's memory
 	}
+
 	last := p.current
 	if x.was.exists() {
 		last.list = x.was.encodedACL()
@@ -107,6 +110,8 @@ func (c *changes) addVersion(x *dataChange, author, note string) {
 		}
 	}
 	f := c.pasts.differ.newFormer(last, author, now.data, was.data)
+
+	// Build a new history, because snapshots and readers use p without the lock.
 	q := &pathHistory{current: next, old: make([]*former, 0, len(p.old)+1)}
 	q.old = append(append(q.old, p.old...), f)
 	q.bytes = p.bytes + f.bytes()
