@@ -56,7 +56,7 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 		case err != nil:
 			return fmt.Errorf("set: %w", err)
 		}
-		v.written(data, r, begun)
+		v.written(data, &r.Results[0].Stat, begun)
 		return nil
 	}
 }
@@ -129,6 +129,10 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 		return false, err
 	}
 	if !missing && bytes.Equal(data, doc) {
+		// The watch may not have delivered this version yet. It may also have reported a deletion
+		// while f ran, so request another read.
+		v.written(doc, &view.Stat, begun)
+		v.watcher.Notify(tiers.Event{})
 		return true, nil
 	}
 	var r tiers.Receipt
@@ -145,7 +149,7 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 	case err != nil:
 		return false, fmt.Errorf("update: %w", err)
 	}
-	v.written(data, r, begun)
+	v.written(data, &r.Results[0].Stat, begun)
 	return true, nil
 }
 
@@ -258,12 +262,12 @@ func (c Change[T]) create(ctx context.Context, data []byte) (tiers.Receipt, erro
 	return c.do(ctx, steps.CreateWithACL(v.path, data, v.acl()))
 }
 
-// written stores the result of this Value's own write, so that Load reflects it without waiting for
-// a watch event. The write's start time is passed as begun.
-func (v *Value[T]) written(data []byte, r tiers.Receipt, begun time.Time) {
+// written stores the result of a Set or Update, so that Load reflects it without waiting for a
+// watch event. The attempt's start time is passed as begun.
+func (v *Value[T]) written(data []byte, stat *tiers.Stat, begun time.Time) {
 	tree := treeOf(v.tier.Contract(v.path))
 	v.mu.Lock()
-	v.applyData(data, &r.Results[0].Stat, tree, begun)
+	v.applyData(data, stat, tree, begun)
 	v.mu.Unlock()
 	v.watcher.wake.Set()
 }

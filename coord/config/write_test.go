@@ -134,3 +134,17 @@ func TestUpdateRetriesIfZnodeIsRecreatedConcurrently(t *testing.T) {
 		}
 	})
 }
+
+func TestUpdateWithoutChangeRefreshesLoad(t *testing.T) {
+	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
+		op.put("/b", "1")
+		v := bindInt(t, reader{laggingTier{app}}, "/b")
+		op.put("/b", "2")
+		if err := v.Update(t.Context(), func(n *int) error { *n = 2; return nil }); err != nil {
+			t.Fatal(err)
+		}
+		if got := v.Load(); got != 2 {
+			t.Errorf("Load after Update = %d, want 2", got)
+		}
+	})
+}
