@@ -93,3 +93,20 @@ func TestEmptyDotEnvValueClearsDefault(t *testing.T) {
 		t.Errorf("got %+v, %v; want %+v", got, err, want)
 	}
 }
+
+func TestUpdateCreatesZnodeFromEmptyDefault(t *testing.T) {
+	t.Parallel()
+	for _, format := range []config.Format{config.JSON, config.YAML, config.TOML, config.DotEnv} {
+		defaults := map[string]string{}
+		v := must(config.Bind(t.Context(), newHistoryNode(t, 1), path, format,
+			config.WithDefault(defaults)))
+		err := v.Update(t.Context(), func(m *map[string]string) error { (*m)["A"] = "b"; return nil })
+		v.Close()
+		if err != nil || v.Load()["A"] != "b" {
+			t.Errorf("%s: Update = %v with the value %v, want A=b", format, err, v.Load())
+		}
+		if len(defaults) > 0 {
+			t.Errorf("%s: default after Update = %v, want it empty", format, defaults)
+		}
+	}
+}

@@ -201,6 +201,10 @@ func (v *Value[T]) copyDefault(into *T) error {
 		return nil
 	}
 	data, err := v.encode(*v.initial)
+	if errors.Is(err, document.ErrEmpty) { // TOML and dotenv cannot represent an empty map
+		*into = *deepCopy(v.initial)
+		return nil
+	}
 	if err != nil {
 		return err
 	}
