@@ -298,3 +298,32 @@ func TestYAMLAcceptsFractionsInNonIntegerFields(t *testing.T) {
 		t.Errorf("Decode = %+v, %v, want every fraction preserved", got, err)
 	}
 }
+
+func TestOverridesDoNotModifyDefaultOrReachZnode(t *testing.T) {
+	type database struct {
+		Password string `env:"PASSWORD"`
+	}
+	type settings struct {
+		DB    *database
+		Limit int `env:"LIMIT"`
+	}
+	t.Setenv("SHOP_PASSWORD", "local secret")
+	n, defaults := newHistoryNode(t, 1), settings{DB: &database{"none"}}
+	v := must(config.Bind(t.Context(), n, path, config.JSON,
+		config.WithDefault(defaults), config.WithEnv[settings]("SHOP_")))
+	defer v.Close()
+	if got := v.Load().DB.Password; got != "local secret" {
+		t.Errorf("loaded password = %q, want that of the environment", got)
+	}
+	if got := defaults.DB.Password; got != "none" {
+		t.Errorf("default password after Bind = %q, want none", got)
+	}
+
+	if err := v.Update(t.Context(), func(s *settings) error { s.Limit++; return nil }); err != nil {
+		t.Fatal(err)
+	}
+	stored := must(n.Tier().Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})).Data
+	if want := `{"DB":{"Password":"none"},"Limit":1}`; string(stored) != want {
+		t.Errorf("Update stored %s, want %s", stored, want)
+	}
+}

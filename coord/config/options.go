@@ -89,7 +89,7 @@ func (o *options[T]) initialValue() *T {
 	if len(o.overrides) == 0 {
 		return o.initial
 	}
-	v := *o.initial
-	_ = o.override(&v) // already validated by complete
-	return &v
+	v := deepCopy(o.initial) // an override writes through pointers
+	_ = o.override(v)        // already validated by complete
+	return v
 }
