@@ -101,7 +101,8 @@ func currentVersion(
 		return tiers.Revision{}, tiers.Stat{}, err
 	}
 	v, err := versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
-	if err == nil && len(v.History) > 0 {
+	// The history omits an ephemeral znode, and so can end with the deletion of its predecessor.
+	if err == nil && len(v.History) > 0 && v.Stat.EphemeralOwner == 0 {
 		return v.History[0], v.Stat, nil
 	}
 	if err == nil || errors.Is(err, tiers.ErrNoHistory) || errors.Is(err, tiers.ErrContract) {
