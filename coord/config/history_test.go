@@ -184,3 +184,20 @@ func TestRollbackKeepsRevocationOnDeletedParent(t *testing.T) {
 		t.Errorf("ACL after the rollback = %v, %v, want %v", v.ACL, err, owner)
 	}
 }
+
+func TestAdviceToEnableHistoryKeepsTierOfOtherPaths(t *testing.T) {
+	t.Parallel()
+	contract := memtier.Full
+	contract.Tier = "readonly"
+	nested := memtier.New(memtier.Options{Contract: contract, Mounts: []string{"/app/settings"}})
+	defer nested.Close()
+	router := must(tiers.NewRouter(newHistoryNode(t, 0).Tier(),
+		tiers.Route{Prefix: "/app/settings", Tier: nested}))
+	app := &hookedTier{Tier: router}
+	app.failReads(tiers.ErrNoHistory, isHistory)
+
+	_, err := config.Log(t.Context(), memory{app}, "/app/settings/db/pool")
+	if want := "routes set /app/settings=readonly,"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("Log = %v, want the advice %q", err, want)
+	}
+}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/pathcheck"
@@ -52,8 +51,11 @@ func ReadLatest(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.
 // path.
 func noHistoryError(node tiers.Provider, path string) error {
 	c := node.Tier().Contract(path)
-	top, _, _ := strings.Cut(path[1:], "/")
-	route := fmt.Sprintf("/%s=%s", top, c.Tier)
+	top := path // the highest ancestor whose guarantees the command would not change
+	for up := tiers.ParentPath(top); up != "/" && node.Tier().Contract(up) == c; up = tiers.ParentPath(up) {
+		top = up
+	}
+	route := fmt.Sprintf("%s=%s", top, c.Tier)
 	if c.MaxStaleness > 0 {
 		route += fmt.Sprintf(",max-staleness=%v", c.MaxStaleness)
 	}
