@@ -114,8 +114,11 @@ func (c *canary) state() canaryState {
 	return canaryStaged
 }
 
-// isSelected reports whether the release's current stage includes this host.
-func (c *canary) isSelected() bool { return c.release.Has.Has(c.release.Name, c.host) }
+// isSelected reports whether the release's current stage includes this host. A host without a name
+// cannot report a failure, so no stage includes it.
+func (c *canary) isSelected() bool {
+	return c.host.Name != "" && c.release.Has.Has(c.release.Name, c.host)
+}
 
 // withhold hides the staged values, to test whether they caused a failure.
 func (c *canary) withhold(cause error, inputs []string) { c.suspicion = &suspicion{cause, inputs} }

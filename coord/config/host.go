@@ -12,7 +12,7 @@ import (
 // canary; see package rollout. By default, the name is $STRATA_HOST or else the machine's host
 // name, and the labels come from $STRATA_LABELS, such as "zone=b,ring=canary".
 type Host struct {
-	Name   string // percentage stages select hosts by this name
+	Name   string // stages select hosts by this name; if it is empty, none selects the host
 	Labels map[string]string
 }
 

@@ -336,3 +336,14 @@ func TestStageWithoutHostsLogsProgress(t *testing.T) {
 		f.expect(rollout.Released, "")
 	})
 }
+
+func TestHostWithoutNameIsNeverCanary(t *testing.T) {
+	onFleet(t, 1, func(f *fleet) {
+		nameless := f.bindOn(f, "", "/config/a")
+		f.stageRelease(5*time.Second, "1%")
+		f.awaitCanaries()
+		if got := nameless.Load().Max; got != 1 {
+			f.Errorf("a host that cannot report has the value %d, want the stable value 1", got)
+		}
+	})
+}
