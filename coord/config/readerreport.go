@@ -89,15 +89,16 @@ func (r *Reader) reportResult(ctx context.Context, u *use, ok bool) {
 }
 
 // consumed returns the indexes of the changes in release r that this read attempt has seen. Reading
-// a znode's data sees any change. Listing its parent or checking its existence sees only a creation
-// or a deletion.
+// a znode's data sees any change. Listing it or its parent, or checking its existence, sees only a
+// creation or a deletion.
 func (n *round) consumed(r *stage.Release) (changes []int) {
 	saw := func(path string, want tiers.Want) bool {
 		_, ok := n.seen[readKey{path, want}]
 		return ok
 	}
 	for i, c := range r.Changes {
-		listed := saw(c.Path, tiers.WantStat) || saw(steps.Parent(c.Path), tiers.WantChildren)
+		listed := saw(c.Path, tiers.WantStat) || saw(c.Path, tiers.WantChildren) ||
+			saw(steps.Parent(c.Path), tiers.WantChildren)
 		if saw(c.Path, tiers.WantData) || listed && (c.Created || c.Deleted) {
 			changes = append(changes, i)
 		}

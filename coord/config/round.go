@@ -77,15 +77,18 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	}
 	n.record(readKey{q.Path, q.Want}, &v, missing)
 	switch {
+	case x != nil && x.Changes[change].Deleted && n.useRelease(x):
+		return tiers.View{Zxid: v.Zxid},
+			&tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	case q.Want == tiers.WantChildren:
+		if missing && x != nil && n.useRelease(x) {
+			err = nil // the release creates the znode
+		}
 		return n.children(q.Path, v, err)
 	case x == nil && missing && n.createsParent(q.Path):
 		return tiers.View{Zxid: v.Zxid}, nil
 	case x == nil || !n.useRelease(x):
 		return v, err
-	case x.Changes[change].Deleted:
-		return tiers.View{Zxid: v.Zxid},
-			&tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}
 	data, err := n.r.plans.value(ctx, n.Tier, x, change, n.at)
 	if errors.Is(err, tiers.ErrNoNode) {

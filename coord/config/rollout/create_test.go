@@ -137,3 +137,27 @@ func TestOpenCreationDoesNotOutlastLockDown(t *testing.T) {
 		f.expect(rollout.Back, "permission denied")
 	})
 }
+
+func TestReaderListsChildrenOfStagedCreationAndDeletion(t *testing.T) {
+	onFleet(t, 1, func(f *fleet) {
+		f.put("/config/old", "")
+		f.must(rollout.Begin(f.Context(), f, release.Release{Name: "r", Changes: []release.Change{
+			{Path: "/config/a", Value: []byte("max: 2")},
+			{Path: "/config/new"},
+			{Path: "/config/old", Delete: true},
+		}}, rollout.How{Stages: []rollout.Stage{{Hosts: []string{"web-0"}}}}))
+		f.awaitCanaries()
+
+		r := config.NewReader(config.On(f, config.Host{Name: "web-0"}), notify.NewSignal())
+		defer r.Close()
+		for path, want := range map[string]error{"/config/new": nil, "/config/old": tiers.ErrNoNode} {
+			err := r.Read(f.Context(), func(now tiers.Tier) error {
+				_, err := now.Read(f.Context(), tiers.Query{Path: path, Want: tiers.WantChildren})
+				return err
+			})
+			if !errors.Is(err, want) {
+				f.Errorf("listing %s on a canary = %v, want %v", path, err, want)
+			}
+		}
+	})
+}
