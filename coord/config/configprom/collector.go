@@ -5,6 +5,7 @@
 package configprom
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -46,18 +47,30 @@ func (c *collector) Collect(to chan<- prometheus.Metric) {
 	tell := func(d *prometheus.Desc, x float64, path string) {
 		to <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, x, path)
 	}
-	seen := make(map[string]bool)
-	for _, s := range c.group.Status() {
-		if seen[s.Path] { // a path may be bound twice, and Prometheus rejects duplicate series
-			continue
-		}
-		seen[s.Path] = true
+	for _, s := range worstByPath(c.group.Status()) {
 		if !s.AsOf.IsZero() {
 			tell(c.age, time.Since(s.AsOf).Seconds(), s.Path)
 		}
 		tell(c.problem, number(s.Err != nil), s.Path)
 		tell(c.expired, number(s.Expired), s.Path)
 	}
+}
+
+// worstByPath merges the statuses of a path that is bound several times, because Prometheus rejects
+// duplicate series.
+func worstByPath(all []config.Status) map[string]config.Status {
+	worst := make(map[string]config.Status, len(all))
+	for _, s := range all {
+		if other, ok := worst[s.Path]; ok {
+			s.Err = cmp.Or(s.Err, other.Err)
+			s.Expired = s.Expired || other.Expired
+			if other.AsOf.Before(s.AsOf) {
+				s.AsOf = other.AsOf
+			}
+		}
+		worst[s.Path] = s
+	}
+	return worst
 }
 
 func number(yes bool) float64 {

@@ -64,3 +64,34 @@ func TestCollectorExportsAgeAndStaleness(t *testing.T) {
 			"strata_config_expired /config/a 1\nstrata_config_problem /config/a 1\n")
 	})
 }
+
+func TestCollectorReportsProblemOfAnyBindingOfPath(t *testing.T) {
+	t.Parallel()
+	tier := memtier.New(memtier.Options{})
+	defer tier.Close()
+	all := config.NewGroup(node{tier})
+	if _, err := config.Put(t.Context(), all, "/a", []byte("text"), ""); err != nil {
+		t.Fatal(err)
+	}
+	for _, codec := range []config.Codec{config.YAML, config.YAML, config.JSON} { // JSON fails
+		v, err := config.Bind(t.Context(), all, "/a", codec, config.WithDefault(""))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer v.Close()
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(configprom.New(all))
+
+	for range 20 { // the order of the bindings varies
+		families, err := registry.Gather()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range families {
+			if x := f.Metric[0].GetGauge().GetValue(); f.GetName() == "strata_config_problem" && x != 1 {
+				t.Fatalf("%s = %v, want 1", f.GetName(), x)
+			}
+		}
+	}
+}
