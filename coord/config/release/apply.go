@@ -65,7 +65,10 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 			return record, nil
 		case errors.Is(err, tiers.ErrNodeExists) && pathOf(err) == recordPath(p.Name):
 			record, err = p.applied(ctx, &record)
-			return record, attempts.Explain(ctx, err)
+			if errors.Is(err, ErrNameTaken) {
+				return record, err
+			}
+			return record, steps.KeepUnknown(lost, attempts.Explain(ctx, err))
 		case errors.Is(err, tiers.ErrNodeExists) && len(p.Also) == 0:
 			// Another client may have created a missing parent, which is no conflict. Each retry
 			// has fewer operations, so the retries end. A plan with additional operations is not
@@ -78,7 +81,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 			continue
 		case errors.Is(err, tiers.ErrUnknownOutcome):
 			lost = err
-		case lost == nil || !retry.Transient(err):
+		case lost == nil || isConflict(err): // an applied release would have failed at its record
 			return Record{}, p.failure(ctx, err)
 		}
 		// Resending cannot apply the release twice, because the transaction fails if the znode that
@@ -86,7 +89,7 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		if time.Since(begun) > resendTimeout {
 			err = lost
 		} else {
-			err = attempts.Wait(ctx, err)
+			err = steps.KeepUnknown(lost, attempts.Retry(ctx, retry.Transient, err))
 		}
 		if err != nil {
 			return Record{}, fmt.Errorf("release %s: %w: check whether the release log lists it",
@@ -218,11 +221,16 @@ func pathOf(err error) string {
 	return ""
 }
 
+// isConflict reports whether a znode was not in the state that the transaction expects.
+func isConflict(err error) bool {
+	return errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) ||
+		errors.Is(err, tiers.ErrNodeExists)
+}
+
 // failure converts the error of a rejected transaction to a *ChangedError if concurrent writes
 // caused it.
 func (p *Plan) failure(ctx context.Context, err error) error {
-	if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) ||
-		errors.Is(err, tiers.ErrNodeExists) {
+	if isConflict(err) {
 		changed, now := &ChangedError{Name: p.Name}, make([]tiers.Revision, len(p.Steps))
 		_ = steps.Each(len(now), func(i int) error {
 			now[i] = p.Steps[i].Before

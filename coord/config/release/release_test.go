@@ -1,6 +1,7 @@
 package release_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,9 +13,12 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 func TestParseReleaseFileAndRoundTrip(t *testing.T) {
@@ -237,5 +241,44 @@ func TestApplyRejectsValueRecreatedSincePrepare(t *testing.T) {
 		if _, err := p.Apply(ctx); !errors.As(err, &changed) {
 			t.Errorf("Apply after %s was recreated = %v, want a ChangedError", path, err)
 		}
+	}
+}
+
+// lossyTier applies the first release, but loses its response. Later ones fail with retryErr.
+type lossyTier struct {
+	tiers.Tier
+	retryErr error
+	lost     bool
+}
+
+func (l *lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	switch {
+	case txn.Note == "":
+		return l.Tier.Submit(ctx, txn)
+	case l.lost:
+		return tiers.Completed(tiers.Receipt{}, l.retryErr)
+	}
+	l.lost = true
+	_, err := tiers.Do(ctx, l.Tier, txn)
+	return tiers.Completed(tiers.Receipt{}, &tiers.UnknownOutcomeError{Cause: err})
+}
+
+func TestApplyKeepsOutcomeUnknownIfRetryIsRefused(t *testing.T) {
+	t.Parallel()
+	for _, retryErr := range []error{tiers.ErrClosed, tiers.ErrQuotaExceeded, tiers.ErrBadValue} {
+		faketime.Test(t, func(t *testing.T) {
+			tier := memtier.New(memtier.Options{Histories: 10})
+			defer tier.Close()
+			tree := &clustertest.Node{Backend: &lossyTier{Tier: tier, retryErr: retryErr}}
+			p, err := release.Prepare(t.Context(), tree,
+				release.Release{Name: "r", Changes: []release.Change{{Path: "/a"}}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			_, err = p.Apply(t.Context())
+			if !errors.Is(err, tiers.ErrUnknownOutcome) || errors.Is(err, retryErr) {
+				t.Errorf("Apply = %v, want only ErrUnknownOutcome", err)
+			}
+		})
 	}
 }

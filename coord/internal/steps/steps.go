@@ -95,6 +95,18 @@ func Settle(
 	})
 }
 
+// KeepUnknown returns the error of a call that has failed with err while it was resending a
+// transaction. lost is the unknown outcome of an earlier attempt, or nil. That attempt may have
+// been applied, so the result does not match err, unless err is a defect of the transaction itself.
+func KeepUnknown(lost, err error) error {
+	switch {
+	case lost == nil, err == nil, errors.Is(err, tiers.ErrUnknownOutcome),
+		errors.Is(err, tiers.ErrInvalidACL), errors.Is(err, tiers.ErrTooLarge):
+		return err
+	}
+	return fmt.Errorf("%w; the retry failed: %s", lost, err.Error())
+}
+
 // Discard starts the deletion of an ephemeral znode that only this session can have created.
 func Discard(s *session.Session, path string) *cleanup.Task {
 	return cleanup.Start(s, path, func(ctx context.Context) error {
