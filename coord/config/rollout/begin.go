@@ -135,7 +135,10 @@ func Begin(ctx context.Context, t Tree, r release.Release, how How) (Record, err
 		return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
 	}
 	prune(ctx, t)
-	return Get(ctx, t, r.Name)
+	if current, err := Get(ctx, t, r.Name); err == nil {
+		return current, nil
+	}
+	return *record, nil // an error would mean that the rollout has not started
 }
 
 // Prepare computes the changes of a release, like release.Prepare, and checks that they can be
@@ -282,10 +285,12 @@ func (r *Record) begin(
 		return err
 	}
 	var attempts retry.Attempts
+	var lost error // non-nil once a response has been lost
+	explain := func(err error) error { return steps.KeepUnknown(lost, attempts.Explain(ctx, err)) }
 	for {
 		set, err := r.enter(ctx, tier, entry)
 		if err != nil {
-			return attempts.Explain(ctx, err)
+			return explain(err)
 		}
 		_, err = steps.SwapAfterFirst(ctx, tier, tiers.Txn{
 			Caller: p.As, Ops: append(slices.Clone(all), set),
@@ -295,9 +300,9 @@ func (r *Record) begin(
 		case errors.Is(err, tiers.ErrNodeExists):
 			there, err := Get(ctx, t, r.Name)
 			if err == nil && there.ID != r.ID {
-				err = release.ErrNameTaken
+				return release.ErrNameTaken
 			}
-			return attempts.Explain(ctx, err)
+			return explain(err)
 		case errors.Is(err, tiers.ErrBadVersion):
 			if changed := unchanged(ctx, t, p); changed != nil {
 				return attempts.Explain(ctx, changed)
@@ -307,8 +312,9 @@ func (r *Record) begin(
 			}
 			err = retry.ErrConflict
 		case errors.Is(err, tiers.ErrUnknownOutcome):
+			lost = err
 		default:
-			return attempts.Explain(ctx, err)
+			return explain(err)
 		}
 		if err := attempts.Wait(ctx, err); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package rollout_test
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
 // repeatableInput returns a release of a plain, a protected, an unchanged and a deleted value.
@@ -101,4 +103,48 @@ func TestRepeatedBeginComparesLargeValuesAndReportsRollback(t *testing.T) {
 			f.Errorf("Begin after the rollback = %v, want ErrNameTaken with the reason", err)
 		}
 	})
+}
+
+// interruptedTier fails all reads with readErr once a rollout has begun.
+type interruptedTier struct {
+	*memtier.Tier
+	writeErr, readErr error // writeErr replaces the response to the write that begins it
+	begun             bool
+}
+
+func (i *interruptedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	r, err := tiers.Do(ctx, i.Tier, txn)
+	if err == nil && txn.Note != "" {
+		i.begun, err = true, i.writeErr
+	}
+	return tiers.Completed(r, err)
+}
+
+func (i *interruptedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if i.begun {
+		return tiers.View{}, i.readErr
+	}
+	return i.Tier.Read(ctx, q)
+}
+
+func TestBeginDoesNotReportFailureOfStartedRollout(t *testing.T) {
+	for name, c := range map[string]struct{ writeErr, readErr error }{
+		"outage after the response":   {nil, tiers.ErrUnavailable},
+		"close after a lost response": {tiers.ErrUnknownOutcome, tiers.ErrClosed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFleet(t, 0, func(f *fleet) {
+				r, how := repeatableInput()
+				r.Changes = r.Changes[:1]
+				tier := &interruptedTier{Tier: f.tier, writeErr: c.writeErr, readErr: c.readErr}
+				record, err := rollout.Begin(f.Context(), tree{tier}, r, how)
+				if !errors.Is(err, c.writeErr) {
+					f.Errorf("Begin = %v, want %v", err, c.writeErr)
+				}
+				if err == nil && record.State != rollout.Gathering {
+					f.Errorf("state after Begin = %q, want gathering", record.State)
+				}
+			})
+		})
+	}
 }
