@@ -131,7 +131,9 @@ func (w *watch) examine(set *discovery.Set, id string) instanceFailures {
 		x.times++
 		x.now = true
 		x.reason = "the instance is no longer registered"
-	case i == nil || i.State.TakesCalls():
+	case i == nil:
+	case i.State.TakesCalls():
+		x.purpose = false
 	case i.State == discovery.Draining:
 		x.purpose = true
 	default:

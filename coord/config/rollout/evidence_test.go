@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/stage"
 )
 
@@ -126,5 +127,16 @@ func TestFormatHostsAbbreviatesLongLists(t *testing.T) {
 		if got != want {
 			t.Errorf("formatHosts = %q, want %q", got, want)
 		}
+	}
+}
+
+func TestEndedDrainDoesNotExcuseLaterCrash(t *testing.T) {
+	t.Parallel()
+	w := watch{unhealthy: make(map[string]*instanceFailures)}
+	for _, state := range []discovery.State{discovery.Draining, discovery.Passing} {
+		w.examine(discovery.NewSet([]discovery.Instance{{ID: "a", Addr: "a:1", State: state}}), "a")
+	}
+	if got := w.examine(discovery.NewSet(nil), "a").times; got != 1 {
+		t.Errorf("failed checks after the instance has vanished = %d, want 1", got)
 	}
 }
