@@ -108,13 +108,30 @@ func checkUnchanged(r *http.Request, t tiers.Tier, path string, version int32) (
 }
 
 // checkNoRouteBelow refuses a subtree that contains the root of another tree, at which a recursive
-// delete would fail halfway. Tiers do not list their routes, but the router refuses to read such a
-// subtree. Other errors of that read, such as its size limit, do not prevent a delete.
+// delete would fail halfway. Tiers do not list their routes, but the router refuses to read a
+// subtree with such a route below it. Other errors of that read, such as its size limit, do not
+// prevent a delete.
 func checkNoRouteBelow(ctx context.Context, t tiers.Tier, path string) error {
 	_, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantSubtree})
-	if refusal, ok := errors.AsType[*tiers.ContractError](err); ok && refusal.Tier == "router" {
-		return fmt.Errorf("cannot delete %s: it contains the root of another tier's route: find it with \"strata routes\" and remove it, or delete the other children separately: %w",
-			path, tiers.ErrBadArguments)
+	if refusal, ok := errors.AsType[*tiers.ContractError](err); !ok || refusal.Tier != "router" {
+		return nil
+	}
+
+	// The delete reaches the route's root only if the znodes in between exist.
+	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantChildren})
+	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		return err
+	}
+	own := t.Contract(path)
+	for _, name := range v.Children {
+		child := path + "/" + name
+		if c := t.Contract(child); c.Tier != own.Tier && !(c.ReplicatedZxids && own.ReplicatedZxids) {
+			return fmt.Errorf("cannot delete %s: it is the root of another tier's route: remove that route with \"strata routes\", or delete the other znodes separately: %w",
+				child, tiers.ErrBadArguments)
+		}
+		if err := checkNoRouteBelow(ctx, t, child); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -37,17 +37,33 @@ func wantSubtreeDelete(t *testing.T, tier tiers.Tier, query string, status int) 
 	return w.Body.String()
 }
 
-func TestTreeDeleteAtOrAboveRouteRootChangesNothing(t *testing.T) {
-	t.Parallel()
-	const mount = "/apps/shop/services"
+// routerWithMount returns an empty tree that has another tier's tree at mount.
+func routerWithMount(t *testing.T, mount string) tiers.Tier {
+	t.Helper()
 	root := memtier.New(memtier.Options{})
-	defer root.Close()
-	mounted := memtier.New(memtier.Options{Mounts: []string{mount}})
-	defer mounted.Close()
+	t.Cleanup(root.Close)
+	contract := memtier.Full
+	contract.Tier, contract.ReplicatedZxids = "other", false
+	mounted := memtier.New(memtier.Options{Contract: contract, Mounts: []string{mount}})
+	t.Cleanup(mounted.Close)
 	router, err := tiers.NewRouter(root, tiers.Route{Prefix: mount, Tier: mounted})
 	if err != nil {
 		t.Fatal(err)
 	}
+	return router
+}
+
+func TestTreeDeleteIgnoresRouteWhoseParentIsMissing(t *testing.T) {
+	t.Parallel()
+	router := routerWithMount(t, "/apps/shop/services")
+	putEmptyZnodes(t, router, "/apps/a")
+	wantSubtreeDelete(t, router, "path=/apps", http.StatusOK)
+}
+
+func TestTreeDeleteAtOrAboveRouteRootChangesNothing(t *testing.T) {
+	t.Parallel()
+	const mount = "/apps/shop/services"
+	router := routerWithMount(t, mount)
 	kept := []string{"/apps/a", "/apps/shop/a", mount + "/a"}
 	putEmptyZnodes(t, router, kept...)
 
