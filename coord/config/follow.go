@@ -125,6 +125,8 @@ func (v *Value[T]) read(ctx context.Context) error {
 	unchanged := k.at != 0 && !k.due && k.failed == nil && k.deleted == nil && k.tree == tree
 	at := k.at
 	v.mu.Unlock()
+
+	// The metadata suffices to confirm an unchanged value.
 	begun := time.Now()
 	if unchanged {
 		view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantStat})
@@ -136,6 +138,8 @@ func (v *Value[T]) read(ctx context.Context) error {
 			return nil
 		}
 	}
+
+	// Fetch the document without the mutex, because a large one is downloaded here.
 	begun = time.Now()
 	view, err := v.tier.Read(ctx, tiers.Query{Path: v.path, Want: tiers.WantData})
 	asOf := begun.Add(-view.Staleness)
@@ -147,6 +151,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 	if missing {
 		v.cancelDownload()
 	}
+
 	v.mu.Lock()
 	k.stage = v.staging.stageState()
 	switch {
@@ -169,6 +174,7 @@ func (v *Value[T]) read(ctx context.Context) error {
 		held = 0 // zxids of different trees are not comparable
 	}
 	v.mu.Unlock()
+
 	if undecided {
 		return v.resolveDeletion(ctx, tree, held, view.Zxid)
 	}

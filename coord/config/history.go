@@ -140,6 +140,7 @@ func rollback(
 	if old.Data, err = readFullValue(ctx, node, path, old.Data); err != nil {
 		return 0, err
 	}
+
 	if message == "" {
 		message = fmt.Sprintf("rollback to version %d", number)
 	}
@@ -160,6 +161,7 @@ func rollback(
 			return 0, fmt.Errorf("%w: version %d of %s is already the current version",
 				tiers.ErrBadArguments, number, path)
 		}
+
 		if deleted {
 			err = t.recreate(ctx, path, &old)
 		} else if err = revert.CheckOverwrite(ctx, t.asCaller(), path, &old); err == nil {

@@ -140,6 +140,7 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	if err != nil {
 		return txn, err
 	}
+
 	txn.Caller, txn.Note = p.As, revert.NotePrefix+p.Name
 	if p.undid != "" {
 		txn.Note += ": " + revert.Message(p.undid, p.Message)
@@ -149,8 +150,11 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 	if len(txn.Note) > tiers.MaxNote {
 		txn.Note = strings.ToValidUTF8(txn.Note[:tiers.MaxNote], "")
 	}
+
 	txn.Ops = []tiers.Op{{Kind: tiers.OpCreate, Path: recordPath(p.Name), Data: text,
 		Mode: tiers.Persistent, ACL: tiers.OpenACL}}
+
+	// Sorting by path puts each znode before its descendants.
 	sorted := slices.Clone(p.Steps)
 	slices.SortFunc(sorted, func(a, b Step) int { return cmp.Compare(a.Path, b.Path) })
 	made := make(map[string]bool)
@@ -182,6 +186,7 @@ func (p *Plan) txn(ctx context.Context, r *Record) (txn tiers.Txn, err error) {
 		}
 		txn.Ops = append(txn.Ops, op)
 	}
+
 	for i := len(sorted) - 1; i >= 0; i-- { // delete children before their parents
 		if s := &sorted[i]; s.Delete && s.Exists {
 			txn.Ops = append(txn.Ops,

@@ -57,6 +57,7 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	case d.Format != "" && d.Format != "yaml" && d.Format != "json":
 		return r, fmt.Errorf("format %q: want yaml or json", d.Format)
 	}
+
 	r = Release{Name: d.Name, Message: d.Message}
 	for _, path := range slices.Sorted(maps.Keys(d.Values)) {
 		node := d.Values[path]
@@ -76,6 +77,7 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 	for _, path := range d.Delete {
 		r.Changes = append(r.Changes, Change{Path: path, Delete: true})
 	}
+
 	positions := make(map[string]int, len(r.Changes))
 	for i, c := range r.Changes {
 		positions[c.Path] = i

@@ -103,6 +103,7 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 			return nil // wait until this process sends a heartbeat or is pruned
 		}
 	}
+
 	next, sample := r.Stages[r.Stage+1], in.Tells.Below
 	points := t.hosts.points(r.Name, sample)
 	has := in.Has.With(next.audience(points, sample))
@@ -113,6 +114,8 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 		has = has.With(stage.Audience{Hosts: t.missingCanaries(in, &has)})
 	}
 	r.Fleet = int(fleet(points, sample) + 0.5)
+
+	// A stage needs a canary that has reported. Wait for one, and pause if none appears.
 	names := t.hosts.namesInAudience(r.Name, &has)
 	switch {
 	case len(names) > 0:
@@ -129,6 +132,8 @@ func (s *Steerer) startStage(ctx context.Context, t *stepState) error {
 		return s.pause(ctx, t,
 			fmt.Sprintf("no host of stage %v reports that it uses any value in the release", next))
 	}
+
+	// Clear the baseline first, because setAudience keeps the canary instances in it.
 	r.Before = nil
 	if err := t.setAudience(has); err != nil {
 		return err

@@ -158,6 +158,7 @@ func prepare(ctx context.Context, t Tree, r release.Release) (*release.Plan, []b
 	fail := func(err error) (*release.Plan, []bool, error) {
 		return nil, nil, fmt.Errorf("release %s: %w", r.Name, err)
 	}
+
 	if err := waitForLevel(ctx, t); err != nil {
 		return fail(err)
 	}
@@ -167,6 +168,8 @@ func prepare(ctx context.Context, t Tree, r release.Release) (*release.Plan, []b
 	if err := checkDeletions(ctx, t.Tier(), p); err != nil {
 		return fail(err)
 	}
+
+	// Canaries receive the values before they are written to the paths that the rules cover.
 	known, err := rules.Load(ctx, t)
 	if err != nil {
 		return fail(err)
@@ -180,6 +183,7 @@ func prepare(ctx context.Context, t Tree, r release.Release) (*release.Plan, []b
 			return fail(fmt.Errorf("%s: %w", s.Path, err))
 		}
 	}
+
 	own, err := protected(ctx, t, p)
 	if err != nil {
 		return fail(err)

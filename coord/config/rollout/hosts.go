@@ -96,6 +96,7 @@ func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, [
 	if err != nil {
 		return nil, nil, fmt.Errorf("read the reports of release %s: %w", in.Name, err)
 	}
+
 	all, beats := make(hosts), []*reporter(nil)
 	exists := make(map[string]bool, len(names))
 	for _, name := range names {
@@ -123,6 +124,8 @@ func readReports(ctx context.Context, t tiers.Tier, in *stage.Release) (hosts, [
 			all.addReport(host, mark, texts[i])
 		}
 	}
+
+	// A host has left only if every process that has a heartbeat has declared its exit.
 	for _, h := range all {
 		h.New, h.Left = h.New && !h.Back, h.exited && !h.legacy
 	}

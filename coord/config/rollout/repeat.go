@@ -86,6 +86,7 @@ func (r *Record) hasChanges(ctx context.Context, t Tree, of release.Release) (bo
 	if matched != len(staged) {
 		return false, nil
 	}
+
 	p, err := release.Prepare(ctx, t, of)
 	if err != nil {
 		return false, err
@@ -93,6 +94,8 @@ func (r *Record) hasChanges(ctx context.Context, t Tree, of release.Release) (bo
 	if r.State == Released {
 		return p.Changes() == 0, nil
 	}
+
+	// The rollout must stage exactly the values that differ from the current ones.
 	for i := range p.Steps {
 		s := &p.Steps[i]
 		if _, ok := staged[s.Path]; ok == s.Same() {

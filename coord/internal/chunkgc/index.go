@@ -118,6 +118,9 @@ func (c *Index) readPath(path string, stores []string) (*pathChunks, error) {
 			p.lists[store+"/"+name] = l
 		}
 	}
+
+	// Read the staged values first. A promotion moves a reference from there to the znode, so the
+	// opposite order could miss it in both places.
 	staged, err := c.staged(path)
 	if err != nil {
 		return nil, err
@@ -129,6 +132,7 @@ func (c *Index) readPath(path string, stores []string) (*pathChunks, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	counted, size := make(map[manifest.ID]bool), 0
 	for _, v := range versions {
 		for _, chunk := range p.lists[v.list].chunks {

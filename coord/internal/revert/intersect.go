@@ -52,6 +52,7 @@ func intersect(stored, current []tiers.ACL, caller []tiers.Identity) (acl []tier
 	if len(stored) == 0 {
 		stored = tiers.OpenACL
 	}
+
 	index := make(map[tiers.Identity]int)
 	grant := func(who tiers.Identity, perms tiers.Perm) {
 		if i, listed := index[who]; listed {
@@ -61,6 +62,7 @@ func intersect(stored, current []tiers.ACL, caller []tiers.Identity) (acl []tier
 			acl = append(acl, tiers.ACL{Perms: perms, Who: who})
 		}
 	}
+
 	public := permsOf(current, tiers.Anyone)
 	for _, s := range stored {
 		if s.Who != tiers.Anyone && slices.Contains(caller, s.Who) {
@@ -80,6 +82,7 @@ func intersect(stored, current []tiers.ACL, caller []tiers.Identity) (acl []tier
 			}
 		}
 	}
+
 	if len(acl) == 0 {
 		return []tiers.ACL{{Who: tiers.Anyone}}, true // only a super user has access
 	}
