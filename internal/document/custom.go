@@ -34,6 +34,7 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 	if n.Kind == Null {
 		return false, nil
 	}
+
 	switch p := target.(type) {
 	case *time.Duration:
 		if n.Kind == Number && d.format != YAML {
@@ -55,6 +56,7 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 		}
 		return true, nil
 	}
+
 	if d.format == YAML {
 		if handled, err := d.callYAMLUnmarshaler(n, v); handled {
 			return true, err
@@ -144,6 +146,8 @@ func (e *encoder) encodeCustom(v reflect.Value) (*Node, error) {
 			return table.Get("v"), err
 		}
 	}
+
+	// The format's own marshaler takes precedence over MarshalText.
 	if _, ok := source.(json.Marshaler); e.format == JSON && (ok || isBytes(v.Type())) {
 		return e.parseMarshaled(json.Marshal(source))
 	}
@@ -163,6 +167,7 @@ func (e *encoder) encodeCustom(v reflect.Value) (*Node, error) {
 			return e.encodeMarshaled(m.MarshalYAML(context.Background()))
 		}
 	}
+
 	if m, ok := source.(encoding.TextMarshaler); ok {
 		text, err := m.MarshalText()
 		return stringNode(string(text)), err

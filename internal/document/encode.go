@@ -80,12 +80,14 @@ func (e *encoder) encode(v reflect.Value) (*Node, error) {
 		addressable.Set(v)
 		v = addressable
 	}
+
 	if n, err := e.encodeCustom(v); n != nil || err != nil {
 		if e.originals != nil && v.Kind() == reflect.String {
 			e.originals[n] = v.String()
 		}
 		return n, err
 	}
+
 	switch kind := v.Kind(); {
 	case kind == reflect.String:
 		return stringNode(v.String()), nil

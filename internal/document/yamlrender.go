@@ -52,6 +52,8 @@ func toYAML(n *Node, expand bool) *yaml.Node {
 	case expand && !n.isScalar():
 		y.Style &^= yaml.FlowStyle
 	}
+
+	// Keep the merge keys, which stand for the inherited entries that the next loop skips.
 	original := y.Content
 	y.Content = nil
 	if n.Kind == Map && !expand {
@@ -62,6 +64,7 @@ func toYAML(n *Node, expand bool) *yaml.Node {
 		}
 	}
 	merges := len(y.Content) > 0
+
 	for i, item := range n.Items {
 		if item.fromAnchor && merges {
 			continue
