@@ -119,6 +119,7 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 	if a == nil {
 		return caller{name: "anybody", role: Changes}, nil
 	}
+
 	var users []User
 	if a.Users != nil {
 		users = a.Users()
@@ -130,6 +131,7 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 	if here && a.LocalToken != "" {
 		users = append(slices.Clip(users), local)
 	}
+
 	switch {
 	case len(users) == 0 && here:
 		return caller{name: "local", role: Changes}, a.checkHost(r)
@@ -141,6 +143,7 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 		return caller{}, refuse(http.StatusForbidden,
 			"remote clients must send credentials over TLS: use https")
 	}
+
 	u, found := identify(r, users)
 	if !found {
 		return caller{}, a.unauthenticated(r)

@@ -80,6 +80,7 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 	gauge := func(d *prometheus.Desc, value float64, labels ...string) {
 		ch <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
 	}
+
 	if q := s.Quorum; q != nil {
 		gauge(m.voters, float64(q.Voters))
 		gauge(m.available, float64(q.Available))
@@ -96,6 +97,7 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 			gauge(m.verified, float64(c.Index))
 		}
 	}
+
 	for _, c := range s.Certificates {
 		gauge(m.expiry, float64(c.Expires.Unix()), c.Use)
 	}
@@ -105,6 +107,7 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 			gauge(m.clientExpiry, float64(e.First[0].Expires.Unix()), e.Listener)
 		}
 	}
+
 	if b := s.MemoryBudget; b != nil {
 		gauge(m.memoryData, float64(b.Data))
 		if b.Budget > 0 {
@@ -112,6 +115,7 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 			gauge(m.memoryExempt, boolToFloat(b.Exempt))
 		}
 	}
+
 	if s.Role != RoleAgent {
 		ch <- prometheus.MustNewConstMetric(m.refusals, prometheus.CounterValue, float64(s.RefusalsTotal))
 	}
@@ -120,6 +124,7 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 			gauge(m.recentRefusals, float64(r.Requests), r.Directory, r.Operation)
 		}
 	}
+
 	d := s.Storage
 	if d != nil && d.Reserve > 0 {
 		gauge(m.free, float64(d.Free))
