@@ -224,6 +224,7 @@ func (l *Locks) survey(
 		return api.LockList{}, err
 	}
 	candidates.omitStaleRoutes(ctx)
+
 	tier := tiers.As(candidates.tier, caller...)
 	found, err := lock.Survey(ctx, tier, slices.Values(candidates.paths))
 	if err != nil {
@@ -233,6 +234,7 @@ func (l *Locks) survey(
 	if err != nil {
 		return api.LockList{}, err
 	}
+
 	describe := func(list []lock.Claimant) []api.Claimant {
 		some := []api.Claimant{}
 		for _, c := range list[:min(len(list), maxClaimants)] {
@@ -252,6 +254,8 @@ func (l *Locks) survey(
 		all = append(all, api.Lock{Path: x.Path, Holders: describe(x.Holders),
 			HolderCount: len(x.Holders), Waiting: describe(x.Waiting), WaitingCount: len(x.Waiting)})
 	}
+
+	// The longest wait comes first, and locks without waiters come last.
 	slices.SortStableFunc(all, func(a, b api.Lock) int {
 		if len(a.Waiting) == 0 || len(b.Waiting) == 0 {
 			return cmp.Compare(len(b.Waiting), len(a.Waiting))

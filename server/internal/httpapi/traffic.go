@@ -131,6 +131,7 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 	if err := filter.Check(); err != nil {
 		return err
 	}
+
 	select {
 	case s.streams <- struct{}{}:
 		defer func() { <-s.streams }()
@@ -143,6 +144,7 @@ func (s *Traffic) stream(w http.ResponseWriter, r *http.Request) error {
 	}
 	f := s.Recorder.Follow(filter.Wants)
 	defer f.Close()
+
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	w.Header().Set("Cache-Control", "no-store")
 	control := http.NewResponseController(w)
