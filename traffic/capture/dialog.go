@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"bytes"
 	"cmp"
 	"net/netip"
 	"strings"
@@ -81,6 +82,7 @@ func (d *dialog) request(f *frames, at time.Time) bool {
 func (q *pendingRequest) read(dec *jute.Decoder) {
 	if q.op == jute.OpAuth {
 		_ = q.auth.Decode(dec)
+		q.auth.Auth = bytes.Clone(q.auth.Auth) // the next request overwrites the decoder's input
 		return
 	}
 	f := dec.Describe(q.op)
