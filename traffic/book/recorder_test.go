@@ -1,6 +1,7 @@
 package book
 
 import (
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -184,4 +185,28 @@ func TestFollowStreamsAllMatchingRequestsDespiteSampling(t *testing.T) {
 	if n := r.followers.Load(); n != 0 {
 		t.Errorf("followers after Close = %d, want 0", n)
 	}
+}
+
+// The other paths have filled the tables of the longer intervals before the burst begins.
+func TestReportKeepsBusiestPathAsItsIntervalAges(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const quietPaths, burst = 300, 500
+		r := NewRecorder()
+		for i := range quietPaths {
+			recordRead(r, "/quiet/"+strconv.Itoa(i))
+		}
+		time.Sleep(2 * time.Second)
+		for range burst {
+			recordRead(r, "/busy")
+		}
+
+		start := time.Now()
+		for _, age := range []time.Duration{11 * time.Second, 20 * time.Second, 20 * time.Minute} {
+			time.Sleep(age - time.Since(start))
+			if top := r.Report(time.Hour, 1).Paths[0]; top.Name != "/busy" || top.Requests != burst {
+				t.Errorf("busiest path after %v = %s with %d requests, want /busy with %d",
+					age, top.Name, top.Requests, burst)
+			}
+		}
+	})
 }

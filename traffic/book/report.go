@@ -1,7 +1,6 @@
 package book
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -125,14 +124,11 @@ func (t *table) top(limit int) []Row { return t.rowsOf(t.ranked(), limit) }
 
 // ranked returns the keys of the table's rows by descending request count.
 func (t *table) ranked() []string {
-	keys := make([]string, 0, len(t.rows))
-	for k := range t.rows {
-		keys = append(keys, k)
+	counts := make(map[string]int64, len(t.rows))
+	for key := range t.rows {
+		counts[key] = t.count(key)
 	}
-	slices.SortFunc(keys, func(a, b string) int {
-		return cmp.Or(cmp.Compare(t.count(b), t.count(a)), strings.Compare(a, b))
-	})
-	return keys
+	return busiestFirst(counts)
 }
 
 func (t *table) rowsOf(keys []string, limit int) []Row {

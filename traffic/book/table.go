@@ -77,14 +77,22 @@ func (t *table) count(key string) int64 {
 	return max(n, t.rows[key].requests)
 }
 
-// merge adds the request counts of the table o to t, and as many of o's rows as fit.
+// merge adds the request counts and rows of the table o to t, and keeps the busiest rows that fit.
+// It cannot use rowFor, which admits a key to a full table only after repeated attempts.
 func (t *table) merge(o *table) {
 	if merged, err := t.counts.Merge(o.counts); err == nil { // fails only for incompatible sketches
 		t.counts = merged
 	}
-	for _, key := range o.ranked() {
-		if f := t.rowFor(key); f != nil {
-			f.merge(o.rows[key])
+	for key, row := range o.rows {
+		if t.rows[key] == nil {
+			t.rows[key] = newRowStats()
+		}
+		t.rows[key].merge(row)
+	}
+
+	if len(t.rows) > t.capacity.rows {
+		for _, key := range t.ranked()[t.capacity.rows:] {
+			delete(t.rows, key)
 		}
 	}
 }
