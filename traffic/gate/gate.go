@@ -108,10 +108,14 @@ type Count struct {
 
 // Counts returns the unexpired limits and their statistics, in the order passed to Set.
 func (g *Gate) Counts(now time.Time) (all []Count) {
-	if !g.Any() {
+	if g == nil {
 		return nil
 	}
-	for _, m := range *g.rules.Load() {
+	rules := g.rules.Load()
+	if rules == nil {
+		return nil
+	}
+	for _, m := range *rules {
 		if !m.limit.Until.IsZero() && !now.Before(m.limit.Until) {
 			continue
 		}

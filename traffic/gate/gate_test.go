@@ -332,3 +332,24 @@ func TestNilGateHasNoLimits(t *testing.T) {
 		t.Error("a nil Gate limits requests")
 	}
 }
+
+func TestCountsToleratesConcurrentRemovalOfLastLimit(t *testing.T) {
+	g := gateOf(t, Limit{Tag: "report", Rate: 1, Until: time.Unix(1, 0)})
+	rules, now := g.rules.Load(), time.Now()
+	var done atomic.Bool
+	var work sync.WaitGroup
+	defer work.Wait()
+	defer done.Store(true)
+	work.Go(func() {
+		for !done.Load() { // the stores of Set, without the time between them
+			g.rules.Store(nil)
+			g.rules.Store(rules)
+		}
+	})
+
+	for range 1_000_000 {
+		if got := g.Counts(now); len(got) != 0 {
+			t.Fatalf("Counts() = %+v, want no expired limit", got)
+		}
+	}
+}
