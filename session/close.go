@@ -27,9 +27,13 @@ func (s *Session) Close(ctx context.Context) error {
 var errSessionClosed = &tiers.OpError{Op: "session", Err: tiers.ErrClosed}
 
 // Abandon ends the session locally without closing it in the cluster, where the session and its
-// ephemeral znodes remain until the timeout. The session's context is canceled with cause.
-// Abandon waits for goroutines like Close. Subsequent calls to Abandon or Close do nothing.
+// ephemeral znodes remain until the timeout. The session's context is canceled with cause, or with
+// context.Canceled if that is nil. Abandon waits for goroutines like Close. Subsequent calls to
+// Abandon or Close do nothing.
 func (s *Session) Abandon(ctx context.Context, cause error) error {
+	if cause == nil {
+		cause = context.Canceled
+	}
 	if !s.beginShutdown(ctx, cause, false) {
 		return nil
 	}

@@ -197,3 +197,21 @@ func TestCloseWaitsForLockHoldersUntilHandoverTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestAbandonWithNilCauseEndsSession(t *testing.T) {
+	s, err := Open(t.Context(), nil, new(fakeTable), 10*time.Second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.terminate(tiers.ErrClosed) // stops the heartbeats if Abandon has not
+
+	// Fake time would not advance while the heartbeats are in a busy loop.
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if err := s.Abandon(ctx, nil); err != nil {
+		t.Errorf("Abandon() = %v, want nil", err)
+	}
+	if ended := s.Standing().Ended; !errors.Is(ended, context.Canceled) {
+		t.Errorf("Standing().Ended = %v, want context.Canceled", ended)
+	}
+}
