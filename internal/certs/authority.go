@@ -72,6 +72,9 @@ func (a *Authority) Renew(lifetime time.Duration) (*Authority, error) {
 		Subject: a.Cert.Subject, NotBefore: now.Add(-backdated), NotAfter: now.Add(lifetime),
 		IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		// Issuers and revoked subjects are matched by these bytes, which package x509 would not
+		// reproduce for a CA from another tool. Both are empty for a new CA.
+		RawSubject: a.Cert.RawSubject, SubjectKeyId: a.Cert.SubjectKeyId,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, a.Key.Public(), a.Key)
 	if err != nil {

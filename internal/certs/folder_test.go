@@ -1,7 +1,10 @@
 package certs
 
 import (
+	"crypto/rand"
 	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/asn1"
 	"errors"
 	"io/fs"
 	"os"
@@ -111,4 +114,41 @@ func TestFolderAddsAndRenewsTrustedCertificates(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// OpenSSL encodes names as UTF8String, and derives key IDs differently from package x509.
+func TestExtendedExternalCAKeepsSubjectAndKeyID(t *testing.T) {
+	f, err := NewFolder(t.TempDir(), Year, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	commonName := pkix.AttributeTypeAndValue{
+		Type:  asn1.ObjectIdentifier{2, 5, 4, 3},
+		Value: asn1.RawValue{Tag: asn1.TagUTF8String, Bytes: []byte("Acme CA")},
+	}
+	template := &x509.Certificate{
+		Subject:      pkix.Name{ExtraNames: []pkix.AttributeTypeAndValue{commonName}},
+		SubjectKeyId: []byte("key ID"), NotAfter: time.Now().Add(Year),
+		IsCA: true, BasicConstraintsValid: true,
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, f.CA.Key.Public(), f.CA.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if f.CA.Cert, err = x509.ParseCertificate(der); err != nil {
+		t.Fatal(err)
+	}
+	deployed := x509.NewCertPool()
+	deployed.AddCert(f.CA.Cert)
+
+	c, _, err := f.Add(Holder{Name: "one", Member: true}, 5*Year)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Verify(x509.VerifyOptions{Roots: deployed}); err != nil {
+		t.Errorf("verify a new certificate with the previous CA file: %v", err)
+	}
+	if string(c.AuthorityKeyId) != "key ID" {
+		t.Errorf("AuthorityKeyId = %q, want %q", c.AuthorityKeyId, "key ID")
+	}
 }
