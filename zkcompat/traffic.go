@@ -1,6 +1,7 @@
 package zkcompat
 
 import (
+	"cmp"
 	"net/netip"
 	"time"
 
@@ -45,7 +46,7 @@ func (s *slot) samplePaths(ops []jute.NodeOp) {
 func (s *slot) reportTraffic(out int) {
 	r := s.trafficRecord
 	r.Took, r.Out = s.took, out
-	code := s.outcome()
+	code := cmp.Or(s.outcome(), codeOf(s.err)) // the header of a failed multi has code OK
 	if code != jute.CodeOK && (s.op != jute.OpExists || code != jute.CodeNoNode) {
 		r.Error = code.String()
 	}

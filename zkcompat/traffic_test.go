@@ -11,24 +11,25 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// lastRead is a traffic.Sink that keeps the latest getData request.
-type lastRead struct {
+// lastRequest is a traffic.Sink that keeps the latest request with one opcode.
+type lastRequest struct {
+	op      jute.Opcode
 	request atomic.Pointer[traffic.Request]
 }
 
-func (*lastRead) Sample(uint32) (weight int, whole, wanted bool) { return 1, false, true }
-func (*lastRead) RecordEvent(*traffic.Event)                     {}
-func (*lastRead) RecordLeft(*traffic.Left)                       {}
+func (*lastRequest) Sample(uint32) (weight int, whole, wanted bool) { return 1, false, true }
+func (*lastRequest) RecordEvent(*traffic.Event)                     {}
+func (*lastRequest) RecordLeft(*traffic.Left)                       {}
 
-func (l *lastRead) Record(r *traffic.Request) {
-	if r.Op == jute.OpGetData.String() {
+func (l *lastRequest) Record(r *traffic.Request) {
+	if r.Op == l.op.String() {
 		l.request.Store(new(*r))
 	}
 }
 
 func TestTrafficRecordOverTLSHasArrivalTimeAndClientPort(t *testing.T) {
 	t.Parallel()
-	ca, sink := newAuthority(t, "ca"), new(lastRead)
+	ca, sink := newAuthority(t, "ca"), &lastRequest{op: jute.OpGetData}
 	ts := newTestServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()),
 		func(c *zkcompat.Config) { c.Traffic = sink })
 	c := ts.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).openSession()
@@ -43,5 +44,16 @@ func TestTrafficRecordOverTLSHasArrivalTimeAndClientPort(t *testing.T) {
 		if want := c.nc.LocalAddr().String(); r.Client.String() != want {
 			t.Errorf("Client = %v, want %s", r.Client, want)
 		}
+	}
+}
+
+func TestTrafficRecordOfFailedMultiHasError(t *testing.T) {
+	t.Parallel()
+	sink := &lastRequest{op: jute.OpMulti}
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Traffic = sink })
+	ts.connect().multi(create("/a", ""), remove("/missing"))
+	ts.waitFor("the request's record", func() bool { return sink.request.Load() != nil })
+	if got := sink.request.Load().Error; got != "NoNode" {
+		t.Errorf("Error = %q, want NoNode", got)
 	}
 }
