@@ -63,7 +63,7 @@ type buckets map[int64][]tiers.SessionID
 // expiry returns the time, in Unix milliseconds, at which the session expires unless its client
 // sends a heartbeat.
 func (l lists) expiry(x *SessionInfo) int64 {
-	tick := ms(l.srv.cfg.Tick)
+	tick := max(ms(l.srv.cfg.Tick), 1)
 	return (x.Heard.Add(x.Timeout).UnixMilli()/tick + 1) * tick
 }
 

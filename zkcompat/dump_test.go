@@ -222,3 +222,16 @@ func TestMonitoringWhileNotServing(t *testing.T) {
 		}
 	}
 }
+
+func TestDumpAcceptsTickBelowOneMillisecond(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t, func(c *zkcompat.Config) {
+		c.Tick = 500 * time.Microsecond
+		c.SessionList = func() []zkcompat.SessionInfo {
+			return []zkcompat.SessionInfo{{ID: 0xabc, Timeout: time.Second, Heard: time.Now()}}
+		}
+	})
+	if got := ts.fourLetterWord("dump"); !strings.Contains(got, "\t0xabc\n") {
+		t.Errorf("dump = %q, want session 0xabc", got)
+	}
+}
