@@ -25,6 +25,7 @@ func (o *output) collectBatch(batch []item) []item {
 				continue
 			}
 		}
+
 		for len(o.pings) > 0 && (!ready || o.pings[0] <= o.sent) {
 			o.pings = o.pings[1:]
 			batch = append(batch, item{})
@@ -32,6 +33,8 @@ func (o *output) collectBatch(batch []item) []item {
 		if !ready {
 			break
 		}
+
+		// chooseZxid can fail the request, so it precedes the check for an interruption.
 		s := o.slots[0]
 		if o.passesUnrestored(s) {
 			s.err, s.fatal = errUnordered, true
@@ -44,12 +47,14 @@ func (o *output) collectBatch(batch []item) []item {
 		if !o.interrupted && s.interrupted() {
 			o.interrupt()
 		}
+
 		o.slots[0] = nil
 		o.slots = o.slots[1:]
 		o.sent = s.seq
 		o.cost -= s.cost
 		o.charge(false)
 		o.metrics.reply(s, now)
+
 		if s.length = s.size(); s.length > MaxReply {
 			s.tooLong()
 		}

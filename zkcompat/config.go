@@ -233,10 +233,13 @@ func (c *Config) setDefaults() error {
 	case c.Tier == nil || c.Sessions == nil:
 		return errors.New("zkcompat: Config.Tier and Config.Sessions are required")
 	}
+
 	if c.Traffic != nil {
 		c.Tier = counted.Below(c.Tier)
 	}
 	c.Tier = apptier.Below(c.Tier)
+
+	// checkEnforced reads TLS.Config, so TLS.check must first ensure that it is set.
 	if err := c.TLS.check(); err != nil {
 		return err
 	}
@@ -256,6 +259,7 @@ func (c *Config) setDefaults() error {
 			return fmt.Errorf("zkcompat: invalid super digest: %w", err)
 		}
 	}
+
 	if c.Server == nil {
 		c.Server = func() ServerInfo { return ServerInfo{Mode: "standalone"} }
 	}
@@ -289,6 +293,7 @@ func (c *Config) setDefaults() error {
 	if c.LocalPaths == nil {
 		c.LocalPaths = func() []string { return nil }
 	}
+
 	if c.SendOnAfter <= 0 {
 		c.SendOnAfter = 3 * time.Second
 	}
@@ -301,6 +306,7 @@ func (c *Config) setDefaults() error {
 	if c.MaxTimeout <= 0 {
 		c.MaxTimeout = 20 * c.Tick
 	}
+
 	switch {
 	case c.MaxFrame < 0 || c.MaxFrame > math.MaxInt32/WatchesFactor:
 		return fmt.Errorf("zkcompat: Config.MaxFrame is %d: want 0 to %d bytes", c.MaxFrame,

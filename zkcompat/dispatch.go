@@ -21,6 +21,8 @@ func (c *conn) dispatch(body []byte) error {
 	}
 	s := &slot{conn: c, xid: h.Xid, op: h.Op, cost: len(body)}
 	c.takeTicket(s)
+
+	// Only authentication requests are exempt from Config.EnforceAuth. Even a ping is refused.
 	switch {
 	case h.Op == jute.OpAuth:
 		return c.login.auth(s, d)
@@ -29,6 +31,7 @@ func (c *conn) dispatch(body []byte) error {
 	case !c.srv.cfg.satisfiesEnforceAuth(c.out.caller):
 		return c.login.refuseUnauthenticated(s)
 	}
+
 	if c.srv.cfg.Traffic != nil && h.Op != jute.OpPing {
 		s.sample(*d)
 	}
@@ -69,6 +72,7 @@ func (c *conn) dispatch(body []byte) error {
 	case jute.OpReconfig:
 		return c.reconfig(s, d)
 	}
+
 	c.srv.logLimiter.unsupportedOp(h.Op, c.logName(), c.session())
 	s.zxid = zxidUnknown
 	if err := c.reply(s, jute.CodeUnimplemented); err != nil {

@@ -74,6 +74,7 @@ func Listen(cfg Config) (*Server, error) {
 	if err := cfg.setDefaults(); err != nil {
 		return nil, err
 	}
+
 	logs := logqueue.Open(cfg.Logger)
 	cfg.Logger = logs.Logger
 	s := &Server{cfg: cfg, logs: logs, totals: newTotals(), logLimiter: &logLimiter{log: cfg.Logger}}
@@ -89,6 +90,7 @@ func Listen(cfg Config) (*Server, error) {
 	s.leases.init(s)
 	s.implicit.init(s)
 	s.SetMajorityOnly(cfg.MajorityOnly)
+
 	ctx := context.Background()
 	if cfg.Gate != nil {
 		ctx = tiers.ForClient(ctx)
@@ -99,6 +101,8 @@ func Listen(cfg Config) (*Server, error) {
 	if cfg.TLS != nil {
 		s.tls = node.NewAcceptor(cfg.TLS.Config)
 	}
+
+	// Clients are served from here on, so all state that connections use must be set above.
 	wrap := plain
 	if cfg.TLS != nil && cfg.TLS.Unify {
 		wrap = unified
@@ -116,6 +120,7 @@ func Listen(cfg Config) (*Server, error) {
 	if cfg.TLS != nil && cfg.TLS.Listen != nil {
 		s.work.Go(func() { s.accept(cfg.TLS.Listen, secure) })
 	}
+
 	if cfg.TLS.verifies() {
 		s.work.Go(func() { s.credentials.Run(s.ctx.Done(), cfg.Logger) })
 	}

@@ -106,6 +106,9 @@ func merge(all []finding) []Finding {
 		path  string
 	}
 	merged, worst := make(map[key]*Finding), make(map[key]int64)
+
+	// The busiest client of each group comes first. It supplies the description, and the count
+	// with which the other clients are compared.
 	slices.SortFunc(all, func(a, b finding) int {
 		return cmp.Or(cmp.Compare(b.requests, a.requests), strings.Compare(a.client(), b.client()),
 			strings.Compare(a.path, b.path))
@@ -132,6 +135,7 @@ func merge(all []finding) []Finding {
 			m.Who = append(m.Who, f.who.known())
 		}
 	}
+
 	out := make([]Finding, 0, len(order))
 	for _, k := range order {
 		m := merged[k]

@@ -105,10 +105,12 @@ func Follow(
 	if cfg.Left == nil {
 		cfg.Left = func(*traffic.Left) {}
 	}
+
 	f := &factory{cfg: &cfg, stats: &stats}
 	assembler := reassembly.NewAssembler(reassembly.NewStreamPool(f))
 	assembler.MaxBufferedPagesTotal = maxBufferedPages
 	defer assembler.FlushAll()
+
 	var looked time.Time
 	for ctx.Err() == nil {
 		data, ci, err := source.ReadPacketData()
@@ -122,12 +124,14 @@ func Follow(
 			return stats, fmt.Errorf("read packet %d: %w", stats.Packets+1, err)
 		}
 		stats.Packets++
+
 		p := gopacket.NewPacket(data, link, gopacket.DecodeOptions{Lazy: true, NoCopy: true})
 		tcp, ok := p.Layer(layers.LayerTypeTCP).(*layers.TCP)
 		if !ok || p.NetworkLayer() == nil {
 			continue
 		}
 		assembler.AssembleWithContext(p.NetworkLayer().NetworkFlow(), tcp, (*packetContext)(&ci))
+
 		if ci.Timestamp.Sub(looked) > reorderTimeout {
 			looked = ci.Timestamp
 			assembler.FlushWithOptions(reassembly.FlushOptions{

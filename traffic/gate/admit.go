@@ -34,6 +34,7 @@ func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	}
 	g.taking.Lock()
 	defer g.taking.Unlock()
+
 	var all []*meter
 	for _, m := range p.matched {
 		if !m.appliesTo(r, now) {
@@ -47,6 +48,7 @@ func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 	if len(all) == 0 {
 		return nil, nil
 	}
+
 	t := &Ticket{client: &p.client}
 	for _, m := range all {
 		t.slots = m.appendSlots(t.slots, r)
@@ -58,6 +60,8 @@ func (p *Pass) Admit(g *Gate, r *Request, now time.Time) (*Ticket, *Refusal) {
 		}
 		t.acquired++
 	}
+
+	// Tokens are consumed last, so that a request that one limit refuses takes none from another.
 	for _, m := range all {
 		if r.Op == jute.OpCreateSession {
 			break

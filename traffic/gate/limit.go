@@ -83,6 +83,7 @@ func (l *Limit) Complete() error {
 				maxSelectorLength)
 		}
 	}
+
 	if l.Client != "" {
 		p, err := parseNetwork(l.Client)
 		if err != nil {
@@ -93,6 +94,7 @@ func (l *Limit) Complete() error {
 			l.Client = p.Addr().String()
 		}
 	}
+
 	if l.Session != "" {
 		id, err := strconv.ParseInt(strings.TrimPrefix(l.Session, "0x"), 16, 64)
 		if err != nil || id <= 0 {
@@ -102,6 +104,7 @@ func (l *Limit) Complete() error {
 		}
 		l.Session = sessionName(id)
 	}
+
 	if scheme, _, ok := strings.Cut(l.Identity, ":"); l.Identity != "" && (!ok || scheme == "") {
 		return fmt.Errorf("identity %q: want SCHEME:ID like digest:alice", l.Identity)
 	}
@@ -115,6 +118,7 @@ func (l *Limit) Complete() error {
 	if p := l.Path; p != "" && (p[0] != '/' || p != "/" && strings.HasSuffix(p, "/")) {
 		return fmt.Errorf("path %q: want a path like /config", p)
 	}
+
 	return l.check()
 }
 

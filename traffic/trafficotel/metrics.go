@@ -37,6 +37,7 @@ type instruments struct {
 func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error) {
 	meter := p.Meter(scope)
 	var x instruments
+
 	counter := func(to *metric.Int64ObservableCounter, name, unit, text string) {
 		if err == nil {
 			*to, err = meter.Int64ObservableCounter("strata.client."+name, metric.WithUnit(unit),
@@ -55,6 +56,7 @@ func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error)
 				metric.WithDescription(text))
 		}
 	}
+
 	counter(&x.requests, "requests", "{request}", "Total Strata requests made by this process, by kind.")
 	counter(&x.errors, "errors", "{request}", "Total Strata requests of this process that failed, by kind.")
 	counter(&x.retries, "retries", "{retry}",
@@ -73,6 +75,7 @@ func Metrics(p metric.MeterProvider, from Source) (stop func() error, err error)
 	if err != nil {
 		return nil, fmt.Errorf("trafficotel: %w", err)
 	}
+
 	r, err := meter.RegisterCallback(func(_ context.Context, o metric.Observer) error {
 		s := from.Stats()
 		x.observe(o, &s)

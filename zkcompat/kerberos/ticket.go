@@ -39,6 +39,7 @@ func (a *acceptor) verify(q *messages.APReq) (client, error) {
 	if q.DecryptAuthenticator(ticket.Key) != nil {
 		return client{}, errors.New("the Kerberos ticket's session key does not decrypt the authenticator")
 	}
+
 	if auth.CRealm != ticket.CRealm || !auth.CName.Equal(ticket.CName) {
 		return client{}, errors.New("the Kerberos authenticator and ticket name different clients")
 	}
@@ -47,6 +48,8 @@ func (a *acceptor) verify(q *messages.APReq) (client, error) {
 		return client{}, err
 	}
 	c := client{principal: name.String(), identity: a.names.identity(name, keys.defaultRealm)}
+
+	// The replay cache comes last, so that a refused login uses none of its capacity.
 	now, sent := time.Now(), auth.CTime.Add(time.Duration(auth.Cusec)*time.Microsecond)
 	switch {
 	case ticket.Flags.At(flags.Invalid) != 0 || ticket.StartTime.Sub(now) > a.maxSkew:
@@ -68,6 +71,7 @@ func (a *acceptor) verify(q *messages.APReq) (client, error) {
 	if err != nil {
 		return client{}, fmt.Errorf("principal %q: %w", c.principal, err)
 	}
+
 	requested := binary.LittleEndian.Uint32(auth.Cksum.Checksum[checksumFlagsOffset:])
 	c.mutual = requested&checksumFlagMutual != 0
 	return c, nil

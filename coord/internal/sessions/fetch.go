@@ -25,6 +25,7 @@ func (m *Manager) fetch(ctx context.Context, batch []*attachRequest) {
 	freshCtx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	fresh := m.catchUp(freshCtx) == nil
 	cancel()
+
 	applied, now := caughtUpZxid(m.cfg.Replicated), time.Now()
 	var registered, unknown []*attachRequest
 	for _, c := range batch {
@@ -44,6 +45,8 @@ func (m *Manager) fetch(ctx context.Context, batch []*attachRequest) {
 			unknown = append(unknown, c)
 		}
 	}
+
+	// The two groups move concurrently: one waits for the log, and the other for members.
 	var moving sync.WaitGroup
 	defer moving.Wait()
 	if len(registered) > 0 {
@@ -254,6 +257,8 @@ func (m *Manager) resolveUnregistered(
 	}
 	own.From = self
 	answers = append(answers, own)
+
+	// A member that had the session takes precedence over one that reports it as ended.
 	ended := false
 	for _, a := range answers {
 		switch {
@@ -267,12 +272,15 @@ func (m *Manager) resolveUnregistered(
 	if ended {
 		return "", tiers.ErrSessionExpired
 	}
+
+	// No member has the session. A password that anyone can compute must not revive it.
 	if c.guessable {
 		return "", unknownSessionError(fresh)
 	}
 	if m.cfg.Peers == nil {
 		return "", nil
 	}
+
 	number, _ := c.id.Home()
 	home, known := m.cfg.Peers.NameOf(number)
 	if !known && fresh {

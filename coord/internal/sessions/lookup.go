@@ -49,6 +49,8 @@ func (n *Network) lookupAll(
 		state  State
 		err    error
 	}
+
+	// The channel can hold all responses, so that those after the return do not block.
 	members := n.members()
 	responses := make(chan response, len(members))
 	body, err := wire.Marshal(id)
@@ -69,6 +71,7 @@ func (n *Network) lookupAll(
 			responses <- r
 		})
 	}
+
 	for left := len(silent); left > 0 && !slices.Contains(states, Live); left-- {
 		select {
 		case r := <-responses:

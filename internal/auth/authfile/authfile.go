@@ -95,6 +95,7 @@ func ReadUsers(path string) (map[string]string, error) {
 		}
 		return nil, fmt.Errorf("%s: invalid YAML: want lines of USER: PASSWORD", path)
 	}
+
 	users := make(map[string]string)
 	var ignored Ignored
 	for _, doc := range file.Docs {
@@ -127,6 +128,7 @@ func ReadUsers(path string) (map[string]string, error) {
 			users[user] = password[0]
 		}
 	}
+
 	if len(users) == 0 {
 		return nil, errors.Join(
 			fmt.Errorf("%s has %w: want lines of USER: PASSWORD", path, ErrNoUsers), ignored.Err())
