@@ -2,6 +2,7 @@ package admin
 
 import (
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -92,8 +93,9 @@ func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 // request with dry=true only reports the effects, and needs no confirmation.
 func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
+	dry, _ := strconv.ParseBool(q.Get("dry")) // Python clients send "True"
 	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: q.Get("hide") == "true",
-		Move: q.Get("move") == "true", Dry: q.Get("dry") == "true",
+		Move: q.Get("move") == "true", Dry: dry,
 		DiscardHidden: q.Get("discard-hidden") == "true"}
 	switch {
 	case h.cfg.ChangeRoutes == nil:

@@ -57,4 +57,11 @@ func TestRouteChangesRequireConfirmationExceptInDryRun(t *testing.T) {
 		t.Errorf("failing POST = %d with changes %+v, want 409 after removing /x with hide",
 			code, changes)
 	}
+
+	for value, want := range map[string]bool{"True": true, "1": true, "false": false} {
+		do(http.MethodPost, "?remove=/x&dry="+value, "routes")
+		if got := changes[len(changes)-1].Dry; got != want {
+			t.Errorf("Dry with dry=%s is %v, want %v", value, got, want)
+		}
+	}
 }
