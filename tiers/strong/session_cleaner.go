@@ -93,7 +93,7 @@ func smallGroupsFirst(paths []string) []string {
 }
 
 // maxEphemeralsPerClose limits the ephemeral znodes that the transaction closing a session deletes.
-// Any others are deleted beforehand, in transactions of the same size.
+// Any others are deleted beforehand, in transactions of at most as many ops.
 const maxEphemeralsPerClose = 1024
 
 // isLargeClose reports whether txn closes a session that is attached to this member and owns more
@@ -126,7 +126,7 @@ func (en *sessionCleaner) close(ctx context.Context, txn tiers.Txn) *tiers.Pendi
 }
 
 // deleteMost deletes a session's ephemeral znodes until at most maxEphemeralsPerClose remain. If
-// another client deletes one concurrently, it lists the znodes again and retries.
+// another client deletes or replaces one concurrently, it lists the znodes again and retries.
 func (en *sessionCleaner) deleteMost(ctx context.Context, id tiers.SessionID) (err error) {
 	for range 10 {
 		paths := smallGroupsFirst(en.tree.Owned(id))
@@ -134,20 +134,40 @@ func (en *sessionCleaner) deleteMost(ctx context.Context, id tiers.SessionID) (e
 			return nil
 		}
 		excess := paths[:len(paths)-maxEphemeralsPerClose]
-		for some := range slices.Chunk(excess, maxEphemeralsPerClose) {
-			txn := tiers.Txn{Session: id, Caller: []tiers.Identity{{Scheme: "super"}}}
-			for _, path := range some {
-				txn.Ops = append(
-					txn.Ops, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion},
-				)
+		for some := range slices.Chunk(excess, maxEphemeralsPerClose/opsPerDeletion) {
+			txn := en.deletionOf(id, some)
+			if len(txn.Ops) == 0 {
+				continue
 			}
 			if _, err = en.submit(ctx, txn).Wait(ctx); err != nil {
 				break
 			}
 		}
-		if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+		if err != nil && !errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, tiers.ErrBadVersion) {
 			return err
 		}
 	}
 	return err
+}
+
+// opsPerDeletion is the most ops that deletionOf needs for one znode.
+const opsPerDeletion = 2
+
+// deletionOf returns a transaction that deletes those of the given znodes that the session still
+// owns. From feature level 3, it fails if one of them is replaced before it commits, because the new
+// znode may be another session's lock.
+func (en *sessionCleaner) deletionOf(id tiers.SessionID, paths []string) tiers.Txn {
+	txn := tiers.Txn{Session: id, Caller: []tiers.Identity{{Scheme: "super"}}}
+	checksCzxid := en.tree.Level() >= tree.Level3
+	for _, path := range paths {
+		v, err := en.tree.Read(tiers.Query{Path: path, Want: tiers.WantStat, Caller: txn.Caller})
+		if err != nil || v.Stat.EphemeralOwner != id {
+			continue
+		}
+		if checksCzxid {
+			txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpCheckCzxid, Path: path, AsOf: v.Stat.Czxid})
+		}
+		txn.Ops = append(txn.Ops, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
+	}
+	return txn
 }

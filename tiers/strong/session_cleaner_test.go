@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -123,6 +124,45 @@ func TestCloseDeletesEphemeralsInChunksAtFirstLevel(t *testing.T) {
 		if pieces := m.tier.tree.Zxid() - before; pieces < n/maxEphemeralsPerClose {
 			t.Errorf("close took %d transactions, want at least %d",
 				pieces, n/maxEphemeralsPerClose)
+		}
+	})
+}
+
+// The close of a large session lists its znodes before it deletes them, and another session can take
+// over a path in between.
+func TestLargeCloseKeepsZnodeThatAnotherSessionHasRecreated(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		m := c.members[0]
+		m.tier.BeginAt(NewestLevel, nil)
+		c.form()
+		m.do(t, 0, create("/hosts", "", tiers.Persistent), create("/locks", "", tiers.Persistent))
+		const closing, successor, lock = 7, 8, "/locks/7"
+		m.fill(t, closing, time.Minute, 3*maxEphemeralsPerClose)
+		m.fill(t, successor, time.Minute, 0)
+		submit := func(s tiers.SessionID, ops ...tiers.Op) *tiers.Pending {
+			return m.tier.Submit(t.Context(), tiers.Txn{Session: s, Ops: ops})
+		}
+
+		m.tier.outbox.Hold()
+		takeover := submit(successor, tiers.Op{Kind: tiers.OpDelete, Path: lock, Version: tiers.AnyVersion},
+			create(lock, "", tiers.Ephemeral))
+		closed := submit(closing, tiers.Op{Kind: tiers.OpCloseSession})
+		synctest.Wait()
+		m.tier.outbox.Resume()
+		if _, err := takeover.Wait(t.Context()); err != nil {
+			t.Fatalf("recreate %s: %v", lock, err)
+		}
+		if _, err := closed.Wait(t.Context()); err != nil {
+			t.Fatalf("close the session: %v", err)
+		}
+
+		if left := m.tier.tree.Owned(closing); len(left) != 0 {
+			t.Errorf("the closed session owns %d znodes, want none", len(left))
+		}
+		if owned := m.tier.tree.Owned(successor); !slices.Contains(owned, lock) {
+			t.Errorf("the other session owns %q, want also %s", owned, lock)
 		}
 	})
 }
