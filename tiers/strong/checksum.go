@@ -113,7 +113,6 @@ func (c *checksums) handle(ctx context.Context, body []byte) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.extended(2*c.cfg.Heartbeat))
 	defer cancel()
-	// Poll, because the watermark would retain a waiter for an index that it never reaches.
 	if q.Version == tree.ChecksumVersion && q.Cluster == clusterOf(c.tree) &&
 		poll(ctx, func() bool { return c.applied.load() >= q.Index }) == nil {
 		r.Sum, r.Known = c.tree.ChecksumAt(q.Index)

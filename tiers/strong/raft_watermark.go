@@ -1,6 +1,7 @@
 package strong
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -16,6 +17,7 @@ type watermark struct {
 type levelWaiter struct {
 	level uint64
 	f     func()
+	done  <-chan struct{} // the result of reached, or nil for onReach
 }
 
 func (w *watermark) load() uint64 { return w.level.Load() }
@@ -48,20 +50,35 @@ func (w *watermark) advance(to uint64) {
 
 // onReach calls f once the watermark reaches level. If it already has, f runs immediately.
 // Otherwise f runs on the goroutine that calls advance, and must not block.
-func (w *watermark) onReach(level uint64, f func()) {
+func (w *watermark) onReach(level uint64, f func()) { w.add(levelWaiter{level: level, f: f}) }
+
+func (w *watermark) add(x levelWaiter) {
 	w.mu.Lock()
-	if level > w.load() {
-		w.waiters = append(w.waiters, levelWaiter{level, f})
+	if x.level > w.load() {
+		w.waiters = append(w.waiters, x)
 		w.mu.Unlock()
 		return
 	}
 	w.mu.Unlock()
-	f()
+	x.f()
 }
 
-// reached returns a channel that is closed once the watermark reaches level.
+// reached returns a channel that is closed once the watermark reaches level. A caller that stops
+// waiting must call abandon, because the watermark may never get there.
 func (w *watermark) reached(level uint64) <-chan struct{} {
 	ch := make(chan struct{})
-	w.onReach(level, func() { close(ch) })
+	w.add(levelWaiter{level: level, f: func() { close(ch) }, done: ch})
 	return ch
+}
+
+// abandon removes the waiter for a result of reached, unless that channel is already closed.
+func (w *watermark) abandon(done <-chan struct{}) {
+	select {
+	case <-done:
+		return
+	default:
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.waiters = slices.DeleteFunc(w.waiters, func(x levelWaiter) bool { return x.done == done })
 }

@@ -1,6 +1,14 @@
 package strong
 
-import "testing"
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
 
 func TestWatermarkRunsCallbacksWhenReached(t *testing.T) {
 	var w watermark
@@ -27,4 +35,35 @@ func TestWatermarkRunsCallbacksWhenReached(t *testing.T) {
 			t.Errorf("at level 4, reached(%d) is closed = %t, want %t", level, got, want)
 		}
 	}
+}
+
+// A ZooKeeper client that has seen another cluster's zxid requests it in every handshake.
+func TestAbandonedWaitForZxidLeavesNoWaiter(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.form()
+		m := c.members[0]
+		next := m.tier.tree.Zxid() + 1
+		other := m.tier.zxid.reached(uint64(next))
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		_, err := m.tier.Read(ctx, tiers.Query{Path: "/", AtLeast: next})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("read of a future zxid = %v, want a timeout", err)
+		}
+
+		m.tier.zxid.mu.Lock()
+		waiters := len(m.tier.zxid.waiters)
+		m.tier.zxid.mu.Unlock()
+		if waiters != 1 {
+			t.Errorf("%d waiters remain, want only the one that has not given up", waiters)
+		}
+		m.do(t, 0, create("/a", "", tiers.Persistent))
+		select {
+		case <-other:
+		case <-time.After(time.Second):
+			t.Error("the other waiter is still blocked after its zxid was applied")
+		}
+	})
 }

@@ -216,16 +216,15 @@ func (m *readOnlyMode) waitZxid(
 	if applied.load() >= uint64(z) {
 		return nil
 	}
-	var reached, modeChanged <-chan struct{}
+	reached := applied.reached(uint64(z))
+	defer applied.abandon(reached)
+	var modeChanged <-chan struct{}
 	for {
 		if local {
 			modeChanged = m.changes()
 			if m.readOnly.Load() {
 				return m.checkApplied(z)
 			}
-		}
-		if reached == nil {
-			reached = applied.reached(uint64(z))
 		}
 		select {
 		case <-reached:
