@@ -67,6 +67,10 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 			return
 		}
 	}
+	if left.entries == 0 {
+		return // a new snapshot would equal the latest, even if that exceeds the estimate below
+	}
+
 	room, state := s.space.free.Now(), stateBytes(s.tree.Stats())
 	past := left.bytes
 	if len(all) > 0 {

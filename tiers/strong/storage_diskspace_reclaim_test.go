@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math/rand/v2"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -104,4 +106,34 @@ func TestDeletesReclaimDiskSpace(t *testing.T) {
 	if got, want := m.tree.Stats().Znodes, count-count*9/10+1; got < want {
 		t.Errorf("%d znodes are left, want %d", got, want)
 	}
+}
+
+// Version history makes a snapshot larger than its estimate, so that replacing it seems to free
+// space.
+func TestLowDiskSpaceDoesNotRepeatSnapshotOfUnchangedTree(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const reserve, versions = 1 << 20, 32
+		space := newFakeFreeSpace()
+		c := tunedCluster(t, 1, func(cfg *Config) {
+			space.tune(cfg)
+			cfg.DiskReserve = reserve
+		})
+		m := c.members[0]
+		m.tier.BeginAt(NewestLevel, &History{
+			Room: 8 * reserve, Rules: []HistoryRule{{Prefix: "/a", Versions: versions}},
+		})
+		c.form()
+		m.do(t, 0, create("/a", "", tiers.Persistent))
+		value, random := make([]byte, reserve/2/versions), rand.NewChaCha8([32]byte{})
+		for range versions {
+			random.Read(value) // similar versions would be stored as small deltas
+			m.do(t, 0, set("/a", string(value)))
+		}
+
+		space.set(reserve*3/4, m.name)
+		<-time.After(5 * reclaimInterval)
+		if n := m.tier.Metrics().Snapshot.Count; n != 1 {
+			t.Errorf("the member took %d snapshots, want 1", n)
+		}
+	})
 }
