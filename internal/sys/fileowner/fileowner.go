@@ -19,6 +19,12 @@ type version struct {
 	modified      int64
 }
 
+// HasOtherLinks reports whether a file has several hard links. It returns false except on Unix.
+func HasOtherLinks(info fs.FileInfo) bool {
+	_, _, linked := inspect(info)
+	return linked
+}
+
 // Adopt calls write, which creates or changes the file or the directory tree at path. If the
 // process runs as root, Adopt then gives everything that write created there to the owner of the
 // directory: path itself, or else its nearest existing ancestor. It does so even if write fails.

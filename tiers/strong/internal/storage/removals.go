@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/strata-coord/strata/internal/sys/fileowner"
 )
 
 // remover deletes large files in the background. A file system may discard freed blocks
@@ -77,10 +79,11 @@ func (r *remover) run() {
 	}
 }
 
-// shorten truncates a file to zero length in small steps, pausing after each.
+// shorten truncates a file to zero length in small steps, pausing after each. It skips symbolic
+// links and files with another hard link, because their data may belong to a copy of the directory.
 func (r *remover) shorten(path string) error {
-	info, err := os.Stat(path)
-	if err != nil {
+	info, err := os.Lstat(path)
+	if err != nil || !info.Mode().IsRegular() || fileowner.HasOtherLinks(info) {
 		return err
 	}
 	for size := info.Size(); size > 0 && r.reading.Load() == 0 && !r.hurry.Load(); {

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
@@ -60,5 +61,31 @@ func TestRemoverTruncatesOnlyUnreadFiles(t *testing.T) {
 				err, r.reading.Load())
 		}
 		r.wait()
+	}
+}
+
+// Tools such as "cp -al" copy a data directory with hard links.
+func TestRemoverKeepsDataOfLinkedFiles(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows does not report a file's links")
+	}
+	for name, link := range map[string]func(string, string) error{"hard": os.Link, "symbolic": os.Symlink} {
+		dir := t.TempDir()
+		saved, old := filepath.Join(dir, "saved"), filepath.Join(dir, "old")
+		if err := errors.Join(os.WriteFile(saved, []byte("state"), 0o600), link(saved, old)); err != nil {
+			t.Fatal(err)
+		}
+
+		r, removed := &remover{log: hclog.NewNullLogger()}, make(chan struct{})
+		r.remove(old, func() error {
+			defer close(removed)
+			return os.Remove(old)
+		})
+		<-removed // wait would skip the truncation
+		r.wait()
+
+		if b, err := os.ReadFile(saved); string(b) != "state" {
+			t.Errorf("after removing a %s link, the file holds %q, %v; want its data", name, b, err)
+		}
 	}
 }
