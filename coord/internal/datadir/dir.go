@@ -310,9 +310,9 @@ func (d *Dir) Meta() Meta {
 
 // removeSpools removes the temporary backup copies that interrupted restores have left.
 func (d *Dir) removeSpools() error {
-	names, err := filepath.Glob(filepath.Join(d.path, SpoolPattern))
+	names, err := fs.Glob(os.DirFS(d.path), SpoolPattern)
 	for _, name := range names {
-		err = errors.Join(err, os.Remove(name))
+		err = errors.Join(err, os.Remove(filepath.Join(d.path, name)))
 	}
 	if err != nil {
 		return fmt.Errorf("coord: remove temporary files of an earlier restore: %w", err)

@@ -130,3 +130,17 @@ func TestOpenRejectsCorruptNewerOrForeignMetadata(t *testing.T) {
 		}
 	}
 }
+
+func TestClaimRemovesSpoolsIfPathHasBrackets(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "data[1]")
+	mustClaim(t, path, "one").Close()
+	spool := filepath.Join(path, "restore-1.spool")
+	if err := os.WriteFile(spool, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	mustClaim(t, path, "one").Close()
+	if _, err := os.Stat(spool); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("Stat of a spool after Claim = %v, want ErrNotExist", err)
+	}
+}

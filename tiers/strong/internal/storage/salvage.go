@@ -93,12 +93,12 @@ func Salvage(dir string) (*Remains, error) {
 // guessMeta reconstructs the list of log segments from their file names, for use when wal-meta.db
 // is unreadable. Each segment supersedes the entries of older segments from its first index on.
 func guessMeta(dir string) (state types.PersistentState, err error) {
-	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+	names, err := fs.Glob(os.DirFS(dir), "*.wal")
 	if err != nil {
 		return state, err
 	}
 	for _, name := range names {
-		if info, ok := segmentOf(filepath.Base(name)); ok {
+		if info, ok := segmentOf(name); ok {
 			info.MinIndex = info.BaseIndex
 			state.Segments = append(state.Segments, info)
 		}

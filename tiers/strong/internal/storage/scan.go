@@ -99,7 +99,7 @@ func Leads(first, last, from, to uint64) bool {
 // readMeta reads raft-wal's list of the log segments in dir, which is empty if no log exists yet. A
 // missing list is an error if the member has started before.
 func readMeta(dir string, began bool) (state types.PersistentState, err error) {
-	segments, err := filepath.Glob(filepath.Join(dir, "*.wal"))
+	segments, err := fs.Glob(os.DirFS(dir), "*.wal")
 	if err != nil {
 		return state, err
 	}
@@ -128,9 +128,10 @@ func readMeta(dir string, began bool) (state types.PersistentState, err error) {
 		last = state.Segments[n-1].ID
 	}
 	for _, s := range segments {
-		info, ok := segmentOf(filepath.Base(s))
+		info, ok := segmentOf(s)
 		if !ok || info.ID > last || len(state.Segments) == 0 {
-			return state, fmt.Errorf("%w: %s does not list the newer segment %s: it is an outdated copy or belongs to another log", ErrCorrupt, path, s)
+			return state, fmt.Errorf("%w: %s does not list the newer segment %s: it is an outdated copy or belongs to another log",
+				ErrCorrupt, path, filepath.Join(dir, s))
 		}
 	}
 	return state, nil

@@ -75,9 +75,9 @@ func (s *Snapshots) Close() error {
 
 // removeUnfinished deletes the partial snapshots that a crash has left in dir.
 func removeUnfinished(dir string) error {
-	names, err := filepath.Glob(filepath.Join(dir, "*"+unfinished))
+	names, err := fs.Glob(os.DirFS(dir), "*"+unfinished)
 	for _, name := range names {
-		err = errors.Join(err, os.RemoveAll(name))
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
 	}
 	return err
 }

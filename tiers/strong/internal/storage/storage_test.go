@@ -123,3 +123,33 @@ func TestReplaceIsAtomic(t *testing.T) {
 		t.Errorf("restoring the old state = %v with last index %d, want nil and 1", err, last())
 	}
 }
+
+func TestDirectoryNameIsNotUsedAsPattern(t *testing.T) {
+	for _, name := range []string{"data[1]", "data["} {
+		t.Run(name, func(t *testing.T) {
+			o := Options{Dir: filepath.Join(t.TempDir(), name), SegmentSize: 64 << 10}
+			partial := filepath.Join(o.Dir, snapshotsDir, "1-2-3"+unfinished)
+			if err := os.MkdirAll(partial, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			store := func(s *Stores) error { return s.Log.StoreLog(&raft.Log{Index: 1, Term: 1}) }
+			if err := openOnce(t, o, store); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := os.Stat(partial); !errors.Is(err, os.ErrNotExist) {
+				t.Errorf("Stat of a partial snapshot after Open = %v, want ErrNotExist", err)
+			}
+
+			if err := os.Remove(filepath.Join(o.Dir, logDir, metaFile)); err != nil {
+				t.Fatal(err)
+			}
+			left, err := Salvage(o.Dir)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if left.Last() != 1 {
+				t.Errorf("Salvage without %s found entries up to %d, want 1", metaFile, left.Last())
+			}
+		})
+	}
+}
