@@ -70,7 +70,7 @@ func (d *Dir) readAlive() error {
 	}
 	d.guests = nil
 	for line := range strings.Lines(string(b)) {
-		id, err := strconv.ParseInt(strings.TrimSuffix(line, "\n"), 0, 64)
+		id, err := strconv.ParseUint(strings.TrimSuffix(line, "\n"), 0, 64)
 		if err != nil {
 			return fmt.Errorf("coord: %s: %w: invalid session ID %q: delete the file; clients without ephemeral znodes may then get new sessions", path, ErrCorruptDir, line)
 		}
