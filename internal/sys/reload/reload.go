@@ -2,6 +2,7 @@
 package reload
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -32,6 +33,9 @@ type Value[T any] struct {
 	// stamps are the files' stamps before the last attempt to load them. The running check owns
 	// them.
 	stamps []stamp
+	// unreadable is set if that attempt could not read an existing file. The remedy, such as chown,
+	// need not change a stamp. The running check owns it too.
+	unreadable bool
 
 	mu sync.Mutex
 	// mu guards the fields below.
@@ -73,6 +77,7 @@ func New[T any](files []string, load func() (T, error), log *slog.Logger) (*Valu
 
 // Get returns the current value, checking the files for changes at most once per second. If changed
 // files cannot be loaded, Get logs the error and keeps the previous value until they change again.
+// A file that could not be read is retried at each check.
 func (v *Value[T]) Get() T {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -145,15 +150,18 @@ func (v *Value[T]) awaitCheck(timeout time.Duration) bool {
 
 func (v *Value[T]) check(forced bool) {
 	now := v.statFiles()
-	if !forced && slices.EqualFunc(now, v.stamps, stamp.equal) {
+	changed := !slices.EqualFunc(now, v.stamps, stamp.equal)
+	if !forced && !changed && !v.unreadable {
 		return
 	}
+
 	v.stamps = now
 	value, err := v.reload()
+	v.unreadable = errors.As(err, new(*os.PathError)) && !errors.Is(err, os.ErrNotExist)
 	switch {
 	case err == nil:
 		v.log.Info("reloaded changed files", "files", v.files)
-	case !forced:
+	case !forced && changed:
 		v.log.Warn(
 			"failed to reload changed files; the previous contents stay in use until the files are fixed",
 			"err", err,

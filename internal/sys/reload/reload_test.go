@@ -79,6 +79,44 @@ func TestValueReloadsChangedFilesAndKeepsLastGoodValue(t *testing.T) {
 	})
 }
 
+// Neither chown nor a freed file descriptor changes a file's size, mode or modification time.
+func TestValueRetriesFileThatCouldNotBeRead(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "f")
+	write(t, file, "one")
+	faketime.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		denied := false
+		v, err := reload.New([]string{file}, func() (string, error) {
+			if denied {
+				return "", &os.PathError{Op: "open", Path: file, Err: os.ErrPermission}
+			}
+			b, err := os.ReadFile(file)
+			return string(b), err
+		}, slog.New(slog.NewTextHandler(&log, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		denied = true
+		write(t, file, "second")
+		for range 3 {
+			time.Sleep(time.Second)
+			if got := v.Get(); got != "one" {
+				t.Errorf("Get while the file is unreadable = %q, want the previous value", got)
+			}
+		}
+		if n := strings.Count(log.String(), "level=WARN"); n != 1 {
+			t.Errorf("logged %d warnings, want 1", n)
+		}
+
+		denied = false
+		time.Sleep(time.Second)
+		if got := v.Get(); got != "second" {
+			t.Errorf("Get once the file is readable = %q, want the new value", got)
+		}
+	})
+}
+
 func TestNewReturnsErrorOfFirstLoad(t *testing.T) {
 	broken := errors.New("broken")
 	if _, err := reload.New(nil, func() (int, error) { return 0, broken },
