@@ -2,12 +2,13 @@ package freespace
 
 import (
 	"io/fs"
-	"path/filepath"
+	"os"
 )
 
-// UsedBy returns the total size of the files below dir. It skips files that it cannot read.
+// UsedBy returns the total size of the files below dir, which may be a symbolic link. It skips
+// files that it cannot read.
 func UsedBy(dir string) (n int64) {
-	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(_ string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return nil // deleted during the walk
 		}
