@@ -27,6 +27,7 @@ func BackupWith(
 	if err := t.diverged(); err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
 	}
+
 	s, err := t.snapshotter.snapshotWhenFree(ctx)
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
@@ -37,6 +38,7 @@ func BackupWith(
 		t.snapshotter.backup.end()
 	})
 	defer release()
+
 	info := BackupInfo{
 		Cluster: cluster, Member: t.cfg.Name, Zxid: s.Zxid(), Time: t.cfg.Clock().UTC(),
 	}
@@ -44,6 +46,7 @@ func BackupWith(
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: encode backup header: %w", err)
 	}
+
 	kept := &spool{s: t.snapshotter, w: w}
 	defer func() { err = errors.Join(err, kept.end()) }()
 	out := &backupWriter{ctx, kept, checksumWriter{sum: sha256.New()}}
@@ -53,6 +56,8 @@ func BackupWith(
 	if err == nil {
 		_, err = out.Write(out.sum.Sum(nil))
 	}
+
+	// Release the tree before waiting for a slow w, so that the Raft snapshot can start.
 	release()
 	if err == nil {
 		err = kept.flush(ctx)

@@ -294,6 +294,7 @@ func (el *elections) handleLongPoll(ctx context.Context, _ []byte) ([]byte, erro
 func (el *elections) runPreVote(ctx context.Context, e epoch, others []string, reason string) error {
 	begun, need := time.Now(), (len(others)+1)/2+1
 	answers := el.collectPreVotes(ctx, e, others, need)
+
 	mine := el.localPreVote(true)
 	best, candidate, have := mine, el.cfg.Name, 1
 	for name, a := range answers {
@@ -309,6 +310,7 @@ func (el *elections) runPreVote(ctx context.Context, e epoch, others []string, r
 			}
 		}
 	}
+
 	switch current := el.epoch(); {
 	case have < need:
 		return fmt.Errorf("%d of %d voters consider the leader failed, but a quorum is %d",
@@ -318,6 +320,7 @@ func (el *elections) runPreVote(ctx context.Context, e epoch, others []string, r
 	case mine.Voting, current.term != e.term:
 		return errors.New("this member is already in an election")
 	}
+
 	el.log.Info(
 		"starting a leader election", "leader", e.leader, "term", e.term, "why", reason,
 		"agree", have, "voters", len(others)+1, "candidate", candidate,

@@ -52,10 +52,12 @@ func (e *engine) callQuorum(
 	if have >= need {
 		return nil
 	}
+
 	replies := make(chan reply, len(voters))
 	for _, v := range voters {
 		e.peers.Get(v).Go(method, body, func(b []byte, err error) { replies <- reply{v, b, err} })
 	}
+
 	timeout := time.NewTimer(e.peerTimeout())
 	defer timeout.Stop()
 	var last error

@@ -188,6 +188,8 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 			f.tree.ApplyBatch(e.At, b)
 		}
 	}
+
+	// Only the entry that creates the cluster finds no secret, so check before it is applied.
 	if len(e.Key) > 0 && len(f.tree.Key()) == 0 {
 		f.quorums.addCreation(f.cfg.Clock().Sub(time.UnixMilli(e.At)))
 	}
@@ -204,6 +206,7 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 	if e.Stage != nil {
 		f.restores.apply(e.At, e.Stage)
 	}
+
 	if e.TermStart != nil {
 		f.tree.StartTerm()
 		f.restores.notifyStep(nil, stepResult{lost: true})
@@ -215,6 +218,7 @@ func (f *fsm) apply(l *raft.Log, e *tree.Entry) {
 			f.outbox.Resume()
 		}
 	}
+
 	f.cleaner.wakeIfPending()
 }
 

@@ -51,10 +51,12 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 			return false
 		}
 	}
+
 	applied := in.applied.load()
 	switch m := rpc.Command.(type) {
 	case *raft.RequestPreVoteRequest:
 		m.ID = in.candidateID(m.ID)
+
 	case *raft.RequestVoteRequest:
 		m.ID = in.candidateID(m.ID)
 		if term, ok := in.termOf(applied); ok &&
@@ -62,6 +64,7 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 			m.LastLogTerm, m.LastLogIndex = 0, 0
 		}
 		in.votes.expect(*m)
+
 	case *raft.InstallSnapshotRequest:
 		if m.Term < in.raft.CurrentTerm() {
 			return false
@@ -78,6 +81,7 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 			Term:      m.Term, Success: true,
 		})
 		return true
+
 	case *raft.AppendEntriesRequest:
 		first, err := in.raftLog.FirstIndex()
 		heartbeat := m.PrevLogEntry == 0 && len(m.Entries) == 0

@@ -121,6 +121,7 @@ func (x *readIndex) runDirect(
 			x.request(name, methodTerm, nil, terms)
 		}
 	}
+
 	var index chan reply // nil until the round falls back
 	fallBack := func() {
 		if index == nil {
@@ -131,6 +132,7 @@ func (x *readIndex) runDirect(
 	if x.leaderOnly.Load() {
 		fallBack()
 	}
+
 	timeout := time.NewTimer(x.peerTimeout())
 	defer timeout.Stop()
 	var overdue <-chan time.Time
@@ -162,6 +164,7 @@ func (x *readIndex) runDirect(
 		case <-ctx.Done():
 			return 0, ctxerr.Of(ctx)
 		}
+
 		switch confirmed, possible := d.count(); {
 		case confirmed:
 			x.leaderOnly.Store(false)

@@ -90,6 +90,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 	if len(due) == 0 {
 		return false
 	}
+
 	if err := x.confirm(ctx, due); err != nil {
 		x.log.Warn(
 			"cannot expire timed-out sessions: no quorum confirmed their last heartbeats",
@@ -99,6 +100,9 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 	}
 	x.times.excludePause(x.cfg.TouchInterval)
 	x.quorumConfirmed()
+
+	// Check each session again, because the voters may have reported a later heartbeat. Mark it
+	// before the proposal, so that it is not renewed while the entry commits.
 	var xs []tree.Expiry
 	for _, info := range due { // only these sessions were confirmed with a quorum
 		if !x.timedOut(&info, x.clock()) || !x.times.markExpiring(info.ID, info.Timeout, x.clock()) {
@@ -113,6 +117,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 	if len(xs) == 0 {
 		return false
 	}
+
 	err := x.commit(&tree.Entry{Expire: xs})
 	switch {
 	case err == nil, errors.Is(err, raft.ErrEnqueueTimeout):
@@ -124,6 +129,7 @@ func (x *expiry) expireBatch(ctx context.Context) (more bool) {
 		x.log.Debug("failed to commit the expiry of timed-out sessions", "err", err)
 		return false
 	}
+
 	for _, e := range xs { // a session may have moved or closed before the entry was applied
 		if _, status := x.tree.Session(e.Session); status == tree.SessionEnded &&
 			!x.tree.RecentlyClosed(e.Session) {
@@ -216,6 +222,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 	if term == 0 {
 		return errNoLeader
 	}
+
 	var body []byte
 	for _, s := range of {
 		body = binary.BigEndian.AppendUint64(body, uint64(s.ID))
@@ -232,6 +239,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 			replies <- reply{v, b, err}
 		})
 	}
+
 	timeout := time.NewTimer(x.peerTimeout())
 	defer timeout.Stop()
 	for left := len(voters); left > 0 && !h.allExpired(x.clock()); left-- {
@@ -250,6 +258,7 @@ func (x *expiry) queryVoters(ctx context.Context, of []tree.SessionInfo) error {
 		return fmt.Errorf("%w: %d of %d voters responded, but a quorum is %d", errNoLeader, h.n,
 			len(voters)+boolInt(self), h.need)
 	}
+
 	for i := range of {
 		x.times.observe(of[i].ID, h.silentSince(i))
 	}

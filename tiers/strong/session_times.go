@@ -235,7 +235,7 @@ func (s *sessionTimes) takeQueued(hosted func(tiers.SessionID) bool) map[tiers.S
 	return batch
 }
 
-// requeue requeues a batch of heartbeats that was not acknowledged. It keeps any newer heartbeat
+// putBack requeues a batch of heartbeats that was not acknowledged. It keeps any newer heartbeat
 // that is already queued.
 func (s *sessionTimes) putBack(batch map[tiers.SessionID]time.Time) {
 	s.mu.Lock()

@@ -137,10 +137,13 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if meta == nil {
 		meta = new(raft.SnapshotMeta)
 	}
+
+	// Fail these reads before the tree changes, or they could see a later write of their session.
 	for _, read := range f.outbox.TakeOvertaken() {
 		read.Pending.Complete(tiers.Receipt{Zxid: f.tree.Zxid()},
 			&tiers.OpError{Op: "read", Path: read.Query.Path, Err: errOvertaken})
 	}
+
 	if err := f.tree.Restore(r); err != nil {
 		err = fmt.Errorf("strong: restore a snapshot: %w", err)
 		if !starts {
@@ -156,9 +159,12 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if !starts {
 		f.snapshotter.store.Restored(meta.ID, true)
 	}
+
 	f.snapshotter.unsaved.markSaved(f.snapshotter.unsaved.total())
 	f.notifySettings()
 	f.cleaner.wakeIfPending()
+
+	// Learn this member's number first, which identifies its writes in the snapshot.
 	for n, m := range f.tree.Members() {
 		if m.Name == f.cfg.Name && m.Identity == f.cfg.Identity {
 			f.registered(n)
@@ -182,6 +188,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 			completeReads(reads, f.placed.readAll(reads))
 		}
 	}
+
 	f.publish(meta.Index) // readers wait for this index, and no entry may follow soon
 	f.checksums.compareSoon()
 	return nil

@@ -136,6 +136,7 @@ func (s *spaceMonitor) evaluate(
 	probed := collect(&s.view, func(p *peer) (peer, bool) { return *p, !p.probed.IsZero() })
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	enough, unheard, need, names := 0, 0, (len(others)+1)/2+1, ""
 	short := s.own.short()
 	if short {
@@ -157,6 +158,7 @@ func (s *spaceMonitor) evaluate(
 			names += "; " + name + " is unreachable"
 		}
 	}
+
 	roomier = s.own.short() && enough >= need
 	switch {
 	case s.refusal != "" && enough < need && enough+unheard >= need:
@@ -188,12 +190,14 @@ func (s *spaceMonitor) run(ctx context.Context) {
 		if err != nil {
 			s.log.Debug("failed to measure free disk space", "dir", s.cfg.Dir, "err", err)
 		}
+
 		now := time.Now()
 		if s.leaderTerm() != 0 {
 			others, _ := s.voters()
 			settled := now.Sub(s.metrics.read().LeadsSince) > 10*s.cfg.Heartbeat
 			refusal, roomier := s.evaluate(others, now, 10*s.cfg.Heartbeat, settled)
 			s.setRefusal(refusal)
+
 			switch {
 			case !roomier:
 				hurry = time.Time{}
@@ -211,6 +215,7 @@ func (s *spaceMonitor) run(ctx context.Context) {
 				cancel()
 			}
 		}
+
 		switch word := s.refusalReason(); {
 		case word != "" && refusing == "":
 			s.log.Error("rejecting client writes: disks are nearly full", "why", word)
@@ -219,6 +224,7 @@ func (s *spaceMonitor) run(ctx context.Context) {
 			s.log.Info("accepting client writes again: disk space is available")
 			refusing = ""
 		}
+
 		select {
 		case <-ctx.Done():
 			return

@@ -32,6 +32,7 @@ func (el *elections) watchDisk(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+
 		err := el.disk.Trouble()
 		missing := errors.Is(err, deletion.ErrDeleted)
 		switch {
@@ -51,6 +52,7 @@ func (el *elections) watchDisk(ctx context.Context) {
 		if err != nil && since.IsZero() {
 			since = time.Now()
 		}
+
 		if e := el.epoch(); missing && e.leader != "" {
 			_ = el.becomeFollower(ctx, e.term) // fails only during the shutdown
 		}

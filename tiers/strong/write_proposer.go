@@ -38,6 +38,7 @@ func (p *proposer) run(ctx context.Context) {
 	uncommitted := window.NewGate()
 	held := time.NewTimer(order.HoldTime)
 	defer held.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -45,6 +46,7 @@ func (p *proposer) run(ctx context.Context) {
 		case <-p.queue.Wake():
 		case <-held.C:
 		}
+
 		for {
 			flow := p.flow()
 			flow.Serial = !p.queue.HasFullEntry() // holding a full entry back would only lower the throughput
@@ -56,6 +58,7 @@ func (p *proposer) run(ctx context.Context) {
 				held.Reset(rest)
 				break
 			}
+
 			e, size := p.queue.Next()
 			if e == nil {
 				break
@@ -76,6 +79,7 @@ func (p *proposer) run(ctx context.Context) {
 				p.queue.Landed()
 				continue
 			}
+
 			p.metrics.proposed(len(b))
 			p.space.wrote(len(b))
 			uncommitted.Add(len(b))
@@ -83,6 +87,7 @@ func (p *proposer) run(ctx context.Context) {
 			begun := time.Now()
 			f := p.appendEntry(b)
 			release()
+
 			flights.Go(func() {
 				err := p.awaitFor(f, order.Longer(bytes))
 				p.traces.committed(e, f, begun, err)

@@ -221,6 +221,7 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 		d.isNew = true
 		return checkZooKeeper(d.path)
 	}
+
 	path := filepath.Join(d.path, MetaFile)
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -239,6 +240,7 @@ func (d *Dir) inspect(entries []fs.DirEntry, name string) error {
 	if err != nil {
 		return fmt.Errorf("coord: read %s: %w", path, err)
 	}
+
 	if err := json.Unmarshal(b, &d.meta); err != nil {
 		return fmt.Errorf("coord: %s: %w: %w: %s", path, ErrCorruptDir, err, corruptRemedy)
 	}

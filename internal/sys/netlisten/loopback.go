@@ -57,6 +57,7 @@ func checkLoopback(bind, advertise string, peers []string, lookup func(string) [
 		}
 		return ips[0].Unmap(), true
 	}
+
 	if ip, ok := loopbackOf(bind); ok && advertise != "" {
 		if _, local := loopbackOf(advertise); !local {
 			return fmt.Errorf(
@@ -64,6 +65,7 @@ func checkLoopback(bind, advertise string, peers []string, lookup func(string) [
 				advertise, bind, ip)
 		}
 	}
+
 	for _, addr := range []string{bind, advertise} {
 		ip, ok := loopbackOf(addr)
 		if !ok {

@@ -243,6 +243,7 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 	if err := l.checkReplaceable(xs[0].Index, math.MaxUint64); err != nil {
 		return err
 	}
+
 	begin := time.Now()
 	if l.c.Leads() {
 		l.c.Ahead(xs)
@@ -258,11 +259,14 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 		return s.StoreLogs(xs)
 	})
 	l.c.Took(time.Since(begin))
+
+	// Report configurations even after an error, because a leader uses one that it failed to store.
 	for _, x := range xs {
 		if x.Type == raft.LogConfiguration {
 			l.c.Configured(raft.DecodeConfiguration(x.Data))
 		}
 	}
+
 	if err == nil {
 		last := xs[len(xs)-1].Index
 		l.strayFrom.Store(0)

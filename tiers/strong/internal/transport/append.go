@@ -31,6 +31,7 @@ func (t *Transport) AppendEntries(
 	if err := t.check(args); err != nil {
 		return err
 	}
+
 	req := *args
 	if match, ok := t.followers.match(id, args.Term); ok && len(req.Entries) > 0 {
 		if match >= lastIndex(&req) {
@@ -47,6 +48,7 @@ func (t *Transport) AppendEntries(
 			}
 		}
 	}
+
 	for {
 		part, n := req, chunk(req.Entries)
 		part.Entries = req.Entries[:n]
