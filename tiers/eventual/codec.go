@@ -3,6 +3,7 @@ package eventual
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"unique"
 
 	"github.com/strata-coord/strata/internal/wire"
@@ -305,6 +306,11 @@ func decode(b []byte) (*message, error) {
 	var err error
 	if p.known, err = fromWireVector(m.Known); err != nil {
 		return nil, err
+	}
+	if p.more {
+		// Releases up to 0.8.0 include summaries of old runs (see crdt.Vector) in a partial
+		// response, where they also cover the records of later pages.
+		maps.DeleteFunc(p.known, func(o crdt.Origin, _ uint64) bool { return o.Incarnation == 0 })
 	}
 	if len(more.Dropped) > 0 {
 		if p.dropped, err = fromWireVector(more.Dropped); err != nil {

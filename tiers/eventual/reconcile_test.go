@@ -3,6 +3,7 @@ package eventual
 import (
 	"cmp"
 	"errors"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -216,4 +217,69 @@ func TestReconciliationKeepsZnodesOfAllPages(t *testing.T) {
 			}
 		}
 	})
+}
+
+// keptPath is the only znode of the first run in mergeForgottenRun.
+const keptPath = "/services/kept"
+
+// mergeForgottenRun gives m the history of a member with three runs. The first has written keptPath.
+// The second has no records left, so the version vector only summarizes it. The records of m itself
+// sort earlier, and fill more than one page of a sync.
+func (m *member) mergeForgottenRun(t *testing.T) {
+	m.merge(crdt.Record{Path: keptPath})
+	for _, path := range []string{"/services/a", "/services/b"} {
+		op := create(path, tiers.Persistent)
+		op.Data = make([]byte, maxBatchBytes)
+		m.do(t, 0, op)
+	}
+
+	v := m.tier.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.records.Learn(crdt.Vector{
+		{Name: remoteOrigin.Name, Incarnation: 2}: 1,
+		{Name: remoteOrigin.Name, Incarnation: 3}: 1,
+	})
+	v.records.ForgetHidden(math.MaxUint64, v.shown)
+}
+
+func TestNewMemberReceivesRecordsFromBeforeForgottenRun(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.members[0].mergeForgottenRun(t)
+		joiner := &member{name: "m2", ip: "10.0.0.2"}
+		c.members = append(c.members, joiner)
+		c.start(joiner)
+		c.until("m2 has the znode", func() bool { return joiner.has(t, keptPath) })
+	})
+}
+
+func TestReconciliationKeepsRecordsFromBeforeForgottenRun(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		a, b := c.members[0], c.members[1]
+		b.merge(crdt.Record{Path: keptPath})
+		a.mergeForgottenRun(t)
+		c.peerOf(b, a)
+		s := b.tier.replicator
+		s.mu.Lock()
+		s.lastSync[a.name] = time.Now().Add(-b.tier.cfg.TombstoneAge)
+		s.mu.Unlock()
+
+		<-time.After(5 * time.Second)
+		if got := c.membersWith(keptPath); len(got) != 2 {
+			t.Errorf("members with %s after a reconciliation = %v, want both", keptPath, got)
+		}
+	})
+}
+
+// Releases up to 0.8.0 send such a page.
+func TestSummaryOfRunsInPartialResponseIsIgnored(t *testing.T) {
+	b, err := encode(&message{more: true, known: crdt.Vector{{Name: remoteOrigin.Name}: 2}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p, err := decode(b); err != nil || p.known.Covers(remoteOrigin, 1) {
+		t.Errorf("decode = %+v, %v; want a vector that covers no record", p, err)
+	}
 }

@@ -74,3 +74,28 @@ func TestVectorCoversForgottenButNotIncompleteRuns(t *testing.T) {
 		}
 	}
 }
+
+func TestPagesIncludeRunThatPrecedesForgottenOne(t *testing.T) {
+	m := New()
+	m.Merge(&Record{Path: "/a", Origin: Origin{"a", 1}, Seq: 1, Whole: true})
+	m.Merge(&Record{Path: "/b", Origin: Origin{"a", 1}, Seq: 2, Whole: true})
+	m.Merge(&Record{Path: "/c", Origin: Origin{"b", 1}, Seq: 1, Whole: true})
+	m.Learn(Vector{{"b", 2}: 1, {"b", 3}: 1})
+	m.Forget(1)
+
+	cursor, received := NewCursor(nil), 0
+	for {
+		rs, upTo, more := m.Delta(cursor.At(), 1)
+		cursor.Pass(rs, upTo)
+		received += len(rs)
+		if !more {
+			break
+		}
+	}
+	if received != m.Len() {
+		t.Errorf("the pages have %d records, want %d", received, m.Len())
+	}
+	if got := cursor.At(); !maps.Equal(got, m.Known()) {
+		t.Errorf("vector after the last page = %v, want %v", got, m.Known())
+	}
+}

@@ -387,6 +387,8 @@ func (m *Map) DeltaRelayed(v, relayed Vector, limit int) (rs []*Record, upTo Vec
 				for _, later := range origins[n+1:] {
 					delete(upTo, later)
 				}
+				// A summary of old runs would cover the runs that are no longer listed; see Vector.
+				maps.DeleteFunc(upTo, func(o Origin, _ uint64) bool { return o.Incarnation == 0 })
 				return rs, upTo, true
 			}
 			limit -= r.Size()
