@@ -28,7 +28,7 @@ import (
 //
 //   - If the member is alive, Member.Addr becomes an address of the name at which the member
 //     responds, and otherwise the gossiped address; see locate.
-//   - If the member is dead, the follower joins those addresses, which revives it.
+//   - If the member is dead, the follower also joins those addresses; see revive.
 //
 // Packets and dials only read Member.Addr, so none waits for DNS; see gossip.route.
 //
@@ -141,9 +141,26 @@ func (f *follower) follow(ctx context.Context) {
 			f.g.relocate(&m, addr)
 		}
 	case m.State == Dead:
-		f.disconnect()
-		f.g.joinEach(ctx, slices.DeleteFunc(distinct(listed, []string{m.gossiped}),
+		f.revive(ctx, &m, slices.DeleteFunc(distinct(listed, []string{m.gossiped}),
 			func(addr string) bool { return addr == m.Addr })) // rejoinLoop tries that one
+	}
+}
+
+// revive joins the dead member m at addrs, and relocates it to the first at which it responds.
+//
+// A join revives m at its current address, where probes fail again within seconds. The relocation
+// therefore waits neither for another lookup nor for the join of a silent address.
+func (f *follower) revive(ctx context.Context, m *Member, addrs []string) {
+	var joins sync.WaitGroup
+	defer joins.Wait()
+	joins.Go(func() { f.g.joinEach(ctx, addrs) })
+
+	f.disconnect()
+	for _, addr := range addrs {
+		if f.check(ctx, m, addr) == nil {
+			f.g.relocate(m, addr)
+			return
+		}
 	}
 }
 

@@ -308,6 +308,38 @@ func TestSlowResolverDelaysNoPacket(t *testing.T) {
 	})
 }
 
+// A revived member is declared dead again within seconds, which can be less than a lookup takes.
+func TestOneLookupRevivesAndRelocatesDeadMember(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newNamedCluster(t)
+		peer, moved := c.members[0], c.members[2]
+		responses := make(chan []string)
+		peer.wrap = func(n peernet.Network) peernet.Network {
+			return hostDNS{n, func(ctx context.Context, host string) ([]string, error) {
+				if host != moved.name {
+					return peernet.LookupHostOf(n)(ctx, host)
+				}
+				select {
+				case ips := <-responses:
+					return ips, nil
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			}}
+		}
+		c.move(peer, peer.ip)
+		c.expectConnected()
+		c.move(moved, "10.0.1.3") // it gossips its previous address
+		c.until("m3 is dead", func() bool { return peer.tier.gossip.member("m3").State == Dead })
+
+		responses <- []string{moved.ip}
+		c.until("m1 reaches m3", func() bool {
+			m := peer.tier.gossip.member("m3")
+			return m.State == Alive && m.Addr == "10.0.1.3:7400"
+		})
+	})
+}
+
 func TestMembersWithoutSeedsFindEachOtherBySavedNames(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newNamedCluster(t)
