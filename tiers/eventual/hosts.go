@@ -287,8 +287,12 @@ func (t *Tier) sessionEnded(session int64) bool {
 // hideIfEnded is called before a record is merged. It ensures that a record of an ended session
 // never becomes visible. The caller must hold view.mu.
 func (t *Tier) hideIfEnded(r *crdt.Record) {
-	if !r.Deleted && t.sessionEnded(r.Session) {
-		t.view.hide(r.Host, r.Session, true)
+	switch v := t.view; {
+	case r.Deleted || !t.sessionEnded(r.Session) || v.isHidden(r):
+	case v.hosted[r.Host][r.Session] > 0: // later checks skip a session that is marked as hidden
+		t.setHidden(r.Host, r.Session, true)
+	default:
+		v.hide(r.Host, r.Session, true)
 	}
 }
 

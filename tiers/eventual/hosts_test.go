@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
 // fakeRegister is an in-memory Register that members can share.
@@ -389,5 +390,34 @@ func TestEvenSplitIsDecidedByFirstMember(t *testing.T) {
 		c.until("m4's znode is restored on all members", func() bool {
 			return len(c.membersWith("/services/m4")) == 4
 		})
+	})
+}
+
+func TestLateRecordOfEndedSessionHidesItsOtherZnodes(t *testing.T) {
+	withRegister(t, 2, func(t *testing.T, c *cluster, d *fakeRegister) {
+		m, host := c.members[0], c.members[1].tier.origin
+		m.merge(crdt.Record{Path: "/services/early", Session: int64(id), Host: host})
+		d.set(func() { d.lives[id] = LifeEnded })
+		m.merge(crdt.Record{Path: "/services/late", Session: int64(id), Host: host})
+		m.do(t, id, tiers.Op{Kind: tiers.OpCloseSession, Expired: true})
+		if m.has(t, "/services/early") {
+			t.Error("/services/early exists after its session has ended, want it hidden")
+		}
+	})
+}
+
+// A leftover mark would make every periodic check visit all sessions of that host.
+func TestObsoleteRecordOfEndedSessionLeavesNoHiddenMark(t *testing.T) {
+	withRegister(t, 1, func(t *testing.T, c *cluster, d *fakeRegister) {
+		m := c.members[0]
+		d.set(func() { d.lives[id] = LifeEnded })
+		m.merge(crdt.Record{Path: "/services/e", Session: int64(id), Host: remoteOrigin, Deleted: true})
+		m.merge(crdt.Record{Path: "/services/e", Session: int64(id), Host: remoteOrigin, Clock: 1})
+		v := m.tier.view
+		v.mu.RLock()
+		defer v.mu.RUnlock()
+		if len(v.hidden) > 0 {
+			t.Errorf("hidden sessions = %v, want none", v.hidden)
+		}
 	})
 }

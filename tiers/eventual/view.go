@@ -149,6 +149,9 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 		}
 	}
 	if !is {
+		if v.hosted[r.Host][r.Session] == 0 { // no deletion would clear the mark of hideIfEnded
+			v.hide(r.Host, r.Session, false)
+		}
 		return old, false
 	}
 	hidden := v.isHidden(r)
