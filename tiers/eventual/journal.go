@@ -31,6 +31,9 @@ var ErrCorrupt = errors.New("eventual: file is corrupt")
 const (
 	journalFile     = "records.journal"
 	incarnationFile = "incarnation"
+	// rewritePrefix starts the name of a journal that is being rewritten. It must not match an
+	// operator's copy, such as records.journal.20260102.
+	rewritePrefix = journalFile + ".rewrite-"
 	// flushOwn is the maximum delay before a local write is flushed to disk. flushEvery is the
 	// maximum delay for records from other members, which can be longer because their writer also
 	// stores them.
@@ -114,6 +117,7 @@ func openJournal(
 	if err != nil {
 		return nil, err
 	}
+	j.removeTemporary()
 	j.measure()
 	now := clocks.wall(time.Now())
 	if j.incarnation, err = nextIncarnation(filepath.Join(dir, incarnationFile), now); err != nil {
@@ -319,7 +323,7 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 // rewrite atomically replaces the journal file with one that contains only the given records and
 // version vectors.
 func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
-	temp, err := atomicfile.Create(j.path, journalFile+".*")
+	temp, err := atomicfile.Create(j.path, rewritePrefix+"*")
 	if err != nil {
 		return fmt.Errorf("eventual: write %s: %w", j.path, err)
 	}
@@ -351,6 +355,21 @@ func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 		return fmt.Errorf("eventual: close %s: %w", j.path, err)
 	}
 	return nil
+}
+
+// removeTemporary deletes the files of rewrites that a crash has interrupted. Each can be as large
+// as all records.
+func (j *journal) removeTemporary() {
+	dir := filepath.Dir(j.path)
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), rewritePrefix) {
+			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+		}
+	}
+	if err != nil {
+		j.log.Warn("failed to delete a temporary file of the eventual tier's journal", "err", err)
+	}
 }
 
 // append queues records to be written in the background, and performs no I/O. Records that this

@@ -189,3 +189,21 @@ func TestJournalWithNewerVersionIsRejected(t *testing.T) {
 		t.Errorf("Check() = %v, want errVersion and not ErrCorrupt", err)
 	}
 }
+
+func TestStartDeletesFileOfInterruptedCompaction(t *testing.T) {
+	dir := t.TempDir()
+	leftover := filepath.Join(dir, rewritePrefix+"123456")
+	saved := filepath.Join(dir, journalFile+".20260102")
+	for _, path := range []string{leftover, saved} {
+		if err := os.WriteFile(path, magic, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	faketime.Test(t, func(t *testing.T) { newCluster(t, 1, func(cfg *Config) { cfg.Dir = dir }) })
+	if _, err := os.Stat(leftover); err == nil {
+		t.Errorf("%s exists after a start, want it deleted", leftover)
+	}
+	if _, err := os.Stat(saved); err != nil {
+		t.Errorf("Stat of an operator's copy = %v, want nil", err)
+	}
+}
