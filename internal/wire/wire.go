@@ -150,7 +150,7 @@ func (s *source) bytes(to reflect.Value) error {
 	}
 	at := len(s.all) - s.left.Len()
 	b := s.all[at : at+n : at+n]
-	if n < len(s.all)/4*3 { // copy a smaller slice, so that it does not pin the whole message
+	if !s.kept || n < len(s.all)/4*3 { // a smaller slice must not pin the whole message
 		b = append(make([]byte, 0, n), b...)
 	}
 	to.SetBytes(b)
@@ -239,7 +239,7 @@ func shapeOf(t reflect.Type) *shape {
 
 func (s *shape) decode(dec *source, v reflect.Value) error {
 	switch {
-	case s.bytes && dec.kept:
+	case s.bytes: // msgpack would allocate the declared length
 		return dec.bytes(v)
 	case !s.record && s.elem == nil:
 		return dec.Decode(v.Addr().Interface())

@@ -241,3 +241,13 @@ func TestClaimedListLengthIsNotPreallocated(t *testing.T) {
 		}
 	}
 }
+
+func TestClaimedByteLengthIsNotPreallocated(t *testing.T) {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	err := wire.Unmarshal([]byte("\xc6\x10\x00\x00\x00"), new([]byte))
+	runtime.ReadMemStats(&after)
+	if took := after.TotalAlloc - before.TotalAlloc; err == nil || took > 1<<20 {
+		t.Errorf("Unmarshal allocated %d bytes and returned %v, want at most 1 MiB and an error", took, err)
+	}
+}
