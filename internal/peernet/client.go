@@ -32,6 +32,8 @@ type Client struct {
 	latest   atomic.Uint64 // ID of the most recent call; written under mu
 	answered atomic.Uint64 // the highest ID of a call that has received a response
 	stall    stallSample
+	// conn is the latest connection. Close needs it without mu, which a blocked sender holds.
+	conn atomic.Pointer[net.Conn]
 
 	mu      sync.Mutex
 	stream  *stream   // guarded by mu; nil while there is no connection
@@ -156,10 +158,13 @@ func (c *Client) connect() {
 	ctx, cancel := WithDialTimeout(c.ctx, MaxRoundTrip)
 	conn, err := c.dial(ctx)
 	cancel()
+	if err == nil {
+		c.conn.Store(&conn) // before the check of c.ctx, so that a concurrent Close cannot miss it
+	}
 	c.mu.Lock()
 	queued := c.queued
 	c.queued, c.dialing = nil, false
-	if err == nil && c.closed {
+	if err == nil && c.ctx.Err() != nil {
 		err = errors.Join(ErrClientClosed, conn.Close())
 	}
 	if err != nil {
@@ -257,11 +262,11 @@ func (c *Client) lost(s *stream, err error) {
 // exit.
 func (c *Client) Close() error {
 	c.stop()
+	if conn := c.conn.Load(); conn != nil {
+		(*conn).Close()
+	}
 	c.mu.Lock()
 	c.closed = true
-	if c.stream != nil {
-		c.stream.c.Close()
-	}
 	c.mu.Unlock()
 	c.work.Wait()
 	return nil

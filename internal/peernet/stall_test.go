@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -57,4 +58,24 @@ func TestStalledForIgnoresSlowUpload(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestCloseInterruptsCallThatWaitsForFullQueue(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		near, far := net.Pipe() // far is never read
+		defer far.Close()
+		c := NewClient(func(context.Context) (net.Conn, error) { return near, nil })
+		results := make(chan error, 3)
+		for _, size := range []int{1, maxUnsent, 1} { // being written, queued, and blocked
+			go c.Go(1, make([]byte, size), func(_ []byte, err error) { results <- err })
+			synctest.Wait()
+		}
+
+		c.Close()
+		for range cap(results) {
+			if err := <-results; err == nil {
+				t.Error("a call succeeded, want an error")
+			}
+		}
+	})
 }
