@@ -269,3 +269,21 @@ func TestRequestedDemotionWaitsForQuorumOfOtherVoters(t *testing.T) {
 		c.expectVoters("m0", 3)
 	})
 }
+
+func TestPrepareStopIgnoresReplicaThatIsDown(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		voter := w.startVoters(3)[2]
+		replica := w.addNode(Config{ // its name sorts before those of the voters
+			Name: "a", Dir: t.TempDir(), Role: Replica, Join: []string{voter.Addr().String()},
+		})
+		ready(t, replica)
+		failOnError(t, replica.Close())
+
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		if err := voter.prepareStop(ctx, membership.KeepVotes); err != nil {
+			t.Errorf("PrepareStop = %v, want nil", err)
+		}
+	})
+}

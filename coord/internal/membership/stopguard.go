@@ -189,7 +189,7 @@ func (g *StopGuard) state() stopState {
 
 // poll returns the input of planStop for a stop that was requested at start.
 func (g *StopGuard) poll(ctx context.Context, start time.Time) []stopPeer {
-	seats := g.cfg.Greeter.roster.Seats()
+	seats, demoted := g.cfg.Greeter.roster.Seats(), g.cfg.Greeter.roster.Demoted()
 	slices.SortFunc(seats, func(a, b Seat) int { return compareOrdinals(a.Name, b.Name) })
 	peers, query := make([]stopPeer, len(seats)), stopQuery{Name: g.cfg.Name, State: g.state()}
 	var calls sync.WaitGroup
@@ -203,8 +203,8 @@ func (g *StopGuard) poll(ctx context.Context, start time.Time) []stopPeer {
 	// Ignore the non-voters that the leader will not promote. One that serves is a replica by
 	// choice.
 	var relevant []stopPeer
-	for i, p := range peers {
-		if p.votes || p.state != stateServing && seats[i].Rank == strong.RankOwn {
+	for _, p := range peers {
+		if p.votes || p.state != stateServing && slices.Contains(demoted, p.name) {
 			relevant = append(relevant, p)
 		}
 	}
