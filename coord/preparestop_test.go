@@ -287,3 +287,16 @@ func TestPrepareStopIgnoresReplicaThatIsDown(t *testing.T) {
 		}
 	})
 }
+
+func TestDemoteMemberMakesDemotionOfStoppedMemberPermanent(t *testing.T) {
+	withPods(t, 3, func(t *testing.T, c *podCluster) {
+		c.stopAll(membership.DemoteSelf, "m2")()
+		c.expectVoters("m0", 2)
+		failOnError(t, c.node("m0").ChangeMember(t.Context(), "m2", DemoteMember, false))
+
+		c.start("m2")
+		ready(t, c.node("m2"))
+		time.Sleep(5 * time.Second)
+		c.expectVoters("m0", 2)
+	})
+}

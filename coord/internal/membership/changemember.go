@@ -107,8 +107,8 @@ func (ms *Manager) applyChange(ctx context.Context, call *ChangeRequest) (again 
 	s.wantVote, s.explicit = false, call.Change == DemoteMember
 	if call.Force {
 		s.Votes = false // skips the quorum check
-	} else if s.explicit && !s.Votes {
-		return false, nil
+	} else if s.explicit && !s.Votes && !slices.Contains(ms.roster.Demoted(), s.Name) {
+		return false, nil // it has no vote, and the leader will not promote it
 	}
 	return false, ms.removeOrDemote(ctx, &s)
 }
