@@ -120,6 +120,8 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 	if err := c.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, 0, err
 	}
+
+	// A relay's preamble and TLS are optional layers. The byte after each selects the next one.
 	first, err := firstByte(c)
 	if err == nil && first == locateAdmin {
 		return nil, 0, p.sendAdminLocation(c)
@@ -133,6 +135,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
+
 	stream := c
 	if first == tlsHandshake {
 		if p.opts.Certificates == nil {
@@ -153,6 +156,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 			return nil, 0, certs.Explain(err)
 		}
 	}
+
 	var proto Protocol
 	switch first {
 	case Agents, agentToken:
@@ -167,6 +171,8 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 	if err == nil && proto != Agents && Relayed(c) {
 		err = errors.New("a relay forwards only agent connections")
 	}
+
+	// The identity handshake carries the actual protocol, so it precedes the check of Options.Only.
 	if err == nil && proto == identified {
 		stream, proto, err = p.acceptIdentity(stream)
 	} else if err == nil {
@@ -175,6 +181,7 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 	if err == nil && len(p.opts.Only) > 0 && !slices.Contains(p.opts.Only, proto) {
 		err = fmt.Errorf("protocol %v is not accepted on this port", proto)
 	}
+
 	if err == nil && proto == Agents {
 		_, err = stream.Write(encodeText(""))
 	}

@@ -176,6 +176,8 @@ func (r *Relay) serve(c net.Conn) error {
 			return nil
 		}
 	}
+
+	// An admitted feed stream belongs to the Feeds listener. All other streams end with this call.
 	defer c.Close()
 	if err != nil {
 		return err
@@ -193,6 +195,7 @@ func (r *Relay) serve(c net.Conn) error {
 		refuse(c, encodeText(wantsTLSHere))
 		return errNotTLS
 	}
+
 	select {
 	case r.slots <- struct{}{}:
 		defer func() { <-r.slots }()
@@ -211,6 +214,7 @@ func (r *Relay) serve(c net.Conn) error {
 	defer up.Close()
 	stopUp := context.AfterFunc(r.ctx, func() { up.Close() })
 	defer stopUp()
+
 	if err := errors.Join(c.SetDeadline(time.Time{}), up.SetDeadline(time.Time{})); err != nil {
 		return err
 	}

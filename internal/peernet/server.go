@@ -106,6 +106,7 @@ func (s *Server) serve(c net.Conn) {
 		delete(s.conns, c)
 		s.mu.Unlock()
 	}()
+
 	slots := make(chan struct{}, concurrency)
 	progress := &progressReporter{from: c, out: out}
 	in := bufio.NewReaderSize(progress, 64<<10)
@@ -119,6 +120,7 @@ func (s *Server) serve(c net.Conn) {
 			}
 			return
 		}
+
 		m, ok := s.methods[f.method]
 		send := out.send
 		if f.call == oneWayCall {
@@ -130,6 +132,7 @@ func (s *Server) serve(c net.Conn) {
 				continue
 			}
 		}
+
 		switch {
 		case !ok:
 			send(failure(f.call, &RemoteError{Text: "unknown method", Code: CodeUnknownMethod}))

@@ -283,6 +283,7 @@ func decode(b []byte) (*message, error) {
 	if m.Version != version {
 		return nil, fmt.Errorf("%w: %d", errVersion, m.Version)
 	}
+
 	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0,
 		time: more.Time, acceptsZstd: acceptsZstd,
 		limit: more.Limit, longAbsent: more.Away, hold: more.Hold, ignoresDropped: more.Format == 1,
@@ -295,6 +296,7 @@ func decode(b []byte) (*message, error) {
 			fmt.Errorf("malformed replication message: it has %d records but %d record extensions", len(m.Records),
 				len(more.Extras))
 	}
+
 	for i := range m.Records {
 		r, err := fromWire(&m.Records[i], &more.Extras[i])
 		if err != nil {
@@ -303,6 +305,7 @@ func decode(b []byte) (*message, error) {
 		p.records[i] = r
 		p.repaired = p.repaired || m.Records[i].Version < 0 || more.Extras[i].Aversion < 0
 	}
+
 	var err error
 	if p.known, err = fromWireVector(m.Known); err != nil {
 		return nil, err

@@ -176,6 +176,7 @@ func (c *Config) setDefaults() error {
 	if err := checkMounts(c.Mounts); err != nil {
 		return err
 	}
+
 	if !slices.Contains(c.Mounts, "/") && len(c.Mounts) == 0 {
 		c.Mounts = []string{"/"}
 	}
@@ -200,6 +201,7 @@ func (c *Config) setDefaults() error {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+
 	for _, d := range []struct {
 		v         *time.Duration
 		otherwise time.Duration

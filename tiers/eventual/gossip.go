@@ -130,6 +130,7 @@ func (g *gossip) start() error {
 	}
 	g.transport = newTransport(t.cfg.Port, gossiped)
 	g.transport.route, g.transport.resolved = g.route, isHostName(t.cfg.Advertise)
+
 	c := memberlist.DefaultLANConfig()
 	c.Name = t.cfg.Name
 	c.Transport = g.transport
@@ -142,6 +143,7 @@ func (g *gossip) start() error {
 		// so they are set explicitly.
 		c.GossipVerifyIncoming, c.GossipVerifyOutgoing = true, true
 	}
+
 	c.Delegate, c.Events, c.Conflict, c.Alive = g, g, g, g
 	c.EnableCompression = false
 	c.ProbeInterval, c.ProbeTimeout = t.cfg.ProbeInterval, t.cfg.ProbeTimeout
@@ -153,6 +155,7 @@ func (g *gossip) start() error {
 	c.DeadNodeReclaimTime = time.Second
 	c.TCPTimeout = stallTimeout
 	c.Logger = slog.NewLogLogger(t.log.Handler(), slog.LevelDebug)
+
 	if g.transport.usesSystemNetwork() {
 		// memberlist's tickers count from its start, and should fire together with the other loops.
 		<-time.After(align.Until(c.GossipInterval))

@@ -154,6 +154,7 @@ func (t *Tier) checkAbsentHosts(now time.Time) {
 	h := t.membership()
 	v := t.view
 	v.mu.Lock()
+
 	var wrote []*crdt.Record
 	list := make(map[int64]time.Duration)
 	for host, sessions := range v.hosted {
@@ -169,6 +170,7 @@ func (t *Tier) checkAbsentHosts(now time.Time) {
 			}
 			v.due[host] = now.Add(time.Duration(len(sessions)) * scanCostPerSession)
 		}
+
 		for session := range sessions {
 			if t.cfg.Register == nil {
 				if len(wrote) < maxTombstonesPerScan {
@@ -183,6 +185,7 @@ func (t *Tier) checkAbsentHosts(now time.Time) {
 			}
 		}
 	}
+
 	wrote = append(wrote, t.writer.expire(now)...)
 	wrote = append(wrote, t.writer.publishListChanges(h.rank, now)...)
 	for _, r := range wrote {
@@ -190,6 +193,7 @@ func (t *Tier) checkAbsentHosts(now time.Time) {
 	}
 	t.publish(wrote)
 	v.mu.Unlock()
+
 	for session, timeout := range list {
 		t.cfg.Register.List(tiers.SessionID(session), timeout)
 	}

@@ -570,6 +570,7 @@ func (s *replicator) broadcast() {
 		to   *peer
 		done bool
 	}
+
 	s.mu.Lock()
 	out := make([]delivery, 0, len(s.peers))
 	for _, p := range s.peers {
@@ -582,6 +583,8 @@ func (s *replicator) broadcast() {
 		}
 	}
 	s.mu.Unlock()
+
+	// Encode and send without s.mu, which every local write needs.
 	for i := range out {
 		d := &out[i]
 		if body, err := d.encoded(); err == nil {
@@ -589,6 +592,7 @@ func (s *replicator) broadcast() {
 			d.to.posted.Add(int64(len(body)))
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, d := range out {

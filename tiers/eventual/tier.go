@@ -90,6 +90,7 @@ func start(cfg Config) (_ *Tier, err error) {
 	t.awake, t.rejoinNow = t.clock.Now(), notify.NewSignal()
 	t.clocks = newClocks(t.started, cfg.Clock)
 	t.origin = crdt.Origin{Name: cfg.Name, Incarnation: uint64(t.clocks.first.UnixMilli())}
+
 	records := crdt.New()
 	if cfg.Dir != "" {
 		space := &freespace.Watch{Space: cfg.Space, Dir: cfg.Dir, Reserve: cfg.DiskReserve}
@@ -101,6 +102,7 @@ func start(cfg Config) (_ *Tier, err error) {
 		t.evicted.Store(t.disk.evicted)
 	}
 	t.loadSyncAge()
+
 	t.view = newView(records, cfg.Mounts, cfg.Zxid)
 	t.view.clocks = t.clocks
 	for _, r := range recordsOf(records) {
@@ -114,6 +116,9 @@ func start(cfg Config) (_ *Tier, err error) {
 	}
 	t.hideEnded()
 	t.disk.start(t.durable, t.known)
+
+	// The replicator serves requests immediately, and its handlers use the view and the gossip
+	// state.
 	if t.gossip, err = newGossip(t); err != nil {
 		return nil, errors.Join(err, t.disk.close())
 	}
@@ -122,6 +127,7 @@ func start(cfg Config) (_ *Tier, err error) {
 	if err := t.gossip.start(); err != nil {
 		return nil, errors.Join(err, t.replicator.close(), t.disk.close())
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	t.stop = cancel
 	for _, f := range []func(context.Context){

@@ -90,6 +90,7 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 	for _, m := range mounts {
 		v.ensureZnode(m, []byte{})
 	}
+
 	records.All(func(r *crdt.Record) bool {
 		if v.records.Of(r.Path, r.Owner()) == r {
 			v.index(r, 1)
@@ -100,6 +101,9 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 		}
 		return true
 	})
+
+	// Building the tree has counted each child as a change, so reset the counts to the replicated
+	// ones.
 	for path, z := range v.znodes {
 		if z.ext != nil {
 			now := records.Children(path)
@@ -111,6 +115,7 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 			v.znodes[tiers.ParentPath(path)].ensureExtra().uncounted++
 		}
 	}
+
 	v.restoreLosses()
 	v.events = nil
 	clear(v.precounted)
@@ -141,6 +146,8 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	} else {
 		is = v.records.Merge(r)
 	}
+
+	// Even a record that loses the merge can carry a new count of child list changes.
 	if r.ListChange > 0 {
 		up := tiers.ParentPath(r.Path)
 		if parent := v.znodes[up]; parent != nil {
@@ -154,6 +161,7 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 		}
 		return old, false
 	}
+
 	hidden := v.isHidden(r)
 	if old != nil {
 		v.index(old, -1)
@@ -162,6 +170,7 @@ func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
 	if hidden && !r.Deleted { // unindexing old may have cleared the session's hidden flag
 		v.hide(r.Host, r.Session, true)
 	}
+
 	v.refresh(r.Path)
 	if v.znodes[r.Path] == nil {
 		v.updateLoss(old, r)
@@ -485,6 +494,8 @@ func (v *view) readLocked(q *tiers.Query, a *tiers.View) error {
 	if watch.QueryNeedsZnode(q) && v.znodes[path] == nil {
 		return watch.ErrTooDeep
 	}
+
+	// These queries need no znode at path.
 	switch q.Want {
 	case tiers.WantEphemerals:
 		a.Children = v.ephemeralPaths(int64(q.Session), q.Path)
@@ -497,6 +508,7 @@ func (v *view) readLocked(q *tiers.Query, a *tiers.View) error {
 		a.Losses, err = v.readLosses(path, q.Caller)
 		return err
 	}
+
 	z := v.znodes[path]
 	if z == nil {
 		if w != nil && q.Want == tiers.WantStat && (!w.Rearm || w.ExpectMissing) {
@@ -511,6 +523,7 @@ func (v *view) readLocked(q *tiers.Query, a *tiers.View) error {
 	if !z.allows(perms, q.Caller) {
 		return tiers.ErrNoAuth
 	}
+
 	z.fillStat(&a.Stat)
 	switch q.Want {
 	case tiers.WantData:

@@ -68,6 +68,7 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 	}
 	isMember := slices.ContainsFunc(ap.member.Raft().Servers(),
 		func(m strong.Server) bool { return m.Name == x.Name })
+
 	now := time.Now()
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
@@ -83,12 +84,14 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 		r = &record{first: now}
 		ap.reports[x.Name] = r
 	}
+
 	if r.Process != x.Process {
 		r.started = now
 	}
 	if ap.verdict.observed.Before(r.started) {
 		resp.Unsettled = unchecked
 	}
+
 	r.Status, r.last, r.silent = *x, now, false
 	r.problemSince = cmp.Or(r.problemSince, now)
 	if x.Problem == "" {
@@ -103,6 +106,7 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 		r.deadline = now.Add(cmp.Or(x.Remaining, LegacyHandover))
 		ap.wake.Set()
 	}
+
 	resp.Released = !isMember && r.released
 	resp.Out = resp.Released || !isMember && !x.Votes
 	if isMember && !x.Leaves && x.Name != ap.instance.name {

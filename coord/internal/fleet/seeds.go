@@ -82,6 +82,8 @@ func (n *seedName) record(s resolver.State) error {
 func (r *seedResolver) resolve(ctx context.Context) seedSet {
 	ctx, cancel := context.WithTimeout(ctx, seedLookupWait)
 	defer cancel()
+
+	// Start all lookups before waiting for any, so that their delays overlap.
 	var lookups []<-chan struct{}
 	for _, name := range r.names {
 		if done := r.resolver.Refresh(name.host, 0).Done; done != nil {
@@ -94,6 +96,7 @@ func (r *seedResolver) resolve(ctx context.Context) seedSet {
 		case <-ctx.Done():
 		}
 	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var set seedSet
@@ -101,6 +104,7 @@ func (r *seedResolver) resolve(ctx context.Context) seedSet {
 		if err := name.record(r.resolver.Peek(name.host)); err != nil {
 			set.err = errors.Join(set.err, fmt.Errorf("resolve %s: %w", name.host, err))
 		}
+
 		var v4, v6 []string
 		for addr := range name.seen {
 			if strings.HasPrefix(addr, "[") {

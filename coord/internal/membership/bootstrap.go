@@ -172,6 +172,7 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 		b.awaited.Store(0)
 		return err
 	}
+
 	f := founding{
 		voters: []strong.Server{b.server()}, level: b.greeter.release.Newest, objection: objection,
 	}
@@ -187,6 +188,7 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	if err := b.settings.Agree(ctx, addrs); err != nil {
 		return err
 	}
+
 	greetings := b.greeter.greetAll(ctx, addrs, b.greeter.Greeting())
 	for _, addr := range addrs {
 		if x, ok := greetings[addr]; ok {
@@ -200,6 +202,8 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// Promises are never revoked, so they follow all checks.
 	if err := b.promise(b.cfg.Name); err != nil {
 		return err
 	}

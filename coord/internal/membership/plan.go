@@ -163,6 +163,8 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 			}
 		}
 	}
+
+	// Additions follow removals, so a server that is in both lists stays.
 	specs, err := ensemble.ParseList(text)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
@@ -178,6 +180,7 @@ func (g *planner) draft(r *tiers.Reconfig) (*plan, error) {
 		s.wantVote, s.explicit = !spec.Observer, true
 		want[s.Name] = s
 	}
+
 	p := new(plan)
 	for _, s := range want {
 		p.stay = append(p.stay, s)
@@ -208,6 +211,7 @@ func (g *planner) resolve(spec ensemble.Server, want map[string]Seat) (Seat, err
 				tiers.ErrBadArguments, spec.ID, s.Addr, g.ids[s.number])
 		}
 	}
+
 	for _, s := range g.seats {
 		if g.hasID(s.number, spec.ID) {
 			return s, nil
@@ -226,6 +230,7 @@ func (g *planner) resolve(spec ensemble.Server, want map[string]Seat) (Seat, err
 			}
 		}
 	}
+
 	s, err := g.find(spec, before)
 	if err != nil {
 		return Seat{}, err

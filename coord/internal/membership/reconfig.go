@@ -45,6 +45,7 @@ func (ms *Manager) Reconfigure(ctx context.Context, call *ReconfigRequest) *peer
 		return peerrpc.Reject(tiers.ErrReconfigInProgress)
 	}
 	defer ms.lock.leave()
+
 	r := &call.Reconfig
 	if !call.Going && r.Version != tiers.AnyConfig && r.Version != int64(v.Stat.Mzxid) {
 		return peerrpc.Reject(fmt.Errorf("%w: the current configuration version is %x",
@@ -55,6 +56,8 @@ func (ms *Manager) Reconfigure(ctx context.Context, call *ReconfigRequest) *peer
 	if err != nil {
 		return peerrpc.Reject(err)
 	}
+
+	// Only a valid and authorized request interrupts the reconciler.
 	if err := ms.lock.begin(ctx); err != nil {
 		return peerrpc.Reject(err)
 	}
@@ -69,6 +72,7 @@ func (ms *Manager) Reconfigure(ctx context.Context, call *ReconfigRequest) *peer
 	case again:
 		return &peerrpc.Reply{Again: true, Going: true}
 	}
+
 	v, err = ms.publishResult(ctx)
 	if err != nil {
 		return peerrpc.Reject(&tiers.UnknownOutcomeError{Cause: err})
@@ -200,6 +204,9 @@ func (ms *Manager) add(ctx context.Context, s *Seat) error {
 		}
 		s.number = NumberOf(ms.raft.Registered(), s.Name, s.identity)
 	}
+
+	// Record the rank before Raft changes. Otherwise resumeChanges would take a previous rank for
+	// an unfinished removal or demotion.
 	rank := strong.RankOwn
 	if !s.wantVote {
 		rank = strong.RankReplica
@@ -212,6 +219,7 @@ func (ms *Manager) add(ctx context.Context, s *Seat) error {
 	if s.inConfig && s.Votes == s.wantVote {
 		return nil
 	}
+
 	if _, known := ms.roster.Address(s.Name); !known {
 		if err := ms.roster.gossip.Load().Join(s.Addr); err != nil {
 			ms.log.Warn("a newly added member has not joined gossip yet",
@@ -223,6 +231,7 @@ func (ms *Manager) add(ctx context.Context, s *Seat) error {
 		ms.sendNotice(ctx, s.Addr, &removalNotice{Name: s.Name, Identity: s.identity,
 			Cluster: ms.affiliation.ClusterID()})
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	err := ms.raft.Add(ctx, strong.Server{Name: s.Name, Address: s.Addr, Voter: s.wantVote})

@@ -198,6 +198,8 @@ func (r *Rerouter) move(
 	if err := result.Move.refusal(); err != nil {
 		return nil, err
 	}
+
+	// Pause and copy. Move describes the three steps.
 	term := r.raft.Status().Term
 	paused := was.clone()
 	paused.Revision, paused.Closed, paused.Move = was.Revision+1, m.prefixes(), m
@@ -211,6 +213,8 @@ func (r *Rerouter) move(
 	if err != nil {
 		return nil, errors.Join(err, r.committer.reopen())
 	}
+
+	// Switch.
 	now.Revision, now.Move = paused.Revision+1, m
 	if err := r.committer.Commit(now); err != nil {
 		return nil, &tiers.UnknownOutcomeError{Cause: err}
@@ -221,6 +225,8 @@ func (r *Rerouter) move(
 		r.log.Warn("the mzxids of the moved znodes have decreased: restart every client that has a Curator TreeCache of them, because it ignores all later updates",
 			"prefixes", m.prefixes())
 	}
+
+	// Finish. The move has already taken effect, and Committer.Run retries this step.
 	if err := r.finishMove(ctx); err != nil {
 		r.log.Warn("failed to delete the moved znodes from their previous tier; will retry", "err", err)
 	}

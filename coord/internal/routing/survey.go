@@ -51,6 +51,7 @@ func callAll[Call, Reply any](
 	if err != nil {
 		return nil, fmt.Errorf("encode a request for all members: %w", err)
 	}
+
 	var mu sync.Mutex
 	var work sync.WaitGroup
 	var errs []error
@@ -70,6 +71,7 @@ func callAll[Call, Reply any](
 					err = json.Unmarshal(b, &x)
 				}
 			}
+
 			mu.Lock()
 			defer mu.Unlock()
 			switch remote := (*peernet.RemoteError)(nil); {
@@ -82,6 +84,7 @@ func callAll[Call, Reply any](
 			others = append(others, x)
 		})
 	}
+
 	own, err := local(ctx, call)
 	work.Wait()
 	if err := errors.Join(append(errs, err)...); err != nil {
