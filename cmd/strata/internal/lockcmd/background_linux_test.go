@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
 	"testing"
 	"time"
@@ -112,7 +113,31 @@ func TestBackgroundProcessesAreNotAwaitedAfterTerminationSignal(t *testing.T) {
 	const script = `exec 3<&0; trap 'exit 7' INT; (echo ready; read line <&3) & wait`
 	j := newFixture(t).startScript(script)
 	j.must(j.cmd.Process.Signal(unix.SIGINT))
-	j.expectEnd(7, "")
+	j.expectEnd(7, signalNotice)
+}
+
+func TestSurvivedSignalCausesNoticeOnlyIfProcessesAreStopped(t *testing.T) {
+	const background = `(trap '' HUP; echo ready; read line <&3) & `
+	for name, tc := range map[string]struct {
+		script string
+		code   cli.ExitCode
+		notice string
+	}{
+		"a process remains":  {`trap 'exit 0' HUP; ` + background + `wait`, 0, signalNotice},
+		"no process remains": {`trap 'exit 0' HUP; echo ready; while :; do :; done`, 0, ""},
+		"the command dies":   {background + `wait`, 129, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			// A caught signal has its default action in a child, even if the tests run under nohup.
+			hangups := make(chan os.Signal, 1)
+			signal.Notify(hangups, unix.SIGHUP)
+			defer signal.Stop(hangups)
+
+			j := newFixture(t).startScript("exec 3<&0; " + tc.script)
+			j.must(j.cmd.Process.Signal(unix.SIGHUP))
+			j.expectEnd(tc.code, tc.notice)
+		})
+	}
 }
 
 func TestLostLockEndsWaitForBackgroundProcesses(t *testing.T) {

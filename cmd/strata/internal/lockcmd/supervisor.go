@@ -106,9 +106,17 @@ func (s *supervisor) awaitCommand(group *procgroup.Group) error {
 // awaitGroup lets the processes that outlive the command finish. It waits until the group is empty,
 // lingerTimeout has passed, termination is requested, or checkLock fails.
 func (s *supervisor) awaitGroup(group *procgroup.Group) error {
-	if s.interrupted || group.Interrupted() {
+	const signalNotice = "stopping the command's background processes after a termination signal; their output may be incomplete"
+	if group.Interrupted() {
+		return nil // the exit code shows that the work is incomplete
+	}
+	if s.interrupted { // the command has survived the signal, and may report success
+		if !group.Empty() {
+			s.notify(signalNotice)
+		}
 		return nil
 	}
+
 	for exited := time.Now(); !group.Empty(); {
 		if err := s.checkLock(); err != nil {
 			return err
@@ -119,7 +127,7 @@ func (s *supervisor) awaitGroup(group *procgroup.Group) error {
 		}
 		s.awaitEvent(group, nil, drainInterval)
 		if s.interrupted {
-			s.notify("stopping the command's background processes after a termination signal; their output may be incomplete")
+			s.notify(signalNotice)
 			break
 		}
 	}
