@@ -42,8 +42,8 @@ that it may not read itself. The number of unreadable znodes is printed on stder
 			if err := cli.CheckOutput(output); err != nil {
 				return err
 			}
-			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/locks",
-				url.Values{"like": args}, nil, nil)
+			query := url.Values{"like": args}
+			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/locks", query, nil, nil)
 			if err != nil {
 				return err
 			}
@@ -54,7 +54,7 @@ that it may not read itself. The number of unreadable znodes is printed on stder
 			if output == "json" {
 				return cli.PrintJSON(cmd.OutOrStdout(), list)
 			}
-			return printLocks(cmd.OutOrStdout(), cmd.ErrOrStderr(), &list)
+			return printLocks(cmd.OutOrStdout(), cmd.ErrOrStderr(), &list, query.Get("like"))
 		},
 	}
 	client.Register(cmd.Flags())
@@ -62,7 +62,7 @@ that it may not read itself. The number of unreadable znodes is printed on stder
 	return cmd
 }
 
-func printLocks(stdout, stderr io.Writer, list *api.LockList) error {
+func printLocks(stdout, stderr io.Writer, list *api.LockList, filter string) error {
 	if list.Note != "" {
 		fmt.Fprintln(stderr, "strata:", cli.Quote(list.Note))
 	}
@@ -77,7 +77,11 @@ func printLocks(stdout, stderr io.Writer, list *api.LockList) error {
 	if omitted := list.Count - len(list.Locks); omitted > 0 {
 		fmt.Fprintf(stderr, "strata: %d more locks: pass TEXT to narrow the list\n", omitted)
 	}
-	if len(list.Locks) == 0 {
+	switch {
+	case len(list.Locks) == 0 && filter != "":
+		fmt.Fprintf(stderr, "strata: no lock's path contains %q: run \"strata locks\" to list all locks\n", filter)
+		return nil
+	case len(list.Locks) == 0:
 		fmt.Fprintln(stderr, "strata: no locks found")
 		return nil
 	}
