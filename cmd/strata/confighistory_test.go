@@ -70,3 +70,15 @@ func TestConfigCommandsListShowAndRollBackVersions(t *testing.T) {
 			body, err)
 	}
 }
+
+func TestConfigCommandsExplainInvalidPaths(t *testing.T) {
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	for line, want := range map[string]string{
+		"config set config/a 1":                  "does not begin with a slash",
+		"config set /config/a/ 1":                "ends with a slash",
+		"config rule set config/a --format json": "does not begin with a slash",
+		"config rule test config/a 1":            "does not begin with a slash",
+	} {
+		expectFailure(t, []string{want, "want an absolute path"}, strings.Fields(line)...)
+	}
+}

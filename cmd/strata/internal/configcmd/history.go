@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -33,6 +34,14 @@ func parseVersion(arg string) (int64, error) {
 	return n, nil
 }
 
+// checkPath validates a znode's path from the command line.
+func checkPath(path string) error {
+	if fault := pathcheck.Fault(path); fault != "" {
+		return fmt.Errorf("invalid path %q: %s: want an absolute path like /config/limits", path, fault)
+	}
+	return nil
+}
+
 func newConfigSet() *cobra.Command {
 	c, message := &configCommand{}, ""
 	cmd := c.Register(&cobra.Command{
@@ -49,6 +58,9 @@ starts with a dash: strata config set /config/offset -- -1`,
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
+			if err := checkPath(args[0]); err != nil {
+				return err
+			}
 			value, err := cli.ReadArgOrFile(args[1], cmd.InOrStdin())
 			if err != nil {
 				return err

@@ -142,6 +142,9 @@ func violationRecords(all []rules.BadValue) []violationRecord {
 func (c *configCommand) setRule(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, path string, f *ruleFlags,
 ) error {
+	if err := checkPath(path); err != nil {
+		return err
+	}
 	r, err := f.rule(cmd.InOrStdin())
 	if err != nil {
 		return err
@@ -302,6 +305,9 @@ prints the reason to stderr and exits with 4.`,
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
+			if err := checkPath(args[0]); err != nil {
+				return err
+			}
 			value, err := cli.ReadArgOrFile(args[1], cmd.InOrStdin())
 			if err != nil {
 				return err
