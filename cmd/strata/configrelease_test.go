@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -176,5 +177,28 @@ func TestReleaseCommandsStartAndWithdrawStagedRelease(t *testing.T) {
 	}
 	if got := <-done; !strings.HasPrefix(got, "4") || !strings.Contains(got, "  withdrawn by ") {
 		t.Errorf("apply = %s, want exit 4 and the reason for the rollback", got)
+	}
+}
+
+func TestStagedReleaseCommandsHonorJSONOutput(t *testing.T) {
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	expectCommand(t, "set /config/a 1", 0, "")
+	// A new cluster starts to record history shortly after it becomes ready.
+	polltest.Until(t, "the route keeps history", 10*time.Millisecond, time.Minute, func() bool {
+		code, _, _ := runStrata("config", "log", "/config/a")
+		return code == 0
+	})
+
+	for _, c := range []struct{ line, value, want string }{
+		{"apply - --stage 10%", "1", `"applied":false,"changes":[]`},
+		{"apply - --stage 10% --dry-run", "2", `"applied":false,"changes":[{"path":"/config/a"`},
+		{"apply - --stage 10% --detach", "2", `"stages":["10%"]`},
+		{"rollback sale --dry-run", "", `"stages":["10%"]`},
+	} {
+		code, out, errs := runWithStdin("name: sale\nvalues: {/config/a: "+c.value+"}",
+			strings.Fields("config release "+c.line+" -o json")...)
+		if code != 0 || !json.Valid([]byte(out)) || !strings.Contains(out, c.want) {
+			t.Errorf("%s: exit %d, %q, %q, want JSON with %s", c.line, code, out, errs, c.want)
+		}
 	}
 }

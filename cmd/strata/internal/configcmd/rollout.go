@@ -75,19 +75,23 @@ func (c *configCommand) applyInStages(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r release.Release, how rollout.How,
 	dry, detach bool,
 ) error {
+	unapplied := releaseRecord{Name: r.Name, Message: r.Message, Changes: []release.Changed{}}
 	earlier, err := rollout.Get(ctx, t, r.Name)
 	// A repetition has no preview: the rollout itself may have changed the versions that it expects.
 	if dry || errors.Is(err, rollout.ErrNoRollout) {
 		var p *release.Plan
 		if p, err = rollout.Prepare(ctx, t, r); err == nil && c.Output == "text" {
 			err = cli.PrintText(cmd.OutOrStdout(), planText(p))
+		} else if err == nil && dry {
+			unapplied.Changes = p.Changed()
+			err = cli.PrintJSONLine(cmd.OutOrStdout(), unapplied)
 		}
 	}
 	if err == nil && !dry {
 		_, err = rollout.Begin(ctx, t, r, how)
 	}
 	if errors.Is(err, release.ErrNothing) {
-		return cli.PrintText(cmd.OutOrStdout(), "no changes\n")
+		return cli.PrintAs(cmd.OutOrStdout(), c.Output, unapplied, "no changes\n")
 	}
 	rolledBack := earlier.State == rollout.Back && errors.Is(err, release.ErrNameTaken)
 	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) || rolledBack ||
@@ -392,8 +396,8 @@ func (c *configCommand) withdraw(
 	case err != nil:
 		return true, err
 	case dry && !r.State.Ended():
-		return true, cli.PrintText(cmd.OutOrStdout(), name+
-			" would be rolled back on the hosts that have received it\n")
+		return true, cli.PrintAs(cmd.OutOrStdout(), c.Output, r,
+			name+" would be rolled back on the hosts that have received it\n")
 	case r.State == rollout.Released:
 		return false, nil
 	}
