@@ -45,7 +45,7 @@ func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error
 		options = append(options, sdk.WithSampler(sdk.ParentBased(sdk.NeverSample())))
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) {
-		log.Warn("failed to export traces", "to", to, "err", err)
+		log.Warn("failed to export traces", "to", u.Redacted(), "err", err)
 	}))
 	t.provider = sdk.NewTracerProvider(options...)
 	return trafficotel.Tracer(t.provider), nil
