@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 	"time"
@@ -83,11 +84,22 @@ type timedInput struct {
 	ctx context.Context
 }
 
-func (in timedInput) Read(p []byte) (int, error) {
+func (in timedInput) Read(p []byte) (int, error) { return Interruptible(in.ctx, in.File).Read(p) }
+
+// Interruptible returns a reader whose reads fail once ctx is done. A command that catches SIGINT
+// and SIGTERM needs it for a terminal or a pipe, or it would ignore them until more input arrives.
+func Interruptible(ctx context.Context, r io.Reader) io.Reader { return interruptibleReader{r, ctx} }
+
+type interruptibleReader struct {
+	r   io.Reader
+	ctx context.Context
+}
+
+func (in interruptibleReader) Read(p []byte) (int, error) {
 	size := min(len(p), 64<<10)
 	b, err := awaitInput(in.ctx, func() ([]byte, error) {
 		b := make([]byte, size) // an abandoned read must not write to p
-		n, err := in.File.Read(b)
+		n, err := in.r.Read(b)
 		return b[:n], err
 	})
 	return copy(p, b), err

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"os/signal"
 	"syscall"
@@ -52,6 +53,10 @@ func (c *ZnodeCommand) Run(
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 		defer stop()
+		if stdin, ok := cmd.InOrStdin().(fs.File); ok {
+			cmd.SetIn(timedInput{stdin, ctx})
+		}
+
 		a, err := c.Cluster.Connect(ctx)
 		if err != nil {
 			return err

@@ -152,7 +152,7 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 		query.Set("wait", "none")
 	}
 	body, err := c.Do(ctx, http.MethodPost, "/v1/restore", query,
-		http.Header{"Strata-Confirm": {"restore"}}, io.TeeReader(in, p))
+		http.Header{"Strata-Confirm": {"restore"}}, io.TeeReader(cli.Interruptible(ctx, in), p))
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return fmt.Errorf("restore interrupted: %w: check the data, or restore again; --no-wait skips the wait for lock holders",

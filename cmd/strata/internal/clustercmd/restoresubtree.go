@@ -56,7 +56,7 @@ func (s *restoreSettings) restoreSubtree(cmd *cobra.Command, c *cli.AdminClient,
 		"path":      {s.subtree.Path},
 		"dry-run":   {strconv.FormatBool(s.subtree.DryRun)},
 		"overwrite": {strconv.FormatBool(s.subtree.Overwrite)},
-	}, http.Header{"Strata-Confirm": {"restore-subtree"}}, io.TeeReader(in, p))
+	}, http.Header{"Strata-Confirm": {"restore-subtree"}}, io.TeeReader(cli.Interruptible(ctx, in), p))
 	switch {
 	case errors.Is(err, cli.ErrNoEndpoint):
 		return fmt.Errorf("nothing was restored: %w: --path requires that all members run a release after 0.5.0", err)
