@@ -125,3 +125,14 @@ func TestTimeoutInterruptsStandardInput(t *testing.T) {
 		r.Close()
 	}
 }
+
+func TestServersSyncFilesListedInPipedConfiguration(t *testing.T) {
+	memberFile, agentFile := filepath.Join(t.TempDir(), "a"), filepath.Join(t.TempDir(), "a")
+	m := startMember(t, "one", t.TempDir(), "--config", pipeWith(t, "sync: /a="+memberFile))
+	agent, stop := startAgent(t, "--members", m.addrs["members"],
+		"--config", pipeWith(t, "sync: /a="+agentFile))
+	defer stop()
+
+	expectCommand(t, "status -o json --admin "+m.addrs["admin"], 0, memberFile)
+	expectCommand(t, "status -o json --admin "+agent["admin"], 0, agentFile)
+}

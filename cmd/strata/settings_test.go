@@ -71,3 +71,13 @@ func TestVersionCommandPrintsVersion(t *testing.T) {
 			code, out.String(), errs.String())
 	}
 }
+
+func TestServersStartIfFlagOverridesUnusableValueInFile(t *testing.T) {
+	zooCfg, yaml := filepath.Join(t.TempDir(), "zoo.cfg"), filepath.Join(t.TempDir(), "agent.yaml")
+	write(t, zooCfg, "tickTime=2000\nadmin.serverPort=0\n")
+	write(t, yaml, "log-level: $LEVEL\n")
+
+	m := startMember(t, "one", t.TempDir(), "--config", zooCfg, "--admin-listen", "127.0.0.1:0")
+	_, stop := startAgent(t, "--members", m.addrs["members"], "--config", yaml, "--log-level", "error")
+	stop()
+}

@@ -85,3 +85,10 @@ func ReadArg(arg string, stdin io.Reader) ([]byte, error) {
 	}
 	return readValue(stdin)
 }
+
+// IsPipe reports whether name is a pipe, such as the shell's <(COMMAND), which can be read only
+// once.
+func IsPipe(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode()&fs.ModeNamedPipe != 0
+}

@@ -69,14 +69,7 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 		if err := s.checkUnapplied(s.Dir != "" && hasAgentData(s.Dir)); err != nil {
 			return err
 		}
-		if !flags.Changed("sync") {
-			s.SyncFile, s.SyncAgain = s.config, func() (FileSets, error) {
-				var again Agent
-				flags := pflag.NewFlagSet("agent", pflag.ContinueOnError)
-				again.Register(flags)
-				return again.reloadedSync(again.readFile(s.config, flags))
-			}
-		}
+		s.followSync(s.config, flags, func() fileReader { return new(Agent) })
 	}
 	var errs confparse.Errors
 	_, err := netlisten.HostOf(s.Listen)

@@ -29,14 +29,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 			errs.Add(err)
 			return nil, errs // further errors would only be consequences of this one
 		}
-	}
-	if s.ConfigFile != "" && !flags.Changed("sync") {
-		s.SyncFile, s.SyncAgain = s.ConfigFile, func() (FileSets, error) {
-			var again Member
-			flags := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-			again.Register(flags)
-			return again.reloadedSync(again.readFile(s.ConfigFile, flags))
-		}
+		s.followSync(s.ConfigFile, flags, func() fileReader { return new(Member) })
 	}
 	s.recordGiven(flags)
 	s.keepMisreadDir(flags, "data-dir", &s.DataDir, hasMemberData)

@@ -29,7 +29,7 @@ type Common struct {
 	Sync        FileSets
 
 	// SyncFile is the configuration file that lists the files to sync, and SyncAgain rereads that
-	// list. Both are zero if there is no configuration file, or if --sync overrides it.
+	// list. Both are zero if there is no such file, if it is a pipe, or if --sync overrides it.
 	SyncFile  string
 	SyncAgain func() (FileSets, error)
 

@@ -77,6 +77,29 @@ func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	return errs.Err()
 }
 
+// fileReader is a Member or an Agent.
+type fileReader interface {
+	Register(*pflag.FlagSet)
+	readFile(path string, flags *pflag.FlagSet) error
+	reloadedSync(error) (FileSets, error)
+}
+
+// followSync sets SyncFile and SyncAgain for the configuration file at path, which has been applied
+// to flags. newSettings returns empty settings of the same command.
+func (s *Common) followSync(path string, flags *pflag.FlagSet, newSettings func() fileReader) {
+	if flags.Changed("sync") || cli.IsPipe(path) {
+		return
+	}
+	s.SyncFile = path
+	s.SyncAgain = func() (FileSets, error) {
+		again, againFlags := newSettings(), pflag.NewFlagSet("", pflag.ContinueOnError)
+		again.Register(againFlags)
+		// As in the first read, skip the values that the command line overrides. They may be invalid.
+		againFlags.VisitAll(func(f *pflag.Flag) { f.Changed = flags.Changed(f.Name) })
+		return again.reloadedSync(again.readFile(path, againFlags))
+	}
+}
+
 // reloadedSync returns the sync setting of a file that was just read again, with the result err.
 func (s *Common) reloadedSync(err error) (FileSets, error) {
 	if e := s.file.entry("sync"); err == nil && e.Err != nil {
