@@ -136,3 +136,15 @@ func TestServersSyncFilesListedInPipedConfiguration(t *testing.T) {
 	expectCommand(t, "status -o json --admin "+m.addrs["admin"], 0, memberFile)
 	expectCommand(t, "status -o json --admin "+agent["admin"], 0, agentFile)
 }
+
+func TestRestoreReadsBackupFromPipe(t *testing.T) {
+	t.Setenv("STRATA_ADMIN", startMember(t, "one", t.TempDir()).addrs["admin"])
+	code, backup, errs := runStrata("backup", "-")
+	if code != 0 {
+		t.Fatalf("backup: exit %d, %s", code, errs)
+	}
+
+	expectCommand(t, "restore "+pipeWith(t, backup), 1, ": taken ")
+	expectCommand(t, "restore --yes "+pipeWith(t, backup[:len(backup)-1]), 1, "not a valid Strata backup")
+	expectCommand(t, "restore --yes "+pipeWith(t, backup), 0, "restored ")
+}

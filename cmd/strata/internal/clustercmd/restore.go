@@ -116,7 +116,9 @@ in the backup and, assuming correct clocks, above all that were issued after it.
 }
 
 func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file string) error {
-	if file != "-" { // detect a corrupt backup before sending it
+	// Detect a corrupt backup before sending it, unless that would consume it. The member verifies
+	// it in any case.
+	if streamed := file == "-" || s.yes && cli.IsPipe(file); !streamed {
 		in, err := openInput(cmd, file)
 		if err != nil {
 			return err
@@ -139,13 +141,14 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	if !s.yes {
 		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires the sessions that own znodes: pass --yes to confirm, or --path PREFIX to restore only one subtree", u)
 	}
-	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
-	defer stop()
 	in, err := openInput(cmd, file)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
+	// Catch the signals only now, because ctx cannot interrupt the opening of a named pipe.
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
 	p := &progress{w: cmd.ErrOrStderr(), what: "restore", next: time.Now().Add(cli.ProgressEvery)}
 	query := url.Values{"wait": {"all"}}
 	if s.noWait {
