@@ -109,8 +109,8 @@ const settingsIntro = `# Settings reference
 
 This page lists every setting of ''strata serve'' and ''strata agent''. Each flag except ''--config''
 and ''--check'' is also a key in the YAML configuration file, without the leading dashes. Names in
-parentheses are the equivalent ZooKeeper settings. [Deployment](../deployment.md#settings) explains
-precedence, reloading, and which settings must match across members.
+parentheses are the equivalent ZooKeeper settings. A flag takes precedence over the file.
+[Deployment](../deployment.md#settings) explains reloading, and which settings must match across members.
 `
 
 // environment describes the variables that a member or agent reads.

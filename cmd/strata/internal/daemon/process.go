@@ -136,4 +136,4 @@ func addressesText(a server.Addrs) (text string) {
 	return text
 }
 
-const checkUsage = "validate the settings and print them as a configuration file, without starting"
+const checkUsage = "validate the settings and print them as a configuration file, without starting; the output can contain secrets, such as super-digest and a password in trace-to"
