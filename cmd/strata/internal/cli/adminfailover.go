@@ -173,6 +173,7 @@ func (c *AdminClient) locate(ctx context.Context, addr string) (_ *url.URL, name
 		return nil, "", err
 	}
 	defer conn.Close()
+
 	host, hasCA := (&url.URL{Host: addr}).Hostname(), c.tlsFiles().CA != ""
 	at, err := peernet.LocateAdmin(ctx, conn)
 	switch {
@@ -185,6 +186,7 @@ func (c *AdminClient) locate(ctx context.Context, addr string) (_ *url.URL, name
 	if err != nil || reported.Port() == "" {
 		return nil, "", errors.New("the member reports no admin listener: start it with --admin-listen, or use --admin")
 	}
+
 	bound, peer := net.ParseIP(reported.Hostname()), conn.RemoteAddr().(*net.TCPAddr).IP
 	local := peer.IsLoopback() || peer.Equal(conn.LocalAddr().(*net.TCPAddr).IP)
 	switch {
@@ -195,6 +197,7 @@ func (c *AdminClient) locate(ctx context.Context, addr string) (_ *url.URL, name
 	case bound.IsLoopback(), hasCA && bound != nil && !bound.IsUnspecified() && !bound.Equal(peer):
 		host = bound.String()
 	}
+
 	secure := reported.Scheme == "https" || hasCA
 	if isLoopbackHost(host) {
 		secure = reported.Scheme == "https" && hasCA

@@ -108,6 +108,8 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	if login := c.flags.Lookup("login"); login == nil || login.Value.String() == "" {
 		config.Network = peernet.AsLocalAdmin(config.Network)
 	}
+
+	// Fail now if every address refuses connections, instead of retrying until the timeout.
 	at := strings.Join(config.Members, ", ")
 	if !anyListens(ctx, config.Members) {
 		if !FlagGiven(c.flags.Lookup("members")) && os.Getenv("STRATA_MEMBERS") == "" {
@@ -115,6 +117,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 		}
 		return nil, fmt.Errorf("no member listens at %s: check that --members or STRATA_MEMBERS has the --bind address of a running member", at)
 	}
+
 	ctx, cancel := resolver.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if c.Warnings != nil {
@@ -124,6 +127,7 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 		config.Logger = slog.New(slog.NewTextHandler(c.Warnings,
 			&slog.HandlerOptions{Level: &level}))
 	}
+
 	a, err := agent.Open(ctx, config)
 	lookupErr := unresolved(ctx, config.Members...)
 	switch late := errors.Is(err, context.DeadlineExceeded); {

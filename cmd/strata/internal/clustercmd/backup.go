@@ -85,6 +85,7 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	query := url.Values{}
@@ -101,6 +102,7 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 		return err
 	}
 	defer body.Close()
+
 	p := &progress{w: cmd.ErrOrStderr(), what: "backup", next: time.Now().Add(cli.ProgressEvery)}
 	path, info, err := save(io.TeeReader(body, p))
 	if err != nil {
@@ -109,6 +111,8 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 	fmt.Fprintf(cmd.ErrOrStderr(), "backup: %s: %s\n", path, backupSummary(&info))
 	warnOmitted(cmd, "the backup", info.Omitted)
 	b.reportStored(ctx)
+
+	// Prune last, so that a failed backup never costs an earlier one.
 	if b.keep > 0 {
 		future, err := backupDir(target).prune(path, info.Cluster, b.keep)
 		for _, name := range future {
@@ -119,6 +123,7 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 			return err
 		}
 	}
+
 	if b.output == "json" {
 		result := backupJSON(&info)
 		result["file"] = path

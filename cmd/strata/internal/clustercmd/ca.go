@@ -99,6 +99,7 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 		err := r.readKey()
 		errs.AddIf(err != nil, "--key-file: %w", err)
 	}
+
 	named := make(map[string]bool)
 	add := func(flag, value string, member bool) {
 		name, hosts, given := strings.Cut(value, "=")
@@ -125,6 +126,7 @@ func (r *caRequest) holders() (holders []certs.Holder, err error) {
 		}
 		holders = append(holders, h)
 	}
+
 	for _, m := range r.members {
 		add("--member", m, true)
 	}
@@ -153,6 +155,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range r.revoke {
 		c, err := folder.Revoke(name)
 		if err != nil {
@@ -163,6 +166,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 	if len(r.revoke) > 0 {
 		fmt.Fprintln(w, "\nCopy ca.pem to every member and relay. Each accepts the revoked certificate until it has the new file. No restart is needed.")
 	}
+
 	lifetime, caExpiry := time.Duration(r.years)*certs.Year, folder.CA.Cert.NotAfter
 	if r.renew {
 		renewed, err := folder.Renew(lifetime)
@@ -177,6 +181,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 		fmt.Fprintln(w,
 			"\nCopy each cert.pem and ca.pem to its host. No restart is needed.")
 	}
+
 	for _, h := range holders {
 		c, made, err := folder.Add(h, lifetime)
 		if err != nil {
@@ -192,6 +197,7 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 	if expiry := folder.CA.Cert.NotAfter; expiry.After(caExpiry) {
 		fmt.Fprintf(w, "extended %s: the CA%s", filepath.Join(r.dir, "ca"), expirySuffix(expiry))
 	}
+
 	if len(holders) > 0 {
 		fmt.Fprintf(w,
 			"\nCopy each directory to its host, except %s: anyone with the CA key can issue member certificates.\n", filepath.Join(r.dir, "ca"))

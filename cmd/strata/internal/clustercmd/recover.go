@@ -133,6 +133,7 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 			others = append(others, m.Name)
 		}
 	}
+
 	changed := "never"
 	if !r.Changed.IsZero() {
 		changed = r.Changed.Format(time.RFC3339)
@@ -146,6 +147,7 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 	fmt.Fprintf(&b, "term       %d\nzxid       %v\nchanged    %s\n"+
 		"holds      %d znodes (%d ephemeral); %d sessions\n", r.Term, r.Zxid, changed,
 		r.Tree.Znodes, r.Tree.Ephemerals, r.Tree.Sessions)
+
 	if r.PreviousVoter {
 		fmt.Fprintf(&b, "age        %s\n", describeAge(r, time.Now()))
 	}
@@ -155,6 +157,7 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 	for _, d := range r.Damage {
 		fmt.Fprintf(&b, "damage     %s\n", d)
 	}
+
 	dropped := "no members"
 	if len(others) > 0 {
 		dropped = strings.Join(others, ", ")
@@ -163,6 +166,7 @@ func printSurvivor(w io.Writer, r *coord.Remains) error {
 		"recovery   removes %s; expires %d sessions and deletes their %d ephemeral znodes\n",
 		dropped, r.Tree.Sessions, r.Tree.Ephemerals)
 	fmt.Fprintf(&b, "lost       any writes committed after index %d; this member cannot determine how many\n", r.Index)
+
 	_, err := io.WriteString(w, b.String())
 	return err
 }

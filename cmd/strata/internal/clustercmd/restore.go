@@ -133,6 +133,8 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 			warnOmitted(cmd, "the backup", info.Omitted)
 		}
 	}
+
+	// Name the cluster and the lock holders even without --yes, as a preview.
 	u, err := c.URL(cmd.Context())
 	if err != nil {
 		return err
@@ -141,11 +143,13 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 	if !s.yes {
 		return fmt.Errorf("this replaces the tree of the entire cluster at %s and expires the sessions that own znodes: pass --yes to confirm, or --path PREFIX to restore only one subtree", u)
 	}
+
 	in, err := openInput(cmd, file)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
+
 	// Catch the signals only now, because ctx cannot interrupt the opening of a named pipe.
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
@@ -166,6 +170,7 @@ func (s *restoreSettings) online(cmd *cobra.Command, c *cli.AdminClient, file st
 		return err
 	}
 	defer body.Close()
+
 	var done admin.Restored
 	if err := json.NewDecoder(body).Decode(&done); err != nil {
 		return fmt.Errorf("the tree was restored, but the response could not be decoded: %w", err)

@@ -49,6 +49,7 @@ func (s *restoreSettings) restoreSubtree(cmd *cobra.Command, c *cli.AdminClient,
 		return err
 	}
 	defer in.Close()
+
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	p := &progress{w: cmd.ErrOrStderr(), what: "restore", next: time.Now().Add(cli.ProgressEvery)}
@@ -67,6 +68,7 @@ func (s *restoreSettings) restoreSubtree(cmd *cobra.Command, c *cli.AdminClient,
 	case err != nil:
 		return err
 	}
+
 	var report api.SubtreeReport
 	if err := cli.DecodeResponse(body, subtreeEndpoint, &report); err != nil {
 		return err
@@ -74,6 +76,7 @@ func (s *restoreSettings) restoreSubtree(cmd *cobra.Command, c *cli.AdminClient,
 	if err := cli.PrintAs(cmd.OutOrStdout(), s.output, report, formatSubtreeReport(&report)); err != nil {
 		return err
 	}
+
 	warnOmitted(cmd, "the backup", cli.Quote(report.Omitted))
 	if report.KeptACLs > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "strata: warning: %d existing znodes keep an ACL that differs from the backup's, and may be open to more clients: correct them with \"strata acl set\"\n",

@@ -35,6 +35,7 @@ event log. NAME defaults to the latest release.`,
 			} else if ok {
 				return c.showRollout(ctx, t, cmd.OutOrStdout(), &staged)
 			}
+
 			r, err := releaseOf(ctx, t, cmd, args)
 			if err != nil {
 				return err
@@ -47,6 +48,7 @@ event log. NAME defaults to the latest release.`,
 			for _, d := range differences {
 				since[d.Path] = d
 			}
+
 			if c.Output == "json" {
 				type state struct {
 					release.Changed
@@ -65,6 +67,7 @@ event log. NAME defaults to the latest release.`,
 					Changes []state `json:"changes"`
 				}{recordOfRelease(&r), states})
 			}
+
 			text := statusOfRelease(&r, since)
 			if staged, err := rollout.Get(ctx, t, r.Name); err == nil {
 				text += stepsText(&staged)
@@ -160,6 +163,7 @@ running, is paused or was rolled back.`,
 				fmt.Fprintf(cmd.ErrOrStderr(),
 					"strata: skipped %d malformed or unreadable release records\n", skipped)
 			}
+
 			records, err := unreleased(ctx, t)
 			if err != nil {
 				return err
@@ -173,6 +177,7 @@ running, is paused or was rolled back.`,
 			if limit > 0 {
 				records = records[:min(limit, len(records))]
 			}
+
 			text := ""
 			for i := range records {
 				text += releaseLine(&records[i])

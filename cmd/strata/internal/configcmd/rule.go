@@ -149,6 +149,7 @@ func (c *configCommand) setRule(
 	if err != nil {
 		return err
 	}
+
 	var hidden int
 	opts := []rules.Option{rules.CountHidden(&hidden)}
 	switch {
@@ -162,6 +163,7 @@ func (c *configCommand) setRule(
 	if err != nil && !refused {
 		return err
 	}
+
 	if c.Output == "json" {
 		err = errors.Join(err, cli.PrintJSONLine(cmd.OutOrStdout(), struct {
 			Path   string            `json:"path"`

@@ -86,6 +86,7 @@ func (c *aclCommand) printACLs(
 		Path string         `json:"path"`
 		ACL  []api.ACLEntry `json:"acl"`
 	}
+
 	var mu sync.Mutex
 	var znodes []znodeACL
 	tier := t.Tier()
@@ -104,6 +105,7 @@ func (c *aclCommand) printACLs(
 	if len(znodes) == 0 {
 		return &tiers.OpError{Op: "get ACL", Path: args[0], Err: tiers.ErrNoAuth}
 	}
+
 	defer cli.ReportHidden(cmd, len(denied))
 	defer c.reportSkipped(cmd, denied)
 	slices.SortFunc(znodes, func(a, b znodeACL) int { return cmp.Compare(a.Path, b.Path) })
@@ -114,6 +116,7 @@ func (c *aclCommand) printACLs(
 			Skipped []string   `json:"skipped,omitempty"`
 		}{znodes, len(denied), slices.Concat(c.skipped, denied)})
 	}
+
 	var text strings.Builder
 	for _, z := range znodes {
 		text.WriteString(z.Path)

@@ -43,18 +43,22 @@ func (c *aclCommand) grant(
 	if err != nil {
 		return err
 	}
+
+	// Validate all paths before the first change, because the changes are not atomic.
 	paths, tier, total := args[1:], t.Tier(), 0
 	for _, path := range paths {
 		if !tiers.ValidPath(path) {
 			return fmt.Errorf("invalid path %q: %s", path, pathcheck.Advice(path, "/config"))
 		}
 	}
+
 	for _, root := range paths {
 		created, err := createMissing(ctx, t, root)
 		if err != nil {
 			deleteUnused(ctx, tier, created)
 			return err
 		}
+
 		changed, denied, err := c.walk(ctx, tier, root, func(path string) error {
 			_, err := editACL(ctx, tier, path, func(acl []tiers.ACL) []tiers.ACL {
 				return mergeACL(acl, entries)
@@ -75,6 +79,7 @@ func (c *aclCommand) grant(
 			return fmt.Errorf("%d changed, %d denied: %w", total, len(denied), err)
 		}
 	}
+
 	if c.Output != "json" {
 		return nil
 	}

@@ -77,6 +77,7 @@ func printLocks(stdout, stderr io.Writer, list *api.LockList, filter string) err
 	if omitted := list.Count - len(list.Locks); omitted > 0 {
 		fmt.Fprintf(stderr, "strata: %d more locks: pass TEXT to narrow the list\n", omitted)
 	}
+
 	switch {
 	case len(list.Locks) == 0 && filter != "":
 		fmt.Fprintf(stderr, "strata: no lock's path contains %q: run \"strata locks\" to list all locks\n", filter)
@@ -85,6 +86,7 @@ func printLocks(stdout, stderr io.Writer, list *api.LockList, filter string) err
 		fmt.Fprintln(stderr, "strata: no locks found")
 		return nil
 	}
+
 	now := time.Now()
 	rows := [][]string{{"LOCK", "STATE", "SINCE", "NAME", "SESSION", "MEMBER", "CLIENT", "IDENTITY",
 		"TAG", "AGENT"}}
@@ -107,6 +109,7 @@ func printLocks(stdout, stderr io.Writer, list *api.LockList, filter string) err
 	if err := cli.PrintTable(stdout, rows); err != nil {
 		return err
 	}
+
 	if list.Coverage != nil { // otherwise the server's release cannot end sessions
 		fmt.Fprintln(stderr, `strata: to free a lock whose holder is stuck, run "strata sessions end SESSION"`)
 	}

@@ -44,6 +44,7 @@ func (c *aclCommand) revoke(
 	if err != nil {
 		return err
 	}
+
 	var changed atomic.Int64
 	var public atomic.Bool
 	paths, tier := args[1:], t.Tier()
@@ -61,6 +62,7 @@ func (c *aclCommand) revoke(
 		}
 		return err
 	}
+
 	var errs []error
 	for _, root := range paths { // continue after an error, to revoke as much as possible
 		_, denied, err := c.walk(ctx, tier, root, visit)
@@ -73,6 +75,7 @@ func (c *aclCommand) revoke(
 		}
 		errs = append(errs, err)
 	}
+
 	if public.Load() {
 		fmt.Fprintln(cmd.ErrOrStderr(), `strata: warning: world:anyone still grants access to some of these znodes: see "strata acl get -r"`)
 	}

@@ -124,6 +124,7 @@ func printShards(w io.Writer, s *shard.Status) error {
 		routes = append(routes,
 			[]string{strconv.Itoa(r.Shard), primary, token, strings.Join(names, ",")})
 	}
+
 	instances := [][]string{
 		{"INSTANCE", "ADDRESS", "ZONE", "STATE", "WEIGHT", "PRIMARIES", "SECONDARIES"},
 	}
@@ -142,15 +143,18 @@ func printShards(w io.Writer, s *shard.Status) error {
 		}
 		instances = append(instances, row)
 	}
+
 	moves := [][]string{{"MOVING", "ROLE", "FROM", "TO", "STEP", "REASON"}}
 	for _, m := range s.Moves {
 		moves = append(moves,
 			[]string{strconv.Itoa(m.Shard), m.Role, m.From, m.To, m.Step, m.Reason})
 	}
+
 	failures := [][]string{{"FAILING", "INSTANCE", "CALLBACK", "ERROR"}}
 	for _, e := range s.Errors {
 		failures = append(failures, []string{strconv.Itoa(e.Shard), e.Instance, e.Callback, e.Message})
 	}
+
 	err := cli.PrintTable(w, routes)
 	for _, table := range [][][]string{instances, moves, shortageTable(s.Shortages), failures} {
 		if err == nil && len(table) > 1 {

@@ -136,6 +136,7 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+
 	x, err := s.read(cmd.Context())
 	if err != nil {
 		return err
@@ -147,9 +148,11 @@ func (s *exportSettings) run(cmd *cobra.Command) error {
 	if len(losses) > 0 && !s.force {
 		return fmt.Errorf("ZooKeeper cannot represent the %d listed items: remove them, or pass --force to accept a snapshot that may be incomplete or unreadable", len(losses))
 	}
+
 	if err := fileowner.Adopt(s.to, func() error { return s.write(dir, x) }); err != nil {
 		return err
 	}
+
 	znodes, ttls := 0, 0
 	for _, z := range x.All() {
 		znodes++

@@ -136,10 +136,12 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 			return fmt.Errorf("get the host name: %w: set --name", err)
 		}
 	}
+
 	server, err := s.load(cmd)
 	if err != nil {
 		return err
 	}
+
 	fmt.Fprintf(cmd.ErrOrStderr(), "import: converting %d znodes\n", server.Znodes())
 	containers, _ := server.Features()
 	c := &migration.Cluster{
@@ -152,11 +154,13 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 	}
 	rand.Read(c.Key)
 	admitTimeouts(c, server.Sessions)
+
 	importer := coord.NewImporter()
 	server.Convert(importer, c.Zxid)
 	if err := importer.Verify(server.Sessions); err != nil {
 		return fmt.Errorf("%s: %w", s.from, err)
 	}
+
 	digest := "ZooKeeper recorded no digest"
 	if server.Verified() {
 		digest = "ZooKeeper's digest matches"
@@ -166,6 +170,7 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 	if s.dry {
 		return cli.PrintText(cmd.OutOrStdout(), "would import "+summary)
 	}
+
 	if err := importer.Write(s.dataDir, s.name, c, server.Sessions); err != nil {
 		return err
 	}

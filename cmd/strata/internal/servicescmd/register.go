@@ -88,6 +88,7 @@ func (r *registration) register(f *pflag.FlagSet) {
 		"additional named port of the instance, as `NAME=PORT`; repeatable")
 	f.StringToStringVar(&i.Meta, "meta", nil,
 		"instance metadata, as `KEY=VALUE`; repeatable")
+
 	f.StringVar(&x.http, "check-http", "",
 		"check that an HTTP request for `PATH`, such as /healthz, returns a 2xx status")
 	f.StringVar(&x.https, "check-https", "",
@@ -100,6 +101,7 @@ func (r *registration) register(f *pflag.FlagSet) {
 		"gRPC `SERVICE` for --check-grpc to query (default: the whole server)")
 	f.StringVar(&x.command, "check-command", "",
 		"shell `COMMAND` to run: exit status 0 passes, 1 is a warning that keeps the instance in rotation, and others fail")
+
 	f.StringVar(&x.check.Port, "check-port", "",
 		"run the check against the --port with this `NAME`")
 	f.StringVar(&x.ca, "check-ca", "",
@@ -107,6 +109,7 @@ func (r *registration) register(f *pflag.FlagSet) {
 	f.StringVar(&x.serverName, "check-server-name", "", "TLS server `NAME` to send and verify (default: the Host header, or else HOST)")
 	f.StringArrayVar(&x.headers, "check-header", nil,
 		"`HEADER` for --check-http or --check-https, as 'Name: value'; repeatable")
+
 	cli.DurationVar(f, &x.check.Every, "check-every", 5*time.Second,
 		"`DURATION` between checks")
 	cli.DurationVar(f, &x.check.Timeout, "check-timeout", 0,
@@ -144,6 +147,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	if all.Timeout == 0 { // unlike the library's default, the flag's does not depend on the health
 		all.Timeout = max(all.Every, time.Second)
 	}
+
 	config, err := x.tlsConfig()
 	if err != nil {
 		return all, err
@@ -152,6 +156,7 @@ func (x *checkFlags) read() (discovery.Check, error) {
 	if err != nil {
 		return all, err
 	}
+
 	var found []discovery.Check
 	for _, path := range []string{x.http, x.https} {
 		if path != "" && !strings.HasPrefix(path, "/") {
@@ -250,6 +255,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
@@ -263,6 +269,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	reg, err := discovery.Register(ctx, cli.LoggedInNode{Reader: tree, Node: a}, dir, r.instance)
 	switch {
 	case ctx.Err() != nil && err != nil:
@@ -274,6 +281,8 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	if err := reportRegistration(ctx, reg, name, cmd.OutOrStdout(), cmd.ErrOrStderr()); err != nil {
 		return errors.Join(err, reg.Close())
 	}
+
+	// The drain needs its own context, because a signal has canceled ctx.
 	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
 	err = reg.Drain(ctx, nil)

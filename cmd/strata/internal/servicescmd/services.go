@@ -138,6 +138,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 	if err != nil {
 		return err
 	}
+
 	sets, errs := make([]*discovery.Set, len(names)), make([]error, len(names))
 	var work errgroup.Group
 	work.SetLimit(maxConcurrentCounts)
@@ -152,6 +153,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 		})
 	}
 	_ = work.Wait()
+
 	readable, rows := []string{}, [][]string{{"SERVICE", "INSTANCES", "READY"}}
 	for n, name := range names {
 		if errors.Is(errs[n], tiers.ErrNoAuth) {
@@ -163,6 +165,7 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 		}
 		readable, rows = append(readable, name), append(rows, row)
 	}
+
 	hidden := len(names) - len(readable)
 	defer cli.ReportHidden(cmd, hidden)
 	if c.output == "json" {

@@ -81,11 +81,13 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"`HOST:PORT,...` of the members to join; the list may include this member")
 	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "on first start, form a new cluster once `N` voters are running and all --join addresses respond")
 	f.StringVar(&s.role, "role", string(coord.Voter), "member `ROLE`: voter, or replica (a non-voter that replicates the tree and serves clients)")
+
 	f.StringVar(&s.keyFile, "key-file", "", "`FILE` containing the cluster key from \"strata key\", identical on all members; required unless --bind is a loopback address")
 	f.BoolVar(&s.insecureMembers, "insecure-members", false, "allow a non-loopback --bind without --key-file; any host that can connect is then trusted as a member")
 	s.security.registerMember(f)
 	registerMemberTLS(&s.memberTLS, f)
 	f.StringVar(&s.AgentTokens, "agent-tokens", "", "YAML `FILE` of NAME: TOKEN entries for agents that authenticate without a certificate; reloaded on change")
+
 	s.registerListeners(f)
 	s.registerSync(f)
 	s.registerBackups(f)
@@ -93,6 +95,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"client `HOST:PORT` to publish for this member in /zookeeper/config, or none (default: as in --zk-server-spec; otherwise --zk-listen, with a wildcard replaced by an address of this host)")
 	f.StringVar(&s.zkServerSpec, "zk-server-spec", "",
 		"publish `SPEC` for this member in /zookeeper/config, in the form of a server.N value: HOST:PORT:PORT, optionally followed by ;HOST:PORT for clients (default: the member's line in zoo.cfg)")
+
 	f.StringArrayVar(&s.routes, "route", defaultRoutes, "route a path prefix to a tier, as `PREFIX=TIER`; repeatable, and the longest prefix wins. TIER is strong, eventual[,allow-locks] or readonly[,max-staleness=DURATION]. Strong and readonly routes can keep a version history, as in /config=readonly,history=100,history-age=90d. Setting this flag replaces all default routes; / is strong unless specified")
 	cli.DurationVar(f, &s.tick, "tick", 2*time.Second,
 		"`DURATION` of a tick (tickTime); by default, session timeouts are clamped to between 2 and 20 ticks")
@@ -102,6 +105,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"maximum session timeout that a client may negotiate, as a `DURATION` (default: 20 ticks)")
 	cli.DurationVar(f, &s.sessionTimeout, "session-timeout", 0,
 		"timeout of the member's own session, which holds its HTTP service registrations, as a `DURATION` (default: 5 ticks)")
+
 	cli.DurationVar(f, &s.heartbeat, "heartbeat", 200*time.Millisecond,
 		"heartbeat timeout; an unresponsive leader is replaced after 1.5 times this `DURATION`, and one whose process has exited is replaced immediately")
 	cli.DurationVar(f, &s.maxHeartbeat, "max-heartbeat", 0,
@@ -110,6 +114,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 		"transfer leadership if a write to the leader's log takes longer than `DURATION` while the other voters' disks are fast (default: 2.5 heartbeats)")
 	f.Var(confparse.BytesFlag{Value: &s.diskReserve, Max: math.MaxInt64}, "disk-reserve",
 		"disk space to keep free, in `BYTES`; client writes are rejected when a majority of voters has less (default: 64 MiB, or as little as 40 MiB on a small disk)")
+
 	cli.DurationVar(f, &s.containerCheck, "container-check-interval", 0,
 		"delete empty container znodes and expired TTL znodes every `DURATION` (default: 1m, but TTL znodes on strong and readonly routes within 2s)")
 	f.BoolVar(&s.enforceQuota, "enforce-quota", false,
@@ -119,6 +124,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	f.IntVar(&s.maxAgents, "max-agents", 0, "allow at most `N` connected agents (default: a sixteenth of the open file limit, at most 10,000)")
 	s.registerLimits(f)
 	f.BoolVar(&s.listeners.ZK.Reconfig, "reconfig-enabled", false, "allow membership changes through ZooKeeper's reconfig by clients with write access to /zookeeper/config, initially only the super user (reconfigEnabled)")
+
 	f.StringVar(&s.ConfigFile, "config", "", "configuration `FILE`: either YAML whose keys are flag names, or a zoo.cfg; flags take precedence")
 	f.StringSliceVar(&s.Accepted, "accept", nil,
 		"`NAMES` of zoo.cfg keys, and of ACL schemes as scheme:NAME, that Strata does not honor but that must not block a cutover; affects only \"strata migrate run\"")
@@ -143,15 +149,18 @@ func (s *Member) complete() error {
 		}
 		s.Name = host
 	}
+
 	var errs confparse.Errors
 	errs.AddIf(strings.ContainsAny(s.Name, " \t\r\n/=,"), "--name %q: a member's name can't contain spaces, slashes, commas or equals signs", s.Name)
 	errs.AddIf(s.DataDir == "", "--data-dir is empty: specify a directory for this member's data")
+
 	if s.minSession == 0 {
 		s.minSession = 2 * s.tick
 	}
 	if s.maxSession == 0 {
 		s.maxSession = 20 * s.tick
 	}
+
 	if join, err := coord.ParseAddresses(s.join); err != nil {
 		errs.AddIf(true, "--join %w", err)
 	} else {
@@ -165,6 +174,7 @@ func (s *Member) complete() error {
 		"--role %q: want voter or replica", s.role)
 	errs.AddIf(s.bootstrapExpect < 1, "--bootstrap-expect %d: a cluster needs at least one voter",
 		s.bootstrapExpect)
+
 	errs.AddIf(s.tick <= 0, "--tick %v: must be positive", s.tick)
 	errs.AddIf(s.heartbeat < 20*time.Millisecond, "--heartbeat %v: want at least 20ms, to tolerate scheduling delays on a busy host", s.heartbeat)
 	errs.AddIf(s.maxHeartbeat != 0 && s.maxHeartbeat < s.heartbeat, "--max-heartbeat %v: want at least --heartbeat, %v", s.maxHeartbeat, s.heartbeat)
@@ -181,6 +191,7 @@ func (s *Member) complete() error {
 		"--container-check-interval %v: must not be negative; 0 selects the default", s.containerCheck)
 	errs.AddIf(s.tick > 0 && (s.minSession < 0 || s.minSession > s.maxSession),
 		"--min-session-timeout %v and --max-session-timeout %v: the minimum must be positive and must not exceed the maximum", s.minSession, s.maxSession)
+
 	errs.Add(s.Common.complete())
 	errs.Add(completeMemberTLS(&s.memberTLS))
 	errs.AddIf(s.AgentTokens != "" && s.memberTLS.Cert == "",

@@ -130,6 +130,7 @@ func (z *zooFile) setMembers() error {
 	if err != nil {
 		return err
 	}
+
 	var join []string
 	for _, s := range servers {
 		switch {
@@ -144,6 +145,7 @@ func (z *zooFile) setMembers() error {
 	if me.Observer {
 		role, expect = string(coord.Replica), 1
 	}
+
 	values := [][2]string{
 		{"name", "server." + strconv.FormatInt(me.ID, 10)}, {"bind", bind}, {"advertise", advertise},
 		{"join", strings.Join(join, ",")}, {"bootstrap-expect", strconv.Itoa(expect)}, {"role", role},
@@ -157,6 +159,7 @@ func (z *zooFile) setMembers() error {
 	} else {
 		values = append(values, [2]string{"zk-advertise", cmp.Or(me.Client, coord.NoClientAddress)})
 	}
+
 	for _, v := range values {
 		if err := z.set(v[0], v[1]); err != nil {
 			return err

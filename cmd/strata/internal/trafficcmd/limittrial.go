@@ -92,6 +92,7 @@ func printTrial(w io.Writer, a *trialRecord) error {
 				strings.Join(v.members, ", "), v.Agent})
 		}
 	}
+
 	text := fmt.Sprintf("dry run: over %.0f s, a limit of %s would have throttled %d of %d matching clients\n", a.Seconds, maximumsText(&a.Limit), held, len(all))
 	if a.AgentsNote != "" {
 		text += cli.Quote(a.AgentsNote) + "\n"
@@ -105,6 +106,7 @@ func printTrial(w io.Writer, a *trialRecord) error {
 		text += fmt.Sprintf(
 			"%d requests were not sampled because they arrived too quickly\n", a.Dropped)
 	}
+
 	if len(all) == 0 {
 		return cli.PrintText(w, text)
 	}

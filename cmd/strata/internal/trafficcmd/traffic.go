@@ -81,6 +81,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 	if err := c.check(); err != nil {
 		return err
 	}
+
 	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	out := cmd.OutOrStdout()
@@ -92,6 +93,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 	if c.file == "" && c.device == "" {
 		return c.live(ctx, out, cmd.ErrOrStderr())
 	}
+
 	all, adviser := book.New(), advice.New()
 	var broken error // the first error from writing to out
 	cfg := capture.Config{
@@ -126,6 +128,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 	for _, p := range c.ports {
 		cfg.Ports = append(cfg.Ports, uint16(p))
 	}
+
 	stats, err := c.read(ctx, cmd.InOrStdin(), cfg)
 	if err != nil || broken != nil {
 		return errors.Join(err, broken)
@@ -134,6 +137,7 @@ func (c *trafficCommand) run(cmd *cobra.Command, _ []string) error {
 	if c.each {
 		return nil
 	}
+
 	report, found := all.Report(c.rows), []memberFinding{}
 	for _, f := range adviser.Findings(c.rows) {
 		found = append(found, memberFinding{Finding: f})

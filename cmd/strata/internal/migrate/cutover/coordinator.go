@@ -106,11 +106,14 @@ func (c *Coordinator) multicast(
 	defer calls.Wait()
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
+
+	// The pings are the heartbeats that keep the lease, however long the step takes.
 	if c.isDriving() {
 		for _, p := range c.Peers {
 			calls.Go(func() { c.ping(ctx, p.Name, func() {}) })
 		}
 	}
+
 	start, arrived := time.Now(), make(chan Result, len(to))
 	watchPending := make(map[string]func()) // by server
 	for _, p := range to {
@@ -122,6 +125,8 @@ func (c *Coordinator) multicast(
 			arrived <- Result{p, r, blameSilence(ctx, err)}
 		})
 	}
+
+	// The timers below cancel the calls instead of ending the loop, so each server has a result.
 	var results []Result
 	remaining := c.voters() // those that have not failed
 	for range to {
@@ -130,6 +135,7 @@ func (c *Coordinator) multicast(
 		if r.Voter && r.Err != nil {
 			remaining--
 		}
+
 		delete(watchPending, r.Name)
 		if enough != nil && r.Voter && (r.Err != nil || !enough(&r)) {
 			for _, watch := range watchPending {
@@ -137,6 +143,7 @@ func (c *Coordinator) multicast(
 			}
 			clear(watchPending)
 		}
+
 		if (q.Step == StepCommit || q.Step == StepReady) && remaining <= c.voters()/2 {
 			enough = nil
 			defer time.AfterFunc(minGrace, cancel).Stop() // the others cannot form a quorum
@@ -147,6 +154,7 @@ func (c *Coordinator) multicast(
 			defer timer.Stop()
 		}
 	}
+
 	slices.SortFunc(results, func(a, b Result) int { return strings.Compare(a.Name, b.Name) })
 	return results
 }

@@ -152,6 +152,7 @@ func (n *Network) Serve(ctx context.Context, l net.Listener, a *Agent) error {
 		if strings.ContainsAny(q.Plan.ID+q.Plan.Previous, `/\.`) { // IDs become file names
 			return errors.New("invalid plan ID")
 		}
+
 		switch r.URL.Path {
 		case "/" + a.cfg.Name + "/state":
 			return a.Send(w, &q) // the text of a late error makes the stream invalid
@@ -169,6 +170,7 @@ func (n *Network) Serve(ctx context.Context, l net.Listener, a *Agent) error {
 		}
 		return fmt.Errorf("this address belongs to %s: check --peers", a.cfg.Name)
 	}
+
 	s := &http.Server{
 		ReadHeaderTimeout: dialTimeout, WriteTimeout: responseTimeout,
 		ErrorLog: slog.NewLogLogger(a.cfg.Logger.Handler(), slog.LevelDebug),
@@ -178,6 +180,7 @@ func (n *Network) Serve(ctx context.Context, l net.Listener, a *Agent) error {
 			}
 		}),
 	}
+
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(tls.NewListener(l, n.tls)) }()
 	select {

@@ -189,6 +189,9 @@ func (c *Coordinator) awaitServing(
 	} else if cause == nil {
 		return Outcome{Plan: r.Plan, Pause: time.Since(stopped)}, nil
 	}
+
+	// Read the records again before falling back, because another coordinator may have taken over
+	// during the wait.
 	now, err := c.current(ctx)
 	switch {
 	case err == nil && (now.Generation != r.Generation || now.Promised != 0):
@@ -202,6 +205,7 @@ func (c *Coordinator) awaitServing(
 	case !now.Tentative && c.ready(ctx, r, verifyTimeout) == nil:
 		return Outcome{Plan: r.Plan}, nil // the first wait expired while this process was paused
 	}
+
 	previous := r.Plan.System.other()
 	c.warn(fmt.Sprintf("returning to %s, because %v", previous, cause))
 	now.Tentative = true

@@ -72,6 +72,7 @@ func readSnapshot(r io.Reader, zxid tiers.Zxid) (_ *Tree, latest tiers.Zxid, err
 	in := bufio.NewReaderSize(io.TeeReader(r, end), smallField)
 	d := &decoder{r: io.TeeReader(in, sum)}
 	t := newTree(zxid)
+
 	if magic := d.fill(make([]byte, 16)); d.err == nil && string(magic[:8]) != snapshotMagic {
 		return nil, 0, corruptf("not a snapshot")
 	}
@@ -83,6 +84,8 @@ func readSnapshot(r io.Reader, zxid tiers.Zxid) (_ *Tree, latest tiers.Zxid, err
 	if errors.Is(d.err, io.ErrUnexpectedEOF) && bytes.HasSuffix(end.b, []byte(terminator)) {
 		return nil, 0, corruptf("a field extends beyond the end of the snapshot")
 	}
+
+	// Take the checksum before reading the seal, which d adds to it.
 	want := int64(sum.Sum32())
 	got, last := d.int64(), d.string()
 	switch {
@@ -95,6 +98,7 @@ func readSnapshot(r io.Reader, zxid tiers.Zxid) (_ *Tree, latest tiers.Zxid, err
 	case t.nodes["/"] == nil:
 		return nil, 0, corruptf("the root znode is missing")
 	}
+
 	trailers, err := io.ReadAll(io.LimitReader(in, smallField))
 	if err != nil && !errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil, 0, corruptf("%v", err)
@@ -108,6 +112,7 @@ func readSnapshot(r io.Reader, zxid tiers.Zxid) (_ *Tree, latest tiers.Zxid, err
 	if binary.BigEndian.Uint64(trailers[n-sealSize:]) != uint64(sum.Sum32()) {
 		return nil, 0, corruptf("wrong checksum in the trailer")
 	}
+
 	d = &decoder{r: bytes.NewReader(trailers)}
 	at := d.zxid()
 	if n >= digestTrailer && at == zxid && zxid != 0 && latest <= zxid && d.int32() == digestVersion {

@@ -67,6 +67,8 @@ func WriteSnapshot(w io.Writer, x *migration.Export) error {
 	for _, id := range slices.Sorted(maps.Keys(x.Sessions)) {
 		b = appendInt32(appendInt64(b, id), int32(x.Sessions[id].Milliseconds()))
 	}
+
+	// The table of ACLs precedes the znodes in the file, so it needs a pass of its own.
 	keys := make(map[string]int64)
 	var table, acl []byte
 	for _, z := range x.All() {
@@ -77,6 +79,7 @@ func WriteSnapshot(w io.Writer, x *migration.Export) error {
 		}
 	}
 	b = append(appendInt32(b, int32(len(keys))), table...)
+
 	for path, z := range x.Znodes {
 		owner := z.Owner
 		switch {
@@ -101,6 +104,8 @@ func WriteSnapshot(w io.Writer, x *migration.Export) error {
 	if _, err := out.WriteString(terminator); err != nil {
 		return err
 	}
+
+	// The checksum covers only the bytes that have left the buffer.
 	if err := out.Flush(); err != nil {
 		return err
 	}
