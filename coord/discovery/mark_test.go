@@ -219,3 +219,18 @@ func TestAbandonedInstanceRemainsUntilSessionEnds(t *testing.T) {
 		unregister(t, r)
 	})
 }
+
+func TestMarkDrainsSpringInstanceWithNullMetadata(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		c.create(0, "a", `{"name":"api","id":"a","address":"10.0.0.5","port":80,"payload":{
+			"@class":"org.springframework.cloud.zookeeper.discovery.ZookeeperInstance",
+			"metadata":null}}`, tiers.Persistent)
+		ops := c.member()
+		requireNoError(t, discovery.Mark(t.Context(), ops, service, "a", discovery.Draining, "", ""))
+		i, err := discovery.Get(t.Context(), ops, service, "a")
+		requireNoError(t, err)
+		if i.State != discovery.Draining {
+			t.Errorf("state = %v, want draining", i.State)
+		}
+	})
+}

@@ -161,10 +161,10 @@ type fields map[string]json.RawMessage
 func (f fields) set(name string, value any) { f[name], _ = json.Marshal(value) }
 
 // object decodes a field that holds a JSON object. It returns an empty object if the field is
-// missing.
+// missing or null.
 func (f fields) object(name string) (fields, error) {
 	o := make(fields)
-	if f[name] == nil {
+	if f[name] == nil || string(f[name]) == "null" { // decoding null would set o to nil
 		return o, nil
 	}
 	return o, json.Unmarshal(f[name], &o)
