@@ -54,7 +54,7 @@ func (r *Registration) probeTimeout() time.Duration {
 	return r.check.timeout(minProbeTimeout)
 }
 
-// awaitHeartbeats applies each heartbeat, and fails the check if none arrives within the TTL. It
+// awaitHeartbeats applies each heartbeat, and counts each TTL without one as a failure. It
 // runs until ctx is done.
 func (r *Registration) awaitHeartbeats(ctx context.Context) {
 	silent := time.NewTimer(r.check.TTL)
@@ -63,12 +63,12 @@ func (r *Registration) awaitHeartbeats(ctx context.Context) {
 		select {
 		case err := <-r.beats:
 			r.applyCheckResult(err)
-			silent.Reset(r.check.TTL)
 		case <-silent.C:
 			r.applyCheckResult(fmt.Errorf("check: the application has sent no heartbeat for %v", r.check.TTL))
 		case <-ctx.Done():
 			return
 		}
+		silent.Reset(r.check.TTL)
 	}
 }
 

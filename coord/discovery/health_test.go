@@ -286,3 +286,20 @@ func TestDefaultProbeTimeoutIsLongerWhileHealthy(t *testing.T) {
 		})
 	}
 }
+
+func TestEachTTLWithoutHeartbeatCountsAsFailure(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member()
+		defer m.Leave()
+		w := c.watch(t)
+		defer w.Close()
+		r := m.register(t, discovery.Instance{Addr: "a:1",
+			Check: discovery.Check{TTL: time.Second, Failures: 3}})
+		defer unregister(t, r)
+
+		advance(2500 * time.Millisecond)
+		wantInstances(t, w, "a:1")
+		advance(time.Second)
+		wantInstances(t, w, "")
+	})
+}
