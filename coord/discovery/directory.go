@@ -155,6 +155,7 @@ func (d *Directory) take(name, path string) (*followed, error) {
 	d.all[name], ctx = f, f.failures.Attach(ctx)
 	d.work.Go(func() {
 		defer close(f.opened)
+		defer cancel()
 		f.watcher, f.err = Follow(ctx, d.node, path, d.opts...)
 		if f.err == nil {
 			return

@@ -1,6 +1,7 @@
 package discovery_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -41,6 +42,32 @@ func TestDirectoryFollowsACLChanges(t *testing.T) {
 			if _, _, err := d.Use(t.Context(), "api"); !errors.Is(err, step.want) {
 				t.Errorf("after %+v: Use() = %v, want %v", step, err, step.want)
 			}
+		}
+	})
+}
+
+// denyingTier refuses all reads, and records the context of the latest.
+type denyingTier struct {
+	tiers.Tier
+	readCtx context.Context
+}
+
+func (d *denyingTier) Read(ctx context.Context, _ tiers.Query) (tiers.View, error) {
+	d.readCtx = ctx
+	return tiers.View{}, tiers.ErrNoAuth
+}
+
+// A context that is not canceled stays in memory for as long as the Directory.
+func TestDirectoryReleasesContextOfDeniedRead(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		tier := &denyingTier{Tier: c.Sessions.Tier()}
+		d := discovery.NewDirectory(tierReader{tier}, "/services", 1)
+		defer d.Close()
+		if _, _, err := d.Use(t.Context(), "api"); !errors.Is(err, tiers.ErrNoAuth) {
+			t.Fatalf("Use() = %v, want ErrNoAuth", err)
+		}
+		if tier.readCtx.Err() == nil {
+			t.Error("the read's context is still active after Use has failed, want it canceled")
 		}
 	})
 }
