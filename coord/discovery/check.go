@@ -192,6 +192,14 @@ func get(ctx context.Context, url string, config *tls.Config, header http.Header
 	if host := header.Get("Host"); host != "" {
 		request.Host = host // net/http ignores Host in Request.Header
 	}
+	if user := request.URL.User; user != nil {
+		// Unlike http.Client, a Transport ignores these credentials. Errors must omit the password,
+		// because they are published in Instance.Why.
+		password, _ := user.Password()
+		request.SetBasicAuth(user.Username(), password)
+		url = request.URL.Redacted()
+	}
+
 	// Use a new connection for each probe, which verifies that the instance accepts connections and
 	// leaves nothing open between probes. Do not use a proxy, which could respond in place of the
 	// instance.

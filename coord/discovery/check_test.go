@@ -56,3 +56,28 @@ func TestChecksSendServerNameAndHeaders(t *testing.T) {
 		t.Errorf("plain HTTP: got %v", err)
 	}
 }
+
+// A check's error is published in the instance's znode.
+func TestHTTPCheckOmitsPasswordFromErrors(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	check := discovery.HTTP("http://probe:secret@"+server.Listener.Addr().String(), time.Minute)
+	if err := check.Probe(t.Context()); err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("Probe() = %v, want an error without the password", err)
+	}
+}
+
+func TestHTTPCheckSendsCredentialsOfURL(t *testing.T) {
+	t.Parallel()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user, password, _ := r.BasicAuth(); user != "probe" || password != "secret" {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer server.Close()
+	check := discovery.HTTP("http://probe:secret@"+server.Listener.Addr().String(), time.Minute)
+	if err := check.Probe(t.Context()); err != nil {
+		t.Errorf("Probe() = %v, want nil", err)
+	}
+}
