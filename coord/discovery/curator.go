@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"bytes"
 	"encoding/json"
 	"strconv"
 	"time"
@@ -126,7 +127,9 @@ func (c *curator) applyTo(i *Instance) {
 		i.Since = sanitizeTime(time.UnixMilli(c.RegisteredAt))
 	}
 	var payload map[string]any
-	if json.Unmarshal(c.Payload, &payload) == nil {
+	decoder := json.NewDecoder(bytes.NewReader(c.Payload))
+	decoder.UseNumber() // a float64 cannot hold every Java long
+	if decoder.Decode(&payload) == nil {
 		if payload["@class"] == springClass {
 			i.Form = FormSpring
 			payload, _ = payload["metadata"].(map[string]any)
@@ -137,8 +140,12 @@ func (c *curator) applyTo(i *Instance) {
 				if name != "@class" {
 					i.setMeta(name, v)
 				}
-			case float64:
-				i.setMeta(name, strconv.FormatFloat(v, 'f', -1, 64))
+			case json.Number:
+				if _, err := v.Int64(); err == nil {
+					i.setMeta(name, v.String())
+				} else if f, err := v.Float64(); err == nil {
+					i.setMeta(name, strconv.FormatFloat(f, 'f', -1, 64))
+				}
 			case bool:
 				i.setMeta(name, strconv.FormatBool(v))
 			}

@@ -201,3 +201,13 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestCuratorPayloadKeepsAllDigitsOfLong(t *testing.T) {
+	t.Parallel()
+	i, _ := decode("a", []byte(`{"address":"10.0.0.5","port":80,
+		"payload":{"node":1541815603606036481,"weight":2.0,"limit":1E3}}`))
+	want := map[string]string{"node": "1541815603606036481", "weight": "2", "limit": "1000"}
+	if !maps.Equal(i.Meta, want) {
+		t.Errorf("Meta = %v, want %v", i.Meta, want)
+	}
+}
