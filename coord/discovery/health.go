@@ -146,7 +146,10 @@ func (r *Registration) setCheckedState(state State, err error) {
 	was, found := r.is, r.found
 	r.found = state
 	r.mu.Unlock()
-	if state == found || was.State == Draining {
+
+	// The application may have set a ready state since the check began to fail, to end its drain.
+	overridden := was.State.TakesCalls() && !state.TakesCalls()
+	if state == found && !overridden || was.State == Draining {
 		return
 	}
 	next := was.clone()

@@ -303,3 +303,26 @@ func TestEachTTLWithoutHeartbeatCountsAsFailure(t *testing.T) {
 		wantInstances(t, w, "")
 	})
 }
+
+func TestFailingCheckAppliesAfterApplicationEndsDrain(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member()
+		defer m.Leave()
+		w := c.watch(t)
+		defer w.Close()
+		var p fakeProbe
+		p.setResult(nil)
+		r := m.register(t, discovery.Instance{Addr: "a:1",
+			Check: discovery.Check{Probe: p.Probe, Every: time.Second, Mark: true}})
+		defer unregister(t, r)
+
+		p.setResult(errUnhealthy)
+		for _, state := range []discovery.State{discovery.Draining, discovery.Passing} {
+			requireNoError(t, r.Update(t.Context(), func(i *discovery.Instance) { i.State = state }))
+			advance(2 * time.Second)
+		}
+		if got, want := describeState(w, "a:1"), `critical by "its check": unhealthy`; got != want {
+			t.Errorf("state = %s, want %s", got, want)
+		}
+	})
+}
