@@ -57,6 +57,8 @@ type registration struct {
 	saved  *request // the request in the store; nil if there is none
 	until  time.Time
 	timer  *time.Timer // calls expire at until
+
+	unconfirmed bool // reg has accepted latest, but may not have written it yet
 }
 
 func newRegistrar(node Node, dir string, storage Storage) *registrar {
@@ -220,17 +222,20 @@ func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code i
 		return http.StatusCreated, g.register(ctx, at, x, q)
 	}
 	code = http.StatusNoContent
-	if !q.same(x.latest) {
+	if x.unconfirmed || !q.same(x.latest) {
 		code = http.StatusOK
-		if err := x.reg.Update(ctx, func(i *discovery.Instance) {
+		err := x.reg.Update(ctx, func(i *discovery.Instance) {
 			q.applyTo(i)
 			if q.State != x.latest.State || q.Why != x.latest.Why {
 				q.applyStateTo(i)
 			}
-		}); err != nil {
+		})
+		// After a timeout, the update is still written, so the next request is compared with it.
+		x.latest = q
+		x.unconfirmed = err != nil
+		if err != nil {
 			return 0, err
 		}
-		x.latest = q
 	}
 	if err := x.reg.Err(); err != nil {
 		return 0, fmt.Errorf("the TTL of %s was renewed, but the instance is currently not registered in the cluster: %w", at.id, err)
@@ -292,7 +297,7 @@ func (x *registration) end() {
 	if x.reg != nil {
 		x.reg.Abandon()
 	}
-	x.reg, x.latest = nil, nil
+	x.reg, x.latest, x.unconfirmed = nil, nil, false
 }
 
 // expire removes an instance whose TTL has passed. The instance disappears without being drained
