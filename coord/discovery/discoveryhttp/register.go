@@ -322,8 +322,11 @@ func (g *registrar) expire(at instanceKey, x *registration) {
 // remove deletes the znode of an abandoned registration, retrying until the cluster is reachable.
 func (g *registrar) remove(at instanceKey) {
 	path := g.pathOf(at)
+	retryable := func(err error) bool { // each attempt has its own deadline
+		return retry.Transient(err) || errors.Is(err, context.DeadlineExceeded)
+	}
 	// Ignore the error: the deletion fails only if the process is stopping or a retry cannot help.
-	_ = retry.Do(g.running, retry.Transient, func() error { return g.removeOnce(path) })
+	_ = retry.Do(g.running, retryable, func() error { return g.removeOnce(path) })
 }
 
 func (g *registrar) removeOnce(path string) error {

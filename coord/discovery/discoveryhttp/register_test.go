@@ -1,11 +1,14 @@
 package discoveryhttp_test
 
 import (
+	"context"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // An update that has timed out is still written once the cluster responds.
@@ -26,5 +29,48 @@ func TestPutOverridesUpdateThatTimedOut(t *testing.T) {
 		f.wantResponse(http.StatusOK, "", http.MethodPut, instance, "")
 		f.wantResponse(http.StatusOK, `"state":"passing"`, http.MethodGet, instance, "")
 		f.wantResponse(http.StatusNoContent, "", http.MethodPut, instance, "")
+	})
+}
+
+// stallingNode does not respond to the reads that begin while stalled is set.
+type stallingNode struct {
+	discoveryhttp.Node
+	stalled atomic.Bool
+}
+
+func (n *stallingNode) Tier() tiers.Tier { return stallingTier{n.Node.Tier(), &n.stalled} }
+
+type stallingTier struct {
+	tiers.Tier
+	stalled *atomic.Bool
+}
+
+func (s stallingTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if s.stalled.Load() {
+		<-ctx.Done()
+		return tiers.View{}, ctx.Err()
+	}
+	return s.Tier.Read(ctx, q)
+}
+
+func TestExpiredInstanceIsRemovedAfterReadTimeout(t *testing.T) {
+	const instance = "/v1/services/api/a:1"
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
+		defer stop()
+		f.Close()
+		node := &stallingNode{Node: f}
+		var err error
+		if f.Handler, err = discoveryhttp.New(discoveryhttp.Config{Node: node}); err != nil {
+			t.Fatal(err)
+		}
+		f.wantResponse(http.StatusCreated, "", http.MethodPut, instance, `{"ttl": "2s"}`)
+
+		advance(time.Second)
+		node.stalled.Store(true)
+		advance(7 * time.Second)
+		node.stalled.Store(false)
+		advance(time.Minute)
+		f.wantResponse(http.StatusNotFound, "", http.MethodGet, instance, "")
 	})
 }
