@@ -123,9 +123,12 @@ func (g *registrar) acquire(ctx context.Context, at instanceKey) (*registration,
 			return nil, refuse(http.StatusServiceUnavailable,
 				fmt.Sprintf("this server has reached its limit of %d HTTP registrations: use another member, or run an agent on each host", maxRegistrations))
 		}
-		if x == nil {
+		if x == nil { // lock it even if ctx is done, because only release removes it again
 			x = &registration{turn: make(chan struct{}, 1)}
+			x.turn <- struct{}{}
 			g.all[at] = x
+			g.mu.Unlock()
+			return x, nil
 		}
 		g.mu.Unlock()
 		select {
