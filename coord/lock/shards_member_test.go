@@ -97,3 +97,15 @@ func TestUnhealthyMemberHasNoShardsUntilItRecovers(t *testing.T) {
 		}
 	})
 }
+
+func TestMemberHealthCheckTimeoutCountsAsOneFailure(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m, l := c.member(nil), newOwnershipLog()
+		defer m.Leave()
+		defer l.join(t, m, "a", 1, 1, forever, lock.Healthy(hangOnce(), time.Second, 2))()
+		<-time.After(10 * time.Second)
+		if n := l.granted(); n != 1 {
+			t.Errorf("the shard was granted %d times, want once", n)
+		}
+	})
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -336,5 +337,30 @@ func TestTruncatedTimelineKeepsFirstAndLastEvents(t *testing.T) {
 			t.Errorf("the timeline has %d events, want at most 40", len(lost.Timeline))
 		}
 		expectTimeline(t, lost, "acquired", "in jeopardy", "safe again", "lost:")
+	})
+}
+
+// hangOnce returns a health check whose first call returns shortly after its timeout.
+func hangOnce() func(context.Context) error {
+	var hung atomic.Bool
+	return func(ctx context.Context) error {
+		if !hung.Swap(true) {
+			<-ctx.Done()
+			<-time.After(time.Millisecond)
+		}
+		return ctx.Err()
+	}
+}
+
+func TestHealthCheckTimeoutCountsAsOneFailure(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		m := c.member(nil)
+		defer m.Leave()
+		held, err := lock.New(m, path, lock.Healthy(hangOnce(), time.Second, 2)).Acquire(t.Context())
+		noError(t, err)
+		<-time.After(10 * time.Second)
+		if err := held.Release(t.Context()); err != nil {
+			t.Errorf("Release() after one timeout = %v, want nil", err)
+		}
 	})
 }

@@ -130,11 +130,12 @@ func (c *claim) runHealthChecks(context.Context) {
 var errCheckTimeout = errors.New("health check timed out")
 
 // check runs the health check once. If an earlier check is still running, it waits for that one
-// instead.
+// instead. That check's timeout has already counted as a failure, so its error starts a new check.
 func (c *claim) check(pending *chan error) error {
 	ctx, cancel := context.WithTimeout(c.ctx, c.policy.every)
 	defer cancel()
-	if *pending == nil {
+	overdue := *pending != nil
+	if !overdue {
 		answer := make(chan error, 1)
 		c.session.Go(func(context.Context) { answer <- c.policy.check(ctx) })
 		*pending = answer
@@ -142,6 +143,9 @@ func (c *claim) check(pending *chan error) error {
 	select {
 	case err := <-*pending:
 		*pending = nil
+		if overdue && err != nil && c.ctx.Err() == nil {
+			return c.check(pending)
+		}
 		return err
 	case <-ctx.Done():
 		return fmt.Errorf("%w: %v", errCheckTimeout, c.policy.every)

@@ -41,20 +41,7 @@ func (h Health) monitor(ctx context.Context, report func(error)) {
 				return
 			}
 		}
-		attempt, cancel := context.WithTimeout(ctx, h.Interval)
-		if running == nil {
-			result := make(chan error, 1)
-			calls.Go(func() { result <- h.Check(attempt) })
-			running = result
-		}
-		var err error
-		select {
-		case err = <-running:
-			running = nil
-		case <-attempt.Done():
-			err = fmt.Errorf("health check timed out after %v", h.Interval)
-		}
-		cancel()
+		err := h.checkOnce(ctx, &calls, &running)
 		streak++
 		if healthy == (err == nil) {
 			streak = 0
@@ -63,5 +50,29 @@ func (h Health) monitor(ctx context.Context, report func(error)) {
 			healthy, streak, unproven = err == nil, 0, unproven && err != nil
 			report(err)
 		}
+	}
+}
+
+// checkOnce calls the check. If an earlier call is still running, it waits for that one instead.
+// That call's timeout has already counted as a failure, so its error starts a new call.
+func (h Health) checkOnce(ctx context.Context, calls *sync.WaitGroup, running *chan error) error {
+	attempt, cancel := context.WithTimeout(ctx, h.Interval)
+	defer cancel()
+	overdue := *running != nil
+	if !overdue {
+		result := make(chan error, 1)
+		calls.Go(func() { result <- h.Check(attempt) })
+		*running = result
+	}
+
+	select {
+	case err := <-*running:
+		*running = nil
+		if overdue && err != nil && ctx.Err() == nil {
+			return h.checkOnce(ctx, calls, running)
+		}
+		return err
+	case <-attempt.Done():
+		return fmt.Errorf("health check timed out after %v", h.Interval)
 	}
 }
