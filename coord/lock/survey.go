@@ -106,7 +106,10 @@ func (s *survey) classify(path string) {
 	}
 	for _, pattern := range []*regexp.Regexp{kazooPermit, curatorPermit} {
 		if m := pattern.FindStringSubmatch(name); m != nil {
-			c := s.znodesOf(strings.TrimSuffix(dir, curatorLeases))
+			if pattern == curatorPermit {
+				dir = strings.TrimSuffix(dir, curatorLeases)
+			}
+			c := s.znodesOf(dir)
 			c.permits[m[1]], c.kazoo = path, pattern == kazooPermit
 		}
 	}
@@ -133,7 +136,7 @@ func (s *survey) standing(ctx context.Context, dir string, c *lockZnodes) (x Sta
 		}
 	}
 	if top, is := strings.CutSuffix(dir, curatorTurn); is && s.at[top] != nil &&
-		len(s.at[top].permits) > 0 {
+		len(s.at[top].permits) > 0 && !s.at[top].kazoo {
 		return x, nil // this queue is reported as part of its semaphore
 	}
 	queue := c.queue

@@ -24,7 +24,7 @@ func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 	}
 	do(tiers.Op{Kind: tiers.OpOpenSession, Timeout: time.Minute})
 	for _, path := range []string{"/m", "/rw", "/s", "/s-__lock__", "/c", "/c/locks", "/c/leases",
-		"/barrier", "/locks", "/none"} {
+		"/barrier", "/locks", "/none", "/s/locks", "/t", "/t/leases", "/t/leases-__lock__"} {
 		do(tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: tiers.OpenACL})
 	}
 	all := []string{
@@ -35,6 +35,8 @@ func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 		"/c/leases/_c_" + id1 + "-lease-0000000000", "/c/locks/_c_" + id2 + "-lock-0000000001",
 		"/barrier/" + id1, "/barrier/" + id2,
 		"/locks/lock-0000000001",
+		// These paths only resemble those of Curator's semaphore.
+		"/s/locks/lock-0000000006", "/t/leases/" + id1,
 	}
 	for _, path := range all {
 		do(tiers.Op{Kind: tiers.OpCreate, Path: path, Mode: tiers.Ephemeral, ACL: tiers.OpenACL,
@@ -60,7 +62,8 @@ func TestSurveyListsHoldersAndWaiters(t *testing.T) {
 	for _, x := range found {
 		got = append(got, x.Path+" "+numbers(x.Holders)+" "+numbers(x.Waiting))
 	}
-	want := []string{"/c 00 01", "/locks 01 ", "/m 02 09", "/rw 01,02 03,04", "/s -1 05"}
+	want := []string{"/c 00 01", "/locks 01 ", "/m 02 09", "/rw 01,02 03,04", "/s -1 05",
+		"/s/locks 06 ", "/t/leases c8 "}
 	if !slices.Equal(got, want) {
 		t.Errorf("found %q, want %q", got, want)
 	}
