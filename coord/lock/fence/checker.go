@@ -97,8 +97,13 @@ func (c *Checker) Do(
 	if err := c.Check(ctx, resource, token); err != nil {
 		return err
 	}
-	for _, earlier := range c.runsBelow(resource, token) {
+
+	// Cancel all stale calls before waiting for any, because one may be waiting for another.
+	stale := c.runsBelow(resource, token)
+	for _, earlier := range stale {
 		earlier.cancel(&StaleTokenError{Resource: resource, Token: earlier.token, Highest: token})
+	}
+	for _, earlier := range stale {
 		select {
 		case <-earlier.done:
 		case <-ctx.Done():

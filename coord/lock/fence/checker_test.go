@@ -183,3 +183,26 @@ func ExampleChecker_Do() {
 	// <nil>
 	// users/00: stale fencing token 33: the highest token seen is 34
 }
+
+// One call of the previous holder can be waiting for another, for example at a mutex.
+func TestDoCancelsAllEarlierCallsBeforeWaiting(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		checker := fence.NewChecker(nil)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		secondCanceled := make(chan struct{})
+		for _, f := range []func(context.Context) error{
+			func(context.Context) error { <-secondCanceled; return nil },
+			func(ctx context.Context) error { <-ctx.Done(); close(secondCanceled); return nil },
+		} {
+			calls.Go(func() { checker.Do(ctx, "db", 1, f) })
+			synctest.Wait()
+		}
+
+		if err := checker.Do(ctx, "db", 2, func(context.Context) error { return nil }); err != nil {
+			t.Errorf("Do() with a higher token = %v, want nil", err)
+		}
+	})
+}
