@@ -1,6 +1,7 @@
 package large
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -239,7 +240,7 @@ func (p *put) probeWrite(ctx context.Context) error {
 			}
 		}
 		if !again || failed != nil {
-			return errors.Join(failed, err)
+			return cmp.Or(failed, err)
 		}
 	}
 }
@@ -333,7 +334,7 @@ func (p *put) commit(ctx context.Context) (tiers.Stat, error) {
 			return tiers.Stat{}, errCollected
 		}
 		if again, failed := p.adjustOp(ctx, err); !again || failed != nil {
-			return tiers.Stat{}, errors.Join(failed, err)
+			return tiers.Stat{}, cmp.Or(failed, err)
 		}
 	}
 }
