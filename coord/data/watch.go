@@ -76,7 +76,8 @@ type Event struct {
 // Within a group, parents are reported before their children, and deletions of children before
 // those of their parents. Other events follow the order of their znodes' last writes, except in the
 // cases above. A deletion can be reported as late as the last creation or deletion of a sibling,
-// or later if an ancestor was recreated.
+// or later if an ancestor was recreated. At a mark that is not consistent, the parent of a reported
+// znode can be missing.
 //
 // A slow consumer never blocks a writer. It always receives the latest state of every znode, but
 // may skip intermediate states, including znodes that were created and deleted in between. On
