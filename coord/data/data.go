@@ -138,8 +138,8 @@ func opError(what, path string, err error) error {
 
 // explainCause returns err with any known remedy, and without a wrapper that only repeats path.
 func explainCause(path string, err error) error {
-	var inner *tiers.OpError
-	if errors.As(err, &inner) && inner.Path == path {
+	//nolint:errorlint // unwrapping a nested error would drop the outer ones, such as the outcome
+	if inner, ok := err.(*tiers.OpError); ok && inner.Path == path {
 		err = inner.Err
 	}
 	if do := remedy(err); do != "" {

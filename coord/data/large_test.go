@@ -3,6 +3,7 @@ package data_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -39,6 +40,18 @@ func setPerms(t *testing.T, tree data.Tree, path string, perms tiers.Perm) {
 	if _, err := tiers.Do(t.Context(), tree.Tier(), tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// After the ACL change, Put writes the value, but cannot read it to encrypt it with a new key.
+func TestPutReportsUnknownOutcomeOfFailedKeyChange(t *testing.T) {
+	withLargeValue(t, func(t *testing.T, member, agent data.Tree, value []byte) {
+		mustPut(t, agent, "/a", nil)
+		revoke := sync.OnceFunc(func() { setPerms(t, member, "/a", tiers.PermWrite) })
+		ctx := data.WithProgress(t.Context(), func(_, _ int64) { revoke() })
+		if _, err := data.Put(ctx, agent, "/a", value); !errors.Is(err, tiers.ErrUnknownOutcome) {
+			t.Errorf("Put() = %v, want ErrUnknownOutcome", err)
+		}
+	})
 }
 
 func TestUpdateOfLargeValueFailsIfParentIsDenied(t *testing.T) {
