@@ -26,6 +26,9 @@ const (
 // the new request waits for their handlers to return. The handler responds with status 428 if the
 // token is missing, 400 if it is not a positive integer, 412 if it is stale, and 503 if the store
 // fails.
+//
+// Cancellation does not interrupt a read of the request's body. Set http.Server.ReadTimeout, or a
+// holder that is paused during an upload blocks the next one.
 func Middleware(c *Checker, resource func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method {
