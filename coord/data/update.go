@@ -53,6 +53,7 @@ func Update(
 			Hint: "route the path to the strong or readonly tier",
 		})
 	}
+
 	attempts := retry.Attempts{Backoff: conflictBackoff()}
 	defer func() { err = attempts.Explain(ctx, err) }()
 	for {
@@ -63,6 +64,7 @@ func Update(
 		if value, err = modify(value, exists); err != nil {
 			return tiers.Stat{}, &tiers.OpError{Op: what, Path: path, Err: err}
 		}
+
 		var stat tiers.Stat
 		if exists {
 			stat, err = replace(ctx, t.Tier(), path, value, &old)
@@ -72,6 +74,7 @@ func Update(
 		if err == nil {
 			return stat, nil
 		}
+
 		if !isConflict(err) {
 			return stat, opError(what, path, err)
 		}

@@ -126,6 +126,7 @@ func (c *curator) applyTo(i *Instance) {
 	if c.RegisteredAt > 0 {
 		i.Since = sanitizeTime(time.UnixMilli(c.RegisteredAt))
 	}
+
 	var payload map[string]any
 	decoder := json.NewDecoder(bytes.NewReader(c.Payload))
 	decoder.UseNumber() // a float64 cannot hold every Java long
@@ -151,6 +152,8 @@ func (c *curator) applyTo(i *Instance) {
 			}
 		}
 	}
+
+	// Spring's status is in the payload. Curator's own flag comes last, because it overrides that.
 	if i.Form == FormSpring {
 		state, known := springStates[i.Meta[metaStatus]]
 		if !known {

@@ -154,6 +154,8 @@ func (g *guard) protect(
 		}
 	}
 	slices.SortFunc(unreadySince, time.Time.Compare)
+
+	// Go backward in time, because a loss has at least the survivors of every later one.
 	survivors := make([]int, len(g.losses)+1)
 	survivors[len(g.losses)] = ready
 	for n, l := range slices.Backward(g.losses) {
@@ -164,6 +166,8 @@ func (g *guard) protect(
 			departed--
 		}
 	}
+
+	// Find the first window of losses that left too few survivors. Later losses are kept too.
 	var candidates []*loss
 	first, start := 0, -1 // indexes of candidates: the current window, and the first to retain
 	for n, l := range g.losses {

@@ -256,12 +256,14 @@ func compare(a, b *pool, f func(was, is *Instance)) {
 			kb++
 			continue
 		}
+
 		was, is := a.leaves[ka].all[na], b.leaves[kb].all[nb]
 		if was == is {
 			a.next(&ka, &na)
 			b.next(&kb, &nb)
 			continue
 		}
+
 		order := strings.Compare(was.ID, is.ID)
 		switch {
 		case order < 0:

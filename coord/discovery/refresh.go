@@ -36,6 +36,8 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 	generation := w.tier.Contract(w.dir).Generation
 	rebuilt := generation != w.generation
 	all = all || rebuilt
+
+	// Finish the reads that can fail before editing the builder, which cannot roll back.
 	var age time.Duration
 	if all {
 		names, age, err = w.list(ctx)
@@ -49,6 +51,7 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 		w.events.restore(all, names)
 		return false, err
 	}
+
 	w.builder.begin()
 	if all {
 		changed = w.loadSettings(ctx)
@@ -67,6 +70,9 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 			changed = true
 		}
 	}
+
+	// Query the losses before publishing, or callers would briefly use a deregistered instance as a
+	// last resort.
 	if rebuilt {
 		w.generation = generation
 		w.builder.guard.confirm(nil, now)

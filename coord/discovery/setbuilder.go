@@ -168,6 +168,8 @@ func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool
 		b.closed, changed = closed, true
 		b.showAll()
 	}
+
+	// The steps above change the counts of marked and usable instances.
 	lastResort := !b.settings.failClosed && b.marked > 0 && b.marked == b.usable
 	if lastResort != b.lastResort {
 		b.lastResort, changed = lastResort, true
@@ -180,6 +182,7 @@ func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool
 			delete(b.marks, id)
 		}
 	}
+
 	rule, why := Live, error(nil)
 	switch lost := len(b.retained); {
 	case partitioned != nil:

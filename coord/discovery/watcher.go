@@ -126,6 +126,7 @@ func (w *Watcher) run(ctx context.Context) {
 		}
 	}()
 	defer w.losses.timer.Stop()
+
 	poll := time.NewTimer(w.nextPoll())
 	defer poll.Stop()
 	var findings <-chan struct{}
@@ -135,6 +136,7 @@ func (w *Watcher) run(ctx context.Context) {
 		asking.Go(func() { w.confirmer.run(ctx) })
 		findings = w.confirmer.wake
 	}
+
 	var backoff retry.Backoff
 	for {
 		var changed bool
@@ -159,6 +161,7 @@ func (w *Watcher) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		if changed {
 			w.changed.Set()
 		}

@@ -177,12 +177,14 @@ func (s *Status) addInstance(state *sharding.State, standing *sharding.Standing)
 			s.Moves = append(s.Moves, move)
 		}
 	}
+
 	for shard, role := range standing.Inherited {
 		if !state.Loaded(shard, standing.ID) {
 			s.Moves = append(s.Moves, Move{Shard: shard, Role: string(role), To: in.Name,
 				Step: "preparing", Reason: "restart"})
 		}
 	}
+
 	for _, e := range standing.Errors {
 		callback := "Replica"
 		if e.Role == sharding.Primary {
@@ -190,6 +192,7 @@ func (s *Status) addInstance(state *sharding.State, standing *sharding.Standing)
 		}
 		s.Errors = append(s.Errors, CallbackError{e.Shard, in.Name, callback, e.Message})
 	}
+
 	draining := standing.Weight == 0 || state.Drained[in.Name]
 	switch {
 	case standing.Absent:

@@ -28,6 +28,7 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 			return m
 		}
 	}
+
 	switch {
 	case q.Opcode != dns.OpcodeQuery:
 		m.Rcode = dns.RcodeNotImplemented
@@ -43,6 +44,7 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 		m.Rcode = dns.RcodeRefused
 		return m
 	}
+
 	m.Authoritative = true
 	err := s.ready()
 	if s.open.Add(1) > maxOpen {
@@ -52,6 +54,7 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 		err = s.fill(m, labels, qtype)
 	}
 	s.open.Add(-1)
+
 	switch {
 	case errors.Is(err, catalog.ErrNoService):
 		m.Rcode = dns.RcodeNameError
@@ -65,6 +68,8 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 		explain(m, dns.ExtendedErrorCodeNotReady, "") // the cause may reveal internal details
 		return m
 	}
+
+	// Resolvers cache a negative response only if it has the SOA record (RFC 2308).
 	if m.empty() {
 		m.Ns = []dns.RR{s.soa()}
 	}

@@ -34,6 +34,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	names, port := q["service"], q.Get("port")
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
+
 	var err error
 	if len(names) == 0 {
 		if names, err = h.directory.Names(ctx); err != nil {
@@ -48,6 +49,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
+
 	found, errs := make([][]byte, len(names)), make([]error, len(names))
 	slots := make(chan struct{}, servicesAtOnce)
 	var work sync.WaitGroup
@@ -66,6 +68,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 		})
 	}
 	work.Wait()
+
 	hidden := 0
 	for _, err := range errs {
 		if errors.Is(err, tiers.ErrNoAuth) {
@@ -76,6 +79,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	w.Header().Set("Strata-Hidden", strconv.Itoa(hidden))
+
 	parts := [][]byte{[]byte("[")}
 	for _, elements := range found {
 		if len(elements) == 0 {

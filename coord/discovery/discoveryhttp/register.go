@@ -199,6 +199,7 @@ func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code i
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	defer context.AfterFunc(g.running, cancel)()
+
 	x, err := g.acquire(ctx, at)
 	if err != nil {
 		return 0, err
@@ -210,6 +211,8 @@ func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code i
 	if x.latest != nil && x.latest.Address != q.Address {
 		return 0, conflictError(at, x.latest.Address, x.latest.ttl)
 	}
+
+	// This runs before release, and also after an error, because the TTL may have been extended.
 	defer g.persist(at, x)
 	if x.latest == nil {
 		if err := g.register(ctx, at, x, q); err != nil {
@@ -224,6 +227,7 @@ func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code i
 		x.latest = q
 		return http.StatusCreated, g.register(ctx, at, x, q)
 	}
+
 	code = http.StatusNoContent
 	if x.unconfirmed || !q.same(x.latest) {
 		code = http.StatusOK
@@ -240,6 +244,7 @@ func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code i
 			return 0, err
 		}
 	}
+
 	if err := x.reg.Err(); err != nil {
 		return 0, fmt.Errorf("the TTL of %s was renewed, but the instance is currently not registered in the cluster: %w", at.id, err)
 	}

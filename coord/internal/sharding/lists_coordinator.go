@@ -84,6 +84,7 @@ func (c *listCoordinator) assignOnce(ctx context.Context) (next time.Time, err e
 		}
 		members, next = c.applyGracePeriod(members, decodeKept(stored))
 	}
+
 	shares := make([]share, len(members))
 	for i, m := range members {
 		shares[i] = m.share
@@ -112,6 +113,7 @@ func (c *listCoordinator) assignOnce(ctx context.Context) (next time.Time, err e
 			changed = true
 		}
 	}
+
 	if !changed {
 		return next, nil
 	}

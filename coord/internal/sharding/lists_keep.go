@@ -71,12 +71,15 @@ func (c *listCoordinator) applyGracePeriod(
 		}
 		newest[m.Name] = m
 	}
+
+	// A reservation does not cover the shards that a present member already has.
 	owned := make(map[int]bool)
 	for _, m := range members {
 		for _, shard := range m.share.has {
 			owned[shard] = true
 		}
 	}
+
 	now, missing := time.Now(), make(map[string]time.Time)
 	for _, t := range kept {
 		has := slices.DeleteFunc(slices.Clone(t.Shards),

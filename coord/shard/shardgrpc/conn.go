@@ -110,6 +110,7 @@ func (c *Conn) route(
 	if !sharded {
 		return status.Errorf(codes.InvalidArgument, "call %s has no shard key", method)
 	}
+
 	limit, release := sharding.LimitRequest(ctx)
 	defer release()
 	err := c.router.Do(limit, key, func(route shard.Route) error {
@@ -121,11 +122,14 @@ func (c *Conn) route(
 		if err != nil {
 			return err
 		}
+
 		md, _ := metadata.FromOutgoingContext(ctx)
 		md = md.Copy()
 		tokens := c.tokens.Prepare(sharding.Tokens{Route: md[TokenKey], Fencing: md[fencegrpc.Key]},
 			route.Shard, route.Token)
 		md[TokenKey], md[fencegrpc.Key] = tokens.Route, tokens.Fencing
+
+		// The attempt derives from ctx, because an open stream outlives limit.
 		sending, cancel := context.WithCancelCause(metadata.NewOutgoingContext(ctx, md))
 		a := &attempt{caller: ctx, route: route, tokens: tokens, conn: conn, cancel: cancel}
 		stop := c.router.Guard(limit, route, cancel)
@@ -135,6 +139,7 @@ func (c *Conn) route(
 		if !a.streaming {
 			cancel(errFinished)
 		}
+
 		err = a.explain(sending, err)
 		if executed || status.Code(err) != codes.Unavailable {
 			return err
