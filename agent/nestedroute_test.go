@@ -9,17 +9,23 @@ import (
 	"github.com/strata-coord/strata/tiers/remote"
 )
 
-// nestedRouteFeeder refuses the feed of /config, as a member does if a route begins below it.
+// nestedRouteFeeder refuses the feeds of / and /config, as a member does if a route begins below
+// them.
 type nestedRouteFeeder struct{ tiers.Feeder }
 
 func (f nestedRouteFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
-	if q.Path == "/config" {
+	if tiers.AtOrBelow("/config", q.Path) {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: tiers.ErrContract}
 	}
 	return f.Feeder.Feed(q)
 }
 
 func TestUncacheableMirrorPathLeavesItsSubtreesCacheable(t *testing.T) {
+	t.Run("route", func(t *testing.T) { testUncacheableMirrorPath(t, "/config") })
+	t.Run("root", func(t *testing.T) { testUncacheableMirrorPath(t, "/") })
+}
+
+func testUncacheableMirrorPath(t *testing.T, path string) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
 		c.do(create("/config", ""), create("/config/a", "cached"))
@@ -27,7 +33,7 @@ func TestUncacheableMirrorPathLeavesItsSubtreesCacheable(t *testing.T) {
 			h.Feeder = nestedRouteFeeder{h.Feeder}
 			h.Routes = func() []string { return []string{"/", "/config", "/config/nested"} }
 		})
-		a := c.open(Config{Mirror: []string{"/config"}})
+		a := c.open(Config{Mirror: []string{path}})
 		for range 3 {
 			<-time.After(time.Second)
 			getData(t, a, "/config/a", nil)

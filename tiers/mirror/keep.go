@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -83,9 +84,12 @@ func (m *Mirror) onDemandBytes() (taken int64) {
 	return taken
 }
 
-// containsRoute reports whether path cannot be cached because another route begins below it.
+// containsRoute reports whether path cannot be cached because another route begins below it. The
+// implicit route of tiers.OwnPath does not count, because members serve a feed that contains it.
 func (m *Mirror) containsRoute(path string) bool {
-	return m.spansRoutes != nil && m.spansRoutes(path) && !tiers.AtOrBelow(tiers.OwnPath, path)
+	return m.prefixes != nil && slices.ContainsFunc(m.prefixes(), func(prefix string) bool {
+		return prefix != path && prefix != tiers.OwnPath && tiers.AtOrBelow(prefix, path)
+	})
 }
 
 // begin starts caching the subtree at path. The caller must hold m.mu.

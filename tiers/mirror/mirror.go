@@ -82,8 +82,8 @@ type Mirror struct {
 
 	// The following hooks are set by a Tier before it caches the first subtree. They are nil
 	// without a Tier.
-	evicted     func(*Copy) // takes over the watches of an evicted subtree
-	spansRoutes func(path string) bool
+	evicted  func(*Copy)     // takes over the watches of an evicted subtree
+	prefixes func() []string // see Upstream.Prefixes
 	// watchedUpstream returns the paths of the watches at the member. It is guarded by mu.
 	watchedUpstream func() []string
 	// corrected receives the events that repair data from a diverged replica. It must not block.

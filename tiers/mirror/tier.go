@@ -135,7 +135,7 @@ func Over(up Upstream, o Options) *Tier {
 	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {
 		source.OnClusterChange(t.mirror.reset)
 	}
-	t.mirror.evicted, t.mirror.spansRoutes = t.handleEviction, t.spansRoutes
+	t.mirror.evicted, t.mirror.prefixes = t.handleEviction, up.Prefixes
 	t.mirror.connectivity = t.connectivity
 	t.mirror.notifying = func(w tiers.Watcher, z tiers.Zxid) { t.marks.observe(sessionOf(w), z) }
 	if s, ok := up.(interface{ WatchStream() watch.Stream }); ok {
