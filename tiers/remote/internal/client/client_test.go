@@ -452,3 +452,36 @@ func TestOversizeTxnKeepsConnection(t *testing.T) {
 		}
 	})
 }
+
+// burstValues values of burstValueSize exceed the limit of a link's send queue.
+const burstValues, burstValueSize = 300, 1 << 20
+
+// expectBurstKeepsConnection starts burstValues requests, and waits only for the first few.
+func expectBurstKeepsConnection(t *testing.T, c *Client, start func() *tiers.Pending) {
+	t.Helper()
+	var all []*tiers.Pending
+	for range burstValues {
+		all = append(all, start())
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	if _, err := all[2].Wait(ctx); err != nil {
+		t.Errorf("the third request of the burst failed: %v", err)
+	}
+	if n := c.Stats().Reconnects; n != 0 {
+		t.Errorf("the client reconnected %d times, want 0", n)
+	}
+}
+
+func TestBurstOfLargeWritesKeepsConnection(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{})
+		c := h.client()
+		h.net.SetDelay(100*time.Millisecond, 100*time.Millisecond)
+		op := create("/a", tiers.PersistentSequential)
+		op.Data = make([]byte, burstValueSize)
+		expectBurstKeepsConnection(t, c, func() *tiers.Pending {
+			return c.Submit(context.Background(), tiers.Txn{Ops: []tiers.Op{op}})
+		})
+	})
+}

@@ -201,6 +201,7 @@ func (cn *connector) dial(
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	l := protocol.NewLink(conn, protocol.ClientBuffer)
 	l.Addr = addr
+	l.Unlimited = true
 	begun := time.Now()
 	w, err := handshake(l, protocol.Hello{
 		Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly, Paced: true,

@@ -38,7 +38,10 @@ type Link struct {
 	Addr   string    // the dialed address; empty for an accepted connection
 	// Instance is the peer's Welcome.Instance. Only clients set it, during the handshake.
 	Instance uint64
-	in       *reader // owned by the reading goroutine
+	// Unlimited exempts the send queue from maxQueued. Only clients set it, during the handshake.
+	// They retain their requests anyway, and would queue them all again on the next connection.
+	Unlimited bool
+	in        *reader // owned by the reading goroutine
 	// Borrow lets Read return a body that is valid only until the next Read. It is owned by the
 	// reading goroutine.
 	Borrow  bool
@@ -140,7 +143,7 @@ func (l *Link) enqueue(m Message, when urgency) (writes bool) {
 	b := *queue
 	b.messages = append(b.messages, m)
 	b.size += m.Size + HeaderSize
-	slow := b.size > maxQueued
+	slow := b.size > maxQueued && !l.Unlimited
 	if when == writeNow {
 		writes = l.claimWriter()
 	} else if when == writeSoon && !l.writerActive && !l.flushPending {
