@@ -485,3 +485,19 @@ func TestBurstOfLargeWritesKeepsConnection(t *testing.T) {
 		})
 	})
 }
+
+func TestBurstOfReadsOfOneLargeValueKeepsConnection(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{})
+		c := h.client()
+		op := create("/a", tiers.Persistent)
+		op.Data = make([]byte, burstValueSize)
+		if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			t.Fatal(err)
+		}
+		h.net.SetDelay(100*time.Millisecond, 100*time.Millisecond)
+		expectBurstKeepsConnection(t, c, func() *tiers.Pending {
+			return c.Follow(context.Background(), tiers.Query{Path: "/a", Want: tiers.WantData}, nil)
+		})
+	})
+}

@@ -88,6 +88,9 @@ type Message struct {
 	Number uint64
 	Body   func() []any // called by the writer; nil if there are no records
 	Size   int          // estimated size in bytes, for the queue limit
+	// Shared is a value that Size includes, and that other messages may reference too. It counts
+	// toward the queue limit only once.
+	Shared []byte
 	// Record is an alternative to Body for frequent messages, which needs no allocations.
 	Record wire.Record
 	// Encoded holds records that are already encoded. They are written to the frame before the

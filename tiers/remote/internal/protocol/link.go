@@ -141,8 +141,7 @@ func (l *Link) enqueue(m Message, when urgency) (writes bool) {
 		*queue = batches.Get().(*batch)
 	}
 	b := *queue
-	b.messages = append(b.messages, m)
-	b.size += m.Size + HeaderSize
+	b.add(&m)
 	slow := b.size > maxQueued && !l.Unlimited
 	if when == writeNow {
 		writes = l.claimWriter()

@@ -59,3 +59,23 @@ func TestLinksDeliverMessagesInOrder(t *testing.T) {
 	}
 	links.Wait()
 }
+
+func TestSendQueueCountsSharedValueOnce(t *testing.T) {
+	const size = 1 << 20
+	values := make([]byte, size+maxQueued/size)
+	for name, tc := range map[string]struct {
+		stride int
+		want   error
+	}{"same value": {0, nil}, "different values": {1, errSlow}} {
+		conn, peer := net.Pipe()
+		l := NewLink(conn, ServerBuffer)
+		for i := range maxQueued / size {
+			l.SendWithNext(Message{Size: size, Shared: values[i*tc.stride:][:size]})
+		}
+		if err := l.Err(); err != tc.want {
+			t.Errorf("%s: Err() = %v, want %v", name, err, tc.want)
+		}
+		conn.Close()
+		peer.Close()
+	}
+}

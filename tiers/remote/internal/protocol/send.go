@@ -22,6 +22,8 @@ const (
 	unpacedWrite = 64 << 10
 	// maxSharedWrite limits the bytes that bypass the window in the write of an urgent message.
 	maxSharedWrite = 1 << 10
+	// minSharedValue is the size from which a Message.Shared is worth a map entry.
+	minSharedValue = 16 << 10
 	// busyInterval is the time between two writes below which the writer tries to batch messages.
 	busyInterval = 50 * time.Microsecond
 	// maxPooledOutput and maxPooledMessages are the capacities above which a batch is not reused.
@@ -32,12 +34,28 @@ const (
 // no buffers and a busy one allocates none.
 type batch struct {
 	messages []Message
-	size     int // estimated bytes
+	size     int            // estimated bytes that the messages retain
+	shared   map[*byte]bool // the large values of Message.Shared that size includes
 	out      []byte
 	codec    wire.Codec
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
+
+// add appends a copy of m.
+func (b *batch) add(m *Message) {
+	b.messages = append(b.messages, *m)
+	b.size += m.Size + HeaderSize
+	switch {
+	case len(m.Shared) < minSharedValue:
+	case b.shared[&m.Shared[0]]:
+		b.size -= len(m.Shared)
+	case b.shared == nil:
+		b.shared = map[*byte]bool{&m.Shared[0]: true}
+	default:
+		b.shared[&m.Shared[0]] = true
+	}
+}
 
 // release returns b to the pool.
 func (b *batch) release() {

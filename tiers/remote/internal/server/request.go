@@ -81,6 +81,7 @@ func (r *request) respond(receipt *tiers.Receipt) {
 		r.conn.link.Send(response)
 		return
 	}
+	response.Shared = receipt.View.Data
 	r.conn.link.Send(response)
 	r.conn.quota.release(r.size)
 }
