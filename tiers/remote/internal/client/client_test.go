@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -499,5 +500,29 @@ func TestBurstOfReadsOfOneLargeValueKeepsConnection(t *testing.T) {
 		expectBurstKeepsConnection(t, c, func() *tiers.Pending {
 			return c.Follow(context.Background(), tiers.Query{Path: "/a", Want: tiers.WantData}, nil)
 		})
+	})
+}
+
+func TestOversizeReadKeepsConnection(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 1, memtier.Options{})
+		h.kill(0)
+		h.maxTxn = 1 << 10
+		h.start(0)
+		c := h.client()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		q := tiers.Query{Path: "/" + strings.Repeat("a", 100<<10)}
+		_, read := c.Read(ctx, q)
+		_, follow := c.Follow(ctx, q, nil).Wait(ctx)
+		watch := c.AddWatch(q.Path, tiers.ScopePersistent, new(eventCounter))
+		for name, err := range map[string]error{"Read": read, "Follow": follow, "AddWatch": watch} {
+			if !errors.Is(err, tiers.ErrTooLarge) {
+				t.Errorf("%s = %.40v, want ErrTooLarge", name, err)
+			}
+		}
+		if n := c.Stats().Reconnects; n != 0 {
+			t.Errorf("the client reconnected %d times, want 0", n)
+		}
 	})
 }

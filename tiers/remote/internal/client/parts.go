@@ -7,7 +7,7 @@ import "github.com/strata-coord/strata/tiers"
 func (c *Client) ReadsParts() bool { return !c.noParts.Load() }
 
 // checkPartsSize returns a *tiers.TooLargeError if the parts of q exceed the request size that the
-// member accepts. The member would close the connection instead of responding.
+// member accepts. Members up to release 0.8.0 would close the connection instead of responding.
 func (c *Client) checkPartsSize(q *tiers.Query) error {
 	size := 0
 	for _, p := range q.Parts {

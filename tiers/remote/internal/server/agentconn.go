@@ -228,13 +228,15 @@ func (ac *agentConn) reject(call uint64, err error) error {
 	return nil
 }
 
-// rejectOversize handles a frame whose body was discarded. Only a transaction may be that large.
+// rejectOversize handles a frame whose body was discarded. A request whose size the application
+// determines gets an error, because the agent would resend it on every new connection.
 func (ac *agentConn) rejectOversize(f protocol.Frame) error {
-	if f.Kind != protocol.KindSubmit {
-		return fmt.Errorf("%w: invalid length %d", protocol.ErrFrame, f.Oversize)
+	switch f.Kind {
+	case protocol.KindSubmit, protocol.KindRead, protocol.KindFollow, protocol.KindAddWatch:
+		ac.respondError(f.Number, &tiers.TooLargeError{Size: f.Oversize, Limit: ac.link.MaxBody})
+		return nil
 	}
-	ac.respondError(f.Number, &tiers.TooLargeError{Size: f.Oversize, Limit: ac.link.MaxBody})
-	return nil
+	return fmt.Errorf("%w: invalid length %d", protocol.ErrFrame, f.Oversize)
 }
 
 // admit waits until the agent's quota has capacity for the request. It fails if the connection
