@@ -248,6 +248,11 @@ func (rc *recovery) settleOne(ctx context.Context, x *call) (bool, error) {
 			rc.progress()
 			break
 		}
+		if q.Password == nil && errors.Is(err, tiers.ErrBadPassword) {
+			// The client did not hold the session, so every member would refuse the lookup.
+			o.Fate = uint8(tiers.FateAmbiguous)
+			break
+		}
 		if !retry.Transient(err) {
 			return false, err
 		}

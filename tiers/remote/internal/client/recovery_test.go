@@ -218,3 +218,24 @@ func TestRejectedWriteIsNotResentAfterLaterWrite(t *testing.T) {
 		}
 	})
 }
+
+// An agent has no password for a session that has ended, so members refuse to look up its writes.
+func TestWriteOfEndedSessionDoesNotBlockFailover(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		h := newTestCluster(t, 2, memtier.Options{})
+		h.identity.Trusted, h.password = false, []byte("secret")
+		c := h.clientOf(h.addrs[:1])
+		h.net.SetDelay(time.Millisecond, time.Millisecond)
+		const ended = 4711
+		p := c.Submit(t.Context(),
+			tiers.Txn{Session: ended, Ops: []tiers.Op{create("/a", tiers.Ephemeral)}})
+		h.kill(0)
+
+		if _, err := c.Read(t.Context(), tiers.Query{Path: "/"}); err != nil {
+			t.Errorf("Read during the failover = %v, want nil", err)
+		}
+		if _, err := p.Wait(t.Context()); !errors.Is(err, tiers.ErrUnknownOutcome) {
+			t.Errorf("the write returned %v, want ErrUnknownOutcome", err)
+		}
+	})
+}
