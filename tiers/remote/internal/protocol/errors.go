@@ -3,6 +3,7 @@ package protocol
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
@@ -88,7 +89,7 @@ func EncodeError(err error) Failure {
 		return Failure{}
 	}
 	f := Failure{Text: err.Error()}
-	if op := (*tiers.OpError)(nil); errors.As(err, &op) {
+	if op := (*tiers.OpError)(nil); errors.As(err, &op) && op.Err != nil {
 		f.Op, f.Path, f.Text = op.Op, op.Path, op.Err.Error()
 	}
 	for i, e := range sentinels {
@@ -127,7 +128,7 @@ func EncodeError(err error) Failure {
 		f.Numbers = []int64{int64(limited.After)}
 	case errors.As(err, &unknown):
 		f.Detail, f.Write, f.Text = detailOutcome, EncodeWriteID(unknown.Write),
-			unknown.Cause.Error()
+			fmt.Sprint(unknown.Cause)
 	}
 	return f
 }

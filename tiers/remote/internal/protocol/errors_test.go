@@ -59,3 +59,13 @@ func TestWrappedSentinelKeepsItsMessage(t *testing.T) {
 		t.Errorf("got %v, want %v", got, sent)
 	}
 }
+
+// A custom tier may leave the cause of an error nil.
+func TestErrorWithoutCauseIsEncoded(t *testing.T) {
+	for _, err := range []error{&tiers.UnknownOutcomeError{}, &tiers.OpError{Op: "read"}} {
+		f := EncodeError(err)
+		if got := f.Decode(); got == nil || got.Error() != err.Error() {
+			t.Errorf("Decode() = %v, want %v", got, err)
+		}
+	}
+}
