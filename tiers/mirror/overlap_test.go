@@ -48,3 +48,25 @@ func TestNestedCachesDeliverEachEventOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestListingShowsOwnWriteToRootOfNestedSubtree(t *testing.T) {
+	onCachedRoutes(t, "/a", func(t *testing.T, _ *unevenUpstream, tier *Tier) {
+		withParent := create("/a/b/c")
+		withParent.AutoCreate.Levels = 1
+		for _, step := range []struct {
+			op   tiers.Op
+			want []string
+		}{
+			{remove("/a/b"), nil}, {create("/a/b"), []string{"b"}},
+			{remove("/a/b"), nil}, {withParent, []string{"b"}},
+		} {
+			applyOps(t, tier, step.op)
+			v, err := tier.Read(t.Context(), tiers.Query{Path: "/a", Want: tiers.WantChildren})
+			if err != nil || !slices.Equal(v.Children, step.want) {
+				t.Errorf("children of /a after %v %s = %q, %v; want %q",
+					step.op.Kind, step.op.Path, v.Children, err, step.want)
+			}
+			<-time.After(2 * time.Second)
+		}
+	})
+}

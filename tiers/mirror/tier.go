@@ -467,14 +467,27 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return p
 }
 
-// copiesOf returns the cached subtrees that contain the paths of ops.
+// copiesOf returns the cached subtrees that serve the znodes that ops may change. If an operation
+// creates or deletes the root of a nested subtree, the enclosing one serves that root's parent.
 func (t *Tier) copiesOf(ops []tiers.Op) (all []*Copy) {
 	for i := range ops {
-		if c := t.mirror.Find(ops[i].Path); c != nil && !slices.Contains(all, c) {
-			all = append(all, c)
+		for c := t.mirror.Find(ops[i].Path); c != nil; c = t.mirror.Find(tiers.ParentPath(c.path)) {
+			if !slices.Contains(all, c) {
+				all = append(all, c)
+			}
+			if !mayChangeParent(&ops[i], c.path) {
+				break
+			}
 		}
 	}
 	return all
+}
+
+// mayChangeParent reports whether op, whose path is at or below root, may change the children of
+// root's parent.
+func mayChangeParent(op *tiers.Op, root string) bool {
+	addsOrRemoves := op.Kind == tiers.OpCreate || op.Kind == tiers.OpDelete
+	return root != "/" && (addsOrRemoves && op.Path == root || op.AutoCreate.Levels > 0)
 }
 
 // afterEvents blocks reads from the given cached subtrees until they reflect a change. If the cache
