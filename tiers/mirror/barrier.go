@@ -72,6 +72,17 @@ func (c *Copy) addBarrier(f *barrier) {
 	}
 }
 
+// mergeBarriers replaces the barriers of a subtree that has not been loaded with one that covers
+// them all. Each forwarded request adds a barrier, and only an update removes any, so they would
+// accumulate while the source refuses the feed. No caller waits for such barriers.
+func (c *Copy) mergeBarriers() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.version == 0 && len(c.barriers) > 1 {
+		c.barriers = []*barrier{{at: positionAt(0, 0)}}
+	}
+}
+
 // isBlocked reports whether a barrier prevents reads. The caller must hold c.mu.
 func (c *Copy) isBlocked() bool {
 	return len(c.barriers) > 0 && c.m.connectivity() != watch.Offline

@@ -206,6 +206,9 @@ func (c *Copy) run() {
 		begun := time.Now()
 		err := c.follow(trying)
 		c.feedless.Store(errors.Is(err, tiers.ErrContract))
+		if c.feedless.Load() || errors.Is(err, tiers.ErrBadArguments) {
+			c.mergeBarriers()
+		}
 		c.activateDiskState()
 		trying()
 		switch {

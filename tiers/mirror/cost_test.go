@@ -326,3 +326,30 @@ func TestCacheLimitCountsACLsFromDisk(t *testing.T) {
 		}
 	}
 }
+
+// feedlessUpstream refuses all feeds, as a member does for a custom tier without them.
+type feedlessUpstream struct{ *flakyUpstream }
+
+func (feedlessUpstream) Feed(tiers.FeedQuery) (tiers.Feed, error) { return nil, tiers.ErrContract }
+
+func TestSubtreeThatNeverLoadsKeepsNoBarrierPerRead(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		up := newFlakyUpstream(t, "one")
+		up.do(t, create("/a"))
+		for path, source := range map[string]Upstream{"/a": feedlessUpstream{up}, "/..": up} {
+			tier := Over(source, Options{})
+			defer tier.Close()
+			for range costOps {
+				get(t, tier, path)
+			}
+			<-time.After(time.Minute)
+			for _, c := range tier.mirror.Copies() {
+				c.mu.RLock()
+				if n := len(c.barriers); n != 1 {
+					t.Errorf("%d reads of %s left %d barriers, want 1", costOps, path, n)
+				}
+				c.mu.RUnlock()
+			}
+		}
+	})
+}
