@@ -265,3 +265,29 @@ func TestDiskWritesAreSkippedWhenIdleAndThrottledWhenBusy(t *testing.T) {
 		}
 	})
 }
+
+// reroutedUpstream has gained a route below /a, so that /a can no longer be cached as a whole.
+type reroutedUpstream struct{ *flakyUpstream }
+
+func (reroutedUpstream) Prefixes() []string { return []string{"/a/route", "/"} }
+
+func TestUncacheableStoredSubtreeLeavesItsPartsCacheable(t *testing.T) {
+	dir := t.TempDir()
+	faketime.Test(t, func(t *testing.T) {
+		up := newFlakyUpstream(t, "one")
+		up.do(t, create("/a"), create("/a/x"), set("/a/x", "cached"))
+		tier, stop := startTier(t, up, dir, "web")
+		get(t, tier, "/a/x")
+		<-time.After(time.Second)
+		stop()
+
+		tier, stop = startTier(t, reroutedUpstream{up}, dir, "web")
+		defer stop()
+		get(t, tier, "/a/x")
+		<-time.After(time.Second)
+		up.disconnected.Store(true)
+		if got, _ := get(t, tier, "/a/x"); got != "cached" {
+			t.Errorf("read /a/x without a member = %q, want the cached value", got)
+		}
+	})
+}

@@ -74,7 +74,7 @@ func (t *Tier) use(path string) *Copy {
 	}
 	tops := t.candidateRoots(path)
 	if top, ok := t.stored(path); ok {
-		tops = []string{top}
+		tops = append([]string{top}, tops...) // it may have grown too large, or gained a route
 	}
 	for _, top := range tops {
 		if c := t.mirror.Use(top); c != nil {
