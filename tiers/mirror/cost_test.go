@@ -353,3 +353,18 @@ func TestSubtreeThatNeverLoadsKeepsNoBarrierPerRead(t *testing.T) {
 		}
 	})
 }
+
+// Hashing each ancestor of a deep path takes quadratic time. The test detects such a lookup with a
+// znode that bypasses Copy.maxPath.
+func TestMissingPathIsDatedWithoutLookingUpLongAncestors(t *testing.T) {
+	withCostRig(t, 0, func(r *costRig) {
+		const decoyZxid = 4711
+		c := r.cache
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.nodes["/a/b/c"] = &node{Change: tiers.Change{Stat: tiers.Stat{Pzxid: decoyZxid}}}
+		if c.lastChange("/a/b/c/d") == decoyZxid {
+			r.t.Error("lastChange looked up an ancestor that is longer than every cached path")
+		}
+	})
+}

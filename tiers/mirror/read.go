@@ -191,20 +191,30 @@ func (c *Copy) provesMissing(path string) bool {
 	if c.whole {
 		return true
 	}
+	ancestor := c.nearestAncestor(path)
+	if ancestor == nil {
+		return false
+	}
+	known := 0
+	if l := c.lists[ancestor.Path]; l != nil {
+		known = l.count
+	}
+	return known == int(ancestor.Stat.NumChildren)
+}
+
+// nearestAncestor returns the closest cached ancestor of a path in the subtree, or nil if there is
+// none. The caller must hold c.mu.
+func (c *Copy) nearestAncestor(path string) *node {
 	for path != c.path {
 		path = tiers.ParentPath(path)
 		if len(path) > c.maxPath {
 			continue // hashing every ancestor of a deep path would take quadratic time
 		}
-		if up := c.nodes[path]; up != nil {
-			known := 0
-			if l := c.lists[path]; l != nil {
-				known = l.count
-			}
-			return known == int(up.Stat.NumChildren)
+		if n := c.nodes[path]; n != nil {
+			return n
 		}
 	}
-	return false
+	return nil
 }
 
 // addWatch sets a watch in the cache. It returns false if the subtree has not been loaded or has

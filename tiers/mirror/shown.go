@@ -91,11 +91,8 @@ func (c *Copy) lastChange(path string) tiers.Zxid {
 		}
 		return max(newest(&n.Stat), c.undated)
 	}
-	for path != c.path {
-		path = tiers.ParentPath(path)
-		if ancestor := c.nodes[path]; ancestor != nil {
-			return max(ancestor.Stat.Czxid, ancestor.Stat.Pzxid)
-		}
+	if ancestor := c.nearestAncestor(path); ancestor != nil {
+		return max(ancestor.Stat.Czxid, ancestor.Stat.Pzxid)
 	}
 	return c.undated
 }
