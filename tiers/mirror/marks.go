@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
@@ -209,7 +210,7 @@ func (m *marks) change(id tiers.SessionID, f func(*mark)) mark {
 		if now := time.Now(); m.recent == nil || now.Sub(m.turned) > generation {
 			m.rotate(now)
 		}
-		if x, ok = m.older[id]; !ok {
+		if x = cmp.Or(m.recent[id], m.older[id]); x == nil { // rotate keeps busy marks in recent
 			x = &mark{zxid: tiers.Zxid(m.all.Load()), fresh: m.anyFresh}
 		}
 		m.recent[id] = x
