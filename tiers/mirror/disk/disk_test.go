@@ -265,3 +265,13 @@ func TestLoadSharesEqualACLs(t *testing.T) {
 		t.Error("Load() returned two copies of an ACL, want one")
 	}
 }
+
+func TestLoggerIsOptional(t *testing.T) {
+	dir := t.TempDir()
+	openDisk(t, dir, "web") // holds the lock, about which the next Open warns
+	d, err := Open(Config{Dir: dir, Who: func() string { return "web" }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	d.Close()
+}
