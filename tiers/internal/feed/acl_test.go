@@ -143,3 +143,26 @@ func TestACLsThatDifferInOneFieldHaveSeparateVisibility(t *testing.T) {
 		}
 	}
 }
+
+func TestBusyHiddenZnodeDoesNotSilenceFeed(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		_, ms, fs := newMembers(t, 0)
+		secret := tiers.Change{Path: "/a/x", ACL: bobOnly}
+		ms[0].commit(secret)
+		r := newFollower(t, fs[0], ann)
+
+		const ticks = 6
+		batches := 0
+		for end := time.Now().Add(ticks * tickInterval); time.Now().Before(end); {
+			ms[0].commit(secret)
+			ctx, cancel := context.WithTimeout(t.Context(), tickSuppression/2)
+			if _, err := r.feed.Next(ctx); err == nil {
+				batches++
+			}
+			cancel()
+		}
+		if batches < ticks-1 {
+			t.Errorf("the reader received %d batches in %d ticks, want one per tick", batches, ticks)
+		}
+	})
+}

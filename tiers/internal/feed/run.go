@@ -68,7 +68,9 @@ func (f *Feeder) tick() bool {
 		if s.image != nil && time.Since(s.image.created) > 2*imageAge {
 			s.image = nil
 		}
-		if s.built && s.readers > 0 && time.Since(s.publishedAt) > tickSuppression {
+		// A recent update replaces the empty one, unless ACLs may have hidden it from a reader.
+		due := time.Since(s.publishedAt) > tickSuppression || len(s.restricted) > 0
+		if s.built && s.readers > 0 && due {
 			s.publish(f.at, f.end)
 		}
 	}
