@@ -124,13 +124,21 @@ func (a *identityTier) watcher(w Watcher) Watcher {
 	return identified{w, a}
 }
 
+// identitiesOf returns this view's identities together with those that w already carries.
+func (a *identityTier) identitiesOf(w Watcher) []Identity {
+	if who, ok := w.(IdentifiedWatcher); ok {
+		return a.callers(who.Identities())
+	}
+	return a.ids
+}
+
 type identifiedSession struct {
 	SessionWatcher
 	as *identityTier
 }
 
 // Identities implements [IdentifiedWatcher].
-func (i identifiedSession) Identities() []Identity { return i.as.ids }
+func (i identifiedSession) Identities() []Identity { return i.as.identitiesOf(i.SessionWatcher) }
 
 // identified attaches the identities of an identityTier to a Watcher. Wrapping the same watcher
 // twice yields equal values, so HasWatch and Unwatch can find the watch again.
@@ -140,4 +148,4 @@ type identified struct {
 }
 
 // Identities implements [IdentifiedWatcher].
-func (i identified) Identities() []Identity { return i.as.ids }
+func (i identified) Identities() []Identity { return i.as.identitiesOf(i.Watcher) }
