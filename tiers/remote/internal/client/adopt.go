@@ -198,6 +198,6 @@ func (a *adoption) logMismatch(d *dialResult) {
 	if errors.Is(d.err, errWrongCluster) && d.welcome.Cluster != "" &&
 		time.Since(a.logged) >= mismatchLogInterval {
 		a.logged = time.Now()
-		a.c.log.Warn("ignoring a peer of another cluster; to switch clusters, restart this agent with an empty cache directory", "addr", d.addr, "err", d.err)
+		a.c.log.Warn("ignoring a peer of another cluster; this agent switches by itself once a rebuilt or recovered cluster has a quorum at a majority of its known addresses; to move it to any other cluster, restart it with an empty cache directory", "addr", d.addr, "err", d.err)
 	}
 }
