@@ -31,15 +31,17 @@ func (m *Mirror) readParts(
 		indexes[c] = append(indexes[c], i)
 	}
 	v.Zxid, v.Parts = math.MaxInt64, make([]tiers.PartResult, len(q.Parts))
+	spansSubtrees := len(indexes) > 1
 	var changed tiers.Zxid
 	for c, some := range indexes {
 		last, ok := c.answerParts(q, some, need, &v)
-		if !ok || !c.replicated && len(indexes) > 1 {
+		if !ok || !c.replicated && spansSubtrees {
 			return tiers.View{}, false
 		}
 		changed = max(changed, last)
 	}
-	if len(indexes) > 1 && changed > v.Zxid {
+	mixesStates := spansSubtrees && changed > v.Zxid
+	if mixesStates {
 		return tiers.View{}, false
 	}
 	return v, true
@@ -68,7 +70,9 @@ func (c *Copy) answerParts(
 		changed = max(changed, c.lastChange(readPath(one.Path)))
 		// The disk and the feeds of release 0.4.0 do not date a deleted root or a changed ACL.
 		n := c.nodes[readPath(one.Path)]
-		if c.undated == 0 && (c.nodes[c.path] == nil || n != nil && !isDated(&n.Stat, nil)) {
+		rootMissing := c.nodes[c.path] == nil
+		aclChanged := n != nil && !isDated(&n.Stat, nil)
+		if c.undated == 0 && (rootMissing || aclChanged) {
 			changed = max(changed, state.Zxid)
 		}
 	}
@@ -92,7 +96,8 @@ func (t *Tier) readPartsOffline(
 		served++
 		return part, err
 	})
-	if err != nil || served == 0 || all && served < len(q.Parts) {
+	tooFewCached := served == 0 || all && served < len(q.Parts)
+	if err != nil || tooFewCached {
 		return tiers.View{}, false, nil
 	}
 	v.Unchecked = true

@@ -93,8 +93,8 @@ func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
 	if need.Age > 0 && v.Staleness > need.Age {
 		return false
 	}
-	return c.hasReached(need.watch) &&
-		(c.replicated || c.hasReached(need.other) && c.hasReached(need.undated))
+	includesSeen := c.replicated || c.hasReached(need.other) && c.hasReached(need.undated)
+	return includesSeen && c.hasReached(need.watch)
 }
 
 // cacheable reports whether q reads one znode in a way that the cache can serve.
@@ -121,7 +121,8 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 	}
 	n := c.nodes[path]
 	if n == nil {
-		if !c.provesMissing(path) || strings.IndexByte(path, 0) >= 0 {
+		malformed := strings.IndexByte(path, 0) >= 0
+		if malformed || !c.provesMissing(path) {
 			return false, nil
 		}
 		if q.Want == tiers.WantStat && !c.checkWatch(q.Watch, path, nil, v) {
@@ -129,7 +130,8 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 		}
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}
-	if tiers.IsAnyone(q.Caller) && q.Want != tiers.WantStat && !n.readableBy(q.Caller) {
+	anonymousDenied := tiers.IsAnyone(q.Caller) && q.Want != tiers.WantStat && !n.readableBy(q.Caller)
+	if anonymousDenied {
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
 	}
 	if !c.m.cfg.Own && !n.readableBy(q.Caller) {
@@ -161,17 +163,17 @@ func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.Vie
 		return true
 	}
 	if w.Rearm {
-		if c.replicated && w.Since > v.Zxid {
+		behindClient := c.replicated && w.Since > v.Zxid
+		if behindClient {
 			return false
 		}
 		if n == nil && !w.ExpectMissing && !c.replicated {
 			return false // without a zxid, the znode may be newer than the cache instead of deleted
 		}
-		if (n == nil) != w.ExpectMissing || n != nil && !c.replicated {
-			return true
-		}
-		if n != nil && w.Since < lastChange(n, w.Scope) {
-			return true
+		existenceChanged := (n == nil) != w.ExpectMissing
+		mayHaveChanged := n != nil && (!c.replicated || w.Since < lastChange(n, w.Scope))
+		if existenceChanged || mayHaveChanged {
+			return true // the unset v.Armed reports the missed change
 		}
 	}
 	v.Armed = true
