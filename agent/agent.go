@@ -186,6 +186,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if err := ctxerr.Of(ctx); err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
 	}
+
 	a := &Agent{logs: logqueue.Open(cfg.Logger)}
 	cfg.Logger = a.logs.Logger
 	a.spans = logqueue.OpenTracer(&cfg.Tracer, cfg.Logger)
@@ -194,6 +195,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 			a.closeOutputs()
 		}
 	}()
+
 	if cfg.SessionTimeout == 0 {
 		cfg.SessionTimeout = defaultSessionTimeout
 	}
@@ -206,6 +208,8 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if err := cfg.checkListen(own); err != nil {
 		return nil, err
 	}
+
+	// Waiting is futile once every configured member has rejected the credentials.
 	waiting, abort := context.WithCancel(ctx)
 	defer abort()
 	d := &memberDialer{
@@ -224,6 +228,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("agent: %w", err)
 	}
+
 	a.cfg, a.certs, a.conn, a.names = cfg, own, conn, names
 	peernet.Prefetch(cfg.Network, cfg.Members...)
 	a.running, a.stop = context.WithCancel(context.Background())
@@ -240,6 +245,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 			return nil, errors.Join(err, a.disconnect())
 		}
 	}
+
 	err = conn.Await(waiting)
 	if refused := d.refused(); err != nil && refused != nil {
 		err = refused

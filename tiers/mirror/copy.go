@@ -200,6 +200,7 @@ var (
 func (c *Copy) run() {
 	defer c.release()
 	c.loadFromDisk()
+
 	trying := sync.OnceFunc(func() { close(c.tried) })
 	backoff := retry.Backoff{Jitter: c.m.cfg.Pause}
 	for c.ctx.Err() == nil {
@@ -211,6 +212,7 @@ func (c *Copy) run() {
 		}
 		c.activateDiskState()
 		trying()
+
 		switch {
 		case c.ctx.Err() != nil:
 			return
@@ -242,6 +244,7 @@ func (c *Copy) run() {
 		default:
 			c.m.log.Debug("the change feed that updates the agent's cache ended; reconnecting", "path", c.path, "err", err)
 		}
+
 		if time.Since(begun) > stableFeed {
 			backoff.Reset()
 		}
@@ -418,6 +421,8 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	if sum != b.Sum {
 		return false, errChecksum
 	}
+
+	// Only a new feed can come from a source that is behind the cache.
 	older := d.newFeed && c.version > 0 && c.isAhead(c.path, steps, b.Fresh)
 	if older && c.mustDefer(d) {
 		return false, nil
@@ -425,6 +430,8 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	if !b.Whole {
 		c.endFeeds()
 	}
+
+	// A nested subtree takes over from the enclosing one, so it must not be behind that either.
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
 	c.m.firing.Lock()
@@ -435,6 +442,7 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 			return false, nil
 		}
 	}
+
 	c.unsaved = c.unsaved || len(steps) > 0 || c.resumeToken == nil ||
 		d.newFeed && d.origin != c.origin || b.Whole != c.whole
 	c.resumeToken = b.At
@@ -444,6 +452,7 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	if d.newFeed || c.unsaved {
 		c.m.saver.notify()
 	}
+
 	c.mu.Lock()
 	clusterChanged := c.provenance == foreign
 	if older {
@@ -457,6 +466,7 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	if advanced && (d.requested || d.newFeed) {
 		c.m.lagging.Set() // the batch may predate the position that is needed
 	}
+
 	reached := c.progress
 	c.commitState(steps, last, b)
 	if !d.newFeed && len(steps) == 0 && precedes(b.Progress, reached) {
@@ -466,6 +476,8 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 		c.history.Commit(c.version)
 	}
 	c.whole = b.Whole
+
+	// The events precede the release of the barriers, whose callbacks deliver results.
 	if c.m.hub.Any() {
 		for _, e := range c.events(own, clusterChanged) {
 			shown := c.lastChange(e.Path)
@@ -477,6 +489,7 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 	callbacks := c.releaseBarriers(false)
 	c.mu.Unlock()
 	c.m.firing.Unlock()
+
 	for _, f := range callbacks {
 		f()
 	}

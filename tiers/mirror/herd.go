@@ -90,6 +90,7 @@ func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	if c == nil || t.stream == nil || q.Session == 0 || q.Fresh || ctx.Done() != nil {
 		return t.followMember(ctx, q, nil)
 	}
+
 	key := herdKey{q.Path, q.Want, q.Watch != nil}
 	hs.mu.Lock()
 	h := hs.active[key]
@@ -108,10 +109,12 @@ func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 		})
 		return p
 	}
+
 	if hs.parked[q.Session] != nil { // concurrent reads of one session
 		hs.mu.Unlock()
 		return t.followMember(ctx, q, nil)
 	}
+
 	defer hs.mu.Unlock()
 	r := &parkedRead{session: q.Session, result: new(tiers.Pending)}
 	r.result.SetPlace(tiers.Place{Order: r})

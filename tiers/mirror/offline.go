@@ -115,6 +115,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 		})
 		return
 	}
+
 	c, seen := t.up.Contract(q.Path), t.marks.of(q.Session)
 	cached := func() bool {
 		_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen), false)
@@ -126,6 +127,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) && cached() || t.disk == nil {
 		return
 	}
+
 	x := t.mirror.Find(q.Path)
 	if x == nil {
 		top, ok := t.stored(q.Path)
@@ -136,6 +138,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 			return
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, initialLoadTimeout)
 	defer cancel()
 	if !x.hasDiskState(ctx) {

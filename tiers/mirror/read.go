@@ -119,6 +119,7 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 	if q.Want == tiers.WantNothing {
 		return c.checkWatch(q.Watch, path, nil, v), nil
 	}
+
 	n := c.nodes[path]
 	if n == nil {
 		malformed := strings.IndexByte(path, 0) >= 0
@@ -130,6 +131,7 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 		}
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}
+
 	anonymousDenied := tiers.IsAnyone(q.Caller) && q.Want != tiers.WantStat && !n.readableBy(q.Caller)
 	if anonymousDenied {
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
@@ -137,6 +139,7 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 	if !c.m.cfg.Own && !n.readableBy(q.Caller) {
 		return false, nil // the member may know further identities of the caller
 	}
+
 	v.Stat = n.Stat
 	switch q.Want {
 	case tiers.WantData:

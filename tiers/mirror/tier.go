@@ -130,6 +130,7 @@ func Over(up Upstream, o Options) *Tier {
 		Disk: o.Disk, Home: func() disk.Cluster { return homeOf(up, o.Disk) }, Cut: t.noQuorumReachable,
 		Moved: t.marks.forget,
 	})
+
 	t.marks.raised = t.mirror.lagging
 	t.mirror.misses = make(chan positionMiss, 1)
 	if source, ok := up.(interface{ OnClusterChange(f func()) }); ok {
@@ -146,11 +147,14 @@ func Over(up Upstream, o Options) *Tier {
 		t.mirror.watchedUpstream, t.mirror.corrected = t.stream.Paths, t.stream.Correct
 		t.mirror.mu.Unlock()
 	}
+
 	pieceRoom := min(o.Room, localChunkBytes)
 	if o.Serves {
 		pieceRoom = o.Room
 	}
 	t.chunks.init(up, pieceRoom, t.mirror)
+
+	// Each subtree starts a goroutine that reads the hooks above without a lock.
 	for _, prefix := range o.Keep {
 		t.mirror.Keep(prefix)
 	}

@@ -259,6 +259,7 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 			also(m)
 		}
 	})
+
 	if now > f.at && f.moved != nil {
 		close(f.moved)
 		f.moved = nil
@@ -268,6 +269,8 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 	if !known {
 		f.endAll(errMissed)
 	}
+
+	// Publish only after applying all changes, so that no reader sees part of a commit.
 	for i := range f.found {
 		c := &f.found[i]
 		var is znodeSum
@@ -286,6 +289,7 @@ func (f *Feeder) advance(also func(Moment)) (readers int) {
 		s.publish(f.at, f.end)
 		readers += s.readers
 	}
+
 	clear(f.found)
 	clear(f.changed)
 	f.found, f.changed = f.found[:0], f.changed[:0]

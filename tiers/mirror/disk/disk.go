@@ -107,6 +107,7 @@ func Open(cfg Config) (*Disk, error) {
 		cfg: cfg, dir: dir, log: cfg.Logger, now: currentMoment, files: make(map[string]fileInfo),
 		lock: flock.New(filepath.Join(dir, lockFile), flock.SetPermissions(0o600)),
 	}
+
 	if err := os.MkdirAll(dir, 0o700); freespace.IsFull(err) {
 		d.log.Warn("the disk cache cannot be created until the disk has space", "dir", dir, "err", err)
 		d.uncreated.Store(true)
@@ -119,6 +120,7 @@ func Open(cfg Config) (*Disk, error) {
 	} else if err != nil {
 		d.log.Warn("using the disk cache read-only until it can be locked", "dir", dir, "err", err)
 	}
+
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("read the disk cache directory: %w", err), d.Close())
@@ -132,6 +134,8 @@ func Open(cfg Config) (*Disk, error) {
 			d.files[e.Name()] = fileInfo{info.Size(), info.ModTime().UnixNano()}
 		}
 	}
+
+	// readIndex falls back on the listed files, and readPin on the index.
 	d.readIndex()
 	who := cfg.Who()
 	switch {

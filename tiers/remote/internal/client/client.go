@@ -212,6 +212,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	defer l.Fail(errUnused)
 	stop := context.AfterFunc(c.ctx, func() { l.Fail(tiers.ErrClosed) })
 	defer stop()
+
 	c.topology.setMembers(w.Members, w.Cut) // before receive can apply an update
 	c.rpc.beginRecovery(l, w)
 	c.topology.setQuarantined(w.Quarantined)
@@ -224,6 +225,8 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	c.noParts.Store(!w.Parts)
 	c.noExtended.Store(!w.ExtendedOps)
 	c.routes.replace(decodeRoutes(w.Paths))
+
+	// The recovery sends requests, so it needs the reader and the monitor.
 	reading.Go(func() { l.Fail(c.receive(l)) })
 	reading.Go(func() { c.monitor(l) })
 	reading.Go(func() { c.feeds.syncClock(c, l) })
@@ -234,9 +237,11 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	if err != nil {
 		return fmt.Errorf("failover to member %s failed: %w", w.Member, err)
 	}
+
 	c.activate(l, w)
 	defer c.connected.Store(false)
 	c.sessions.retryUnresolved()
+
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	if c.connector.hasRelay(w) {

@@ -61,6 +61,7 @@ func (cn *connector) chooseCluster(
 	if coversMajority(claims[first.Cluster], seeds) {
 		return first, nil
 	}
+
 	var work sync.WaitGroup
 	defer work.Wait()
 	ctx, cancel := context.WithTimeout(c.ctx, surveyTimeout)
@@ -70,6 +71,7 @@ func (cn *connector) chooseCluster(
 	for _, a := range others {
 		work.Go(func() { results <- cn.probe(ctx, a, c.cfg.Dial) })
 	}
+
 	clusters := []*protocol.Welcome{first}
 	for range others {
 		d := <-results
@@ -85,6 +87,8 @@ func (cn *connector) chooseCluster(
 			return w, nil
 		}
 	}
+
+	// No cluster has a majority of the configured addresses.
 	score := func(w *protocol.Welcome) int { return countCommon(seeds, claims[w.Cluster]) }
 	slices.SortFunc(clusters, func(a, b *protocol.Welcome) int { return score(b) - score(a) })
 	if len(clusters) > 1 && score(clusters[0]) == score(clusters[1]) {

@@ -87,6 +87,7 @@ func (t *sessionTable) flush(describe bool) {
 	t.c.rpc.mu.Lock()
 	l := t.c.rpc.link
 	t.c.rpc.mu.Unlock()
+
 	t.mu.Lock()
 	var ids []int64
 	now := time.Now()
@@ -101,10 +102,12 @@ func (t *sessionTable) flush(describe bool) {
 	clear(t.touched)
 	t.batchStart = time.Time{}
 	t.mu.Unlock()
+
 	if l == nil || len(ids) == 0 {
 		t.retryUnconfirmed(ids)
 		return
 	}
+
 	x := &call{kind: protocol.KindTouch, record: ids, link: l}
 	if describe {
 		if updates := t.clientUpdates(ids); len(updates) > 0 {

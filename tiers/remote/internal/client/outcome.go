@@ -22,6 +22,7 @@ func (c *Client) OutcomeOf(
 	if !sent.IsZero() {
 		q.Sent = sent.UnixMilli()
 	}
+
 	type result struct {
 		protocol.Outcome
 		err error
@@ -34,6 +35,7 @@ func (c *Client) OutcomeOf(
 		}
 		ch <- r
 	}})
+
 	select {
 	case r := <-ch:
 		if r.err == nil {

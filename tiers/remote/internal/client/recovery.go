@@ -356,6 +356,8 @@ func (rc *recovery) rebuildResults(
 		if op.Kind == tiers.OpDelete || op.Kind.IsReadOnly() {
 			continue
 		}
+
+		// An outcome has no Stats, so derive them from a state that includes the write.
 		var got protocol.Response
 		q := &protocol.Query{Path: path, AtLeast: o.Zxid, Caller: w.record.Caller}
 		if _, err := c.rpc.roundTrip(ctx, l, protocol.KindRead, q, &got); err != nil {
@@ -365,6 +367,7 @@ func (rc *recovery) rebuildResults(
 		if op.Kind != tiers.OpSetData {
 			continue
 		}
+
 		created, known := w.autoCreated(i, o, &got.View.Stat)
 		if created {
 			rs[i].Path, rs[i].Stat.Version = path, 0

@@ -88,6 +88,7 @@ func EncodeError(err error) Failure {
 	if err == nil {
 		return Failure{}
 	}
+
 	f := Failure{Text: err.Error()}
 	if op := (*tiers.OpError)(nil); errors.As(err, &op) && op.Err != nil {
 		f.Op, f.Path, f.Text = op.Op, op.Path, op.Err.Error()
@@ -100,6 +101,7 @@ func EncodeError(err error) Failure {
 	if len(f.Is) == 1 && f.Text == sentinels[f.Is[0]].Error() {
 		f.Text = wireText(sentinels[f.Is[0]])
 	}
+
 	var (
 		contract *tiers.ContractError
 		stale    *tiers.StaleError

@@ -56,6 +56,7 @@ func (r *authorizer) callers(
 	if len(claims) > maxCallers {
 		return nil, nil, errCallers
 	}
+
 	own, tagScheme := len(r.agent.Identities), tiers.Tag("").Scheme
 	if own+len(claims) == 0 {
 		return nil, nil, nil
@@ -72,6 +73,8 @@ func (r *authorizer) callers(
 			all = append(all, tiers.Tag(id.ID))
 		}
 	}
+
+	// visibleACL passes on the events that these digests may read.
 	if !r.agent.Trusted && len(clients) > 0 {
 		r.mu.Lock()
 		if r.claimed == nil {

@@ -113,6 +113,7 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 	if err := wire.Unmarshal(f.Body, &q); err != nil {
 		return err
 	}
+
 	ctx, cancel := context.WithCancel(ac.ctx)
 	x := &feedSender{number: f.Number, cancel: cancel, acked: notify.NewSignal()}
 	answer := func(err error) {
@@ -126,6 +127,8 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 			maxFeeds))
 		return nil
 	}
+
+	// Opening the feed may block, for example while a relay loads the subtree.
 	ac.work.Go(func() {
 		defer cancel()
 		source, err := ac.openFeed(&q)
@@ -138,6 +141,8 @@ func (ac *agentConn) startFeed(f protocol.Frame) error {
 		x.mu.Lock()
 		x.source = source
 		x.mu.Unlock()
+
+		// The agent discards batches that precede the response.
 		answer(nil)
 		err = ac.streamFeed(ctx, f.Number, x, source)
 		if ac.feeds.remove(f.Number) != nil && ctx.Err() == nil { // unless the agent closed it
