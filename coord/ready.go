@@ -128,6 +128,8 @@ func (m *member) readyErr() error {
 		}
 		return errors.New("waiting for the leader to register this member")
 	}
+
+	// The member has registered. The remaining causes can arise while it runs.
 	var disk *strong.DiskError
 	if err := m.strong.DiskErr(); err != nil && (!errors.As(err, &disk) || disk.Hangs > 0) {
 		return err // the member has halted or its disk is stalled, so writes get no response

@@ -183,6 +183,7 @@ func (c *Committer) Propose(ctx context.Context) (Settings, error) {
 		}
 	}
 	offers := c.agreement.exchange(ctx, addrs)
+
 	me := c.agreement.offer()
 	me.Joined = me.Old // a member that has just bootstrapped has not served any routes yet
 	for i := range offers {
@@ -196,6 +197,8 @@ func (c *Committer) Propose(ctx context.Context) (Settings, error) {
 	if err != nil {
 		return s, err
 	}
+
+	// Session timeouts change only when all members are configured with the same ones.
 	want := me.Told.timeouts()
 	for _, x := range offers {
 		if x.Told.timeouts() != want {
@@ -209,6 +212,7 @@ func (c *Committer) Propose(ctx context.Context) (Settings, error) {
 	if want != (timeouts{}) {
 		s.setTimeouts(want)
 	}
+
 	s.Revision++
 	if s.Revision == 1 {
 		s.Since = time.Now().Round(time.Millisecond).UTC()

@@ -133,6 +133,7 @@ func (p *planner) shortages(n int) (all []shortage) {
 			all = append(all, shortage{reason, from, full})
 		}
 	}
+
 	staying := 0
 	for _, c := range s.copies {
 		if !c.surplus {
@@ -154,6 +155,7 @@ func (p *planner) shortages(n int) (all []shortage) {
 	case staying <= p.spec.Secondaries:
 		need(reasonReplicate, nil, takesCopy)
 	}
+
 	for _, c := range s.copies {
 		if s.move == nil && c.draining() && !c.absent && !c.surplus {
 			need(reasonDrain, c.instance, func(in *instance) bool {
