@@ -170,7 +170,7 @@ func IsBuiltIn(tier string) bool {
 
 // noTier returns ErrNoTier for r, with the remedy.
 func noTier(r Route) error {
-	return fmt.Errorf("%w: %s is routed to the tier %q: add that tier to Config.Tiers as on the other members, or route the prefix to another tier with \"strata routes\"",
+	return fmt.Errorf("%w: %s is routed to the tier %q: if that is a custom tier, add it to Config.Tiers; otherwise route the prefix to strong, readonly or eventual with \"strata routes\"",
 		ErrNoTier, r.Prefix, r.Tier)
 }
 

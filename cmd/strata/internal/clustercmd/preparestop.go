@@ -35,7 +35,8 @@ func NewPrepareStop() *cobra.Command {
 		Long: `Wait until the cluster keeps its quorum without this member, which serves meanwhile.
 Stop the member within a minute afterwards. The command prints the reason for any delay, and each
 demotion. Members that prepare to stop together take turns. If all voters are stopping, or there is
-no quorum, the command succeeds after a minute.
+no quorum, the command succeeds after a minute. It also succeeds in a cluster with one or two
+voters, which loses its quorum whenever a voter stops.
 
 Outside Kubernetes, a member gives up its vote only with --demote. The Helm chart runs this command
 as a preStop hook, and a pod cannot distinguish a restart from a scale-down. If the stopping pods
