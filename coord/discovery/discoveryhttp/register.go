@@ -236,9 +236,10 @@ func (g *registrar) put(ctx context.Context, at instanceKey, q *request) (code i
 			if q.State != x.latest.State || q.Why != x.latest.Why {
 				q.applyStateTo(i)
 			}
+			// From here on, the update is written even after a timeout, so the next request is
+			// compared with it. Update does not call this function if ctx is already done.
+			x.latest = q
 		})
-		// After a timeout, the update is still written, so the next request is compared with it.
-		x.latest = q
 		x.unconfirmed = err != nil
 		if err != nil {
 			return 0, err

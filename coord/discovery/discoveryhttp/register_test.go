@@ -3,6 +3,8 @@ package discoveryhttp_test
 import (
 	"context"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -72,5 +74,25 @@ func TestExpiredInstanceIsRemovedAfterReadTimeout(t *testing.T) {
 		node.stalled.Store(false)
 		advance(time.Minute)
 		f.wantResponse(http.StatusNotFound, "", http.MethodGet, instance, "")
+	})
+}
+
+func TestPutAppliesStateOfCanceledRequestOnRetry(t *testing.T) {
+	const instance, critical = "/v1/services/api/a:1", `{"state": "critical"}`
+	withCluster(t, func(t *testing.T, c *cluster) {
+		f, stop := c.frontend(t, discoveryhttp.Config{})
+		defer stop()
+		f.wantResponse(http.StatusCreated, "", http.MethodPut, instance, "")
+
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		for range 20 { // half of the canceled requests fail before they reach the registration
+			r := httptest.NewRequestWithContext(ctx, http.MethodPut, instance, strings.NewReader(critical))
+			r.Header.Set("Content-Type", "application/json")
+			f.ServeHTTP(httptest.NewRecorder(), r)
+		}
+
+		f.wantResponse(http.StatusOK, "", http.MethodPut, instance, critical)
+		f.wantResponse(http.StatusOK, `"state":"critical"`, http.MethodGet, instance, "")
 	})
 }
