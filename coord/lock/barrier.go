@@ -130,7 +130,11 @@ func (b *Barrier) Wait(ctx context.Context) error {
 			} else if err != nil {
 				return err
 			}
-			if awaited != 0 && view.Stat.Czxid != awaited {
+
+			// A restore can replace the barrier, which no client has then removed. Unlike Create, it
+			// raises the version in the same commit.
+			restored := view.Stat.Version > 0 && view.Stat.Mzxid == view.Stat.Czxid
+			if awaited != 0 && view.Stat.Czxid != awaited && !restored {
 				return nil
 			}
 			awaited = view.Stat.Czxid
