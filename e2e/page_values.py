@@ -86,7 +86,7 @@ def console():
 
 def members_and_agents_show_tiers_and_refuse_impossible_changes():
     with console() as (member, client, page):
-        kept = ("/services/" + EVIL, "/apps/other", "/config")
+        kept = ("/services/" + EVIL, "/apps/other", "/apps/shop", "/config")
         for path in kept:
             client.create(path, EVIL.encode(), makepath=True)
         for server in member, Agent([member], [users_flag()]).start().ready():
