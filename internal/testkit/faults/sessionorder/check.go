@@ -112,8 +112,8 @@ func (k *checker) handshakes(c *connection) (lines []string) {
 	session := k.sessions[c.session]
 	i := slices.Index(session, c)
 	for _, c := range session[max(0, i-1):min(len(session), i+3)] {
-		lines = append(lines, fmt.Sprintf("%v: dialed %s, left %s, read-only %t",
-			c, formatTime(c.dialed), formatTime(c.left), c.readOnly))
+		lines = append(lines, fmt.Sprintf("%v: dialed %s, left %s, read-only %t, zxid lowered %t",
+			c, formatTime(c.dialed), formatTime(c.left), c.readOnly, c.heldBack))
 	}
 	return lines
 }

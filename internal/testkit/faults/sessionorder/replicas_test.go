@@ -43,3 +43,23 @@ func TestOlderStateIsAllowedOnlyAtOfflineAgent(t *testing.T) {
 		}
 	}
 }
+
+func TestOlderStateAfterReconnectNeedsLoweredZxidAndLostQuorum(t *testing.T) {
+	const path = readonlyRoute + firstValue
+	for _, lowered := range []bool{false, true} {
+		for _, readOnly := range []bool{false, true} {
+			s := newScript()
+			s.groups[0] = &group{dirs: []string{readonlyRoute}, setup: setupSteps(readonlyRoute)}
+			c := s.connect(1)
+			c.get(path, s.change(jute.OpSetData, path))
+			c.heldBack = lowered
+			c = c.reconnect()
+			c.readOnly = readOnly
+			c.get(path, nil)
+			if got := check(&s.history); (len(got) == 0) != (lowered && readOnly) {
+				t.Errorf("lowered zxid: %t, read-only: %t: violations = %v, want none only if both hold",
+					lowered, readOnly, got)
+			}
+		}
+	}
+}

@@ -83,7 +83,11 @@ func (s *sequence) begin(c *connection) {
 		for w, since := range previous {
 			previous[w] = span{0, since.high}
 		}
+		if c.readOnly {
+			s.floor = 0 // a server without a quorum may lag; see "Offline agents" in the guarantees
+		}
 	}
+
 	s.conn, s.messages, s.uncertain, s.streamed = c, nil, 0, 0
 	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
 	s.pending, s.removed = watchSet{}, map[watch]removal{}
