@@ -24,7 +24,7 @@ type horizon struct {
 	lastUnchecked uint64
 	// reported is a zxid that includes all changes whose events have been sent without an exact date.
 	reported tiers.Zxid
-	// unrestored holds the watches in other trees that the client has yet to restore.
+	// unrestored holds the watches that the client has yet to restore.
 	unrestored map[treeID]*unrestoredWatches
 }
 

@@ -5,12 +5,12 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// unrestoredWatches holds the watches that a client has yet to restore in a tree without replicated
-// zxids, where no position can prove that they have missed nothing. output.mu guards it.
+// unrestoredWatches holds the watches that a client has yet to restore in one tree. output.mu
+// guards it.
 type unrestoredWatches struct {
 	paths, parents map[string]bool
 	// bytes is the size of the watches' events. Above maxEventBytes, no more paths are stored, and
-	// every znode counts as watched.
+	// passedBy counts every znode as watched.
 	bytes int
 }
 
@@ -22,8 +22,9 @@ func (u *unrestoredWatches) add(path string) {
 }
 
 // passedBy reports whether the client must restore the watches before it receives the result of an
-// operation on their tree. An offline cache counts only if it returns or lists a watched znode,
-// because it may lack that znode indefinitely and must stay readable.
+// operation on their tree, which has no replicated zxids to prove that they have missed nothing. An
+// offline cache counts only if it returns or lists a watched znode, because it may lack that znode
+// indefinitely and must stay readable.
 func (u *unrestoredWatches) passedBy(op jute.Opcode, path string, unchecked bool) bool {
 	lists := op == jute.OpGetChildren || op == jute.OpGetChildren2
 	return !unchecked || u.bytes > maxEventBytes || u.paths[path] || lists && u.parents[path]
@@ -34,9 +35,6 @@ func (u *unrestoredWatches) passedBy(op jute.Opcode, path string, unchecked bool
 func (o *output) markUnrestored(s *slot, path string, since tiers.Zxid) {
 	s.gap = watchGap{since, untilReconnect}
 	h, tree := o.needHorizon(), o.events.treeOf(path)
-	if tree == replicatedTree {
-		return
-	}
 	if h.unrestored[tree] == nil {
 		h.unrestored[tree] = &unrestoredWatches{paths: map[string]bool{}, parents: map[string]bool{}}
 	}
@@ -46,17 +44,32 @@ func (o *output) markUnrestored(s *slot, path string, since tiers.Zxid) {
 // passesUnrestored reports whether s could show a change that a watch in horizon.unrestored has
 // missed. Its tree serves again, perhaps without a quorum, so the client must reconnect now instead
 // of waiting for closeInterrupted. Callers hold mu.
+//
+// In the replicated tree, checkHorizon covers all results except those of an offline cache. Those
+// count only if they return a watched znode, which proves that the next connection can restore the
+// watch. A listing does not, because the znode may be on a strong route.
 func (o *output) passesUnrestored(s *slot) bool {
-	if o.horizon == nil || len(o.horizon.unrestored) == 0 {
+	h := o.horizon
+	if h == nil || len(h.unrestored) == 0 {
 		return false
 	}
+
+	unchecked := s.receipt.View.Unchecked
 	passes := func(op jute.Opcode, path string, seq tiers.Seq, err error) bool {
-		if path == "" || seq == 0 || codeOf(err) == jute.CodeConnectionLoss {
+		if path == "" || codeOf(err) == jute.CodeConnectionLoss {
 			return false
 		}
-		u := o.horizon.unrestored[o.events.treeOf(path)]
-		return u != nil && u.passedBy(op, path, s.receipt.View.Unchecked)
+		tree := o.events.treeOf(path)
+		u := h.unrestored[tree]
+		if u == nil {
+			return false
+		}
+		if tree == replicatedTree {
+			return unchecked && u.paths[path] && o.lastChangeShown(s) > h.checked
+		}
+		return seq != 0 && u.passedBy(op, path, unchecked)
 	}
+
 	for i := range s.parts {
 		if p := &s.parts[i]; passes(p.op, p.path, p.view.Seq, p.err) {
 			return true

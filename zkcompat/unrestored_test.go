@@ -49,6 +49,48 @@ func TestUnrestoredEventualWatchClosesConnectionBeforeItsChangeIsShown(t *testin
 	}
 }
 
+// A lagging member has rejected a watch on /a that is complete up to zxid 5, and the agent's cache
+// has reached zxid 9.
+func TestUnrestoredWatchClosesConnectionBeforeCacheShowsItsChange(t *testing.T) {
+	for name, tc := range map[string]struct {
+		op              jute.Opcode
+		path            string
+		mzxid           tiers.Zxid
+		err             error
+		offline, closes bool
+	}{
+		"changed":       {jute.OpGetData, "/a", 6, nil, true, true},
+		"deleted":       {jute.OpExists, "/a", 0, tiers.ErrNoNode, true, true},
+		"multiRead":     {jute.OpMultiRead, "/a", 6, nil, true, true},
+		"unchanged":     {jute.OpGetData, "/a", 5, nil, true, false},
+		"not cached":    {jute.OpMultiRead, "/a", 0, tiers.ErrUnavailable, true, false},
+		"other znode":   {jute.OpGetData, "/b", 6, nil, true, false},
+		"listing":       {jute.OpGetChildren, "/", 6, nil, true, false},
+		"from a member": {jute.OpGetData, "/a", 6, nil, false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := newTestOutput(t)
+			o.markUnrestored(o.request("", true), "/a", 5)
+			o.result(1, 5)
+
+			v := view{Zxid: 9, Stat: tiers.Stat{Mzxid: tc.mzxid}, Unchecked: tc.offline}
+			s := o.request(tc.path, false)
+			s.op, s.err = tc.op, tc.err
+			if tc.op == jute.OpMultiRead {
+				s.subject.path, s.err = "", nil
+				s.parts = []part{{path: "/b", view: v}, {path: tc.path, view: v, err: tc.err}}
+			}
+			o.fill(s, func() { s.receipt.View = v })
+
+			if !tc.closes {
+				o.expect("1", "2")
+			} else if o.expect("1"); !errors.Is(o.dead, errUnordered) {
+				t.Errorf("the output closed with %v, want %v", o.dead, errUnordered)
+			}
+		})
+	}
+}
+
 func TestUnrestoredWatchesAboveLimitCoverEveryZnode(t *testing.T) {
 	const limit = maxEventBytes / eventOverhead
 	o := newTestOutput(t)
