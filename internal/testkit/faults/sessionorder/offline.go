@@ -46,9 +46,42 @@ func (s *sequence) isStaleOfflineRead(r *request, limit int) bool {
 	if r.writes() || len(r.shown) == 0 || !s.wasOffline(s.conn.node, r) {
 		return false
 	}
+
+	// After the first event of a write, the cache can still be in the state before that write.
 	seen := min(limit, s.cursors[len(s.cursors)-1].position)
-	return !slices.ContainsFunc(r.shown, func(o observation) bool {
+	betweenWrites := slices.ContainsFunc(s.cursors, func(c cursor) bool { return c.unsent == 0 })
+	if !betweenWrites {
+		seen--
+	}
+	existed := !slices.ContainsFunc(r.shown, func(o observation) bool {
 		return atOrBelow(o.path, strongRoute) ||
 			s.t.firstExplaining(&request{shown: []observation{o}}, 0, seen) < 0
-	}) && !s.t.explains(r, seen)
+	})
+	return existed && (!betweenWrites || !s.t.explains(r, seen))
+}
+
+// recordRenewal records whether the response m of an offline agent sets a one-shot watch that the
+// client already has. The agent may have fired that watch and queued its event behind m. The read
+// has then set a second watch on the outdated state, which reports the change again.
+func (s *sequence) recordRenewal(m message) {
+	set := watchSet{}
+	set.update(m)
+	for w := range set {
+		if s.watches[w] && s.wasOffline(s.conn.node, m.request) {
+			s.renewed[w] = s.cursors[0].position
+		}
+	}
+}
+
+// consumeRenewal reports whether e can be the second event of a renewed watch.
+func (s *sequence) consumeRenewal(e event, limit int) bool {
+	since, ok := s.renewed[e.oneShotWatch()]
+	delete(s.renewed, e.oneShotWatch())
+	return ok && s.missedWhileDisconnected(e, span{low: since}, limit)
+}
+
+// beganWithoutQuorum reports whether the server can have lacked a quorum at its first message.
+func (c *connection) beganWithoutQuorum() bool {
+	return c.readOnly || len(c.failovers) > 0 && len(c.received) > 0 &&
+		c.failovers[0] <= c.received[0].at
 }

@@ -2,7 +2,6 @@ package sessionorder
 
 import (
 	"testing"
-	"time"
 
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -23,43 +22,6 @@ func TestChangeOfReplicaRequiresEvent(t *testing.T) {
 		c.get(eventualRoute, older)
 		if got := check(&s.history); (len(got) == 0) != fires {
 			t.Errorf("event sent: %t: violations = %v, want one only without the event", fires, got)
-		}
-	}
-}
-
-func TestOlderStateIsAllowedOnlyAtOfflineAgent(t *testing.T) {
-	const path = readonlyRoute + firstValue
-	for _, offline := range []bool{false, true} {
-		s := newScript()
-		s.groups[0] = &group{dirs: []string{readonlyRoute}, setup: setupSteps(readonlyRoute)}
-		c := s.connect(1)
-		c.get(path, s.change(jute.OpSetData, path))
-		if offline {
-			s.offline = map[int][]time.Duration{c.node: {s.now()}}
-		}
-		c.get(path, nil)
-		if got := check(&s.history); (len(got) == 0) != offline {
-			t.Errorf("offline: %t: violations = %v, want one only while online", offline, got)
-		}
-	}
-}
-
-func TestOlderStateAfterReconnectNeedsLoweredZxidAndLostQuorum(t *testing.T) {
-	const path = readonlyRoute + firstValue
-	for _, lowered := range []bool{false, true} {
-		for _, readOnly := range []bool{false, true} {
-			s := newScript()
-			s.groups[0] = &group{dirs: []string{readonlyRoute}, setup: setupSteps(readonlyRoute)}
-			c := s.connect(1)
-			c.get(path, s.change(jute.OpSetData, path))
-			c.heldBack = lowered
-			c = c.reconnect()
-			c.readOnly = readOnly
-			c.get(path, nil)
-			if got := check(&s.history); (len(got) == 0) != (lowered && readOnly) {
-				t.Errorf("lowered zxid: %t, read-only: %t: violations = %v, want none only if both hold",
-					lowered, readOnly, got)
-			}
 		}
 	}
 }

@@ -48,6 +48,9 @@ type sequence struct {
 	pending watchSet
 	// removed holds the removed watches that may still deliver an event.
 	removed map[watch]removal
+	// renewed holds the one-shot watches that an offline read has set again, with the earliest
+	// position that it can have shown; see recordRenewal.
+	renewed map[watch]int
 	// uncertain is when the server's watches last became unknown, through an error or a violation.
 	// If it is not 0, the server may have more watches than the set.
 	uncertain time.Duration
@@ -83,14 +86,14 @@ func (s *sequence) begin(c *connection) {
 		for w, since := range previous {
 			previous[w] = span{0, since.high}
 		}
-		if c.readOnly {
+		if c.beganWithoutQuorum() {
 			s.floor = 0 // a server without a quorum may lag; see "Offline agents" in the guarantees
 		}
 	}
 
 	s.conn, s.messages, s.uncertain, s.streamed = c, nil, 0, 0
 	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
-	s.pending, s.removed = watchSet{}, map[watch]removal{}
+	s.pending, s.removed, s.renewed = watchSet{}, map[watch]removal{}, map[watch]int{}
 	if len(c.requests) == 0 {
 		s.restored = previous
 	} else if r := c.requests[0]; r.op == jute.OpSetWatches2 {
@@ -279,6 +282,7 @@ func (s *sequence) addWatches(m message) {
 		switch {
 		case r.sent < s.uncertain || !s.t.contains(w.path):
 		case w.oneShot():
+			s.recordRenewal(m)
 			s.watches.update(m)
 		default:
 			s.pending[w] = true
@@ -341,6 +345,8 @@ func (s *sequence) checkEvent(m message) {
 		s.watches.update(m)
 	case !restored && s.watches[e.oneShotWatch()] && s.assumeFailover(watch.oneShot):
 		s.checkEvent(m)
+	case s.consumeRenewal(e, limit):
+		s.forgetWatches()
 	case restored:
 		s.fail(eventsAreTrue, "a restored watch fired without such a change")
 	case s.uncertain != 0 && s.missedWhileDisconnected(e, span{}, limit):

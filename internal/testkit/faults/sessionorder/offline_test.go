@@ -1,0 +1,104 @@
+package sessionorder
+
+import (
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+const cachedA, cachedB = readonlyRoute + firstValue, readonlyRoute + secondValue
+
+// connectToCache starts a script on a readonly route.
+func connectToCache() scripted {
+	s := newScript()
+	s.groups[0] = &group{dirs: []string{readonlyRoute}, setup: setupSteps(readonlyRoute)}
+	return s.connect(1)
+}
+
+// setOffline sets whether the agent is offline during the next request.
+func (c scripted) setOffline(offline bool) {
+	c.clock += 2 * offlinePoll
+	if offline {
+		c.offline = map[int][]time.Duration{c.node: {c.now()}}
+	}
+}
+
+func TestOlderStateIsAllowedOnlyAtOfflineAgent(t *testing.T) {
+	for _, offline := range []bool{false, true} {
+		c := connectToCache()
+		c.get(cachedA, c.change(jute.OpSetData, cachedA))
+		c.setOffline(offline)
+		c.get(cachedA, nil)
+		if got := check(&c.history); (len(got) == 0) != offline {
+			t.Errorf("offline: %t: violations = %v, want one only while online", offline, got)
+		}
+	}
+}
+
+func TestReadBetweenEventsOfOneWriteMustBeOfflineAndOlder(t *testing.T) {
+	for _, offline := range []bool{false, true} {
+		for _, showsWrite := range []bool{false, true} {
+			c := connectToCache()
+			c.getAndWatch(cachedA, nil)
+			c.getAndWatch(cachedB, nil)
+			write := c.change(jute.OpSetData, cachedA, cachedB)
+			c.event(nodeDataChanged, cachedA)
+			c.setOffline(offline)
+			if showsWrite {
+				c.get(cachedB, write)
+			} else {
+				c.watchMissing(readonlyRoute + "/missing")
+			}
+			c.event(nodeDataChanged, cachedB)
+			if got, valid := check(&c.history), offline && !showsWrite; (len(got) == 0) != valid {
+				t.Errorf("offline: %t, shows the write: %t: violations = %v, want none: %t",
+					offline, showsWrite, got, valid)
+			}
+		}
+	}
+}
+
+func TestRepeatedEventNeedsWatchRenewedOffline(t *testing.T) {
+	for _, offline := range []bool{false, true} {
+		for _, renewed := range []bool{false, true} {
+			c := connectToCache()
+			if renewed {
+				c.getAndWatch(cachedA, nil)
+			}
+			c.setOffline(offline)
+			c.getAndWatch(cachedA, nil)
+			c.change(jute.OpSetData, cachedA)
+			c.event(nodeDataChanged, cachedA)
+			c.event(nodeDataChanged, cachedA)
+			if got := check(&c.history); (len(got) == 0) != (offline && renewed) {
+				t.Errorf("offline: %t, renewed: %t: violations = %v, want none only if both hold",
+					offline, renewed, got)
+			}
+		}
+	}
+}
+
+func TestOlderStateAfterReconnectNeedsLoweredZxidAndLostQuorum(t *testing.T) {
+	for name, tc := range map[string]struct {
+		server func(scripted)
+		mayLag bool
+	}{
+		"quorum":               {func(scripted) {}, false},
+		"read-only":            {func(c scripted) { c.readOnly = true }, true},
+		"agent without quorum": {func(c scripted) { c.failovers = append(c.failovers, c.dialed) }, true},
+		"later failover":       {scripted.failOver, false},
+	} {
+		for _, lowered := range []bool{false, true} {
+			c := connectToCache()
+			c.get(cachedA, c.change(jute.OpSetData, cachedA))
+			c.heldBack = lowered
+			c = c.reconnect()
+			tc.server(c)
+			c.get(cachedA, nil)
+			if got, valid := check(&c.history), lowered && tc.mayLag; (len(got) == 0) != valid {
+				t.Errorf("%s, lowered zxid: %t: violations = %v, want none: %t", name, lowered, got, valid)
+			}
+		}
+	}
+}
