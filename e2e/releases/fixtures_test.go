@@ -233,7 +233,7 @@ var binary string
 
 func TestMain(m *testing.M) {
 	// The tests mostly wait, so by default more of them run at a time than there are CPUs.
-	flag.Set("test.parallel", "3")
+	flag.Set("test.parallel", "6")
 	flag.Parse()
 	if err := loadFixtures(); err != nil {
 		fmt.Fprintln(os.Stderr, err)
