@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
 const (
@@ -78,6 +80,17 @@ func (s *sequence) consumeRenewal(e event, limit int) bool {
 	since, ok := s.renewed[e.oneShotWatch()]
 	delete(s.renewed, e.oneShotWatch())
 	return ok && s.missedWhileDisconnected(e, span{low: since}, limit)
+}
+
+// mayPassUnrestored reports whether the current response may show a change that w has missed. An
+// agent without a quorum can fail to restore w, and still serve other znodes from its cache.
+func (s *sequence) mayPassUnrestored(w watch) bool {
+	first, m := s.conn.requests[0], s.messages[s.index]
+	unrestored := first.op == jute.OpSetWatches2 && slices.Contains(first.watches, w) &&
+		s.conn.beganWithoutQuorum() && s.failedOverSince(m.at)
+	readsOthers := !m.request.writes() && !slices.ContainsFunc(m.request.shown,
+		func(o observation) bool { return o.path == w.path || atOrBelow(o.path, strongRoute) })
+	return unrestored && readsOthers && !s.t.eventual
 }
 
 // beganWithoutQuorum reports whether the server can have lacked a quorum at its first message.

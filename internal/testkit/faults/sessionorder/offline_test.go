@@ -102,3 +102,29 @@ func TestOlderStateAfterReconnectNeedsLoweredZxidAndLostQuorum(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyOtherZnodesCanPassUnrestoredWatchDuringOutage(t *testing.T) {
+	for name, tc := range map[string]struct {
+		path                    string
+		atRestore, atRead, want bool // when the agent has no quorum, and whether the read is valid
+	}{
+		"other znode":     {cachedB, true, true, true},
+		"watched znode":   {cachedA, true, true, false},
+		"later outage":    {cachedB, false, true, false},
+		"quorum returned": {cachedB, true, false, false},
+	} {
+		c := connectToCache()
+		c.getAndWatch(cachedA, nil)
+		write := c.change(jute.OpSetData, cachedA, cachedB)
+		c = c.reconnect(watch{dataWatch, cachedA})
+		if tc.atRestore {
+			c.failovers = append(c.failovers, c.dialed)
+		}
+		if r := c.get(tc.path, write); tc.atRead {
+			c.failovers = append(c.failovers, r.answered)
+		}
+		if got := check(&c.history); (len(got) == 0) != tc.want {
+			t.Errorf("%s: violations = %v, want none: %t", name, got, tc.want)
+		}
+	}
+}

@@ -425,6 +425,10 @@ func (s *sequence) failEventOrder(r *request, reachable []cursor, limit int) {
 // failMissingEvent reports a response that shows a change whose event has not arrived. The event
 // counts as late instead of lost if it arrives before the response to a new request for the watch.
 func (s *sequence) failMissingEvent(w watch, change string) {
+	if s.mayPassUnrestored(w) {
+		s.forgetWatches()
+		return
+	}
 	for _, m := range s.messages[s.index+1:] {
 		if m.request == nil && m.event.oneShotWatch() == w {
 			s.fail(eventOrder, "the response precedes the event for "+change)
