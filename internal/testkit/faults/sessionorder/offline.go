@@ -70,27 +70,25 @@ func (s *sequence) recordRenewal(m message) {
 	set.update(m)
 	for w := range set {
 		if s.watches[w] && s.wasOffline(s.conn.node, m.request) {
-			s.renewed[w] = s.cursors[0].position
+			s.renewed[w] = span{s.cursors[0].position, s.t.limit(m.at)}
 		}
 	}
 }
 
 // consumeRenewal reports whether e can be the second event of a renewed watch.
-func (s *sequence) consumeRenewal(e event, limit int) bool {
+func (s *sequence) consumeRenewal(e event) bool {
 	since, ok := s.renewed[e.oneShotWatch()]
 	delete(s.renewed, e.oneShotWatch())
-	return ok && s.missedWhileDisconnected(e, span{low: since}, limit)
+	return ok && s.missedWhileDisconnected(e, since, since.high)
 }
 
-// mayPassUnrestored reports whether the current response may show a change that w has missed. An
-// agent without a quorum can fail to restore w, and still serve other znodes from its cache.
-func (s *sequence) mayPassUnrestored(w watch) bool {
+// mayBeUnrestored reports whether the current response can come from the cache of an agent that has
+// no quorum, and has failed to restore w. It can then show later changes of other znodes.
+func (s *sequence) mayBeUnrestored(w watch) bool {
 	first, m := s.conn.requests[0], s.messages[s.index]
-	unrestored := first.op == jute.OpSetWatches2 && slices.Contains(first.watches, w) &&
-		s.conn.beganWithoutQuorum() && s.failedOverSince(m.at)
-	readsOthers := !m.request.writes() && !slices.ContainsFunc(m.request.shown,
-		func(o observation) bool { return o.path == w.path || atOrBelow(o.path, strongRoute) })
-	return unrestored && readsOthers && !s.t.eventual
+	cached := !m.request.writes() && atOrBelow(w.path, readonlyRoute)
+	return cached && s.conn.beganWithoutQuorum() && s.failedOverSince(m.at) &&
+		first.op == jute.OpSetWatches2 && slices.Contains(first.watches, w)
 }
 
 // beganWithoutQuorum reports whether the server can have lacked a quorum at its first message.

@@ -59,22 +59,29 @@ func TestReadBetweenEventsOfOneWriteMustBeOfflineAndOlder(t *testing.T) {
 	}
 }
 
-func TestRepeatedEventNeedsWatchRenewedOffline(t *testing.T) {
-	for _, offline := range []bool{false, true} {
-		for _, renewed := range []bool{false, true} {
-			c := connectToCache()
-			if renewed {
-				c.getAndWatch(cachedA, nil)
-			}
-			c.setOffline(offline)
+func TestRepeatedEventNeedsWatchRenewedOfflineAfterChange(t *testing.T) {
+	for _, flaw := range []string{"", "online", "not renewed", "later change", "lost event"} {
+		c := connectToCache()
+		c.getAndWatch(cachedB, nil)
+		if flaw != "not renewed" {
 			c.getAndWatch(cachedA, nil)
+		}
+		if flaw != "later change" {
 			c.change(jute.OpSetData, cachedA)
-			c.event(nodeDataChanged, cachedA)
-			c.event(nodeDataChanged, cachedA)
-			if got := check(&c.history); (len(got) == 0) != (offline && renewed) {
-				t.Errorf("offline: %t, renewed: %t: violations = %v, want none only if both hold",
-					offline, renewed, got)
-			}
+		}
+		c.setOffline(flaw != "online")
+		c.getAndWatch(cachedA, nil)
+		if flaw == "later change" {
+			c.change(jute.OpSetData, cachedA)
+		}
+
+		c.event(nodeDataChanged, cachedA)
+		c.event(nodeDataChanged, cachedA)
+		if flaw == "lost event" {
+			c.get(cachedB, c.change(jute.OpSetData, cachedB))
+		}
+		if got := check(&c.history); (len(got) == 0) != (flaw == "") {
+			t.Errorf("flaw %q: violations = %v, want none only without a flaw", flaw, got)
 		}
 	}
 }
@@ -120,8 +127,10 @@ func TestOnlyOtherZnodesCanPassUnrestoredWatchDuringOutage(t *testing.T) {
 		if tc.atRestore {
 			c.failovers = append(c.failovers, c.dialed)
 		}
-		if r := c.get(tc.path, write); tc.atRead {
-			c.failovers = append(c.failovers, r.answered)
+		for _, path := range []string{cachedB, tc.path} {
+			if r := c.get(path, write); tc.atRead {
+				c.failovers = append(c.failovers, r.answered)
+			}
 		}
 		if got := check(&c.history); (len(got) == 0) != tc.want {
 			t.Errorf("%s: violations = %v, want none: %t", name, got, tc.want)

@@ -48,9 +48,9 @@ type sequence struct {
 	pending watchSet
 	// removed holds the removed watches that may still deliver an event.
 	removed map[watch]removal
-	// renewed holds the one-shot watches that an offline read has set again, with the earliest
-	// position that it can have shown; see recordRenewal.
-	renewed map[watch]int
+	// renewed holds the one-shot watches that an offline read has set again, with the positions
+	// that they can report twice; see recordRenewal.
+	renewed map[watch]span
 	// uncertain is when the server's watches last became unknown, through an error or a violation.
 	// If it is not 0, the server may have more watches than the set.
 	uncertain time.Duration
@@ -93,7 +93,7 @@ func (s *sequence) begin(c *connection) {
 
 	s.conn, s.messages, s.uncertain, s.streamed = c, nil, 0, 0
 	s.cursors, s.watches, s.restored = []cursor{{position: s.floor}}, watchSet{}, map[watch]span{}
-	s.pending, s.removed, s.renewed = watchSet{}, map[watch]removal{}, map[watch]int{}
+	s.pending, s.removed, s.renewed = watchSet{}, map[watch]removal{}, map[watch]span{}
 	if len(c.requests) == 0 {
 		s.restored = previous
 	} else if r := c.requests[0]; r.op == jute.OpSetWatches2 {
@@ -291,7 +291,7 @@ func (s *sequence) addWatches(m message) {
 }
 
 // checkRestored verifies that the restored watches have missed no change up to the current
-// response. They are ordinary watches from then on.
+// response. They are ordinary watches from then on, unless they may be unrestored.
 func (s *sequence) checkRestored(m message) {
 	// The response to a write that was in flight during a failover can show an older state than
 	// the one on which the agent has restored its watches.
@@ -300,6 +300,12 @@ func (s *sequence) checkRestored(m message) {
 		restoredBy = s.t.limit(m.at)
 	}
 	for w, since := range s.restored {
+		unrestored := s.mayBeUnrestored(w)
+		isWatched := func(o observation) bool { return o.path == w.path }
+		if unrestored && !slices.ContainsFunc(m.request.shown, isWatched) {
+			continue
+		}
+
 		changes := []event{{nodeDataChanged, w.path}, {nodeDeleted, w.path}}
 		if w.kind == childWatch {
 			changes = []event{{nodeChildrenChanged, w.path}}
@@ -315,9 +321,11 @@ func (s *sequence) checkRestored(m message) {
 			s.failMissingEvent(w, fmt.Sprintf("the restored watch %v", w))
 			return
 		}
-		s.cursors, s.watches[w] = next, true
+		if s.cursors = next; !unrestored {
+			s.watches[w] = true
+			delete(s.restored, w)
+		}
 	}
-	clear(s.restored)
 }
 
 func (s *sequence) checkEvent(m message) {
@@ -345,8 +353,10 @@ func (s *sequence) checkEvent(m message) {
 		s.watches.update(m)
 	case !restored && s.watches[e.oneShotWatch()] && s.assumeFailover(watch.oneShot):
 		s.checkEvent(m)
-	case s.consumeRenewal(e, limit):
-		s.forgetWatches()
+	case s.consumeRenewal(e):
+		if restored { // the event has consumed a newer watch, which the agent may still have
+			s.forgetWatches()
+		}
 	case restored:
 		s.fail(eventsAreTrue, "a restored watch fired without such a change")
 	case s.uncertain != 0 && s.missedWhileDisconnected(e, span{}, limit):
@@ -425,10 +435,6 @@ func (s *sequence) failEventOrder(r *request, reachable []cursor, limit int) {
 // failMissingEvent reports a response that shows a change whose event has not arrived. The event
 // counts as late instead of lost if it arrives before the response to a new request for the watch.
 func (s *sequence) failMissingEvent(w watch, change string) {
-	if s.mayPassUnrestored(w) {
-		s.forgetWatches()
-		return
-	}
 	for _, m := range s.messages[s.index+1:] {
 		if m.request == nil && m.event.oneShotWatch() == w {
 			s.fail(eventOrder, "the response precedes the event for "+change)
