@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -53,6 +55,8 @@ type fixture struct {
 	probes []string
 
 	want expected
+	// extracted returns a directory with the archive's content, which tests must not modify.
+	extracted func() (string, error)
 }
 
 var fixtures = []*fixture{
@@ -241,8 +245,44 @@ func TestMain(m *testing.M) {
 	}
 	os.Exit(process.WithBinary(func(path string) int {
 		binary = path
+		scratch, err := os.MkdirTemp("", "strata-fixtures-")
+		if err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 1
+		}
+		defer os.RemoveAll(scratch)
+		for _, f := range fixtures {
+			f.extracted = sync.OnceValues(func() (string, error) { return f.extract(scratch) })
+		}
 		return m.Run()
 	}))
+}
+
+func (f *fixture) name() string { return f.version + "-" + f.cluster }
+
+// extract unpacks the fixture into a new directory in parent. The files are sparse, which makes them
+// quick to copy: most of an archive is the preallocated space of log segments.
+func (f *fixture) extract(parent string) (string, error) {
+	dense, err := os.MkdirTemp(parent, "")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dense)
+
+	archive := filepath.Join("testdata", f.version, "data.tar.xz")
+	if err := runTool("tar", "-xpf", archive, "--no-same-owner", "-C", dense); err != nil {
+		return "", err
+	}
+	dir := filepath.Join(parent, f.name())
+	return dir, runTool("cp", "-a", "--sparse=always", dense, dir)
+}
+
+func runTool(name string, args ...string) error {
+	cmd := exec.Command(name, args...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", cmd, err, out)
+	}
+	return nil
 }
 
 func loadFixtures() error {
@@ -303,7 +343,7 @@ func forEachFixture(t *testing.T, applies func(*fixture) bool, test func(*testin
 	t.Parallel()
 	for _, f := range fixtures {
 		if applies(f) {
-			t.Run(f.version+"-"+f.cluster, func(t *testing.T) {
+			t.Run(f.name(), func(t *testing.T) {
 				t.Parallel()
 				test(t, newWorkspace(t, f))
 			})

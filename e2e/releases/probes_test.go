@@ -12,6 +12,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -91,8 +92,7 @@ const instanceJSON = `{"address": "192.0.2.1:80", "ttl": "30s", "zone": "b", "ve
 // Running servers must still expose the routes, JSON fields and metrics that each release's
 // surface.txt lists.
 func TestServersKeepReleasedSurface(t *testing.T) {
-	hasSurface := func(f *fixture) bool { return len(f.surfaces) > 0 }
-	forEachFixture(t, hasSurface, func(t *testing.T, w *workspace) {
+	test := func(t *testing.T, w *workspace) {
 		got := surface{}
 		(&prober{workspace: w, got: got}).probeCluster()
 		for _, version := range w.surfaces {
@@ -100,7 +100,18 @@ func TestServersKeepReleasedSurface(t *testing.T) {
 				t.Errorf("missing from the surface of %s: %s", version, line)
 			}
 		}
-	})
+	}
+	forEachFixture(t, func(f *fixture) bool { return len(f.surfaces) > 0 && !f.level6 }, test)
+
+	// probeLevel6 mostly waits. Start these cases now, instead of queuing them behind all parallel
+	// tests, where they would wait alone.
+	var cases sync.WaitGroup
+	for _, f := range fixtures {
+		if len(f.surfaces) > 0 && f.level6 {
+			cases.Go(func() { t.Run(f.name(), func(t *testing.T) { test(t, newWorkspace(t, f)) }) })
+		}
+	}
+	cases.Wait()
 }
 
 // prober collects the surface of a running cluster. It only logs a probe that fails, because the

@@ -54,10 +54,10 @@ type workspace struct {
 
 func newWorkspace(t *testing.T, f *fixture) *workspace {
 	w := &workspace{fixture: f, t: t, dir: t.TempDir()}
-	archive := filepath.Join("testdata", f.version, "data.tar.xz")
-	if out, err := exec.Command("tar", "-xpf", archive, "--no-same-owner", "-C", w.dir).CombinedOutput(); err != nil {
-		t.Fatalf("extract %s: %v\n%s", archive, err, out)
-	}
+	source, err := f.extracted()
+	check(t, err)
+	check(t, runTool("cp", "-a", source+"/.", w.dir))
+
 	// The files have the same age in every run.
 	modified := time.Now().AddDate(0, 0, -400)
 	check(t, filepath.WalkDir(w.dir, func(path string, entry fs.DirEntry, err error) error {
@@ -116,6 +116,7 @@ func (w *workspace) try(line string) (r result) {
 	defer cancel()
 	var stdout, stderr strings.Builder
 	cmd := w.command(ctx, strings.Fields(line)...)
+	cmd.Env = append(cmd.Env, "GOGC=800") // most commands then exit before their first collection
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	if r.err = cmd.Run(); r.err != nil {
 		r.err = fmt.Errorf("strata %s: %w: %s", line, r.err, &stderr)
