@@ -399,6 +399,9 @@ func TestLateRecordOfEndedSessionHidesItsOtherZnodes(t *testing.T) {
 		m.merge(crdt.Record{Path: "/services/early", Session: int64(id), Host: host})
 		d.set(func() { d.lives[id] = LifeEnded })
 		m.merge(crdt.Record{Path: "/services/late", Session: int64(id), Host: host})
+		if m.has(t, "/services/late") {
+			t.Error("/services/late became visible after its session had ended, want it hidden")
+		}
 		m.do(t, id, tiers.Op{Kind: tiers.OpCloseSession, Expired: true})
 		if m.has(t, "/services/early") {
 			t.Error("/services/early exists after its session has ended, want it hidden")
