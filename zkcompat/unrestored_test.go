@@ -18,6 +18,7 @@ func TestUnrestoredEventualWatchClosesConnectionBeforeItsChangeIsShown(t *testin
 		offline, closes bool
 	}{
 		"other tree":           {jute.OpGetData, "/a", false, false},
+		"cached other tree":    {jute.OpGetData, "/a", true, false},
 		"same tree":            {jute.OpGetData, "/e/b", false, true},
 		"cached znode":         {jute.OpGetData, "/e/a", true, true},
 		"cached listing":       {jute.OpGetChildren, "/e", true, true},

@@ -108,6 +108,12 @@ func TestReadWithoutCallerUsesCacheIdentity(t *testing.T) {
 				v.Stat.Czxid != 0 {
 				t.Errorf("Own = %v: Read() as anyone = %+v, %v; want ErrNoAuth", own, v, err)
 			}
+			for path, want := range map[string]tiers.Want{"/a": tiers.WantData, "/a/web": tiers.WantStat} {
+				q.Path, q.Want = path, want
+				if _, _, err := m.Read(&q, Need{}); err != nil {
+					t.Errorf("Own = %v: Read(%s, %v) as anyone = %v, want no error", own, path, want, err)
+				}
+			}
 			m.Close()
 		}
 	})
