@@ -260,8 +260,8 @@ func TestMain(m *testing.M) {
 
 func (f *fixture) name() string { return f.version + "-" + f.cluster }
 
-// extract unpacks the fixture into a new directory in parent. The files are sparse, which makes them
-// quick to copy: most of an archive is the preallocated space of log segments.
+// extract unpacks the fixture into a new directory in parent. The files are sparse, which makes
+// them quick to copy: most of an archive is the preallocated space of log segments.
 func (f *fixture) extract(parent string) (string, error) {
 	dense, err := os.MkdirTemp(parent, "")
 	if err != nil {
