@@ -62,7 +62,7 @@ type Client struct {
 	noParts      atomic.Bool  // the last member does not accept tiers.WantParts
 	noExtended   atomic.Bool  // the last member does not know extended operations
 	connected    atomic.Bool  // a member connection takes requests
-	hasSpare     atomic.Bool  // dialAny has a connection, and is waiting for a better one
+	hasSpare     atomic.Bool  // the connector has a connection that is not in use yet
 	observedAddr atomic.Pointer[netip.Addr]
 	newestCached atomic.Pointer[func(uint64) tiers.Zxid] // see watch.Stream.AvoidStale
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
@@ -27,7 +28,9 @@ const (
 // for an upload. The acknowledgements of its kernel or of a relay are not, because a paused member
 // causes them too.
 //
-// A busy process waits longer for the response to a ping; see delayMeter.
+// A busy process waits longer for the response to a ping, but only while it is still busy; see
+// delayMeter. After pingIntervals without load, it would have read any response. A process that was
+// busy only before the ping thus leaves as early as an idle one, in time to renew its leases.
 func (c *Client) monitor(l *protocol.Link) {
 	heard, since := uint64(0), time.Now() // l.Arrivals, and when it last changed
 	unanswered := 0                       // the intervals that have begun since the ping
@@ -36,6 +39,7 @@ func (c *Client) monitor(l *protocol.Link) {
 	var reportsServed uint64
 	var progress uint64 // l.Progress at the end of the previous interval
 	var pinged time.Time
+	var allowances [pingIntervals]time.Duration // currentAllowance after each of the last intervals
 	for {
 		reportsRequested := c.feeds.progressRequests.Load()
 		active := c.connected.Load()
@@ -61,15 +65,17 @@ func (c *Client) monitor(l *protocol.Link) {
 		waits := len(c.rpc.calls) > 0 || c.feeds.progressRequests.Load() > reportsServed
 		c.rpc.mu.Unlock()
 		switch {
-		case unanswered == pingIntervals:
-			if time.Since(pinged) >= c.delay.allowance() {
+		case unanswered > 0:
+			allowances[unanswered%pingIntervals] = c.delay.currentAllowance()
+			allowance := min(c.delay.allowance(), slices.Max(allowances[:]))
+			if unanswered >= pingIntervals && time.Since(pinged) >= allowance {
 				l.Fail(errSilent)
 				return
 			}
-		case unanswered > 0:
 			c.delay.sample(&c.work)
 			unanswered++
 		case waits || time.Since(since) > least/4:
+			c.delay.sample(&c.work)
 			unanswered = 1
 			sent := time.Now()
 			c.rpc.start(&call{kind: protocol.KindPing, link: l, urgent: true,
