@@ -23,8 +23,9 @@ type Config struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// DialRelay connects to the relay at addr itself. If nil, relays only forward connections.
 	DialRelay func(ctx context.Context, addr string) (net.Conn, error)
-	// LookupHost resolves the names in Members as Dial does. The client uses it to recognize a
-	// rebuilt cluster behind a name of several hosts. If it is nil, each name counts as one host.
+	// LookupHost resolves the names in Members as Dial does. The client uses it to find a quorum
+	// or a rebuilt cluster behind a name of several hosts. If it is nil, each name counts as one
+	// host.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
 	// CutOff is the error that Dial returns for a relay that cannot reach a member but may still
 	// have cached data. It may be nil.

@@ -108,7 +108,7 @@ func open(cfg Config, primary *Client, yield func()) (*Client, error) {
 		cfg.Timeout = defaultTimeout
 	}
 	c := &Client{cfg: cfg, log: cfg.Logger, pin: newClusterPin(cfg.Pins)}
-	c.delay.yield = yield
+	c.delay.yield, c.delay.backlog = yield, schedulerBacklog
 	if primary != nil {
 		c.chunksOnly, c.pin = true, primary.pin
 	}
@@ -169,6 +169,7 @@ var errNotConnected = fmt.Errorf("%w: no member could be reached yet", tiers.Err
 func (c *Client) run() {
 	backoff := retry.Backoff{Min: minBackoff, Max: maxBackoff, Jitter: retry.FullJitter}
 	defer c.connector.stopFallback()
+	defer c.connector.closeNext()
 	for c.ctx.Err() == nil {
 		l, w, err := c.connector.connect()
 		found := err == nil
@@ -226,7 +227,12 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	c.noExtended.Store(!w.ExtendedOps)
 	c.routes.replace(decodeRoutes(w.Paths))
 
-	// The recovery sends requests, so it needs the reader and the monitor.
+	// The recovery sends requests, so it needs the reader and the monitor. It can also wait for a
+	// quorum that only another member has.
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	search := newQuorumSearch(&c.connector, l, w)
+	reading.Go(func() { search.run(ctx) })
 	reading.Go(func() { l.Fail(c.receive(l)) })
 	reading.Go(func() { c.monitor(l) })
 	reading.Go(func() { c.feeds.syncClock(c, l) })
@@ -242,15 +248,12 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	defer c.connected.Store(false)
 	c.sessions.retryUnresolved()
 
-	ctx, cancel := context.WithCancel(c.ctx)
-	defer cancel()
 	if c.connector.hasRelay(w) {
 		reading.Go(func() { c.connector.useRelay(ctx, l, w) })
 	}
 	if c.connector.recordPath(l, w) {
 		reading.Go(func() { c.connector.probeRelays(ctx, l) })
 	}
-	reading.Go(func() { c.connector.probeQuorum(ctx, l, w.Relayed) })
 	<-l.Done()
 	return l.Err()
 }

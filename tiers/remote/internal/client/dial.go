@@ -13,7 +13,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/peernet"
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -31,6 +30,16 @@ type dialResult struct {
 	link    *protocol.Link
 	welcome *protocol.Welcome // set even if the member declined; nil if no Welcome arrived
 	err     error
+	// siblings are other addresses to try in the next round; see siblingsOf.
+	siblings []string
+}
+
+// ownWelcome returns the peer's response, or nil if there is none or it is from another cluster.
+func (d *dialResult) ownWelcome() *protocol.Welcome {
+	if errors.Is(d.err, errWrongCluster) {
+		return nil
+	}
+	return d.welcome
 }
 
 // dialAny dials the known addresses and returns a connection to one member. It accepts a member
@@ -38,9 +47,11 @@ type dialResult struct {
 // avoids the leader in the same way.
 func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 	c := cn.c
+	cn.responses = make(responses)
 	ctx, cancel := context.WithCancel(c.ctx)
 	_, pinned := c.pin.get()
-	addrs := union(cn.candidates(), pinned) // not yet dialed
+	addrs := union(cn.candidates(), pinned, cn.siblings) // not yet dialed
+	cn.siblings = nil
 	known := make(map[string]bool)
 	for _, a := range addrs {
 		known[a] = true
@@ -57,7 +68,11 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 		addr := addrs[0]
 		addrs = addrs[1:]
 		work.Go(func() {
+			begun := time.Now()
 			d := cn.dial(ctx, addr, c.cfg.Dial)
+			if d.err != nil && (d.ownWelcome() != nil || time.Since(begun) >= dialTimeout) {
+				d.siblings = c.siblingsOf(ctx, addr)
+			}
 			select {
 			case results <- d:
 			case <-ctx.Done():
@@ -80,10 +95,10 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 		select {
 		case d := <-results:
 			under--
+			cn.responses[d.addr] = d.ownWelcome()
 			// Follow a redirect, and look beyond a member without a quorum. A relay does the latter
 			// on behalf of its agents.
-			if w := d.welcome; w != nil && !errors.Is(d.err, errWrongCluster) &&
-				(d.err != nil || w.Alone && !w.Relayed) {
+			if w := d.ownWelcome(); w != nil && (d.err != nil || w.Alone && !w.Relayed) {
 				for _, a := range w.Members {
 					if !known[a] {
 						known[a] = true
@@ -95,6 +110,7 @@ func (cn *connector) dialAny() (*protocol.Link, *protocol.Welcome, error) {
 			case d.err != nil:
 				errs = append(errs, fmt.Errorf("%s: %w", d.addr, d.err))
 				failed = append(failed, d)
+				cn.siblings = append(cn.siblings, d.siblings...)
 				c.adoption.logMismatch(&d)
 				if c.cfg.CutOff != nil && errors.Is(d.err, c.cfg.CutOff) {
 					cn.partitioned = append(cn.partitioned, d.addr)
@@ -145,36 +161,6 @@ func (cn *connector) isMoreCurrent(a, b *dialResult) bool {
 		return false
 	}
 	return slices.Contains(last, a.addr) || a.welcome.Zxid > b.welcome.Zxid
-}
-
-// quorumProbeInterval is the mean time between probes while the connected member has no quorum.
-const quorumProbeInterval = 5 * time.Second
-
-var errQuorumElsewhere = errors.New("the member has no quorum, but another member has one")
-
-// probeQuorum closes l if its member has no quorum and another member has one. A quarantined member
-// never regains its quorum, so the client cannot wait for that. Neither does a member of a cluster
-// that has been superseded. ctx must end with l.
-func (cn *connector) probeQuorum(ctx context.Context, l *protocol.Link, relayed bool) {
-	c := cn.c
-	for retry.Sleep(ctx, quorumProbeInterval/2+rand.N(quorumProbeInterval)) == nil {
-		if cluster, _ := c.pin.successor(); cluster != "" {
-			l.Fail(errWrongCluster)
-			return
-		}
-		_, addrs := c.Whereabouts()
-		addrs = slices.DeleteFunc(slices.Clone(addrs), func(a string) bool { return a == l.Addr })
-		if relayed {
-			addrs = []string{l.Addr} // a new connection leads to the relay's current member
-		}
-		if !c.Alone() || len(addrs) == 0 {
-			continue
-		}
-		d := cn.probe(ctx, addrs[rand.IntN(len(addrs))], c.cfg.Dial)
-		if d.err == nil && !d.welcome.Alone && c.Alone() {
-			l.Fail(errQuorumElsewhere)
-		}
-	}
 }
 
 // ErrNotServing matches the error of a connection attempt that a member answered but declined, for

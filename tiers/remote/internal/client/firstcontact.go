@@ -22,7 +22,7 @@ func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 	if cluster, members := c.pin.successor(); cluster != "" {
 		c.adoption.adopt(cluster, members)
 	}
-	l, w, err := cn.dialAny()
+	l, w, err := cn.nextConnection()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -47,6 +47,35 @@ func (cn *connector) connect() (*protocol.Link, *protocol.Welcome, error) {
 	cn.previous = append(cn.previous[max(len(cn.previous)-1, 0):], l.Addr)
 	c.logins.attach(l, w)
 	return l, w, nil
+}
+
+// handOver closes l with the given cause, and makes d the client's next connection. Dialing d's
+// address again would not do, because a load balancer could then choose another member.
+func (cn *connector) handOver(l *protocol.Link, d *dialResult, cause error) {
+	if cn.next.CompareAndSwap(nil, d) {
+		cn.c.hasSpare.Store(true)
+	} else {
+		d.link.Fail(errUnused)
+	}
+	l.Fail(cause)
+}
+
+// nextConnection returns the connection that was handed over, or else dials one.
+func (cn *connector) nextConnection() (*protocol.Link, *protocol.Welcome, error) {
+	d := cn.next.Swap(nil)
+	if d == nil {
+		return cn.dialAny()
+	}
+	cn.c.hasSpare.Store(false)
+	return d.link, d.welcome, nil
+}
+
+// closeNext closes a connection that was handed over while the client was closing.
+func (cn *connector) closeNext() {
+	if d := cn.next.Swap(nil); d != nil {
+		cn.c.hasSpare.Store(false)
+		d.link.Fail(errUnused)
+	}
 }
 
 // chooseCluster decides which cluster to use on first contact, in case the configured addresses

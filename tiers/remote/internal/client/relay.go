@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/wire"
@@ -33,11 +34,15 @@ var (
 type connector struct {
 	c         *Client // immutable
 	hasRelays bool    // Config.Members are relays; guarded by dispatcher.mu
+	// next is the connection that replaces the current one, between handOver and connect.
+	next atomic.Pointer[dialResult]
 
 	// The following fields are used only by Client.run.
 	partitioned []string       // relays that reached no member in the last round
 	fallback    *relayFallback // nil until first used
 	previous    []string       // the last two addresses that were connected, oldest first
+	responses   responses      // to the last round of dials
+	siblings    []string       // further addresses for the next round
 }
 
 // hasRelay reports whether the handshake response w arrived through a relay to which the client can
@@ -58,7 +63,7 @@ func (cn *connector) relayed() bool {
 // it is connected. ctx must be canceled when l closes.
 func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol.Welcome) {
 	c := cn.c
-	d := cn.dial(ctx, l.Addr, c.cfg.DialRelay)
+	d := cn.dialFeeds(ctx, l.Addr)
 	if d.err != nil {
 		if ctx.Err() == nil {
 			c.log.Warn("cannot open change feeds on the relay; using the member instead", "relay",
@@ -74,6 +79,29 @@ func (cn *connector) useRelay(ctx context.Context, l *protocol.Link, w *protocol
 	d.link.Fail(err)
 	d.link.Wait()
 	l.Fail(fmt.Errorf("relay connection: %w", err))
+}
+
+// dialFeeds opens the connection for feeds to the relay at addr. If that is one host of a
+// configured DNS name, its certificate may be valid only for the name. The relay that the name
+// leads to then serves instead, provided that it has a quorum.
+func (cn *connector) dialFeeds(ctx context.Context, addr string) dialResult {
+	c := cn.c
+	d := cn.dial(ctx, addr, c.cfg.DialRelay)
+	if d.err == nil || slices.Contains(c.cfg.Members, addr) {
+		return d
+	}
+	for _, seed := range c.cfg.Members {
+		if !slices.Contains(c.lookup(ctx, seed, probeLookupTimeout), addr) {
+			continue
+		}
+		if named := cn.dial(ctx, seed, c.cfg.DialRelay); named.err == nil {
+			if !named.welcome.Cut {
+				return named
+			}
+			named.link.Fail(errUnused)
+		}
+	}
+	return d
 }
 
 // serveRelay uses a relay connection until it closes or ctx is done, and returns the cause.
@@ -151,8 +179,8 @@ func (cn *connector) recordPath(l *protocol.Link, w *protocol.Welcome) (fled boo
 	return cn.hasRelays
 }
 
-// probeRelays closes the direct member connection l once a relay is reachable again. ctx must end
-// with l.
+// probeRelays replaces the direct member connection l once a relay leads to a quorum again. ctx
+// must end with l.
 func (cn *connector) probeRelays(ctx context.Context, l *protocol.Link) {
 	c := cn.c
 	for {
@@ -161,16 +189,19 @@ func (cn *connector) probeRelays(ctx context.Context, l *protocol.Link) {
 		case <-ctx.Done():
 			return
 		}
+		if c.Alone() {
+			continue // quorumSearch includes the relays
+		}
 		for _, i := range rand.Perm(len(c.cfg.Members)) {
 			d := cn.dial(ctx, c.cfg.Members[i], c.cfg.Dial)
 			if d.err != nil {
 				continue
 			}
-			d.link.Fail(errUnused)
-			if d.welcome.Relayed {
-				l.Fail(errRelayBack)
+			if d.welcome.Relayed && !d.welcome.Alone {
+				cn.handOver(l, &d, errRelayBack)
 				return
 			}
+			d.link.Fail(errUnused)
 		}
 	}
 }

@@ -3,14 +3,16 @@ package client
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
 	"sync"
+	"time"
 )
 
-// maxSeedAddresses limits how many addresses of one DNS name, and how many members that those
-// redirect to, a client probes for a rebuilt cluster.
+// maxSeedAddresses limits how many addresses of one DNS name a client probes, and how many members
+// that those redirect to it probes for a rebuilt cluster.
 const maxSeedAddresses = 64
 
 // probeNames returns the configured addresses, with each DNS name of several hosts replaced by
@@ -25,7 +27,7 @@ func (a *adoption) probeNames(round []dialResult) (all []dialResult, seeds []str
 		return round, c.cfg.Members
 	}
 	for _, seed := range c.cfg.Members {
-		seeds = union(seeds, c.resolve(seed))
+		seeds = union(seeds, hostsOf(seed, c.lookup(c.ctx, seed, dialTimeout)))
 	}
 	round = a.probeAll(round, seeds)
 	var redirected []string
@@ -51,22 +53,47 @@ func (a *adoption) probeAll(round []dialResult, addrs []string) []dialResult {
 	return slices.Concat(round, results)
 }
 
-// resolve returns the addresses of the hosts that a configured address names, if there are several,
-// and otherwise that address. It uses one IP version, so that a dual-stack host counts once.
-func (c *Client) resolve(seed string) []string {
-	host, port, err := net.SplitHostPort(seed)
-	if err != nil || net.ParseIP(host) != nil {
-		return []string{seed}
+// maxSiblings limits how many hosts of a DNS name are added to a round of dials.
+const maxSiblings = 3
+
+// siblingsOf returns some random hosts of the DNS name in addr, if addr is configured.
+// Dialing a name always reaches the first host that accepts connections. If that host hangs or
+// declines the client, the others must be dialed by address.
+func (c *Client) siblingsOf(ctx context.Context, addr string) []string {
+	if ctx.Err() != nil || !slices.Contains(c.cfg.Members, addr) {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, dialTimeout)
+	hosts := hostsOf(addr, c.lookup(ctx, addr, probeLookupTimeout))
+	rand.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	return hosts[:min(len(hosts), maxSiblings)]
+}
+
+// lookup returns the addresses that the DNS name in addr stands for, in sorted order. It returns
+// nil if addr has no name, or if its addresses are unknown.
+func (c *Client) lookup(ctx context.Context, addr string, timeout time.Duration) (addrs []string) {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || net.ParseIP(host) != nil || c.cfg.LookupHost == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	ips, _ := c.cfg.LookupHost(ctx, host) // after a failure, the name counts as one host
-	var v4, v6 []string
 	for _, ip := range slices.Sorted(slices.Values(ips)) {
-		if parsed, err := netip.ParseAddr(ip); err == nil && parsed.Is4() {
-			v4 = append(v4, net.JoinHostPort(ip, port))
+		addrs = append(addrs, net.JoinHostPort(ip, port))
+	}
+	return addrs
+}
+
+// hostsOf returns the addresses of the hosts that addr names, if there are several, and otherwise
+// addr. resolved is the result of lookup. It uses one IP version, so that a dual-stack host counts
+// once.
+func hostsOf(addr string, resolved []string) []string {
+	var v4, v6 []string
+	for _, a := range resolved {
+		if parsed, err := netip.ParseAddrPort(a); err == nil && parsed.Addr().Is4() {
+			v4 = append(v4, a)
 		} else {
-			v6 = append(v6, net.JoinHostPort(ip, port))
+			v6 = append(v6, a)
 		}
 	}
 	addrs := v4
@@ -74,7 +101,7 @@ func (c *Client) resolve(seed string) []string {
 		addrs = v6
 	}
 	if len(addrs) < 2 {
-		return []string{seed}
+		return []string{addr}
 	}
 	return addrs[:min(len(addrs), maxSeedAddresses)]
 }

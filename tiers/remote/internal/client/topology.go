@@ -43,6 +43,13 @@ func (w *topology) setMembers(members []string, cut bool) {
 	w.members, w.noQuorum = members, cut
 }
 
+// lacksQuorum reports whether the member was last reported to have no quorum.
+func (w *topology) lacksQuorum() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.noQuorum
+}
+
 func (w *topology) setQuarantined(names []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -85,12 +92,14 @@ func (c *Client) cachedCluster() string {
 // Alone reports whether the cluster was last reported to have no quorum, either by the most
 // recently connected member or through the relay.
 func (c *Client) Alone() bool {
+	return c.topology.lacksQuorum() || c.relayLacksQuorum()
+}
+
+// relayLacksQuorum reports whether a relay is connected, and has reported that it has no quorum.
+func (c *Client) relayLacksQuorum() bool {
 	c.rpc.mu.Lock()
-	near := c.rpc.relay
-	c.rpc.mu.Unlock()
-	c.topology.mu.Lock()
-	defer c.topology.mu.Unlock()
-	return c.topology.noQuorum || near != nil && near.noQuorum.Load()
+	defer c.rpc.mu.Unlock()
+	return c.rpc.relay != nil && c.rpc.relay.noQuorum.Load()
 }
 
 // ObservedAddr returns the address from which the last member saw the client connect: that of its
