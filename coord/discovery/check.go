@@ -36,8 +36,9 @@ type Check struct {
 	// lockstep. Probes are more frequent until the first one succeeds.
 	Every time.Duration
 	// Timeout limits each probe. The default is the probe interval, but at least 1s. While a
-	// registered instance is healthy, the default for its own check is at least 10s, so that an
-	// instance that is only busy stays in service. Set Timeout to detect a hang sooner.
+	// registered instance is healthy and its last probe has passed, the default for its own check
+	// is at least 10s, so that an instance that is only busy stays in service. Of consecutive
+	// failing probes, only the first gets that long. Set Timeout to detect a hang sooner.
 	Timeout time.Duration
 	// Failures is the number of consecutive failures that make the instance unhealthy. The default
 	// is 1.
@@ -75,8 +76,9 @@ func (c *Check) setDefaults() {
 const (
 	// minProbeTimeout is the lower bound of the default of Check.Timeout.
 	minProbeTimeout = time.Second
-	// minHealthyProbeTimeout replaces it for a healthy instance's own check. In a traffic spike, a
-	// probe waits as long as the requests do, and removing the instance would overload the others.
+	// minHealthyProbeTimeout replaces it for a healthy instance's own check, until a probe fails.
+	// In a traffic spike, a probe waits as long as the requests do, and removing the instance would
+	// overload the others.
 	minHealthyProbeTimeout = 10 * time.Second
 )
 

@@ -46,9 +46,10 @@ func (r *Registration) probe(ctx context.Context, p *prober) {
 	}
 }
 
-// probeTimeout returns the timeout of the next probe. Only Register and probe may call it.
+// probeTimeout returns the timeout of the next probe. A probe that follows a failure never gets the
+// longer default, or Check.Failures would multiply it. Only Register and probe may call it.
 func (r *Registration) probeTimeout() time.Duration {
-	if r.verdict.healthy {
+	if r.verdict.healthy && r.verdict.failures == 0 {
 		return r.check.timeout(minHealthyProbeTimeout)
 	}
 	return r.check.timeout(minProbeTimeout)

@@ -246,7 +246,7 @@ func TestLoadReportsAreThrottled(t *testing.T) {
 	})
 }
 
-func TestDefaultProbeTimeoutIsLongerWhileHealthy(t *testing.T) {
+func TestDefaultProbeTimeoutIsLongerUntilProbeFails(t *testing.T) {
 	const s = time.Second
 	for name, x := range map[string]struct {
 		check discovery.Check
@@ -254,7 +254,7 @@ func TestDefaultProbeTimeoutIsLongerWhileHealthy(t *testing.T) {
 	}{
 		"default":      {discovery.Check{Every: s / 2}, [...]time.Duration{s, 10 * s, s, 10 * s}},
 		"mark":         {discovery.Check{Mark: true}, [...]time.Duration{5 * s, 10 * s, 5 * s, 10 * s}},
-		"two failures": {discovery.Check{Failures: 2}, [...]time.Duration{5 * s, 10 * s, 10 * s, 10 * s}},
+		"two failures": {discovery.Check{Failures: 2}, [...]time.Duration{5 * s, 10 * s, 5 * s, 10 * s}},
 		"rare":         {discovery.Check{Every: 15 * s}, [...]time.Duration{15 * s, 15 * s, 15 * s, 15 * s}},
 		"explicit":     {discovery.Check{Timeout: s}, [...]time.Duration{s, s, s, s}},
 	} {
@@ -281,6 +281,62 @@ func TestDefaultProbeTimeoutIsLongerWhileHealthy(t *testing.T) {
 				unregister(t, r)
 				if got != x.want {
 					t.Errorf("probe timeouts = %v, want %v", got, x.want)
+				}
+			})
+		})
+	}
+}
+
+func TestSlowInstanceStaysAndHungInstanceLeaves(t *testing.T) {
+	const s = time.Second
+	for name, x := range map[string]struct {
+		check   discovery.Check
+		latency time.Duration // of the probes of the busy instance
+		want    time.Duration // from the start of the first hanging probe to the deregistration
+	}{
+		"one failure":    {discovery.Check{Every: s}, 9 * s, 10 * s},
+		"three failures": {discovery.Check{Every: s, Failures: 3}, 9 * s, 10*s + 2*(s+s)},
+		"five failures":  {discovery.Check{Every: 2 * s, Failures: 5}, 9 * s, 10*s + 4*(2*s+2*s)},
+		"explicit": {discovery.Check{Every: s, Failures: 3, Timeout: 4 * s}, 3 * s,
+			4*s + 2*(s+4*s)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, c *cluster) {
+				m := c.member()
+				defer m.Leave()
+				var latency atomic.Int64
+				hanging := make(chan struct{})
+				reportHang := sync.OnceFunc(func() { close(hanging) })
+				check := x.check // the tiers run in parallel
+				check.Probe = func(ctx context.Context) error {
+					d := time.Duration(latency.Load())
+					if d == time.Hour {
+						reportHang()
+					}
+					select {
+					case <-time.After(d):
+					case <-ctx.Done():
+					}
+					return ctx.Err()
+				}
+				r := m.register(t, discovery.Instance{Addr: "a:1", Check: check})
+				defer unregister(t, r)
+
+				latency.Store(int64(x.latency))
+				advance(time.Minute)
+				if !r.Registered() {
+					t.Fatalf("the busy instance was deregistered: %v", r.Err())
+				}
+
+				latency.Store(int64(time.Hour))
+				<-hanging
+				advance(x.want * 9 / 10) // each interval may be 10% shorter
+				if !r.Registered() {
+					t.Errorf("the hung instance left within %v, want about %v", x.want*9/10, x.want)
+				}
+				advance(x.want/10 + 100*time.Millisecond)
+				if r.Registered() {
+					t.Errorf("the hung instance is still registered after %v", x.want)
 				}
 			})
 		})
