@@ -22,7 +22,7 @@ type dnsFrontend struct {
 	tcp     net.Listener // nil if DNS is disabled
 	udp     net.PacketConn
 	catalog *catalog.Catalog     // nil before serveDNS
-	server  *discoverydns.Server // owns tcp and udp once it is set
+	server  *discoverydns.Server // nil before startDNS; owns tcp and udp once it is set
 
 	protected *catalog.Catalog // ignores ACLs, so it serves only totals in metrics; nil for agents
 
@@ -41,12 +41,32 @@ func (d *dnsFrontend) bind(addr string) error {
 	return nil
 }
 
-// serveDNS opens the service catalog and starts the DNS listener. The ready function reports
-// whether a member's catalog is complete, and is nil for agents. A member exports metrics of all
-// services, and an agent only of those that are queried.
-func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error) {
+// startDNS starts the DNS listener, unless it is disabled or already running. It is called before
+// the node is opened, because an open port that does not respond makes resolvers time out. An agent
+// holds queries for a short time until serveDNS provides the catalog. A member fails them
+// immediately until its data is complete, because its clients can try another member.
+func (s *Server) startDNS() (err error) {
 	d := &s.dns
-	if d.tcp == nil && ready == nil {
+	if d.tcp == nil || d.server != nil {
+		return nil
+	}
+	c := s.cfg.DNS.serverConfig()
+	c.Logger, c.Failed = s.log, s.finish
+	if s.agent == nil {
+		c.Ready = s.member.discoveryErr
+	}
+	if d.server, err = discoverydns.Serve(d.tcp, d.udp, c); err != nil {
+		return err
+	}
+	d.metrics.SetDNS(d.server)
+	return nil
+}
+
+// serveDNS opens the service catalog and passes it to the DNS listener. A member exports metrics of
+// all services, and an agent only of those that are queried.
+func (s *Server) serveDNS(node discovery.Reader) (err error) {
+	d, isMember := &s.dns, s.agent == nil
+	if d.tcp == nil && !isMember {
 		return nil // an unused catalog would put needless load on the members
 	}
 	services := catalog.Config{Node: node, Options: s.discoveryOptions()}
@@ -59,8 +79,8 @@ func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error)
 	if err != nil {
 		return err
 	}
-	d.metrics.SetServices(d.catalog, ready != nil)
-	if ready != nil {
+	d.metrics.SetServices(d.catalog, isMember)
+	if isMember {
 		super := superReader{node, tiers.As(node.Tier(), identity.Super())}
 		d.protected, err = catalog.Open(catalog.Config{Node: super, Options: services.Options})
 		if err != nil {
@@ -71,12 +91,7 @@ func (s *Server) serveDNS(node discovery.Reader, ready func() error) (err error)
 	if d.tcp == nil {
 		return nil
 	}
-	c := s.cfg.DNS.serverConfig()
-	c.Services, c.Ready, c.Logger, c.Failed = d.catalog, ready, s.log, s.finish
-	if d.server, err = discoverydns.Serve(d.tcp, d.udp, c); err != nil {
-		return err
-	}
-	d.metrics.SetDNS(d.server)
+	d.server.SetServices(d.catalog)
 	d.served.Store(d.catalog)
 	return nil
 }

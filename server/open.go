@@ -24,8 +24,8 @@ import (
 )
 
 // OpenNode opens a node with [coord.Open] and serves it. The admin API is available from the start
-// of the call, so probes and "strata status" work while a large data directory loads. The server
-// owns the node and closes it in [Server.Close].
+// of the call, so probes and "strata status" work while a large data directory loads. DNS queries
+// for services get SERVFAIL meanwhile. The server owns the node and closes it in [Server.Close].
 //
 // OpenNode replaces cfg.Traffic and cfg.Limits with the server's, and provides defaults for
 // Logger, ClientAddress, MaxTxn and MaxAgents. If coord.Open fails, /readyz reports the error, and
@@ -44,7 +44,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 	if len(cfg.Routes) > 0 {
 		self.Routes = adminRoutes(cfg.Routes)
 	}
-	if err := s.startAdmin(&self, !isMember, cfg.Join); err != nil {
+	if err := s.startEarlyListeners(&self, !isMember, cfg.Join); err != nil {
 		return nil, err
 	}
 	s.completeNodeConfig(&cfg)
@@ -91,7 +91,7 @@ func (s *Server) OpenAgent(ctx context.Context, cfg agent.Config) (*agent.Agent,
 		return nil, err
 	}
 	defer end()
-	if err := s.startAdmin(nil, true, cfg.Members); err != nil {
+	if err := s.startEarlyListeners(nil, true, cfg.Members); err != nil {
 		return nil, err
 	}
 	cfg.Traffic, cfg.Logger = s.api.requests.Sink, s.logs.loggerForNode(cfg.Logger)
@@ -129,6 +129,15 @@ func (s *Server) beginOpen(ctx context.Context) (_ context.Context, end func(), 
 	}, nil
 }
 
+// startEarlyListeners starts the admin API and DNS, which respond while the node is opening. Its
+// arguments are those of startAdmin.
+func (s *Server) startEarlyListeners(self *admin.Status, asAgent bool, members []string) error {
+	if err := s.startAdmin(self, asAgent, members); err != nil {
+		return err
+	}
+	return s.startDNS()
+}
+
 // adopt starts serving a node that the application has opened and will close itself.
 func (s *Server) adopt(node Node) error {
 	s.lifecycle.Lock()
@@ -141,14 +150,14 @@ func (s *Server) adopt(node Node) error {
 		}
 		status := n.Status()
 		self := admin.Status{Member: n.Name(), Role: string(status.Role), Address: status.Address}
-		if err := s.startAdmin(&self, agentconn.Of(n) != nil, nil); err != nil {
+		if err := s.startEarlyListeners(&self, agentconn.Of(n) != nil, nil); err != nil {
 			return err
 		}
 		return s.attachNode(n)
 	}
 	if a, ok := node.(*agent.Agent); ok && a != nil {
 		s.logs.nodeOutput.Store(entryOf(a).Log.Output)
-		if err := s.startAdmin(nil, true, nil); err != nil {
+		if err := s.startEarlyListeners(nil, true, nil); err != nil {
 			return err
 		}
 		return s.attachAgent(a)
@@ -176,7 +185,7 @@ func (s *Server) attachNode(node *coord.Node) error {
 	s.api.locks.Start(httpapi.MemberContenders(node))
 	err := s.attach(attachment{
 		tree: node, own: own, dir: cmp.Or(s.cfg.Dir, node.Disk().Dir),
-		zk: s.member.zkConfig(node), discoveryErr: s.member.discoveryErr,
+		zk: s.member.zkConfig(node),
 	})
 	if err == nil {
 		s.work.Go(func() { s.member.followRoutes(s.running, node) })
@@ -202,11 +211,10 @@ func (s *Server) attachAgent(owner agentOwner) error {
 
 // attachment holds the parts of a member or an agent that the server's listeners need.
 type attachment struct {
-	tree         config.Node        // serves requests on behalf of clients
-	own          discoveryhttp.Node // serves the server's own reads and watches
-	dir          string             // empty if registrations are not stored
-	zk           zkcompat.Config
-	discoveryErr func() error // nil for agents
+	tree config.Node        // serves requests on behalf of clients
+	own  discoveryhttp.Node // serves the server's own reads and watches
+	dir  string             // empty if registrations are not stored
+	zk   zkcompat.Config
 }
 
 // attach starts every component that needs a node. shutDown stops them.
@@ -240,7 +248,7 @@ func (s *Server) attach(a attachment) error {
 	if err := s.serveZK(a.zk); err != nil {
 		return err
 	}
-	return s.serveDNS(a.own, a.discoveryErr)
+	return s.serveDNS(a.own)
 }
 
 // serveZK starts the ZooKeeper listeners. c holds the role-specific fields.

@@ -105,10 +105,14 @@ func (d *Directory) Use(
 	})
 	select {
 	case <-f.opened:
+	case <-ctx.Done():
+	}
+	select {
+	case <-f.opened: // even if ctx is done too
 		if err = f.err; err == nil && f.watcher.denied.Load() {
 			err = &tiers.OpError{Op: "follow", Path: path, Err: tiers.ErrNoAuth}
 		}
-	case <-ctx.Done():
+	default:
 		err = fmt.Errorf("watch service %s: %w: no response from the cluster: %w", path,
 			tiers.ErrUnavailable, f.failures.Err(ctx))
 	}

@@ -12,13 +12,11 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 )
 
-var (
-	errBusy      = errors.New("too many DNS queries are waiting for services to load")
-	errAmbiguous = errors.New("the DNS name matches several names that differ only in case")
-)
+var errAmbiguous = errors.New("the DNS name matches several names that differ only in case")
 
-// reply builds the response to a query.
-func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
+// newReply starts the response to a query. If the query is invalid or refused, the response is
+// complete, and its Rcode is not RcodeSuccess. The response does not retain q.
+func (s *Server) newReply(q *dns.Msg, client clientConn) *reply {
 	m := &reply{Msg: new(dns.Msg).SetReply(q), client: client, ttl: s.ttl}
 	m.Compress = true
 	if opt := q.IsEdns0(); opt != nil {
@@ -42,38 +40,32 @@ func (s *Server) reply(q *dns.Msg, client dns.ResponseWriter) *reply {
 	if !ours || q.Question[0].Qclass != dns.ClassINET || qtype == dns.TypeAXFR ||
 		qtype == dns.TypeIXFR {
 		m.Rcode = dns.RcodeRefused
-		return m
 	}
+	m.labels = labels
+	return m
+}
 
-	m.Authoritative = true
-	err := s.ready()
-	if s.open.Add(1) > maxOpen {
-		err = errBusy
-	}
-	if err == nil {
-		err = s.fill(m, labels, qtype)
-	}
-	s.open.Add(-1)
-
+// finish completes a response, given the result of the last call of fill.
+func (s *Server) finish(m *reply, err error) {
 	switch {
 	case errors.Is(err, catalog.ErrNoService):
 		m.Rcode = dns.RcodeNameError
 	case errors.Is(err, errAmbiguous):
-		m.Rcode, m.Authoritative = dns.RcodeServerFailure, false
+		m.Rcode = dns.RcodeServerFailure
 		explain(m, dns.ExtendedErrorCodeOther, errAmbiguous.Error())
-		return m
+		return
 	case err != nil:
-		s.cfg.Logger.Debug("cannot answer DNS query", "name", name, "err", err)
-		m.Rcode, m.Authoritative = dns.RcodeServerFailure, false
+		s.cfg.Logger.Debug("cannot answer DNS query", "name", lower(m.Question[0].Name), "err", err)
+		m.Rcode = dns.RcodeServerFailure
 		explain(m, dns.ExtendedErrorCodeNotReady, "") // the cause may reveal internal details
-		return m
+		return
 	}
 
+	m.Authoritative = true
 	// Resolvers cache a negative response only if it has the SOA record (RFC 2308).
 	if m.empty() {
 		m.Ns = []dns.RR{s.soa()}
 	}
-	return m
 }
 
 // splitName returns the labels of a query name that precede the server's domain. The boolean result
@@ -92,12 +84,16 @@ func (s *Server) splitName(name string) (labels []string, ours bool) {
 // find looks up a query name, given as the labels that precede the server's domain. It returns
 // catalog.ErrNoService for an unknown name.
 func (s *Server) find(ctx context.Context, labels []string) (target, error) {
-	if l := s.cfg.Services.Known(); l != nil {
+	services, err := s.awaitServices(ctx)
+	if err != nil {
+		return target{}, err
+	}
+	if l := services.Known(); l != nil {
 		if t, ok := s.indexFor(l).find(labels); ok {
 			return t, nil
 		}
 	}
-	l, err := s.cfg.Services.List(ctx) // the service may have just been created
+	l, err := services.List(ctx) // the service may have just been created
 	if err != nil {
 		return target{}, err
 	}
@@ -139,7 +135,7 @@ func (s *Server) findView(ctx context.Context, labels []string) (target, *view, 
 	if err != nil {
 		return t, nil, err
 	}
-	watcher, err := s.cfg.Services.Service(ctx, name)
+	watcher, err := s.services.Load().Service(ctx, name)
 	if err != nil {
 		return t, nil, err
 	}
@@ -166,14 +162,17 @@ func (s *Server) findView(ctx context.Context, labels []string) (target, *view, 
 }
 
 // fill adds the requested records, if any, to m. It returns catalog.ErrNoService if the name does
-// not exist. Any other error means that the answer is unknown.
-func (s *Server) fill(m *reply, labels []string, qtype uint16) error {
+// not exist. Any other error means that the answer is unknown. After an error, fill may be called
+// again. If ctx is already done, it answers from the data in memory.
+func (s *Server) fill(ctx context.Context, m *reply) error {
+	if opt := m.IsEdns0(); opt != nil {
+		opt.Option = nil // the extended errors of the previous call
+	}
+	labels, qtype := m.labels, m.Question[0].Qtype
 	if len(labels) == 0 {
 		s.fillDomain(m, qtype)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, queryTimeout)
-	defer cancel()
 	t, v, err := s.findView(ctx, labels)
 	if errors.Is(err, catalog.ErrNoService) && len(labels) == 1 && s.isOwn(labels[0]) {
 		s.fillOwn(m, qtype)

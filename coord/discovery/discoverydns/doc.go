@@ -17,4 +17,7 @@
 //
 // Instances registered by host name are resolved with [net.DefaultResolver]. Queries for other
 // domains are refused. Only world-readable services and instances are served.
+//
+// A query for a service that the server cannot read yet waits up to two seconds, and then gets
+// SERVFAIL. It does not delay other queries, even those on the same TCP connection.
 package discoverydns

@@ -1,6 +1,12 @@
 package discoverydns
 
-import "github.com/strata-coord/strata/internal/resolver"
+import (
+	"net"
+
+	"github.com/miekg/dns"
+
+	"github.com/strata-coord/strata/internal/resolver"
+)
 
 // SetResolver replaces the system resolver. Call it before the first query.
 func (s *Server) SetResolver(f resolver.LookupFunc) {
@@ -9,3 +15,6 @@ func (s *Server) SetResolver(f resolver.LookupFunc) {
 
 // NewLimited exposes the connection-limiting listener to tests.
 var NewLimited = newLimited
+
+// ServeStream serves c as a TCP connection.
+func (s *Server) ServeStream(c net.Conn) { (&stream{server: s, conn: &dns.Conn{Conn: c}}).serve() }

@@ -72,7 +72,7 @@ func (s *Server) fillOwn(m *reply, qtype uint16) {
 
 // localAddrFor returns the server's IP address as seen by the client, or the zero Addr if it is
 // unknown.
-func (s *Server) localAddrFor(client dns.ResponseWriter) netip.Addr {
+func (s *Server) localAddrFor(client clientConn) netip.Addr {
 	at := ipOf(client.LocalAddr())
 	if !at.IsUnspecified() {
 		return at

@@ -46,6 +46,9 @@ func (s *Server) rrsetFor(ctx context.Context, v *view, key rrsetKey) (*rrset, e
 	if set != nil {
 		return set, nil
 	}
+	if len(v.hosts) > 0 && ctx.Err() != nil { // records without the hosts' addresses would be cached
+		return nil, ctx.Err()
+	}
 	hosts, err := s.resolveHosts(ctx, v.hosts) // may block, so the lock is not held
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -2,17 +2,27 @@ package discoverydns
 
 import (
 	"encoding/binary"
+	"io"
+	"net"
 	"sync"
 
 	"github.com/miekg/dns"
 )
+
+// clientConn sends responses to the client of a query. Each call of Write sends one message.
+type clientConn interface {
+	io.Writer
+	LocalAddr() net.Addr
+	RemoteAddr() net.Addr
+}
 
 // reply is a DNS response under construction. A service's records are kept outside the dns.Msg and
 // copied to the wire already encoded, which is much cheaper for large services.
 type reply struct {
 	*dns.Msg
 
-	client dns.ResponseWriter
+	client clientConn
+	labels []string // of the query name, in lower case and without the server's domain
 	ttl    uint32
 	set    *rrset // the answer section; either nil or non-empty
 }

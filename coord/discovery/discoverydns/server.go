@@ -18,9 +18,10 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Config configures a [Server]. Services is required.
+// Config configures a [Server].
 type Config struct {
-	// Services provides the services to serve. It must stay open while the Server is in use.
+	// Services provides the services to serve. It must stay open while the Server is in use. If it
+	// is nil, queries wait for [Server.SetServices].
 	Services *catalog.Catalog
 	// Domain is the DNS zone that contains the service names. The default is "services.strata".
 	Domain string
@@ -39,8 +40,9 @@ type Config struct {
 	// get a truncated response, which makes the client retry over TCP. The default is 1000. A
 	// negative value disables the limit.
 	Rate int
-	// Ready is called for each query until it first returns nil. Until then, queries get SERVFAIL,
-	// so that clients try another server. If Ready is nil, the server is ready immediately.
+	// Ready is called for each query until it first returns nil. Until then, queries get SERVFAIL
+	// without waiting, so that clients try another server. If Ready is nil, the server is ready
+	// immediately.
 	Ready func() error
 	// Failed, if not nil, is called when the server stops because of an error.
 	Failed func(error)
@@ -56,11 +58,6 @@ const (
 	// maxLoopbackUDP limits UDP responses to loopback clients, for which fragmentation and
 	// amplification attacks are no concern. It is the largest UDP payload of IPv4.
 	maxLoopbackUDP = 65507
-	// queryTimeout is how long a query waits for a service to load. Clients usually wait longer.
-	queryTimeout = 2 * time.Second
-	// maxOpen limits the queries in progress. In practice, only queries that wait for a service to
-	// load accumulate.
-	maxOpen = 4096
 	// shutdownTimeout is how long Close waits for queries in progress.
 	shutdownTimeout = time.Second
 )
@@ -77,14 +74,20 @@ type Server struct {
 	ctx     context.Context // canceled by Close
 	stop    context.CancelFunc
 
+	services    atomic.Pointer[catalog.Catalog] // nil until hasServices is closed
+	hasServices chan struct{}
+	expired     context.Context // already canceled, for attempts that must not wait
+
 	began   atomic.Bool // Ready has returned nil
 	index   atomic.Pointer[index]
-	open    atomic.Int64      // number of queries in progress
+	held    atomic.Int64      // number of held queries
 	codes   [24]atomic.Uint64 // number of responses, by response code
 	limited atomic.Uint64     // number of queries over Config.Rate
 
-	udp, tcp *dns.Server // nil if the Server was created by New
-	work     sync.WaitGroup
+	// udp and tcp are nil if the Server was created by New.
+	udp  *dns.Server
+	tcp  net.Listener
+	work sync.WaitGroup
 }
 
 var _ dns.Handler = (*Server)(nil)
@@ -117,9 +120,24 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg: cfg, domain: domain, ttl: uint32(max(cfg.TTL, 0) / time.Second),
 		servers: servers, rates: newRates(cfg.Rate), hosts: newHostCache(cfg.Logger),
+		hasServices: make(chan struct{}),
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
+	expired, cancel := context.WithCancel(context.Background())
+	cancel()
+	s.expired = expired
+	s.SetServices(cfg.Services)
 	return s, nil
+}
+
+// SetServices provides the services of a Server that was started without Config.Services. This lets
+// the Server respond while its node is still connecting to the cluster: a query for a service waits
+// up to two seconds for this call, and then gets SERVFAIL. SetServices has no effect if the Server
+// already has services.
+func (s *Server) SetServices(services *catalog.Catalog) {
+	if services != nil && s.services.CompareAndSwap(nil, services) {
+		close(s.hasServices)
+	}
 }
 
 // Listen starts a Server on addr, over both UDP and TCP. With port 0, both use the same free port.
@@ -168,32 +186,26 @@ func Serve(tcp net.Listener, udp net.PacketConn, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.tcp = &dns.Server{
-		Listener: newLimited(tcp), ReadTimeout: idleTime,
-		IdleTimeout: func() time.Duration { return idleTime },
-		// Allow unlimited queries per TCP connection, because closing it at a limit would drop
-		// pipelined queries.
-		MaxTCPQueries: -1,
+	s.tcp = newLimited(tcp)
+	s.work.Go(s.acceptStreams)
+
+	started, ended := make(chan struct{}), make(chan struct{})
+	s.udp = &dns.Server{
+		PacketConn: udp, UDPSize: maxUDP, Handler: s, MsgAcceptFunc: s.accept,
+		NotifyStartedFunc: func() { close(started) },
 	}
-	s.udp = &dns.Server{PacketConn: udp, UDPSize: maxUDP}
-	for _, d := range []*dns.Server{s.tcp, s.udp} {
-		started := make(chan struct{})
-		d.Handler, d.NotifyStartedFunc = s, func() { close(started) }
-		d.MsgAcceptFunc = s.accept
-		ended := make(chan struct{})
-		s.work.Go(func() {
-			defer close(ended)
-			if err := d.ActivateAndServe(); err != nil && s.ctx.Err() == nil {
-				s.cfg.Logger.Error("DNS server stopped unexpectedly", "err", err)
-				if s.cfg.Failed != nil {
-					s.cfg.Failed(fmt.Errorf("dns: %w", err))
-				}
+	s.work.Go(func() {
+		defer close(ended)
+		if err := s.udp.ActivateAndServe(); err != nil && s.ctx.Err() == nil {
+			s.cfg.Logger.Error("DNS server stopped unexpectedly", "err", err)
+			if s.cfg.Failed != nil {
+				s.cfg.Failed(fmt.Errorf("dns: %w", err))
 			}
-		})
-		select {
-		case <-started: // a dns.Server can be shut down only after it has started
-		case <-ended:
 		}
+	})
+	select {
+	case <-started: // a dns.Server can be shut down only after it has started
+	case <-ended:
 	}
 	return s, nil
 }
@@ -215,10 +227,11 @@ func (s *Server) Addr() net.Addr {
 	if s.tcp == nil {
 		return nil
 	}
-	return s.tcp.Listener.Addr()
+	return s.tcp.Addr()
 }
 
-// Close stops the server. It waits up to one second for queries in progress.
+// Close stops the server. It closes the TCP connections, and responds with SERVFAIL to the UDP
+// queries that are waiting for a service. It waits up to one second for queries in progress.
 func (s *Server) Close() error {
 	s.stop()
 	s.hosts.close()
@@ -227,10 +240,8 @@ func (s *Server) Close() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
-	// Shutdown fails only if the server has already stopped or a client is not reading its
-	// response.
-	_ = s.tcp.ShutdownContext(ctx)
-	_ = s.udp.ShutdownContext(ctx)
+	_ = s.tcp.Close()
+	_ = s.udp.ShutdownContext(ctx) // fails only if the server has already stopped, or on timeout
 	s.work.Wait()
 	return nil
 }
@@ -283,7 +294,11 @@ func (s *Server) ServeDNS(w dns.ResponseWriter, q *dns.Msg) {
 		}
 		size = udpSize(q, w.RemoteAddr())
 	}
-	m := s.reply(q, w)
+	m, held := s.begin(q, w)
+	if held {
+		defer s.release()
+		s.await(m)
+	}
 	s.codes[m.Rcode].Add(1)
 	err := m.send(size)
 	if err != nil && udp && size > maxUDP { // some systems limit datagrams, macOS to 9 KiB
@@ -306,7 +321,7 @@ func udpSize(q *dns.Msg, client net.Addr) int {
 }
 
 // logSendError logs a failure to send a response.
-func (s *Server) logSendError(w dns.ResponseWriter, err error) {
+func (s *Server) logSendError(w clientConn, err error) {
 	if err != nil && s.ctx.Err() == nil {
 		s.cfg.Logger.Debug("cannot send DNS response", "to", w.RemoteAddr(), "err", err)
 	}
