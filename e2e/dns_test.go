@@ -81,8 +81,16 @@ func startDNSSite(t *testing.T) *dnsSite {
 	startDnsmasq("--conf-file="+dnsManualFile(t, "/etc/dnsmasq.d/strata.conf"),
 		"--listen-address="+dnsmasqAddr, "--server=/site.internal/"+siteDNSAddr,
 		"--stop-dns-rebind", "--rebind-domain-ok=/site.internal/")
+	startBackend(t)
 
-	// One listener serves all instances, and responds with the address that was called.
+	agent := startAgent(t, cluster{startOne(t)}, "--dns-listen=127.0.0.1:8600", "--dns-ttl=1s")
+	return &dnsSite{agent: agent}
+}
+
+// startBackend starts one listener that serves all instances, and responds with the address that
+// was called.
+func startBackend(t *testing.T) {
+	t.Helper()
 	listener, err := net.Listen("tcp", ":9090")
 	if err != nil {
 		t.Fatal(err)
@@ -92,9 +100,6 @@ func startDNSSite(t *testing.T) *dnsSite {
 	})}
 	go backend.Serve(listener)
 	t.Cleanup(func() { backend.Close() })
-
-	agent := startAgent(t, cluster{startOne(t)}, "--dns-listen=127.0.0.1:8600", "--dns-ttl=1s")
-	return &dnsSite{agent: agent}
 }
 
 // dnsManualFile writes the manual's code block for path to a temporary file, and returns its name.
