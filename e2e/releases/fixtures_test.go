@@ -45,11 +45,16 @@ type fixture struct {
 	level6 bool
 	// hostNames means that the members have saved the host names that their peers advertised.
 	hostNames bool
+	// discard means that the fixture has the content of discard_test.go.
+	discard bool
 	// shardLimits means that the surface has the fields of a shard group that lacks capacity.
 	shardLimits bool
+	// rolloutRoutes means that the surface has the routes that compare, pause and resume a rollout.
+	rolloutRoutes bool
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
-	// surfaces lists the releases whose runtime surface is probed on this cluster.
+	// surfaces lists the releases whose runtime surface is probed on this cluster. Releases with
+	// the same feature level share the cluster of the latest one, because a probe is slow.
 	surfaces []string
 	// probes lists the commands that run after commandProbes.
 	probes []string
@@ -135,27 +140,21 @@ var fixtures = []*fixture{
 		notInBackup: []string{
 			"services shop", "services drains", "config release status", "config release log",
 		},
-		surfaces: []string{"0.7.0"},
-		probes: []string{
-			"config release resume late-paused", "config release pause late-paused",
-			"services drains shop-late", "services policy primary-late", "acl get /config/app",
-			"locks", "shards", "routes set /app=eventual --move --dry-run",
-			"verify", "ls -r /config/late", "acl get -r /config/late",
-			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
-			"acl inherit", "routes set /services/api=strong --move --dry-run",
-			"backup verify backup.strata", "token " + tokenDir,
-			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
-			"restore backup.strata --path /undone-early --dry-run",
-			"restore backup.strata --path /undone-early",
-		},
 	},
 	{
 		version: "0.8.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
-		level6: true, hostNames: true, shardLimits: true,
+		level6: true, hostNames: true,
 		notInBackup: []string{
 			"services shop", "services drains", "config release status", "config release log",
 		},
-		surfaces: []string{"0.8.0"},
+	},
+	{
+		version: "0.9.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
+		level6: true, hostNames: true, discard: true, shardLimits: true, rolloutRoutes: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.7.0", "0.8.0", "0.9.0"},
 		probes: []string{
 			"config release resume late-paused", "config release pause late-paused",
 			"services drains shop-late", "services policy primary-late", "acl get /config/app",
@@ -167,6 +166,7 @@ var fixtures = []*fixture{
 			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
 			"restore backup.strata --path /undone-early --dry-run",
 			"restore backup.strata --path /undone-early",
+			"routes set /config/late=eventual --move --dry-run",
 		},
 	},
 }
@@ -194,6 +194,7 @@ type expected struct {
 	Ended           []storedSession `json:"ended"` // by an administrator; their leases still run
 	MigratedAddress string          `json:"migrated_address"`
 	Fleet           storedFleet     `json:"fleet"`
+	Discard         storedDiscard   `json:"discard"`
 }
 
 // ephemerals returns the paths of all ephemeral znodes.

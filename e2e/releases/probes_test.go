@@ -34,7 +34,9 @@ var (
 		"GET /v1/limits/trial?tag=probe&rate=1&during=1s", "GET /commands",
 		"GET /v1/tree?path=/config/late", "GET /v1/tree/find?below=/config&like=doc",
 		"GET /v1/tree/value?path=/config/late/doc", "GET /v1/locks", "GET /v1/shards",
+		"GET /v1/tree?path=/", "GET /v1/tree?path=/config/late/doc&head=true",
 		"GET /v1/config/log?path=/config/late/doc",
+		"GET /v1/config/value?path=/config/late/doc&index=0&wait=1s",
 		"GET /v1/config/value?path=/config/late/doc&version=1",
 		"GET /v1/config/diff?path=/config/late/doc&from=0&to=1",
 		"PUT /v1/config/value?path=/config/probe&message=why",
@@ -54,6 +56,7 @@ var (
 		"PUT /v1/limits?tag=probe&rate=100&for=1h", "DELETE /v1/limits?tag=probe",
 		"GET /v1/verify", "POST /v1/backup/stored",
 		"POST /v1/routes?set=/services/api=strong&move=true&dry=true",
+		"POST /v1/routes?set=/config/late=eventual&move=true&dry=true",
 		"GET /v1/sessions", "GET /v1/restore", "GET /v1/traffic/cluster?last=1h", "GET /v1/limits/cluster",
 		"GET /v1/limits/cluster/trial?tag=probe&rate=1&during=1s", "GET /v1/upgrade",
 	}
@@ -185,6 +188,12 @@ func (p *prober) probeCluster() {
 	if p.shardLimits {
 		p.probeShardLimits(leader)
 	}
+	if p.rolloutRoutes {
+		p.probeRolloutRoutes(leader, agent)
+	}
+	if p.discard {
+		p.probeDiscard()
+	}
 	if p.level5 {
 		p.probeLevel5(leader)
 	}
@@ -222,6 +231,29 @@ func (p *prober) probeShardLimits(leader *launch.Server) {
 	})
 	p.addFields("json strata "+line+":", output)
 	p.probeRoute("member", leader, "GET /v1/shards?path="+shardGroup, "", "")
+}
+
+// probeRolloutRoutes adds the routes of a rollout that changes, creates and deletes a value, and
+// changes one that the caller may not read.
+func (p *prober) probeRolloutRoutes(leader, agent *launch.Server) {
+	p.write("rollout.yaml", `name: probe-staged
+values: {/config/late/limit: 1, /config/late/added: 1, /config/secret-late: third}
+delete: [/config/late/oops]
+`)
+	p.run("config release apply rollout.yaml --stage web-9 --for %s --detach --login joe.login", century)
+	// A caller without a login may not pause that rollout, so another one is needed.
+	p.write("rollout.yaml", "name: probe-open\nvalues: {/config/early/limit: 1}\n")
+	p.run("config release apply rollout.yaml --stage web-9 --for %s --detach", century)
+
+	for role, s := range map[string]*launch.Server{"member": leader, "agent": agent} {
+		p.until(s.String()+" has the rollouts", func() bool {
+			_, err := s.Get("/v1/config/releases/probe-open/diff")
+			return err == nil
+		})
+		p.probeRoute(role, s, "GET /v1/config/releases/probe-staged/diff", "", "")
+		p.probeRoute(role, s, "PUT /v1/config/releases/probe-open/pause", "pause", "")
+		p.probeRoute(role, s, "PUT /v1/config/releases/probe-open/resume", "resume", "")
+	}
 }
 
 // expand replaces SESSION, and other placeholders that are given as pairs with their values.
@@ -322,7 +354,8 @@ func (p *prober) addField(prefix, name string, value any) {
 	switch value := value.(type) {
 	case map[string]any:
 		for key, field := range value {
-			if !fieldPattern.MatchString(key) || strings.HasSuffix(name, ".round_trips_ms") {
+			if !fieldPattern.MatchString(key) || strings.HasSuffix(name, ".round_trips_ms") ||
+				strings.HasSuffix(name, ".child_tiers") {
 				key = "*" // The key is data, such as a path or a member's name.
 			}
 			p.addField(prefix, name+"."+key, field)

@@ -62,7 +62,7 @@ func TestRecordFixture(t *testing.T) {
 	if out, err := exec.Command("tar", "--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
 		"three", "agent", registrarDir, securedDir, autoDir, recoveredDir, reseededDir, migratedDir,
-		previousVoterDir, "backup.strata", version2Backup, "ca", "joe.login",
+		previousVoterDir, discardedDir, "backup.strata", version2Backup, "ca", "joe.login",
 	).CombinedOutput(); err != nil {
 		t.Fatalf("tar: %v\n%s", err, out)
 	}
@@ -150,6 +150,7 @@ func (r *recorder) recordAutoRole() {
 	r.recordOfflineRestore(ctx, node)
 	check(r.t, node.Close())
 	r.recordRecovery()
+	r.recordDiscard()
 }
 
 func (r *recorder) connect(main, other zkclient.Session) {

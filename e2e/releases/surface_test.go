@@ -23,6 +23,7 @@ var unstable = regexp.MustCompile(strings.Join([]string{
 	`\.(advice|hangs|notices)\[\]`, `status\S* .*\.(hangs|notices|as_of|reason) `,
 	`debug.*\.locks\[\]`, `\.(minutes|cut|trouble|limit_bytes) `, `v1/traffic\S* \.sessions\[\]\.tag`,
 	`v1/traffic \.sessions\[\]\.via\.agents`, `shards.* \.moves\[\]`,
+	`strata shards .* \.routes\[\]\.(primary|token)`, `late=eventual .* \.move\.clients\[\]`,
 	`strata traffic .*: \.(error|watch) `, `strata_traffic_habits`, ` null$`,
 }, "|"))
 
