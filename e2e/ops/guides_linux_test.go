@@ -38,6 +38,7 @@ func TestKubernetesGuide(t *testing.T) {
 		"manifests-0.6.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.6.0") },
 		"manifests-0.7.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.7.0") },
 		"manifests-0.8.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.8.0") },
+		"manifests-0.9.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.9.0") },
 	}, map[string]string{
 		"kubectl delete pvc":    "requires a kubelet",
 		"port-forward":          "e2e/kubechart.py signs in",

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const previousRelease = "d2f13382" // 0.8.0
+const previousRelease = "ebd1f0b2" // 0.9.0
 
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }
