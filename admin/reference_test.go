@@ -88,7 +88,7 @@ var endpoints = [][2]string{
 
 	{"Znodes and locks"},
 	{"GET /v1/tree", "Returns the metadata, tier, ACL, children and first 64 KiB of the znode 'path'. 'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' select a page of them. 'head=true' adds the first 512 bytes in hexadecimal."},
-	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version."},
+	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version, or -2 while its history cannot be read. No write accepts that ETag."},
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits empty znodes."},
 	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also deletes its descendants. That is not atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},

@@ -186,9 +186,14 @@ func (c *Conn) Close() error {
 	return errors.Join(err, c.Tier.Close())
 }
 
+var _ apptier.OfflineReporter = (*Conn)(nil)
+
 // Offline reports whether the agent has found no member with a quorum, and so serves its cache to
-// every session. It is then still searching, and requests may still wait for a member.
-func (c *Conn) Offline() bool { return c.Client.WatchStream().Connectivity() == "offline" }
+// every session. It is then still searching, and requests may still wait for a member. A member
+// has a nil Conn, which is never offline.
+func (c *Conn) Offline() bool {
+	return c != nil && c.Client.WatchStream().Connectivity() == "offline"
+}
 
 // Isolated reports whether the agent is offline and reaches no member at all. An offline agent that
 // is recovering on a member without a quorum will soon accept writes on eventual routes.

@@ -41,6 +41,13 @@ type Startup interface {
 	StartErr(c tiers.Contract, local bool) error
 }
 
+// OfflineReporter is implemented by an agent's [Entry.Conn], and by the wrappers of a node that
+// hide its Entry.
+type OfflineReporter interface {
+	// Offline reports whether the agent has no member, and its search has found none with a quorum.
+	Offline() bool
+}
+
 // Node is a member or an agent. Done is closed when it stops.
 type Node interface {
 	tiers.Provider

@@ -23,6 +23,12 @@ type condition struct {
 }
 
 func parseCondition(r *http.Request) (c condition, err error) {
+	for _, name := range []string{"seen", "version"} {
+		if queryParam(r, name) == fmt.Sprint(UnknownVersion) {
+			return c, fmt.Errorf("%w: %s=%d: the version was unknown when the value was read: read the value again while a quorum is reachable",
+				tiers.ErrBadArguments, name, UnknownVersion)
+		}
+	}
 	if text := queryParam(r, "seen"); text != "" {
 		seen, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || seen < config.Never {
@@ -97,10 +103,13 @@ func (c condition) check(path string, current *tiers.Revision) error {
 			path, header, state))
 	}
 
+	// An unknown version could be the current one, so it satisfies neither header.
+	unknown := fmt.Sprintf(`"%d"`, UnknownVersion)
 	switch {
 	case c.match != nil && !listed(c.match, tag):
 		return failed("If-Match")
-	case listed(c.noneMatch, tag), listed(c.noneMatch, "W/"+tag): // only this header accepts weak tags
+	case listed(c.noneMatch, tag), listed(c.noneMatch, "W/"+tag), // only this header accepts weak tags
+		slices.Contains(c.noneMatch, unknown), slices.Contains(c.noneMatch, "W/"+unknown):
 		return failed("If-None-Match")
 	case c.seen == nil, *c.seen == current.Number, *c.seen == config.Never && !exists:
 		return nil

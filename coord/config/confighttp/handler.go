@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
@@ -38,6 +39,10 @@ const (
 	// ones.
 	maxValueSize = 64 << 20
 )
+
+// UnknownVersion is reported in place of a version number if the value's history cannot be read, as
+// at an agent that reaches no member. No conditional write accepts it.
+const UnknownVersion int64 = -2
 
 // Config configures a [Handler]. Node is required.
 type Config struct {
@@ -96,7 +101,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.Serv
 
 // Version is the JSON form of the metadata of one version of a value. Fields may be added.
 type Version struct {
-	Version int64     `json:"version"`
+	Version int64     `json:"version"` // can be UnknownVersion in a [Value]
 	Time    time.Time `json:"time"`
 	// Who lists the identities of the writer, such as "digest:joe" and "ip:10.0.0.7".
 	Who     []string `json:"who"`
@@ -139,7 +144,10 @@ type Value struct {
 	Path string `json:"path"`
 	Version
 	// Index is a hash that identifies the version. A long poll passes it back to wait for a change.
-	Index       uint64  `json:"index"`
+	Index uint64 `json:"index"`
+	// StalenessMS is 0 if a quorum has confirmed the read. Otherwise the response reflects every
+	// write that was committed more than this many milliseconds before the read.
+	StalenessMS int64   `json:"staleness_ms,omitempty"`
 	Value       *string `json:"value,omitempty"`
 	ValueBase64 []byte  `json:"value_base64,omitempty"`
 }
@@ -161,7 +169,7 @@ func ValueOf(path string, r *tiers.Revision, data []byte) Value {
 // Written is the response to a write or a rollback.
 type Written struct {
 	Path    string `json:"path"`
-	Version int64  `json:"version"` // the version that the change created
+	Version int64  `json:"version"` // the version that the change created, or UnknownVersion
 }
 
 func (h *Handler) log(ctx context.Context, r *http.Request) (any, error) {
@@ -226,16 +234,28 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 
 // NumberOf returns the number under which a write appears in the path's version history, given the
 // Stat that the write returned. If the history does not contain the write, it returns stat.Version.
+// If the history is unreachable, it returns [UnknownVersion].
 func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.Stat) int64 {
-	list, err := config.Log(ctx, node, path)
-	if err == nil {
-		for i := range list {
-			if list[i].Zxid == stat.Mzxid {
-				return list[i].Number
-			}
-		}
+	if stat.EphemeralOwner != 0 || versions.CheckReadable(node.Tier(), path) != nil {
+		return int64(stat.Version) // no history can contain the znode
 	}
-	return int64(stat.Version) // the route keeps no history
+	var history tiers.View
+	err := withQuorum(ctx, node, func(ctx context.Context) (err error) {
+		history, err = latestHistory(ctx, node, path)
+		return err
+	})
+	if errors.Is(err, errNoQuorum) {
+		history, err = localHistory(ctx, node, path)
+	}
+
+	if r, listed := revisionOf(history.History, stat); listed {
+		return r.Number
+	}
+	lagsBehindWrite := err == nil && history.Staleness > 0 && history.Zxid < stat.Mzxid
+	if isUnreachable(err) || lagsBehindWrite {
+		return UnknownVersion
+	}
+	return int64(stat.Version)
 }
 
 func (h *Handler) rollback(ctx context.Context, r *http.Request) (any, error) {

@@ -39,6 +39,9 @@ paths:
         With the index parameter, the request is a long poll: it returns the current version when
         the value is changed, deleted or recreated, or when the wait expires. It can skip
         intermediate versions. The caller's permissions are checked again before the response.
+        While no quorum is reachable, a request without the version parameter returns the value
+        that the server has, with the field staleness_ms. If the server cannot read the value's
+        history, the version is -2, the author is omitted, and a deleted value has status 404.
       operationId: getValue
       parameters:
         - name: version
@@ -71,7 +74,13 @@ paths:
                     required: [path, index]
                     properties:
                       path: {type: string}
-                      index: {type: integer, format: int64, description: A hash that identifies this version at every server.}
+                      index: {type: integer, format: int64, description: "A hash that identifies this version at every server, with or without a quorum."}
+                      staleness_ms:
+                        type: integer
+                        format: int64
+                        description: >-
+                          Present only if the value was read without a quorum. The response reflects
+                          every write that was committed more than this many milliseconds earlier.
                       value: {type: string, description: The data as text. Omitted if this version is a deletion or is not UTF-8.}
                       value_base64: {type: string, description: The data in Base64 if it is not valid UTF-8.}
         default: {$ref: "#/components/responses/Error"}
@@ -322,7 +331,7 @@ components:
         Makes the write conditional. Pass the number of the current version as GET /v1/config/log
         lists it, or -1 to require that the znode does not exist. If the path keeps no version
         history, pass the znode's ZooKeeper version. If the condition does not hold, nothing is
-        written and the status is 409.
+        written and the status is 409. The unknown version -2 is refused with status 400.
       schema: {type: integer, format: int64, minimum: -1}
     ifMatch:
       name: If-Match
@@ -330,7 +339,8 @@ components:
       description: >-
         Makes the write conditional. Pass the ETag of GET /v1/tree/value, which is the number for
         `seen` in double quotes, or `*` to require that the znode exists. If the condition does not
-        hold, nothing is written and the status is 412.
+        hold, nothing is written and the status is 412. The ETag of an unknown version, `"-2"`,
+        satisfies neither this header nor If-None-Match.
       schema: {type: string}
       example: '"3"'
     ifNoneMatch:
@@ -354,7 +364,7 @@ components:
             required: [path, version]
             properties:
               path: {type: string}
-              version: {type: integer, format: int64, description: The number of the new version.}
+              version: {type: integer, format: int64, description: "The number of the new version, or -2 if it is unknown."}
     Error:
       description: >-
         The body explains the error. 400: the request is invalid. 403: permission
@@ -369,7 +379,7 @@ components:
       type: object
       required: [version, time, who, size]
       properties:
-        version: {type: integer, format: int64}
+        version: {type: integer, format: int64, description: "The version number, or -2 if it is unknown."}
         time: {type: string, format: date-time}
         who:
           type: array

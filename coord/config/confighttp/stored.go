@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/tiers"
@@ -19,6 +21,8 @@ type storedVersion struct {
 	revision tiers.Revision // Size is that of the complete value
 	raw      []byte         // the value or its manifest; must not be modified
 	label    string         // names the value in a diff
+	// staleness bounds the age of a version that was read without a quorum, and is otherwise 0.
+	staleness time.Duration
 }
 
 // openVersion is like config.At, but fetches no chunks.
@@ -31,7 +35,48 @@ func (h *Handler) openVersion(ctx context.Context, path string, number int64) (s
 	}
 	v := storedVersion{tier: h.cfg.Node.Tier(), path: path, revision: view.History[0], raw: view.Data}
 	v.revision.Size = completeSize(path, v.raw)
+	v.staleness = view.Staleness
 	return v, nil
+}
+
+// openCurrent returns the latest version in the history of path.
+func (h *Handler) openCurrent(ctx context.Context, path string) (storedVersion, error) {
+	view, err := latestHistory(ctx, h.cfg.Node, path)
+	if err != nil {
+		return storedVersion{}, err
+	}
+	if len(view.History) == 0 {
+		return storedVersion{}, &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}
+	}
+	v, err := h.openVersion(ctx, path, view.History[0].Number)
+	v.revision.Zxid = view.History[0].Zxid
+	return v, err
+}
+
+// latestHistory reads the history of path with versions.ReadLatest.
+func latestHistory(ctx context.Context, node config.Node, path string) (tiers.View, error) {
+	view, err := versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory})
+	return alignWithZnode(view), err
+}
+
+// alignWithZnode gives the current version in a history the Mzxid of its znode, by which a cache
+// identifies that version. The two differ if a restore has recreated the znode with the history
+// from its backup.
+func alignWithZnode(view tiers.View) tiers.View {
+	if len(view.History) > 0 && !view.History[0].Deleted && view.Stat.Mzxid != 0 {
+		view.History = slices.Clone(view.History)
+		view.History[0].Zxid = view.Stat.Mzxid
+	}
+	return view
+}
+
+// metadata returns the JSON form of v without its data.
+func (v *storedVersion) metadata() Value {
+	roundedUp := v.staleness + time.Millisecond - 1
+	return Value{
+		Path: v.path, Version: VersionOf(&v.revision), Index: indexOf(&v.revision),
+		StalenessMS: roundedUp.Milliseconds(),
+	}
 }
 
 // completeSize returns the size of a value, given the value itself or its manifest.

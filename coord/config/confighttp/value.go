@@ -44,19 +44,12 @@ func (h *Handler) value(w http.ResponseWriter, r *http.Request) {
 
 // sendValue streams the JSON of [ValueOf]. If it returns an error, it has sent nothing.
 func (h *Handler) sendValue(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
-	defer cancel()
-	path := queryParam(r, "path")
-	number, err := h.versionParam(ctx, r, path, "version", 0)
-	if err != nil {
-		return err
-	}
-	v, err := h.openVersion(ctx, path, number)
+	v, err := h.openRequested(r)
 	if err != nil {
 		return err
 	}
 	if v.revision.Deleted {
-		httpjson.Write(w, ValueOf(path, &v.revision, nil))
+		httpjson.Write(w, v.metadata())
 		return nil
 	}
 
@@ -66,6 +59,29 @@ func (h *Handler) sendValue(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	return httpjson.Stream(w, r, body)
+}
+
+// openRequested returns the version that r selects.
+func (h *Handler) openRequested(r *http.Request) (v storedVersion, err error) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	path := queryParam(r, "path")
+	if queryParam(r, "version") != "" {
+		number, err := h.versionParam(ctx, r, path, "version", 0)
+		if err != nil {
+			return storedVersion{}, err
+		}
+		return h.openVersion(ctx, path, number)
+	}
+
+	err = withQuorum(ctx, h.cfg.Node, func(ctx context.Context) (err error) {
+		v, err = h.openCurrent(ctx, path)
+		return err
+	})
+	if errors.Is(err, errNoQuorum) {
+		return h.openWithoutQuorum(ctx, path)
+	}
+	return v, err
 }
 
 // jsonBody prepares the response for v. Its length and the name of its last field depend on all of
@@ -83,9 +99,7 @@ func (v *storedVersion) jsonBody(ctx context.Context) (httpjson.Body, error) {
 		return httpjson.Body{}, err
 	}
 
-	metadata, err := json.Marshal(Value{
-		Path: v.path, Version: VersionOf(&v.revision), Index: indexOf(&v.revision),
-	})
+	metadata, err := json.Marshal(v.metadata())
 	if err != nil {
 		return httpjson.Body{}, fmt.Errorf("encode the metadata of %s: %w", v.path, err)
 	}

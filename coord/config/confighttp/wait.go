@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
@@ -19,12 +18,30 @@ import (
 // a change of the ACL, or a creation and a deletion that an agent's cache has merged.
 const recheckInterval = 30 * time.Second
 
+// deletionBit is set in the index of a deletion, and in no other. An offline agent knows only that
+// a znode is missing. The bit shows whether a client has already received that change.
+const deletionBit = 1
+
 // indexOf returns the index of a version. It is equal at all servers, and never 0, which stands for
-// a path without versions. The number alone would repeat after a restore, or once the history of a
-// deleted znode is discarded.
+// a path without versions. It does not depend on the version's number, which an offline agent does
+// not know, and which repeats after a restore or once the history of a deleted znode is discarded.
 func indexOf(r *tiers.Revision) uint64 {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%d %d", int64(r.Zxid), r.Number))
-	return max(1, binary.BigEndian.Uint64(sum[:])&longpoll.IndexMask)
+	index := max(2, hashIndex(fmt.Sprint(int64(r.Zxid)))&^deletionBit)
+	if r.Deleted {
+		index |= deletionBit
+	}
+	return index
+}
+
+// legacyIndexOf returns the index that release 0.9.0 gives a version. Long polls accept it, so that
+// a client that alternates between servers during an upgrade does not poll in a busy loop.
+func legacyIndexOf(r *tiers.Revision) uint64 {
+	return max(1, hashIndex(fmt.Sprintf("%d %d", int64(r.Zxid), r.Number)))
+}
+
+func hashIndex(text string) uint64 {
+	sum := sha256.Sum256([]byte(text))
+	return binary.BigEndian.Uint64(sum[:]) & longpoll.IndexMask
 }
 
 // waitIfRequested delays a long poll until its response is due. The caller then reads the value as
@@ -62,12 +79,12 @@ func (h *Handler) waitForChange(ctx context.Context, path string, poll longpoll.
 	defer tier.Unwatch(changed, path, tiers.ScopePersistent)
 
 	for first := true; ; first = false {
-		index, stale, err := h.currentIndex(ctx, path)
+		current, stale, err := h.isCurrent(ctx, path, poll.Index)
 		if err != nil {
 			return err
 		}
 		pause := recheckInterval
-		if index != poll.Index {
+		if !current {
 			clientMayBeAhead := first && stale && poll.Index != 0
 			if !clientMayBeAhead {
 				return nil
@@ -86,16 +103,30 @@ func (h *Handler) waitForChange(ctx context.Context, path string, poll longpoll.
 	}
 }
 
-// currentIndex returns the index of path, and whether it was read without a quorum.
-func (h *Handler) currentIndex(ctx context.Context, path string) (index uint64, stale bool, err error) {
+// isCurrent reports whether index identifies the current version of path, and whether that was read
+// without a quorum.
+func (h *Handler) isCurrent(
+	ctx context.Context, path string, index uint64,
+) (current, stale bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	v, err := versions.ReadLatest(ctx, h.cfg.Node, tiers.Query{Path: path, Want: tiers.WantHistory})
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
-		return 0, false, err
+	var view tiers.View
+	err = withQuorum(ctx, h.cfg.Node, func(ctx context.Context) (err error) {
+		view, err = latestHistory(ctx, h.cfg.Node, path)
+		return err
+	})
+	history, stale := view.History, view.Staleness > 0
+	if errors.Is(err, errNoQuorum) {
+		var v storedVersion
+		v, err = h.openWithoutQuorum(ctx, path)
+		history, stale = []tiers.Revision{v.revision}, true
 	}
-	if len(v.History) > 0 {
-		index = indexOf(&v.History[0])
+
+	switch {
+	case errors.Is(err, tiers.ErrNoNode), err == nil && len(history) == 0:
+		return index == 0 || stale && index&deletionBit != 0, stale, nil
+	case err != nil:
+		return false, stale, err
 	}
-	return index, v.Staleness > 0, nil
+	return index == indexOf(&history[0]) || index == legacyIndexOf(&history[0]), stale, nil
 }

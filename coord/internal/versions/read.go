@@ -29,9 +29,8 @@ func Read(
 // ReadLatest reads the latest committed state. Without a quorum, it falls back to the local
 // replica.
 func ReadLatest(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
-	if !tiers.ValidPath(q.Path) {
-		return tiers.View{}, fmt.Errorf("%w: %q: %s",
-			tiers.ErrBadArguments, q.Path, pathcheck.Advice(q.Path, "/config/limits"))
+	if err := checkPath(q.Path); err != nil {
+		return tiers.View{}, err
 	}
 	q.Fresh = true
 	v, err := node.Tier().Read(ctx, q)
@@ -45,6 +44,40 @@ func ReadLatest(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.
 		err = noHistoryError(node, q.Path)
 	}
 	return v, err
+}
+
+// ReadLocal is like [ReadLatest], but does not try to reach a quorum first. The path must be valid.
+func ReadLocal(ctx context.Context, node tiers.Provider, q tiers.Query) (tiers.View, error) {
+	q.Local = true
+	v, err := node.Tier().Read(ctx, q)
+	if errors.Is(err, tiers.ErrNoHistory) {
+		err = noHistoryError(node, q.Path)
+	}
+	return v, err
+}
+
+// CheckReadable returns the errors of a history read that need no response from a member: the path
+// is invalid, or its tier supports no history.
+func CheckReadable(t tiers.Tier, path string) error {
+	if err := checkPath(path); err != nil {
+		return err
+	}
+	// The contract is empty while an agent does not know the routes.
+	if c := t.Contract(path); c.Tier != "" && !c.Histories {
+		return &tiers.ContractError{
+			Tier: c.Tier, Path: path, What: "reading version history",
+			Hint: "route the path to the strong tier, or to the readonly one",
+		}
+	}
+	return nil
+}
+
+func checkPath(path string) error {
+	if !tiers.ValidPath(path) {
+		return fmt.Errorf("%w: %q: %s",
+			tiers.ErrBadArguments, path, pathcheck.Advice(path, "/config/limits"))
+	}
+	return nil
 }
 
 // noHistoryError returns tiers.ErrNoHistory together with the command that enables history for

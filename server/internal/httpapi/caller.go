@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
@@ -48,8 +50,27 @@ func asCaller(r *http.Request, t tiers.Provider) tiers.Provider {
 	if len(ids) == 0 {
 		return t
 	}
-	return &bareTree{tiers.As(t.Tier(), ids...)}
+	return callerNode{t, tiers.As(t.Tier(), ids...)}
 }
+
+// callerNode is a node whose requests have a caller's ACL identities. It still reports outages.
+type callerNode struct {
+	node tiers.Provider
+	tier tiers.Tier
+}
+
+var (
+	_ tiers.QuorumReporter    = callerNode{}
+	_ apptier.OfflineReporter = callerNode{}
+)
+
+func (n callerNode) Tier() tiers.Tier { return n.tier }
+
+// Alone implements tiers.QuorumReporter.
+func (n callerNode) Alone() bool { return tiers.Alone(n.node) }
+
+// Offline implements apptier.OfflineReporter.
+func (n callerNode) Offline() bool { return agentconn.Of(n.node).Offline() }
 
 // permissionKey returns a name that is equal for callers with the same ACL permissions, and safe in
 // a file name. It is empty for callers without identities.

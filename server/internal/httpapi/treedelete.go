@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 
+	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -31,6 +34,10 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 		err = fmt.Errorf("version=%q: want the znode's expected current version: %w",
 			q.Get("version"),
 			tiers.ErrBadArguments)
+	case requiresUnknownVersion(r):
+		err = httpjson.WithStatus(http.StatusPreconditionFailed, fmt.Errorf(
+			"delete %s: If-Match does not hold, because the version was unknown when the value was read: read the value again while a quorum is reachable",
+			path))
 	case r.Header.Get("Strata-Confirm") != "delete":
 		err = fmt.Errorf("this deletes data: confirm it with the header Strata-Confirm: delete: %w",
 			tiers.ErrBadArguments)
@@ -58,6 +65,11 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	return struct {
 		Deleted string `json:"deleted"`
 	}{path}, err
+}
+
+// requiresUnknownVersion reports whether r depends on the ETag of a value without a known version.
+func requiresUnknownVersion(r *http.Request) bool {
+	return strings.TrimPrefix(r.Header.Get("If-Match"), "W/") == entityTag(confighttp.UnknownVersion)
 }
 
 // deleteIfUnchanged deletes a znode that has no children, and has the request's version and zxid.

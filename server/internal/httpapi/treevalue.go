@@ -19,8 +19,8 @@ import (
 const maxValueReads = 10
 
 // sendValue serves GET /v1/tree/value?path=PATH: the complete raw value. The ETag is the version
-// that PUT /v1/config/value expects in If-Match or its "seen" parameter. If sendValue returns an
-// error, it has sent nothing.
+// that PUT /v1/config/value expects in If-Match or its "seen" parameter, or
+// confighttp.UnknownVersion. If sendValue returns an error, it has sent nothing.
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
@@ -52,7 +52,7 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 	version := confighttp.NumberOf(r.Context(), t, q.Path, &v.Stat)
 	header := http.Header{}
 	header.Set("Content-Disposition", "attachment")
-	header.Set("ETag", strconv.Quote(strconv.FormatInt(version, 10)))
+	header.Set("ETag", entityTag(version))
 	return httpjson.Stream(w, r, httpjson.Body{
 		ContentType: "application/octet-stream", Size: size, Header: header,
 		Write: func(body io.Writer) error {
@@ -60,3 +60,6 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 		},
 	})
 }
+
+// entityTag returns the ETag of a value with the given version number.
+func entityTag(version int64) string { return strconv.Quote(strconv.FormatInt(version, 10)) }
