@@ -252,6 +252,24 @@ def changes_warn_about_a_rollout():
         until("the rollout is rolled back", lambda: "rollout" not in page.text("znode"))
 
 
+def an_offline_agent_shows_values_read_only():
+    with console() as (member, client, page):
+        path = client.create("/config/app", b"limit: 1", makepath=True)
+        agent = Agent([member], [users_flag(), "--mirror", "/config"]).start().ready()
+        page.connect(agent, "change")
+        page.open(path)
+        page.shows("znode", "limit: 1", "version 0", "Edit")
+
+        client.stop()
+        member.process.kill()
+        page.shows("znode", "limit: 1", "version unknown", "read-only")
+        page.lacks("main", "Edit", "Delete", "Create child")
+        page.check_layout()
+
+        member.start().ready()
+        page.shows("znode", "limit: 1", "version 0", "Edit")
+
+
 def other_roles_see_the_required_role_and_no_protected_value():
     with console() as (_, client, page):
         client.create("/public", EVIL.encode())
@@ -281,5 +299,6 @@ if __name__ == "__main__":
         binary_values_have_a_hex_view,
         long_lists_are_complete_and_back_keeps_the_position,
         changes_warn_about_a_rollout,
+        an_offline_agent_shows_values_read_only,
         other_roles_see_the_required_role_and_no_protected_value,
     ], sys.argv[1:]))

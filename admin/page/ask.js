@@ -44,7 +44,10 @@ export async function ask(path, options = {}) {
   return json ? JSON.parse(text) : text;
 }
 
-// whole returns the value of a znode, as a Blob, and its version.
+// The server reports this version while it cannot read a value's history. No write accepts it.
+export const unknownVersion = -2;
+
+// whole returns the value of a znode, as a Blob, and its version, which can be unknownVersion.
 export async function whole(path) {
   const answer = await request(query("/v1/tree/value", {path}), patient());
   return {blob: await answer.blob(), version: Number(answer.headers.get("ETag").slice(1, -1))};

@@ -1,5 +1,5 @@
 // Writing a value: as text, or from a file, which may be long and need not be text.
-import {ask, patient, query, whole} from "./ask.js";
+import {ask, patient, query, unknownVersion, whole} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {link, page} from "./page.js";
 import {button, diff, h, nothing} from "./parts.js";
@@ -36,7 +36,8 @@ export async function download(path) {
     download: path.split("/").at(-1),
   }).click();
   setTimeout(() => URL.revokeObjectURL(url), 60000);
-  page.say(`Downloaded version ${version} of ${path}`);
+  const name = version === unknownVersion ? "an unknown version" : "version " + version;
+  page.say(`Downloaded ${name} of ${path}`);
 }
 
 // edit begins to change a value. Text that is shown whole and its version come from one answer, so
@@ -44,6 +45,10 @@ export async function download(path) {
 export async function edit({path, cut, binary, size}, version) {
   const present = cut || binary ? undefined : await whole(path),
     editable = present && editableText(await textOf(present.blob));
+  if (present?.version === unknownVersion)
+    throw new Error(`Cannot edit ${path}: its version is unknown while no quorum is reachable.`);
+  if (!editable && taken.get(path) === unknownVersion)
+    throw new Error(`Cannot edit ${path}: the downloaded version is unknown. Download it again.`);
   if (editable) {
     draft = {path, size, ...editable, was: editable.text, seen: present.version, message: ""};
   } else {

@@ -10,7 +10,7 @@ import {bytes, count, who} from "./text.js";
 import {lockWarning, refreshRollouts, rolloutNotices, rolloutWarnings} from "./valuewarnings.js";
 import {nearestContract, saveRestriction, tierSummary} from "./znodetier.js";
 
-let shown = {}; // path, znode, log, why; compared: the version whose change is shown, and its diff
+let shown = {}; // path, znode, log, logUnavailable, why; compared: the shown version and its diff
 
 const versionsPerStep = 200; // a route can keep 10,000, which are slow to draw
 
@@ -20,17 +20,17 @@ export async function load(path, children = {}) {
   if (shown.path !== path) shown = {path, preview: new Preview(path)};
   const here = shown;
   try {
-    const [znode, log] = await Promise.all([
+    const [znode, history] = await Promise.all([
       ask(query("/v1/tree", {path, ...children})),
       versions(path),
     ]);
     await here.preview.load(znode);
-    Object.assign(here, {znode, log, contract: znode, why: undefined});
+    Object.assign(here, history, {znode, contract: znode, why: undefined});
   } catch (why) {
     if (!(why instanceof Refusal)) throw why;
     if (why.status === 404) here.contract ??= await nearestContract(path);
     Object.assign(here, {why, znode: undefined});
-    here.log = await versions(path);
+    Object.assign(here, await versions(path));
   }
   if (here.contract?.conditional) refreshRollouts(path);
   return here.znode;
@@ -41,15 +41,20 @@ export const maySave = (path) =>
   mayChange() &&
   shown.path === path &&
   Boolean(shown.znode || shown.why) &&
+  !isVersionUnknown() &&
   !saveRestriction(shown.contract);
 
-// versions are undefined where the route keeps none, and of what never was.
+// A znode's ZooKeeper version is no substitute for its number in a history that cannot be read.
+const isVersionUnknown = () => Boolean(shown.logUnavailable && shown.contract?.conditional);
+
+// versions reads a history. log is undefined if the route keeps none, if the path has never
+// existed, or if the server cannot read it now, which sets logUnavailable.
 async function versions(path) {
   try {
-    return (await ask(query("/v1/config/log", {path}))).versions;
+    return {log: (await ask(query("/v1/config/log", {path}))).versions, logUnavailable: false};
   } catch (why) {
-    if (why instanceof Refusal) return undefined;
-    throw why;
+    if (!(why instanceof Refusal)) throw why;
+    return {log: undefined, logUnavailable: why.status === 503 || why.status === 429};
   }
 }
 
@@ -217,8 +222,9 @@ function details() {
   if (isOpen(path)) return editor();
   if (!znode) return [problem(why), aclAdvice(why), log && history()];
   const version = log?.[0].version ?? znode.version,
-    facts = [bytes(znode.size), "version " + version],
-    changes = mayChange() && path !== "/";
+    unknown = isVersionUnknown(),
+    facts = [bytes(znode.size), "version " + (unknown ? "unknown" : version)],
+    changes = mayChange() && path !== "/" && !unknown;
   const reserved = (path + "/").startsWith("/zookeeper/"),
     restriction = saveRestriction(znode);
   if (new Date(znode.changed) > 0) facts.push(when(znode.changed)); // the first never were
@@ -240,6 +246,7 @@ function details() {
       changes && !reserved && button("Delete", remove, "danger"),
     ),
     restriction && nothing(restriction),
+    unknown && nothing("This value is read-only and may be stale, because the server cannot read its version history now."),
     !mayChange() && nothing('To change znodes, sign in as a user with the "change" role.'),
     znode.acl && acl(znode.acl),
     log && history(),
