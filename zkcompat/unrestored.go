@@ -1,6 +1,9 @@
 package zkcompat
 
 import (
+	"slices"
+	"strings"
+
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -10,7 +13,7 @@ import (
 type unrestoredWatches struct {
 	paths, parents map[string]bool
 	// bytes is the size of the watches' events. Above maxEventBytes, no more paths are stored, and
-	// passedBy counts every znode as watched.
+	// shownBy counts every znode as watched.
 	bytes int
 }
 
@@ -21,13 +24,16 @@ func (u *unrestoredWatches) add(path string) {
 	}
 }
 
-// passedBy reports whether the client must restore the watches before it receives the result of an
-// operation on their tree, which has no replicated zxids to prove that they have missed nothing. An
-// offline cache counts only if it returns or lists a watched znode, because it may lack that znode
-// indefinitely and must stay readable.
-func (u *unrestoredWatches) passedBy(op jute.Opcode, path string, unchecked bool) bool {
-	lists := op == jute.OpGetChildren || op == jute.OpGetChildren2
-	return !unchecked || u.bytes > maxEventBytes || u.paths[path] || lists && u.parents[path]
+// shownBy reports whether a result from an offline cache returns or lists a watched znode. The next
+// connection can then restore that watch. A znode that the cache lacks does not count, because the
+// cache may lack it for the whole outage, and every connection would be closed.
+func (u *unrestoredWatches) shownBy(path string, v *view, err error) bool {
+	if u.bytes > maxEventBytes || err == nil && u.paths[path] {
+		return true
+	}
+	return u.parents[path] && slices.ContainsFunc(v.Children, func(name string) bool {
+		return u.paths[strings.TrimSuffix(path, "/")+"/"+name]
+	})
 }
 
 // markUnrestored records that s has failed to restore a watch on path, which is complete up to the
@@ -47,7 +53,8 @@ func (o *output) markUnrestored(s *slot, path string, since tiers.Zxid) {
 //
 // In the replicated tree, checkHorizon covers all results except those of an offline cache. Those
 // count only if they return a watched znode, which proves that the next connection can restore the
-// watch. A listing does not, because the znode may be on a strong route.
+// watch. A listing does not, because the znode may be on a strong route. Other trees have no zxids
+// to prove that the watches have missed nothing, so all their results from a member count.
 func (o *output) passesUnrestored(s *slot) bool {
 	h := o.horizon
 	if h == nil || len(h.unrestored) == 0 {
@@ -55,7 +62,7 @@ func (o *output) passesUnrestored(s *slot) bool {
 	}
 
 	unchecked := s.receipt.View.Unchecked
-	passes := func(op jute.Opcode, path string, seq tiers.Seq, err error) bool {
+	passes := func(path string, v *view, seq tiers.Seq, err error) bool {
 		if path == "" || codeOf(err) == jute.CodeConnectionLoss {
 			return false
 		}
@@ -67,13 +74,14 @@ func (o *output) passesUnrestored(s *slot) bool {
 		if tree == replicatedTree {
 			return unchecked && u.paths[path] && o.lastChangeShown(s) > h.checked
 		}
-		return seq != 0 && u.passedBy(op, path, unchecked)
+		return seq != 0 && (!unchecked || u.shownBy(path, v, err))
 	}
 
 	for i := range s.parts {
-		if p := &s.parts[i]; passes(p.op, p.path, p.view.Seq, p.err) {
+		if p := &s.parts[i]; passes(p.path, &p.view, p.view.Seq, p.err) {
 			return true
 		}
 	}
-	return passes(s.op, s.subject.path, max(s.receipt.Seq, s.receipt.View.Seq), s.err)
+	v := &s.receipt.View
+	return passes(s.subject.path, v, max(s.receipt.Seq, v.Seq), s.err)
 }

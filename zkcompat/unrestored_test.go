@@ -15,18 +15,23 @@ func TestUnrestoredEventualWatchClosesConnectionBeforeItsChangeIsShown(t *testin
 	for name, tc := range map[string]struct {
 		op              jute.Opcode
 		path            string
+		children        []string
+		err             error
 		offline, closes bool
 	}{
-		"other tree":           {jute.OpGetData, "/a", false, false},
-		"cached other tree":    {jute.OpGetData, "/a", true, false},
-		"same tree":            {jute.OpGetData, "/e/b", false, true},
-		"cached znode":         {jute.OpGetData, "/e/a", true, true},
-		"cached listing":       {jute.OpGetChildren, "/e", true, true},
-		"other cached znode":   {jute.OpGetData, "/e", true, false},
-		"other cached listing": {jute.OpGetChildren, "/e/b", true, false},
+		"other tree":               {jute.OpGetData, "/a", nil, nil, false, false},
+		"cached other tree":        {jute.OpGetData, "/a", nil, nil, true, false},
+		"same tree":                {jute.OpGetData, "/e/b", nil, nil, false, true},
+		"missing at a member":      {jute.OpGetData, "/e/a", nil, tiers.ErrNoNode, false, true},
+		"cached znode":             {jute.OpGetData, "/e/a", nil, nil, true, true},
+		"missing in the cache":     {jute.OpGetData, "/e/a", nil, tiers.ErrNoNode, true, false},
+		"cached listing":           {jute.OpGetChildren, "/e", []string{"b", "a"}, nil, true, true},
+		"cached listing of others": {jute.OpGetChildren, "/e", []string{"b"}, nil, true, false},
+		"other cached znode":       {jute.OpGetData, "/e", nil, nil, true, false},
+		"other cached listing":     {jute.OpGetChildren, "/e/b", []string{"a"}, nil, true, false},
 	} {
-		v := view{Zxid: 5, Seq: 1, Unchecked: tc.offline}
-		served := part{op: tc.op, path: tc.path, view: v}
+		v := view{Zxid: 5, Seq: 1, Children: tc.children, Unchecked: tc.offline}
+		served := part{op: tc.op, path: tc.path, view: v, err: tc.err}
 		failed := part{op: jute.OpGetData, path: "/e/a", view: v, err: tiers.ErrUnavailable}
 		for form, parts := range map[string][]part{
 			"single": nil, "multiRead": {served}, "partial multiRead": {failed, served},
@@ -36,8 +41,9 @@ func TestUnrestoredEventualWatchClosesConnectionBeforeItsChangeIsShown(t *testin
 				o.markUnrestored(o.request("", true), "/e/a", 5)
 				o.result(1, 5)
 				s := o.request(tc.path, false)
-				if s.op = tc.op; parts != nil {
-					s.op, s.subject.path, s.parts = jute.OpMultiRead, "", parts
+				s.op, s.err = tc.op, tc.err
+				if parts != nil {
+					s.op, s.subject.path, s.parts, s.err = jute.OpMultiRead, "", parts, nil
 				}
 				o.fill(s, func() { s.receipt.View = v })
 				if !tc.closes {
@@ -103,7 +109,7 @@ func TestUnrestoredWatchesAboveLimitCoverEveryZnode(t *testing.T) {
 	if len(u.paths) > limit {
 		t.Errorf("stored %d paths, want at most %d", len(u.paths), limit)
 	}
-	if last := "/e/" + strconv.Itoa(2*limit-1); !u.passedBy(jute.OpGetData, last, true) {
-		t.Errorf("passedBy(%s) = false, want true", last)
+	if last := "/e/" + strconv.Itoa(2*limit-1); !u.shownBy(last, &view{}, nil) {
+		t.Errorf("shownBy(%s) = false, want true", last)
 	}
 }
