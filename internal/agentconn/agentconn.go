@@ -189,10 +189,15 @@ func (c *Conn) Close() error {
 var _ apptier.OfflineReporter = (*Conn)(nil)
 
 // Offline reports whether the agent has found no member with a quorum, and so serves its cache to
-// every session. It is then still searching, and requests may still wait for a member. A member
-// has a nil Conn, which is never offline.
+// every session. It is then still searching, and requests may still wait for a member. It may also
+// be connected to a member that can serve only eventual routes. A member has a nil Conn, which is
+// never offline.
 func (c *Conn) Offline() bool {
-	return c != nil && c.Client.WatchStream().Connectivity() == "offline"
+	if c == nil {
+		return false
+	}
+	stream := c.Client.WatchStream()
+	return stream.Connectivity() == "offline" || stream.ReplicaUnavailable()
 }
 
 // Isolated reports whether the agent is offline and reaches no member at all. An offline agent that

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 const (
@@ -85,7 +84,7 @@ func (c *Copy) mergeBarriers() {
 
 // isBlocked reports whether a barrier prevents reads. The caller must hold c.mu.
 func (c *Copy) isBlocked() bool {
-	return len(c.barriers) > 0 && c.m.connectivity() != watch.Offline
+	return len(c.barriers) > 0 && !c.m.offline(c.replicated)
 }
 
 // catchUp waits until the cache reflects every change that this process has already learned of from
@@ -135,7 +134,7 @@ func (c *Copy) expireBarrier(f *barrier) {
 	c.mu.Lock()
 	callback, waited := f.notify, time.Since(f.at.received)
 	switch {
-	case callback == nil, c.m.connectivity() == watch.Offline:
+	case callback == nil, c.m.offline(c.replicated):
 	case f.onTimeout == nil && waited >= writeBarrierTimeout:
 	case waited >= readBarrierTimeout:
 		callback = f.onTimeout

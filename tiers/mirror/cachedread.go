@@ -12,7 +12,7 @@ func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen *mark) (tiers.View, 
 		return tiers.View{}, false, nil
 	}
 	v, ok, err := t.readCurrent(q, c, seen)
-	if !ok && t.connectivity() != watch.Online {
+	if !ok && t.connectivity() != watch.Online && !t.loadsBeforeRestore(q, c) {
 		v, ok, err = t.readFallback(q, c, seen)
 	}
 	if !ok {
@@ -37,7 +37,7 @@ func (t *Tier) readCurrent(
 	q *tiers.Query, c *tiers.Contract, seen *mark,
 ) (v tiers.View, ok bool, err error) {
 	atMember := t.armsAtMember(q)
-	need := requirement{Need{Zxid: seen.zxid, Age: c.MaxStaleness}, seen.fresh}
+	need := requirement{Need: Need{Zxid: seen.zxid, Age: c.MaxStaleness}, freshness: seen.fresh}
 	if atMember {
 		// The shared watch proves that the znode reflects the session's events, but not that it
 		// reaches the start of a new persistent watch.

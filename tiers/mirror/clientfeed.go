@@ -13,7 +13,6 @@ import (
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/feed"
-	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // maxMemberFeeds limits the feeds with FeedQuery.Cached that come from the member. Together with
@@ -168,7 +167,7 @@ func (f *clientFeed) chooseCopy(ctx context.Context, caller []tiers.Identity) (*
 			return nil, nil
 		}
 		loaded := c.Wait(ctx)
-		offline := t.connectivity() == watch.Offline
+		offline := t.offline(t.up.Contract(path).ReplicatedZxids)
 		serves, whole, visible := c.feedState(path, caller)
 		// A larger subtree can have a fault that the watched one does not share.
 		narrow := onDemand && c.path != path &&
@@ -245,7 +244,7 @@ func (t *Tier) awaitKnownWrites(ctx context.Context, c *Copy) error {
 			slices.ContainsFunc(barriers, func(f *barrier) bool { return !f.done })
 		c.mu.RUnlock()
 		switch {
-		case !lags, t.connectivity() == watch.Offline:
+		case !lags, t.offline(replicated):
 			return nil
 		case c.ctx.Err() != nil:
 			return errDropped

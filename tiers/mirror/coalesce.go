@@ -1,6 +1,8 @@
 package mirror
 
 import (
+	"slices"
+
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
@@ -99,6 +101,9 @@ func (t *Tier) handleEviction(c *Copy) {
 	if c.isReady() {
 		t.moveWatches(c)
 	}
+	if c.pinned.Load() {
+		t.unpinned.Set()
+	}
 	c.mu.RLock()
 	wanted := c.wanted
 	c.mu.RUnlock()
@@ -116,4 +121,14 @@ func (t *Tier) spansRoutes(path string) bool {
 		}
 	}
 	return false
+}
+
+// spansTrees reports whether a route of another tree begins below path.
+func (t *Tier) spansTrees(path string) bool {
+	own := t.up.Contract(path)
+	return slices.ContainsFunc(t.up.Prefixes(), func(prefix string) bool {
+		c := t.up.Contract(prefix)
+		sameTree := c.ReplicatedZxids && own.ReplicatedZxids || c.Tier == own.Tier
+		return tiers.AtOrBelow(prefix, path) && !sameTree
+	})
 }

@@ -97,6 +97,9 @@ type Copy struct {
 	version    uint64           // incremented by each update; 0 until loaded; guarded by mu
 	provenance provenance       // where the current contents came from; guarded by mu
 	zxid       tiers.Zxid       // if replicated, all commits up to this are cached; guarded by mu
+	// lastUpdate is Mirror.updates after the source last changed the contents or their position.
+	// Guarded by mu.
+	lastUpdate uint64
 	// undated is an upper bound on the zxids of the changes that no cached Stat dates; see
 	// isUndated. Guarded by mu.
 	undated tiers.Zxid
@@ -236,9 +239,8 @@ func (c *Copy) run() {
 			c.m.log.Warn("the agent is connected to a different cluster; reloading a cached subtree",
 				"path",
 				c.path)
-		case (c.isReady() || c.feedless.Load()) && c.m.containsRoute(c.path):
-			c.m.log.Warn("cannot cache a subtree that contains another route; caching its parts on demand",
-				"path", c.path)
+		case c.yieldsToRoute():
+			c.m.warnContainsRoute(c.path)
 			c.m.evict(c)
 			return
 		default:
@@ -467,8 +469,11 @@ func (c *Copy) applyUpdate(d *pendingUpdate, b *tiers.Batch) (bool, error) {
 		c.m.lagging.Set() // the batch may predate the position that is needed
 	}
 
-	reached := c.progress
+	reached, version := c.progress, c.version
 	c.commitState(steps, last, b)
+	if advanced || c.version != version {
+		c.lastUpdate = c.m.updates.Add(1)
+	}
 	if !d.newFeed && len(steps) == 0 && precedes(b.Progress, reached) {
 		c.progress = reached // skipUnchanged has overtaken this batch
 	}

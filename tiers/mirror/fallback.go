@@ -65,8 +65,13 @@ func (t *Tier) readFallback(
 // The start of a persistent watch does not count, because staleRead covers that.
 func (t *Tier) fallbackNeed(c *tiers.Contract, seen *mark) *requirement {
 	need := &requirement{Need: Need{Age: c.MaxStaleness}}
-	if t.connectivity() != watch.Offline {
+	switch {
+	case !t.offline(c.ReplicatedZxids):
 		need.Zxid, need.other, need.undated = seen.zxid, seen.fresh.other, seen.fresh.undated
+	case t.connectivity() != watch.Offline:
+		// A server enforces a reconnecting client's zxid only if no member has confirmed it. The
+		// connected one may have, although it serves no reads.
+		need.Zxid = seen.resumed
 	}
 	return need
 }
@@ -85,6 +90,19 @@ func (t *Tier) resume(q *tiers.Query, v *tiers.View, err error) {
 // restoresAtMember reports whether q restores a watch that a member can check by its zxid.
 func (t *Tier) restoresAtMember(q *tiers.Query, c *tiers.Contract) bool {
 	return t.stream != nil && t.armsAtMember(q) && q.Watch.Rearm && c.ReplicatedZxids
+}
+
+// loadsBeforeRestore reports whether q restores a watch on a subtree that loadOffline may be able to
+// load. The cache must then check the watch, or a later read could show its change without an event.
+func (t *Tier) loadsBeforeRestore(q *tiers.Query, c *tiers.Contract) bool {
+	if !t.restoresAtMember(q, c) || !t.up.Cut() {
+		return false
+	}
+	if x := t.mirror.Find(q.Path); x != nil && x.isReady() {
+		return false
+	}
+	_, stored := t.stored(q.Path)
+	return stored || t.up.FeedsOnly()
 }
 
 // resumeRestored registers the watch that a reconnecting client restores, if the cache is too old

@@ -92,6 +92,26 @@ func (m *Mirror) containsRoute(path string) bool {
 	})
 }
 
+// yieldsToRoute reports whether c, whose feed has ended, must be evicted because another route
+// begins below it. A route of the same tree leaves the contents valid, and the feed may have ended
+// because an outage has begun. They are then kept until a member can supply the parts instead.
+func (c *Copy) yieldsToRoute() bool {
+	if !c.m.containsRoute(c.path) {
+		return false
+	}
+	refused := c.feedless.Load()
+	if !c.isReady() {
+		return refused
+	}
+	return c.m.spansTrees(c.path) || refused && !(c.replicated && c.m.cfg.Cut())
+}
+
+// warnContainsRoute logs that containsRoute prevents path from being cached.
+func (m *Mirror) warnContainsRoute(path string) {
+	m.log.Warn("cannot cache a subtree that contains another route; caching its parts on demand",
+		"path", path)
+}
+
 // begin starts caching the subtree at path. The caller must hold m.mu.
 func (m *Mirror) begin(path string) *Copy { return m.start(newCopy(m, path)) }
 

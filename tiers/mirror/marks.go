@@ -36,11 +36,14 @@ type marks struct {
 }
 
 type mark struct {
-	zxid   tiers.Zxid // cached reads must include this commit
-	open   int        // the number of transactions in flight
-	fresh  freshness
-	events uint64 // the number of events that the session has received
-	writes uint64 // the number of transactions that it has submitted
+	zxid    tiers.Zxid // cached reads must include this commit
+	resumed tiers.Zxid // the commit that the client had seen when it last resumed the session
+	fresh   freshness
+	events  uint64 // the number of events that the session has received
+	writes  uint64 // the number of transactions that it has submitted
+	// open holds the numbers of the transactions in flight, in ascending order. Only its length may
+	// be used without marks.mu.
+	open []uint64
 
 	replicatedReads, otherReads *readQueue // nil until needed
 }
@@ -137,7 +140,7 @@ func (m *marks) forget() {
 	m.all.Store(0)
 	for _, some := range []map[tiers.SessionID]*mark{m.recent, m.older} {
 		for _, x := range some {
-			x.zxid = 0
+			x.zxid, x.resumed = 0, 0
 		}
 	}
 }
@@ -165,6 +168,12 @@ func (m *marks) observe(id tiers.SessionID, z tiers.Zxid) (events uint64) {
 	return m.change(id, func(x *mark) { x.zxid = max(x.zxid, z) }).events
 }
 
+// observeResumed records that a client that has seen the commit z has resumed its session.
+func (m *marks) observeResumed(id tiers.SessionID, z tiers.Zxid) {
+	m.raiseAll(z)
+	m.change(id, func(x *mark) { x.zxid, x.resumed = max(x.zxid, z), z })
+}
+
 // beginRead raises the mark of a Go caller's session to that of all Go callers.
 func (m *marks) beginRead(ctx context.Context, id tiers.SessionID) {
 	if id != 0 && !tiers.IsForClient(ctx) {
@@ -180,10 +189,33 @@ func (m *marks) raiseAll(z tiers.Zxid) {
 	}
 }
 
-// count adjusts the number of a session's in-flight transactions by 1 or -1.
-func (m *marks) count(id tiers.SessionID, by int) {
+// beginWrite records a transaction of a session, and returns its number for endWrite.
+func (m *marks) beginWrite(id tiers.SessionID) uint64 {
+	if id == 0 {
+		return 0
+	}
+	return m.change(id, func(x *mark) {
+		x.writes++
+		x.open = append(x.open, x.writes)
+	}).writes
+}
+
+// endWrite records that transaction n of a session is no longer in flight.
+func (m *marks) endWrite(id tiers.SessionID, n uint64) {
 	if id != 0 {
-		m.change(id, func(x *mark) { x.open, x.writes = x.open+by, x.writes+uint64(max(by, 0)) })
+		m.change(id, func(x *mark) { x.open = removeNumber(x.open, n) })
+	}
+}
+
+// awaitWrites blocks until the first n transactions of a session have ended. It returns false if
+// ctx is done first. Only reads that a member has failed wait here, so polling suffices.
+func (m *marks) awaitWrites(ctx context.Context, id tiers.SessionID, n uint64) bool {
+	for poll := feedPoll(); ; {
+		var ended bool
+		m.change(id, func(x *mark) { ended = len(x.open) == 0 || x.open[0] > n })
+		if ended || poll.Wait(ctx) != nil {
+			return ended
+		}
 	}
 }
 
@@ -225,7 +257,8 @@ func (m *marks) rotate(now time.Time) {
 	last := m.older
 	m.older, m.recent, m.turned = m.recent, make(map[tiers.SessionID]*mark), now
 	for id, x := range last {
-		if m.older[id] == nil && (x.open > 0 || x.replicatedReads.busy() || x.otherReads.busy()) {
+		inFlight := len(x.open) > 0 || x.replicatedReads.busy() || x.otherReads.busy()
+		if m.older[id] == nil && inFlight {
 			m.recent[id] = x
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
@@ -21,7 +22,10 @@ import (
 // offlinePoll is how often a read that waits for a member checks whether the cache can take over.
 const offlinePoll = 100 * time.Millisecond
 
-var errOffline = fmt.Errorf("%w: the connection to the member is down", tiers.ErrUnavailable)
+var (
+	errOffline    = fmt.Errorf("%w: the connection to the member is down", tiers.ErrUnavailable)
+	errQuorumLost = fmt.Errorf("%w: the member has no quorum", tiers.ErrUnavailable)
+)
 
 // needsMember reports whether a watch must be set on the member instead of in the cache.
 func (t *Tier) needsMember(
@@ -94,18 +98,15 @@ func (t *Tier) observeArmed(w tiers.Watcher, path string, scope tiers.Scope) {
 	}
 }
 
-// pollFallback calls fallBack every offlinePoll while the cache could serve q in place of a member,
-// until done is closed.
-func (t *Tier) pollFallback(q *tiers.Query, done <-chan struct{}, fallBack func()) {
+// pollUntil calls check every offlinePoll until done is closed.
+func (t *Tier) pollUntil(done <-chan struct{}, check func()) {
 	time.AfterFunc(offlinePoll, func() {
 		select {
 		case <-done:
 		case <-t.mirror.ctx.Done():
 		default:
-			if t.canFallBack(q) {
-				fallBack()
-			}
-			t.pollFallback(q, done, fallBack)
+			check()
+			t.pollUntil(done, check)
 		}
 	})
 }
@@ -130,8 +131,20 @@ func (t *Tier) forMember(q tiers.Query) tiers.Query {
 	return q
 }
 
-// readUpstream reads from the member. If the connection is lost and the cache can serve q, it fails
-// early with ErrUnavailable.
+// mayWaitInVain reports whether the cache has the result of q, and the member lacks the quorum that
+// it would need to catch up with the session's last zxid.
+func (t *Tier) mayWaitInVain(q *tiers.Query) bool {
+	if !t.noQuorumReachable() || t.connectivity() != watch.Online {
+		return false
+	}
+	c := t.up.Contract(q.Path)
+	need := &requirement{Need: Need{Age: c.MaxStaleness}, ignoresBarriers: true}
+	_, cached, _ := t.mirror.read(q, need, false)
+	return cached && c.ReplicatedZxids
+}
+
+// readUpstream reads from the member. If the cache can serve q, it fails early with ErrUnavailable
+// when the connection is lost, and does not wait for a member without a quorum to catch up.
 func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
 		return t.up.Read(ctx, t.forMember(q))
@@ -139,40 +152,62 @@ func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, err
 	caller := ctx
 	ctx, cancel := context.WithCancelCause(caller)
 	defer cancel(nil)
-	t.pollFallback(&q, ctx.Done(), func() { cancel(errOffline) })
-	v, err := t.up.Read(ctx, t.forMember(q))
-	if errors.Is(err, errOffline) && caller.Err() == nil {
+	// Such a member waits indefinitely for Query.AtLeast in a Read, but rejects a Follow.
+	follows := t.mayWaitInVain(&q)
+	t.pollUntil(ctx.Done(), func() {
+		switch {
+		case t.canFallBack(&q):
+			cancel(errOffline)
+		case !follows && t.mayWaitInVain(&q):
+			cancel(errQuorumLost)
+		}
+	})
+
+	var v tiers.View
+	var err error
+	if follows {
+		var r tiers.Receipt
+		r, err = t.up.Follow(ctx, t.forMember(q), nil).Wait(context.WithoutCancel(ctx))
+		v = r.View
+	} else {
+		v, err = t.up.Read(ctx, t.forMember(q))
+	}
+
+	switch {
+	case caller.Err() != nil && errors.Is(err, tiers.ErrUnknownOutcome): // a read has no outcome
+		err = &tiers.OpError{Op: "read", Path: q.Path, Err: ctxerr.Of(caller)}
+	case caller.Err() != nil:
+	case errors.Is(err, errQuorumLost):
+		return t.readUpstream(caller, q)
+	case errors.Is(err, errOffline):
 		err = &tiers.OpError{Op: "read", Path: q.Path, Err: errOffline}
 	}
 	return v, err
 }
 
 // followUpstream sends an asynchronous read to the member. If the connection is lost and the cache
-// can serve q, it fails early with ErrUnavailable. It cannot overtake the session's earlier
-// requests, so those fail too once the agent is offline. writes is the session's mark.writes.
+// can serve q, it fails early with ErrUnavailable. It must keep its place among the session's other
+// requests, so those fail too once the agent is offline.
 func (t *Tier) followUpstream(
-	ctx context.Context, q tiers.Query, after *tiers.Pending, writes uint64,
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
 	p := t.up.Follow(ctx, t.forMember(q), after)
 	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
 		return p
 	}
 	fallBack := func() {
-		switch now := t.marks.of(q.Session); {
-		case (after == nil || after.Answered()) && now.open == 0:
+		switch {
+		case p.Answered() || !t.canFallBack(&q):
+		case (after == nil || after.Answered()) && len(t.marks.of(q.Session).open) == 0:
 			t.stream.Cancel(p)
-		case q.Session != 0 && now.writes == writes: // after a later write, the read would fail too
+		case q.Session != 0:
 			t.stream.FailSession(q.Session)
 		}
 	}
 	if after != nil { // a pipeline of reads must not wait for one poll each
-		after.Then(func(tiers.Receipt, error) {
-			if !p.Answered() && t.canFallBack(&q) {
-				fallBack()
-			}
-		})
+		after.Then(func(tiers.Receipt, error) { fallBack() })
 	}
-	t.pollFallback(&q, p.Done(), fallBack)
+	t.pollUntil(p.Done(), fallBack)
 	return p
 }
 

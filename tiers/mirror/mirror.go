@@ -74,8 +74,8 @@ type Mirror struct {
 	lagging notify.Signal
 	// misses holds the next miss for Tier.trackProgress. It is nil without a Tier.
 	misses chan positionMiss
-	// connectivity is replaced by a Tier. Without one, the source always counts as online.
-	connectivity func() watch.Connectivity
+	// offline is Tier.offline. Without a Tier, the source always counts as online.
+	offline func(replicated bool) bool
 	// notifying is called before a watcher receives an event that shows the given commit. A Tier
 	// replaces it.
 	notifying func(tiers.Watcher, tiers.Zxid)
@@ -84,6 +84,8 @@ type Mirror struct {
 	// without a Tier.
 	evicted  func(*Copy)     // takes over the watches of an evicted subtree
 	prefixes func() []string // see Upstream.Prefixes
+	// spansTrees is Tier.spansTrees.
+	spansTrees func(path string) bool
 	// watchedUpstream returns the paths of the watches at the member. It is guarded by mu.
 	watchedUpstream func() []string
 	// corrected receives the events that repair data from a diverged replica. It must not block.
@@ -105,6 +107,7 @@ type Mirror struct {
 	cluster string // the cluster that the source last changed to; guarded by moving
 
 	generation atomic.Uint32 // counts calls of reset
+	updates    atomic.Uint64 // counts the updates that have advanced a subtree; see Copy.lastUpdate
 }
 
 var _ tiers.Feeder = (*Mirror)(nil)
@@ -132,7 +135,7 @@ func New(cfg Config) *Mirror {
 	m := &Mirror{
 		cfg: cfg, log: cfg.Logger, clock: sleepclock.System(), hub: watch.New(),
 		all: make(map[string]*Copy), refused: make(map[string]time.Time),
-		lagging: notify.NewSignal(), connectivity: func() watch.Connectivity { return watch.Online },
+		lagging: notify.NewSignal(), offline: func(bool) bool { return false },
 		notifying: func(tiers.Watcher, tiers.Zxid) {},
 	}
 	m.ctx, m.stop = context.WithCancel(context.Background())

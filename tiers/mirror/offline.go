@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -77,6 +78,27 @@ func (t *Tier) connectivity() watch.Connectivity {
 	return watch.Online
 }
 
+// offline reports whether no source can bring the subtrees of the replicated tree, or those of other
+// trees, up to the positions that clients have seen. They are then served regardless of marks and
+// barriers, because one lost batch would otherwise make them unreadable for the whole outage.
+func (t *Tier) offline(replicated bool) bool {
+	return t.connectivity() == watch.Offline ||
+		replicated && t.stream != nil && t.stream.ReplicaUnavailable()
+}
+
+// recordRejection notifies the stream if the member has failed a read of the replicated tree that
+// needs no quorum. Even on a strong route, restoring a watch needs none.
+func (t *Tier) recordRejection(q *tiers.Query, c *tiers.Contract, err error) {
+	if !retry.Transient(err) || t.stream == nil || !c.ReplicatedZxids {
+		return
+	}
+	needsQuorum := q.Fresh || c.Linearizable && !t.restoresAtMember(q, c)
+	var limited *tiers.LimitedError
+	if !needsQuorum && !errors.As(err, &limited) {
+		t.stream.ReadRejected()
+	}
+}
+
 // noQuorumReachable reports whether the disk cache may be served. A member that has restarted
 // without a quorum can neither update the cache nor serve its reads.
 func (t *Tier) noQuorumReachable() bool {
@@ -121,27 +143,17 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 		_, ok, _ := t.mirror.read(q, t.fallbackNeed(&c, &seen), false)
 		return ok
 	}
-	if t.restoresAtMember(q, &c) || cached() || !t.up.FeedsOnly() && !t.noQuorumReachable() {
+	if cached() || !t.up.FeedsOnly() && !t.noQuorumReachable() {
 		return
 	}
 	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) && cached() || t.disk == nil {
 		return
 	}
 
-	x := t.mirror.Find(q.Path)
-	if x == nil {
-		top, ok := t.stored(q.Path)
-		if !ok {
-			return
-		}
-		if x = t.mirror.Use(top); x == nil {
-			return
-		}
-	}
-
 	ctx, cancel := context.WithTimeout(ctx, initialLoadTimeout)
 	defer cancel()
-	if !x.hasDiskState(ctx) {
+	x := t.findOrLoad(q.Path)
+	if x == nil || !x.hasDiskState(ctx) {
 		return
 	}
 	select {
@@ -151,14 +163,26 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 	}
 }
 
+// findOrLoad is like Mirror.Find, but while no quorum is reachable, it prefers a subtree on disk to
+// one that has not been loaded. A path of Options.Keep, for example, may have been saved only in
+// parts.
+func (t *Tier) findOrLoad(path string) *Copy {
+	c := t.mirror.Find(path)
+	if c != nil && c.isReady() || t.disk == nil || !t.noQuorumReachable() {
+		return c
+	}
+	if top, ok := t.stored(path); ok {
+		return cmp.Or(t.mirror.Split(top), c)
+	}
+	return c
+}
+
 // Memory returns the cached subtree from which a relay can stream the changes of path to other
 // agents, and starts caching it if necessary. While no quorum is reachable, it prefers a subtree
 // that is stored on disk. It returns nil if the cache is full.
 func (t *Tier) Memory(path string) *Copy {
-	if t.noQuorumReachable() && t.mirror.Find(path) == nil {
-		if top, ok := t.stored(path); ok {
-			path = top
-		}
+	if c := t.findOrLoad(path); c != nil && c != t.mirror.Find(path) {
+		return c // it encloses a subtree that has not been loaded
 	}
 	t.coalesce(path)
 	c := t.mirror.Use(path)

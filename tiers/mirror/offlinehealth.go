@@ -18,7 +18,7 @@ func (t *Tier) ServesOffline(ctx context.Context) bool {
 		return false
 	}
 	for path := range t.disk.Paths() {
-		c := t.mirror.Use(path)
+		c := t.mirror.Split(path)
 		if c != nil && c.Wait(ctx) && t.hasApplicationData(c) {
 			return true
 		}

@@ -90,7 +90,7 @@ func (c *Copy) skipUnchanged() {
 	var callbacks []func()
 	c.mu.Lock()
 	if !precedes(c.progress, since) && precedes(c.progress, through) {
-		c.progress = through
+		c.progress, c.lastUpdate = through, c.m.updates.Add(1)
 		callbacks = c.releaseBarriers(false)
 	}
 	c.mu.Unlock()

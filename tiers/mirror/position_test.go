@@ -31,7 +31,7 @@ func TestCacheSkipsOnlyPositionsWithoutChanges(t *testing.T) {
 		"came from another tree":       {zxid(6), seq(5), seq(9), zxid(6)},
 	} {
 		var f tiers.Feed = unchangedFeed{since: x.since, through: x.through}
-		c := &Copy{progress: x.at}
+		c := &Copy{m: new(Mirror), progress: x.at}
 		c.reporter.Store(&f)
 		c.skipUnchanged()
 		if c.progress != x.want {

@@ -18,6 +18,8 @@ type Need struct {
 type requirement struct {
 	Need
 	freshness
+
+	ignoresBarriers bool
 }
 
 // Read serves q from the cache and sets its watch atomically. If ok is false, the cache cannot
@@ -77,7 +79,7 @@ func (m *Mirror) copyFor(path string) *Copy {
 // isRecent reports whether c is recent enough to serve q, and sets the zxid and the staleness of
 // v. If c lacks a zxid, it reports that miss. The caller must hold c.mu.
 func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
-	if !c.canServe() || c.isBlocked() {
+	if !c.canServe() || c.isBlocked() && !need.ignoresBarriers {
 		return false
 	}
 	at := c.zxidNow()

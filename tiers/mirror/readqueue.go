@@ -83,12 +83,21 @@ func (r readTurn) finish(err error) {
 		q.served = max(q.served, r.number)
 	}
 	delete(q.waiters, r.number)
-	if i, _ := slices.BinarySearch(q.inFlight, r.number); i > 0 || len(q.inFlight) == 1 {
-		q.inFlight = slices.Delete(q.inFlight, i, i+1) // an empty queue keeps its capacity
-		return
+	wasFirst := q.inFlight[0] == r.number
+	q.inFlight = removeNumber(q.inFlight, r.number)
+	if wasFirst && len(q.inFlight) > 0 {
+		if ready := q.waiters[q.inFlight[0]]; ready != nil {
+			close(ready)
+		}
 	}
-	q.inFlight = q.inFlight[1:]
-	if ready := q.waiters[q.inFlight[0]]; ready != nil {
-		close(ready)
+}
+
+// removeNumber removes n from an ascending list that contains it. Removing the first number takes
+// constant time, and a list that becomes empty keeps its capacity.
+func removeNumber(list []uint64, n uint64) []uint64 {
+	i, _ := slices.BinarySearch(list, n)
+	if i == 0 && len(list) > 1 {
+		return list[1:]
 	}
+	return slices.Delete(list, i, i+1)
 }

@@ -80,12 +80,12 @@ func TestMarkKeepsWriteInFlightAcrossGenerations(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const writer, other = 1, 2
 		var m marks
-		m.count(writer, 1)
+		write := m.beginWrite(writer)
 		<-time.After(2 * generation)
 		m.of(other)
 		<-time.After(2 * generation)
-		m.count(writer, -1)
-		if n := m.of(writer).open; n != 0 {
+		m.endWrite(writer, write)
+		if n := len(m.of(writer).open); n != 0 {
 			t.Errorf("the session has %d writes in flight after its only one completed, want 0", n)
 		}
 	})

@@ -69,7 +69,7 @@ func (s seenSessions) AttachSeen(
 		cut(cause)
 	})
 	if err == nil {
-		s.t.marks.observe(l.ID, min(seen, s.t.up.Zxid()))
+		s.t.marks.observeResumed(l.ID, min(seen, s.t.up.Zxid()))
 	}
 	return l, err
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
@@ -37,7 +38,7 @@ type Upstream interface {
 
 // Options configures a [Tier].
 type Options struct {
-	// Keep lists the subtrees that are always cached.
+	// Keep lists the subtrees that are always cached, except while another route begins below them.
 	Keep []string
 	// Room limits the size of the other subtrees, which are cached on demand, in bytes. Zero means
 	// 64 MiB, and a negative value disables on-demand caching.
@@ -83,7 +84,8 @@ const (
 //
 // Online, a read that the cache may not serve waits for the member. During a failover, the cache
 // also serves reads that needed the member only for a watch. Offline, it disregards marks and
-// barriers, which it cannot reach anymore. docs/internals/agents.md has the invariants.
+// barriers, which it cannot reach anymore; see Tier.offline. docs/internals/agents.md has the
+// invariants.
 type Tier struct {
 	up     Upstream
 	stream watch.Stream // the upstream's watch stream; nil if it has none
@@ -97,6 +99,8 @@ type Tier struct {
 
 	memberFeeds atomic.Int32   // the number of clientFeeds that the member serves
 	lastWrite   latestPosition // of the writes outside the replicated tree, which raise no mark
+
+	unpinned notify.Signal // signaled when a subtree of Options.Keep is evicted
 
 	// moving is held exclusively while a watch moves from the cache to the member, and is shared by
 	// Unwatch.
@@ -119,7 +123,7 @@ func Over(up Upstream, o Options) *Tier {
 	}
 	t := &Tier{
 		up: up, room: o.Room, copies: o.Room > 0 || len(o.Keep) > 0, disk: o.Disk,
-		recentMisses: make(map[string]time.Time),
+		recentMisses: make(map[string]time.Time), unpinned: notify.NewSignal(),
 	}
 	t.herds.active = make(map[herdKey]*herd)
 	t.herds.parked = make(map[tiers.SessionID]*parkedRead)
@@ -137,7 +141,7 @@ func Over(up Upstream, o Options) *Tier {
 		source.OnClusterChange(t.mirror.reset)
 	}
 	t.mirror.evicted, t.mirror.prefixes = t.handleEviction, up.Prefixes
-	t.mirror.connectivity = t.connectivity
+	t.mirror.offline, t.mirror.spansTrees = t.offline, t.spansTrees
 	t.mirror.notifying = func(w tiers.Watcher, z tiers.Zxid) { t.marks.observe(sessionOf(w), z) }
 	if s, ok := up.(interface{ WatchStream() watch.Stream }); ok {
 		t.stream = s.WatchStream()
@@ -155,9 +159,7 @@ func Over(up Upstream, o Options) *Tier {
 	t.chunks.init(up, pieceRoom, t.mirror)
 
 	// Each subtree starts a goroutine that reads the hooks above without a lock.
-	for _, prefix := range o.Keep {
-		t.mirror.Keep(prefix)
-	}
+	t.startPinning(o.Keep)
 	if t.copies {
 		t.mirror.work.Go(t.trackProgress)
 	}
@@ -233,6 +235,7 @@ func (t *Tier) readThrough(
 	keep := t.keepsWatch(&q)
 	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
+	t.recordRejection(&q, &c, err)
 	if t.mayReadOffline(&q, err) {
 		t.loadOffline(ctx, &q)
 		if v, ok, err := t.readOffline(&q); ok {
@@ -350,7 +353,7 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	}
 	t.marks.beginRead(ctx, q.Session)
 	first := t.isNext(q.Session, &c, after) // before the mark, which must include earlier results
-	if seen := t.marks.of(q.Session); first && seen.open == 0 {
+	if seen := t.marks.of(q.Session); first && len(seen.open) == 0 {
 		if v, ok, err := t.read(&q, &c, &seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
@@ -399,38 +402,29 @@ func (t *Tier) followMember(
 	ctx context.Context, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
 	c := t.up.Contract(q.Path)
-	var writes uint64
-	if !c.Linearizable {
-		writes = t.marks.of(q.Session).writes
-	}
 	keep := t.keepsWatch(&q)
-	turn := t.marks.queueRead(q.Session, c.ReplicatedZxids, after != nil)
-	in := t.followUpstream(ctx, q, after, writes)
+	place := t.placeRead(&q, &c, after != nil)
+	in := t.followUpstream(ctx, q, after)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
 		heard := time.Now()
 		complete := func() {
 			t.observeRead(&q, &c, &r.View, err, func(err error) {
 				err = t.finishRead(&q, &c, &r.View, err, heard, keep)
-				turn.finish(err)
+				place.turn.finish(err)
 				p.Complete(r, err)
 			})
 		}
-		// The cache cannot order a read with earlier writes that are in flight, with later writes,
-		// or with later reads that have completed.
-		ordered := func() bool {
-			now := t.marks.of(q.Session)
-			return now.open == 0 && now.writes == writes && !turn.overtaken()
-		}
-		if !t.mayReadOffline(&q, err) || !ordered() {
+		t.recordRejection(&q, &c, err)
+		if !t.mayReadOffline(&q, err) || !t.keepsOrder(&q, place) {
 			complete()
 			return
 		}
 		t.mirror.work.Go(func() {
 			t.loadOffline(t.mirror.ctx, &q)
-			if turn.wait(t.mirror.ctx) && ordered() {
-				if v, ok, err := t.readOffline(&q); ok && ordered() {
-					turn.finish(err)
+			if t.awaitPlace(&q, place) {
+				if v, ok, err := t.readOffline(&q); ok && t.keepsOrder(&q, place) {
+					place.turn.finish(err)
 					p.Complete(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 					return
 				}
@@ -445,7 +439,7 @@ func (t *Tier) followMember(
 // have received the transaction's events.
 func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	t.herds.flush(txn.Session)
-	t.marks.count(txn.Session, 1)
+	number := t.marks.beginWrite(txn.Session)
 	in := t.up.Submit(ctx, txn)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
@@ -458,13 +452,13 @@ func (t *Tier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 		// The write counts as in flight until its result restricts the session's cached reads.
 		copies := t.copiesOf(txn.Ops)
 		if len(copies) == 0 || !showsState(err) {
-			t.marks.count(txn.Session, -1)
+			t.marks.endWrite(txn.Session, number)
 			p.Complete(r, err)
 			return
 		}
 		result := r // only a write to a cached subtree moves it to the heap
 		t.afterEvents(copies, writeBarrier(txn.Ops, &result, err), func() {
-			t.marks.count(txn.Session, -1)
+			t.marks.endWrite(txn.Session, number)
 			p.Complete(result, err)
 		})
 	})

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -51,8 +52,8 @@ func (t *Tier) candidateRoots(path string) (all []string) {
 	return all
 }
 
-// stored returns the root of the most recent subtree on disk that contains path. ok is false if
-// there is none.
+// stored returns the root of the most recent subtree on disk that contains path and can still be
+// cached. ok is false if there is none.
 func (t *Tier) stored(path string) (top string, ok bool) {
 	tops := t.candidateRoots(path)
 	if len(tops) == 0 || t.disk == nil {
@@ -62,19 +63,19 @@ func (t *Tier) stored(path string) (top string, ok bool) {
 	for top := tops[0]; top != "/"; tops = append(tops, top) {
 		top = tiers.ParentPath(top)
 	}
-	return t.disk.Latest(tops)
+	return t.disk.Latest(slices.DeleteFunc(tops, t.mirror.containsRoute))
 }
 
 // use returns the cached subtree that contains path, and starts caching one if possible. It returns
 // nil if path cannot be cached.
 func (t *Tier) use(path string) *Copy {
 	t.coalesce(path)
-	if c := t.mirror.Find(path); c != nil {
+	if c := t.findOrLoad(path); c != nil {
 		return c
 	}
 	tops := t.candidateRoots(path)
 	if top, ok := t.stored(path); ok {
-		tops = append([]string{top}, tops...) // it may have grown too large, or gained a route
+		tops = append([]string{top}, tops...) // it may have grown too large
 	}
 	for _, top := range tops {
 		if c := t.mirror.Use(top); c != nil {

@@ -20,8 +20,8 @@ type Stream interface {
 	// Resume adds a watch that started from cached state. As soon as a member is reachable, the
 	// watch is armed there and the watcher is notified if it has missed a change.
 	Resume(r Resumption)
-	// Covers reports whether a member is connected, and every watch has reported the changes that
-	// it missed up to and including z.
+	// Covers reports whether a member serves the replicated tree, and every watch has reported the
+	// changes that it missed up to and including z.
 	Covers(z tiers.Zxid) bool
 	// Served records that the cache has served the state z of the replicated tree.
 	Served(z tiers.Zxid)
@@ -34,6 +34,13 @@ type Stream interface {
 	Invalidator(root string, since tiers.Zxid) func()
 	// Connectivity returns the current state of the connection to the cluster.
 	Connectivity() Connectivity
+	// ReadRejected records that the member has failed a read of the replicated tree that needs no
+	// quorum.
+	ReadRejected()
+	// ReplicaUnavailable reports whether the connected member has no quorum, and has rejected such a
+	// read since the agent last saw a new commit. A member that has restarted or fallen behind stays
+	// that way for the whole outage, so the agent is then Offline for the replicated tree.
+	ReplicaUnavailable() bool
 	// HasMember reports whether a connection to a member is open, even if it takes no requests yet.
 	HasMember() bool
 	// AvoidStale registers newest, which returns the highest Mzxid of the eventual znodes that the

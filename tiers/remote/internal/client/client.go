@@ -65,6 +65,9 @@ type Client struct {
 	hasSpare     atomic.Bool  // the connector has a connection that is not in use yet
 	observedAddr atomic.Pointer[netip.Addr]
 	newestCached atomic.Pointer[func(uint64) tiers.Zxid] // see watch.Stream.AvoidStale
+	// rejectedAt is the result of Zxid when a member without a quorum last rejected a read, or nil;
+	// see watch.Stream.ReplicaUnavailable.
+	rejectedAt atomic.Pointer[tiers.Zxid]
 
 	rpc       dispatcher
 	inbox     inbox

@@ -65,7 +65,8 @@ func (s watchStream) Resume(r watch.Resumption) {
 }
 
 func (s watchStream) Covers(z tiers.Zxid) bool {
-	return s.c.connected.Load() && int64(z) < s.c.watches.deferred.covered.Load()
+	return s.c.connected.Load() && int64(z) < s.c.watches.deferred.covered.Load() &&
+		!s.ReplicaUnavailable()
 }
 
 func (s watchStream) Served(z tiers.Zxid) {
@@ -111,6 +112,25 @@ func (s watchStream) Connectivity() watch.Connectivity {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.connectivity()
+}
+
+func (s watchStream) ReadRejected() {
+	if s.c.Alone() && s.Connectivity() == watch.Online {
+		zxid := s.c.Zxid()
+		s.c.rejectedAt.Store(&zxid)
+	}
+}
+
+func (s watchStream) ReplicaUnavailable() bool {
+	at := s.c.rejectedAt.Load()
+	if at == nil {
+		return false
+	}
+	if *at != s.c.Zxid() || !s.c.Alone() {
+		s.c.rejectedAt.CompareAndSwap(at, nil)
+		return false
+	}
+	return s.Connectivity() == watch.Online
 }
 
 func (s watchStream) HasMember() bool {

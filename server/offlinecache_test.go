@@ -1,0 +1,179 @@
+package server
+
+import (
+	"context"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// wantAtAgent checks that the agent's Go API returns a value within a few seconds.
+func (s simulation) wantAtAgent(t *testing.T, node int, path, want string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+	defer cancel()
+	v, err := s.Agent(node).Tier().Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
+	if err != nil || string(v.Data) != want {
+		t.Errorf("read %s = %q, %v, want %q", path, v.Data, err, want)
+	}
+}
+
+// The members fail before the cache has reached a commit that its clients have seen.
+func TestCacheThatLostBatchStaysReadableAtRestartedMember(t *testing.T) {
+	t.Parallel()
+	runOutage(t, "after a strong write", func(o *outage) {
+		wantCode(o.t, o.conn, setOp("/strong"), jute.CodeOK)
+		for member := range outageMembers {
+			o.kill(member)
+		}
+		o.Restart(0)
+		<-time.After(pastFailover)
+		if o.Agent(o.agent).Member() == "" {
+			o.t.Fatal("the agent is disconnected, want it connected to the restarted member")
+		}
+
+		ctx, cancel := context.WithTimeout(o.t.Context(), 4*time.Second)
+		defer cancel()
+		for ev, err := range o.Agent(o.agent).Watch(ctx, "/config/app", data.Recursive()) {
+			if err != nil {
+				o.t.Errorf("watch /config/app: %v, want the cached znodes", err)
+			}
+			if err != nil || ev.Path == settingPath {
+				break
+			}
+		}
+		o.wantAtAgent(o.t, o.agent, settingPath, "old")
+		o.get(settingPath, false, noWait)
+		o.get(settingPath, true, noWait)
+
+		// A client that reconnects must not go back in time.
+		o.conn.Close()
+		resumed := o.connect(o.t, o.agent, o.conn.Session())
+		wantCode(o.t, resumed, jute.NodeOp{Op: jute.OpGetData, Path: settingPath}, jute.CodeConnectionLoss)
+	})
+}
+
+func TestCachedReadBeforeUnansweredWriteIsServedSoonAfterMembersFail(t *testing.T) {
+	t.Parallel()
+	runOutage(t, "refused", func(o *outage) {
+		for member := range outageMembers {
+			o.kill(member)
+		}
+		x, start := &transcript{conn: o.conn}, time.Now()
+		got := x.send(watchedRead(jute.OpGetData, settingPath), setOp("/strong"))
+		want := []string{"getData " + settingPath + ": old", "setData /strong: connection loss"}
+		if took := time.Since(start); !slices.Equal(got, want) || took > time.Second {
+			o.t.Errorf("received %q after %v, want %q within a second", got, took, want)
+		}
+	})
+}
+
+func removeAll(t *testing.T, dir string) {
+	t.Helper()
+	if err := os.RemoveAll(dir); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOfflineStartServesEverySavedSubtree(t *testing.T) {
+	t.Parallel()
+	const nested = "/config/flags"
+	readonly := []coord.Route{{Prefix: nested, Tier: coord.TierReadonly, MaxStaleness: time.Hour}}
+	eventual := []coord.Route{{Prefix: nested, Tier: coord.TierEventual}}
+	for name, tc := range map[string]struct {
+		before, after []string // Config.Mirror before and after the restart, of equal length
+		routes        []coord.Route
+		unread        bool // no client reads the values before the outage
+		savedWhole    bool // the agent has saved its mirror before the routes change
+		restarts      bool // it then restarts, which ends the mirror's feed
+		relay         bool
+	}{
+		"readonly route below":      {before: []string{"/config"}, routes: readonly},
+		"route added while running": {before: []string{"/config"}, routes: readonly, savedWhole: true},
+		"older file of the mirror":  {before: []string{"/config"}, routes: readonly, savedWhole: true, restarts: true},
+		"eventual route below":      {before: []string{"/"}, routes: eventual},
+		"route below, at a relay":   {before: []string{"/config"}, routes: readonly, relay: true},
+		"parts listed too": {
+			before: []string{"/config", "/config/app", nested}, routes: readonly, unread: true,
+		},
+		"newly listed parent": {before: []string{"/services"}, after: []string{"/config"}},
+		"newly listed child":  {before: []string{"/config", "/services"}, after: []string{"/config/app", nested}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				scenario, reader := sessionorder.Scenario{Members: 3, Agents: 1}, agentIndex
+				if tc.relay {
+					scenario.Relays, reader = 1, agentIndex+1
+				}
+				dir, mirror := t.TempDir(), slices.Clone(tc.before)
+				s := newSimulation(t, scenario, func(cfg *agent.Config) {
+					if !tc.relay || cfg.Listen != "" {
+						cfg.Dir, cfg.Mirror = dir, mirror
+					}
+				})
+				s.put(t, 0, settingPath, "old")
+				<-time.After(7 * time.Second)
+				if tc.routes != nil {
+					s.changeRoutes(t, coord.RouteChange{Set: tc.routes})
+				}
+				if fresh := tc.routes != nil && !tc.savedWhole; fresh || tc.restarts {
+					s.Crash(agentIndex)
+					if fresh {
+						removeAll(t, dir)
+					}
+					s.Restart(agentIndex)
+				}
+				paths := []string{settingPath, nested + "/app/a"}
+				for _, path := range paths {
+					s.put(t, 0, path, "new")
+				}
+				<-time.After(2 * time.Second)
+				if !tc.unread {
+					for _, path := range paths {
+						s.wantAtAgent(t, agentIndex, path, "new")
+					}
+				}
+				<-time.After(10 * time.Second)
+
+				s.refuseAll()
+				<-time.After(2 * time.Second)
+				if tc.after == nil {
+					s.wantAtAgent(t, agentIndex, settingPath, "new")
+				}
+				copy(mirror, tc.after) // the agent restarts with the same slice
+				for node := agentIndex; node <= reader; node++ {
+					s.Crash(node)
+					s.Restart(node)
+					<-time.After(3 * time.Second)
+				}
+				for _, path := range paths {
+					s.wantAtAgent(t, reader, path, "new")
+				}
+			})
+		})
+	}
+}
+
+func TestMirrorIsCachedAgainOnceItsInnerRouteIsRemoved(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		const nested = "/config/flags"
+		s := newSimulation(t, sessionorder.Scenario{Members: 3, Agents: 1, Mirror: []string{"/config"}})
+		s.put(t, 0, settingPath, "old")
+		s.changeRoutes(t, coord.RouteChange{Set: []coord.Route{{Prefix: nested, Tier: coord.TierEventual}}})
+		<-time.After(10 * time.Second)
+		s.changeRoutes(t, coord.RouteChange{Remove: []string{nested}})
+		<-time.After(10 * time.Second)
+		s.refuseAll()
+		s.wantAtAgent(t, agentIndex, settingPath, "old")
+	})
+}
