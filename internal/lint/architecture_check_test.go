@@ -153,6 +153,7 @@ func checkImport(f *source, p string) string {
 	case in(f.dir, "examples") && slices.Contains(strings.Split(dir, "/"), "internal"):
 		return "examples use only public packages"
 	case f.test && dir == "e2e/ports": // all tests share one port allocator
+	case f.test && f.dir == "server" && dir == "cmd/strata/filesync": // a reader of the outage table
 	case in(dir, programs...) && !in(f.dir, programs...):
 		return "libraries must not import programs"
 	case !f.test && from.name != to.name && !slices.Contains(from.uses, to.name):
