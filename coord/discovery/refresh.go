@@ -17,6 +17,10 @@ const (
 	// optionalReadTimeout limits the reads that a watcher can do without: the service's settings,
 	// and the member's list of instances that disappeared unexpectedly.
 	optionalReadTimeout = time.Second
+	// outageStartTimeout limits each of the three optional steps of a start without a quorum: the
+	// watch on the settings, and the two reads. They may be unable to succeed, and together must not
+	// outlast the two seconds for which a DNS query waits for a new watcher.
+	outageStartTimeout = 500 * time.Millisecond
 	// A watcher repeatedly asks its cluster member which service instances disappeared without
 	// deregistering, because the member may learn of a removal, or of its cause, later than the
 	// watcher. The interval between these queries grows from firstRecheck to lastRecheck.
@@ -176,12 +180,27 @@ func instanceOf(name string, data []byte, at time.Time) *Instance {
 type settingsState struct {
 	data []byte
 	asOf time.Time // the settings were current at this time; zero if they were never read
+
+	watchAdded <-chan struct{} // closed when the attempt to watch the settings has ended
+}
+
+// startsWithoutQuorum reports whether Follow has yet to return, and no quorum is reachable.
+func (w *Watcher) startsWithoutQuorum() bool {
+	return w.stop == nil && steps.OutageErr(w.node) != nil
+}
+
+// optionalTimeout returns the time limit for a read that the watcher can do without.
+func (w *Watcher) optionalTimeout() time.Duration {
+	if w.startsWithoutQuorum() {
+		return outageStartTimeout
+	}
+	return optionalReadTimeout
 }
 
 // loadSettings reads the service's settings, applies them, and reports whether they have changed.
 // If they cannot be read, the previous ones remain in effect.
 func (w *Watcher) loadSettings(ctx context.Context) (changed bool) {
-	ctx, cancel := context.WithTimeout(ctx, optionalReadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, w.optionalTimeout())
 	defer cancel()
 	began := time.Now()
 	v, err := w.tier.Read(ctx, tiers.Query{
@@ -220,7 +239,7 @@ func (w *Watcher) queryLosses(ctx context.Context) {
 		q.timer.Reset(wait)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, optionalReadTimeout)
+	ctx, cancel := context.WithTimeout(ctx, w.optionalTimeout())
 	defer cancel()
 	v, err := w.tier.Read(ctx, tiers.Query{Path: w.dir, Want: tiers.WantLosses, Prefix: true})
 	now := time.Now()

@@ -95,7 +95,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 		err = w.cache.save(dir, w.Set(), time.Now(), true)
 	}
 	if err != nil {
-		w.tier.Unwatch(w.events, "", tiers.ScopeAny)
+		w.removeWatches()
 		return nil, fmt.Errorf("watch: %w", ctxerr.Add(ctx, err))
 	}
 	running, stop := context.WithCancel(context.Background())
@@ -107,11 +107,29 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 // addWatches watches the service and its settings. On an agent, each watch takes a round trip, so
 // they are added concurrently.
 func (w *Watcher) addWatches() error {
-	var settings sync.WaitGroup
-	defer settings.Wait()
-	// This watch is optional: without it, polling still picks up changes.
-	settings.Go(func() { _ = w.tier.AddWatch(settingsRoot, tiers.ScopeRecursive, w.events) })
-	return w.tier.AddWatch(w.dir, tiers.ScopeRecursive, w.events)
+	added := make(chan struct{})
+	w.settings.watchAdded = added
+	go func() {
+		defer close(added)
+		// This watch is optional: without it, polling still picks up changes.
+		_ = w.tier.AddWatch(settingsRoot, tiers.ScopeRecursive, w.events)
+	}()
+	var timeout <-chan time.Time
+	if w.startsWithoutQuorum() {
+		timeout = time.After(outageStartTimeout)
+	}
+	err := w.tier.AddWatch(w.dir, tiers.ScopeRecursive, w.events)
+	select {
+	case <-added:
+	case <-timeout:
+	}
+	return err
+}
+
+// removeWatches undoes addWatches.
+func (w *Watcher) removeWatches() {
+	<-w.settings.watchAdded
+	w.tier.Unwatch(w.events, "", tiers.ScopeAny)
 }
 
 // run processes watch events, polls and check results until ctx is done.
@@ -119,7 +137,7 @@ func (w *Watcher) run(ctx context.Context) {
 	defer close(w.done)
 	defer close(w.changed)
 	defer func() { close(w.Set().over) }()
-	defer w.tier.Unwatch(w.events, "", tiers.ScopeAny)
+	defer w.removeWatches()
 	defer func() {
 		if err := w.cache.save(w.dir, w.Set(), time.Now(), true); err != nil {
 			w.setErr(err)

@@ -1,0 +1,16 @@
+package steps
+
+import "github.com/strata-coord/strata/tiers"
+
+// OutageErr returns an error if the node behind p is known to reach no quorum. Unlike [tiers.Alone],
+// it includes an agent that reaches no member at all.
+func OutageErr(p tiers.Provider) error {
+	node := NodeOf(p)
+	if tiers.Alone(node) {
+		return tiers.ErrUnavailable
+	}
+	if r, ok := node.(interface{ ReadyErr() error }); ok {
+		return r.ReadyErr()
+	}
+	return nil
+}
