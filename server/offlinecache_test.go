@@ -54,6 +54,12 @@ func TestCacheThatLostBatchStaysReadableAtRestartedMember(t *testing.T) {
 		o.wantAtAgent(o.t, o.agent, settingPath, "old")
 		o.get(settingPath, false, noWait)
 		o.get(settingPath, true, noWait)
+		parts := tiers.Query{Parts: []tiers.Part{{Path: settingPath}, {Path: "/config/app"}}}
+		<-tiers.FollowParts(ctx, o.Agent(o.agent).Tier(), parts, nil, func(i int, _ tiers.View, err error) {
+			if err != nil {
+				o.t.Errorf("read %s as a part: %v", parts.Parts[i].Path, err)
+			}
+		}).Done()
 
 		// A client that reconnects must not go back in time.
 		o.conn.Close()
@@ -62,19 +68,32 @@ func TestCacheThatLostBatchStaysReadableAtRestartedMember(t *testing.T) {
 	})
 }
 
-func TestCachedReadBeforeUnansweredWriteIsServedSoonAfterMembersFail(t *testing.T) {
+func TestCachedReadBeforeUnansweredWriteSucceeds(t *testing.T) {
 	t.Parallel()
-	runOutage(t, "refused", func(o *outage) {
-		for member := range outageMembers {
-			o.kill(member)
-		}
-		x, start := &transcript{conn: o.conn}, time.Now()
-		got := x.send(watchedRead(jute.OpGetData, settingPath), setOp("/strong"))
-		want := []string{"getData " + settingPath + ": old", "setData /strong: connection loss"}
-		if took := time.Since(start); !slices.Equal(got, want) || took > time.Second {
-			o.t.Errorf("received %q after %v, want %q within a second", got, took, want)
-		}
-	})
+	for name, tc := range map[string]struct {
+		restarts bool
+		written  string
+	}{"members return": {true, "ok"}, "members stay down": {false, "connection loss"}} {
+		runOutage(t, name, func(o *outage) {
+			for member := range outageMembers {
+				o.kill(member)
+			}
+			received := make(chan []string)
+			go func() {
+				x := &transcript{conn: o.conn}
+				received <- x.send(watchedRead(jute.OpGetData, settingPath), setOp("/strong"))
+			}()
+			<-time.After(1500 * time.Millisecond) // the agent is offline by now
+			for member := 0; tc.restarts && member < outageMembers; member++ {
+				o.Restart(member)
+			}
+
+			want := []string{"getData " + settingPath + ": old", "setData /strong: " + tc.written}
+			if got := <-received; !slices.Equal(got, want) {
+				o.t.Errorf("received %q, want %q", got, want)
+			}
+		})
+	}
 }
 
 func removeAll(t *testing.T, dir string) {

@@ -126,7 +126,7 @@ var tableSample = []string{
 	"agent/refused/reconnect/mirror",
 	"member/survivor/nothing/plain-ahead",
 	"member/restarted/start/plain",
-	"agent/restarted/nothing/mirror-ahead",
+	"agent/restarted/reconnect/mirror-ahead",
 	"agent/silent/agent-restart/mirror",
 	"relayed/silent/nothing/mirror-ahead",
 	"relayed/survivor/start/plain",

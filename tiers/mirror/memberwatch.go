@@ -186,21 +186,25 @@ func (t *Tier) readUpstream(ctx context.Context, q tiers.Query) (tiers.View, err
 }
 
 // followUpstream sends an asynchronous read to the member. If the connection is lost and the cache
-// can serve q, it fails early with ErrUnavailable. It must keep its place among the session's other
-// requests, so those fail too once the agent is offline.
+// can serve q, it fails early with ErrUnavailable. It cannot overtake the session's earlier
+// requests, so those fail too once the agent is offline. If a write follows the read, both wait for
+// the failover timeout, because a member may return in time to apply it. writes is the session's
+// mark.writes.
 func (t *Tier) followUpstream(
-	ctx context.Context, q tiers.Query, after *tiers.Pending,
+	ctx context.Context, q tiers.Query, after *tiers.Pending, writes uint64,
 ) *tiers.Pending {
 	p := t.up.Follow(ctx, t.forMember(q), after)
 	if t.stream == nil || t.up.Contract(q.Path).Linearizable {
 		return p
 	}
 	fallBack := func() {
-		switch {
-		case p.Answered() || !t.canFallBack(&q):
-		case (after == nil || after.Answered()) && len(t.marks.of(q.Session).open) == 0:
+		if p.Answered() || !t.canFallBack(&q) {
+			return
+		}
+		switch now := t.marks.of(q.Session); {
+		case (after == nil || after.Answered()) && len(now.open) == 0:
 			t.stream.Cancel(p)
-		case q.Session != 0:
+		case q.Session != 0 && now.writes == writes:
 			t.stream.FailSession(q.Session)
 		}
 	}

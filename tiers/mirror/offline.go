@@ -93,8 +93,10 @@ func (t *Tier) recordRejection(q *tiers.Query, c *tiers.Contract, err error) {
 		return
 	}
 	needsQuorum := q.Fresh || c.Linearizable && !t.restoresAtMember(q, c)
-	var limited *tiers.LimitedError
-	if !needsQuorum && !errors.As(err, &limited) {
+	_, limited := errors.AsType[*tiers.LimitedError](err)
+	stale, isStale := errors.AsType[*tiers.StaleError](err)
+	exceedsMaxStaleness := isStale && stale.Known // the member can still serve other routes
+	if !needsQuorum && !limited && !exceedsMaxStaleness {
 		t.stream.ReadRejected()
 	}
 }

@@ -2,12 +2,24 @@ package mirror
 
 import (
 	"math"
+	"slices"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // ReadsParts implements [tiers.PartsReader].
 func (t *Tier) ReadsParts() bool { return tiers.ReadsParts(t.up) }
+
+// failureOf returns the error of a read from the member. A member that cannot serve a WantParts
+// query at all reports that in each of its parts.
+func failureOf(v *tiers.View, err error) error {
+	served := func(p tiers.PartResult) bool { return !retry.Transient(p.Err) }
+	if err != nil || len(v.Parts) == 0 || slices.ContainsFunc(v.Parts, served) {
+		return err
+	}
+	return v.Parts[0].Err
+}
 
 // readParts serves a WantParts query if the cache can show one state for all its parts.
 //

@@ -235,8 +235,9 @@ func (t *Tier) readThrough(
 	keep := t.keepsWatch(&q)
 	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
-	t.recordRejection(&q, &c, err)
-	if t.mayReadOffline(&q, err) {
+	failure := failureOf(&v, err)
+	t.recordRejection(&q, &c, failure)
+	if t.mayReadOffline(&q, failure) {
 		t.loadOffline(ctx, &q)
 		if v, ok, err := t.readOffline(&q); ok {
 			return v, err
@@ -404,7 +405,7 @@ func (t *Tier) followMember(
 	c := t.up.Contract(q.Path)
 	keep := t.keepsWatch(&q)
 	place := t.placeRead(&q, &c, after != nil)
-	in := t.followUpstream(ctx, q, after)
+	in := t.followUpstream(ctx, q, after, place.writes)
 	p := tiers.Relay(in)
 	in.Then(func(r tiers.Receipt, err error) {
 		heard := time.Now()
@@ -415,8 +416,9 @@ func (t *Tier) followMember(
 				p.Complete(r, err)
 			})
 		}
-		t.recordRejection(&q, &c, err)
-		if !t.mayReadOffline(&q, err) || !t.keepsOrder(&q, place) {
+		failure := failureOf(&r.View, err)
+		t.recordRejection(&q, &c, failure)
+		if !t.mayReadOffline(&q, failure) || !t.keepsOrder(&q, place) {
 			complete()
 			return
 		}
