@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/coordtest"
+	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
@@ -374,9 +375,6 @@ func TestHTTPValuesAreServedAfterOfflineStart(t *testing.T) {
 					t.Errorf("GET = %v, want the stale value with index %d within 1s", r, before.Index)
 				}
 				c.expectETag(recreatedValue, confighttp.UnknownVersion)
-				if role == coord.Auto {
-					return // an instance that has not reached a quorum since its start reads no chunks
-				}
 				if r := c.read(largePath); !r.has(large) || r.Size != len(large) || r.Index != largeBefore.Index {
 					t.Errorf("GET %s = %v, want the value with index %d", largePath, r, largeBefore.Index)
 				}
@@ -414,6 +412,59 @@ func TestHTTPValueFallbackWorksWithoutAdminListener(t *testing.T) {
 		handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/config/value?path="+recreatedValue, nil))
 		if took := time.Since(began); !strings.Contains(w.Body.String(), `"version":-2`) || took > time.Second {
 			t.Errorf("GET = %d %s after %v, want version -2 within 1s", w.Code, w.Body, took)
+		}
+	})
+}
+
+func TestHTTPValueOnStrongRouteWaitsForShortPartition(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := newValueOutage(t, coord.Voter)
+		c.reader = 1
+		if c.Leader() == c.reader {
+			c.reader = 2
+		}
+		c.Isolate(c.reader)
+		c.set(strongValue, "after")
+		<-time.After(3 * time.Second)
+		time.AfterFunc(time.Second, c.Heal)
+		if r := c.read(strongValue); !r.has("after") {
+			t.Errorf("GET %s = %v, want the value that was written during the partition", strongValue, r)
+		}
+	})
+}
+
+func TestMaxStalenessOfOneRouteDoesNotTakeAgentOffline(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := newValueOutage(t, coord.Voter)
+		c.addAgentReader()
+		c.kill(1, 2)
+		<-time.After(15 * time.Second)
+		c.expectStatus(http.StatusServiceUnavailable, boundedValue)
+		if agentconn.Of(c.Agent(c.reader)).Offline() {
+			t.Error("the agent is offline, although its member serves the other readonly routes")
+		}
+	})
+}
+
+// The agent's member reports the quorum up to a second after it has returned.
+func TestHTTPValueIsFreshOnceQuorumReturns(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := newValueOutage(t, coord.Voter)
+		c.addAgentReader()
+		c.kill(1, 2)
+		<-time.After(15 * time.Second)
+		c.Restart(1)
+		c.Restart(2)
+		c.WaitReady()
+		for i := range 10 {
+			want := fmt.Sprint("after ", i)
+			c.set(recreatedValue, want)
+			if r := c.read(recreatedValue); !r.has(want) || r.StalenessMS != 0 {
+				t.Fatalf("GET = %v, want %q without staleness", r, want)
+			}
 		}
 	})
 }

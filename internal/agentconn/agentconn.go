@@ -186,20 +186,20 @@ func (c *Conn) Close() error {
 	return errors.Join(err, c.Tier.Close())
 }
 
-var _ apptier.OfflineReporter = (*Conn)(nil)
-
 // Offline reports whether the agent has found no member with a quorum, and so serves its cache to
-// every session. It is then still searching, and requests may still wait for a member. It may also
-// be connected to a member that can serve only eventual routes. A member has a nil Conn, which is
-// never offline.
+// every session. It is then disconnected, or its member can serve only eventual routes.
 func (c *Conn) Offline() bool {
-	if c == nil {
-		return false
-	}
-	stream := c.Client.WatchStream()
-	return stream.Connectivity() == "offline" || stream.ReplicaUnavailable()
+	return c.Disconnected() || c.Client.WatchStream().ReplicaUnavailable()
+}
+
+var _ apptier.DisconnectReporter = (*Conn)(nil)
+
+// Disconnected reports whether the agent is offline and has no member. It is then still searching,
+// and requests may still wait for one. A member has a nil Conn, which is never disconnected.
+func (c *Conn) Disconnected() bool {
+	return c != nil && c.Client.WatchStream().Connectivity() == "offline"
 }
 
 // Isolated reports whether the agent is offline and reaches no member at all. An offline agent that
 // is recovering on a member without a quorum will soon accept writes on eventual routes.
-func (c *Conn) Isolated() bool { return c.Offline() && !c.Client.WatchStream().HasMember() }
+func (c *Conn) Isolated() bool { return c.Disconnected() && !c.Client.WatchStream().HasMember() }

@@ -41,11 +41,11 @@ type Startup interface {
 	StartErr(c tiers.Contract, local bool) error
 }
 
-// OfflineReporter is implemented by an agent's [Entry.Conn], and by the wrappers of a node that
+// DisconnectReporter is implemented by an agent's [Entry.Conn], and by the wrappers of a node that
 // hide its Entry.
-type OfflineReporter interface {
-	// Offline reports whether the agent has no member, and its search has found none with a quorum.
-	Offline() bool
+type DisconnectReporter interface {
+	// Disconnected reports whether the agent has no member, and has found none with a quorum.
+	Disconnected() bool
 }
 
 // Node is a member or an agent. Done is closed when it stops.

@@ -240,7 +240,7 @@ func NumberOf(ctx context.Context, node config.Node, path string, stat *tiers.St
 		return int64(stat.Version) // no history can contain the znode
 	}
 	var history tiers.View
-	err := withQuorum(ctx, node, func(ctx context.Context) (err error) {
+	err := withQuorum(ctx, node, path, func(ctx context.Context) (err error) {
 		history, err = latestHistory(ctx, node, path)
 		return err
 	})

@@ -18,7 +18,8 @@ import (
 
 // The current version of a value is normally read from its history, through a quorum. That read
 // would wait for seconds in an outage, and would then fail at an agent whose cache has the value.
-// It is therefore abandoned as soon as the node reports the outage, and replaced by two steps:
+// Except on strong routes, it is therefore abandoned as soon as the node reports the outage, and
+// replaced by two steps:
 //
 //  1. The route's ordinary read supplies the data, subject to its ACL and its max-staleness.
 //  2. A member's replica of the history supplies the version's number and author. Agents cache no
@@ -34,24 +35,31 @@ const (
 
 var errNoQuorum = fmt.Errorf("%w: no quorum is reachable", tiers.ErrUnavailable)
 
-// isOffline reports whether node is an agent that has no member, and has found none with a quorum.
-func isOffline(node config.Node) bool {
+// isDisconnected reports whether node is an agent that has no member, and has found none with a quorum.
+func isDisconnected(node config.Node) bool {
 	var source any = node
 	if entry := apptier.EntryOf(tally.Below(node.Tier())); entry != nil {
 		source = entry.Conn
 	}
-	reporter, ok := source.(apptier.OfflineReporter)
-	return ok && reporter.Offline()
+	reporter, ok := source.(apptier.DisconnectReporter)
+	return ok && reporter.Disconnected()
 }
 
 // inOutage reports whether node is known to reach no quorum. An election or a failover is not an
 // outage.
-func inOutage(node config.Node) bool { return tiers.Alone(node) || isOffline(node) }
+func inOutage(node config.Node) bool { return tiers.Alone(node) || isDisconnected(node) }
 
-// withQuorum calls read, which needs a quorum, and returns its error. It returns errNoQuorum instead
-// if an outage prevents or interrupts the read.
-func withQuorum(ctx context.Context, node config.Node, read func(context.Context) error) error {
-	if inOutage(node) {
+// withQuorum calls read, which needs a quorum to read path, and returns its error. It returns
+// errNoQuorum instead if an outage prevents or interrupts the read. A read of a strong route is left
+// to wait, because a short partition must not make its result stale.
+func withQuorum(
+	ctx context.Context, node config.Node, path string, read func(context.Context) error,
+) error {
+	if node.Tier().Contract(path).Linearizable {
+		return read(ctx)
+	}
+	// A member reports a returning quorum to its agents with a delay, so the read gets a first try.
+	if isDisconnected(node) {
 		return errNoQuorum
 	}
 
@@ -91,9 +99,8 @@ func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (storedVer
 	}
 	v := storedVersion{tier: tier, path: path, staleness: view.Staleness}
 
-	// Only a cached value is served without its history, and strong routes are not cached.
 	history, err := localHistory(ctx, h.cfg.Node, path)
-	if err != nil && (!isUnreachable(err) || tier.Contract(path).Linearizable) {
+	if err != nil && !isUnreachable(err) {
 		return storedVersion{}, err
 	}
 
@@ -119,14 +126,11 @@ func (h *Handler) openWithoutQuorum(ctx context.Context, path string) (storedVer
 
 // localHistory reads the history of path from the replica of a member without a quorum.
 func localHistory(ctx context.Context, node config.Node, path string) (tiers.View, error) {
-	if isOffline(node) {
+	if isDisconnected(node) {
 		return tiers.View{}, errNoQuorum
 	}
-	if !node.Tier().Contract(path).Linearizable {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, localHistoryTimeout)
-		defer cancel()
-	}
+	ctx, cancel := context.WithTimeout(ctx, localHistoryTimeout)
+	defer cancel()
 	view, err := versions.ReadLocal(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory})
 	return alignWithZnode(view), err
 }

@@ -49,7 +49,7 @@ func (h *Handler) openCurrent(ctx context.Context, path string) (storedVersion, 
 		return storedVersion{}, &tiers.OpError{Op: "read", Path: path, Err: tiers.ErrNoRevision}
 	}
 	v, err := h.openVersion(ctx, path, view.History[0].Number)
-	v.revision.Zxid = view.History[0].Zxid
+	v.revision.Zxid, v.staleness = view.History[0].Zxid, max(v.staleness, view.Staleness)
 	return v, err
 }
 

@@ -74,7 +74,7 @@ func (h *Handler) openRequested(r *http.Request) (v storedVersion, err error) {
 		return h.openVersion(ctx, path, number)
 	}
 
-	err = withQuorum(ctx, h.cfg.Node, func(ctx context.Context) (err error) {
+	err = withQuorum(ctx, h.cfg.Node, path, func(ctx context.Context) (err error) {
 		v, err = h.openCurrent(ctx, path)
 		return err
 	})

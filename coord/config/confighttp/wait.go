@@ -111,7 +111,7 @@ func (h *Handler) isCurrent(
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	var view tiers.View
-	err = withQuorum(ctx, h.cfg.Node, func(ctx context.Context) (err error) {
+	err = withQuorum(ctx, h.cfg.Node, path, func(ctx context.Context) (err error) {
 		view, err = latestHistory(ctx, h.cfg.Node, path)
 		return err
 	})

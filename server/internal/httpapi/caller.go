@@ -60,8 +60,8 @@ type callerNode struct {
 }
 
 var (
-	_ tiers.QuorumReporter    = callerNode{}
-	_ apptier.OfflineReporter = callerNode{}
+	_ tiers.QuorumReporter       = callerNode{}
+	_ apptier.DisconnectReporter = callerNode{}
 )
 
 func (n callerNode) Tier() tiers.Tier { return n.tier }
@@ -69,8 +69,8 @@ func (n callerNode) Tier() tiers.Tier { return n.tier }
 // Alone implements tiers.QuorumReporter.
 func (n callerNode) Alone() bool { return tiers.Alone(n.node) }
 
-// Offline implements apptier.OfflineReporter.
-func (n callerNode) Offline() bool { return agentconn.Of(n.node).Offline() }
+// Disconnected implements apptier.DisconnectReporter.
+func (n callerNode) Disconnected() bool { return agentconn.Of(n.node).Disconnected() }
 
 // permissionKey returns a name that is equal for callers with the same ACL permissions, and safe in
 // a file name. It is empty for callers without identities.
