@@ -13,17 +13,17 @@ import (
 )
 
 // A query is answered in one or two steps. First, begin tries to answer from memory, without
-// waiting. If that fails, the query is held: await tries again until the answer is known or
-// holdTime has passed. Only held queries count against maxHeld, so an outage does not affect the
+// waiting. If that fails, the query is held: await waits for the catalog and the service, for
+// at most holdTime. Only held queries count against maxHeld, so an outage does not affect the
 // queries for services that are in memory.
 //
-// A held query is not failed early, even if the node reports at once that no member is reachable.
-// The node may be about to connect. HAProxy also treats SERVFAIL like an empty service and removes
-// the servers, so the manual's settings make it time out first.
+// If the node reports that it cannot read a service, a UDP query fails without further delay,
+// because a resolver is waiting. A TCP query is retried. HAProxy uses TCP and treats SERVFAIL like
+// an empty service, so the manual's settings make it time out first, which keeps its servers.
 const (
 	// holdTime is how long a query waits for its service. Resolvers usually wait longer.
 	holdTime = 2 * time.Second
-	// holdRetryInterval is the pause after a held query has failed to read its service.
+	// holdRetryInterval is the pause after a held TCP query has failed to read its service.
 	holdRetryInterval = 200 * time.Millisecond
 	// maxHeld limits the held queries. Each has a goroutine and a response of at most 512 bytes.
 	maxHeld = 4096
@@ -62,7 +62,8 @@ func (s *Server) await(m *reply) {
 	ctx, cancel := context.WithTimeout(s.ctx, holdTime)
 	defer cancel()
 	err := s.fill(ctx, m)
-	for isTransient(err) && retry.Sleep(ctx, holdRetryInterval) == nil {
+	tcp := m.client.LocalAddr().Network() != "udp"
+	for tcp && isTransient(err) && retry.Sleep(ctx, holdRetryInterval) == nil {
 		err = s.fill(ctx, m)
 	}
 	s.finish(m, err)

@@ -63,6 +63,7 @@ type heldSite struct {
 	server   *discoverydns.Server
 	node     *flakyNode
 	services *catalog.Catalog
+	network  string // of the queries that expect sends
 }
 
 func withHeldSite(t *testing.T, f func(*testing.T, heldSite)) {
@@ -82,7 +83,7 @@ func withHeldSite(t *testing.T, f func(*testing.T, heldSite)) {
 		}
 		defer s.Close()
 		synctest.Wait()
-		f(t, heldSite{s, node, services})
+		f(t, heldSite{s, node, services, "udp"})
 	})
 }
 
@@ -90,7 +91,7 @@ func withHeldSite(t *testing.T, f func(*testing.T, heldSite)) {
 func (h heldSite) expect(t *testing.T, name, want string, earliest, latest time.Duration) {
 	t.Helper()
 	start := time.Now()
-	got := formatResponse(query(t, h.server, question(name, dns.TypeA)))
+	got := formatResponse(queryOver(t, h.network, h.server, question(name, dns.TypeA)))
 	if took := time.Since(start); got != want || took < earliest || took > latest {
 		t.Errorf("A %s = %q after %v, want %q after %v to %v", name, got, took, want, earliest, latest)
 	}
@@ -113,6 +114,7 @@ func TestQueryForUnreadServiceIsHeldDuringOutage(t *testing.T) {
 	for name, state := range map[string]outage{"refusing": refusing, "silent": silent} {
 		t.Run(name, func(t *testing.T) {
 			withHeldSite(t, func(t *testing.T, h heldSite) {
+				h.network = "tcp"
 				h.server.SetServices(h.services)
 				h.expect(t, "api.services.strata.", "A 10.0.0.1", 0, 0)
 				h.node.state.Store(int32(state))
@@ -127,8 +129,19 @@ func TestQueryForUnreadServiceIsHeldDuringOutage(t *testing.T) {
 	}
 }
 
+func TestUDPQueryFailsAsSoonAsItsReadDoes(t *testing.T) {
+	withHeldSite(t, func(t *testing.T, h heldSite) {
+		h.server.SetServices(h.services)
+		h.node.state.Store(int32(refusing))
+		h.expect(t, "db.services.strata.", "SERVFAIL", 0, 0)
+		h.node.state.Store(int32(silent))
+		h.expect(t, "api.services.strata.", "SERVFAIL", holdTime, holdTime)
+	})
+}
+
 func TestHeldQueriesAreLimitedAndDoNotAffectOthers(t *testing.T) {
 	withHeldSite(t, func(t *testing.T, h heldSite) {
+		h.network = "tcp"
 		h.server.SetServices(h.services)
 		h.expect(t, "api.services.strata.", "A 10.0.0.1", 0, 0)
 		h.node.state.Store(int32(refusing))

@@ -110,7 +110,12 @@ func question(name string, qtype uint16) *dns.Msg { return new(dns.Msg).SetQuest
 // query sends q to the server, and checks that the response matches it.
 func query(t testing.TB, s *discoverydns.Server, q *dns.Msg) *dns.Msg {
 	t.Helper()
-	c, m := new(client), new(dns.Msg)
+	return queryOver(t, "udp", s, q)
+}
+
+func queryOver(t testing.TB, network string, s *discoverydns.Server, q *dns.Msg) *dns.Msg {
+	t.Helper()
+	c, m := &client{network: network}, new(dns.Msg)
 	s.ServeDNS(c, q)
 	if err := m.Unpack(c.answer); err != nil {
 		t.Fatalf("unpack the response to %v: %v", q.Question, err)
