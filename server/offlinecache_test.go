@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
@@ -94,6 +95,31 @@ func TestCachedReadBeforeUnansweredWriteSucceeds(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestNewAgentReadsRelayCacheWhileOnlyRestartedMemberRuns(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		const reader = agentIndex + 1
+		s := newSimulation(t, sessionorder.Scenario{Members: 3, Relays: 1, Agents: 1}, func(cfg *agent.Config) {
+			if cfg.Listen != "" {
+				cfg.Mirror = []string{"/config"}
+			}
+		})
+		s.put(t, 0, settingPath, "old")
+		s.put(t, 0, cachedPath, "old")
+		<-time.After(2 * time.Second)
+		s.Crash(reader)
+		s.refuseAll()
+		s.Restart(0)
+		<-time.After(pastFailover)
+		s.Restart(reader)
+		<-time.After(5 * time.Second)
+
+		s.wantAtAgent(t, reader, settingPath, "old")
+		conn := s.connect(t, reader, zkclient.Session{})
+		wantCode(t, conn, jute.NodeOp{Op: jute.OpGetData, Path: cachedPath}, jute.CodeOK)
+	})
 }
 
 func removeAll(t *testing.T, dir string) {

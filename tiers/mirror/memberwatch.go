@@ -131,8 +131,8 @@ func (t *Tier) forMember(q tiers.Query) tiers.Query {
 	return q
 }
 
-// mayWaitInVain reports whether the cache has the result of q, and the member lacks the quorum that
-// it would need to catch up with the session's last zxid.
+// mayWaitInVain reports whether the cache has the result of q or may get it from a relay, and the
+// member lacks the quorum that it would need to catch up with the session's last zxid.
 func (t *Tier) mayWaitInVain(q *tiers.Query) bool {
 	if !t.noQuorumReachable() || t.connectivity() != watch.Online {
 		return false
@@ -140,7 +140,8 @@ func (t *Tier) mayWaitInVain(q *tiers.Query) bool {
 	c := t.up.Contract(q.Path)
 	need := &requirement{Need: Need{Age: c.MaxStaleness}, ignoresBarriers: true}
 	_, cached, _ := t.mirror.read(q, need, false)
-	return cached && c.ReplicatedZxids
+	loadable := cacheable(q) && q.AtLeast == 0 && t.stream.HasRelay()
+	return c.ReplicatedZxids && (cached || loadable)
 }
 
 // readUpstream reads from the member. If the cache can serve q, it fails early with ErrUnavailable

@@ -148,7 +148,7 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 	if cached() || !t.up.FeedsOnly() && !t.noQuorumReachable() {
 		return
 	}
-	if t.up.FeedsOnly() && t.prepare(ctx, q.Path) && cached() || t.disk == nil {
+	if t.onlyRelayServes(&c) && t.prepare(ctx, q.Path) && cached() || t.disk == nil {
 		return
 	}
 
@@ -163,6 +163,12 @@ func (t *Tier) loadOffline(ctx context.Context, q *tiers.Query) {
 	case <-x.ctx.Done():
 	case <-ctx.Done():
 	}
+}
+
+// onlyRelayServes reports whether paths with the contract c can be read only by caching them from
+// the relay.
+func (t *Tier) onlyRelayServes(c *tiers.Contract) bool {
+	return t.up.FeedsOnly() || t.stream != nil && t.stream.HasRelay() && t.offline(c.ReplicatedZxids)
 }
 
 // findOrLoad is like Mirror.Find, but while no quorum is reachable, it prefers a subtree on disk to

@@ -43,6 +43,8 @@ type Stream interface {
 	ReplicaUnavailable() bool
 	// HasMember reports whether a connection to a member is open, even if it takes no requests yet.
 	HasMember() bool
+	// HasRelay reports whether a relay supplies the change feeds.
+	HasRelay() bool
 	// AvoidStale registers newest, which returns the highest Mzxid of the eventual znodes that the
 	// cache has from sources other than the given member instance. The agent does not connect to a
 	// member without a quorum that has missed that write.

@@ -140,6 +140,13 @@ func (s watchStream) HasMember() bool {
 	return s.c.hasSpare.Load() || d.dialed != nil && d.dialed.Err() == nil
 }
 
+func (s watchStream) HasRelay() bool {
+	d := &s.c.rpc
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.relay != nil
+}
+
 func (s watchStream) AvoidStale(newest func(uint64) tiers.Zxid) { s.c.newestCached.Store(&newest) }
 
 func (s watchStream) FailSession(id tiers.SessionID) { s.c.rpc.failSession(id) }
