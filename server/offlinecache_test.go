@@ -122,6 +122,30 @@ func TestNewAgentReadsRelayCacheWhileOnlyRestartedMemberRuns(t *testing.T) {
 	})
 }
 
+// The survivor lacks the last commit, so it rejects every read for which the agent needs it.
+func TestCacheServesReadsThatLaggingSurvivorRejects(t *testing.T) {
+	t.Parallel()
+	runOutage(t, "after a strong write", func(o *outage) {
+		survivor := (o.memberOf(o.agent) + 1) % outageMembers
+		o.net.Freeze(o.Host(survivor))
+		<-time.After(5 * time.Second)
+		for member := range outageMembers {
+			o.net.Cut(o.Host(member), o.Host(survivor))
+		}
+		wantCode(o.t, o.conn, setOp("/strong"), jute.CodeOK)
+		o.kill((survivor + 1) % outageMembers)
+		o.kill((survivor + 2) % outageMembers)
+		o.net.Thaw(o.Host(survivor))
+		<-time.After(pastFailover)
+		if got := o.memberOf(o.agent); got != survivor {
+			o.t.Fatalf("the agent uses member %d, want %d", got, survivor)
+		}
+
+		o.wantAtAgent(o.t, o.agent, settingPath, "old")
+		o.get(settingPath, true, noWait)
+	})
+}
+
 func removeAll(t *testing.T, dir string) {
 	t.Helper()
 	if err := os.RemoveAll(dir); err != nil {

@@ -86,21 +86,6 @@ func (t *Tier) offline(replicated bool) bool {
 		replicated && t.stream != nil && t.stream.ReplicaUnavailable()
 }
 
-// recordRejection notifies the stream if the member has failed a read of the replicated tree that
-// needs no quorum. Even on a strong route, restoring a watch needs none.
-func (t *Tier) recordRejection(q *tiers.Query, c *tiers.Contract, err error) {
-	if !retry.Transient(err) || t.stream == nil || !c.ReplicatedZxids {
-		return
-	}
-	needsQuorum := q.Fresh || c.Linearizable && !t.restoresAtMember(q, c)
-	_, limited := errors.AsType[*tiers.LimitedError](err)
-	stale, isStale := errors.AsType[*tiers.StaleError](err)
-	exceedsMaxStaleness := isStale && stale.Known // the member can still serve other routes
-	if !needsQuorum && !limited && !exceedsMaxStaleness {
-		t.stream.ReadRejected()
-	}
-}
-
 // noQuorumReachable reports whether the disk cache may be served. A member that has restarted
 // without a quorum can neither update the cache nor serve its reads.
 func (t *Tier) noQuorumReachable() bool {
@@ -114,10 +99,12 @@ func (t *Tier) mayReadOffline(q *tiers.Query, err error) bool {
 	if !retry.Transient(err) {
 		return false
 	}
-	var limited *tiers.LimitedError
-	return !errors.As(err, &limited) && !t.up.Contract(q.Path).Linearizable &&
-		(errors.Is(err, errOffline) || errors.Is(err, tiers.ErrStale) ||
-			t.connectivity() != watch.Online || t.armsAtMember(q))
+	c := t.up.Contract(q.Path)
+	if _, limited := errors.AsType[*tiers.LimitedError](err); limited || c.Linearizable {
+		return false
+	}
+	return errors.Is(err, errOffline) || errors.Is(err, tiers.ErrStale) ||
+		t.connectivity() != watch.Online || t.offline(c.ReplicatedZxids) || t.armsAtMember(q)
 }
 
 // readOffline serves a read from the in-memory cache, after loadOffline. It does not block.

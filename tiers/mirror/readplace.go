@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // readPlace is the place of a forwarded Follow among its session's requests. If the member fails the
@@ -52,7 +53,7 @@ func (t *Tier) keepsOrder(q *tiers.Query, place readPlace) bool {
 	}
 	// With a quorum, a later write can succeed before a member has checked the read's watch. The
 	// server would then have to withhold that write's result.
-	if !t.offline(t.up.Contract(q.Path).ReplicatedZxids) {
+	if !t.noQuorumReachable() && t.connectivity() != watch.Offline {
 		return false
 	}
 	advanced := func(p tiers.Part) bool { return t.mirror.advancedSince(p.Path, place.updates) }

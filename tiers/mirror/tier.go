@@ -235,9 +235,7 @@ func (t *Tier) readThrough(
 	keep := t.keepsWatch(&q)
 	v, err = t.readUpstream(ctx, q)
 	heard := time.Now()
-	failure := failureOf(&v, err)
-	t.recordRejection(&q, &c, failure)
-	if t.mayReadOffline(&q, failure) {
+	if t.mayReadOffline(&q, failureOf(&v, err)) {
 		t.loadOffline(ctx, &q)
 		if v, ok, err := t.readOffline(&q); ok {
 			return v, err
@@ -416,9 +414,7 @@ func (t *Tier) followMember(
 				p.Complete(r, err)
 			})
 		}
-		failure := failureOf(&r.View, err)
-		t.recordRejection(&q, &c, failure)
-		if !t.mayReadOffline(&q, failure) || !t.keepsOrder(&q, place) {
+		if !t.mayReadOffline(&q, failureOf(&r.View, err)) || !t.keepsOrder(&q, place) {
 			complete()
 			return
 		}

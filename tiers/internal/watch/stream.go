@@ -34,12 +34,9 @@ type Stream interface {
 	Invalidator(root string, since tiers.Zxid) func()
 	// Connectivity returns the current state of the connection to the cluster.
 	Connectivity() Connectivity
-	// ReadRejected records that the member has failed a read of the replicated tree that needs no
-	// quorum.
-	ReadRejected()
-	// ReplicaUnavailable reports whether the connected member has no quorum, and has rejected such a
-	// read since the agent last saw a new commit. A member that has restarted or fallen behind stays
-	// that way for the whole outage, so the agent is then Offline for the replicated tree.
+	// ReplicaUnavailable reports whether the connected member has no quorum, and has rejected a read
+	// because it has restarted or fallen behind. It stays that way for the whole outage, so the agent
+	// is Offline for the replicated tree until the member reports a quorum or a new commit.
 	ReplicaUnavailable() bool
 	// HasMember reports whether a connection to a member is open, even if it takes no requests yet.
 	HasMember() bool

@@ -66,7 +66,7 @@ type Client struct {
 	observedAddr atomic.Pointer[netip.Addr]
 	newestCached atomic.Pointer[func(uint64) tiers.Zxid] // see watch.Stream.AvoidStale
 	// rejectedAt is the result of Zxid when a member without a quorum last rejected a read, or nil;
-	// see watch.Stream.ReplicaUnavailable.
+	// see recordRejection.
 	rejectedAt atomic.Pointer[tiers.Zxid]
 
 	rpc       dispatcher

@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -68,6 +70,30 @@ func (d *dispatcher) beginRecovery(l *protocol.Link, w *protocol.Welcome) {
 	defer d.mu.Unlock()
 	d.dialed = l
 	d.notifyChanged()
+}
+
+// recordRejection checks whether the member's response to q shows that its replica is not usable;
+// see watch.Stream.ReplicaUnavailable.
+func (c *Client) recordRejection(q *protocol.Query, v *tiers.View, err error) {
+	if err == nil && len(v.Parts) > 0 {
+		err = v.Parts[0].Err // the parts of one tree fail together
+	}
+	if !retry.Transient(err) || !c.Alone() {
+		return
+	}
+
+	contract := c.Contract(q.Path)
+	var unusable bool
+	if stale, ok := errors.AsType[*tiers.StaleError](err); ok {
+		unusable = !stale.Known // otherwise, only this route's max-staleness is exceeded
+	} else if _, limited := errors.AsType[*tiers.LimitedError](err); !limited {
+		// A read that needs no quorum fails only if the member is behind the reader, or if the
+		// request that it follows has failed. Restoring a watch needs none, even on a strong route.
+		unusable = q.After == 0 && !q.Fresh && (!contract.Linearizable || q.Watch.Rearm)
+	}
+	if unusable && contract.ReplicatedZxids {
+		c.rejectedAt.Store(new(c.Zxid()))
+	}
 }
 
 // pollQuorum keeps recording whether the member on l has a quorum, until the returned function is

@@ -155,6 +155,9 @@ func (p *pendingRead) receiveFor(x *call, body []byte, err error) {
 		c.advanceZxid(got.View.Zxid)
 	}
 	r, memberErr := c.decodeResult(&got)
+	if x.link == nil {
+		c.recordRejection(&p.record, &r.View, memberErr)
+	}
 	if p.watches && s == nil { // the watch was already set
 		r.View.Armed = memberErr == nil
 	}

@@ -114,13 +114,6 @@ func (s watchStream) Connectivity() watch.Connectivity {
 	return d.connectivity()
 }
 
-func (s watchStream) ReadRejected() {
-	if s.c.Alone() && s.Connectivity() == watch.Online {
-		zxid := s.c.Zxid()
-		s.c.rejectedAt.Store(&zxid)
-	}
-}
-
 func (s watchStream) ReplicaUnavailable() bool {
 	at := s.c.rejectedAt.Load()
 	if at == nil {
