@@ -207,8 +207,11 @@ func (c *Copy) run() {
 	trying := sync.OnceFunc(func() { close(c.tried) })
 	backoff := retry.Backoff{Jitter: c.m.cfg.Pause}
 	for c.ctx.Err() == nil {
-		begun := time.Now()
-		err := c.follow(trying)
+		begun, delivered := time.Now(), false
+		err := c.follow(func() {
+			delivered = true
+			trying()
+		})
 		c.feedless.Store(errors.Is(err, tiers.ErrContract))
 		if c.feedless.Load() || errors.Is(err, tiers.ErrBadArguments) {
 			c.mergeBarriers()
@@ -239,7 +242,7 @@ func (c *Copy) run() {
 			c.m.log.Warn("the agent is connected to a different cluster; reloading a cached subtree",
 				"path",
 				c.path)
-		case c.yieldsToRoute():
+		case c.yieldsToRoute(delivered):
 			c.m.warnContainsRoute(c.path)
 			c.m.evict(c)
 			return

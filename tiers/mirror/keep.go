@@ -93,17 +93,21 @@ func (m *Mirror) containsRoute(path string) bool {
 }
 
 // yieldsToRoute reports whether c, whose feed has ended, must be evicted because another route
-// begins below it. A route of the same tree leaves the contents valid, and the feed may have ended
-// because an outage has begun. They are then kept until a member can supply the parts instead.
-func (c *Copy) yieldsToRoute() bool {
-	if !c.m.containsRoute(c.path) {
+// begins below it. delivered is set if that feed has updated c.
+//
+// A route of the same tree leaves the contents valid, and the feed may have ended because an outage
+// has begun. They are then kept until a member refuses the next feed, and can supply the parts.
+func (c *Copy) yieldsToRoute(delivered bool) bool {
+	switch {
+	case !c.m.containsRoute(c.path):
 		return false
+	case !c.isReady():
+		return c.feedless.Load()
+	case c.m.spansTrees(c.path):
+		return true
 	}
-	refused := c.feedless.Load()
-	if !c.isReady() {
-		return refused
-	}
-	return c.m.spansTrees(c.path) || refused && !(c.replicated && c.m.cfg.Cut())
+	outage := c.m.offline(c.replicated) || c.replicated && c.m.cfg.Cut()
+	return !delivered && !outage
 }
 
 // warnContainsRoute logs that containsRoute prevents path from being cached.
