@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// The outage table checks one rule for readonly and eventual routes: a server that has a value keeps
-// serving it during an outage, and a client that can reach a quorum finds it.
+// The outage table checks one rule for readonly and eventual routes: a server that has a value
+// keeps serving it during an outage, and a client that can reach a quorum finds it.
 //
 // A row is a server, an outage and an event during that outage. A cell is one reader in a row. The
 // readers of a row share a cluster, but each has its own subtree, so that none fills the cache for
@@ -157,8 +157,8 @@ func TestOutageTable(t *testing.T) {
 	}
 }
 
-// readerGroups returns the readers that can share a cluster. A DNS listener makes an agent cache all
-// services, which would hide the cache misses of other readers.
+// readerGroups returns the readers that can share a cluster. A DNS listener makes an agent cache
+// all services, which would hide the cache misses of other readers.
 func (r tableRow) readerGroups() [][]tableReader {
 	all := tableReaders()
 	if r.server == atMember || r.mirror {

@@ -13,8 +13,8 @@ import (
 )
 
 // tableZKClient is a ZooKeeper client that watches an existing and a missing znode. Like the Java
-// client, it restores its watches with setWatches, and sends queued requests without waiting for the
-// response. It reports a change only after the event, so a lost watch hides the new value.
+// client, it restores its watches with setWatches, and sends queued requests without waiting for
+// the response. It reports a change only after the event, so a lost watch hides the new value.
 type tableZKClient struct {
 	conn      *zkclient.Conn // nil while the client is disconnected
 	session   zkclient.Session
@@ -105,7 +105,8 @@ func (c *tableCell) readZK(ctx context.Context, writer bool) (string, error) {
 	}
 	if writer && time.Since(z.lastWrite) >= 5*time.Second {
 		z.lastWrite = time.Now()
-		// The write fails its version check, so that only the row decides whether a client is ahead.
+		// The write fails its version check, so that only the row decides whether a client is
+		// ahead.
 		op := jute.NodeOp{Op: jute.OpSetData, Path: readonlyRoute + "/zk-config-writer/b", Version: 99}
 		z.conn.Send(op.Op, op.Append(nil), func(zkclient.Reply) {})
 	}

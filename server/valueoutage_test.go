@@ -369,7 +369,8 @@ func TestHTTPValuesAreServedAfterOfflineStart(t *testing.T) {
 				}
 				c.Restart(c.reader)
 				<-time.After(3 * time.Second)
-				// A restarted instance has no history to offer, and each of a poll's reads waits for it.
+				// A restarted instance has no history to offer, and each of a poll's reads waits
+				// for it.
 				r := c.read(recreatedValue, "&index=0")
 				if !r.has("before") || r.Index != before.Index || r.StalenessMS < 3000 || r.took > time.Second {
 					t.Errorf("GET = %v, want the stale value with index %d within 1s", r, before.Index)

@@ -18,8 +18,8 @@ const (
 	// and the member's list of instances that disappeared unexpectedly.
 	optionalReadTimeout = time.Second
 	// outageStartTimeout limits each of the three optional steps of a start without a quorum: the
-	// watch on the settings, and the two reads. They may be unable to succeed, and together must not
-	// outlast the two seconds for which a DNS query waits for a new watcher.
+	// watch on the settings, and the two reads. They may be unable to succeed, and together must
+	// not outlast the two seconds for which a DNS query waits for a new watcher.
 	outageStartTimeout = 500 * time.Millisecond
 	// A watcher repeatedly asks its cluster member which service instances disappeared without
 	// deregistering, because the member may learn of a removal, or of its cause, later than the

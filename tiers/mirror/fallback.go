@@ -92,8 +92,9 @@ func (t *Tier) restoresAtMember(q *tiers.Query, c *tiers.Contract) bool {
 	return t.stream != nil && t.armsAtMember(q) && q.Watch.Rearm && c.ReplicatedZxids
 }
 
-// loadsBeforeRestore reports whether q restores a watch on a subtree that loadOffline may be able to
-// load. The cache must then check the watch, or a later read could show its change without an event.
+// loadsBeforeRestore reports whether q restores a watch on a subtree that loadOffline may be able
+// to load. The cache must then check the watch, or a later read could show its change without an
+// event.
 func (t *Tier) loadsBeforeRestore(q *tiers.Query, c *tiers.Contract) bool {
 	if !t.restoresAtMember(q, c) || !t.up.Cut() {
 		return false

@@ -78,9 +78,9 @@ func (t *Tier) connectivity() watch.Connectivity {
 	return watch.Online
 }
 
-// offline reports whether no source can bring the subtrees of the replicated tree, or those of other
-// trees, up to the positions that clients have seen. They are then served regardless of marks and
-// barriers, because one lost batch would otherwise make them unreadable for the whole outage.
+// offline reports whether no source can bring the subtrees of the replicated tree, or those of
+// other trees, up to the positions that clients have seen. They are then served regardless of marks
+// and barriers, because one lost batch would otherwise make them unreadable for the whole outage.
 func (t *Tier) offline(replicated bool) bool {
 	return t.connectivity() == watch.Offline ||
 		replicated && t.stream != nil && t.stream.ReplicaUnavailable()

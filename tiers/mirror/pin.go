@@ -11,8 +11,8 @@ import (
 const routePoll = 5 * time.Second
 
 // startPinning keeps the given paths cached until Close, except while they contain another route.
-// No member serves a feed for such a path, and a subtree that never loads would hide the parts of it
-// that are on disk.
+// No member serves a feed for such a path, and a subtree that never loads would hide the parts of
+// it that are on disk.
 func (t *Tier) startPinning(paths []string) {
 	if len(paths) == 0 {
 		return

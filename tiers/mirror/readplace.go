@@ -7,11 +7,11 @@ import (
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
-// readPlace is the place of a forwarded Follow among its session's requests. If the member fails the
-// read, the cache can serve it in that place, although the session has sent further requests:
+// readPlace is the place of a forwarded Follow among its session's requests. If the member fails
+// the read, the cache can serve it in that place, although the session has sent further requests:
 //
-//   - The read waits for the earlier reads and writes, because the member may have rejected it ahead
-//     of its turn.
+//   - The read waits for the earlier reads and writes, because the member may have rejected it
+//     ahead of its turn.
 //   - It must not follow a later read that has shown a state, which may be older than the cache's.
 //   - It must not show a later write, or any change that such a write has caused. That holds if its
 //     subtrees have not advanced since the read began, and during an outage they do not.

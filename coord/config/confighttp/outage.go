@@ -35,7 +35,8 @@ const (
 
 var errNoQuorum = fmt.Errorf("%w: no quorum is reachable", tiers.ErrUnavailable)
 
-// isDisconnected reports whether node is an agent that has no member, and has found none with a quorum.
+// isDisconnected reports whether node is an agent that has no member, and has found none with a
+// quorum.
 func isDisconnected(node config.Node) bool {
 	var source any = node
 	if entry := apptier.EntryOf(tally.Below(node.Tier())); entry != nil {
@@ -50,8 +51,8 @@ func isDisconnected(node config.Node) bool {
 func inOutage(node config.Node) bool { return tiers.Alone(node) || isDisconnected(node) }
 
 // withQuorum calls read, which needs a quorum to read path, and returns its error. It returns
-// errNoQuorum instead if an outage prevents or interrupts the read. A read of a strong route is left
-// to wait, because a short partition must not make its result stale.
+// errNoQuorum instead if an outage prevents or interrupts the read. A read of a strong route is
+// left to wait, because a short partition must not make its result stale.
 func withQuorum(
 	ctx context.Context, node config.Node, path string, read func(context.Context) error,
 ) error {

@@ -2,8 +2,8 @@ package steps
 
 import "github.com/strata-coord/strata/tiers"
 
-// OutageErr returns an error if the node behind p is known to reach no quorum. Unlike [tiers.Alone],
-// it includes an agent that reaches no member at all.
+// OutageErr returns an error if the node behind p is known to reach no quorum. Unlike
+// [tiers.Alone], it includes an agent that reaches no member at all.
 func OutageErr(p tiers.Provider) error {
 	node := NodeOf(p)
 	if tiers.Alone(node) {

@@ -34,9 +34,10 @@ type Stream interface {
 	Invalidator(root string, since tiers.Zxid) func()
 	// Connectivity returns the current state of the connection to the cluster.
 	Connectivity() Connectivity
-	// ReplicaUnavailable reports whether the connected member has no quorum, and has rejected a read
-	// because it has restarted or fallen behind. It stays that way for the whole outage, so the agent
-	// is Offline for the replicated tree until the member reports a quorum or a new commit.
+	// ReplicaUnavailable reports whether the connected member has no quorum, and has rejected a
+	// read because it has restarted or fallen behind. It stays that way for the whole outage, so
+	// the agent is Offline for the replicated tree until the member reports a quorum or a new
+	// commit.
 	ReplicaUnavailable() bool
 	// HasMember reports whether a connection to a member is open, even if it takes no requests yet.
 	HasMember() bool

@@ -54,8 +54,8 @@ func linkOf(c *Client) *protocol.Link {
 
 func TestIdleHolderLeavesSilentMemberInTimeToRenew(t *testing.T) {
 	for _, timeout := range []time.Duration{2 * time.Second, 4 * time.Second, 10 * time.Second} {
-		// A Go session renews 20 times per timeout, and ends a tenth early. A ZooKeeper client pings
-		// three times per timeout, and disconnects after two thirds without a response.
+		// A Go session renews 20 times per timeout, and ends a tenth early. A ZooKeeper client
+		// pings three times per timeout, and disconnects after two thirds without a response.
 		for every, limit := range map[time.Duration]time.Duration{
 			timeout / 20: timeout * 9 / 10, timeout / 3: timeout * 2 / 3,
 		} {
