@@ -13,7 +13,7 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// A client sees an eventual znode at a member, and restores its watch at an offline agent whose
+// A client sees an eventual znode at a member, and restores its watches at an offline agent whose
 // cache predates the znode. The znode still exists, so no deletion may be reported.
 func TestOfflineAgentReportsNoDeletionOfNewerEventualZnode(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
@@ -42,7 +42,7 @@ func TestOfflineAgentReportsNoDeletionOfNewerEventualZnode(t *testing.T) {
 			t.Fatal(err)
 		}
 		conn.OnEvent(func(e jute.WatcherEvent) { t.Errorf("event = %+v, want none: %s exists", e, path) })
-		restore := jute.SetWatches{Data: []string{path}, Exist: []string{}, Children: []string{}}
+		restore := jute.SetWatches{Data: []string{path}, Exist: []string{}, Children: []string{path}}
 		conn.Send(jute.OpSetWatches, restore.Append(nil, false), func(zkclient.Reply) {})
 		wantCode(t, conn, jute.NodeOp{Op: jute.OpGetData, Path: "/services/old"}, jute.CodeOK)
 		time.Sleep(2 * time.Second)

@@ -128,7 +128,9 @@ func (c *Copy) answer(q *tiers.Query, path string, v *tiers.View) (ok bool, err 
 		if malformed || !c.provesMissing(path) {
 			return false, nil
 		}
-		if q.Want == tiers.WantStat && !c.checkWatch(q.Watch, path, nil, v) {
+		// Only WantStat can watch a missing znode, but any restored watch takes it for a deletion.
+		reportsDeletion := q.Watch != nil && q.Watch.Rearm && !q.Watch.ExpectMissing
+		if (q.Want == tiers.WantStat || reportsDeletion) && !c.checkWatch(q.Watch, path, nil, v) {
 			return false, nil
 		}
 		return true, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
