@@ -57,13 +57,17 @@ func caughtUpZxid(r Replicated) tiers.Zxid {
 
 // arrivalZxid returns the zxid at which the session's client arrived at this member, for
 // tiers.Op.AsOf. If the client arrived before the member had caught up, the current zxid is used
-// and saved, unless the client has left. Callers hold Manager.mu.
+// and saved, unless the client has left or has only opened the session. The result is 0 only if
+// the connection dates the arrival instead. Callers hold Manager.mu.
 func (s *session) arrivalZxid(r Replicated) tiers.Zxid {
+	const beforeAllMoves = 1 // the client may be attached elsewhere
 	if s.asOf == 0 {
-		if s.disconnect == nil && !s.closing {
-			return 1 // precedes every move, because the client may be attached elsewhere
+		if !s.resumed || s.disconnect == nil && !s.closing {
+			return beforeAllMoves
 		}
-		s.asOf = caughtUpZxid(r)
+		if s.asOf = caughtUpZxid(r); s.asOf == 0 && s.connection.AsOf == 0 {
+			return beforeAllMoves
+		}
 	}
 	return s.asOf
 }

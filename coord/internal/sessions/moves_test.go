@@ -87,3 +87,44 @@ func TestLateClaimDoesNotTakeSessionFromCurrentHost(t *testing.T) {
 		})
 	})
 }
+
+// A member that has not caught up since it started cannot date its clients' arrival. Its
+// registration must not take a session back, because the writes behind it would then be applied
+// after those of the client's next connection.
+func TestUndatedRegistrationDoesNotTakeSessionBack(t *testing.T) {
+	for name, tc := range map[string]struct{ resumed, catchesUp bool }{
+		"opened":                  {},
+		"opened, then catches up": {catchesUp: true},
+		"resumed without a zxid":  {resumed: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runCluster(t, 2, func(t *testing.T, c *cluster) {
+				a, b := c.members[0], c.members[1]
+				setStale := func(stale bool) {
+					a.strong.mu.Lock()
+					defer a.strong.mu.Unlock()
+					a.strong.stale = stale
+				}
+				setStale(true)
+				l, _ := a.open(10 * time.Second)
+				if tc.resumed {
+					l, _ = a.mustAttach(l)
+				}
+
+				// The client fails over, and a does not notice that it has left.
+				c.net.Cut("10.0.0.1", "10.0.0.2")
+				c.mu.Lock()
+				c.away[a.name] = time.Now()
+				c.mu.Unlock()
+				_, h := b.mustAttach(l)
+				b.mustCreate(l.ID, "/locks/new")
+				setStale(!tc.catchesUp)
+
+				_, err := a.create(l.ID, "/locks/old").Wait(t.Context())
+				wantErr(t, err, tiers.ErrSessionMoved)
+				advance(time.Second)
+				h.expectDisconnect(t, nil)
+			})
+		})
+	}
+}
