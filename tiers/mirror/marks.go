@@ -38,9 +38,11 @@ type marks struct {
 type mark struct {
 	zxid    tiers.Zxid // cached reads must include this commit
 	resumed tiers.Zxid // the commit that the client had seen when it last resumed the session
-	fresh   freshness
-	events  uint64 // the number of events that the session has received
-	writes  uint64 // the number of transactions that it has submitted
+	// lastEvent is the latest commit of which the session has received an event.
+	lastEvent tiers.Zxid
+	fresh     freshness
+	events    uint64 // the number of events that the session has received
+	writes    uint64 // the number of transactions that it has submitted
 	// open holds the numbers of the transactions in flight, in ascending order. Only its length may
 	// be used without marks.mu.
 	open []uint64
@@ -113,7 +115,7 @@ func (m *marks) observeEvent(id tiers.SessionID, ev *tiers.Event, replicated boo
 	m.change(id, func(x *mark) {
 		x.events++
 		if replicated {
-			x.zxid = max(x.zxid, shown)
+			x.zxid, x.lastEvent = max(x.zxid, shown), max(x.lastEvent, shown)
 		} else {
 			m.raiseFreshness(id, x, freshnessAt(ev.Seq))
 		}
@@ -140,7 +142,7 @@ func (m *marks) forget() {
 	m.all.Store(0)
 	for _, some := range []map[tiers.SessionID]*mark{m.recent, m.older} {
 		for _, x := range some {
-			x.zxid, x.resumed = 0, 0
+			x.zxid, x.resumed, x.lastEvent = 0, 0, 0
 		}
 	}
 }
