@@ -88,7 +88,8 @@ func addressIn(record []byte) (string, error) {
 
 // goError classifies an error of the Go API. A call may also wait until its deadline.
 func goError(err error) error {
-	if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) {
+	if errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrStale) ||
+		errors.Is(err, context.DeadlineExceeded) {
 		return refusal(err)
 	}
 	return err
