@@ -28,6 +28,8 @@ import (
 //     proves nothing, and neither does a refused connection, which a firewall can cause.
 //   - Once a client has returned from a long search, the remaining clients search one at a time. If
 //     one does not return, all of them follow.
+//
+// A search may precede the quorum, so all clients search again when a probe first finds one.
 type failover struct {
 	srv    *Server
 	voters []*voterProbe
@@ -39,6 +41,7 @@ type failover struct {
 
 	// ruledOut is the start of the outage, or the last time at which no quorum could exist.
 	ruledOut  time.Time
+	found     bool                         // a probe has found a quorum during this outage
 	sent      map[tiers.SessionID]struct{} // the sessions that have been disconnected
 	searching map[tiers.SessionID]search   // those of them that may still return
 	// nextScout is zero unless the latest long search has failed. The next one then starts at this
@@ -95,16 +98,25 @@ func (f *failover) close() {
 
 // quorumMayExist reports whether another member may be serving with a quorum.
 func (f *failover) quorumMayExist() bool {
-	unknown := 0
+	return f.count(voterServes) > 0 || f.count(voterUnknown) >= f.quorum
+}
+
+// count returns the number of other voters that are in the given state.
+func (f *failover) count(state int32) (n int) {
 	for _, p := range f.voters {
-		switch p.state.Load() {
-		case voterServes:
-			return true
-		case voterUnknown:
-			unknown++
+		if p.state.Load() == state {
+			n++
 		}
 	}
-	return unknown >= f.quorum
+	return n
+}
+
+// restart forgets all searches. The next ones wait as at the start of an outage, because this
+// member may be about to join the quorum.
+func (f *failover) restart(now time.Time) {
+	f.ruledOut, f.nextScout = now, time.Time{}
+	clear(f.sent)
+	clear(f.searching)
 }
 
 // step disconnects the clients whose turn has come.
@@ -115,6 +127,13 @@ func (f *failover) step(now time.Time) {
 	}
 	if now.Sub(f.ruledOut) < delay {
 		return
+	}
+	// The delay also excludes the responses of voters that had yet to notice the outage.
+	if !f.found && f.count(voterServes) > 0 {
+		if f.found = true; len(f.sent) > 0 {
+			f.restart(now)
+			return
+		}
 	}
 	conns, disconnected := f.srv.clients.list(), 0
 	f.concludeSearches(conns, now)

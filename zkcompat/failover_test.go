@@ -120,6 +120,25 @@ func TestClientIsDisconnectedWhenOtherVotersRegainQuorum(t *testing.T) {
 	})
 }
 
+func TestClientSearchesAgainOnceWhenQuorumAppears(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		m := newMinority(t, "refuses", "refuses")
+		conn := m.connect(zkclient.Session{})
+		for i, step := range []struct {
+			voter string
+			want  int
+		}{{"refuses", 1}, {"refuses", 0}, {"rw", 1}, {"rw", 0}, {"ro", 0}, {"rw", 0}} {
+			m.voters.Store("b:2181", step.voter)
+			if got := disconnectedAfter(10*time.Second, conn); got != step.want {
+				t.Fatalf("step %d: %d clients were disconnected, want %d", i, got, step.want)
+			}
+			if conn.Lost() != nil {
+				conn = m.connect(conn.Session())
+			}
+		}
+	})
+}
+
 func TestClientsSearchOneAtATimeAfterFailedSearch(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		m := newMinority(t, "unreachable", "unreachable")
