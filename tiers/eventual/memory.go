@@ -39,33 +39,55 @@ func (n *copiedBytes) add(acl []tiers.ACL, data int) error {
 // ACL that its record stores. Records from other members are always merged, so replicas still
 // converge.
 func (r *rehearsal) checkMemory(op *tiers.Op, acl []tiers.ACL) error {
-	t := r.w.t
-	next := crdt.Record{Path: op.Path, Data: op.Data, ACL: acl, Origin: t.origin}
-	old, ephemeral := t.view.records.Get(op.Path), op.Mode.IsEphemeral()
-	var growth int64
-	switch {
-	case op.Kind == tiers.OpDelete:
-	case op.Kind == tiers.OpCreate:
-		if op.Mode.IsSequential() || t.view.znodes[op.Path] == nil {
-			growth = next.Footprint() + r.newACLFootprint(acl)
-		}
-	case old == nil || old.Deleted:
-		growth = next.Footprint() + r.newACLFootprint(acl)
-	case op.Kind == tiers.OpSetData:
-		growth, ephemeral = int64(len(op.Data)-len(old.Data)), old.Session != 0
-	default:
-		next.Data = old.Data
-		growth = next.Footprint() - old.Footprint()
-		// Assume that the previous ACL is freed, so that a full budget never prevents a revocation.
-		growth += max(0, r.newACLFootprint(acl)-acltable.Footprint(old.ACL))
-	}
+	growth := r.growth(op, acl)
+	ephemeral := op.Mode.IsEphemeral() || op.Kind == tiers.OpSetData && r.lookup(op.Path).owner != 0
 
 	// Operations on one znode replace each other's records, but its missing ancestors add up.
 	total := r.ancestorBytes + growth
 	if op.Path != r.txn.Ops[len(r.txn.Ops)-1].Path {
 		r.ancestorBytes = total
 	}
-	return t.admit(total, ephemeral && len(op.Data) <= smallData)
+	return r.w.t.admit(total, ephemeral && len(op.Data) <= smallData)
+}
+
+// growth returns how much more memory the znode takes after op than before the transaction. The
+// operations of a multi are thus charged for their combined effect: a delete and a create cost as
+// much as a setData with the same result.
+func (r *rehearsal) growth(op *tiers.Op, acl []tiers.ACL) int64 {
+	if op.Kind == tiers.OpDelete {
+		return 0
+	}
+	current := r.lookup(op.Path)
+	data, owner := op.Data, current.owner
+	switch {
+	case op.Kind == tiers.OpSetACL:
+		data = current.data
+	case op.Kind != tiers.OpCreate:
+	case current.exists && !op.Mode.IsSequential():
+		return 0 // the create fails with ErrNodeExists
+	case op.Mode.IsEphemeral():
+		owner = r.txn.Session
+	default:
+		owner = 0
+	}
+
+	z := r.w.t.view.znodes[op.Path]
+	if z == nil || z.record == nil || op.Kind == tiers.OpCreate && op.Mode.IsSequential() {
+		added := crdt.Record{Path: op.Path, Data: data, ACL: acl, Origin: r.w.t.origin}
+		return added.Footprint() + r.newACLFootprint(acl)
+	}
+	old, next := z.record, *z.record
+	next.Data, next.ACL = data, acl
+	growth := next.Footprint() - old.Footprint()
+	if int64(owner) != old.Session { // the new record does not replace the other owner's tombstone
+		tombstone := crdt.Record{Path: op.Path, Origin: r.w.t.origin}
+		growth += tombstone.Footprint()
+	}
+	if size := r.newACLFootprint(acl); size > 0 {
+		// Assume that the previous ACL is freed, so that a full budget never prevents a revocation.
+		growth += max(0, size-acltable.Footprint(old.ACL))
+	}
+	return growth
 }
 
 // newACLFootprint returns the memory for sharing acl, which is 0 if another znode already has it.

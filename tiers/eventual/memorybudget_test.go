@@ -48,6 +48,54 @@ func TestFullMemoryBudgetRejectsOnlyWritesThatAddData(t *testing.T) {
 	})
 }
 
+func TestMultiIsChargedForItsGrowth(t *testing.T) {
+	const (
+		limit = 8 << 20 // a budget of 1 MiB
+		path  = costParent + "/a"
+		size  = 100_000
+		free  = 30_000
+	)
+	createOp := func(mode tiers.CreateMode, size int) tiers.Op {
+		op := create(path, mode)
+		op.Data = make([]byte, size)
+		return op
+	}
+	recreate := func(mode tiers.CreateMode, size int, more ...tiers.Op) []tiers.Op {
+		return append([]tiers.Op{remove(path), createOp(mode, size)}, more...)
+	}
+	acl := longACL(free/100, 0)
+	withACL := createOp(tiers.Persistent, size)
+	withACL.ACL = longACL(990, 0)
+
+	for name, x := range map[string]struct {
+		free int64 // the unused part of the budget, which is negative if it is exceeded
+		ops  []tiers.Op
+		want error
+	}{
+		"same size":          {-1, recreate(tiers.Persistent, size), nil},
+		"smaller":            {-1, recreate(tiers.Persistent, size/2), nil},
+		"larger":             {-1, recreate(tiers.Persistent, size+100), tiers.ErrNoSpace},
+		"growth that fits":   {free, recreate(tiers.Persistent, size+free/2), nil},
+		"excessive growth":   {free, recreate(tiers.Persistent, size+free), tiers.ErrNoSpace},
+		"longer ACL":         {free, []tiers.Op{remove(path), withACL}, tiers.ErrNoSpace},
+		"new owner":          {-1, recreate(tiers.Ephemeral, size), tiers.ErrNoSpace},
+		"new owner, smaller": {-1, recreate(tiers.Ephemeral, size/2), nil},
+		"later setData":      {free, recreate(tiers.Persistent, 0, dataOp(path, 2*size)), tiers.ErrNoSpace},
+		"ACL for less data":  {-1, []tiers.Op{dataOp(path, 0), aclOp(path, acl)}, nil},
+		"ACL and more data":  {free, []tiers.Op{aclOp(path, acl[:100]), dataOp(path, size+free*4/5)}, tiers.ErrNoSpace},
+	} {
+		budget := membudget.New("m1", limit)
+		withCostRig(t, budget, func(r *costRig) {
+			r.each(createOp(tiers.Persistent, size))
+			others := budget.Cap().Bytes - budget.Used() - x.free
+			budget.Track(membudget.Replicated, func() int64 { return others })
+			if err := r.try(x.ops...); !errors.Is(err, x.want) {
+				r.t.Errorf("%s: multi = %v, want %v", name, err, x.want)
+			}
+		})
+	}
+}
+
 func TestDeletedParentsCountTowardMemoryBudget(t *testing.T) {
 	disks := withDataDirs(t)
 	faketime.Test(t, func(t *testing.T) {

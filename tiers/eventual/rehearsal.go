@@ -39,7 +39,7 @@ type znodeState struct {
 	acl               *access.List // nil means the open ACL
 	version, aversion int32
 	children          int
-	dataSize          int
+	data              []byte
 }
 
 func (s *znodeState) allows(perm tiers.Perm, caller []tiers.Identity) bool {
@@ -78,7 +78,7 @@ func (r *rehearsal) lookup(path string) znodeState {
 	s := znodeState{exists: true, acl: z.extra().acl, children: len(z.extra().kids)}
 	if x := z.record; x != nil {
 		s.owner, s.version, s.aversion = tiers.SessionID(x.Session), x.Version, x.Aversion
-		s.dataSize = len(x.Data)
+		s.data = x.Data
 	} else {
 		s.implicit = !v.mounts[path] && path != "/"
 	}
@@ -136,7 +136,7 @@ func (r *rehearsal) checkSpace(op tiers.Op, acl []tiers.ACL) error {
 	}
 	unchanged := 0
 	if op.Kind == tiers.OpSetACL {
-		unchanged = r.lookup(op.Path).dataSize
+		unchanged = len(r.lookup(op.Path).data)
 	}
 	return cmp.Or(r.copied.add(acl, unchanged), r.w.t.checkDiskSpace(&op), r.checkMemory(&op, acl))
 }
@@ -163,7 +163,7 @@ func (r *rehearsal) create(op *tiers.Op, path string, acl []tiers.ACL) error {
 	case r.overlay == nil:
 		return nil
 	}
-	z := znodeState{exists: true, created: true, acl: r.compileACL(acl), dataSize: len(op.Data)}
+	z := znodeState{exists: true, created: true, acl: r.compileACL(acl), data: op.Data}
 	if op.Mode.IsEphemeral() {
 		z.owner = r.txn.Session
 	}
@@ -224,7 +224,7 @@ func (r *rehearsal) update(op *tiers.Op, acl []tiers.ACL) error {
 	if op.Kind == tiers.OpSetACL {
 		z.acl = r.compileACL(acl)
 	} else {
-		z.dataSize = len(op.Data)
+		z.data = op.Data
 	}
 	r.overlay[op.Path] = z
 	return nil
