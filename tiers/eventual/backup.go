@@ -77,15 +77,22 @@ func (m Importer) Restore(znodes []Imported) (skipped int, err error) {
 		}
 	}
 	for batch := range slices.Chunk(znodes, restoreBatch) {
-		skipped += m.t.writer.restore(batch)
+		n, err := m.t.writer.restore(batch)
+		if err != nil {
+			return skipped, fmt.Errorf("eventual: restore %s: %w", batch[0].Path, err)
+		}
+		skipped += n
 	}
 	return skipped, nil
 }
 
-func (w *writer) restore(znodes []Imported) (skipped int) {
+func (w *writer) restore(znodes []Imported) (skipped int, err error) {
 	v, now := w.t.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if w.closed {
+		return 0, errClosed
+	}
 	var wrote []*crdt.Record
 	for i := range znodes {
 		w.t.hideEndedAt(znodes[i].Path)
@@ -97,7 +104,7 @@ func (w *writer) restore(znodes []Imported) (skipped int) {
 		}
 	}
 	w.t.publish(wrote)
-	return skipped
+	return skipped, nil
 }
 
 // atOrBelowEphemeral reports whether the znode at path, or else its closest existing ancestor, is

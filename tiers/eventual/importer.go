@@ -76,6 +76,9 @@ func (m Importer) Write(znodes []Imported) error {
 	t, now := m.t, time.Now()
 	t.view.mu.Lock()
 	defer t.view.mu.Unlock()
+	if t.writer.closed {
+		return fmt.Errorf("eventual: import znodes: %w", errClosed)
+	}
 	wrote := make([]*crdt.Record, len(znodes))
 	for i := range znodes {
 		z := &znodes[i]

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // deadlineHook is a context that calls a function whenever its deadline is read.
@@ -104,6 +106,74 @@ func TestGossipCallsFailAfterClose(t *testing.T) {
 		} {
 			if !errors.Is(err, errClosed) {
 				t.Errorf("%s() = %v, want %v", name, err, errClosed)
+			}
+		}
+	})
+}
+
+func TestWritesFailAfterClose(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const old, added = "/services/old", "/services/added"
+		c := newCluster(t, 1)
+		m := c.members[0]
+		m.do(t, 0, create(old, tiers.Persistent))
+		tier, importer := m.tier, NewImporter(m.tier)
+		c.stop(m)
+		before := tier.Stats()
+
+		submit := func(op tiers.Op) error {
+			_, err := tiers.Do(t.Context(), tier, tiers.Txn{Session: id, Ops: []tiers.Op{op}})
+			return err
+		}
+		znodes := []Imported{{Path: added, ACL: tiers.OpenACL}}
+		_, restoreErr := importer.Restore(znodes)
+		for name, err := range map[string]error{
+			"open session": submit(open(time.Minute)),
+			"create":       submit(create(added, tiers.Persistent)),
+			"setData":      submit(dataOp(old, 1)),
+			"delete":       submit(remove(old)),
+			"import":       importer.Write(znodes),
+			"Restore":      restoreErr,
+			"RestoreIf":    importer.RestoreIf(&znodes[0], tiers.Stat{}),
+		} {
+			if !errors.Is(err, tiers.ErrClosed) {
+				t.Errorf("%s = %v, want ErrClosed", name, err)
+			}
+		}
+		if got := tier.Stats(); got != before {
+			t.Errorf("Stats() after the rejected writes = %+v, want %+v", got, before)
+		}
+	})
+}
+
+func TestCloseSavesEveryAcknowledgedWrite(t *testing.T) {
+	disks := withDataDirs(t)
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1, disks)
+		m := c.members[0]
+		tier, started := m.tier, make(chan struct{})
+		var acknowledged []string
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			for i := range 2000 {
+				op := create(fmt.Sprint("/services/", i), tiers.Persistent)
+				if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err == nil {
+					acknowledged = append(acknowledged, op.Path)
+				}
+				if i == 10 {
+					close(started)
+				}
+				runtime.Gosched()
+			}
+		})
+		<-started
+		c.stop(m)
+		writer.Wait()
+
+		c.start(m)
+		for _, path := range acknowledged {
+			if !m.has(t, path) {
+				t.Fatalf("%s is missing after the restart, although its create succeeded", path)
 			}
 		}
 	})

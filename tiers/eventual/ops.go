@@ -16,6 +16,9 @@ import (
 // apply validates txn against the tree, and commits and publishes its records. If an operation
 // fails, apply changes nothing and returns its index. The caller must hold view.mu.
 func (w *writer) apply(txn *tiers.Txn, acls [][]tiers.ACL, results []tiers.Result) (int, error) {
+	if w.closed {
+		return 0, errClosed
+	}
 	kind, now := txn.Ops[0].Kind, time.Now()
 	if kind != tiers.OpCloseSession && w.rejectsSession(txn.Session) {
 		return 0, tiers.ErrSessionExpired

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
 
@@ -44,7 +45,7 @@ const (
 	repeatRejection, maxRejections = time.Minute, 64
 )
 
-var errClosed = errors.New("eventual tier is closed")
+var errClosed = fmt.Errorf("eventual tier is %w", tiers.ErrClosed)
 
 // replicator pushes this member's records to its peers and runs anti-entropy with them. Its mutex
 // may be acquired while view.mu is held, but never the other way round.

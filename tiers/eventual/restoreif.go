@@ -22,6 +22,9 @@ func (m Importer) RestoreIf(saved *Imported, seen tiers.Stat) error {
 	v, w := m.t.view, m.t.writer
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if w.closed {
+		return fmt.Errorf("eventual: restore %q: %w", saved.Path, errClosed)
+	}
 	m.t.hideEndedAt(saved.Path)
 	var now tiers.Stat
 	if z := v.znodes[saved.Path]; z != nil && z.record != nil {

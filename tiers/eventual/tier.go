@@ -153,10 +153,15 @@ func (t *Tier) Leave(ctx context.Context) error {
 	return t.gossip.leave(ctx)
 }
 
-// Close stops the replica and flushes its journal. It waits for the broadcast of a concurrent Leave
-// or SetMeta. Subsequent calls return the same result.
+// Close stops the replica and flushes its journal. A concurrent write is either part of that flush,
+// or fails with [tiers.ErrClosed], as all later writes do. Close waits for the broadcast of a
+// concurrent Leave or SetMeta. Subsequent calls return the same result.
 func (t *Tier) Close() error {
 	t.once.Do(func() {
+		t.view.mu.Lock()
+		t.writer.closed = true
+		t.view.mu.Unlock()
+
 		t.stop()
 		t.gossip.interrupt()
 		t.feeds.Close()
@@ -205,7 +210,7 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (v tiers.View, err error
 }
 
 // Submit applies or rejects txn synchronously, so the returned Pending is already complete. Besides
-// the errors of the operation itself, it can fail with ErrContract or ErrSessionExpired.
+// the errors of the operation itself, it can fail with ErrContract, ErrSessionExpired or ErrClosed.
 func (t *Tier) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 	r, err := t.writer.write(&txn)
 	return tiers.Completed(r, err)

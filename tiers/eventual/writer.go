@@ -16,6 +16,7 @@ type writer struct {
 	t        *Tier
 	salt     uint16 // hash of this member's name, below 1<<15
 	seq      uint64
+	closed   bool // Tier.Close has begun, so the journal may no longer save a write
 	sessions map[tiers.SessionID]*hosted
 	// ended holds the sessions that ended on this member. They are remembered for endedRetention, so
 	// that a late request or record cannot revive them.
