@@ -97,6 +97,23 @@ func TestMemberWithQuorumIsNotReadyBeforeGossipConnects(t *testing.T) {
 	})
 }
 
+func TestGossipRejoinsRaftMembersThatItHasForgotten(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		a, b := pairConfigs(t, w)
+		one, two := openNode(t, a), openNode(t, b)
+		ready(t, one, two)
+		failOnError(t, errors.Join(one.Close(), two.Close()))
+		a.gossipParts = func(g *eventual.Config) { g.Seeds, g.Dir = nil, "" }
+		b.gossipParts = a.gossipParts
+		one, two = openNode(t, a), openNode(t, b)
+		until(t, "gossip connects both members", func() bool {
+			members := one.Status().Members
+			return len(members) == 2 && members[0].State == "alive" && members[1].State == "alive"
+		})
+	})
+}
+
 func TestMembersThatRestartTogetherDoNotWaitForEachOther(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {

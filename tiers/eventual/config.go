@@ -72,6 +72,10 @@ type Config struct {
 	Advertise string
 	Seeds     []string // addresses of members to join; one running member is enough
 	Dir       string   // directory for records and known members; if empty, nothing is persisted
+	// Expected returns the addresses, by name, of the members that belong to the cluster according
+	// to another source, such as the Raft configuration. This member keeps trying to join those that
+	// are not alive, even after it has forgotten them. It may be nil, and must not call the Tier.
+	Expected func() map[string]string
 	// Keys are the cluster keys, each 16, 24 or 32 bytes long. They encrypt and authenticate
 	// traffic, so a member that has none of them cannot take part. The first key is used for
 	// sending. If Keys is empty, traffic is unencrypted. If Port is set, its keys protect the
@@ -182,6 +186,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Zxid == nil {
 		c.Zxid = func() tiers.Zxid { return 0 }
+	}
+	if c.Expected == nil {
+		c.Expected = func() map[string]string { return nil }
 	}
 	if c.Memory == nil {
 		c.Memory = membudget.New(c.Name, 0)

@@ -93,6 +93,9 @@ type gossip struct {
 	// departed maps the name of each member that announced its departure to the incarnation that
 	// left. Guarded by mu.
 	departed map[string]uint64
+	// lastAddrs holds the last address of each forgotten member that is still expected, by name.
+	// Config.Expected may report an address that the member had before a restart. Guarded by mu.
+	lastAddrs map[string]string
 	// tried records the last successful join for each seed. It limits how often a seed is
 	// rejoined when its address, such as a DNS name, matches no known member. Guarded by mu.
 	tried   map[string]time.Time
@@ -111,7 +114,8 @@ type gossip struct {
 func newGossip(t *Tier) (*gossip, error) {
 	g := &gossip{t: t, changed: notify.NewSignal(), moved: notify.NewSignal(),
 		known: make(map[string]Member), departed: make(map[string]uint64),
-		tried: make(map[string]time.Time), listLock: make(chan struct{}, 1)}
+		lastAddrs: make(map[string]string), tried: make(map[string]time.Time),
+		listLock: make(chan struct{}, 1)}
 	if err := g.setMeta(t.cfg.Meta); err != nil {
 		return nil, fmt.Errorf("eventual: %w", err)
 	}
@@ -334,6 +338,7 @@ func (g *gossip) forget(name string) bool {
 	if m.State == Dead {
 		g.t.recordEviction(m)
 	}
+	g.lastAddrs[name] = m.Addr
 	delete(g.known, name)
 	delete(g.departed, name)
 	g.notifyChanged()

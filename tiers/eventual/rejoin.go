@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -17,9 +18,12 @@ import (
 	"github.com/strata-coord/strata/internal/sys/align"
 )
 
-// rejoinLoop periodically tries to join the seeds and the known members that are not alive.
-// memberlist gives up on members that stay unreachable, so without this loop the two sides of a
-// long partition would never merge.
+// rejoinLoop periodically tries to join the seeds, and the known and expected members that are not
+// alive. memberlist gives up on members that stay unreachable, so without this loop the two sides
+// of a long partition would never merge.
+//
+// A member is forgotten after Config.TombstoneAge, because no tombstone is dropped while a known
+// member is absent. Config.Expected supplies only addresses to try, so it retains no tombstones.
 //
 // Rounds overlap, so that an attempt that waits for its timeout delays no other.
 func (t *Tier) rejoinLoop(ctx context.Context) {
@@ -114,7 +118,7 @@ const (
 // joinCandidates returns a random sample of the seed and member addresses at which no member is
 // known to be alive.
 func (g *gossip) joinCandidates() (addrs []string) {
-	now := time.Now()
+	now, expected := time.Now(), g.t.cfg.Expected()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.leaving {
@@ -141,6 +145,15 @@ func (g *gossip) joinCandidates() (addrs []string) {
 	for _, m := range g.known {
 		if m.State != Left && m.Name != g.t.cfg.Name {
 			add(m.Addr)
+		}
+	}
+	maps.DeleteFunc(g.lastAddrs, func(name, _ string) bool {
+		return expected[name] == "" || g.known[name].State == Alive
+	})
+	for name, addr := range expected {
+		if g.known[name].State != Alive && name != g.t.cfg.Name {
+			add(addr)
+			add(g.lastAddrs[name])
 		}
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
