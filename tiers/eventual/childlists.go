@@ -23,6 +23,13 @@ const (
 	changesName = ".changes"
 )
 
+// markStripped sets the cause of a stripped record, which releases up to 0.9.0 omit.
+func markStripped(r *crdt.Record) {
+	if r.Cause == 0 && r.ListChange > 0 && isStripped(r) {
+		r.Cause = crdt.Stripped
+	}
+}
+
 // recount updates the child list change counters of z from the replicated records. The caller must
 // hold v.mu.
 func (v *view) recount(path string, z *znode) {
@@ -99,10 +106,16 @@ func (w *writer) publishListChanges(rank int, now time.Time) (rs []*crdt.Record)
 			continue
 		}
 		delete(v.unpublished, path)
-		r := w.next(strings.TrimSuffix(path, "/")+"/"+changesName, now)
-		r.Deleted, r.Ended, r.Created, r.Changed = true, -1, 0, 0
-		r.ListChange = v.znodes[path].extra().changes - v.records.Children(path).Count
-		rs = append(rs, r)
+		missing := v.znodes[path].extra().changes - v.records.Children(path).Count
+		rs = append(rs, w.placeholder(path, missing, now))
 	}
 	return rs
+}
+
+// placeholder returns a tombstone that only counts n changes to the child list of parent. The caller
+// must hold view.mu and commit the returned record.
+func (w *writer) placeholder(parent string, n uint32, now time.Time) *crdt.Record {
+	r := w.next(strings.TrimSuffix(parent, "/")+"/"+changesName, now)
+	r.Deleted, r.Ended, r.Created, r.Changed, r.ListChange = true, -1, 0, 0, n
+	return r
 }

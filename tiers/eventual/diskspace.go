@@ -48,7 +48,7 @@ func (j *journal) measure() {
 		j.log.Debug("failed to measure free disk space", "file", j.path, "err", err)
 	}
 	j.mu.Lock()
-	j.bytes = sizeOf(j.queue)
+	j.bytes = j.queued
 	j.mu.Unlock()
 }
 

@@ -3,6 +3,7 @@ package eventual
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +16,19 @@ import (
 const (
 	maxFrame  = 64 << 20
 	frameHead = 12
+)
+
+// The kinds of journal frames. A frame stores its kind in place of the cluster label, which older
+// releases ignore in the journal. They merge the records of every frame, and merging a record a
+// second time changes nothing.
+const (
+	// frameUnlabeled has records that a release up to 0.9.0 has merged.
+	frameUnlabeled = ""
+	// frameMerged has records to merge.
+	frameMerged = "merged"
+	// frameTombstones and frameCounters have the two lists of a crdt.Discarded.
+	frameTombstones = "discarded tombstones"
+	frameCounters   = "discarded counters"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -118,8 +132,13 @@ func appendFrame(b []byte, p *message) ([]byte, error) {
 }
 
 // encodeFrames encodes records into journal frames of at most about maxBatchBytes, and calls write
-// with each. If known is not nil, its version vectors are stored in the last frame.
+// with each. If known is not nil, its version vectors are stored in the last frame, and its
+// label, if any, is the kind of all frames.
 func encodeFrames(rs []*crdt.Record, known *message, write func([]byte) error) error {
+	kind := frameMerged
+	if known != nil {
+		kind = cmp.Or(known.label, kind)
+	}
 	for len(rs) > 0 || known != nil {
 		n, size := 0, 0
 		for n < len(rs) && (n == 0 || size+rs[n].Size() <= maxBatchBytes) {
@@ -130,7 +149,7 @@ func encodeFrames(rs []*crdt.Record, known *message, write func([]byte) error) e
 		if n == len(rs) && known != nil {
 			*p, known = *known, nil
 		}
-		p.records = rs[:n]
+		p.label, p.records = kind, rs[:n]
 		f, err := appendFrame(nil, p)
 		if err != nil {
 			return err

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -60,6 +59,13 @@ const (
 // more than a fifth of all, and whenever the file has grown enough (see rewriteAt), provided that
 // the disk has space for both the old and the new file.
 //
+// The journal also records which tombstones and child list change counters the member has discarded.
+// A later record at the same path was written without regard to them, and could lose to them in a
+// replay.
+//
+// Writes never wait for the disk. If it stalls, the queue is dropped once it exceeds its limit, and
+// the whole file is rewritten from memory afterwards; see journalQueue.
+//
 // The version vector is saved periodically and at shutdown, so that after a restart the other
 // members need to send only newer records.
 type journal struct {
@@ -96,9 +102,7 @@ type journal struct {
 	vectorSavedAt    time.Time // when the version vector was last saved
 	dirty            bool      // records have been written since vectorSavedAt
 
-	mu    sync.Mutex
-	queue []*crdt.Record // records waiting to be written; guarded by mu
-	bytes uint64         // bytes queued since free space was last measured; guarded by mu
+	journalQueue
 }
 
 // openJournal loads the records stored in dir into the given map, and assigns this run of the
@@ -112,6 +116,7 @@ func openJournal(
 	j := &journal{path: filepath.Join(dir, journalFile), space: space, log: log, clocks: clocks,
 		stop: make(chan struct{}), done: make(chan struct{}), own: notify.NewSignal(),
 		syncs: make(chan chan<- bool)}
+	j.footprint = into.Footprint
 	space.Holds = func() uint64 { return uint64(j.size) }
 	size, err := j.replay(into)
 	if err != nil {
@@ -296,7 +301,7 @@ func (j *journal) checkTorn(f io.ReaderAt, at int64, cause error) error {
 	return nil
 }
 
-// merge merges one journal frame into the map. Tombstones are aged from the time at which they were
+// merge applies one journal frame to the map. Tombstones are aged from the time at which they were
 // written, or from now if that time is in the future.
 func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 	last := p.time
@@ -304,10 +309,18 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 	j.repaired = j.repaired || p.repaired
 	for _, r := range p.records {
 		into.At(min(r.Clock, millisToClock(now.UnixMilli())))
-		if p.legacy {
+		markStripped(r)
+		switch {
+		case p.legacy:
 			into.MergeRelayed(r)
 			last = max(last, r.Mtime)
-		} else {
+		case p.label == frameTombstones:
+			into.Remove(r)
+		case p.label == frameCounters:
+			into.RemoveCounter(r)
+		case p.label == frameUnlabeled && r.Cause == crdt.Stripped:
+			mergeStrippedAsDeletion(into, r)
+		default:
 			into.Merge(r)
 		}
 	}
@@ -318,6 +331,16 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 	if t := time.UnixMilli(last); last > 0 && t.After(j.last) {
 		j.last = t
 	}
+}
+
+// mergeStrippedAsDeletion replays a stripped record that a release up to 0.9.0 has merged. Those
+// releases let it delete an earlier znode. If it stood for a discarded tombstone, the journal has no
+// other trace of that deletion, and its version vector shows no gap.
+func mergeStrippedAsDeletion(into *crdt.Map, r *crdt.Record) {
+	if old := into.Of(r.Path, r.Owner()); old != nil && r.Compare(old) > 0 && r.Clock > old.Clock {
+		into.Remove(old)
+	}
+	into.Merge(r)
 }
 
 // rewrite atomically replaces the journal file with one that contains only the given records and
@@ -372,22 +395,6 @@ func (j *journal) removeTemporary() {
 	}
 }
 
-// append queues records to be written in the background, and performs no I/O. Records that this
-// member wrote itself (own is true) are flushed sooner.
-func (j *journal) append(rs []*crdt.Record, own bool) {
-	if j == nil || len(rs) == 0 {
-		return
-	}
-	if own {
-		defer j.own.Set()
-	}
-	size := sizeOf(rs)
-	j.mu.Lock()
-	j.queue = append(j.queue, rs...)
-	j.bytes += size
-	j.mu.Unlock()
-}
-
 func (j *journal) run() {
 	defer close(j.done)
 	tick := align.NewTicker(flushEvery)
@@ -424,17 +431,15 @@ func (j *journal) run() {
 }
 
 // flush writes the queued records. After a failed write, it discards them instead, and tries to
-// rewrite the whole file at most once per retryDisk.
+// rewrite the whole file at most once per retryDisk. It also rewrites the file if the queue has
+// overflowed.
 func (j *journal) flush(stopping bool) (err error) {
 	j.measure()
 	var known *message
 	if j.known != nil && (stopping || j.dirty && time.Since(j.vectorSavedAt) > saveVectorEvery) {
 		known = j.known()
 	}
-	j.mu.Lock()
-	rs := j.queue
-	j.queue = nil
-	j.mu.Unlock()
+	batches, size, overflowed := j.dequeue()
 	// The dequeued records can safely be dropped after a write failure: they are also in the
 	// in-memory map, from which the whole journal is rewritten.
 	missing := j.files.Check(j.path)
@@ -445,11 +450,14 @@ func (j *journal) flush(stopping bool) (err error) {
 		return nil
 	case !j.failed.IsZero():
 		err = j.rewriteIfItFits(true)
-	case len(rs) > 0 && !j.space.Now().Fits(sizeOf(rs)):
+	case overflowed:
+		j.log.Warn("the disk has fallen behind the writes on eventual routes; rewriting the journal from memory", "file", j.path)
+		err = j.rewriteIfItFits(true)
+	case size > 0 && !j.space.Now().Fits(size):
 		err = fmt.Errorf("eventual: write %s: %w: the disk has %v",
 			j.path, tiers.ErrNoSpace, j.space.Now())
 	default:
-		if err = j.write(rs, known); err == nil && due {
+		if err = j.writeBatches(batches, known); err == nil && due {
 			err = j.rewriteIfItFits(false)
 		}
 	}
@@ -460,9 +468,23 @@ func (j *journal) flush(stopping bool) (err error) {
 	return err
 }
 
+// writeBatches appends the batches to the file, and then the version vectors in known, if any.
+func (j *journal) writeBatches(batches []journalBatch, known *message) error {
+	if n := len(batches); n == 0 || batches[n-1].head != nil {
+		batches = append(batches, journalBatch{})
+	}
+	batches[len(batches)-1].head = known
+	for _, b := range batches {
+		if err := j.write(b.records, b.head); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (j *journal) write(rs []*crdt.Record, known *message) error {
 	j.dirty = j.dirty || len(rs) > 0
-	if known != nil {
+	if known != nil && known.known != nil {
 		j.dirty, j.vectorSavedAt = false, time.Now()
 	}
 	return encodeFrames(rs, known, func(f []byte) error {

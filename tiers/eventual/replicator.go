@@ -260,15 +260,13 @@ func (s *replicator) mergeAndLearn(rs []*crdt.Record, learn crdt.Vector) {
 	v.records.Learn(learn)
 }
 
-// tombstonesLast reorders records so that tombstones follow live records, and stripped records
-// follow both. A stripped record looks like a client's delete. If it were merged before the record
-// that has superseded it, the znode would disappear briefly, and a change that this member has to
-// restore would be lost.
+// tombstonesLast reorders records so that tombstones follow live records. A znode then does not
+// disappear briefly if a live record of the same batch replaces it.
 func tombstonesLast(rs []*crdt.Record) []*crdt.Record {
 	ordered := make([]*crdt.Record, 0, len(rs))
-	for _, pass := range []struct{ deleted, stripped bool }{{}, {true, false}, {true, true}} {
+	for _, deleted := range []bool{false, true} {
 		for _, r := range rs {
-			if r.Deleted == pass.deleted && isStripped(r) == pass.stripped {
+			if r.Deleted == deleted {
 				ordered = append(ordered, r)
 			}
 		}

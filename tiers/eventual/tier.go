@@ -291,6 +291,11 @@ func (t *Tier) durable() (rs []*crdt.Record) {
 func (t *Tier) known() *message {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
+	return t.knownLocked()
+}
+
+// knownLocked implements known. The caller must hold view.mu.
+func (t *Tier) knownLocked() *message {
 	r := t.view.records
 	return &message{known: r.Known(), relayed: r.Relayed(), dropped: r.Dropped(),
 		hold: t.evicted.Load(), time: t.clocks.wall(time.Now()).UnixMilli()}

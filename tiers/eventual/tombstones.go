@@ -101,7 +101,7 @@ func (t *Tier) dropTombstones() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	supportsLoss := v.supportsLoss()
-	v.records.Drop(v.shown, func(r *crdt.Record, at uint64) bool {
+	discarded := v.records.Discard(v.shown, func(r *crdt.Record, at uint64) bool {
 		if at >= arrived || !r.Whole || hold > 0 && r.Created <= hold {
 			return false
 		}
@@ -116,7 +116,16 @@ func (t *Tier) dropTombstones() {
 		superseded := r.Clock < written && (r.Epoch <= r.Attached || t.sessionEnded(r.Owner()))
 		return superseded && !t.writer.canRestore(r) && !supportsLoss(r)
 	})
+	t.saveDiscarded(discarded)
 	v.shrink()
+}
+
+// saveDiscarded records in the journal that state has been discarded, so that a restart does not
+// bring it back. The caller must hold view.mu.
+func (t *Tier) saveDiscarded(d crdt.Discarded) {
+	if t.disk != nil && len(d.Tombstones)+len(d.Counters) > 0 {
+		t.disk.appendDiscarded(d, t.knownLocked())
+	}
 }
 
 // supportsLoss returns a function that reports whether restoreLosses would need a tombstone after a
@@ -173,7 +182,8 @@ func (t *Tier) forget(now time.Time) {
 	before := now.Add(-t.cfg.TombstoneAge)
 	v := t.view
 	v.mu.Lock()
-	v.records.ForgetHidden(t.clocks.at()-millisToClock(t.cfg.TombstoneAge.Milliseconds()), v.shown)
+	arrived := t.clocks.at() - millisToClock(t.cfg.TombstoneAge.Milliseconds())
+	t.saveDiscarded(v.records.Expire(arrived, v.shown))
 	v.shrink()
 	t.writer.forgetSessions(now)
 	v.mu.Unlock()

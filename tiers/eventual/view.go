@@ -133,6 +133,7 @@ func (v *view) isHidden(r *crdt.Record) bool {
 // previous record for the path, and whether r has replaced it. The relayed flag is set for records
 // from a member of release 0.1.0. The caller must hold v.mu.
 func (v *view) put(r *crdt.Record, relayed bool) (old *crdt.Record, is bool) {
+	markStripped(r)
 	old = v.records.Of(r.Path, r.Owner())
 	for _, x := range v.records.Cleared(r) {
 		v.index(x, -1)

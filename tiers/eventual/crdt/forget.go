@@ -1,21 +1,50 @@
 package crdt
 
-import "maps"
+import (
+	"cmp"
+	"maps"
+	"slices"
 
-// Forget discards the tombstones that arrived before the given time (see [Map.At]), and the version
-// vector entries of incarnations that have no records left. It returns the paths of the discarded
-// tombstones. A member that has been absent since before that time may reintroduce deleted records.
+	"github.com/strata-coord/strata/tiers"
+)
+
+// Forget is [Map.ForgetHidden] for a map in which no path exists.
 func (m *Map) Forget(before uint64) (dropped []string) {
 	return m.ForgetHidden(before, func(string) (*Record, bool) { return nil, false })
 }
 
-// ForgetHidden is like Forget, but retains what is needed to compute the Stat of each existing
-// znode: the tombstones of earlier znodes at its path, and its child list change counter. The
-// callback reports whether a path exists and returns its visible record, if it has one.
+// ForgetHidden is like [Map.Expire], but returns the paths of the discarded tombstones. It also
+// replaces the version vector's entries for past runs with a summary (see [Vector]), unless a run
+// has records left or is listed in [Map.Dropped]. Members no longer do that, because a summary also
+// covers the runs of a member whose clock has been set back.
 func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (dropped []string) {
-	for _, r := range m.discard(shown, func(_ *Record, at uint64) bool { return at < before }) {
+	for _, r := range m.Expire(before, shown).Tombstones {
 		dropped = append(dropped, r.Path)
 	}
+	m.forgetIncarnations(before)
+	return dropped
+}
+
+// Discarded lists the state that a map has discarded. A log of the merged records must include it,
+// because a record that is written afterwards need not supersede that state. To replay it, call
+// [Map.Remove] and [Map.RemoveCounter].
+type Discarded struct {
+	Tombstones []*Record
+	// Counters has, for each child list change counter, the record with its highest clock.
+	Counters []*Record
+}
+
+// Expire discards the tombstones and child list change counters that arrived before the given time
+// (see [Map.At]), and adds the tombstones to [Map.Dropped].
+//
+// It retains what is needed to compute the Stat of each existing znode: the tombstones of earlier
+// znodes at its path, and its counter. The callback reports whether a path exists and returns its
+// visible record, if it has one. Expire also retains a tombstone until the version vector covers it,
+// except one from release 0.1.0, which the vector may never cover.
+func (m *Map) Expire(before uint64, shown func(string) (*Record, bool)) (d Discarded) {
+	d.Tombstones = m.discard(shown, func(r *Record, at uint64) bool {
+		return at < before && (!r.Whole || m.known.Covers(r.Origin, r.Seq))
+	})
 	for parent, c := range m.children {
 		if c.at >= before {
 			continue
@@ -23,28 +52,54 @@ func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (d
 		if _, visible := shown(parent); visible {
 			continue
 		}
-		delete(m.children, parent)
-		m.footprint.Add(-c.charged)
-		for _, r := range c.last {
-			m.reindex(r)
-		}
+		latest := slices.MaxFunc(c.last, func(r, s *Record) int { return cmp.Compare(r.Clock, s.Clock) })
+		m.RemoveCounter(latest)
+		d.Counters = append(d.Counters, latest)
 	}
-	m.forgetIncarnations(before)
-	return dropped
+	return d
+}
+
+// Remove removes r, or a copy of it, if it is its owner's current record for the path. It keeps the
+// count of child list changes, and changes no vector.
+func (m *Map) Remove(r *Record) {
+	if held := m.Of(r.Path, r.Owner()); held != nil && held.same(r) {
+		m.remove(held)
+		m.reindex(held)
+		m.chargeCounter(r.Path)
+	}
+}
+
+// RemoveCounter removes the child list change counter of r's parent, unless it includes a change
+// with a later clock than r's.
+func (m *Map) RemoveCounter(r *Record) {
+	parent := tiers.ParentPath(r.Path)
+	c := m.children[parent]
+	if c == nil || c.clock > r.Clock {
+		return
+	}
+	delete(m.children, parent)
+	m.footprint.Add(-c.charged)
+	for _, last := range c.last {
+		m.reindex(last)
+	}
 }
 
 // Drop discards the tombstones that the second callback selects, given their arrival time, and adds
-// them to [Map.Dropped]. It retains those that [Map.ForgetHidden] does, which describes shown.
+// them to [Map.Dropped]. It retains those that [Map.Expire] does, which describes shown.
 func (m *Map) Drop(shown func(string) (*Record, bool), selects func(r *Record, at uint64) bool) {
-	received := func(r *Record, at uint64) bool {
-		return m.known.Covers(r.Origin, r.Seq) && selects(r, at)
-	}
-	for _, r := range m.discard(shown, received) {
-		m.dropped[r.Origin] = max(m.dropped[r.Origin], r.Seq)
-	}
+	m.Discard(shown, selects)
 }
 
-// Dropped returns a vector that covers every tombstone that [Map.Drop] has discarded, and that a
+// Discard is like [Map.Drop], but returns the tombstones.
+func (m *Map) Discard(
+	shown func(string) (*Record, bool), selects func(r *Record, at uint64) bool,
+) Discarded {
+	return Discarded{Tombstones: m.discard(shown, func(r *Record, at uint64) bool {
+		return m.known.Covers(r.Origin, r.Seq) && selects(r, at)
+	})}
+}
+
+// Dropped returns a vector that covers every tombstone that the map has discarded, and that a
 // Delta therefore omits. A map whose version vector does not cover it must not pass this map's
 // vector to [Map.Learn] until it has deleted the records that this map has received but no longer
 // holds. It must then call [Map.LearnDropped] too.
@@ -54,7 +109,7 @@ func (m *Map) Dropped() Vector { return maps.Clone(m.dropped) }
 func (m *Map) LearnDropped(v Vector) { m.dropped.learn(v) }
 
 // discard removes and returns the selected tombstones, except those on which the Stat of an
-// existing znode depends.
+// existing znode depends. It adds them to m.dropped, as far as the version vector covers them.
 func (m *Map) discard(
 	shown func(string) (*Record, bool), selects func(r *Record, at uint64) bool,
 ) (rs []*Record) {
@@ -65,8 +120,10 @@ func (m *Map) discard(
 		if now, visible := shown(r.Path); visible && (now == nil || m.preceded(now)) {
 			continue
 		}
-		m.remove(r)
-		m.reindex(r)
+		m.Remove(r)
+		if m.known.Covers(r.Origin, r.Seq) {
+			m.dropped[r.Origin] = max(m.dropped[r.Origin], r.Seq)
+		}
 		rs = append(rs, r)
 	}
 	m.shrink()
@@ -107,12 +164,10 @@ func (m *Map) forgetIncarnations(before uint64) {
 			if o.Incarnation == 0 || o.Incarnation == newest.incarnation || newest.at >= before {
 				continue
 			}
-			if x != nil && !x.empty() {
+			if !x.empty() || m.dropped[o] > 0 {
 				continue
 			}
 			delete(v, o)
-			delete(m.written, o)
-			delete(m.dropped, o)
 			v[Origin{Name: o.Name}] = max(v[Origin{Name: o.Name}], o.Incarnation)
 		}
 	}

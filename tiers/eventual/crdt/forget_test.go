@@ -99,3 +99,36 @@ func TestPagesIncludeRunThatPrecedesForgottenOne(t *testing.T) {
 		t.Errorf("vector after the last page = %v, want %v", got, m.Known())
 	}
 }
+
+// A member that has missed the tombstone learns of the deletion only from Dropped.
+func TestExpireDiscardsOnlyTombstonesThatItCanReport(t *testing.T) {
+	m := New()
+	m.Merge(tombstoneAt("/a", 1))
+	m.Merge(tombstoneAt("/after-gap", 3))
+	m.Learn(Vector{{deleter.Name, deleter.Incarnation + 1}: 1})
+	for range 2 {
+		m.Expire(100, nothingShown)
+		m.Forget(100)
+	}
+	if got, want := m.Dropped(), (Vector{deleter: 1}); !maps.Equal(got, want) {
+		t.Errorf("Dropped = %v, want %v", got, want)
+	}
+	if m.Get("/a") != nil || m.Get("/after-gap") == nil {
+		t.Errorf("records = %v, want only the one after the gap", m.records)
+	}
+}
+
+// A compaction can save a state that is later than the entries that follow it in the journal.
+func TestRemovalsSpareLaterState(t *testing.T) {
+	old, m := tombstoneAt("/p/a", 1), New()
+	old.ListChange = 5
+	m.Merge(&Record{Path: "/p/a", Origin: deleter, Seq: 2, Clock: 2, Whole: true, ListChange: 1})
+	m.Remove(old)
+	m.RemoveCounter(old)
+	if m.Get("/p/a") == nil {
+		t.Error("Remove has removed a later record, want it kept")
+	}
+	if got := m.Children("/p").Count; got != 1 {
+		t.Errorf("count after RemoveCounter of an earlier counter = %d, want 1", got)
+	}
+}

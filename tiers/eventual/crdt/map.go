@@ -27,7 +27,8 @@ import (
 // which all its records have been received.
 //
 // The entry for a member's incarnation 0 summarizes old runs. Its value is an incarnation number:
-// all unlisted runs up to that one were fully received and have no records left.
+// all unlisted runs up to that one were fully received and have no records left. Only members up to
+// release 0.9.0 create such a summary, but all members keep it and pass it on.
 type Vector map[Origin]uint64
 
 // Covers reports whether the vector includes the record with the given origin and sequence number.
@@ -189,12 +190,15 @@ func (m *Map) arrivalTime(r *Record) uint64 {
 // sequence number; [Map.Learn] closes gaps. A record that the vector already covers is ignored, so
 // superseded or forgotten records cannot reappear.
 //
+// A [Stripped] record only adds its count. It does not advance the vector either: it may stand for a
+// discarded tombstone, and the gap then shows that the deletion is still missing; see [Map.Dropped].
+//
 // To save memory, Merge may replace the Path and the ACL of r with equal values.
 func (m *Map) Merge(r *Record) bool {
 	if m.known.Covers(r.Origin, r.Seq) {
 		return false
 	}
-	if r.Seq == m.known[r.Origin]+1 {
+	if r.Seq == m.known[r.Origin]+1 && r.Cause != Stripped {
 		m.known[r.Origin] = r.Seq
 	}
 	return m.mergeRecord(r)
@@ -217,6 +221,7 @@ func (m *Map) mergeRecord(r *Record) bool {
 	if top := m.Of(r.Path, 0); top != nil && top != old && top.clearsPath() {
 		wins = wins && r.Compare(top) > 0
 	}
+	wins = wins && r.Cause != Stripped
 	if wins {
 		for _, x := range m.Cleared(r) {
 			m.remove(x)
@@ -332,6 +337,9 @@ func (m *Map) reindex(r *Record) {
 		x.set(held)
 	case x != nil:
 		x.remove(r.Seq)
+		if x.empty() {
+			delete(m.written, r.Origin)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"cmp"
+	"math"
 	"strings"
 
 	"github.com/strata-coord/strata/tiers"
@@ -19,8 +20,8 @@ func (o Origin) Compare(p Origin) int {
 	return cmp.Or(strings.Compare(o.Name, p.Name), cmp.Compare(o.Incarnation, p.Incarnation))
 }
 
-// Cause refines why a tombstone was written. It does not affect merging, and members of release
-// 0.2.0 drop it. Without a cause, a tombstone with a Session stands for an expiry, and one without
+// Cause refines why a tombstone was written. Only [Stripped] affects merging, and members of release
+// 0.2.0 drop the cause. Without one, a tombstone with a Session stands for an expiry, and one without
 // for a client's delete. A member that repeats a client's delete gives its tombstone a cause too:
 // Closed for an ephemeral znode, and Reaped for any other.
 type Cause uint8
@@ -29,6 +30,11 @@ const (
 	Closed Cause = iota + 1 // the client closed the session
 	Reaped                  // a member removed an empty container or an expired TTL znode
 )
+
+// Stripped is the Cause of a record that has the form of a tombstone, but deletes nothing. It is the
+// remainder of an obsolete record, whose ID it keeps, and only carries its writer's count of child
+// list changes. Members up to release 0.9.0 merge it as a tombstone.
+const Stripped Cause = math.MaxUint8
 
 // Record is the state of one path for one owner: either a znode or a tombstone. The owner of an
 // ephemeral znode is its session, and all other znodes have the owner 0.
@@ -142,10 +148,9 @@ func (r *Record) same(s *Record) bool { return r.Seq == s.Seq && r.Origin == s.O
 func (r *Record) clearsPath() bool { return r.Deleted && !r.Whole && r.Session == 0 }
 
 // stripped returns a minimal copy of an obsolete record that preserves only its child list change
-// count, which the parent's Cversion depends on. To a member that lacks the superseding record, the
-// copy looks like an old tombstone.
+// count, which the parent's Cversion depends on; see [Stripped].
 func (r *Record) stripped() *Record {
 	return &Record{Path: r.Path, Epoch: r.Epoch, Clock: r.Clock, Origin: r.Origin, Seq: r.Seq,
 		Deleted: true, Whole: true, Ended: r.Owner(), Created: r.Created, Changed: r.Changed,
-		ListChange: r.ListChange}
+		ListChange: r.ListChange, Cause: Stripped}
 }

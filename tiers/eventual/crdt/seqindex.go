@@ -25,7 +25,7 @@ func (x *seqIndex) find(seq uint64) (chunk, i int, found bool) {
 	return chunk, i, found
 }
 
-func (x *seqIndex) empty() bool { return len(x.chunks) == 0 }
+func (x *seqIndex) empty() bool { return x == nil || len(x.chunks) == 0 }
 
 // set stores r under its sequence number.
 func (x *seqIndex) set(r *Record) {
