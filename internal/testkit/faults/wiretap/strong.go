@@ -38,8 +38,8 @@ type origin struct {
 	member, incarnation uint64
 }
 
-// decodeFrame consumes one frame, and returns its length.
-func (s *Stream) decodeFrame(b []byte, reply bool) (int, error) {
+// frameSize returns the length of the frame at the start of b.
+func frameSize(b []byte) (int, error) {
 	if len(b) < frameHeader {
 		return 0, errIncomplete
 	}
@@ -49,6 +49,15 @@ func (s *Stream) decodeFrame(b []byte, reply bool) (int, error) {
 	}
 	if len(b) < size {
 		return 0, errIncomplete
+	}
+	return size, nil
+}
+
+// decodeFrame consumes one frame, and returns its length.
+func (s *Stream) decodeFrame(b []byte, reply bool) (int, error) {
+	size, err := frameSize(b)
+	if err != nil {
+		return 0, err
 	}
 	call, method := binary.BigEndian.Uint64(b[4:]), b[frameHeader-1]
 	switch {

@@ -34,6 +34,11 @@ const (
 	SnapshotInstalls = "snapshot installs"
 	// Resends are the forwarded batches that begin with a write that was forwarded before.
 	Resends = "resent batches"
+	// SyncPages are the sync responses of the eventual tier that omit records, so that the requester
+	// must fetch another page.
+	SyncPages = "sync pages"
+	// RunSummaries are the large sync responses whose version vector summarizes a member's old runs.
+	RunSummaries = "summaries of old runs"
 )
 
 // Counter counts the mechanisms in one network. It is safe for concurrent use.
@@ -117,6 +122,8 @@ func (s *Stream) Observe(data []byte, reply bool) (messages []*RaftMessage, err 
 			m, n, err = s.decodeRaft(*buffer, reply)
 		case s.protocol == peernet.Strong:
 			n, err = s.decodeFrame(*buffer, reply)
+		case s.protocol == peernet.Records:
+			n, err = s.decodeRecordsFrame(*buffer, reply)
 		default:
 			n = len(*buffer)
 		}
