@@ -13,12 +13,15 @@ import (
 )
 
 // openStandalone opens a tier without peers.
-func openStandalone(b testing.TB) *Tier {
-	port, err := peernet.Open(simnet.New(1).Host("10.0.0.1"), "10.0.0.1:7400", peernet.Options{})
+func openStandalone(b testing.TB) *Tier { return openAt(b, simnet.New(1), "m1", "10.0.0.1") }
+
+// openAt opens a tier without seeds on the given network.
+func openAt(b testing.TB, network *simnet.Net, name, ip string) *Tier {
+	port, err := peernet.Open(network.Host(ip), ip+":7400", peernet.Options{})
 	if err != nil {
 		b.Fatal(err)
 	}
-	t, err := Open(Config{Name: "m1", Port: port, Mounts: []string{"/services"}})
+	t, err := Open(Config{Name: name, Port: port, Mounts: []string{"/services"}})
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -85,6 +85,14 @@ type wireTrailer struct {
 
 const trailerFormat = 2
 
+// wireRevision is the fourth value of a sync request or response; see baseline. Releases up to
+// 0.9.0 ignore it and do not send it.
+type wireRevision struct {
+	_msgpack struct{} `msgpack:",as_array"`
+	Revision uint64
+	Changed  []wireOrigin
+}
+
 type wireMessage struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Version  int
@@ -115,6 +123,11 @@ type message struct {
 	// acceptsZstd means that the response to this sync request may be compressed. It travels as a
 	// third value, which releases up to 0.4.0 ignore.
 	acceptsZstd bool
+	// revision is the sender's [crdt.Map.Revision] in a sync response. A request that repeats it is
+	// partial: it concerns only the origins that known lists. See baseline.
+	revision uint64
+	// changed lists the origins that a partial sync request lacks. Such a response has no records.
+	changed []crdt.Origin
 	// longAbsent means that the sender was down for so long that it may still hold records that
 	// were deleted. See replicator.longAbsent.
 	longAbsent bool
@@ -221,7 +234,14 @@ func encode(p *message) ([]byte, error) {
 	}
 	m.Known, more.Relayed = toWireVector(p.known), toWireVector(p.relayed)
 	values := []any{&m, &more}
-	if p.acceptsZstd {
+	switch {
+	case p.revision > 0:
+		revision := wireRevision{Revision: p.revision}
+		for _, o := range p.changed {
+			revision.Changed = append(revision.Changed, toWireOrigin(o))
+		}
+		values = append(values, p.acceptsZstd, &revision)
+	case p.acceptsZstd:
 		values = append(values, true)
 	}
 	if p.legacy {
@@ -277,7 +297,8 @@ func decode(b []byte) (*message, error) {
 	var m wireMessage
 	var more wireTrailer
 	var acceptsZstd bool
-	if err := wire.Unmarshal(b, &m, &more, &acceptsZstd); err != nil {
+	var revision wireRevision
+	if err := wire.Unmarshal(b, &m, &more, &acceptsZstd, &revision); err != nil {
 		return nil, fmt.Errorf("malformed records: %w", err)
 	}
 	if m.Version != version {
@@ -285,7 +306,7 @@ func decode(b []byte) (*message, error) {
 	}
 
 	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0,
-		time: more.Time, acceptsZstd: acceptsZstd,
+		time: more.Time, acceptsZstd: acceptsZstd, revision: revision.Revision,
 		limit: more.Limit, longAbsent: more.Away, hold: more.Hold, ignoresDropped: more.Format == 1,
 		records: make([]*crdt.Record, len(m.Records))}
 	if p.legacy {
@@ -304,6 +325,10 @@ func decode(b []byte) (*message, error) {
 		}
 		p.records[i] = r
 		p.repaired = p.repaired || m.Records[i].Version < 0 || more.Extras[i].Aversion < 0
+	}
+
+	for _, o := range revision.Changed {
+		p.changed = append(p.changed, o.origin())
 	}
 
 	var err error

@@ -155,7 +155,12 @@ func (m Importer) Await(ctx context.Context, v crdt.Vector) error {
 	return m.t.disk.sync(ctx)
 }
 
-func covers(known, v crdt.Vector) bool {
+// coverage is a version vector, or a map that has one.
+type coverage interface {
+	Covers(o crdt.Origin, seq uint64) bool
+}
+
+func covers(known coverage, v crdt.Vector) bool {
 	for o, seq := range v {
 		if o.Incarnation != 0 && !known.Covers(o, seq) { // incarnation 0 has no records
 			return false

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -67,7 +68,7 @@ const (
 // the whole file is rewritten from memory afterwards; see journalQueue.
 //
 // The version vector is saved periodically and at shutdown, so that after a restart the other
-// members need to send only newer records.
+// members need to send only newer records. Each save appends only the entries that have changed.
 type journal struct {
 	path        string
 	log         *slog.Logger
@@ -83,8 +84,13 @@ type journal struct {
 	// all returns every record to persist, and known returns the version vectors. The start method
 	// sets both functions. Call known before all, so that every record that the vectors cover is
 	// either already queued or included in the records.
-	all      func() []*crdt.Record
-	known    func() *message
+	all   func() []*crdt.Record
+	known func() *message
+	// unsaved, if set, is like known, but returns only the entries that have changed since
+	// savedRevision, which is the revision of the last such result that is on disk.
+	unsaved       func() *message
+	savedRevision atomic.Uint64
+
 	replayed int       // the number of records read at startup
 	repaired bool      // the replay repaired a record, so the file must be rewritten for older releases
 	evicted  uint64    // the previous incarnation's Tier.evicted
@@ -436,8 +442,8 @@ func (j *journal) run() {
 func (j *journal) flush(stopping bool) (err error) {
 	j.measure()
 	var known *message
-	if j.known != nil && (stopping || j.dirty && time.Since(j.vectorSavedAt) > saveVectorEvery) {
-		known = j.known()
+	if j.unsaved != nil && (stopping || j.dirty && time.Since(j.vectorSavedAt) > saveVectorEvery) {
+		known = j.unsaved()
 	}
 	batches, size, overflowed := j.dequeue()
 	// The dequeued records can safely be dropped after a write failure: they are also in the
@@ -484,10 +490,12 @@ func (j *journal) writeBatches(batches []journalBatch, known *message) error {
 
 func (j *journal) write(rs []*crdt.Record, known *message) error {
 	j.dirty = j.dirty || len(rs) > 0
+	var revision uint64
 	if known != nil && known.known != nil {
 		j.dirty, j.vectorSavedAt = false, time.Now()
+		revision, known.revision = known.revision, 0 // it has no meaning after a restart
 	}
-	return encodeFrames(rs, known, func(f []byte) error {
+	err := encodeFrames(rs, known, func(f []byte) error {
 		if _, err := j.file.WriteAt(f, j.size); err != nil {
 			return errors.Join(err, j.file.Truncate(j.size))
 		}
@@ -497,6 +505,10 @@ func (j *journal) write(rs []*crdt.Record, known *message) error {
 		j.size += int64(len(f))
 		return nil
 	})
+	if err == nil && revision > j.savedRevision.Load() {
+		j.savedRevision.Store(revision)
+	}
+	return err
 }
 
 func (j *journal) close() error {

@@ -1,8 +1,10 @@
 package eventual
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"sync/atomic"
@@ -49,6 +51,8 @@ type peer struct {
 	laggingSince time.Time
 	// synced is set after the first sync. Only the peer's goroutine uses it.
 	synced bool
+	// baseline is nil unless syncs are partial. Only the peer's goroutine uses it.
+	baseline *baseline
 	// posted counts the bytes that replicator.broadcast has sent since the last call began.
 	posted atomic.Int64
 
@@ -84,6 +88,7 @@ func (p *peer) dial() {
 		p.broken.Store(true)
 		p.requestSync()
 	}
+	p.baseline = nil
 	p.broken.Store(false)
 	p.client.Store(c)
 }
@@ -227,6 +232,7 @@ func (p *peer) deliver(l *outboxBatch) error {
 // then pushes those that the peer is missing.
 func (p *peer) syncRecords() error {
 	began := p.s.t.clock.Now()
+	revision := p.openScope()
 	theirs, err := p.pull()
 	if err != nil {
 		return err
@@ -235,6 +241,10 @@ func (p *peer) syncRecords() error {
 		return err
 	}
 	if !theirs.legacy && (p.s.missedTombstones(theirs) || p.s.outOfContact(p, began)) {
+		if p.baseline != nil { // a reconciliation starts from whole vectors
+			p.baseline = nil
+			return p.syncRecords()
+		}
 		if err := p.reconcile(theirs, began); err != nil {
 			return err
 		}
@@ -248,22 +258,43 @@ func (p *peer) syncRecords() error {
 	p.synced = true
 	p.s.recordSync(p, began, theirs)
 	p.s.t.gossip.transport.udp.recordSync(p.name, p.addr, p.s.t.udpWindow())
-	return p.push(theirs)
+	if err := p.push(theirs); err != nil {
+		return err
+	}
+	p.setBaseline(revision, theirs)
+	return nil
 }
 
 // pull fetches missing records from the peer and returns the last response, which has the peer's
 // version vector. It stops early if this member must reconcile, which fetches all records anyway.
+// The result has the revision of the first page, because later pages can skip a record that the
+// peer receives meanwhile.
 //
 // Only one pull at a time may continue beyond its short first response. A joining member therefore
 // downloads most records once rather than from every peer.
 func (p *peer) pull() (*message, error) {
 	cursor, relayed := p.begin()
 	limit := uint32(firstResponseBytes)
+	var firstRevision uint64
 	for {
-		x, err := p.fetch(&message{known: cursor.At(), relayed: relayed, limit: limit})
+		request := &message{known: cursor.At(), relayed: relayed, limit: limit}
+		if p.baseline != nil {
+			request.revision = p.baseline.theirs
+		}
+		x, err := p.fetch(request)
 		if err != nil {
 			return nil, err
 		}
+		if len(x.changed) > 0 {
+			if err := p.addPeerChanges(x.changed); err != nil {
+				return nil, err
+			}
+			cursor, relayed = p.begin()
+			continue
+		}
+		firstRevision = cmp.Or(firstRevision, x.revision)
+		x.revision = firstRevision
+
 		p.s.receive(x, cursor.Pass(x.records, x.known))
 		if !x.more || p.s.missedTombstones(x) {
 			return x, nil
@@ -312,6 +343,10 @@ func (p *peer) begin() (c *crdt.Cursor, relayed crdt.Vector) {
 	v := p.s.t.view
 	v.mu.RLock()
 	defer v.mu.RUnlock()
+	if b := p.baseline; b != nil {
+		known, relayed, _ := v.records.Entries(maps.Keys(b.scope))
+		return crdt.NewCursor(b.positions(known, v.records)), relayed
+	}
 	known, relayed := v.records.Known(), v.records.Relayed()
 	if p.legacy.Load() {
 		known = known.Join(relayed)
@@ -323,6 +358,13 @@ func (p *peer) begin() (c *crdt.Cursor, relayed crdt.Vector) {
 // gives the peer selfFetchGrace to pull them itself, so that it does not receive them from every
 // member at once.
 func (p *peer) push(theirs *message) error {
+	if x := p.partialPush(); x != nil {
+		if len(x.records) == 0 {
+			return nil
+		}
+		return p.send(x)
+	}
+
 	v := p.s.t.view
 	cursor := crdt.NewCursor(theirs.known)
 	for {

@@ -28,7 +28,7 @@ func (s *replicator) missedTombstones(p *message) bool {
 	v := s.t.view
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	return !covers(v.records.Known(), p.dropped)
+	return !covers(v.records, p.dropped)
 }
 
 // outOfContact reports whether this member and p have been out of contact for so long that either

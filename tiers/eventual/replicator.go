@@ -23,7 +23,8 @@ const (
 	// them. The response is empty.
 	methodDelta byte = 1
 	// methodSync sends the requester's version vector. The response has the records that the
-	// requester is missing, and the vector that it may adopt after merging them.
+	// requester is missing, and the vector that it may adopt after merging them. Both vectors are
+	// usually partial; see baseline.
 	methodSync byte = 2
 	// methodGoodbye announces that the origin in the message's version vector is leaving. The
 	// response is empty.
@@ -192,10 +193,15 @@ func (s *replicator) handleSync(p *message) ([]byte, error) {
 	if p.limit > 0 {
 		limit = min(limit, int(p.limit))
 	}
-	a.records, a.known, a.more = v.records.DeltaRelayed(p.known, p.relayed, limit)
-	a.dropped = v.records.Dropped()
-	if !a.more {
-		a.relayed = v.records.Relayed()
+	a.revision = v.records.Revision()
+	if p.revision > 0 {
+		respondPartially(v.records, p, a, limit)
+	} else {
+		a.records, a.known, a.more = v.records.DeltaRelayed(p.known, p.relayed, limit)
+		a.dropped = v.records.Dropped()
+		if !a.more {
+			a.relayed = v.records.Relayed()
+		}
 	}
 	v.mu.RUnlock()
 	if p.legacy {
@@ -368,6 +374,9 @@ func (s *replicator) syncNextPeers() {
 // staleness is computed from that start time. theirs is the last response of p.
 func (s *replicator) recordSync(p *peer, began time.Time, theirs *message) {
 	s.mu.Lock()
+	if p.baseline != nil {
+		p.baseline.completeVectors(theirs)
+	}
 	p.receipt = receiptOf(theirs)
 	s.lastSync[p.name] = began
 	s.t.age.last.Store(s.t.clocks.wall(time.Now()).UnixMilli())

@@ -98,6 +98,7 @@ func start(cfg Config) (_ *Tier, err error) {
 			return nil, err
 		}
 		t.disk.watch(cfg.Files)
+		t.disk.unsaved = t.unsavedEntries
 		t.origin.Incarnation = t.disk.incarnation
 		t.evicted.Store(t.disk.evicted)
 	}
@@ -291,14 +292,26 @@ func (t *Tier) durable() (rs []*crdt.Record) {
 func (t *Tier) known() *message {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
-	return t.knownLocked()
-}
-
-// knownLocked implements known. The caller must hold view.mu.
-func (t *Tier) knownLocked() *message {
 	r := t.view.records
 	return &message{known: r.Known(), relayed: r.Relayed(), dropped: r.Dropped(),
 		hold: t.evicted.Load(), time: t.clocks.wall(time.Now()).UnixMilli()}
+}
+
+// unsavedEntries is like known, but omits the entries that the journal's file already has. A replay
+// joins the vectors of all frames.
+func (t *Tier) unsavedEntries() *message {
+	t.view.mu.RLock()
+	defer t.view.mu.RUnlock()
+	return t.unsavedEntriesLocked()
+}
+
+// unsavedEntriesLocked implements unsavedEntries. The caller must hold view.mu.
+func (t *Tier) unsavedEntriesLocked() *message {
+	r := t.view.records
+	x := &message{revision: r.Revision(), hold: t.evicted.Load(),
+		time: t.clocks.wall(time.Now()).UnixMilli()}
+	x.known, x.relayed, x.dropped = r.Entries(r.ChangedSince(t.disk.savedRevision.Load()))
+	return x
 }
 
 // followMembers keeps the replicator's peers and the followers of names in step with the known

@@ -25,8 +25,8 @@ const (
 // receipt is the state that a peer reported in a sync, in which this member fetched every record
 // that the peer had.
 type receipt struct {
-	known crdt.Vector
-	hold  uint64 // see Tier.hold
+	known crdt.Vector // a partial sync updates it in place, with replicator.mu held
+	hold  uint64      // see Tier.hold
 }
 
 // receiptOf returns the receipt in the last response of a sync, or nil if the peer needs tombstones
@@ -38,7 +38,7 @@ func receiptOf(theirs *message) *receipt {
 	return &receipt{known: theirs.known, hold: theirs.hold}
 }
 
-// receipts returns the receipts of the other live members, or false if one is missing.
+// receipts returns copies of the receipts of the other live members, or false if one is missing.
 func (s *replicator) receipts(h *membership) (all []*receipt, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,7 +50,9 @@ func (s *replicator) receipts(h *membership) (all []*receipt, ok bool) {
 		if p == nil || p.incarnation != m.Incarnation || p.receipt == nil {
 			return nil, false
 		}
-		all = append(all, p.receipt)
+		copied := *p.receipt
+		copied.known = maps.Clone(copied.known)
+		all = append(all, &copied)
 	}
 	return all, true
 }
@@ -82,7 +84,7 @@ func (t *Tier) recordEviction(m Member) {
 
 // dropTombstones drops the tombstones that every member has and that serve no other purpose.
 func (t *Tier) dropTombstones() {
-	if !t.cfg.DropTombstones() {
+	if !t.cfg.DropTombstones() || t.Stats().Tombstones == 0 {
 		return
 	}
 	h := t.membership()
@@ -124,7 +126,7 @@ func (t *Tier) dropTombstones() {
 // bring it back. The caller must hold view.mu.
 func (t *Tier) saveDiscarded(d crdt.Discarded) {
 	if t.disk != nil && len(d.Tombstones)+len(d.Counters) > 0 {
-		t.disk.appendDiscarded(d, t.knownLocked())
+		t.disk.appendDiscarded(d, t.unsavedEntriesLocked())
 	}
 }
 

@@ -106,7 +106,7 @@ func (m *Map) Discard(
 func (m *Map) Dropped() Vector { return maps.Clone(m.dropped) }
 
 // LearnDropped adds the result of another map's [Map.Dropped] to this map's.
-func (m *Map) LearnDropped(v Vector) { m.dropped.learn(v) }
+func (m *Map) LearnDropped(v Vector) { m.raiseAll(m.dropped, v) }
 
 // discard removes and returns the selected tombstones, except those on which the Stat of an
 // existing znode depends. It adds them to m.dropped, as far as the version vector covers them.
@@ -122,7 +122,7 @@ func (m *Map) discard(
 		}
 		m.Remove(r)
 		if m.known.Covers(r.Origin, r.Seq) {
-			m.dropped[r.Origin] = max(m.dropped[r.Origin], r.Seq)
+			m.raise(m.dropped, r.Origin, r.Seq)
 		}
 		rs = append(rs, r)
 	}
@@ -168,7 +168,7 @@ func (m *Map) forgetIncarnations(before uint64) {
 				continue
 			}
 			delete(v, o)
-			v[Origin{Name: o.Name}] = max(v[Origin{Name: o.Name}], o.Incarnation)
+			m.raise(v, Origin{Name: o.Name}, o.Incarnation)
 		}
 	}
 }

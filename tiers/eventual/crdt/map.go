@@ -60,6 +60,7 @@ type Map struct {
 	dropped    Vector // see Dropped
 	peak       int    // the largest size of records since shrink last rebuilt it
 	written    map[Origin]*seqIndex
+	changes    changeIndex
 	newest     map[string]latestIncarnation // by member name, as of the last Forget
 	clock      uint64                       // highest clock seen, ignoring those beyond limit
 	limit      uint64                       // see Limit; 0 means no limit
@@ -77,6 +78,7 @@ func New() *Map {
 		children: make(map[string]*children), tombstones: make(map[*Record]uint64),
 		known: make(Vector), relayed: make(Vector), dropped: make(Vector),
 		written: make(map[Origin]*seqIndex),
+		changes: changeIndex{byOrigin: make(map[Origin]*change)},
 		newest:  make(map[string]latestIncarnation)}
 }
 
@@ -200,6 +202,9 @@ func (m *Map) Merge(r *Record) bool {
 	}
 	if r.Seq == m.known[r.Origin]+1 && r.Cause != Stripped {
 		m.known[r.Origin] = r.Seq
+		m.changes.add(r.Origin)
+	} else if !m.holds(r) {
+		m.changes.add(r.Origin)
 	}
 	return m.mergeRecord(r)
 }
@@ -208,7 +213,13 @@ func (m *Map) Merge(r *Record) bool {
 // keeps only one record per path and drops newer fields, so the record does not advance the main
 // version vector, and its complete form will still be fetched from newer members.
 func (m *Map) MergeRelayed(r *Record) bool {
-	return !m.known.Covers(r.Origin, r.Seq) && m.mergeRecord(r)
+	if m.known.Covers(r.Origin, r.Seq) {
+		return false
+	}
+	if !m.holds(r) {
+		m.changes.add(r.Origin)
+	}
+	return m.mergeRecord(r)
 }
 
 func (m *Map) mergeRecord(r *Record) bool {
@@ -363,11 +374,11 @@ func (v Vector) Join(w Vector) Vector {
 
 // Learn marks all records that the version vector v covers as received. Call it only after merging
 // those records, for example a complete Delta from the member that sent v.
-func (m *Map) Learn(v Vector) { m.known.learn(v) }
+func (m *Map) Learn(v Vector) { m.raiseAll(m.known, v) }
 
 // LearnRelayed is like [Map.Learn], but updates the separate version vector for records that
 // arrived through members of release 0.1.0; see [Map.Relayed].
-func (m *Map) LearnRelayed(v Vector) { m.relayed.learn(v) }
+func (m *Map) LearnRelayed(v Vector) { m.raiseAll(m.relayed, v) }
 
 // Delta returns the records that a member with version vector v may be missing, ordered by origin
 // and sequence number. The result has about limit bytes at most, but at least one record if any is
@@ -381,7 +392,13 @@ func (m *Map) Delta(v Vector, limit int) (rs []*Record, upTo Vector, more bool) 
 // records in the format of release 0.1.0 that the receiver already has according to that vector.
 func (m *Map) DeltaRelayed(v, relayed Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	upTo = m.Known()
-	origins := slices.SortedFunc(maps.Keys(m.written), Origin.Compare)
+	rs, more = m.delta(slices.SortedFunc(maps.Keys(m.written), Origin.Compare), v, relayed, upTo, limit)
+	return rs, upTo, more
+}
+
+// delta returns the records of the given origins that v and relayed do not cover. If it truncates
+// them, it reduces upTo accordingly.
+func (m *Map) delta(origins []Origin, v, relayed, upTo Vector, limit int) (rs []*Record, more bool) {
 	for n, o := range origins {
 		if _, listed := v[o]; !listed && v.Covers(o, 1) {
 			continue
@@ -397,11 +414,11 @@ func (m *Map) DeltaRelayed(v, relayed Vector, limit int) (rs []*Record, upTo Vec
 				}
 				// A summary of old runs would cover the runs that are no longer listed; see Vector.
 				maps.DeleteFunc(upTo, func(o Origin, _ uint64) bool { return o.Incarnation == 0 })
-				return rs, upTo, true
+				return rs, true
 			}
 			limit -= r.Size()
 			rs = append(rs, r)
 		}
 	}
-	return rs, upTo, false
+	return rs, false
 }
