@@ -102,6 +102,7 @@ func (w *writer) adoptDeletions(theirs *message, live map[recordID]bool) (n int)
 	v, now := w.t.view, time.Now()
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	w.escapeSummary(theirs.known)
 	var wrote []*crdt.Record
 	for _, r := range recordsOf(v.records) {
 		received := theirs.known.Covers(r.Origin, r.Seq) || !r.Whole && r.Seq <= theirs.relayed[r.Origin]

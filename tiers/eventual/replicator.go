@@ -257,6 +257,7 @@ func (s *replicator) mergeAndLearn(rs []*crdt.Record, learn crdt.Vector) {
 	v := s.t.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	s.t.writer.escapeSummary(learn)
 	// Reorder the records only if the peer sent a version vector. Without one, the local vector
 	// advances only over records that are merged in sequence number order.
 	if len(learn) > 0 {

@@ -207,7 +207,7 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 		// delete the znode. Either the znode was updated just as the session ended, or the record
 		// arrived after this member had forgotten the ended session.
 		return w.endRecord(r, now)
-	case r.Origin == w.t.origin:
+	case r.Origin == w.origin:
 		return nil
 	case s == nil:
 		e, over := w.ended[id]

@@ -14,7 +14,8 @@ import (
 // fields are guarded by view.mu.
 type writer struct {
 	t        *Tier
-	salt     uint16 // hash of this member's name, below 1<<15
+	salt     uint16      // hash of this member's name, below 1<<15
+	origin   crdt.Origin // of new records; Tier.origin unless escapeSummary has changed it
 	seq      uint64
 	closed   bool // Tier.Close has begun, so the journal may no longer save a write
 	sessions map[tiers.SessionID]*hosted
@@ -77,7 +78,9 @@ func newWriter(t *Tier) (*writer, error) {
 	w.suspended = make(map[tiers.SessionID]map[string]struct{})
 	w.movedOwners = make(map[tiers.SessionID]struct{})
 	w.contested = make(map[tiers.SessionID]struct{})
-	w.seq = t.view.records.Known()[t.origin]
+	known := t.view.records.Known()
+	w.origin, w.seq = t.origin, known[t.origin]
+	w.escapeSummary(known)
 	rs := t.view.records
 	rs.Lane(uint64(w.salt), lanes)
 	rs.Tick(rs.Tick(0) + millisToClock(restartClockSkip))
@@ -146,7 +149,7 @@ func (w *writer) commit(r *crdt.Record) {
 func (w *writer) next(path string, now time.Time) *crdt.Record {
 	w.seq++
 	v, millis := w.t.view, w.t.clocks.wall(now).UnixMilli()
-	r := &crdt.Record{Path: path, Clock: v.records.Tick(w.clock(millis)), Origin: w.t.origin,
+	r := &crdt.Record{Path: path, Clock: v.records.Tick(w.clock(millis)), Origin: w.origin,
 		Seq: w.seq, Mtime: millis, Whole: true}
 	if top := v.records.Get(path); top != nil {
 		// Make the new record's clock exceed those of the path's existing records, which may come

@@ -1,0 +1,62 @@
+package eventual
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+// maxOriginSkip is the maximum distance between a member's highest known incarnation and the one
+// that escapeSummary selects. The distance is random, so that the result differs from the runs that
+// the member has not learned of.
+const maxOriginSkip = 1 << 30
+
+// escapeSummary gives this member's records a new origin if the vector theirs has a summary of old
+// runs that includes their current one; see crdt.Vector. It must be called before that vector is
+// adopted. The caller must hold view.mu.
+//
+// An incarnation is normally the start time, or one more than the saved one. A member whose clock
+// was once ahead, and which then loses its disk, therefore has a lower incarnation than its past
+// runs. A summary of those runs makes every member ignore its records as already received. The member
+// continues with an incarnation above all that it knows, and writes the records of its current run
+// again. The copies keep their clocks, so they supersede only their originals. Tier.origin does not
+// change, and still identifies the run in gossip and as the host of sessions.
+func (w *writer) escapeSummary(theirs crdt.Vector) {
+	old := w.origin
+	highest := theirs[crdt.Origin{Name: old.Name}]
+	if highest == 0 || highest < old.Incarnation {
+		return
+	}
+	v := w.t.view
+	for o := range v.records.Known().Join(theirs) {
+		if o.Name == old.Name {
+			highest = max(highest, o.Incarnation)
+		}
+	}
+	w.origin.Incarnation, w.seq = highest+1+rand.Uint64N(maxOriginSkip), 0
+
+	own := slices.DeleteFunc(recordsOf(v.records), func(r *crdt.Record) bool { return r.Origin != old })
+	slices.SortFunc(own, func(r, s *crdt.Record) int { return cmp.Compare(r.Seq, s.Seq) })
+	var wrote []*crdt.Record
+	for _, r := range own {
+		if v.records.Counts(r) { // only a higher count replaces the one that r carries
+			x := w.placeholder(tiers.ParentPath(r.Path), 1, time.Now())
+			w.commit(x)
+			wrote = append(wrote, x)
+		}
+		if v.records.Of(r.Path, r.Owner()) == r {
+			w.seq++
+			x := *r
+			x.Origin, x.Seq = w.origin, w.seq
+			v.put(&x, false)
+			wrote = append(wrote, &x)
+		}
+	}
+	w.t.publish(wrote)
+	w.t.log.Info("a past run of this member had a later start time; continuing with a higher incarnation",
+		"incarnation", w.origin.Incarnation, "rewritten", len(wrote))
+}
