@@ -84,15 +84,26 @@ func (w *writer) repairLoser(r, current *crdt.Record, now time.Time) *crdt.Recor
 		(!mayBeVisible(current) || w.t.sessionEnded(current.Session)) {
 		return nil
 	}
+	if current != nil && isDeletion(current) && createdAfter(r, current) {
+		return w.restoreChange(r, current, now)
+	}
 	return w.repeatDeletion(r, current, now)
+}
+
+// createdAfter reports whether the znode r was created after the deletion d of the same path and
+// owner, and not by a previous host of its session. d can then supersede r only by an epoch that it
+// has inherited from another owner. The writer of r has not received d, or has already forgotten it.
+func createdAfter(r, d *crdt.Record) bool {
+	return r.Whole && d.Whole && r.Created > d.Clock && r.Attached >= d.Attached
 }
 
 // restoreChange handles a deletion r, which has replaced the record old. If r reaps a znode or
 // repeats a deletion, its writer may have missed a later change, such as the renewal of a TTL. If
-// old is such a change, restoreChange returns a record that restores it, and otherwise nil. The
-// caller must hold view.mu and commit the returned record.
+// old is such a change, restoreChange returns a record that restores it, and otherwise nil. It
+// also restores a znode that was created after any deletion r. The caller must hold view.mu and
+// commit the returned record.
 func (w *writer) restoreChange(old, r *crdt.Record, now time.Time) *crdt.Record {
-	if r.Cause == 0 || old == nil || !old.Whole || !mayBeVisible(old) ||
+	if old == nil || r.Cause == 0 && !createdAfter(old, r) || !old.Whole || !mayBeVisible(old) ||
 		old.Changed <= horizon(r) || w.t.sessionEnded(old.Session) {
 		return nil
 	}

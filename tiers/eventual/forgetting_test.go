@@ -269,3 +269,26 @@ func TestStalledJournalDropsItsQueueAndIsRewritten(t *testing.T) {
 		}
 	})
 }
+
+// Members forget a tombstone at different times, so one may still have it when its path is reused.
+func TestCreateSurvivesEarlierTombstoneWithInheritedEpoch(t *testing.T) {
+	for _, mode := range []tiers.CreateMode{tiers.Persistent, tiers.Ephemeral} {
+		for _, order := range []string{"b<a, a<b", "a<b, b<a"} {
+			s := newReplicaSet(t, 2, mode, nil)
+			a, b := s.replicas[0], s.replicas[1]
+			s.start(a)
+			first := a.record(contestedPath)
+			s.run("a delete")
+			s.now = s.now.Add(time.Minute)
+			// As a member that reconciles would write it, for a path that had another owner.
+			tombstone := &crdt.Record{Path: contestedPath, Origin: remoteOrigin, Seq: 1, Whole: true,
+				Deleted: true, Ended: first.Session, Attached: first.Attached, Mtime: 1,
+				Epoch: millisToClock(s.now.UnixMilli()), Clock: millisToClock(s.now.UnixMilli())}
+			s.receive(b, []*crdt.Record{tombstone}, nil)
+			s.run("a recreate, " + order)
+			if got := s.agreedState(); got != "a recreate" {
+				t.Errorf("mode %v after %s: the znode is %q, want the later create", mode, order, got)
+			}
+		}
+	}
+}
