@@ -137,7 +137,7 @@ func TestStartRejectsCorruptDataDirectory(t *testing.T) {
 		}
 		// Overwrite each file in turn with garbage of the same length. Some files are not synced, so
 		// their corruption is tolerated.
-		unsynced := []string{"flushed", "ownership", "last-sync"}
+		unsynced := []string{"flushed", "ownership", "last-sync", "reported-since"}
 		if len(b) == 0 || slices.Contains(unsynced, filepath.Base(path)) {
 			continue
 		}

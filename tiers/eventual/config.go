@@ -151,13 +151,18 @@ type Config struct {
 	// empty containers or expired TTL znodes. It may be nil.
 	MountParents func() []string
 	// TombstoneAge is the longest time for which tombstones and unreachable members are remembered.
-	// A member that has been absent for longer performs a full reconciliation when it returns, so
-	// that deleted znodes do not reappear. The default is 24h.
+	// A member that has missed a discarded tombstone compares all its records with a peer's, so that
+	// deleted znodes do not reappear. The default is 24h.
 	TombstoneAge time.Duration
 	// DropTombstones reports whether tombstones may be dropped as soon as every member has them,
 	// before TombstoneAge. It must return false while members of release 0.3.0 or earlier may join.
 	// It must not block or call the Tier. If nil, tombstones are retained for TombstoneAge.
 	DropTombstones func() bool
+	// ReportsAllTombstones reports whether all members, now and in the future, report every tombstone
+	// that they discard, as releases after 0.9.0 do. A member that returns after TombstoneAge then
+	// fetches all records only if it has missed one. It must not block or call the Tier. If it is
+	// nil, or Dir is empty, such a member always fetches them.
+	ReportsAllTombstones func() bool
 	// FixedTTLs reports whether a setData must keep the TTL of its znode, as up to release 0.6.0;
 	// see tiers.Op.TTL. It must not block or call the Tier. If nil, TTLs can be replaced.
 	FixedTTLs func() bool
@@ -195,6 +200,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.DropTombstones == nil {
 		c.DropTombstones = func() bool { return false }
+	}
+	if c.ReportsAllTombstones == nil {
+		c.ReportsAllTombstones = func() bool { return false }
 	}
 	if c.FixedTTLs == nil {
 		c.FixedTTLs = func() bool { return false }

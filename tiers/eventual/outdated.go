@@ -44,9 +44,11 @@ func (t *Tier) loadSyncAge() {
 		last = t.disk.last
 	}
 	if t.disk != nil {
-		b, _ := os.ReadFile(filepath.Join(t.cfg.Dir, lastSyncFile))
-		if millis, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64); err == nil {
+		if millis, ok := t.readMillis(lastSyncFile); ok {
 			last = time.UnixMilli(millis)
+		}
+		if millis, ok := t.readMillis(reportedSinceFile); ok {
+			t.reportedSince.Store(millis)
 		}
 	}
 	t.age.last.Store(last.UnixMilli())
@@ -54,6 +56,13 @@ func (t *Tier) loadSyncAge() {
 	if t.cfg.SoleVoter != nil && now.Sub(last).Abs() > maxStartAge {
 		t.age.outdated = fmt.Errorf("%w: this member last synced its eventual routes at %s, more than %v before it started: it serves them once it reaches another member", tiers.ErrUnavailable, last.UTC().Format(time.RFC3339), maxStartAge)
 	}
+}
+
+// readMillis returns the time in a file of Config.Dir, or false if it is missing or corrupt.
+func (t *Tier) readMillis(name string) (millis int64, ok bool) {
+	b, _ := os.ReadFile(filepath.Join(t.cfg.Dir, name))
+	millis, err := strconv.ParseInt(strings.TrimSpace(string(b)), 10, 64)
+	return millis, err == nil
 }
 
 // OutdatedErr returns an error that matches [tiers.ErrUnavailable] while this member refuses reads
@@ -76,6 +85,7 @@ func (t *Tier) saveSyncAge(ctx context.Context) {
 	defer tick.Stop()
 	saved, failed := int64(0), false
 	for stopping := false; ; {
+		t.noteReporting()
 		if last := t.age.last.Load(); last != saved && t.cfg.Files.CheckAll() == nil {
 			err := overwrite(filepath.Join(t.cfg.Dir, lastSyncFile), fmt.Appendf(nil, "%019d\n", last))
 			if err == nil {

@@ -49,6 +49,9 @@ type peer struct {
 	// laggingSince is the time, on Tier.clock, since which the peer has been missing more records
 	// than fit in one message. It is zero otherwise. Only the peer's goroutine uses it.
 	laggingSince time.Time
+	// knownBefore is the peer's version vector at the end of a reconciliation that must be repeated,
+	// or nil. Only the peer's goroutine uses it.
+	knownBefore crdt.Vector
 	// synced is set after the first sync. Only the peer's goroutine uses it.
 	synced bool
 	// baseline is nil unless syncs are partial. Only the peer's goroutine uses it.

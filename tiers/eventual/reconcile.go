@@ -31,26 +31,6 @@ func (s *replicator) missedTombstones(p *message) bool {
 	return !covers(v.records, p.dropped)
 }
 
-// outOfContact reports whether this member and p have been out of contact for so long that either
-// may have discarded tombstones after TombstoneAge that the other never received.
-func (s *replicator) outOfContact(p *peer, now time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if last, ok := s.lastSync[p.name]; ok {
-		return now.Sub(last) > s.t.tombstoneHorizon()
-	}
-	return s.longAbsent
-}
-
-// reconciled records that this member has compared all its records with a peer's, to find deletions
-// that it missed during a long absence. If the peer had been absent too, this member must still do
-// so with another.
-func (s *replicator) reconciled(away bool) {
-	s.mu.Lock()
-	s.longAbsent = s.longAbsent && away
-	s.mu.Unlock()
-}
-
 // reconcile fetches all records of the peer, and applies the deletions that this member has missed
 // and for which the peer no longer has tombstones. first is the peer's latest response.
 func (p *peer) reconcile(first *message, now time.Time) error {
@@ -82,9 +62,16 @@ func (p *peer) reconcile(first *message, now time.Time) error {
 		if x.more {
 			continue
 		}
-		if !maps.Equal(x.dropped, first.dropped) || !covers(fetched, x.known) {
+		// A tombstone that the peer has discarded during the fetch may have deleted a record of an
+		// earlier page, unless the peer already had it before. Old tombstones can expire every minute,
+		// so a slow fetch needs that exception to succeed at its second attempt.
+		stable := maps.Equal(x.dropped, first.dropped) ||
+			p.knownBefore != nil && covers(p.knownBefore, x.dropped)
+		if !stable || !covers(fetched, x.known) {
+			p.knownBefore = x.known
 			return errPeerChanged
 		}
+		p.knownBefore = nil
 		n := p.s.t.writer.adoptDeletions(x, live)
 		p.s.t.log.Info("compared all records with those of a member that no longer has some tombstones", "with", p.name, "deleted", n)
 		p.s.reconciled(x.longAbsent)

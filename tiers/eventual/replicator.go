@@ -103,8 +103,8 @@ type replicator struct {
 	// staleness is the staleness that reads report, in nanoseconds; see updateStaleness. It is
 	// written with mu held.
 	staleness atomic.Int64
-	// longAbsent means that this member was stopped for longer than tombstones are retained, and
-	// has not yet reconciled its records with a member that stayed up. Guarded by mu.
+	// longAbsent means that this member may have missed unreported tombstones before its start, and
+	// has not yet reconciled with a member that stayed up; see unreported.go. Guarded by mu.
 	longAbsent    bool
 	pullSemaphore chan struct{} // semaphore that allows one large pull at a time
 	syncQueue     []string      // members not yet synced in the current round; guarded by mu
@@ -116,9 +116,7 @@ func newReplicator(t *Tier) *replicator {
 	s := &replicator{t: t, peers: make(map[string]*peer), outboxGrew: notify.NewSignal(),
 		lastSync: make(map[string]time.Time), pullSemaphore: make(chan struct{}, 1),
 		rejected: make(map[string]time.Time)}
-	if t.disk != nil && !t.disk.last.IsZero() {
-		s.longAbsent = t.clocks.first.Sub(t.disk.last) > t.tombstoneHorizon()
-	}
+	s.longAbsent = t.startedAfterLongAbsence()
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.server = peernet.Serve(t.cfg.Port.Listener(peernet.Records), map[byte]peernet.Method{
 		methodDelta:    {Ordered: true, Handle: s.handle(s.handleDelta)},

@@ -46,6 +46,8 @@ type Tier struct {
 	rejoinNow notify.Signal // starts a round of rejoinLoop
 	// evicted is the hybrid clock of the last contact with a member that was forgotten while dead.
 	evicted atomic.Uint64
+	// reportedSince is the time in reportedSinceFile, or 0 if there is none.
+	reportedSince atomic.Int64
 
 	started time.Time
 	clock   *sleepclock.Clock

@@ -191,7 +191,6 @@ func TestHoldReachesPeersAndSurvivesRestartWithDroppedVector(t *testing.T) {
 	})
 }
 
-// Peers rely on this period, because such a tombstone is not reported as dropped.
 func TestTombstoneIsForgottenOnlyAfterTombstoneAge(t *testing.T) {
 	const age = 20 * time.Second
 	withMember(t, func(t *testing.T, m *member) {
