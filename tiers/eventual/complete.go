@@ -22,7 +22,7 @@ const (
 // completeness tracks whether this member has finished its initial sync with the other members.
 type completeness struct {
 	triedAll atomic.Bool // every known address has been tried once
-	// progressed is the last time at which a first sync with a member received part of its records.
+	// progressed is the last time at which the initial sync received part of a member's records.
 	progressed    atomic.Pointer[time.Time]
 	synced, alone atomic.Bool // the two ways to become complete; never reset
 }
@@ -38,12 +38,15 @@ func (c *completeness) transferring() bool {
 // it has held all records that the other members had. If some reachable members have not been
 // synced after 10 seconds and send no records, a sync with any one member is enough. Once true, the
 // result stays true.
+//
+// A member that stops before this one has synced with it may have handed its records to any other.
+// Only the syncs that begin after that stop therefore count as complete.
 func (t *Tier) Synced() bool {
 	c := &t.complete
 	if c.synced.Load() {
 		return true
 	}
-	had, missing := t.replicator.progress(t.gossip.reachable())
+	had, missing := t.replicator.progress(t.Members())
 	overdue := t.clock.Now().Sub(t.awake) > completeAfter && !c.transferring()
 	if had > 0 && (missing == 0 || overdue) {
 		c.synced.Store(true)
@@ -84,12 +87,23 @@ func (t *Tier) SyncedThrough() tiers.Zxid {
 }
 
 // progress returns the number of members that this member has synced with, including any that have
-// since left, and the number of the given members that it has not synced with.
-func (s *replicator) progress(of []Member) (had, missing int) {
+// since left, and the number of live members that it must still sync with.
+func (s *replicator) progress(members []Member) (had, missing int) {
+	now := s.t.clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, m := range of {
-		if _, ok := s.lastSync[m.Name]; !ok {
+	var lastStop time.Time // on Tier.clock, of the members that this member has not synced with
+	for _, m := range members {
+		if _, synced := s.lastSync[m.Name]; synced || m.State == Alive || m.LastAlive.IsZero() {
+			continue
+		}
+		if stop := now.Add(-time.Since(m.LastAlive)); stop.After(lastStop) {
+			lastStop = stop
+		}
+	}
+	for _, m := range members {
+		began, synced := s.lastSync[m.Name]
+		if m.State == Alive && m.Name != s.t.cfg.Name && (!synced || began.Before(lastStop)) {
 			missing++
 		}
 	}

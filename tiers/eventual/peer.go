@@ -52,8 +52,6 @@ type peer struct {
 	// knownBefore is the peer's version vector at the end of a reconciliation that must be repeated,
 	// or nil. Only the peer's goroutine uses it.
 	knownBefore crdt.Vector
-	// synced is set after the first sync. Only the peer's goroutine uses it.
-	synced bool
 	// baseline is nil unless syncs are partial. Only the peer's goroutine uses it.
 	baseline *baseline
 	// posted counts the bytes that replicator.broadcast has sent since the last call began.
@@ -213,7 +211,7 @@ func (p *peer) callWith(method byte, body []byte) ([]byte, error) {
 
 // recordProgress notes that a part of the peer's records has arrived.
 func (p *peer) recordProgress() {
-	if !p.synced {
+	if !p.s.t.complete.synced.Load() {
 		p.s.t.complete.progressed.Store(new(time.Now()))
 	}
 }
@@ -258,10 +256,9 @@ func (p *peer) syncRecords() error {
 	if theirs.more || p.s.missedTombstones(theirs) {
 		return errPeerChanged
 	}
-	p.synced = true
 	p.s.recordSync(p, began, theirs)
 	p.s.t.gossip.transport.udp.recordSync(p.name, p.addr, p.s.t.udpWindow())
-	if err := p.push(theirs); err != nil {
+	if err := p.pushAndConfirm(theirs); err != nil {
 		return err
 	}
 	p.setBaseline(revision, theirs)
@@ -332,6 +329,7 @@ func (p *peer) fetch(request *message) (*message, error) {
 		return nil, err
 	}
 	p.legacy.Store(x.legacy)
+	p.confirmCovered(x.known)
 	if x.more && len(x.records) == 0 {
 		return nil, errors.New("a member's anti-entropy response is marked as partial but contains no records")
 	}

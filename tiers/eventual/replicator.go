@@ -110,6 +110,8 @@ type replicator struct {
 	syncQueue     []string      // members not yet synced in the current round; guarded by mu
 	// rejected holds the time at which each cause of a rejection was logged. Guarded by mu.
 	rejected map[string]time.Time
+	// deliveries holds each open Delivery. The slice is replaced, never modified. Guarded by mu.
+	deliveries []*Delivery
 }
 
 func newReplicator(t *Tier) *replicator {

@@ -1,0 +1,134 @@
+package eventual
+
+import (
+	"context"
+	"slices"
+
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+// Delivery tracks which peers have every record that this member held at one moment, whichever
+// member wrote it. A record that supersedes one of them counts in its place. Strata members use a
+// Delivery before they stop; applications do not need it. It is safe for concurrent use.
+//
+// The evidence comes from ordinary syncs, so the peer may run any release. Either of these suffices:
+//
+//   - The peer has sent a version vector that covers the records. This works even if new writes
+//     keep the peer from ever being up to date.
+//   - A sync that began later has pushed all records that the peer lacked. This works even if a
+//     record follows a gap in its origin's sequence, so that no vector covers it.
+type Delivery struct {
+	s     *replicator
+	held  crdt.Vector // covers the records
+	empty bool
+
+	// confirmed has a channel for each peer of interest, which is closed once the peer has the
+	// records. A restarted member is a new peer. Guarded by s.mu.
+	confirmed map[*peer]chan struct{}
+}
+
+// NewDelivery starts to track the records that t holds now. The caller must call Close.
+func NewDelivery(t *Tier) *Delivery {
+	d := &Delivery{s: t.replicator, confirmed: make(map[*peer]chan struct{})}
+	t.view.mu.RLock()
+	defer t.view.mu.RUnlock()
+	d.held, d.empty = t.view.records.Known(), t.view.records.Len() == 0
+	t.view.records.All(func(r *crdt.Record) bool {
+		if !d.held.Covers(r.Origin, r.Seq) {
+			d.held[r.Origin] = r.Seq
+		}
+		return true
+	})
+
+	d.s.mu.Lock()
+	defer d.s.mu.Unlock()
+	d.s.deliveries = append(slices.Clone(d.s.deliveries), d)
+	return d
+}
+
+// Close stops the tracking.
+func (d *Delivery) Close() {
+	d.s.mu.Lock()
+	defer d.s.mu.Unlock()
+	d.s.deliveries = slices.DeleteFunc(slices.Clone(d.s.deliveries),
+		func(x *Delivery) bool { return x == d })
+}
+
+// Empty reports whether there are no records to deliver.
+func (d *Delivery) Empty() bool { return d.empty }
+
+// Await syncs with the named member, and reports whether it has the records before ctx is done. If
+// gossip does not list that member as alive, Await waits for ctx and returns false.
+func (d *Delivery) Await(ctx context.Context, name string) bool {
+	var confirmed chan struct{}
+	d.s.mu.Lock()
+	if p := d.s.peers[name]; p != nil {
+		confirmed = d.confirmation(p)
+		if !isClosed(confirmed) {
+			p.requestSync()
+		}
+	}
+	d.s.mu.Unlock()
+	select {
+	case <-confirmed:
+	case <-ctx.Done():
+	}
+	return isClosed(confirmed)
+}
+
+// confirmation returns the channel of p in d.confirmed. The caller must hold d.s.mu.
+func (d *Delivery) confirmation(p *peer) chan struct{} {
+	if d.confirmed[p] == nil {
+		d.confirmed[p] = make(chan struct{})
+	}
+	return d.confirmed[p]
+}
+
+// confirm records that p has the records.
+func (d *Delivery) confirm(p *peer) {
+	d.s.mu.Lock()
+	defer d.s.mu.Unlock()
+	if c := d.confirmation(p); !isClosed(c) {
+		close(c)
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// openDeliveries returns the deliveries that have not been closed. The result must not be modified.
+func (s *replicator) openDeliveries() []*Delivery {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.deliveries
+}
+
+// confirmCovered confirms the deliveries that a version vector of the peer covers.
+func (p *peer) confirmCovered(theirs crdt.Vector) {
+	for _, d := range p.s.openDeliveries() {
+		if covers(theirs, d.held) {
+			d.confirm(p)
+		}
+	}
+}
+
+// pushAndConfirm calls push, and confirms the deliveries that were open before it if the peer has
+// then received everything.
+func (p *peer) pushAndConfirm(theirs *message) error {
+	earlier := p.s.openDeliveries()
+	if err := p.push(theirs); err != nil {
+		return err
+	}
+	if p.laggingSince.IsZero() {
+		for _, d := range earlier {
+			d.confirm(p)
+		}
+	}
+	return nil
+}
