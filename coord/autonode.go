@@ -20,6 +20,10 @@ import (
 // confirmation that another instance has replaced it. The remaining instances may have no quorum,
 // and the stopped voter's directory may hold the only copy of the data. Keep the directory, and
 // restart the instance with it unless the cluster has a leader.
+//
+// The error also matches if a member of any role stopped, or could not leave, because no other
+// member had received all its znodes on eventual routes. Restart a stopped member with its
+// directory in that case, even if the cluster has a leader.
 var ErrHandoverFailed = fleet.ErrHandoverFailed
 
 // autoNode is a node with Role Auto: an agent that also runs a member while it is one of the

@@ -159,6 +159,12 @@ func (m fleetMember) Problem() string              { return m.problem() }
 func (m fleetMember) Started() time.Time           { return m.opened }
 func (m fleetMember) JoinGossip(addr string) error { return m.eventual.Join(addr) }
 
+func (m fleetMember) HasEventualData() bool { return m.hasEventualData() }
+
+func (m fleetMember) BeginHandover(leaves func(context.Context, string) bool) fleet.RecordHandover {
+	return m.stopGuard.BeginHandover(leaves)
+}
+
 func (m fleetMember) Unfinished() []string { return m.procedures(m.strong.Status().Restoring) }
 
 func (m fleetMember) Close(ctx context.Context) error {

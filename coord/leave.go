@@ -17,16 +17,20 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 // Leave permanently removes this member from its cluster and marks its data directory, so that
 // [Open] rejects the directory from then on. A leader first transfers leadership.
 //
+// The member first waits, for at most a minute, until a member that is not stopping has all its
+// znodes on eventual routes.
+//
 // Call Close afterwards. Until then, the node continues to serve requests that need no quorum.
 // Close ends the application's sessions and their service registrations. The sessions of connected
 // clients survive and fail over to other members.
 //
 // If force is true, Leave does not verify that a majority of the remaining voters can write. Use it
 // only if they are slow: if they are down or their disks are full, the strong tier is unavailable
-// until they recover.
+// until they recover. A forced Leave also does not wait for the copy of those znodes, which can
+// then be lost.
 //
-// If the member has already been removed, as by an interrupted call, Leave only marks the
-// directory.
+// If the member has already been removed, as by an interrupted call, Leave only waits for the copy
+// and marks the directory.
 //
 // After the following errors, the membership is unchanged:
 //
@@ -35,6 +39,9 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 //   - [tiers.ErrBadArguments]: the member is the last voter, or has Role Auto.
 //   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
 //   - [tiers.ErrUnavailable]: the cluster has no leader.
+//
+// [ErrHandoverFailed], which then also matches tiers.ErrUnavailable, means that the copy is still
+// in flight. The directory stays usable; call Leave again.
 //
 // [tiers.ErrUnknownOutcome] means that ctx was done or the leader failed during the change; it is
 // safe to retry. Leave also returns an error if the member has left but its directory could not be
@@ -47,13 +54,10 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 	if err != nil {
 		return err
 	}
-	// A removed member has no leader to ask, so the leader's notice of the removal is the only
-	// confirmation that it gets. That notice can also arrive during the call.
-	if m.removal.Err() == nil {
-		err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force)
-		if err != nil && m.removal.Err() == nil {
-			return err
-		}
+	m.departures.Add(1)
+	if err := m.leave(ctx, force); err != nil {
+		m.departures.Add(-1)
+		return err
 	}
 	m.log.Info("this member has permanently left the cluster")
 	err = m.dir.Update(func(d *datadir.Meta) bool {
@@ -64,4 +68,30 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 		return fmt.Errorf("coord: member %s has left the cluster, but recording that in its data directory failed: stop it and remove the directory: %w", m.cfg.Name, err)
 	}
 	return nil
+}
+
+// leave hands over the member's records, and removes the member from the cluster.
+func (m *member) leave(ctx context.Context, force bool) (err error) {
+	// The handover comes first, so that the member keeps serving until its successor can. It is
+	// skipped if the leader is certain to refuse, or cannot be reached.
+	delivered := force
+	if !delivered && !m.isSoleVoter() && !m.quorumLost() {
+		if delivered, err = m.handOverAtLeave(ctx); err != nil {
+			return err
+		}
+	}
+
+	// A removed member has no leader to ask, so the leader's notice of the removal is the only
+	// confirmation that it gets. That notice can also arrive during the call.
+	if m.removal.Err() == nil {
+		err := m.changeMember(ctx, m.cfg.Name, leaveCluster, force)
+		if err != nil && m.removal.Err() == nil {
+			return err
+		}
+	}
+
+	if !delivered { // the member had been removed before, or has only now reached the others
+		_, err = m.handOverAtLeave(ctx)
+	}
+	return err
 }

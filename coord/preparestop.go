@@ -10,7 +10,8 @@ import (
 	"github.com/strata-coord/strata/internal/plannedstop"
 )
 
-// PrepareStop blocks until this member can stop without costing the cluster its quorum. The member
+// PrepareStop blocks until this member can stop without costing the cluster its quorum, and until a
+// member that is not stopping, if there is one, has all its znodes on eventual routes. The member
 // keeps serving meanwhile. Call Close within a minute afterwards, or the planned stop is canceled,
 // as it is if ctx is done first.
 //

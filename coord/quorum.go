@@ -128,10 +128,11 @@ func (n *Node) QuorumErr() error {
 // DeployErr is the non-blocking readiness check for a service that embeds Strata. It keeps a rolling
 // deployment from stopping voters faster than the cluster can replace them.
 //
-// With Role Auto, it first returns nil when the node is ready, the cluster has a quorum, and no
-// failed or stopping voter awaits a replacement that a running instance can provide. With other
-// roles, it first returns nil when [Node.QuorumErr] does. From then on it always returns nil, so
-// that an outage of the cluster takes no running instance out of its load balancer.
+// With Role Auto, it first returns nil when the node is ready, the cluster has a quorum, no failed
+// or stopping voter awaits a replacement that a running instance can provide, and no voter is still
+// copying the znodes of eventual routes. With other roles, it first returns nil when
+// [Node.QuorumErr] does. From then on it always returns nil, so that an outage of the cluster takes
+// no running instance out of its load balancer.
 func (n *Node) DeployErr() error {
 	if n.deployed.Load() {
 		return nil

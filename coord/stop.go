@@ -32,9 +32,9 @@ const (
 // exits.
 var ErrStillStopping = errors.New("the member is still shutting down")
 
-// Close calls Shutdown with a deadline of 15 seconds. With Role Auto, use Shutdown if copying the
-// data to another instance can take more than about eight seconds. Close then waits up to five
-// seconds each for a slow Logger and Tracer, and the node does not log after it has returned.
+// Close calls Shutdown with a deadline of 15 seconds. Use Shutdown if copying the data to a new
+// member can take more than about eight seconds. Close then waits up to five seconds each for a
+// slow Logger and Tracer, and the node does not log after it has returned.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
@@ -46,6 +46,12 @@ func (n *Node) Close() error {
 // leadership and notifies its peers. The sessions of connected clients stay alive, so that they can
 // fail over to other members. The holders of the application's locks first get up to five seconds
 // to stop and release them.
+//
+// A member then waits until one that is not stopping has all its znodes on eventual routes, which
+// normally takes a few round trips. If the copy is still incomplete shortly before ctx's deadline,
+// or after five minutes without one, the member stops anyway and the error matches
+// [ErrHandoverFailed]. Unless the node has Role Auto, that is not an error without a quorum, and
+// the member does not wait if all others are stopping or unreachable.
 //
 // If ctx is done first, Shutdown returns [ErrStillStopping] with the name of the step that is
 // blocked, for example by a disk, a peer, or application code that runs in a session. The shutdown
@@ -206,12 +212,18 @@ func (m *member) transferLeadership(ctx context.Context) {
 func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error {
 	step := s.run
 	quiet := func(f func()) func() error { return func() error { f(); return nil } }
+	m.departures.Add(1)
 	if orderly { // first, because reconnecting agents would delay the election
 		step("the leadership transfer to finish", quiet(func() { m.transferLeadership(ctx) }))
 	}
 	if m.agents != nil { // the agents fail over to other members
 		step("the agent connections to close", m.agents.Close)
 		m.stopCountingWatches()
+	}
+	if orderly { // after the last write of a client, and while the member still serves its peers
+		timeout := m.closeHandoverTimeout(ctx)
+		s.runFor("another member to receive the znodes of eventual routes", timeout+stepTimeout,
+			func() error { return m.handOverAtClose(ctx, timeout) })
 	}
 	if m.stop != nil {
 		m.stop()

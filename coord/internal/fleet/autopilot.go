@@ -145,6 +145,7 @@ func (ap *autopilot) recruit(ctx context.Context, name string) {
 		return
 	}
 	r.recruited, r.Votes = time.Now(), true
+	r.Copying = true // until its next report
 	ap.log.Info("asked an instance to take a vote (become a Raft voter)",
 		"instance", name, "zone", r.Zone)
 }

@@ -38,6 +38,9 @@ type Status struct {
 	// the instance is shutting down.
 	Votes  bool `json:"votes,omitempty"`
 	Leaves bool `json:"leaves,omitempty"`
+	// Copying is set if the instance's member has yet to fetch the records of the eventual tier.
+	// Releases up to 0.9.0 do not report it.
+	Copying bool `json:"copying,omitempty"`
 	// Remaining is how much longer a stopping voter will wait for another instance to replace it.
 	Remaining time.Duration `json:"remaining,omitempty"`
 	// Waited is how long it has waited so far. Releases up to 0.6.0 do not report it.
@@ -147,6 +150,7 @@ func (e *exchange) status() Status {
 	e.mu.Unlock()
 	c.Remaining, c.Leaves = e.instance.handover.remaining()
 	c.Waited = e.instance.handover.waited()
+	c.Copying = e.instance.isCopying()
 	if h := e.instance.handover.halted(); h != nil {
 		c.Stays, c.Missing = true, h.missing
 	}

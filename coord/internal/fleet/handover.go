@@ -44,6 +44,7 @@ type handover struct {
 	began    time.Time // zero until the instance starts stopping
 	deadline time.Time // likewise
 	halt     *halt     // nil until a leader has decided it
+	released bool      // the member has been removed, but may have to hand over its records
 	complete bool      // the handover succeeded or was unnecessary
 }
 
@@ -107,6 +108,12 @@ func (i *Instance) HandoverPending() bool {
 
 // HandoverError returns ErrHandoverFailed with the given cause and the remedy.
 func (i *Instance) HandoverError(cause error) error {
+	i.handover.mu.Lock()
+	released := i.handover.released
+	i.handover.mu.Unlock()
+	if released {
+		return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it so that it hands over those znodes on eventual routes that no other instance has", i.name, ErrHandoverFailed, cause, i.dir.path)
+	}
 	return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it if the cluster has no leader", i.name, ErrHandoverFailed, cause, i.dir.path)
 }
 
@@ -129,7 +136,7 @@ func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, aw
 		defer cancel()
 		if err := i.awaitRelease(ctx, leaderless); err != nil {
 			err = i.HandoverError(err)
-			i.log.Error("stopping before another instance has replaced this voter, which may cost the cluster its quorum", "err", err)
+			i.log.Error("stopping before another instance has replaced this voter, which may cost the cluster its quorum or znodes", "err", err)
 			return err
 		}
 		h.mu.Lock()
@@ -140,12 +147,18 @@ func (i *Instance) BeginHandover(ctx context.Context) (timeout time.Duration, aw
 }
 
 // awaitRelease polls the leader until this stopping instance may exit: it is not a voter and cannot
-// become one, or all voters are stopping. It fails when ctx is done, or when no leader has
-// responded for the given duration.
+// become one, and has handed over its records, or all voters are stopping. It fails when ctx is
+// done, or when no leader has responded for the given duration.
 func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) error {
 	lastLeader, lastMember := time.Now(), time.Now()
 	state := noLeader
+	var records RecordHandover // nil until a member runs
 	for i.dir.State().Votes {
+		m := i.Member()
+		if m != nil && records == nil {
+			records = m.BeginHandover(i.peers.isLeaving)
+			defer records.Close()
+		}
 		reply := i.peers.report(ctx)
 		if h := i.handover.halted(); h != nil {
 			return i.announceHalt(ctx, h)
@@ -158,17 +171,13 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		if !reply.Out {
 			lastMember = time.Now()
 		}
-		m := i.Member()
 		switch {
 		case m == nil && i.awaitsSpace.Load():
 			return nil // the cluster already runs without this member
 		case m == nil: // run is starting or stopping the member
 		case reply.Released, m.Removed(), time.Since(lastMember) >= legacyConfirm:
 			i.recordCluster(m)
-			if err := i.dir.clearVote(); err != nil {
-				i.log.Warn("failed to persist that this instance is no longer a voter", "err", err)
-			}
-			return nil
+			return i.awaitRecords(ctx, records, leaderless)
 		case m.Raft().Untouched() && time.Since(lastLeader) > peerrpc.Timeout:
 			return nil // the member never joined, and no leader can add it
 		}

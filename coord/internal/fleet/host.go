@@ -96,12 +96,22 @@ type Member interface {
 	Problem() string
 	// Unfinished describes the procedures that the cluster has begun, such as a restore.
 	Unfinished() []string
+	// HasEventualData reports whether the member has fetched the records of the eventual tier.
+	HasEventualData() bool
+	// BeginHandover calls [membership.StopGuard.BeginHandover].
+	BeginHandover(leaves func(ctx context.Context, addr string) bool) RecordHandover
 	// Started returns when the member was started.
 	Started() time.Time
 	// JoinGossip connects the member to the gossip peer at addr.
 	JoinGossip(addr string) error
 	// Close shuts the member down gracefully.
 	Close(ctx context.Context) error
+}
+
+// RecordHandover is the subset of [membership.Handover] that this package uses.
+type RecordHandover interface {
+	Err() error
+	Close()
 }
 
 // Raft is the subset of [strong.Tier] that this package uses.

@@ -350,6 +350,7 @@ func (i *Instance) run(ctx context.Context) {
 	i.awaitSpace(ctx)
 	tick := align.NewTicker(memberCheckInterval)
 	defer tick.Stop()
+	wasCopying := false
 	for {
 		v := i.current()
 		check := tick.C
@@ -361,9 +362,16 @@ func (i *Instance) run(ctx context.Context) {
 			return
 		case t := <-i.assignments:
 			i.startVoting(ctx, t)
+			wasCopying = true
 		case <-check:
 			i.recordCluster(v.member)
-			if v.unwanted() || i.peers.isSuperseded() && v.member.Raft().Untouched() {
+			isCopying := i.isCopying()
+			if wasCopying && !isCopying { // stopping voters and deployments are waiting for this
+				i.peers.reportSoon.Set()
+			}
+			wasCopying = isCopying
+			if v.member.Removed() && i.awaitRecordsOfRemoved(ctx, v.member) || v.neverAdded() ||
+				i.peers.isSuperseded() && v.member.Raft().Untouched() {
 				i.stopVoting(ctx, v)
 			}
 		}
@@ -480,11 +488,9 @@ func (i *Instance) resumeListening() {
 // joinTimeout is how long a new member waits to be added to the cluster.
 const joinTimeout = 2 * time.Minute
 
-// unwanted reports whether the cluster has removed the member, or has not added it within
-// joinTimeout.
-func (v *runningMember) unwanted() bool {
+// neverAdded reports whether the cluster has not added the member within joinTimeout.
+func (v *runningMember) neverAdded() bool {
 	m := v.member
 	leader, _ := m.Raft().Leader() // known while the first snapshot is still being received
-	return m.Removed() ||
-		leader == "" && len(m.Raft().Servers()) == 0 && time.Since(m.Started()) > joinTimeout
+	return leader == "" && len(m.Raft().Servers()) == 0 && time.Since(m.Started()) > joinTimeout
 }

@@ -35,7 +35,10 @@ type Voter struct {
 	// Waited is the time since a stopping voter began to stop. Remaining is the time until it exits,
 	// with or without its vote.
 	Waited, Remaining time.Duration
-	Leads             bool
+	// Copying is set if the voter has yet to fetch the records of the eventual tier. It counts toward
+	// the quorum, but serves no clients.
+	Copying bool
+	Leads   bool
 }
 
 // Candidate is a healthy non-voting instance that supports the cluster's feature level.
@@ -66,7 +69,8 @@ type Step struct {
 }
 
 // Next returns the next step toward the configured number of voters, spread evenly across zones. If
-// a candidate is available, a voter's replacement is added before the voter is removed.
+// a candidate is available, a voter's replacement is added before the voter is removed. Stopping
+// voters stay, as long as they can, while all other voters are still copying the eventual tier.
 func Next(v *View) Step {
 	var serving, leaving, gone []Voter
 	for _, x := range v.Voters {
@@ -108,7 +112,7 @@ func Next(v *View) Step {
 		// A failed voter without a replacement is normally kept, because the quorum needs it when
 		// it returns. It is removed anyway if it would block other voters from leaving.
 		return Step{Remove: gone[0].Name}
-	case len(leaving) > 0 && !healthy:
+	case len(leaving) > 0 && (!healthy || all(serving, copying)):
 		return Step{}
 	case len(leaving) > 0 && missing <= 0:
 		return Step{Remove: nextToRemove(leaving).Name}
@@ -184,6 +188,8 @@ func Successors(v *View) (names []string) {
 }
 
 func up(x Voter) bool { return !x.Down && !x.Gone }
+
+func copying(x Voter) bool { return up(x) && x.Copying }
 
 // Stays reports whether the stopping voters should exit without being removed from the Raft
 // configuration, because no instance remains to replace them. It returns false if the view has no

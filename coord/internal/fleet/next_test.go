@@ -11,8 +11,8 @@ import (
 
 // view parses voters and candidates such as "a1* b2! c3-". The letter is the zone, or x if it is
 // unknown. A voter's suffixes are * (Leads), ~ (Down), ! (Down and Gone), ? (Displaced), _
-// (Leaves), - (Leaves and Late), % (has waited for shrinkDelay) and ^ (close to its deadline). A
-// candidate with + is Settled.
+// (Leaves), - (Leaves and Late), % (has waited for shrinkDelay), ^ (close to its deadline) and <
+// (Copying). A candidate with + is Settled.
 func view(want int, voters, candidates string, joining int) *View {
 	v := &View{Want: want, Joining: joining}
 	for _, s := range strings.Fields(voters) {
@@ -25,10 +25,11 @@ func view(want int, voters, candidates string, joining int) *View {
 			waited = shrinkDelay
 		}
 		v.Voters = append(v.Voters, Voter{
-			Name: strings.Trim(s, "!?-_*~^%"), Zone: strings.Trim(s[:1], "x"), Waited: waited,
+			Name: strings.Trim(s, "!?-_*~^%<"), Zone: strings.Trim(s[:1], "x"), Waited: waited,
 			Down: strings.ContainsAny(s, "!~"), Remaining: remaining, Gone: strings.Contains(s, "!"),
 			Displaced: strings.Contains(s, "?"), Leaves: strings.ContainsAny(s, "-_"),
 			Late: strings.Contains(s, "-"), Leads: strings.Contains(s, "*"),
+			Copying: strings.Contains(s, "<"),
 		})
 	}
 	for _, s := range strings.Fields(candidates) {
@@ -58,6 +59,10 @@ func TestNextChoosesVoterToRecruitOrRemove(t *testing.T) {
 		{"leaving voter is replaced first", 3, "a1* b2 c3_", "b4", 0, "recruit b4"},
 		{"leaving voter is removed after its replacement", 3, "a1* b2 c3_ b4", "", 0, "remove c3"},
 		{"leaving voter without a candidate is removed late", 3, "a1* b2 c3-%", "", 0, "remove c3"},
+		{"leaving voter serves while its successor copies", 1, "a1*-% b2<", "", 0, ""},
+		{"a deadline ends the wait for the copy", 1, "a1*-^ b2<", "", 0, "remove a1"},
+		{"one complete voter is enough", 3, "a1* b2< c3_ b4<", "", 0, "remove c3"},
+		{"a copy does not delay the removal of a failed voter", 3, "a1*< b2< c3! c5<", "", 0, "remove c3"},
 		{"wait in case the last voter stops too", 3, "a1* b2- c3-", "", 0, ""},
 		{"each leaving voter has its own delay", 3, "a1* b2-% c3-", "", 0, "remove b2"},
 		{"a deadline shortens the delay", 3, "a1* b2 c3-^", "", 0, "remove c3"},
@@ -207,6 +212,8 @@ func TestDeploymentWaitsForQuorumAndPossibleReplacements(t *testing.T) {
 		{"a crashed voter can be replaced", "a1* b2 c3~", "c4", 0, true},
 		{"a crashed voter cannot be replaced", "a1* b2 c3~", "", 0, false},
 		{"a voter is stopping", "a1* b2 c3_", "c4", 0, true},
+		{"a voter is copying", "a1* b2 c3<", "", 0, true},
+		{"a voter has crashed while copying", "a1* b2 c3~<", "", 0, false},
 		{"a voter is joining", "a1* b2", "", 1, true},
 		{"a voter is about to be recruited", "a1* b2", "c3", 0, true},
 	} {

@@ -279,6 +279,7 @@ func (ap *autopilot) observeVoter(m *membership.Seat, draining bool) Voter {
 	if r := ap.reports[m.Name]; r != nil {
 		r.recruited, r.tried = time.Time{}, time.Time{}
 		x.Zone, x.Leaves = r.Zone, r.Leaves
+		x.Copying = r.Copying || !r.Votes // the report may predate the member's start
 		if r.Leaves {
 			x.Late = time.Since(r.leavingSince) >= shutdownWindow
 			x.Waited, x.Remaining = time.Since(r.began), time.Until(r.deadline)

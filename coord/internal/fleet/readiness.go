@@ -26,9 +26,11 @@ type verdict struct {
 const unchecked = "the leader is checking the voters"
 
 // Unsettled returns the reason why a deployment must wait before it stops another instance. It
-// returns "" if there is a quorum, and no voter awaits a replacement that is possible.
+// returns "" if there is a quorum, no voter awaits a replacement that is possible, and no voter is
+// copying the eventual tier.
 func Unsettled(v *View) string {
 	failed := slices.IndexFunc(v.Voters, func(x Voter) bool { return x.Down || x.Leaves })
+	incomplete := slices.IndexFunc(v.Voters, copying)
 	switch {
 	case !hasQuorum(v):
 		return "most voters do not respond to the leader"
@@ -36,8 +38,14 @@ func Unsettled(v *View) string {
 		return fmt.Sprintf("voter %s has not been replaced yet", v.Voters[failed].Name)
 	case v.Joining > 0 || Next(v) != Step{}:
 		return "the leader is changing the voters"
+	case incomplete >= 0:
+		return copyingReason(v.Voters[incomplete].Name)
 	}
 	return ""
+}
+
+func copyingReason(voter string) string {
+	return fmt.Sprintf("voter %s is still copying the znodes of eventual routes", voter)
 }
 
 // recordVerdict stores the verdict for an observation that began at the given time.
@@ -59,6 +67,9 @@ func (i *Instance) UnsettledErr() error {
 	e.mu.Lock()
 	reason := e.unsettled
 	e.mu.Unlock()
+	if reason == "" && i.isCopying() { // a leader of release 0.9.0 does not check that
+		reason = copyingReason(i.name)
+	}
 	if reason == "" {
 		return nil
 	}

@@ -17,6 +17,9 @@ import (
 // StateAlive is the Member.State of a member that gossip considers alive.
 const StateAlive = "alive"
 
+// stateLeft is the Member.State of a member that has announced its shutdown.
+const stateLeft = "left"
+
 // Member has the fields of coord.Member, which documents them.
 type Member struct {
 	Name    string

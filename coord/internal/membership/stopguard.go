@@ -29,16 +29,18 @@ const (
 	demotionTimeout = 10 * time.Second
 )
 
-// StopGuard delays a planned stop until the cluster keeps its quorum without this member.
+// StopGuard delays a planned stop until the cluster keeps its quorum without this member, and
+// another member has its records of the eventual tier.
 //
 // The members that are about to stop poll each other's stopState, and apply these rules in the
 // order of their names:
 //
 //  1. A member waits while an earlier member is unavailable or stopping.
-//  2. A voter stops once a majority remains without it.
+//  2. A voter stops once a majority remains without it. Any member also waits for its Handover,
+//     unless that has no recipient.
 //  3. If no voter is staying for clusterStopDelay, the whole cluster is stopping or has no quorum
 //     to protect. The member then stops, and keeps its vote. While there is a quorum, a first voter
-//     that is down counts as staying, because every scale-down keeps it.
+//     that is down counts as staying, because every scale-down keeps it. So does a recipient.
 //
 // For example, if a and b of three voters stop, b waits until a has returned. These rules never
 // change the Raft configuration, because a demotion leaves fewer replicas of each new write. Two
@@ -62,6 +64,7 @@ const (
 type StopGuard struct {
 	cfg       *Config
 	quorumErr func() error
+	departs   func() bool
 	demote    func(ctx context.Context, name string) error
 
 	mu         sync.Mutex           // guards the fields below
@@ -80,18 +83,23 @@ type stopQuery struct {
 }
 
 // NewStopGuard returns a StopGuard. quorumErr reports why this member does not contribute to a
-// quorum, and demote sends SuspendVote to the leader.
+// quorum, departs reports whether it may exit without a planned stop, and demote sends SuspendVote
+// to the leader.
 func NewStopGuard(
-	c *Config, quorumErr func() error, demote func(ctx context.Context, name string) error,
+	c *Config, quorumErr func() error, departs func() bool,
+	demote func(ctx context.Context, name string) error,
 ) *StopGuard {
 	return &StopGuard{
-		cfg: c, quorumErr: quorumErr, demote: demote, released: make(map[string]time.Time),
+		cfg: c, quorumErr: quorumErr, departs: departs, demote: demote,
+		released: make(map[string]time.Time),
 	}
 }
 
 // Wait returns nil once the member may stop. If ctx is done first, the planned stop is canceled.
 func (g *StopGuard) Wait(ctx context.Context, mode StopMode) error {
 	defer g.count(&g.waiters)()
+	handover := g.BeginHandover(nil)
+	defer handover.Close()
 	start := time.Now()
 	lastStaying, reason := start, "the other members have not been polled yet"
 	for {
@@ -101,10 +109,17 @@ func (g *StopGuard) Wait(ctx context.Context, mode StopMode) error {
 		peers := g.poll(ctx, start)
 		awaitsFirst := len(peers) > 0 && peers[0].votes && peers[0].state == stateDown &&
 			g.quorumErr() == nil
-		if awaitsFirst || slices.ContainsFunc(peers, stopPeer.serves) {
+		step := planStop(g.cfg.Name, mode, peers)
+		awaitsRecipient := false
+		if err := handover.Err(); err != nil && !errors.Is(err, ErrNoRecipient) {
+			awaitsRecipient = g.quorumErr() == nil
+			if step.demote == "" {
+				step.wait = err.Error()
+			}
+		}
+		if awaitsFirst || awaitsRecipient || slices.ContainsFunc(peers, stopPeer.serves) {
 			lastStaying = time.Now()
 		}
-		step := planStop(g.cfg.Name, mode, peers)
 		switch {
 		case ctx.Err() != nil:
 			continue // the poll was interrupted
@@ -174,10 +189,11 @@ func (g *StopGuard) count(n *int) (done func()) {
 
 func (g *StopGuard) state() stopState {
 	healthy := g.quorumErr() == nil
+	departs := g.departs()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
-	case g.claims > 0 || time.Since(g.releasedAt) < releaseLifetime:
+	case departs || g.claims > 0 || time.Since(g.releasedAt) < releaseLifetime:
 		return stateReleased
 	case g.waiters > 0:
 		return stateWaiting
