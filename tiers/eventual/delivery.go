@@ -109,9 +109,14 @@ func (s *replicator) openDeliveries() []*Delivery {
 	return s.deliveries
 }
 
-// confirmCovered confirms the deliveries that a version vector of the peer covers.
+// confirmCovered confirms the deliveries that a version vector of the peer covers. In a partial
+// sync, the baseline supplies the vector's other entries.
 func (p *peer) confirmCovered(theirs crdt.Vector) {
-	for _, d := range p.s.openDeliveries() {
+	deliveries := p.s.openDeliveries()
+	if len(deliveries) > 0 && p.baseline != nil {
+		theirs = p.baseline.known.Join(theirs)
+	}
+	for _, d := range deliveries {
 		if covers(theirs, d.held) {
 			d.confirm(p)
 		}

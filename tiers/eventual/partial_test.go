@@ -367,6 +367,26 @@ func TestPullResumesFromRevisionOfFirstPage(t *testing.T) {
 	})
 }
 
+// The peer's writes can keep a pull from ever ending.
+func TestPartialResponseConfirmsDelivery(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c, _ := manualSyncs(t)
+		a := c.members[0]
+		p := c.proxiedPeer(a, c.members[1], func(_, _ *message) {})
+		if err := p.syncRecords(); err != nil {
+			t.Fatal(err)
+		}
+		d := NewDelivery(a.tier)
+		defer d.Close()
+		if _, err := p.fetch(&message{revision: p.baseline.theirs}); err != nil {
+			t.Fatal(err)
+		}
+		if !isClosed(d.confirmed[p]) {
+			t.Error("the delivery is unconfirmed, although the peer has all records")
+		}
+	})
+}
+
 func TestSyncFailsIfPeerKeepsAskingForListedOrigin(t *testing.T) {
 	for _, honest := range []int{0, 1} { // the first sync is whole
 		faketime.Test(t, func(t *testing.T) {
