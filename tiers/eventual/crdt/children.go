@@ -2,6 +2,7 @@ package crdt
 
 import (
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	"github.com/strata-coord/strata/tiers"
@@ -10,13 +11,34 @@ import (
 // children is a grow-only counter of the changes to one parent's child list. Each member counts its
 // own changes, and the value is their sum. It therefore increases with every change that arrives,
 // however late, and is equal on all members that have received the same changes.
+//
+// The counts of previous members stay, so a service of a long-lived fleet has thousands. Counting a
+// change therefore does not visit them all.
 type children struct {
 	changes uint32
 	sum     uint32    // sum of the hashes of the records in last; see Record.mark
 	clock   uint64    // highest clock of the records in last
 	at      uint64    // arrival time of the latest change; see Map.At
-	last    []*Record // each member's record with the highest ListChange
+	last    []*Record // each member's record with the highest ListChange, sorted by member name
 	charged int64     // the counter's share of Map.Footprint; see Map.chargeCounter
+	// pathBytes is the total length of the paths in last, and longPathBytes that of the paths which
+	// exceed maxUnchargedPath.
+	pathBytes, longPathBytes int64
+}
+
+// find returns the index in c.last at which the member's record is or belongs.
+func (c *children) find(member string) (int, bool) {
+	return slices.BinarySearchFunc(c.last, member, func(r *Record, member string) int {
+		return strings.Compare(r.Origin.Name, member)
+	})
+}
+
+// addPath adds the length of path to the totals, or subtracts it if sign is -1.
+func (c *children) addPath(path string, sign int64) {
+	c.pathBytes += sign * int64(len(path))
+	if len(path) > maxUnchargedPath {
+		c.longPathBytes += sign * int64(len(path))
+	}
 }
 
 // Changes summarizes the known changes to a znode's child list.
@@ -70,10 +92,8 @@ func (m *Map) Counts(r *Record) bool {
 
 func (m *Map) lastChange(parent, member string) **Record {
 	if c := m.children[parent]; c != nil {
-		for i, r := range c.last {
-			if r.Origin.Name == member {
-				return &c.last[i]
-			}
+		if i, found := c.find(member); found {
+			return &c.last[i]
 		}
 	}
 	return nil
@@ -96,23 +116,27 @@ func (m *Map) count(r *Record) (before *Record) {
 			m.children[strings.Clone(parent)] = c
 		}
 	}
-	last := m.lastChange(parent, r.Origin.Name)
-	switch {
-	case last == nil:
-		c.last = append(c.last, r)
+	switch i, found := c.find(r.Origin.Name); {
+	case !found:
+		c.last = slices.Insert(c.last, i, r)
 		c.changes += r.ListChange
 		c.sum += r.mark()
-	case r.ListChange > (*last).ListChange:
-		before = *last
-		*last = r
+	case r.ListChange > c.last[i].ListChange:
+		before = c.last[i]
+		c.last[i] = r
 		c.changes += r.ListChange - before.ListChange
 		c.sum += r.mark() - before.mark()
+		c.addPath(before.Path, -1)
 	default:
 		return nil
 	}
-	c.clock = 0
-	for _, r := range c.last {
-		c.clock = max(c.clock, r.Clock)
+	c.addPath(r.Path, 1)
+	c.clock = max(c.clock, r.Clock)
+	if before != nil && before.Clock > r.Clock { // the highest clock may have been replaced
+		c.clock = 0
+		for _, r := range c.last {
+			c.clock = max(c.clock, r.Clock)
+		}
 	}
 	c.at = m.arrivalTime(r)
 	m.chargeCounter(parent)

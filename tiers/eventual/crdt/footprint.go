@@ -51,18 +51,9 @@ func (m *Map) chargeCounter(parent string) {
 	if c == nil {
 		return
 	}
-	var size int64
+	size := c.longPathBytes
 	if r := m.Of(parent, 0); r == nil || r.Deleted {
-		size = counterOverhead + int64(len(parent))
-		for _, last := range c.last {
-			size += strippedOverhead + int64(len(last.Path))
-		}
-	} else {
-		for _, last := range c.last {
-			if len(last.Path) > maxUnchargedPath {
-				size += int64(len(last.Path))
-			}
-		}
+		size = counterOverhead + int64(len(parent)) + int64(len(c.last))*strippedOverhead + c.pathBytes
 	}
 	if size != c.charged {
 		m.footprint.Add(size - c.charged)
