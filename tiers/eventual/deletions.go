@@ -26,7 +26,8 @@ import (
 // is 3. If a client has created the znode again at 4, its member restores that create.
 //
 // The exchange ends, because each of these records replaces one with an earlier horizon, or a znode
-// with the same horizon, and none has a horizon that no client wrote.
+// with the same horizon, and none has a new horizon. Only the restoration of a reaped parent
+// advances it, by one, and that needs a child which the reaping has missed; see reapedparents.go.
 
 // horizon returns the hybrid clock of the last create, data change or delete by a client that r
 // accounts for. The record must be whole.
@@ -71,6 +72,13 @@ func (w *writer) repeatDeletion(loser, winner *crdt.Record, now time.Time) *crdt
 	x.Cause = crdt.Reaped
 	if loser.Ended != 0 && loser.Cause != crdt.Reaped {
 		x.Cause = crdt.Closed
+	}
+	switch {
+	case loser.Cause == crdt.Reaped && horizon(winner) == deleted && isReapable(winner) &&
+		w.t.view.records.Children(winner.Path).Count != 0:
+		keepContent(x, winner) // it has the reaped data, and may have a later ACL
+	case keepsContent(loser):
+		keepContent(x, loser)
 	}
 	return x
 }

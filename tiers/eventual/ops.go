@@ -142,6 +142,9 @@ func (w *writer) set(op *tiers.Op, acl []tiers.ACL, now time.Time) *crdt.Record 
 	if z.record != nil {
 		r.Mtime = z.record.Mtime
 		_, r.Changed = z.clocks()
+		if z.record.Changed < z.record.Created {
+			r.Changed = z.record.Changed // keeps the horizon; see raiseClocks
+		}
 	}
 	return r
 }

@@ -5,39 +5,102 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/duequeue"
 )
 
-// reapBatch is the number of container and TTL znodes that are examined while the tree is locked.
-const reapBatch = 1000
+// This file deletes expired TTL znodes and empty containers, which is called reaping.
+//
+// Any member may reap a znode, and it decides from its own records. It can be wrong if it has
+// missed a renewal or a child, so it waits for them:
+//
+//   - A znode must have been due for half of ReapInterval. The other half lets the members take
+//     turns, so that normally only one writes the tombstone.
+//   - A member that has started or resumed from a pause first syncs with the others.
+//   - A member without a quorum reaps no parent, that is, no container and no TTL znode that has had
+//     children. Its other TTL znodes still expire, because their clients rely on the deadline, and
+//     a renewal restores them. After the quorum has returned, the member first syncs too.
+//
+// The wait for a sync lasts at most half of ReapInterval, unless records are still arriving. If a
+// reaping proves wrong all the same, restoreChange and reapedparents.go undo it.
 
-// reapLoop deletes the znodes that are due every ReapInterval, until ctx is done. Each member
-// waits an extra ReapInterval for each live member that precedes it by name, so that normally only
-// the first does this.
+const (
+	// reapBatch is the number of container and TTL znodes that are examined while the tree is
+	// locked.
+	reapBatch = 1000
+	// reapSteps divides ReapInterval into the turns of the members.
+	reapSteps = 10
+	// lastReapTurn is shared by all members from that rank. It ends a step before ReapInterval.
+	lastReapTurn = reapSteps/2 - 2
+	// maxReapTick is the longest interval between two checks for due znodes.
+	maxReapTick = time.Second
+)
+
+// reapLoop reaps the znodes that are due, and restores reaped parents, until ctx is done. The
+// deadlines derive from the records, so a restart does not postpone them.
 func (t *Tier) reapLoop(ctx context.Context) {
-	tick := time.NewTicker(t.cfg.ReapInterval)
+	step := t.cfg.ReapInterval / reapSteps
+	period := min(max(step, time.Millisecond), maxReapTick)
+	tick := align.NewTicker(period)
 	defer tick.Stop()
+
+	// Until these times, this member may have missed records: it was stopped or paused, or it had
+	// no quorum. They are zero once it has caught up.
+	stopped, isolated := t.awake, time.Time{}
+	checked := t.clock.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-tick.C:
-			turn := time.Duration(t.membership().rank) * t.cfg.ReapInterval
-			cutoff := t.clocks.wall(now).Add(-turn).UnixMilli()
+		case <-tick.C:
+		}
+		now := t.clock.Now()
+		if now.Sub(checked) > period+minPause {
+			stopped = now
+		}
+		if t.cfg.Register != nil && !t.cfg.Register.Decides() {
+			isolated = now
+		} else if t.caughtUpSince(isolated, now) {
+			isolated = time.Time{}
+		}
+
+		if t.caughtUpSince(stopped, now) {
+			stopped = time.Time{}
+			t.restoreSyncedParents(now)
+			t.view.spareParents(!isolated.IsZero())
+			turn := time.Duration(min(t.membership().rank, lastReapTurn)) * step
+			cutoff := t.clocks.wall(time.Now()).Add(-t.cfg.ReapInterval/2 - turn).UnixMilli()
 			for ctx.Err() == nil && t.reap(cutoff) {
 			}
 		}
+		checked = t.clock.Now()
 	}
+}
+
+// caughtUpSince reports whether this member has the records that a majority of the members had at
+// the given time, or has waited long enough for them. Both times are on Tier.clock.
+func (t *Tier) caughtUpSince(at, now time.Time) bool {
+	if at.IsZero() || now.Sub(at) >= t.cfg.ReapInterval/2 && !t.complete.transferring() {
+		return true
+	}
+	reachable := t.gossip.reachable()
+	searched := len(reachable) > 0 || t.complete.triedAll.Load()
+	return searched && t.membership().majority && t.replicator.syncedSince(reachable, at)
+}
+
+// spareParents sets whether reap skips containers, and TTL znodes that have had children.
+func (v *view) spareParents(spare bool) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.sparesParents = spare
 }
 
 // reap deletes containers that have lost their last child, and childless TTL znodes whose data has
 // not changed for their TTL. It handles one batch of those that are due at cutoff, in Unix
-// milliseconds, oldest first. It reports whether more may remain. If another member concurrently
-// creates a child, the znode remains visible as that child's implicit parent. If it changes the
-// data, it restores the znode; see restoreChange.
+// milliseconds, oldest first. It reports whether more may remain.
 func (t *Tier) reap(cutoff int64) (more bool) {
 	var keep []string
 	if t.cfg.MountParents != nil {
@@ -48,6 +111,7 @@ func (t *Tier) reap(cutoff int64) (more bool) {
 	defer v.mu.Unlock()
 	var wrote []*crdt.Record
 	now := time.Now()
+	recheck := cutoff + 1 + (t.cfg.ReapInterval / reapSteps).Milliseconds()
 	for range reapBatch {
 		var path string
 		if path, more = v.reapable.First(cutoff); !more {
@@ -58,12 +122,19 @@ func (t *Tier) reap(cutoff int64) (more bool) {
 			v.reapable.Remove(path) // a change to the child list adds it again
 			continue
 		}
-		v.reapable.Set(path, duequeue.Key{At: cutoff + 1}) // the next pass checks it, if it remains
-		if !slices.Contains(keep, path) && !v.holdsGrant(path, z) {
-			wrote = append(wrote, t.writer.endAll(path, now)...)
+		v.reapable.Set(path, duequeue.Key{At: recheck}) // applies only if the znode remains
+		isParent := z.extra().changes != 0
+		if isParent && v.sparesParents || slices.Contains(keep, path) || v.holdsGrant(path, z) {
+			continue
 		}
+
+		tombstones := t.writer.endAll(path, now)
+		setCause(tombstones, crdt.Reaped)
+		if isParent {
+			keepContent(tombstones[len(tombstones)-1], z.record)
+		}
+		wrote = append(wrote, tombstones...)
 	}
-	setCause(wrote, crdt.Reaped)
 	for _, r := range wrote {
 		t.writer.commit(r)
 	}
@@ -83,11 +154,11 @@ func (v *view) holdsGrant(path string, z *znode) bool {
 // For a container, changes to the child list count as modifications. The caller must hold v.mu.
 func (v *view) trackReapable(path string) {
 	z := v.znodes[path]
-	if z == nil || z.record == nil || !z.record.Container && z.record.TTL == 0 {
+	if z == nil || z.record == nil || !isReapable(z.record) {
 		v.reapable.Remove(path)
 		return
 	}
-	_, at := z.clocks()
+	at := z.record.Changed // not the visible clock, which a restoration can raise
 	if z.record.Container {
 		at = max(at, z.extra().listClock)
 	}
@@ -99,6 +170,9 @@ func (v *view) trackReapable(path string) {
 	}
 	v.reapable.Set(path, duequeue.Key{At: due, Order: int64(at)})
 }
+
+// isReapable reports whether r has the mode of a container or a TTL znode.
+func isReapable(r *crdt.Record) bool { return r.Container || r.TTL != 0 }
 
 // sameLifetime reports whether two records exist and are deleted automatically by the same rule.
 func sameLifetime(r, s *crdt.Record) bool {

@@ -30,10 +30,10 @@ func TestOnePassDeletesAllExpiredZnodes(t *testing.T) {
 				}
 			}
 		}
-		<-time.After(40 * time.Second)
-		wantChildren("before the first pass", znodes)
-		<-time.After(25 * time.Second)
-		wantChildren("after the first pass", 0)
+		<-time.After(30 * time.Second)
+		wantChildren("while a renewal can arrive", znodes)
+		<-time.After(3 * time.Second)
+		wantChildren("after the next pass", 0)
 	})
 }
 
@@ -169,4 +169,104 @@ func TestZnodeIsReapedOnlyWhenDue(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestTTLZnodeIsDeletedInSecondHalfOfInterval(t *testing.T) {
+	const ttl, members = 10 * time.Second, 7
+	for name, c := range map[string]struct {
+		members int
+		fault   func(c *cluster, second int)
+	}{
+		"every member restarts": {3, func(c *cluster, second int) {
+			if second%3 == 0 {
+				m := c.members[second/3%len(c.members)]
+				c.stop(m)
+				c.start(m)
+			}
+		}},
+		"the sole member restarts": {1, func(c *cluster, second int) {
+			if second%5 == 0 {
+				c.stop(c.members[0])
+				c.start(c.members[0])
+			}
+		}},
+		"only the last member reaps": {members, func(*cluster, int) {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disks := withDataDirs(t)
+			faketime.Test(t, func(t *testing.T) {
+				cl := newCluster(t, c.members, disks, func(cfg *Config) {
+					if c.members == members && cfg.Name != fmt.Sprint("m", members) {
+						cfg.ReapInterval = time.Hour
+					}
+				})
+				last := cl.members[c.members-1]
+				last.do(t, 0, withTTL(create("/services/x", 0), ttl))
+				end := time.Now().Add(ttl)
+				for second := 1; last.has(t, "/services/x") && time.Since(end) <= time.Minute; second++ {
+					<-time.After(time.Second)
+					c.fault(cl, second)
+				}
+				if late := time.Since(end); late < 30*time.Second || late > time.Minute {
+					t.Errorf("the znode outlived its TTL by %v, want 30s to 1m", late)
+				}
+			})
+		})
+	}
+}
+
+// The member's records say that the znode is overdue, and it cannot reach the others at first.
+func TestRestartedMemberWaitsForRenewals(t *testing.T) {
+	disks := withDataDirs(t)
+	faketime.Test(t, func(t *testing.T) {
+		const path = "/services/x"
+		c := newCluster(t, 3, disks)
+		a, b := c.members[0], c.members[1]
+		b.do(t, 0, withTTL(create(path, 0), time.Second))
+		c.awaitEverywhere(path, true)
+		c.stop(a)
+		b.do(t, 0, withTTL(set(path, "renewed"), time.Hour))
+		<-time.After(time.Minute)
+
+		c.net.Partition([]string{a.ip}, []string{b.ip, c.members[2].ip})
+		c.start(a)
+		<-time.After(25 * time.Second)
+		if !a.has(t, path) {
+			t.Error("the znode was reaped 25s after the start, want it kept for 30s")
+		}
+		<-time.After(10 * time.Second)
+		if a.has(t, path) {
+			t.Error("the znode exists 35s after the start, want it reaped")
+		}
+	})
+}
+
+func TestMemberWithoutQuorumReapsNoParent(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const container, ttlParent, value = "/services/container", "/services/parent", "/services/value"
+		register := &fakeRegister{noQuorum: true}
+		c := newCluster(t, 1, func(cfg *Config) { cfg.Register = register })
+		m := c.members[0]
+		m.do(t, 0, create(container, tiers.Container))
+		m.do(t, 0, withTTL(create(ttlParent, 0), time.Second))
+		for _, path := range []string{container + "/child", ttlParent + "/child", value} {
+			m.do(t, 0, withTTL(create(path, 0), time.Second))
+		}
+		<-time.After(5 * time.Minute)
+		for path, want := range map[string]bool{
+			container: true, ttlParent: true, container + "/child": false, value: false,
+		} {
+			if got := m.has(t, path); got != want {
+				t.Errorf("without a quorum, %s exists = %v, want %v", path, got, want)
+			}
+		}
+
+		register.mu.Lock()
+		register.noQuorum = false
+		register.mu.Unlock()
+		<-time.After(10 * time.Second)
+		if n := m.stat(t, "/services").NumChildren; n != 0 {
+			t.Errorf("%d znodes remain 10s after the quorum returned, want none", n)
+		}
+	})
 }

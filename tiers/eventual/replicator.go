@@ -291,7 +291,7 @@ func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
 		s.t.warnIfClockAhead(r, limit)
 		s.t.hideIfEnded(r)
 		s.t.view.received = max(s.t.view.received, r.Clock)
-		before := s.t.view.changed(r.Path)
+		before, seen := s.t.view.changed(r.Path), s.t.view.seq
 		old, stored := s.t.view.put(r, relayed)
 		if !stored {
 			if s.t.view.records.Counts(r) {
@@ -313,6 +313,7 @@ func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
 			s.t.writer.commit(x)
 			wrote = append(wrote, x)
 		}
+		wrote = append(wrote, s.t.writer.restoreParents(r.Path, seen, now)...)
 	}
 	s.t.disk.append(toJournal, false)
 	s.t.publish(wrote)

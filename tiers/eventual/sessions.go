@@ -259,8 +259,9 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 
 // repair returns a corrected version of the remote record r if its writer, because of a partition,
 // was missing information that this member has. It returns nil if no correction is needed. There
-// are six cases:
+// are seven cases:
 //   - r supersedes a deletion that it does not account for (see repeatDeletion);
+//   - r reaps a parent without keeping its content (see lacksContent);
 //   - r reaps an outdated state of a znode, or repeats an earlier deletion (see restoreChange);
 //   - r expires an outdated state of an ephemeral znode (see repairExpiry);
 //   - r would overwrite a more recent change to the data;
@@ -274,6 +275,8 @@ func (w *writer) repair(old, r *crdt.Record, before uint64, now time.Time) *crdt
 		return x
 	}
 	switch {
+	case w.lacksContent(old, r):
+		return w.completeReaping(old, r, now)
 	case isDeletion(r):
 		return w.restoreChange(old, r, now)
 	case !mayBeVisible(r):
@@ -303,7 +306,7 @@ func (w *writer) repairZnode(old, r *crdt.Record, before uint64, now time.Time) 
 	x.Created, x.Changed = from.Created, from.Changed
 	x.Container, x.TTL, x.ACL, x.Aversion = from.Container, from.TTL, from.ACL, from.Aversion
 	if falls && from == r {
-		x.Created, x.Changed = before+256, before+256
+		w.raiseClocks(x, before+256)
 	}
 	x.Clock = max(x.Clock, x.Created, x.Changed)
 	if back {

@@ -52,11 +52,16 @@ type view struct {
 	// reapable holds the containers and TTL znodes by the Unix milliseconds at which they are due,
 	// except those that have been found to wait for a change to their child list. Guarded by mu.
 	reapable duequeue.Queue
-	totals   totals        // guarded by mu
-	events   []tiers.Event // unfired events of the current change; guarded by mu
-	seq      tiers.Seq     // numbers the states that readers can see; guarded by mu
-	history  *feed.History // nil until the first feed is opened; guarded by mu
-	losses   loss.Table    // guarded by mu
+	// sparesParents suspends the reaping of parents; see reap.go. Guarded by mu.
+	sparesParents bool
+	// reapedParents holds the implicit parents that a tombstone can restore. Guarded by mu.
+	reapedParents map[string]reapedParent
+
+	totals  totals        // guarded by mu
+	events  []tiers.Event // unfired events of the current change; guarded by mu
+	seq     tiers.Seq     // numbers the states that readers can see; guarded by mu
+	history *feed.History // nil until the first feed is opened; guarded by mu
+	losses  loss.Table    // guarded by mu
 	// precounted prevents a child list change from being added to Cversion twice. For each parent,
 	// it holds the number of changes that merged records have already added but that the visible
 	// tree does not show yet. It is guarded by mu, and valid only until mu is released.
@@ -76,14 +81,15 @@ type totals struct {
 }
 
 func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
-	v := &view{seq: 1, hub: watch.New(), zxid: zxid, records: records,
+	v := &view{hub: watch.New(), zxid: zxid, records: records,
 		znodes: make(map[string]*znode, records.Len()-records.Tombstones()),
 		mounts: make(map[string]bool), hosted: make(map[crdt.Origin]map[int64]int),
 		hidden: make(map[crdt.Origin]map[int64]bool), owned: newOwned(),
-		due:         make(map[crdt.Origin]time.Time),
-		implicit:    make(map[*znode]map[*znode]string),
-		precounted:  make(map[string]uint32),
-		unpublished: make(map[string]time.Time)}
+		due:           make(map[crdt.Origin]time.Time),
+		implicit:      make(map[*znode]map[*znode]string),
+		precounted:    make(map[string]uint32),
+		reapedParents: make(map[string]reapedParent),
+		unpublished:   make(map[string]time.Time)}
 	for _, m := range mounts {
 		v.mounts[m] = true
 	}
@@ -117,6 +123,7 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 	}
 
 	v.restoreLosses()
+	v.seq = 1 // the first state that readers can see
 	v.events = nil
 	clear(v.precounted)
 	clear(v.unpublished)
@@ -315,6 +322,7 @@ func (v *view) refresh(path string) {
 		}
 		if was == nil || z.record == nil {
 			v.indexImplicit(path, z, z.record == nil)
+			v.trackReapedParent(path, z)
 		}
 		v.deriveACLs(path, z, acl)
 		if differ(was, z.record, changed) {
@@ -359,6 +367,7 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 	parent := v.ensureZnode(up, []byte{})
 	if z.record == nil {
 		v.indexImplicit(path, z, true)
+		v.trackReapedParent(path, z)
 	}
 	v.deriveACLs(path, z, z.versionedACL())
 	v.recordFeedChange(up, parent)
@@ -391,6 +400,7 @@ func (v *view) prune(path string, acl *access.List) {
 	v.setACL(z, nil)
 	v.indexImplicit(path, z, false)
 	v.reapable.Remove(path)
+	delete(v.reapedParents, path)
 	delete(v.unpublished, path)
 	up, name := tiers.SplitPath(path)
 	parent := v.znodes[up]

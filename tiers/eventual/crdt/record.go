@@ -125,7 +125,7 @@ func (r *Record) created() uint64 {
 
 func (r *Record) changed() uint64 {
 	if r.Whole && !r.Deleted {
-		return r.Changed
+		return max(r.Created, r.Changed) // a restored znode can be created after its data
 	}
 	return r.Clock
 }
