@@ -60,9 +60,9 @@ const (
 // more than a fifth of all, and whenever the file has grown enough (see rewriteAt), provided that
 // the disk has space for both the old and the new file.
 //
-// The journal also records which tombstones and child list change counters the member has discarded.
-// A later record at the same path was written without regard to them, and could lose to them in a
-// replay.
+// The journal also records which tombstones and child list change counters the member has
+// discarded. A later record at the same path was written without regard to them, and could lose to
+// them in a replay.
 //
 // Writes never wait for the disk. If it stalls, the queue is dropped once it exceeds its limit, and
 // the whole file is rewritten from memory afterwards; see journalQueue.
@@ -340,8 +340,8 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 }
 
 // mergeStrippedAsDeletion replays a stripped record that a release up to 0.9.0 has merged. Those
-// releases let it delete an earlier znode. If it stood for a discarded tombstone, the journal has no
-// other trace of that deletion, and its version vector shows no gap.
+// releases let it delete an earlier znode. If it stood for a discarded tombstone, the journal has
+// no other trace of that deletion, and its version vector shows no gap.
 func mergeStrippedAsDeletion(into *crdt.Map, r *crdt.Record) {
 	if old := into.Of(r.Path, r.Owner()); old != nil && r.Compare(old) > 0 && r.Clock > old.Clock {
 		into.Remove(old)

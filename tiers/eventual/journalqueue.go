@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// The queue's limit is minQueueLimit bytes, or 1/queueShare of the memory of all records if that
-	// is more. A rewrite takes longer for more records, and the writes during it should fit.
+	// The queue's limit is minQueueLimit bytes, or 1/queueShare of the memory of all records if
+	// that is more. A rewrite takes longer for more records, and the writes during it should fit.
 	minQueueLimit = 16 << 20
 	queueShare    = 4
 	// vectorEntrySize is the approximate size of an entry of a version vector, in bytes.
@@ -18,10 +18,11 @@ const (
 // journalQueue holds the changes that wait for the journal's goroutine, in the order in which they
 // were made.
 //
-// The queue keeps superseded records in memory, which the memory budget does not count, so a stalled
-// disk would exhaust the memory. A queue that exceeds its limit therefore overflows: it drops all
-// changes, and ignores new ones until the next dequeue. The file is then incomplete, and must be
-// rewritten before anything is appended. Until then it holds an older state, as after a crash.
+// The queue keeps superseded records in memory, which the memory budget does not count, so a
+// stalled disk would exhaust the memory. A queue that exceeds its limit therefore overflows: it
+// drops all changes, and ignores new ones until the next dequeue. The file is then incomplete, and
+// must be rewritten before anything is appended. Until then it holds an older state, as after a
+// crash.
 type journalQueue struct {
 	footprint func() int64 // returns the memory of all records
 

@@ -11,7 +11,7 @@ import (
 )
 
 // maxOriginSkip is the maximum distance between a member's highest known incarnation and the one
-// that escapeSummary selects. The distance is random, so that the result differs from the runs that
+// that raiseOrigin selects. The distance is random, so that the result differs from the runs that
 // the member has not learned of.
 const maxOriginSkip = 1 << 30
 
@@ -21,26 +21,30 @@ const maxOriginSkip = 1 << 30
 //
 // An incarnation is normally the start time, or one more than the saved one. A member whose clock
 // was once ahead, and which then loses its disk, therefore has a lower incarnation than its past
-// runs. A summary of those runs makes every member ignore its records as already received. The member
-// continues with an incarnation above all that it knows, and writes the records of its current run
+// runs. A summary of those runs makes every member ignore its records as already received. The
+// member continues with an incarnation above all that it knows, and writes the ignored records
 // again. The copies keep their clocks, so they supersede only their originals. Tier.origin does not
 // change, and still identifies the run in gossip and as the host of sessions.
 func (w *writer) escapeSummary(theirs crdt.Vector) {
-	old := w.origin
-	highest := theirs[crdt.Origin{Name: old.Name}]
-	if highest == 0 || highest < old.Incarnation {
+	current := w.origin
+	if !w.raiseOrigin(theirs) {
 		return
 	}
-	v := w.t.view
-	for o := range v.records.Known().Join(theirs) {
-		if o.Name == old.Name {
-			highest = max(highest, o.Incarnation)
-		}
-	}
-	w.origin.Incarnation, w.seq = highest+1+rand.Uint64N(maxOriginSkip), 0
 
-	own := slices.DeleteFunc(recordsOf(v.records), func(r *crdt.Record) bool { return r.Origin != old })
-	slices.SortFunc(own, func(r, s *crdt.Record) int { return cmp.Compare(r.Seq, s.Seq) })
+	// The member may have restarted before its first sync. Runs that began more than a day ago can
+	// come from a restored disk instead, and their records may have been deleted since.
+	v := w.t.view
+	recent := uint64(w.t.clocks.wall(time.Now()).Add(-w.t.tombstoneHorizon()).UnixMilli())
+	first := min(recent, current.Incarnation)
+	own := slices.DeleteFunc(recordsOf(v.records), func(r *crdt.Record) bool {
+		o := r.Origin
+		return o.Name != current.Name || o.Incarnation < first || o.Incarnation > current.Incarnation ||
+			!r.Whole
+	})
+	slices.SortFunc(own, func(r, s *crdt.Record) int {
+		return cmp.Or(r.Origin.Compare(s.Origin), cmp.Compare(r.Seq, s.Seq))
+	})
+
 	var wrote []*crdt.Record
 	for _, r := range own {
 		if v.records.Counts(r) { // only a higher count replaces the one that r carries
@@ -59,4 +63,20 @@ func (w *writer) escapeSummary(theirs crdt.Vector) {
 	w.t.publish(wrote)
 	w.t.log.Info("a past run of this member had a later start time; continuing with a higher incarnation",
 		"incarnation", w.origin.Incarnation, "rewritten", len(wrote))
+}
+
+// raiseOrigin selects a new origin if the summary in theirs includes the current one, and reports
+// whether it did so. The caller must hold view.mu.
+func (w *writer) raiseOrigin(theirs crdt.Vector) bool {
+	highest := theirs[crdt.Origin{Name: w.origin.Name}]
+	if highest == 0 || highest < w.origin.Incarnation {
+		return false
+	}
+	for o := range w.t.view.records.Known().Join(theirs) {
+		if o.Name == w.origin.Name {
+			highest = max(highest, o.Incarnation)
+		}
+	}
+	w.origin.Incarnation, w.seq = highest+1+rand.Uint64N(maxOriginSkip), 0
+	return true
 }

@@ -30,7 +30,8 @@ func (c *cluster) replaceDiskAfterFastClock(m *member, empty string, between fun
 	c.start(m)
 }
 
-// summarizeRuns replaces the entries of past runs with a summary, as release 0.9.0 does after a day.
+// summarizeRuns replaces the entries of past runs with a summary, as release 0.9.0 does after a
+// day.
 func (m *member) summarizeRuns() {
 	v := m.tier.view
 	v.mu.Lock()
@@ -39,10 +40,12 @@ func (m *member) summarizeRuns() {
 }
 
 func TestWritesReplicateAfterFastClockAndDiskReplacement(t *testing.T) {
-	for name, test := range map[string]struct{ summarized, partitioned bool }{
-		"no summary":                       {},
-		"summary":                          {summarized: true},
-		"summary, and writes in isolation": {summarized: true, partitioned: true},
+	for name, test := range map[string]struct{ summarized, partitioned, restarts, reconciles bool }{
+		"no summary":                          {},
+		"summary":                             {summarized: true},
+		"summary, and writes in isolation":    {summarized: true, partitioned: true},
+		"summary, and a restart in isolation": {summarized: true, partitioned: true, restarts: true},
+		"summary, and a reconciliation":       {summarized: true, partitioned: true, reconciles: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			first, second := t.TempDir(), t.TempDir()
@@ -54,6 +57,9 @@ func TestWritesReplicateAfterFastClockAndDiskReplacement(t *testing.T) {
 				c.replaceDiskAfterFastClock(b, second, func() {
 					if test.summarized {
 						a.summarizeRuns()
+					}
+					if test.reconciles {
+						a.do(t, 0, remove("/services/early"))
 					}
 					<-time.After(2 * shortAge)
 					if test.partitioned {
@@ -74,8 +80,16 @@ func TestWritesReplicateAfterFastClockAndDiskReplacement(t *testing.T) {
 					b.do(t, id, create(dir+"/ephemeral", tiers.Ephemeral))
 					b.do(t, 0, create(dir+"/deleted", tiers.Persistent))
 					b.do(t, 0, remove(dir+"/deleted"))
+					if test.restarts && round == 0 {
+						c.stop(b)
+						c.start(b)
+						b.do(t, id, open(time.Hour))
+					}
 					c.net.Heal()
 					<-time.After(30 * time.Second)
+					if got := string(a.record(dir).Data); got != "updated" {
+						t.Errorf("data of %s at m1 = %q, want the update", dir, got)
+					}
 					for _, path := range paths {
 						if got := c.membersWith(path); len(got) != 2 {
 							t.Fatalf("members with %s in round %d = %v, want both", path, round, got)

@@ -63,8 +63,8 @@ func (p *peer) reconcile(first *message, now time.Time) error {
 			continue
 		}
 		// A tombstone that the peer has discarded during the fetch may have deleted a record of an
-		// earlier page, unless the peer already had it before. Old tombstones can expire every minute,
-		// so a slow fetch needs that exception to succeed at its second attempt.
+		// earlier page, unless the peer already had it before. Old tombstones can expire every
+		// minute, so a slow fetch needs that exception to succeed at its second attempt.
 		stable := maps.Equal(x.dropped, first.dropped) ||
 			p.knownBefore != nil && covers(p.knownBefore, x.dropped)
 		if !stable || !covers(fetched, x.known) {

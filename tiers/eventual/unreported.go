@@ -11,7 +11,8 @@ import (
 // contact for so long therefore reconciles in any case.
 //
 // That is unnecessary once all members report every tombstone (Config.ReportsAllTombstones). It
-// continues until they have done so for TombstoneAge, and for any absence that began before they did.
+// continues until they have done so for TombstoneAge, and for any absence that began before they
+// did.
 
 // reportedSinceFile holds the time at which this member first saw Config.ReportsAllTombstones hold,
 // in Unix milliseconds.

@@ -73,7 +73,8 @@ func TestSlowReconciliationEndsWhileTombstonesExpire(t *testing.T) {
 		}
 		a.dropAllTombstones()
 
-		// The vector from before the fetch differs from the peer's, and the member lacks its origin.
+		// The vector from before the fetch differs from the peer's, and the member lacks its
+		// origin.
 		first := &message{dropped: crdt.Vector{{Name: "other", Incarnation: 1}: 1}}
 		for attempt, want := range []bool{false, true} {
 			if err := p.reconcile(first, time.Now()); (err == nil) != want {

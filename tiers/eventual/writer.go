@@ -15,7 +15,7 @@ import (
 type writer struct {
 	t        *Tier
 	salt     uint16      // hash of this member's name, below 1<<15
-	origin   crdt.Origin // of new records; Tier.origin unless escapeSummary has changed it
+	origin   crdt.Origin // of new records; Tier.origin unless raiseOrigin has changed it
 	seq      uint64
 	closed   bool // Tier.Close has begun, so the journal may no longer save a write
 	sessions map[tiers.SessionID]*hosted
@@ -80,7 +80,7 @@ func newWriter(t *Tier) (*writer, error) {
 	w.contested = make(map[tiers.SessionID]struct{})
 	known := t.view.records.Known()
 	w.origin, w.seq = t.origin, known[t.origin]
-	w.escapeSummary(known)
+	w.raiseOrigin(known)
 	rs := t.view.records
 	rs.Lane(uint64(w.salt), lanes)
 	rs.Tick(rs.Tick(0) + millisToClock(restartClockSkip))

@@ -20,10 +20,10 @@ func (o Origin) Compare(p Origin) int {
 	return cmp.Or(strings.Compare(o.Name, p.Name), cmp.Compare(o.Incarnation, p.Incarnation))
 }
 
-// Cause refines why a tombstone was written. Only [Stripped] affects merging, and members of release
-// 0.2.0 drop the cause. Without one, a tombstone with a Session stands for an expiry, and one without
-// for a client's delete. A member that repeats a client's delete gives its tombstone a cause too:
-// Closed for an ephemeral znode, and Reaped for any other.
+// Cause refines why a tombstone was written. Only [Stripped] affects merging, and members of
+// release 0.2.0 drop the cause. Without one, a tombstone with a Session stands for an expiry, and
+// one without for a client's delete. A member that repeats a client's delete gives its tombstone a
+// cause too: Closed for an ephemeral znode, and Reaped for any other.
 type Cause uint8
 
 const (
@@ -31,9 +31,9 @@ const (
 	Reaped                  // a member removed an empty container or an expired TTL znode
 )
 
-// Stripped is the Cause of a record that has the form of a tombstone, but deletes nothing. It is the
-// remainder of an obsolete record, whose ID it keeps, and only carries its writer's count of child
-// list changes. Members up to release 0.9.0 merge it as a tombstone.
+// Stripped is the Cause of a record that has the form of a tombstone, but deletes nothing. It is
+// the remainder of an obsolete record, whose ID it keeps, and only carries its writer's count of
+// child list changes. Members up to release 0.9.0 merge it as a tombstone.
 const Stripped Cause = math.MaxUint8
 
 // Record is the state of one path for one owner: either a znode or a tombstone. The owner of an
