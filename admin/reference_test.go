@@ -60,7 +60,7 @@ var endpoints = [][2]string{
 	{"GET /v1/verify", "Compares the replicas of all members at one log index ('admin.Comparison'). 'limit' is the maximum number of differing paths to list (default 100, up to 10000). The status is 200 even if members differ or cannot be compared."},
 	{"POST /v1/members/{name}", "Changes a member with 'change=remove', 'promote' or 'demote'. 'force=true' permits removing a live member or risking the quorum. Requires the header 'Strata-Confirm: members'."},
 	{"POST /v1/prepare-stop", "Responds once this member can stop without losing the quorum. With 'demote=true', the member first gives up its vote until it runs again. Requires 'Strata-Confirm: prepare-stop'."},
-	{"POST /v1/leave", "Permanently removes this member from the cluster and stops it. 'force=true' skips the check that a quorum remains. Requires the header 'Strata-Confirm: leave NAME' with the member's own name."},
+	{"POST /v1/leave", "Permanently removes this member from the cluster and stops it. 'force=true' skips the check that a quorum remains, and the wait until another member has its eventual znodes. Requires the header 'Strata-Confirm: leave NAME' with the member's own name."},
 	{"DELETE /v1/sessions/{id}", "Ends a session, whose ephemeral znodes are deleted once its lease has run out ('admin.SessionEnd'). 'wait=true' delays the response until then. The status is 410 if the session does not exist or has expired, and 409 below feature level 5. Requires the header 'Strata-Confirm: end-session'."},
 	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header `Strata-Confirm: finalize`."},
 	{"GET /v1/upgrade", "Returns the cluster's feature level, and the members that block raising it ('admin.Upgrade')."},

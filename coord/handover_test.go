@@ -268,7 +268,7 @@ func TestReplacedFleetKeepsEventualZnodes(t *testing.T) {
 		"Close": (*testFleet).stop, "crash": (*testFleet).kill,
 	} {
 		t.Run(name, func(t *testing.T) {
-			withLoadedFleet(t, 3, 3, true, func(t *testing.T, s *testFleet, l *eventualLoad, order []int) {
+			withLoadedFleet(t, 3, 3, longtest.Pick(false, true), func(t *testing.T, s *testFleet, l *eventualLoad, order []int) {
 				l.setCopyTime(10 * time.Second)
 				for k, old := range order {
 					s.join = []string{fleetHost(order[2]) + ":7400", fleetHost(3) + ":7400"}

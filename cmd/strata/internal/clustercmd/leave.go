@@ -33,6 +33,9 @@ if it is the leader, gives up its vote, and exits. Its clients fail over to othe
 their sessions. Its data directory cannot be used again, but the member may rejoin with an empty
 one. If the command is interrupted and the member still runs, repeat the command.
 
+The member first waits, for at most a minute, until another member has its znodes on eventual
+routes. With --force it does not, and znodes that no other member has can be lost.
+
 Without --yes, the command only previews the change. The last voter cannot leave. Neither can a
 voter without which too few voters could write, because they are down or their disks are full or
 failing: first repair those, or remove them with "strata members remove". Use --force if the other

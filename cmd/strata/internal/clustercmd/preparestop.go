@@ -32,7 +32,8 @@ func NewPrepareStop() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "prepare-stop",
 		Short: "Wait until the local member can stop without losing the quorum",
-		Long: `Wait until the cluster keeps its quorum without this member, which serves meanwhile.
+		Long: `Wait until the cluster keeps its quorum without this member, and until a member that is not
+stopping, if there is one, has its znodes on eventual routes. The member serves meanwhile.
 Stop the member within a minute afterwards. The command prints the reason for any delay, and each
 demotion. Members that prepare to stop together take turns. If all voters are stopping, or there is
 no quorum, the command succeeds after a minute. It also succeeds in a cluster with one or two
