@@ -19,6 +19,8 @@ type fleetEnv struct {
 	rate    atomic.Int64 // bytes per second and outgoing stream; 0 is unlimited
 	// legacyStatus hides the status fields that release 0.2.0 lacks. Set it before the first start.
 	legacyStatus bool
+	// hidesCopying hides the status fields that release 0.9.0 lacks. Set it before the first start.
+	hidesCopying bool
 }
 
 // withEnv installs a fleetEnv and the default ReplaceAfter, then applies tune if it is not nil.
@@ -108,8 +110,13 @@ func (c *fleetConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// filter implements legacyStatus by renaming JSON keys, which preserves frame lengths.
+// filter implements legacyStatus and hidesCopying by renaming JSON keys, which preserves frame
+// lengths.
 func (e *fleetEnv) filter(b []byte) []byte {
+	if e.hidesCopying {
+		b = bytes.ReplaceAll(b, []byte(`"copying":`), []byte(`"_opying":`))
+		b = bytes.ReplaceAll(b, []byte(`"copies_checked":`), []byte(`"_opies_checked":`))
+	}
 	if e.legacyStatus {
 		for _, key := range []string{"remaining", "waited", "released", "peers", "missing"} {
 			b = bytes.ReplaceAll(b, []byte(`"`+key+`":`), []byte(`"_`+key[1:]+`":`))

@@ -51,10 +51,13 @@ func (m *member) closeHandoverTimeout(ctx context.Context) time.Duration {
 		left := time.Until(deadline)
 		timeout = left - min(left/2, stepTimeout)
 	}
-	if m.cfg.fleet != nil { // the instance has already waited, so only the latest writes remain
-		timeout = min(timeout, stepTimeout)
+	switch fleet := m.cfg.fleet; {
+	case fleet == nil:
+		return timeout
+	case fleet.HandoverPending(): // the instance has waited in vain
+		return 0
 	}
-	return timeout
+	return min(timeout, stepTimeout) // only the writes since the instance's handover began remain
 }
 
 // handOverAtClose is the shutdown step that hands over the records. It returns an error only if a

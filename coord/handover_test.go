@@ -119,12 +119,26 @@ func withLoadedFleet(
 ) {
 	t.Parallel()
 	withFleet(t, 1, size, func(t *testing.T, s *testFleet) {
-		l := newEventualLoad(s.testNetwork, large)
 		s.withEnv(func(c *Config) { c.Voters, c.Routes = voters, handoverRoutes })
-		order := s.boot(size)
-		l.fill(s.nodesOf(order[:voters])...)
+		l, order := s.bootLoaded(size, voters, large)
 		f(t, s, l, order)
 	})
+}
+
+func (s *testFleet) bootLoaded(size, voters int, large bool) (l *eventualLoad, order []int) {
+	l = newEventualLoad(s.testNetwork, large)
+	order = s.boot(size)
+	l.fill(s.nodesOf(order[:voters])...)
+	return l, order
+}
+
+// withPreviousRelease makes the instances report their status as release 0.9.0 does.
+func (s *testFleet) withPreviousRelease(voters int) {
+	release := membership.CurrentRelease()
+	release.Newest = 6
+	s.withEnv(func(c *Config) {
+		c.Voters, c.Routes, c.releaseOverride = voters, handoverRoutes, &release
+	}).hidesCopying = true
 }
 
 // awaitCopies waits until the given number of voters have all znodes.
@@ -259,6 +273,30 @@ func TestDeployErrWaitsForCopyOfEventualZnodes(t *testing.T) {
 			return s.node(4).DeployErr() == nil || s.node(order[3]).DeployErr() == nil
 		})
 		l.expectAt("when DeployErr passes", successor)
+	})
+}
+
+func TestDeployErrWaitsForCopyEvenIfLeaderDoesNotKnowOfIt(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 1, 4, func(t *testing.T, s *testFleet) {
+		s.withPreviousRelease(3)
+		l, order := s.bootLoaded(4, 3, false)
+		l.setCopyTime(15 * time.Second)
+		s.stop(order[1])
+		s.start(4)
+		until(t, "the new instance passes DeployErr", func() bool { return s.node(4).DeployErr() == nil })
+		l.expectAt("when DeployErr passes", s.node(order[3]))
+	})
+}
+
+func TestRemovedVoterWaitsForCopyEvenIfLeaderDoesNotKnowOfIt(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 1, 2, func(t *testing.T, s *testFleet) {
+		s.withPreviousRelease(1)
+		l, order := s.bootLoaded(2, 1, false)
+		l.setCopyTime(8 * time.Second)
+		s.stopStaggered(order[:1], 0)
+		l.expectAt("after Shutdown", s.node(order[1]))
 	})
 }
 

@@ -220,8 +220,8 @@ func (m *member) shutdown(ctx context.Context, s *shutdownSteps, orderly bool) e
 		step("the agent connections to close", m.agents.Close)
 		m.stopCountingWatches()
 	}
-	if orderly { // after the last write of a client, and while the member still serves its peers
-		timeout := m.closeHandoverTimeout(ctx)
+	// This step follows the last write of a client, and needs a member that still serves its peers.
+	if timeout := m.closeHandoverTimeout(ctx); orderly && timeout > 0 {
 		s.runFor("another member to receive the znodes of eventual routes", timeout+stepTimeout,
 			func() error { return m.handOverAtClose(ctx, timeout) })
 	}

@@ -69,6 +69,8 @@ type Status struct {
 	Peers []string `json:"peers,omitempty"`
 	// Unsettled is the reason why a deployment must not stop another instance yet, if any.
 	Unsettled string `json:"unsettled,omitempty"`
+	// CopiesChecked is set if Unsettled accounts for the Copying of every voter; see checkCopies.
+	CopiesChecked bool `json:"copies_checked,omitempty"`
 	// Unfinished is the leader's Member.Unfinished. Releases up to 0.6.0 send none.
 	Unfinished []string `json:"unfinished,omitempty"`
 }
@@ -96,7 +98,8 @@ type exchange struct {
 
 	votersChanged notify.Signal // wakes recordAlive
 
-	bootstrap bootstrapState
+	bootstrap   bootstrapState
+	foundCopies bool // see checkCopies; only the goroutine of run uses it
 
 	mu     sync.Mutex // guards the fields below
 	leader string     // the leader's address, or empty if unknown
@@ -271,6 +274,7 @@ func (e *exchange) run(ctx context.Context) {
 	work.Go(func() { e.recordAlive(ctx) })
 	for ctx.Err() == nil {
 		reply := e.report(ctx)
+		e.checkCopies(ctx, &reply)
 		e.recordReply(&reply)
 		e.reportWait()
 		again := reply.Again

@@ -41,11 +41,11 @@ const (
 // handover tracks a stopping instance while it waits for another instance to take over its vote.
 type handover struct {
 	mu       sync.Mutex
-	began    time.Time // zero until the instance starts stopping
-	deadline time.Time // likewise
-	halt     *halt     // nil until a leader has decided it
-	released bool      // the member has been removed, but may have to hand over its records
-	complete bool      // the handover succeeded or was unnecessary
+	began    time.Time      // zero until the instance starts stopping
+	deadline time.Time      // likewise
+	halt     *halt          // nil until a leader has decided it
+	records  RecordHandover // nil until awaitRelease has found a member
+	complete bool           // the handover succeeded or was unnecessary
 }
 
 // halt is a leader's final decision that all voters stop and keep their votes, because no instance
@@ -93,6 +93,12 @@ func (h *handover) setHalt(missing []string) {
 	}
 }
 
+func (h *handover) setRecords(records RecordHandover) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.records = records
+}
+
 func (h *handover) halted() *halt {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -108,13 +114,14 @@ func (i *Instance) HandoverPending() bool {
 
 // HandoverError returns ErrHandoverFailed with the given cause and the remedy.
 func (i *Instance) HandoverError(cause error) error {
+	remedy := "if the cluster has no leader"
 	i.handover.mu.Lock()
-	released := i.handover.released
+	records := i.handover.records
 	i.handover.mu.Unlock()
-	if released {
-		return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it so that it hands over those znodes on eventual routes that no other instance has", i.name, ErrHandoverFailed, cause, i.dir.path)
+	if records != nil && records.Err() != nil {
+		remedy += ", or to complete the copy of its znodes on eventual routes"
 	}
-	return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it if the cluster has no leader", i.name, ErrHandoverFailed, cause, i.dir.path)
+	return fmt.Errorf("coord: stop instance %s: %w: %w; keep %s, and restart the instance with it %s", i.name, ErrHandoverFailed, cause, i.dir.path, remedy)
 }
 
 // BeginHandover marks the instance as stopping, and returns a function and a time limit for it. The
@@ -158,6 +165,7 @@ func (i *Instance) awaitRelease(ctx context.Context, leaderless time.Duration) e
 		if m != nil && records == nil {
 			records = m.BeginHandover(i.peers.isLeaving)
 			defer records.Close()
+			i.handover.setRecords(records)
 		}
 		reply := i.peers.report(ctx)
 		if h := i.handover.halted(); h != nil {

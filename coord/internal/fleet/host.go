@@ -79,6 +79,8 @@ type MemberConfig struct {
 	UpgradeWaits func(to strong.Level) (waits []string, complete bool)
 	// Stopping reports whether the instance has begun to hand over its vote.
 	Stopping func() bool
+	// HandoverPending is Instance.HandoverPending.
+	HandoverPending func() bool
 	// Files watches the instance's own files, without which the member cannot restart.
 	Files *deletion.Watch
 }

@@ -270,7 +270,7 @@ func (i *Instance) startMember(ctx context.Context, t assignment) error {
 	c := &MemberConfig{
 		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
 		Methods: i.methods(), UpgradeWaits: i.upgradeWaits, Stopping: i.handover.stopping,
-		Files: &i.dir.files,
+		HandoverPending: i.HandoverPending, Files: &i.dir.files,
 	}
 	for _, f := range t.founders {
 		c.Join = append(c.Join, f.Address)

@@ -73,7 +73,7 @@ func (ap *autopilot) recordStatus(x, resp *Status) {
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
 	resp.Again, resp.Unsettled = ap.reportInterval(), ap.verdict.unsettled
-	resp.Unfinished = ap.verdict.unfinished
+	resp.Unfinished, resp.CopiesChecked = ap.verdict.unfinished, ap.verdict.copiesChecked
 	r := ap.reports[x.Name]
 	if r == nil {
 		maps.DeleteFunc(ap.reports,

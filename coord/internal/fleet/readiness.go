@@ -20,6 +20,8 @@ type verdict struct {
 	unfinished []string  // see Member.Unfinished
 	observed   time.Time // when the observation began
 	unsettled  string
+	// copiesChecked is set if every voter reports whether it is copying.
+	copiesChecked bool
 }
 
 // unchecked is the verdict for an instance that no complete observation covers yet.
@@ -54,6 +56,9 @@ func (ap *autopilot) recordVerdict(observed time.Time, v *View) {
 	ap.mu.Lock()
 	defer ap.mu.Unlock()
 	ap.verdict = verdict{observed: observed, unsettled: Unsettled(v), unfinished: unfinished}
+	ap.verdict.copiesChecked = all(v.Voters, func(x Voter) bool {
+		return ap.reports[x.Name] == nil || ap.reports[x.Name].Newest >= copyingLevel
+	})
 	if ap.verdict.unsettled == "" && ap.census.outstanding() { // a candidate may be missing
 		ap.verdict.unsettled = unchecked
 	}
@@ -67,7 +72,7 @@ func (i *Instance) UnsettledErr() error {
 	e.mu.Lock()
 	reason := e.unsettled
 	e.mu.Unlock()
-	if reason == "" && i.isCopying() { // a leader of release 0.9.0 does not check that
+	if reason == "" && i.isCopying() { // the verdict may predate this instance's recruitment
 		reason = copyingReason(i.name)
 	}
 	if reason == "" {

@@ -40,10 +40,6 @@ func (e *exchange) isLeaving(ctx context.Context, addr string) bool {
 func (i *Instance) awaitRecords(
 	ctx context.Context, records RecordHandover, leaderless time.Duration,
 ) error {
-	i.handover.mu.Lock()
-	i.handover.released = true
-	i.handover.mu.Unlock()
-
 	for lastLeader := time.Now(); i.dir.State().Votes; {
 		err := records.Err()
 		switch {

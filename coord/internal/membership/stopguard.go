@@ -282,6 +282,16 @@ func (g *Greeter) queryStopState(
 	return stopState(body[0]), nil
 }
 
+// IsUnready reports whether a member responds that it does not contribute to a quorum. call sends
+// the member a request of peerrpc.MethodStopState.
+func IsUnready(call func(body []byte) ([]byte, error)) bool {
+	body, err := wire.Marshal(new(stopQuery))
+	if err == nil {
+		body, err = call(body)
+	}
+	return err == nil && len(body) > 0 && stopState(body[0]) == stateDown
+}
+
 // isStaying reports whether m responds and has no planned stop, so that it may be promoted.
 func (ms *Manager) isStaying(ctx context.Context, m Peer) bool {
 	state, err := ms.greeter.queryStopState(ctx, m.Name, m.Address, &stopQuery{Name: ms.self})
