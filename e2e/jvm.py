@@ -11,6 +11,7 @@ import subprocess
 import sys
 
 import harness
+import kazoo_partition
 import turns
 import zkcli
 from harness import Process, leader, over_tls, scratch, single, three, until
@@ -23,7 +24,7 @@ NEWEST = VERSIONS[-1]
 SOURCES = {
     VERSIONS[0]: ["Cases", "Proxy", "Client", "Suite", "Sessions", "Basics", "ReadOnly", "Sasl"],
     NEWEST: ["Later", "Framework", "Contender", "Sharers", "Locks", "Caches", "Recipes", "Tls", "Turns",
-             "Registrar", "Mover", "TtlOutage"],
+             "Registrar", "Mover", "TtlOutage", "TtlPartition"],
 }
 REAPING = ["--container-check-interval", "100ms"]
 
@@ -53,7 +54,7 @@ class Programs:
         subprocess.run(["javac", "-J-XX:+UseSerialGC", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-Xlint:-options", "-XDsuppressNotes", "-nowarn", "-d", self.classes,
                         "-cp", os.pathsep.join([self.classes, *self.jars[version]]), *sources], check=True)
 
-    def start(self, version, main, *args, properties=()):
+    def start(self, version, main, *args, properties=(), ns=None):
         """A program; its stderr is shown if it fails."""
         log = os.path.join(scratch(main), "stderr")
         if harness.tls_folder():
@@ -61,7 +62,7 @@ class Programs:
                           "-Dzookeeper.ssl.trustStore.location=" + os.path.join(harness.tls_folder(), "ca.pem")]
         with open(log, "w") as f:
             p = Process(["java", *properties, "-Dversion=" + ".".join(version.split(".")[:2]), "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-                         "-cp", os.pathsep.join([self.classes, *self.jars[version]]), main, *args], stdin=subprocess.PIPE, stderr=f)
+                         "-cp", os.pathsep.join([self.classes, *self.jars[version]]), main, *args], ns=ns, stdin=subprocess.PIPE, stderr=f)
         p.name, p.log = "%s with %s" % (main, version), log
         return p
 
@@ -234,6 +235,16 @@ def persistent_ttl_node_survives_an_outage() -> None:
     ends_well(application)
 
 
+def persistent_ttl_node_survives_a_partition() -> None:
+    """Partitions one member from the others, while clients reach all three. It needs root."""
+    with kazoo_partition.Network() as net:
+        cluster = net.cluster("--container-check-interval", "4s")
+        application = programs().start(NEWEST, "TtlPartition", *[m.zk for m in cluster], ns=kazoo_partition.SWITCH)
+        when_asked("part", [application], lambda: net.part(2), "parted")
+        when_asked("join", [application], lambda: net.join(2), "joined")
+        ends_well(application)
+
+
 def tls(start, kill=False):
     here = harness.certificates()
     cluster = leader_first(start("--zk-tls-listen", "127.0.0.1:0", "--zk-port-unification", "--tls-cert", os.path.join(here, "server.pem"),
@@ -307,7 +318,7 @@ CASES = zkcli.CASES + [
     mutex_on_one, mutex_on_three_while_the_leader_is_killed,
     recipes_on_one, recipes_on_three_while_the_leader_is_killed,
     recipes_below_services, refused_application_works_after_the_advised_move,
-    persistent_ttl_node_survives_an_outage,
+    persistent_ttl_node_survives_an_outage, persistent_ttl_node_survives_a_partition,
     shared_with_go(turns.mutex), shared_with_go(turns.latch), shared_with_go(turns.read_write), shared_with_go(turns.semaphore),
     tls_on_one, tls_on_three_while_the_leader_is_killed,
     over_tls(java_on_one), over_tls(java_on_three_while_the_leader_is_killed),

@@ -64,11 +64,11 @@ class Network:
     def join(self, i):
         self.part(i, "del")
 
-    def cluster(self):
+    def cluster(self, *flags):
         join = ",".join("%s:%s" % (address(i), PORT) for i in range(3))
         key = harness.key_file()
         harness.members[:] = [
-            Member("m%d" % i, "%s:%s" % (address(i), PORT), ["--join", join, "--bootstrap-expect", "3", "--key-file", key], ns=namespace(i),
+            Member("m%d" % i, "%s:%s" % (address(i), PORT), ["--join", join, "--bootstrap-expect", "3", "--key-file", key, *flags], ns=namespace(i),
                    zk="%s:2181" % address(i), admin="%s:8080" % address(i)).start()
             for i in range(3)
         ]
