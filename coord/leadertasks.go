@@ -80,6 +80,37 @@ func (m *member) cleanServices(ctx context.Context) {
 	}, c.Reset)
 }
 
+// cleanDrains drops the drains of instances that have been absent for an hour. It acts only while
+// this member is the leader.
+func (m *member) cleanDrains(ctx context.Context) {
+	c := servicedir.DrainCleaner{Tier: tiers.As(m.tier, tiers.Identity{Scheme: "super"})}
+	c.LastResort = func(ctx context.Context, dir string) (ids []string, err error) {
+		w, err := discovery.Follow(ctx, servicedir.WithoutSettings{Tree: c.Tier}, dir)
+		if err != nil {
+			return nil, err
+		}
+		defer w.Close()
+		for i := range w.Set().All() {
+			ids = append(ids, i.ID)
+		}
+		return ids, nil
+	}
+	leaderChanged := m.strong.LeaderChanged()
+	m.whileLeading(ctx, servicedir.DrainCleanInterval, func(ctx context.Context) {
+		select {
+		case <-leaderChanged:
+			leaderChanged = m.strong.LeaderChanged()
+			c.Reset()
+		default:
+		}
+		pass, cancel := context.WithTimeout(ctx, servicedir.DrainCleanInterval/2)
+		defer cancel()
+		if err := c.Clean(pass); err != nil && ctx.Err() == nil {
+			m.log.Debug("failed to drop the drains of absent instances; will retry", "err", err)
+		}
+	}, c.Reset)
+}
+
 // driveRollouts advances or rolls back staged rollouts while this member is the leader.
 func (m *member) driveRollouts(ctx context.Context) {
 	s := rollout.NewSteerer(localClient{m})

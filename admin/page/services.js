@@ -123,7 +123,7 @@ function drain(i, undo) {
             h(
               "p",
               {},
-              `Callers of ${name} send it no new requests until you undrain it, even if it restarts.`,
+              `Callers of ${name} send it no new requests until you undrain it, even if it restarts. The drain also ends once the instance has been unregistered for an hour.`,
             ),
             h(
               "label",

@@ -93,6 +93,9 @@ func TestServicesCommandsRegisterListAndDrain(t *testing.T) {
 	expect(0, "c   c:1      draining", "web")
 	expect(0, "d is draining", "drain", "web", "d")
 	expect(0, "e is draining", "drain", "web", "e", "--force", "--why", "not yet")
+	expect(0, "after the instance has been unregistered for an hour", "drain", "web", "c")
+	expect(0, "ends only when you lift it", "drain", "web", "c", "--force")
+	expect(0, "ends only when you lift it", "drain", "web", "c")
 	expect(0, "ops  not yet", "drains", "web")
 	expect(0, `"policy":"fail-open","drains":[{"id":"c",`, "drains", "web", "-o", "json")
 	expect(0, "fail-closed", "policy", "web", "fail-closed")
@@ -116,6 +119,17 @@ func TestServicesCommandsRegisterListAndDrain(t *testing.T) {
 	}
 	watch.expectLine("draining a ")
 	watch.expectLine("gone a")
+	expect(0, "b is draining", "drain", "other", "b", "--force", "--why", "a new disk")
+	register = startCommand(t, "services", "register", "other", addr, "--id", "b")
+	var output string
+	for range 2 { // the warning and the confirmation, in either order
+		register.lines.Scan()
+		output += register.lines.Text()
+	}
+	if !strings.Contains(output, "starts drained") || !strings.Contains(output, "a new disk") {
+		t.Errorf("register of a drained ID printed %q, want a warning with the reason", output)
+	}
+	register.stop()
 	if code := watch.stop(); code != 0 {
 		t.Errorf("watch: exit %d, want 0", code)
 	}

@@ -9,31 +9,38 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// addDrain stores a drain under key, and retries until ctx ends. It fails with tiers.ErrTooLarge,
-// and changes nothing, if the drain cannot be made to fit.
-func (st settingsStore) addDrain(ctx context.Context, key string, record drainRecord) error {
-	return st.modify(ctx, func(s *settings) (bool, error) {
+// addDrain stores a drain under key, and retries until ctx ends. It reports whether the drain is
+// forced, which it also is if it replaces a forced one. It fails with tiers.ErrTooLarge, and changes
+// nothing, if the drain cannot be made to fit.
+func (st settingsStore) addDrain(
+	ctx context.Context, key string, record drainRecord, force bool,
+) (forced bool, err error) {
+	err = st.modify(ctx, func(s *settings) (bool, error) {
 		if s.drains == nil {
 			s.drains = make(map[string]drainRecord)
 		}
-		if previous := s.drains[key]; previous.isForced() {
-			record.setForced()
+		kind, previous := servicedir.Expiring, s.drains[key]
+		if force || previous.isForced() {
+			kind = servicedir.Forced
 		}
+		record.Since = kind.Stamp(record.Since)
 		s.drains[key] = record
 		return true, st.fitDrain(ctx, s, key)
 	})
+	return record.isForced(), err
 }
 
 // fitDrain shrinks s to maxSettingsBytes after the drain with the key added has been put into it.
 // If it fails, s must not be stored.
 //
-// A drain outlives its instance, which may restart, so the drains of replaced instances accumulate.
-// Nothing distinguishes such an instance from one that is down for repair. fitDrain therefore drops
-// drains only when their space is needed, as few as possible, and the oldest first. It keeps:
+// The drains of replaced instances stay for an hour, and those of releases up to 0.9.0 indefinitely;
+// see servicedir.DrainKind. Nothing distinguishes such an instance from one that is restarting, so
+// fitDrain drops as few drains as possible, and the oldest first. It keeps:
 //
 //   - Forced drains, which are meant for unregistered instances.
 //   - The drains of instances that callers would otherwise use: see [instanceListing].

@@ -48,6 +48,10 @@ func fetchInstance(
 // updates and re-registration, and works for znode data in any format. Ending it restores the
 // instance's own state, and does not require the instance to be registered.
 //
+// The drain also ends once the cluster's leader has seen the instance unregistered for an hour,
+// unless it was made with [MarkOptions.Force]. Until then, it applies to any new instance with the
+// same ID, which defaults to the address.
+//
 // If a drain does not fit into the settings, Mark drops the oldest drains of unregistered
 // instances, as few as needed, but none that was made with [MarkOptions.Force]. If that frees too
 // little space, or if the instances cannot be listed, it changes nothing and fails with
@@ -72,8 +76,8 @@ func Mark(
 type MarkOptions struct {
 	By  string // the operator, truncated to 64 bytes
 	Why string // the reason, truncated to 256 bytes
-	// Force records a drain even if the instance is not registered. A forced drain is never dropped
-	// to free space, and stays forced if it is repeated without this option.
+	// Force records a drain even if the instance is not registered. A forced drain lasts until it
+	// is undone, and stays forced if it is repeated without this option.
 	Force bool
 }
 
@@ -83,6 +87,9 @@ type MarkResult struct {
 	// it is the reason why only the instance's znode was changed, such as a missing quorum or a
 	// feature level below 2. The operator should then repeat the call later.
 	NotDurable error
+	// Forced reports that the stored drain lasts until it is undone, because this call or an earlier
+	// one had [MarkOptions.Force].
+	Forced bool
 }
 
 // MarkWith is like [Mark], but takes options and reports whether the change was stored so that it
@@ -128,11 +135,10 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 	if public, err := steps.AnyoneMay(ctx, m.tier, m.dir, tiers.PermRead, 0); err == nil && public {
 		record.ID = m.id
 	}
-	if force {
-		record.setForced()
-	}
-	recordErr := m.updateSettings(ctx, func(ctx context.Context) error {
-		return m.settings().addDrain(ctx, drainKey(m.id), record)
+	forced := false
+	recordErr := m.updateSettings(ctx, func(ctx context.Context) (err error) {
+		forced, err = m.settings().addDrain(ctx, drainKey(m.id), record, force)
+		return err
 	})
 	switch {
 	case recordErr == nil:
@@ -142,7 +148,7 @@ func (m *marking) drain(ctx context.Context, force bool) (MarkResult, error) {
 		_ = m.store(ctx, func(i *Instance) bool {
 			return !i.State.TakesCalls() && i.By == ""
 		})
-		return MarkResult{}, nil
+		return MarkResult{Forced: forced}, nil
 	case errors.Is(recordErr, tiers.ErrTooLarge):
 		return MarkResult{}, fmt.Errorf("drain instance %s: %w", m.path, ctxerr.Add(ctx, recordErr))
 	case i == nil, i.Form == FormOther && !errors.Is(recordErr, tiers.ErrContract):

@@ -210,6 +210,9 @@ func (w *Watcher) loadSettings(ctx context.Context) (changed bool) {
 		return false
 	}
 	w.settings.asOf = began.Add(-v.Staleness)
+	if _, ignores := w.node.(servicedir.WithoutSettings); ignores {
+		return false
+	}
 	if bytes.Equal(v.Data, w.settings.data) {
 		return false
 	}

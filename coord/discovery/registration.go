@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -79,7 +80,7 @@ type Registration struct {
 	failures retry.Monitor // the last failure of run since its last success
 
 	stop context.CancelFunc
-	work sync.WaitGroup // tracks run and the health check goroutine
+	work sync.WaitGroup // tracks run, warnIfDrained and the health check goroutine
 	once steps.Once     // shared by Close and Abandon
 	stay bool           // set by Abandon before it calls stop
 	last error          // error of the deregistration; written by run before it returns
@@ -92,6 +93,9 @@ type Registration struct {
 // When Register returns without an error, the instance is registered, unless it is failing its
 // health check. ctx applies only to the initial registration, which is retried after transient
 // errors. If Register fails, it leaves no instance behind once the cluster is reachable.
+//
+// If an operator has drained the ID, the instance starts drained; see [Mark]. The node then logs a
+// warning with the reason and the age of the drain.
 func Register(
 	ctx context.Context, node Node, dir string, instance Instance,
 ) (*Registration, error) {
@@ -152,10 +156,17 @@ func (r *Registration) first(ctx context.Context) error {
 func (r *Registration) run(ctx context.Context) {
 	defer r.unwatch()
 	var backoff retry.Backoff
+	var log *slog.Logger // the node's, from the first registration onward
 	for {
 		var lost <-chan struct{}
 		if r.session != nil {
 			lost = r.session.Context().Done()
+		}
+		if r.session != nil && log == nil {
+			log = steps.LoggerOf(r.session)
+			if log.Enabled(ctx, slog.LevelWarn) {
+				r.work.Go(func() { r.warnIfDrained(ctx, log) })
+			}
 		}
 		select {
 		case <-r.wake:

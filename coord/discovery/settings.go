@@ -1,17 +1,15 @@
 package discovery
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"net/url"
 	"time"
 
-	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/coord/internal/servicedir"
 )
 
 // settingsRoot is the parent of the znodes that hold the settings of services.
-const settingsRoot = tiers.OwnPath + "/services"
+const settingsRoot = servicedir.SettingsRoot
 
 // settingsPath returns the znode that holds the settings of the service at dir.
 func settingsPath(dir string) string { return settingsRoot + "/" + url.PathEscape(dir) }
@@ -36,30 +34,20 @@ type drainRecord struct {
 	// ID is the drained instance's ID. It is omitted unless the service is world-readable, because
 	// every client can read the settings.
 	ID string `json:"id,omitempty"`
-	// Since is the time of the drain in whole milliseconds, plus forcedOffset if it was forced.
+	// Since is the time of the drain in whole milliseconds, plus its servicedir.DrainKind.
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"`
 	Why   string    `json:"why,omitempty"`
 }
 
-// forcedOffset marks a forced drain in drainRecord.Since. The mark is not a field of its own,
-// because clients up to release 0.6.0 discard unknown fields whenever they update the settings,
-// whereas they preserve nanoseconds.
-const forcedOffset = time.Nanosecond
-
 // since returns the time of the drain.
 func (d *drainRecord) since() time.Time { return d.Since.Truncate(time.Millisecond) }
 
 // isForced reports whether the drain was made with [MarkOptions.Force].
-func (d *drainRecord) isForced() bool { return d.Since.Sub(d.since()) == forcedOffset }
-
-func (d *drainRecord) setForced() { d.Since = d.since().Add(forcedOffset) }
+func (d *drainRecord) isForced() bool { return servicedir.KindOf(d.Since) == servicedir.Forced }
 
 // drainKey identifies an instance in the settings without disclosing its ID.
-func drainKey(id string) string {
-	sum := sha256.Sum256([]byte(id))
-	return "sha256:" + hex.EncodeToString(sum[:16])
-}
+func drainKey(id string) string { return servicedir.DrainKey(id) }
 
 // parseSettings decodes the data of a service's settings znode. Empty data yields the defaults.
 // Malformed data yields the fail-closed policy and the drains that could be decoded, so that

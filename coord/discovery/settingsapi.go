@@ -26,7 +26,7 @@ type Settings struct {
 }
 
 // Drain records that an operator has taken one instance out of service. It remains in effect if the
-// instance registers again.
+// instance registers again. [Mark] describes when it ends.
 type Drain struct {
 	// ID identifies the drained instance. If the service is not world-readable and the instance is
 	// not registered, it is a hash with the prefix "sha256:", which [Mark] accepts to end the

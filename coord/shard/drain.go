@@ -96,8 +96,8 @@ func (i *Instance) readState(ctx context.Context) (*sharding.State, error) {
 
 // SetDrained drains the instance with the given name from outside, or ends that drain. It returns
 // once the cluster has stored the request; [Inspect] shows the progress. Unlike [Instance.Drain],
-// the request stays in force when the instance restarts. Draining an absent instance ends its
-// grace period.
+// the request stays in force when the instance restarts, and never expires. An instance that starts
+// drained logs a warning. Draining an absent instance ends its grace period.
 //
 // SetDrained fails with tiers.ErrNoNode if there is no such group, and with tiers.ErrBadArguments
 // if the name is not an instance's, or if there is no such request to end.

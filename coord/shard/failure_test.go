@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -170,8 +171,12 @@ func TestOperatorDrainSurvivesRestart(t *testing.T) {
 		}
 		g.expect(router, "b:4")
 		a.Close()
-		g.join("a", shard.Config{})
+		var log clustertest.LogBuffer
+		g.join("a", shard.Config{Logger: log.Logger()})
 		g.expect(router, "b:4")
+		if got := log.String(); strings.Count(got, "starts drained") != 1 || !strings.Contains(got, " age=") {
+			t.Errorf("log = %q, want one warning with the age of the drain", got)
+		}
 		if in := g.status().Instances[0]; in.State != "drained" {
 			t.Errorf("instance = %+v, want it drained", in)
 		}

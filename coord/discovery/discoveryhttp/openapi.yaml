@@ -166,13 +166,14 @@ paths:
       summary: Drain an instance
       description: >-
         The instance finishes its current calls and receives no new ones, even if it registers
-        again, until a DELETE request to the same path lifts the drain. If the service's stored
+        again, until a DELETE request to the same path lifts the drain. A drain that is not forced
+        also ends after the instance has been unregistered for an hour. If the service's stored
         drains are full, the oldest drains of unregistered instances are dropped, except forced
         ones.
       operationId: drainInstance
       parameters:
         - {name: why, in: query, description: "The reason for the drain, which any client can read.", schema: {type: string}}
-        - {name: force, in: query, description: "Drain the ID even if it is not registered, and never drop the drain to free space.", schema: {type: boolean}}
+        - {name: force, in: query, description: "Drain the ID even if it is not registered, and keep the drain until it is lifted.", schema: {type: boolean}}
       responses:
         "200": {$ref: "#/components/responses/Marked"}
         "400": {$ref: "#/components/responses/Bad"}

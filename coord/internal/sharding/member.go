@@ -80,7 +80,8 @@ type Member struct {
 	process string        // the prefix of its registrations' IDs
 	wake    notify.Signal // the registration may need an update
 	// delays has the last failure to register the member or to update its registration.
-	delays retry.Monitor
+	delays        retry.Monitor
+	hasRegistered bool // owned by Run
 
 	mu        sync.Mutex    // guards the fields below
 	changed   chan struct{} // closed and replaced by each update
@@ -215,6 +216,10 @@ func (m *Member) register(ctx context.Context, s *session.Session) error {
 	}
 	if err == nil {
 		var loops sync.WaitGroup
+		if r, ok := layout.(*Records); ok && !m.hasRegistered {
+			loops.Go(func() { r.warnIfDrained(active, s.Tier(), m.cfg.Logger) })
+		}
+		m.hasRegistered = true
 		loops.Go(func() { fail(layout.follow(active, w)) })
 		loops.Go(func() { fail(m.maintain(m.delays.Attach(active), znode, w.id, status)) })
 		loops.Wait()

@@ -8,6 +8,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/cleanup"
@@ -27,6 +28,15 @@ func NodeOf(p tiers.Provider) tiers.Provider {
 		}
 	}
 	return p
+}
+
+// LoggerOf returns the logger of the node or agent behind s. If that is unknown, the result discards
+// all records.
+func LoggerOf(s *session.Session) *slog.Logger {
+	if e := apptier.EntryOf(tally.Below(s.Tier())); e != nil && e.Log != nil {
+		return e.Log.Logger
+	}
+	return slog.New(slog.DiscardHandler)
 }
 
 // CheckPath returns an error unless path is an absolute znode path other than "/".

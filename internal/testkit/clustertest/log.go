@@ -3,6 +3,7 @@ package clustertest
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"sync"
 )
 
@@ -61,3 +62,26 @@ func (h logHandler) Handle(context.Context, slog.Record) error {
 func (h logHandler) WithAttrs([]slog.Attr) slog.Handler { return h }
 
 func (h logHandler) WithGroup(string) slog.Handler { return h }
+
+// LogBuffer is a log output that keeps its records as text. It is safe for concurrent use.
+type LogBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder // guarded by mu
+}
+
+// Logger returns a logger that writes to b.
+func (b *LogBuffer) Logger() *slog.Logger { return slog.New(slog.NewTextHandler(b, nil)) }
+
+// Write implements io.Writer.
+func (b *LogBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+// String returns the records so far.
+func (b *LogBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}

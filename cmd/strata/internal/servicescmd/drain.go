@@ -23,8 +23,12 @@ func newServicesDrain(c *servicesCommand) *cobra.Command {
 		Short:      "Stop sending new calls to an instance",
 		SuggestFor: []string{"disable", "maintenance"},
 		Long: `Drain an instance: it finishes its current calls and receives no new ones. The drain
-lasts until you lift it with --undo, even if the instance's health changes or it restarts and
-registers again under the same ID. "strata services drains NAME" lists the drains of a service.
+lasts even if the instance's health changes or it restarts and registers again under the same ID.
+"strata services drains NAME" lists the drains of a service.
+
+The drain ends when you lift it with --undo, or when the leader has seen the instance unregistered
+for an hour. Until then, it also applies to a new instance with the same ID, which defaults to the
+address. With --force, only --undo ends the drain.
 
 A service stores about 1,500 drains. If a new one does not fit, the command drops the oldest drains
 of unregistered instances, except those made with --force. It fails if that frees too little space.
@@ -39,7 +43,7 @@ is a cluster-wide number that enables the features of newer Strata versions; "st
 and raises it.
 
 Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
-		Example: `  strata services drain api 10.0.0.5:9090 --why "disk replacement"
+		Example: `  strata services drain api 10.0.0.5:9090 --force --why "disk replacement"
   strata services drain api 10.0.0.5:9090 --undo`,
 		Args: cli.Args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -68,6 +72,10 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 					cli.PrintError(cmd.ErrOrStderr(),
 						fmt.Errorf("the change is not durable, and a restart or health change of the instance can revert it: %w",
 							result.NotDurable))
+				case result.Forced:
+					done += "\nThe drain ends only when you lift it with --undo."
+				case !undo:
+					done += "\nThe drain ends when you lift it with --undo, or after the instance has been unregistered for an hour. Add --force to keep it longer."
 				}
 				return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%s %s\n", id, done))
 			})
@@ -75,7 +83,7 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 	}
 	cmd.Flags().StringVar(&opts.Why, "why", "", "`REASON` for the drain, visible to all clients")
 	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives calls again")
-	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered, and never drop the drain to free space")
+	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered, and keep the drain until it is lifted")
 	return cmd
 }
 

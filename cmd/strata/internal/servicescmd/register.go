@@ -260,6 +260,7 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 	defer stop()
 	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	cli.ProtectServerOutput(cmd)
+	r.cluster.Warnings = cmd.ErrOrStderr() // for example, that the instance starts drained
 	a, err := r.cluster.Wait(ctx, &cli.ErrorReporter{Out: cmd.ErrOrStderr()})
 	if err != nil || a == nil {
 		return err
