@@ -187,7 +187,8 @@ type Config struct {
 	// ContainerCheckInterval is how often the leader deletes empty container znodes and expired TTL
 	// znodes. It can be as short as tens of milliseconds. The default is 60s, except that TTL
 	// znodes on strong and readonly routes are then deleted within two seconds. The leader's value
-	// applies, so use the same value on all members.
+	// applies, so use the same value on all members. On eventual routes, any member deletes such a
+	// znode, in the second half of this interval.
 	ContainerCheckInterval time.Duration
 
 	// EnforceQuota rejects writes that exceed a hard quota in /zookeeper/quota. Otherwise such

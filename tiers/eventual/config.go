@@ -144,8 +144,8 @@ type Config struct {
 	ProbeTimeout  time.Duration // timeout of a memberlist probe; default 200ms
 	SyncInterval  time.Duration // interval between anti-entropy rounds; default 1s
 	JoinInterval  time.Duration // interval between attempts to rejoin members; default 2s
-	// ReapInterval is the interval at which empty container znodes and expired TTL znodes are
-	// deleted. The default is 1m.
+	// ReapInterval is the time within which empty container znodes and expired TTL znodes are
+	// deleted. For its first half, members wait for a renewal or a new child. The default is 1m.
 	ReapInterval time.Duration
 	// MountParents returns the paths that have a child in another tree. They are not deleted as
 	// empty containers or expired TTL znodes. It may be nil.
