@@ -81,6 +81,7 @@ func TestMultiIsChargedForItsGrowth(t *testing.T) {
 		"new owner":          {-1, recreate(tiers.Ephemeral, size), tiers.ErrNoSpace},
 		"new owner, smaller": {-1, recreate(tiers.Ephemeral, size/2), nil},
 		"later setData":      {free, recreate(tiers.Persistent, 0, dataOp(path, 2*size)), tiers.ErrNoSpace},
+		"ACL for same data":  {-1, []tiers.Op{aclOp(path, acl)}, tiers.ErrNoSpace},
 		"ACL for less data":  {-1, []tiers.Op{dataOp(path, 0), aclOp(path, acl)}, nil},
 		"ACL and more data":  {free, []tiers.Op{aclOp(path, acl[:100]), dataOp(path, size+free*4/5)}, tiers.ErrNoSpace},
 	} {

@@ -177,6 +177,22 @@ func TestPartialSyncTransfersChangesOfPastOrigins(t *testing.T) {
 	}
 }
 
+// The vector of relayed records has no entries for single pages, so it must wait for the last one.
+func TestOnlyLastPartialPageHasRelayedVector(t *testing.T) {
+	records, relayed := crdt.New(), crdt.Vector{remoteOrigin: 2}
+	for seq := range uint64(2) {
+		records.MergeRelayed(&crdt.Record{Path: fmt.Sprint("/", seq), Origin: remoteOrigin, Seq: seq + 1})
+	}
+	records.LearnRelayed(relayed)
+	for position, want := range []crdt.Vector{nil, relayed} {
+		var page message
+		fillPartially(&page, records, crdt.Vector{remoteOrigin: uint64(position)}, nil, 1)
+		if !maps.Equal(page.relayed, want) {
+			t.Errorf("relayed vector of page %d = %v, want %v", position+1, page.relayed, want)
+		}
+	}
+}
+
 func TestPartialSyncRevealsMissedTombstone(t *testing.T) {
 	const path = "/services/past/3"
 	for from, direction := range []string{"push", "pull"} {

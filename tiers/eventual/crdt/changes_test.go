@@ -91,6 +91,8 @@ func TestChangedSinceListsEachOriginOnceAndIgnoresRepetitions(t *testing.T) {
 		m.Learn(Vector{o: uint64(2 + i)})
 	}
 	expect("changes", a, b)
+	m.Learn(Vector{c: 0}) // a summary no longer covers a listed origin
+	expect("a new entry", c, a, b)
 }
 
 func TestDeltaListedOmitsOtherOrigins(t *testing.T) {
