@@ -39,8 +39,12 @@ func (n *copiedBytes) add(acl []tiers.ACL, data int) error {
 // ACL that its record stores. Records from other members are always merged, so replicas still
 // converge.
 func (r *rehearsal) checkMemory(op *tiers.Op, acl []tiers.ACL) error {
-	growth := r.growth(op, acl)
-	ephemeral := op.Mode.IsEphemeral() || op.Kind == tiers.OpSetData && r.lookup(op.Path).owner != 0
+	if op.Kind == tiers.OpDelete {
+		return nil
+	}
+	current := r.lookup(op.Path)
+	growth := r.growth(op, acl, &current)
+	ephemeral := op.Mode.IsEphemeral() || op.Kind == tiers.OpSetData && current.owner != 0
 
 	// Operations on one znode replace each other's records, but its missing ancestors add up.
 	total := r.ancestorBytes + growth
@@ -52,12 +56,8 @@ func (r *rehearsal) checkMemory(op *tiers.Op, acl []tiers.ACL) error {
 
 // growth returns how much more memory the znode takes after op than before the transaction. The
 // operations of a multi are thus charged for their combined effect: a delete and a create cost as
-// much as a setData with the same result.
-func (r *rehearsal) growth(op *tiers.Op, acl []tiers.ACL) int64 {
-	if op.Kind == tiers.OpDelete {
-		return 0
-	}
-	current := r.lookup(op.Path)
+// much as a setData with the same result. current is the znode's state before op.
+func (r *rehearsal) growth(op *tiers.Op, acl []tiers.ACL, current *znodeState) int64 {
 	data, owner := op.Data, current.owner
 	switch {
 	case op.Kind == tiers.OpSetACL:
