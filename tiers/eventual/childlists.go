@@ -1,6 +1,7 @@
 package eventual
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -112,10 +113,43 @@ func (w *writer) publishListChanges(rank int, now time.Time) (rs []*crdt.Record)
 	return rs
 }
 
-// placeholder returns a tombstone that only counts n changes to the child list of parent. The caller
-// must hold view.mu and commit the returned record.
+// placeholder returns a tombstone that only counts n changes to the child list of parent. The
+// caller must hold view.mu and commit the returned record.
 func (w *writer) placeholder(parent string, n uint32, now time.Time) *crdt.Record {
 	r := w.next(strings.TrimSuffix(parent, "/")+"/"+changesName, now)
 	r.Deleted, r.Ended, r.Created, r.Changed, r.ListChange = true, -1, 0, 0, n
 	return r
+}
+
+// adoptCounts removes the counts of child list changes that a peer has forgotten together with
+// their deleted parent; see [crdt.Map.AdoptCounts]. If the parent still exists here, its Cversion
+// must not decrease, so publishListChanges replicates the difference.
+func (t *Tier) adoptCounts(theirs *crdt.Map, known crdt.Vector) {
+	v := t.view
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.records.At(v.clocks.at())
+	d := v.records.AdoptCounts(theirs, known)
+	t.saveDiscarded(d)
+	for _, r := range d.Counters {
+		path := tiers.ParentPath(r.Path)
+		if z := v.znodes[path]; z != nil {
+			// Publish at least one change, which gives all members a later Pzxid.
+			v.recordFeedChange(path, z)
+			v.listChanged(path, z, nil)
+		}
+	}
+	v.fire()
+}
+
+// contradictsOwnCount reports whether r, which has not been merged yet, has a count of child list
+// changes from another run of this member that is out of order with the current count. That happens
+// if the member has lost its last records, and has written before it received them again. Members
+// then disagree on the latest change, until this one counts another. The caller must hold view.mu.
+func (w *writer) contradictsOwnCount(r *crdt.Record) bool {
+	if r.ListChange == 0 || r.Origin.Name != w.origin.Name || w.t.view.records.Covers(r.Origin, r.Seq) {
+		return false
+	}
+	last := w.t.view.records.LastChange(tiers.ParentPath(r.Path), r.Origin.Name)
+	return last != nil && cmp.Compare(r.ListChange, last.ListChange) != cmp.Compare(r.Clock, last.Clock)
 }

@@ -292,3 +292,68 @@ func TestCreateSurvivesEarlierTombstoneWithInheritedEpoch(t *testing.T) {
 		}
 	}
 }
+
+// The other member has forgotten the directory's counter, and counts from zero again.
+func TestAbsenteeAgreesOnStatOfRecreatedDirectory(t *testing.T) {
+	const dir = "/services/job"
+	for children := range 4 {
+		disks := withDataDirs(t)
+		faketime.Test(t, func(t *testing.T) {
+			c := newCluster(t, 2, disks, withShortAge)
+			a, b := c.members[0], c.members[1]
+			a.do(t, 0, create(dir, tiers.Persistent))
+			a.do(t, 0, create(dir+"/old", tiers.Persistent))
+			a.do(t, 0, remove(dir+"/old"))
+			<-time.After(time.Second)
+			before := b.stat(t, dir).Cversion
+			c.net.Partition([]string{a.ip}, []string{b.ip})
+			a.do(t, 0, remove(dir))
+			<-time.After(2 * shortAge)
+			a.do(t, 0, create(dir, tiers.Persistent))
+			for i := range children {
+				a.do(t, 0, create(fmt.Sprint(dir, "/", i), tiers.Persistent))
+			}
+
+			c.net.Heal()
+			<-time.After(30 * time.Second)
+			want := a.stat(t, dir)
+			if got := b.stat(t, dir); got != want || got.Cversion < before {
+				t.Errorf("%d children: Stat at m2 = %+v, want %+v and a Cversion of at least %d",
+					children, got, want, before)
+			}
+			c.stop(b)
+			c.start(b)
+			if got := b.stat(t, dir); got != want {
+				t.Errorf("%d children: Stat after a restart = %+v, want %+v", children, got, want)
+			}
+		})
+	}
+}
+
+// The member counts from zero again until it has received the counts of its previous run.
+func TestMemberThatLostItsCountAgreesOnStatOfDirectory(t *testing.T) {
+	for children := 1; children <= 3; children++ {
+		faketime.Test(t, func(t *testing.T) {
+			c := newCluster(t, 2)
+			a, b := c.members[0], c.members[1]
+			use := func(children int) {
+				for range children {
+					b.do(t, 0, create("/services/x", tiers.Persistent))
+					b.do(t, 0, remove("/services/x"))
+				}
+			}
+			use(2)
+			<-time.After(time.Second)
+			c.net.Partition([]string{a.ip}, []string{b.ip})
+			c.stop(b)
+			c.start(b)
+			use(children)
+
+			c.net.Heal()
+			<-time.After(40 * time.Second)
+			if got, want := b.stat(t, "/services"), a.stat(t, "/services"); got != want {
+				t.Errorf("%d children: Stat at m2 = %+v, want %+v", children, got, want)
+			}
+		})
+	}
+}

@@ -26,9 +26,10 @@ const (
 	frameUnlabeled = ""
 	// frameMerged has records to merge.
 	frameMerged = "merged"
-	// frameTombstones and frameCounters have the two lists of a crdt.Discarded.
+	// The following frames have the three lists of a crdt.Discarded.
 	frameTombstones = "discarded tombstones"
 	frameCounters   = "discarded counters"
+	frameRecounted  = "recounted"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

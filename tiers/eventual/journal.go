@@ -324,6 +324,8 @@ func (j *journal) merge(into *crdt.Map, p *message, now time.Time) {
 			into.Remove(r)
 		case p.label == frameCounters:
 			into.RemoveCounter(r)
+		case p.label == frameRecounted:
+			into.Count(r)
 		case p.label == frameUnlabeled && r.Cause == crdt.Stripped:
 			mergeStrippedAsDeletion(into, r)
 		default:

@@ -60,6 +60,9 @@ func (j *journal) appendDiscarded(d crdt.Discarded, known *message) {
 	if len(d.Counters) > 0 {
 		j.enqueue(d.Counters, &message{label: frameCounters})
 	}
+	if len(d.Recounted) > 0 {
+		j.enqueue(d.Recounted, &message{label: frameRecounted})
+	}
 }
 
 // enqueue adds a batch, and reports whether the queue should be flushed soon to avoid an overflow.

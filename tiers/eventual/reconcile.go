@@ -45,6 +45,7 @@ func (p *peer) reconcile(first *message, now time.Time) error {
 	}
 	live, cursor := make(map[recordID]bool), crdt.NewCursor(nil)
 	var fetched crdt.Vector
+	counts := crdt.New()
 	for {
 		x, err := p.fetch(&message{known: cursor.At()})
 		if err != nil {
@@ -56,6 +57,7 @@ func (p *peer) reconcile(first *message, now time.Time) error {
 			if mayBeVisible(r) {
 				live[recordID{r.Origin, r.Seq}] = true
 			}
+			counts.Count(r)
 		}
 		fetched = fetched.Join(cursor.Pass(x.records, x.known))
 		p.s.mergeAndLearn(tombstonesLast(x.records), nil)
@@ -73,6 +75,7 @@ func (p *peer) reconcile(first *message, now time.Time) error {
 		}
 		p.knownBefore = nil
 		n := p.s.t.writer.adoptDeletions(x, live)
+		p.s.t.adoptCounts(counts, x.known)
 		p.s.t.log.Info("compared all records with those of a member that no longer has some tombstones", "with", p.name, "deleted", n)
 		p.s.reconciled(x.longAbsent)
 		return nil

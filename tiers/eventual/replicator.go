@@ -287,11 +287,15 @@ func tombstonesLast(rs []*crdt.Record) []*crdt.Record {
 func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
 	now, limit := time.Now(), s.t.clocks.limit()
 	var toJournal, wrote []*crdt.Record
+	var recount []string // parents that need another child list change
 	for _, r := range rs {
 		s.t.warnIfClockAhead(r, limit)
 		s.t.hideIfEnded(r)
 		s.t.view.received = max(s.t.view.received, r.Clock)
 		before, seen := s.t.view.changed(r.Path), s.t.view.seq
+		if s.t.writer.contradictsOwnCount(r) {
+			recount = append(recount, tiers.ParentPath(r.Path))
+		}
 		old, stored := s.t.view.put(r, relayed)
 		if !stored {
 			if s.t.view.records.Counts(r) {
@@ -314,6 +318,12 @@ func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
 			wrote = append(wrote, x)
 		}
 		wrote = append(wrote, s.t.writer.restoreParents(r.Path, seen, now)...)
+	}
+	slices.Sort(recount)
+	for _, parent := range slices.Compact(recount) {
+		x := s.t.writer.placeholder(parent, 1, now)
+		s.t.writer.commit(x)
+		wrote = append(wrote, x)
 	}
 	s.t.disk.append(toJournal, false)
 	s.t.publish(wrote)

@@ -27,11 +27,13 @@ func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (d
 
 // Discarded lists the state that a map has discarded. A log of the merged records must include it,
 // because a record that is written afterwards need not supersede that state. To replay it, call
-// [Map.Remove] and [Map.RemoveCounter].
+// [Map.Remove], [Map.RemoveCounter] and [Map.Count] for its three lists, in that order.
 type Discarded struct {
 	Tombstones []*Record
 	// Counters has, for each child list change counter, the record with its highest clock.
 	Counters []*Record
+	// Recounted has the records from which [Map.AdoptCounts] has rebuilt those counters.
+	Recounted []*Record
 }
 
 // Expire discards the tombstones and child list change counters that arrived before the given time
@@ -52,11 +54,54 @@ func (m *Map) Expire(before uint64, shown func(string) (*Record, bool)) (d Disca
 		if _, visible := shown(parent); visible {
 			continue
 		}
-		latest := slices.MaxFunc(c.last, func(r, s *Record) int { return cmp.Compare(r.Clock, s.Clock) })
-		m.RemoveCounter(latest)
-		d.Counters = append(d.Counters, latest)
+		m.discardCounter(c, &d)
 	}
 	return d
+}
+
+// AdoptCounts discards the counts of child list changes that another map has received but
+// forgotten, and adopts those that it has in their place. That map's writers have counted from zero
+// again, so their new counts could not replace the old ones. theirs must have counted all its
+// records, and known is its version vector.
+func (m *Map) AdoptCounts(theirs *Map, known Vector) (d Discarded) {
+	for parent, c := range m.children {
+		forgotten := func(r *Record) bool {
+			x := theirs.LastChange(parent, r.Origin.Name)
+			return known.Covers(r.Origin, r.Seq) &&
+				(x == nil || x.ListChange <= r.ListChange && x.Clock > r.Clock)
+		}
+		if !slices.ContainsFunc(c.last, forgotten) {
+			continue
+		}
+		for _, r := range c.last {
+			if forgotten(r) {
+				r = theirs.LastChange(parent, r.Origin.Name)
+			}
+			if r != nil {
+				d.Recounted = append(d.Recounted, r.stripped())
+			}
+		}
+		m.discardCounter(c, &d)
+	}
+	for _, r := range d.Recounted {
+		m.Count(r)
+	}
+	return d
+}
+
+// Count adds only the count of child list changes that r carries, even if the version vector covers
+// r. It changes no vector.
+func (m *Map) Count(r *Record) {
+	if r.ListChange > 0 {
+		m.mergeRecord(r.stripped())
+	}
+}
+
+// discardCounter removes the counter c, and adds it to d.
+func (m *Map) discardCounter(c *children, d *Discarded) {
+	latest := slices.MaxFunc(c.last, func(r, s *Record) int { return cmp.Compare(r.Clock, s.Clock) })
+	m.RemoveCounter(latest)
+	d.Counters = append(d.Counters, latest)
 }
 
 // Remove removes r, or a copy of it, if it is its owner's current record for the path. It keeps the
