@@ -75,8 +75,8 @@ func (c *cluster) sent() (total int64) {
 }
 
 // Allocations stand in for CPU time, which a test cannot measure reliably: copying, encoding or
-// sorting a vector allocates in proportion to its size. One copy in each sync would exceed the limit
-// many times.
+// sorting a vector allocates in proportion to its size. One copy in each sync would exceed the
+// limit many times.
 func TestCostOfSyncsIgnoresPastOrigins(t *testing.T) {
 	const period = time.Minute
 	type cost struct{ sent, allocated int64 }
