@@ -21,6 +21,7 @@ var (
 
 func TestEventualTierKeepsZnodes(t *testing.T) {
 	checked := longtest.SafetySearch(t, eventualsearch.Znodes, eventualsearch.Mechanisms()...)
+	internals := eventualsearch.Internals{TuneEventual: coord.SetGossipParts, MemberTier: coord.MemberTier}
 	first, start := *eventualSeed, time.Now()
 	if first == 0 {
 		first = uint64(start.UnixMilli())
@@ -38,7 +39,7 @@ func TestEventualTierKeepsZnodes(t *testing.T) {
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				eventualsearch.Run(t, seed, checked, coord.SetGossipParts)
+				eventualsearch.Run(t, seed, checked, internals)
 			})
 		})
 	}

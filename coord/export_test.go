@@ -1,6 +1,18 @@
 package coord
 
-import "github.com/strata-coord/strata/tiers/eventual"
+import (
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual"
+)
 
 // SetGossipParts gives the tests in package coord_test access to Config.gossipParts.
 func SetGossipParts(c *Config, f func(*eventual.Config)) { c.gossipParts = f }
+
+// MemberTier returns the tree of the node's own member, or nil unless that serves eventual routes.
+// With Role Auto, Node.Tier may use another instance's member instead.
+func MemberTier(n *Node) tiers.Tier {
+	if m := n.member(); m != nil && m.discoveryErr() == nil {
+		return m.tier
+	}
+	return nil
+}

@@ -128,10 +128,14 @@ func (l *ledger) replaceDisk(c *cluster, m, witness, absentee *member) {
 		l.t.Fatal(err)
 	}
 
-	// The slow link keeps the sync in progress for several seconds.
-	m.throttle("16mbit")
+	m.throttle("16mbit") // keeps the sync in progress for several seconds
 	m.restart()
 	until(l.t, m.Name+" has stored its first pages", func() error {
+		// The others refuse a new disk under the name of a member that they still consider alive.
+		if err := m.CheckRunning(); err != nil {
+			m.restart()
+			return err
+		}
 		const firstPages = 1 << 20
 		info, err := os.Stat(filepath.Join(m.dir, "eventual", "records.journal"))
 		if err == nil && info.Size() < firstPages {

@@ -96,7 +96,19 @@ func (s *search) readTrees() ([]tree, error) {
 	var trees []tree
 	for _, n := range readers {
 		t := tree{n, make(map[string]znode, len(s.keys))}
-		if err := s.readSubtree(t, root); err != nil {
+		readZnode := func(path string) (znode, error) { return s.readZnode(n, path) }
+		if n.role == coord.Agent {
+			// An agent forwards reads of ACLs, and TTLs would expire meanwhile. Its stats still
+			// show the versions of the ACLs.
+			readZnode = func(path string) (znode, error) {
+				z, err := s.readData(n, path)
+				if first := trees[0].znodes[path]; first.data == z.data {
+					z.acl = first.acl
+				}
+				return z, err
+			}
+		}
+		if err := t.add(root, readZnode); err != nil {
 			return nil, fmt.Errorf("read the tree of %s: %w", n, err)
 		}
 		trees = append(trees, t)
@@ -104,8 +116,9 @@ func (s *search) readTrees() ([]tree, error) {
 	return trees, nil
 }
 
-func (s *search) readSubtree(t tree, path string) error {
-	z, err := s.readZnode(t.node, path)
+// add reads the znodes at and below a path.
+func (t tree) add(path string, readZnode func(path string) (znode, error)) error {
+	z, err := readZnode(path)
 	if err != nil {
 		return err
 	}
@@ -115,7 +128,7 @@ func (s *search) readSubtree(t tree, path string) error {
 	}
 	v, err := read(t.node, path, tiers.WantChildren)
 	for _, name := range v.Children {
-		if err := s.readSubtree(t, path+"/"+name); err != nil {
+		if err := t.add(path+"/"+name, readZnode); err != nil {
 			return err
 		}
 	}

@@ -28,13 +28,13 @@ import (
 // and members can be standalone tiers.
 type cluster struct {
 	scenario
-	t       *testing.T
-	rand    *rand.Rand
-	checked *longtest.Coverage
-	tune    func(*coord.Config, func(*eventual.Config))
-	net     *simnet.Net
-	dir     string
-	events  *eventLog
+	t         *testing.T
+	rand      *rand.Rand
+	checked   *longtest.Coverage
+	internals Internals
+	net       *simnet.Net
+	dir       string
+	events    *eventLog
 
 	nodes   []*node // excludes the removed ones
 	added   int     // the number of nodes that have ever been added
@@ -59,8 +59,9 @@ type node struct {
 
 // process is one run of a node.
 type process struct {
-	tier     tiers.Tier
-	sessions tiers.Sessions // nil for a standalone tier
+	tier     tiers.Tier        // the application's tree
+	replica  func() tiers.Tier // see node.replica
+	sessions tiers.Sessions    // nil for a standalone tier
 
 	// Exactly one of these is set.
 	node       *coord.Node
@@ -101,15 +102,22 @@ func (n *node) String() string { return n.name }
 
 func (n *node) address() string { return n.machine.IP + ":7400" }
 
-// isMember reports whether n is running and serves its own replica.
-func (n *node) isMember() bool {
-	switch {
-	case n.process == nil, n.role == coord.Agent:
-		return false
-	case n.role == coord.Auto && n.process.node.Memory().Data == 0:
-		return false
+// replica returns the tree of the node's own member, or nil unless it is running and serving.
+func (n *node) replica() tiers.Tier {
+	if n.process == nil {
+		return nil
 	}
-	return n.process.node == nil || n.process.node.DiscoveryErr() == nil
+	return n.process.replica()
+}
+
+func (n *node) isMember() bool { return n.replica() != nil }
+
+// tier returns the replica of the running node n, or else the tree that its application uses.
+func (n *node) tier() tiers.Tier {
+	if replica := n.replica(); replica != nil {
+		return replica
+	}
+	return n.process.tier
 }
 
 // eventualDir returns the directory of the node's eventual tier.
@@ -122,13 +130,10 @@ func (n *node) eventualDir() string {
 
 func (n *node) journalFile() string { return filepath.Join(n.eventualDir(), "records.journal") }
 
-func newCluster(
-	t *testing.T, seed uint64, checked *longtest.Coverage,
-	tune func(*coord.Config, func(*eventual.Config)),
-) *cluster {
+func newCluster(t *testing.T, seed uint64, checked *longtest.Coverage, internals Internals) *cluster {
 	r := rand.New(rand.NewPCG(seed, 0))
 	c := &cluster{
-		scenario: newScenario(seed, r), t: t, rand: r, checked: checked, tune: tune,
+		scenario: newScenario(seed, r), t: t, rand: r, checked: checked, internals: internals,
 		net: simnet.New(seed), dir: t.TempDir(), events: newEventLog(t, checked),
 	}
 	t.Logf("seed %d simulates a %v", seed, c.scenario)
@@ -280,7 +285,8 @@ func (c *cluster) open(n *node) (*process, error) {
 		if err != nil {
 			return nil, err
 		}
-		return &process{tier: a.Tier(), sessions: a.Sessions(), agent: a}, nil
+		replica := func() tiers.Tier { return nil }
+		return &process{tier: a.Tier(), replica: replica, sessions: a.Sessions(), agent: a}, nil
 	}
 
 	cfg := coord.Config{
@@ -290,12 +296,13 @@ func (c *cluster) open(n *node) (*process, error) {
 	if n.founder {
 		cfg.BootstrapExpect = c.founders
 	}
-	c.tune(&cfg, adjust)
+	c.internals.TuneEventual(&cfg, adjust)
 	opened, err := coord.Open(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	return &process{tier: opened.Tier(), sessions: opened.Sessions(), node: opened}, nil
+	replica := func() tiers.Tier { return c.internals.MemberTier(opened) }
+	return &process{tier: opened.Tier(), replica: replica, sessions: opened.Sessions(), node: opened}, nil
 }
 
 func openStandalone(n *node, adjust func(*eventual.Config)) (*process, error) {
@@ -316,7 +323,8 @@ func openStandalone(n *node, adjust func(*eventual.Config)) (*process, error) {
 	if err != nil {
 		return nil, errors.Join(err, port.Close())
 	}
-	return &process{tier: tier, standalone: tier, port: port}, nil
+	replica := func() tiers.Tier { return tier }
+	return &process{tier: tier, replica: replica, standalone: tier, port: port}, nil
 }
 
 // collectStarted records the processes of the nodes that have finished starting.

@@ -232,7 +232,7 @@ func (s *search) writeShared() {
 	path := s.newPath("shared")
 	created := 0
 	for _, i := range s.rand.Perm(len(s.clients))[:min(3, len(s.clients))] {
-		if c := s.clients[i]; c.connected() && c.node.isMember() {
+		if c := s.clients[i]; c.connected() && replicaFor(c.node, c) != nil {
 			k := s.addKey(path, tiers.Ephemeral)
 			k.owner = c
 			if s.put(k, c.node) {

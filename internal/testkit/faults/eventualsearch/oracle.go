@@ -67,8 +67,8 @@ type key struct {
 type write struct {
 	state
 	at        time.Time
-	node      *node    // accepted the write
-	process   *process // of that node
+	node      *node      // accepted the write
+	replica   tiers.Tier // of that node; nil if it has forwarded the write
 	uncertain bool
 
 	// holder is the member on which the write's survival depends. If it is nil, an agent has sent the

@@ -26,6 +26,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 )
 
@@ -136,14 +137,17 @@ type search struct {
 	pages chan [2]string
 }
 
-// Run runs one seed, and must be called on fake time. The function tune must make a member pass the
-// configuration of its eventual tier to the given function. Only the tests of package coord can
-// provide that.
-func Run(
-	t *testing.T, seed uint64, checked *longtest.Coverage,
-	tune func(*coord.Config, func(*eventual.Config)),
-) {
-	c := newCluster(t, seed, checked, tune)
+// Internals gives the search access to a node's parts. Only the tests of package coord can provide it.
+type Internals struct {
+	// TuneEventual makes a member pass the configuration of its eventual tier to a function.
+	TuneEventual func(*coord.Config, func(*eventual.Config))
+	// MemberTier returns the tree of a node's own member, or nil unless that serves eventual routes.
+	MemberTier func(*coord.Node) tiers.Tier
+}
+
+// Run runs one seed. It must be called on fake time.
+func Run(t *testing.T, seed uint64, checked *longtest.Coverage, internals Internals) {
+	c := newCluster(t, seed, checked, internals)
 	s := &search{cluster: c, oracle: newOracle(c.skew), pages: make(chan [2]string, 1)}
 	c.whileWaiting = func() { s.driveClients(false) }
 	c.tapLinks(s.offerPage)

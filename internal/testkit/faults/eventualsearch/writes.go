@@ -2,6 +2,7 @@ package eventualsearch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -81,11 +83,11 @@ func decodeACL(acl []tiers.ACL) (int, bool) {
 func read(n *node, path string, want tiers.Want) (tiers.View, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	return n.process.tier.Read(ctx, tiers.Query{Path: path, Want: want})
+	return n.tier().Read(ctx, tiers.Query{Path: path, Want: want})
 }
 
-// readZnode returns what the running node n shows at a path.
-func (s *search) readZnode(n *node, path string) (znode, error) {
+// readData is like readZnode, but omits the ACL.
+func (s *search) readData(n *node, path string) (znode, error) {
 	data, err := read(n, path, tiers.WantData)
 	if errors.Is(err, tiers.ErrNoNode) {
 		return znode{state: missing}, nil
@@ -95,17 +97,26 @@ func (s *search) readZnode(n *node, path string) (znode, error) {
 	if len(data.Data) == 0 {
 		return znode{implicit, data.Stat}, nil
 	}
-	acl, err := read(n, path, tiers.WantACL)
-	if err != nil {
-		return znode{}, err
-	}
-
-	dataNumber, validData := s.contents.decodeData(data.Data)
-	aclNumber, validACL := decodeACL(acl.ACL)
-	if !validData || !validACL {
+	number, valid := s.contents.decodeData(data.Data)
+	if !valid {
 		return znode{corrupt, data.Stat}, nil
 	}
-	return znode{state{dataNumber, aclNumber}, data.Stat}, nil
+	return znode{state{data: number}, data.Stat}, nil
+}
+
+// readZnode returns what the running node n shows at a path.
+func (s *search) readZnode(n *node, path string) (znode, error) {
+	z, err := s.readData(n, path)
+	if err != nil || z.data <= 0 {
+		return z, err
+	}
+	v, err := read(n, path, tiers.WantACL)
+	var valid bool
+	z.acl, valid = decodeACL(v.ACL)
+	if !valid {
+		z.state = corrupt
+	}
+	return z, err
 }
 
 // shows reports whether the running node n shows the given state at the path of k.
@@ -128,15 +139,17 @@ func (s *search) prepare(k *key, n *node) (shown state, conflict, ok bool) {
 	last := k.last()
 	conflict = z.state != last.state
 	// A member's own writes are in order, and so are those whose times no clock can confuse.
-	ordered := last.process == n.process || time.Since(last.at) > s.margin
+	replica := replicaFor(n, k.owner)
+	sameMember := replica != nil && replica == last.replica
+	ordered := sameMember || time.Since(last.at) > s.margin
 	switch {
-	case !n.isMember():
+	case replica == nil:
 		ok = k.settled() && ordered && !conflict // the write may go to another member than the read
 	case !conflict && z.state != missing:
 		ok = true
 	case k.owner != nil:
 		// A recreated ephemeral znode can lose to a concurrent delete at another member.
-		ok = !conflict && (k.settled() && ordered || last.process == n.process)
+		ok = !conflict && (k.settled() && ordered || sameMember)
 	case !conflict, k.ttl > 0:
 		ok = ordered
 	default:
@@ -224,6 +237,16 @@ func (s *search) apply(k *key, n *node, op tiers.Op, result state, conflict bool
 	return err == nil
 }
 
+// replicaFor returns the replica to which n applies a write, for the session of owner unless that is
+// nil. It returns nil if n forwards the write. An instance of a fleet attaches its sessions to any
+// member.
+func replicaFor(n *node, owner *client) tiers.Tier {
+	if owner != nil && n.role == coord.Auto {
+		return nil
+	}
+	return n.replica()
+}
+
 // submit sends op to n, for the session of owner unless that is nil. It returns the write without
 // its state, and the name of a created znode.
 func submit(n *node, owner *client, op tiers.Op) (w write, path string, err error) {
@@ -234,8 +257,8 @@ func submit(n *node, owner *client, op tiers.Op) (w write, path string, err erro
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	w = write{at: time.Now(), node: n, process: n.process}
-	receipt, err := tiers.Do(ctx, n.process.tier, txn)
+	w = write{at: time.Now(), node: n, replica: replicaFor(n, owner)}
+	receipt, err := tiers.Do(ctx, cmp.Or(w.replica, n.process.tier), txn)
 	if err == nil {
 		path = receipt.Results[0].Path
 	}
@@ -243,7 +266,7 @@ func submit(n *node, owner *client, op tiers.Op) (w write, path string, err erro
 	// Only a request that takes no time has stayed within its node. Any other can fail because it
 	// has been applied twice.
 	w.storedAt = time.Now().Add(ownFlush)
-	if time.Since(w.at) == 0 {
+	if w.replica != nil && time.Since(w.at) == 0 {
 		w.holder = n
 	}
 	w.uncertain = err != nil && (w.holder == nil || errors.Is(err, tiers.ErrUnknownOutcome))
