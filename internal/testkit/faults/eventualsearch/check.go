@@ -143,7 +143,10 @@ func (s *search) compare(trees []tree) violations {
 			continue
 		}
 		allowed := s.allowedAt(k.path)
-		kind := classify(trees, k.path, allowed)
+		if k.child != nil && s.retention > 0 && slices.Contains(allowed, implicit) {
+			k.forgettable = true
+		}
+		kind := classify(trees, k, allowed)
 		if kind == "" {
 			continue
 		}
@@ -170,11 +173,15 @@ func (s *search) compare(trees []tree) violations {
 
 const statsDiffer = "znodes have different stats"
 
-// classify returns the kind of violation at a path, or "" if there is none.
-func classify(trees []tree, path string, allowed []state) string {
+// classify returns the kind of violation at the path of k, or "" if there is none.
+func classify(trees []tree, k *key, allowed []state) string {
 	kind := ""
 	for _, t := range trees {
-		z, first := t.znodes[path], trees[0].znodes[path]
+		z, first := t.znodes[k.path], trees[0].znodes[k.path]
+		if k.forgettable {
+			z.stat.Cversion = first.stat.Cversion
+			z.stat.Pzxid = first.stat.Pzxid
+		}
 		switch {
 		case slices.Contains(allowed, z.state):
 		case z.state == missing:

@@ -52,6 +52,9 @@ type key struct {
 	owner  *client // of an ephemeral znode
 	child  *key    // the only child of a container
 	writes []write // the state at the last check, and the writes since then
+	// forgettable means that a member may have deleted the znode, and discarded its count of child
+	// list changes after the retention. Its Cversion and Pzxid may then differ between members.
+	forgettable bool
 
 	// The next check resets the following fields.
 
@@ -89,6 +92,9 @@ type oracle struct {
 	byPath map[string][]*key // a path has one key for each owner
 	// margin is the time after which the members' clocks agree that one event has followed another.
 	margin time.Duration
+	// outlastsRetention is set throughout a round in which a partition lasts longer than tombstones
+	// are retained.
+	outlastsRetention bool
 }
 
 func newOracle(skew time.Duration) *oracle {
@@ -148,8 +154,13 @@ func (o *oracle) allowedStates(k *key) (states []state) {
 			break
 		}
 	}
-	if k.child != nil && (slices.Contains(states, missing) || !o.listedThroughout(k.child)) {
+	switch {
+	case k.child == nil:
+	case slices.Contains(states, missing), !o.listedThroughout(k.child):
 		states = append(states, missing, implicit) // the container may have been empty
+	case o.outlastsRetention && k.child.ttl > 0:
+		// The members that have missed the renewals no longer have the data that they have reaped.
+		states = append(states, implicit)
 	}
 	return states
 }

@@ -126,8 +126,6 @@ type search struct {
 
 	// away holds the members that stay partitioned for longer than the retention.
 	away []*node
-	// outlastsRetention is set throughout a round that has such a partition.
-	outlastsRetention bool
 	// diskLost is set once a round has lost or added a disk. Losing another one could destroy the
 	// quorum, or the last replica of a znode.
 	diskLost bool
