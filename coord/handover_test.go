@@ -199,12 +199,12 @@ func TestVotersThatStopTogetherHandOverEventualZnodes(t *testing.T) {
 func TestFleetServesWhileSuccessorCopiesOverSlowLink(t *testing.T) {
 	withLoadedFleet(t, 2, 1, false, func(t *testing.T, s *testFleet, l *eventualLoad, order []int) {
 		l.setCopyTime(20 * time.Second)
-		stopping, successor := s.node(order[0]), s.node(order[1])
+		successor := s.node(order[1])
 		result := make(chan error, 1)
 		go func() { result <- s.shutdown(order[0], time.Minute) }()
 
 		time.Sleep(10 * time.Second)
-		if voters := votersOf(stopping); len(voters) != 2 {
+		if voters := votersOf(successor); len(voters) != 2 {
 			t.Errorf("voters during the copy = %v, want both instances", voters)
 		}
 		if _, err := successor.Put(t.Context(), "/during", nil); err != nil {
@@ -277,6 +277,7 @@ func TestDeployErrWaitsForCopyOfEventualZnodes(t *testing.T) {
 }
 
 func TestDeployErrWaitsForCopyEvenIfLeaderDoesNotKnowOfIt(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 1, 4, func(t *testing.T, s *testFleet) {
 		s.withPreviousRelease(3)
@@ -321,8 +322,8 @@ func TestReplacedFleetKeepsEventualZnodes(t *testing.T) {
 	}
 }
 
-// withLaggingMember runs f on a cluster of two voters. Only the first has the znodes, and the second
-// needs copyTime to fetch them.
+// withLaggingMember runs f on a cluster of two voters. Only the first has the znodes, and the
+// second needs copyTime to fetch them.
 func withLaggingMember(
 	t *testing.T, copyTime time.Duration, f func(t *testing.T, l *eventualLoad, first, second *Node),
 ) {

@@ -11,7 +11,7 @@ import (
 // member wrote it. A record that supersedes one of them counts in its place. Strata members use a
 // Delivery before they stop; applications do not need it. It is safe for concurrent use.
 //
-// The evidence comes from ordinary syncs, so the peer may run any release. Either of these suffices:
+// The evidence comes from ordinary syncs, so the peer may run any release. It has two forms:
 //
 //   - The peer has sent a version vector that covers the records. This works even if new writes
 //     keep the peer from ever being up to date.

@@ -155,7 +155,7 @@ func TestDeliveryForgetsMemberThatRestartsEmpty(t *testing.T) {
 	})
 }
 
-// Two empty members sync with each other, and their source stops once the faster one has its records.
+// Two empty members sync with each other. Their source stops once the faster one has its records.
 func TestInitialSyncIncludesRecordsThatStoppedMemberHandedOver(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

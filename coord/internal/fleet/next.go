@@ -35,8 +35,8 @@ type Voter struct {
 	// Waited is the time since a stopping voter began to stop. Remaining is the time until it exits,
 	// with or without its vote.
 	Waited, Remaining time.Duration
-	// Copying is set if the voter has yet to fetch the records of the eventual tier. It counts toward
-	// the quorum, but serves no clients.
+	// Copying is set if the voter has yet to fetch the records of the eventual tier. It counts
+	// toward the quorum, but serves no clients.
 	Copying bool
 	Leads   bool
 }

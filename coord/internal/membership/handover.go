@@ -41,7 +41,7 @@ var ErrNotPolled = errors.New("the other members have not confirmed that they ha
 // Two orderings keep members that stop together from relying on each other:
 //
 //   - A member reports that it is stopping before it begins its Handover.
-//   - A Handover queries a recipient's state after it has learned that the recipient has the records.
+//   - A Handover queries a recipient's state after it has seen that the recipient has the records.
 //
 // For example, a learns that b has its records, and then that b is staying. If b stops a moment
 // later, its own Handover begins after it has received those records, and so includes them.
