@@ -15,8 +15,8 @@ import (
 )
 
 // addDrain stores a drain under key, and retries until ctx ends. It reports whether the drain is
-// forced, which it also is if it replaces a forced one. It fails with tiers.ErrTooLarge, and changes
-// nothing, if the drain cannot be made to fit.
+// forced, which it also is if it replaces a forced one. It fails with tiers.ErrTooLarge, and
+// changes nothing, if the drain cannot be made to fit.
 func (st settingsStore) addDrain(
 	ctx context.Context, key string, record drainRecord, force bool,
 ) (forced bool, err error) {
@@ -38,9 +38,9 @@ func (st settingsStore) addDrain(
 // fitDrain shrinks s to maxSettingsBytes after the drain with the key added has been put into it.
 // If it fails, s must not be stored.
 //
-// The drains of replaced instances stay for an hour, and those of releases up to 0.9.0 indefinitely;
-// see servicedir.DrainKind. Nothing distinguishes such an instance from one that is restarting, so
-// fitDrain drops as few drains as possible, and the oldest first. It keeps:
+// The drains of replaced instances stay for an hour, and those of releases up to 0.9.0
+// indefinitely; see servicedir.DrainKind. Nothing distinguishes such an instance from one that is
+// restarting, so fitDrain drops as few drains as possible, and the oldest first. It keeps:
 //
 //   - Forced drains, which are meant for unregistered instances.
 //   - The drains of instances that callers would otherwise use: see [instanceListing].

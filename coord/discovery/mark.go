@@ -87,8 +87,8 @@ type MarkResult struct {
 	// it is the reason why only the instance's znode was changed, such as a missing quorum or a
 	// feature level below 2. The operator should then repeat the call later.
 	NotDurable error
-	// Forced reports that the stored drain lasts until it is undone, because this call or an earlier
-	// one had [MarkOptions.Force].
+	// Forced reports that the stored drain lasts until it is undone, because this call or an
+	// earlier one had [MarkOptions.Force].
 	Forced bool
 }
 

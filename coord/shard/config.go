@@ -112,8 +112,8 @@ type Config struct {
 	// hours.
 	RestartGrace time.Duration
 
-	// Logger receives warnings about errors that are retried, and one if the instance starts drained;
-	// see [SetDrained]. If nil, they are discarded.
+	// Logger receives warnings about errors that are retried, and one if the instance starts
+	// drained; see [SetDrained]. If nil, they are discarded.
 	Logger *slog.Logger
 }
 

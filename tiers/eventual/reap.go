@@ -20,9 +20,9 @@ import (
 //   - A znode must have been due for half of ReapInterval. The other half lets the members take
 //     turns, so that normally only one writes the tombstone.
 //   - A member that has started or resumed from a pause first syncs with the others.
-//   - A member without a quorum reaps no parent, that is, no container and no TTL znode that has had
-//     children. Its other TTL znodes still expire, because their clients rely on the deadline, and
-//     a renewal restores them. After the quorum has returned, the member first syncs too.
+//   - A member without a quorum reaps no parent, that is, no container and no TTL znode that has
+//     had children. Its other TTL znodes still expire, because their clients rely on the deadline,
+//     and a renewal restores them. After the quorum has returned, the member first syncs too.
 //
 // The wait for a sync lasts at most half of ReapInterval, unless records are still arriving. If a
 // reaping proves wrong all the same, restoreChange and reapedparents.go undo it.

@@ -270,3 +270,27 @@ func TestMemberWithoutQuorumReapsNoParent(t *testing.T) {
 		}
 	})
 }
+
+// The quorum returns before gossip does, so the member still lacks the child's renewal.
+func TestMemberSyncsBeforeItReapsParentsAgain(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const container = "/services/container"
+		register := &fakeRegister{noQuorum: true}
+		c := newCluster(t, 3, func(cfg *Config) { cfg.Register = register })
+		a, isolated := c.members[0], c.members[2]
+		a.do(t, 0, create(container, tiers.Container))
+		a.do(t, 0, withTTL(create(container+"/child", 0), time.Second))
+		c.awaitEverywhere(container+"/child", true)
+		c.net.Partition([]string{a.ip, c.members[1].ip}, []string{isolated.ip})
+		a.do(t, 0, withTTL(set(container+"/child", ""), time.Hour))
+		<-time.After(90 * time.Second)
+
+		register.mu.Lock()
+		register.noQuorum = false
+		register.mu.Unlock()
+		<-time.After(20 * time.Second)
+		if isolated.has(t, container+"/child") || !isolated.has(t, container) {
+			t.Error("the member has the child or lacks the container, want only the container")
+		}
+	})
+}

@@ -43,7 +43,7 @@ func keepContent(x, from *crdt.Record) {
 	x.Container, x.TTL, x.ACL, x.Aversion = from.Container, from.TTL, from.ACL, from.Aversion
 }
 
-// keepsContent reports whether r, which may be nil, is a tombstone that can restore a reaped parent.
+// keepsContent reports whether r, which may be nil, is a tombstone that can restore a parent.
 func keepsContent(r *crdt.Record) bool {
 	return r != nil && r.Deleted && r.Cause == crdt.Reaped && isReapable(r)
 }
@@ -59,6 +59,17 @@ func (w *writer) lacksContent(old, r *crdt.Record) bool {
 		return false
 	}
 	return w.t.view.znodes[r.Path] != nil && (!keepsContent(r) || old.Aversion > r.Aversion)
+}
+
+// missesACL reports whether r restores a parent without a setACL that the record old has, which r
+// has replaced. A restoration advances a znode's clocks, but not its version.
+func missesACL(old, r *crdt.Record) bool {
+	if old == nil || !isReapable(old) || old.Deleted && !keepsContent(old) {
+		return false
+	}
+	restores := r.Ctime == old.Ctime && r.Version == old.Version && r.Mtime == old.Mtime &&
+		(r.Changed > old.Changed || r.Created > old.Created)
+	return restores && old.Aversion > r.Aversion
 }
 
 // completeReaping returns a copy of the tombstone r with the content of old; see lacksContent. The

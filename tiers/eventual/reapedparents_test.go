@@ -94,7 +94,9 @@ func TestRenewedChildRestoresReapedParent(t *testing.T) {
 		{"update that the second reaping missed",
 			"b update, b reap, b reap, c reap, c reap, b<c, a renew, a<b", "b update+acl"},
 		{"setACL after the reaping", "b reap, b reap, a setACL, a renew", "initial+acl"},
+		{"setACL before the reaping", "a setACL, b reap, b reap, a renew", "initial+acl"},
 		{"release 0.9.0 reaps", "a renew, b reap, b reapBare", "initial+acl"},
+		{"setACL after release 0.9.0 reaps", "b reap, b reapBare, a setACL, a renew", "initial+acl"},
 		{"release 0.9.0 reaps again",
 			"b reap, b reap, c reap, c reapBare, a renew, a<c", "initial+acl"},
 		{"no renewal", "b reap, b reap", absent},
@@ -117,6 +119,10 @@ func TestRenewedChildRestoresReapedParent(t *testing.T) {
 					s.settleChildLists(rand.New(rand.NewPCG(seed, 0)))
 					if got := s.agreedState(); got != c.want {
 						s.fatalf("the parent is %q, want %q", got, c.want)
+					}
+					want := int32(strings.Count(c.script, "setACL"))
+					if got := s.replicas[0].stat(t, contestedPath).Aversion; got != want {
+						s.fatalf("the parent's Aversion is %d, want %d", got, want)
 					}
 				}
 			})
@@ -201,4 +207,16 @@ func TestSurvivingChildRestoresNestedParents(t *testing.T) {
 		a.do(t, 0, remove(inner+"/new"))
 		c.until("the restored containers are reaped", func() bool { return !b.has(t, outer) })
 	})
+}
+
+// Release 0.9.0 reports a record's Changed as the Mzxid, so a raised Mzxid must be stored there.
+func TestRaisedZxidsAreStoredBelowLevel7(t *testing.T) {
+	s := newRenewedParent(t, tiers.Container)
+	b := s.replicas[1]
+	b.tier.cfg.Register = new(fakeRegister)
+	s.runWithChild("b deleteChild, a renew, b reap, b<a, a renew, b<a")
+	got, want := b.tier.view.records.Get(contestedPath).Changed, b.stat(t, contestedPath).Mzxid
+	if s.state(b) != "initial+acl" || tiers.Zxid(got) != want {
+		t.Errorf("the parent is %q with Changed = %#x, want it restored with %v", s.state(b), got, want)
+	}
 }

@@ -264,7 +264,7 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 //   - r reaps a parent without keeping its content (see lacksContent);
 //   - r reaps an outdated state of a znode, or repeats an earlier deletion (see restoreChange);
 //   - r expires an outdated state of an ephemeral znode (see repairExpiry);
-//   - r would overwrite a more recent change to the data;
+//   - r would overwrite a more recent change to the data, or to a reaped parent's ACL;
 //   - r would lower the znode's visible modification clock; or
 //   - r revives a znode that this member had deleted, which is one more child list change.
 //
@@ -297,7 +297,8 @@ func (w *writer) repairZnode(old, r *crdt.Record, before uint64, now time.Time) 
 	if old != nil && old.Whole && (!old.Deleted || suspended(old)) && old.Changed > r.Changed {
 		from = old
 	}
-	if !falls && !back && from == r {
+	losesACL := from == r && missesACL(old, r)
+	if !falls && !back && !losesACL && from == r {
 		return nil
 	}
 	x := w.replace(r, now)
@@ -305,6 +306,9 @@ func (w *writer) repairZnode(old, r *crdt.Record, before uint64, now time.Time) 
 	x.Data, x.Ctime, x.Mtime, x.Version = from.Data, from.Ctime, from.Mtime, from.Version
 	x.Created, x.Changed = from.Created, from.Changed
 	x.Container, x.TTL, x.ACL, x.Aversion = from.Container, from.TTL, from.ACL, from.Aversion
+	if losesACL {
+		x.ACL, x.Aversion = old.ACL, old.Aversion
+	}
 	if falls && from == r {
 		w.raiseClocks(x, before+256)
 	}

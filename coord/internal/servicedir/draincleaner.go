@@ -28,8 +28,8 @@ const (
 	maxListingAge = 30 * time.Second
 )
 
-// DrainCleaner drops an [Expiring] drain once it has seen the instance absent for an hour. The drain
-// would otherwise apply to the next instance with the same ID, which defaults to the address.
+// DrainCleaner drops an [Expiring] drain once it has seen the instance absent for an hour. The
+// drain would otherwise apply to the next instance with the same ID, which defaults to the address.
 //
 // The leader runs it, and keeps the absences only in memory. It measures them in passes, so neither
 // a wrong clock nor a pause of the process shortens the hour. An absence starts again if the

@@ -41,7 +41,7 @@ func SetDrained(ctx context.Context, t tiers.Tier, group, name string, drained b
 }
 
 // warnIfDrained logs a warning if an operator has drained this member's name. The drain never
-// expires, because the name may have stale or corrupt data, so it can stem from an earlier instance.
+// expires, because it guards data, so it can stem from an earlier instance.
 func (r *Records) warnIfDrained(ctx context.Context, t tiers.Tier, log *slog.Logger) {
 	query := tiers.Query{Path: drainPath(r.Path, r.Self.Name), Want: tiers.WantStat}
 	var v tiers.View
