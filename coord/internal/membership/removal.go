@@ -101,7 +101,13 @@ func (x *Removal) set(removed bool) {
 
 // CheckReadmission clears the removal once a leader has replicated to this member for
 // readmissionDelay. Call it periodically on followers.
+//
+// A fleet never adds a removed member again. That member runs only to hand over its records, and
+// can still know a leader for some seconds after its removal.
 func (x *Removal) CheckReadmission(now time.Time) {
+	if x.fleet {
+		return
+	}
 	leader, _ := x.raft.Leader()
 	x.mu.Lock()
 	switch {
