@@ -88,9 +88,10 @@ const trailerFormat = 2
 // wireRevision is the fourth value of a sync request or response; see baseline. Releases up to
 // 0.9.0 ignore it and do not send it.
 type wireRevision struct {
-	_msgpack struct{} `msgpack:",as_array"`
-	Revision uint64
-	Changed  []wireOrigin
+	_msgpack    struct{} `msgpack:",as_array"`
+	Revision    uint64
+	Changed     []wireOrigin
+	Incarnation uint64
 }
 
 type wireMessage struct {
@@ -114,7 +115,7 @@ type message struct {
 	// relayed is a second version vector. It covers the records that arrived through members of
 	// release 0.1.0, which drop newer fields; see [crdt.Map.Relayed].
 	relayed crdt.Vector
-	more    bool // the response is truncated, and the requester must ask for the rest
+	more    bool // another page follows, which the receiver of a response must request
 	legacy  bool // the sender runs release 0.1.0
 	time    int64
 	// limit is the maximum number of record bytes to return for a sync request. Zero means
@@ -126,6 +127,8 @@ type message struct {
 	// revision is the sender's [crdt.Map.Revision] in a sync response. A request that repeats it is
 	// partial: it concerns only the origins that known lists. See baseline.
 	revision uint64
+	// incarnation identifies the sender's run in a sync response. It is 0 up to release 0.9.0.
+	incarnation uint64
 	// changed lists the origins that a partial sync request lacks. Such a response has no records.
 	changed []crdt.Origin
 	// longAbsent means that the sender was down for so long that it may still hold records that
@@ -236,7 +239,7 @@ func encode(p *message) ([]byte, error) {
 	values := []any{&m, &more}
 	switch {
 	case p.revision > 0:
-		revision := wireRevision{Revision: p.revision}
+		revision := wireRevision{Revision: p.revision, Incarnation: p.incarnation}
 		for _, o := range p.changed {
 			revision.Changed = append(revision.Changed, toWireOrigin(o))
 		}
@@ -307,7 +310,8 @@ func decode(b []byte) (*message, error) {
 
 	p := &message{label: m.Label, from: m.From, more: m.More, legacy: more.Format == 0,
 		time: more.Time, acceptsZstd: acceptsZstd, revision: revision.Revision,
-		limit: more.Limit, longAbsent: more.Away, hold: more.Hold, ignoresDropped: more.Format == 1,
+		incarnation: revision.Incarnation,
+		limit:       more.Limit, longAbsent: more.Away, hold: more.Hold, ignoresDropped: more.Format == 1,
 		records: make([]*crdt.Record, len(m.Records))}
 	if p.legacy {
 		more.Extras = make([]wireExtra, len(m.Records))

@@ -22,23 +22,44 @@ func respondWith(x message) syncResponse {
 // syncWithScript runs one anti-entropy exchange between m and a peer that sends the given
 // responses in order, and fails any further request.
 func (c *cluster) syncWithScript(m *member, responses ...syncResponse) error {
-	const ip, address = "10.0.9.9", "10.0.9.9:7400"
-	l, err := c.net.Host(ip).Listen(address)
-	if err != nil {
-		c.t.Fatal(err)
-	}
 	script := make(chan syncResponse, len(responses))
 	for _, r := range responses {
 		script <- r
 	}
 	close(script)
+	return c.withScriptedPeer(m, (*peer).syncRecords, func(ctx context.Context, _ *message) ([]byte, error) {
+		if respond, ok := <-script; ok {
+			return respond(ctx)
+		}
+		return nil, errors.New("the script has ended")
+	}, func(*message) {})
+}
+
+// withScriptedPeer calls f with a peer of m that passes sync requests to respond, and pushes to
+// receive.
+func (c *cluster) withScriptedPeer(
+	m *member, f func(*peer) error,
+	respond func(context.Context, *message) ([]byte, error), receive func(*message),
+) error {
+	const ip, address = "10.0.9.9", "10.0.9.9:7400"
+	l, err := c.net.Host(ip).Listen(address)
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	server := peernet.Serve(l, map[byte]peernet.Method{
-		methodDelta: {Handle: func(context.Context, net.Addr, []byte) ([]byte, error) { return nil, nil }},
-		methodSync: {Handle: func(ctx context.Context, _ net.Addr, _ []byte) ([]byte, error) {
-			if respond, ok := <-script; ok {
-				return respond(ctx)
+		methodDelta: {Handle: func(_ context.Context, _ net.Addr, body []byte) ([]byte, error) {
+			x, err := decode(body)
+			if err == nil {
+				receive(x)
 			}
-			return nil, errors.New("the script has ended")
+			return nil, err
+		}},
+		methodSync: {Handle: func(ctx context.Context, _ net.Addr, body []byte) ([]byte, error) {
+			x, err := decode(body)
+			if err != nil {
+				return nil, err
+			}
+			return respond(ctx, x)
 		}},
 	}, testLogger())
 	defer server.Close()
@@ -49,7 +70,7 @@ func (c *cluster) syncWithScript(m *member, responses ...syncResponse) error {
 	p := newPeer(m.tier.replicator, Member{Name: "scripted", Addr: address})
 	defer p.stop()
 	p.client.Swap(client).Close()
-	return p.syncRecords()
+	return f(p)
 }
 
 // A record that a peer has received, but does not send, counts as deleted. That is valid only if

@@ -456,12 +456,13 @@ func TestJournalAppendsOnlyChangedEntries(t *testing.T) {
 }
 
 func TestRevisionIsFourthValueOfMessage(t *testing.T) {
-	const want = "c3" + "92cf0000000000000046" + "9192a163cf0000000000000001"
+	const want = "c3" + "93cf0000000000000046" + "9192a163cf0000000000000001" + "cf0000000000000005"
 	whole, err := encode(&message{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &message{acceptsZstd: true, revision: 70, changed: []crdt.Origin{{Name: "c", Incarnation: 1}}}
+	p := &message{acceptsZstd: true, revision: 70, incarnation: 5,
+		changed: []crdt.Origin{{Name: "c", Incarnation: 1}}}
 	b, err := encode(p)
 	if added := hex.EncodeToString(bytes.TrimPrefix(b, whole)); err != nil || added != want {
 		t.Fatalf("values after the trailer = %s, %v; want %s", added, err, want)

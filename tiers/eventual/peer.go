@@ -27,7 +27,10 @@ const (
 	firstResponseBytes = 32 << 10
 )
 
-var errStalled = errors.New("the transfer of records to or from a member has stalled")
+var (
+	errStalled       = errors.New("the transfer of records to or from a member has stalled")
+	errPeerRestarted = errors.New("a member restarted while its records were being fetched")
+)
 
 // peer replicates to one live member over a persistent connection. Its goroutine runs an
 // anti-entropy sync on request and whenever records may have been lost. It also sends outbox
@@ -52,6 +55,12 @@ type peer struct {
 	// knownBefore is the peer's version vector at the end of a reconciliation that must be repeated,
 	// or nil. Only the peer's goroutine uses it.
 	knownBefore crdt.Vector
+	// pulled joins the vectors of the pages of an unfinished pull. It lets the pull resume after a
+	// failure, although this member has not adopted them. That is safe only if the same run responds,
+	// because a later one may have lost the remaining pages. pulledFrom is that run's incarnation, or
+	// 0 if it is unknown. Only the peer's goroutine uses them.
+	pulled     crdt.Vector
+	pulledFrom uint64
 	// baseline is nil unless syncs are partial. Only the peer's goroutine uses it.
 	baseline *baseline
 	// posted counts the bytes that replicator.broadcast has sent since the last call began.
@@ -270,9 +279,16 @@ func (p *peer) syncRecords() error {
 // The result has the revision of the first page, because later pages can skip a record that the
 // peer receives meanwhile.
 //
+// The version vectors of the pages are adopted only with the last one. An earlier page's vector can
+// cover a superseded record whose successor is on a later page. If the peer then failed, this member
+// would have neither record, and other members would conclude that the znode was deleted.
+//
 // Only one pull at a time may continue beyond its short first response. A joining member therefore
 // downloads most records once rather than from every peer.
 func (p *peer) pull() (*message, error) {
+	if p.pulledFrom == 0 {
+		p.pulled = nil
+	}
 	cursor, relayed := p.begin()
 	limit := uint32(firstResponseBytes)
 	var firstRevision uint64
@@ -285,6 +301,10 @@ func (p *peer) pull() (*message, error) {
 		if err != nil {
 			return nil, err
 		}
+		if p.pulled != nil && x.incarnation != p.pulledFrom {
+			p.pulled = nil
+			return nil, errPeerRestarted
+		}
 		if len(x.changed) > 0 {
 			if err := p.addPeerChanges(x.changed); err != nil {
 				return nil, err
@@ -295,8 +315,11 @@ func (p *peer) pull() (*message, error) {
 		firstRevision = cmp.Or(firstRevision, x.revision)
 		x.revision = firstRevision
 
-		p.s.receive(x, cursor.Pass(x.records, x.known))
+		p.pulled = p.pulled.Join(cursor.Pass(x.records, x.known))
+		p.pulledFrom = x.incarnation
+		p.s.receive(x, p.pulled)
 		if !x.more || p.s.missedTombstones(x) {
+			p.pulled = nil
 			return x, nil
 		}
 		if limit == 0 {
@@ -346,9 +369,9 @@ func (p *peer) begin() (c *crdt.Cursor, relayed crdt.Vector) {
 	defer v.mu.RUnlock()
 	if b := p.baseline; b != nil {
 		known, relayed, _ := v.records.Entries(maps.Keys(b.scope))
-		return crdt.NewCursor(b.positions(known, v.records)), relayed
+		return crdt.NewCursor(b.positions(known.Join(p.pulled), v.records)), relayed
 	}
-	known, relayed := v.records.Known(), v.records.Relayed()
+	known, relayed := v.records.Known().Join(p.pulled), v.records.Relayed()
 	if p.legacy.Load() {
 		known = known.Join(relayed)
 	}
@@ -357,7 +380,7 @@ func (p *peer) begin() (c *crdt.Cursor, relayed crdt.Vector) {
 
 // push sends the peer the records that it is missing. If they do not fit in one message, push first
 // gives the peer selfFetchGrace to pull them itself, so that it does not receive them from every
-// member at once.
+// member at once. As in a pull, only the last page has a version vector.
 func (p *peer) push(theirs *message) error {
 	if x := p.partialPush(); x != nil {
 		if len(x.records) == 0 {
@@ -368,6 +391,7 @@ func (p *peer) push(theirs *message) error {
 
 	v := p.s.t.view
 	cursor := crdt.NewCursor(theirs.known)
+	var pushed crdt.Vector
 	for {
 		x := new(message)
 		v.mu.RLock()
@@ -387,9 +411,13 @@ func (p *peer) push(theirs *message) error {
 		case now.Sub(p.laggingSince) < selfFetchGrace:
 			return nil
 		}
-		x.records, x.known = rs, cursor.Pass(rs, upTo)
 		if len(rs) == 0 {
 			return nil
+		}
+		pushed = pushed.Join(cursor.Pass(rs, upTo))
+		x.records, x.more = rs, more
+		if !more {
+			x.known = pushed
 		}
 		if err := p.send(x); err != nil || !more {
 			return err

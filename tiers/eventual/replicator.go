@@ -75,7 +75,7 @@ var errClosed = fmt.Errorf("eventual tier is %w", tiers.ErrClosed)
 //     maxOutbox. No acknowledgement is needed.
 //   - A peer's position skips records only at the start of a sync, and every connection starts with
 //     a sync.
-//   - A peer's version vector is adopted only after the records that came with it have been merged.
+//   - A peer's version vector is adopted only after all pages of its records have been merged.
 //
 // For example, peers B and C are up to date at position 100, and C stalls. Once its connection is
 // full, C is behind, while B keeps receiving broadcasts. If C resumes before 16 MiB of records have
@@ -187,7 +187,7 @@ func (s *replicator) handleSync(p *message) ([]byte, error) {
 		return nil, err
 	}
 	v := s.t.view
-	a := &message{hold: s.t.hold(s.t.membership())}
+	a := &message{hold: s.t.hold(s.t.membership()), incarnation: s.t.origin.Incarnation}
 	v.mu.RLock()
 	limit := maxBatchBytes
 	if p.limit > 0 {
@@ -231,11 +231,15 @@ func (s *replicator) encode(p *message) ([]byte, error) {
 }
 
 // receive merges the records in a peer's message, and then marks everything that the given version
-// vector covers as received. It ignores the vector if this member must reconcile first.
+// vector covers as received. It ignores the vector if more pages follow (see peer.pull), or if this
+// member must reconcile first.
 func (s *replicator) receive(p *message, learn crdt.Vector) {
-	if s.missedTombstones(p) {
+	if s.missedTombstones(p) || p.more && !p.legacy {
 		s.mergeAndLearn(tombstonesLast(p.records), nil)
 		return
+	}
+	if p.more {
+		learn = nil
 	}
 	if !p.legacy {
 		s.mergeAndLearn(p.records, learn)

@@ -24,8 +24,9 @@ func (c *Cursor) At() Vector {
 }
 
 // Pass advances the cursor past one page of records that [Map.Delta] returned. It returns the
-// version vector that the receiver may pass to [Map.Learn] after merging that page. The vector
-// omits any origin whose earlier records the receiver may still be missing.
+// page's version vector, without any origin whose earlier records the receiver may still be
+// missing. The receiver should pass these vectors to [Map.Learn] only after merging the last page,
+// because they can cover a superseded record whose successor is on a later one.
 func (c *Cursor) Pass(rs []*Record, upTo Vector) Vector {
 	learn := make(Vector, len(upTo))
 	for o, n := range upTo {

@@ -382,8 +382,8 @@ func (m *Map) LearnRelayed(v Vector) { m.raiseAll(m.relayed, v) }
 
 // Delta returns the records that a member with version vector v may be missing, ordered by origin
 // and sequence number. The result has about limit bytes at most, but at least one record if any is
-// missing. After merging it, that member may pass upTo to [Map.Learn]. If the result was truncated,
-// the last return value is true; use a [Cursor] to fetch the rest.
+// missing. After merging a complete result, that member may pass upTo to [Map.Learn]. If the result
+// was truncated, the last return value is true; use a [Cursor] to fetch the rest.
 func (m *Map) Delta(v Vector, limit int) (rs []*Record, upTo Vector, more bool) {
 	return m.DeltaRelayed(v, nil, limit)
 }
