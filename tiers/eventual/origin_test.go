@@ -36,6 +36,7 @@ func (m *member) summarizeRuns() {
 	v := m.tier.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	//nolint:staticcheck // writes a summary, as release 0.9.0 does
 	v.records.ForgetHidden(m.tier.clocks.at()+1, v.shown)
 }
 

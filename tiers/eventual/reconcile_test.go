@@ -29,7 +29,7 @@ func (m *member) dropAllTombstones() {
 	v := m.tier.view
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.records.Drop(v.shown, func(*crdt.Record, uint64) bool { return true })
+	v.records.Discard(v.shown, func(*crdt.Record, uint64) bool { return true })
 }
 
 // peerOf waits until m has synced with other, and returns its peer for that member.
@@ -240,6 +240,7 @@ func (m *member) mergeForgottenRun(t *testing.T) {
 		{Name: remoteOrigin.Name, Incarnation: 2}: 1,
 		{Name: remoteOrigin.Name, Incarnation: 3}: 1,
 	})
+	//nolint:staticcheck // writes a summary, as release 0.9.0 does
 	v.records.ForgetHidden(math.MaxUint64, v.shown)
 }
 

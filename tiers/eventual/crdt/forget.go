@@ -9,14 +9,18 @@ import (
 )
 
 // Forget is [Map.ForgetHidden] for a map in which no path exists.
+//
+// Deprecated: Use [Map.Expire].
 func (m *Map) Forget(before uint64) (dropped []string) {
 	return m.ForgetHidden(before, func(string) (*Record, bool) { return nil, false })
 }
 
 // ForgetHidden is like [Map.Expire], but returns the paths of the discarded tombstones. It also
 // replaces the version vector's entries for past runs with a summary (see [Vector]), unless a run
-// has records left or is listed in [Map.Dropped]. Members no longer do that, because a summary also
-// covers the runs of a member whose clock has been set back.
+// has records left or is listed in [Map.Dropped].
+//
+// Deprecated: Use [Map.Expire]. A summary also covers the runs of a member whose clock has been set
+// back, so that their records are ignored.
 func (m *Map) ForgetHidden(before uint64, shown func(string) (*Record, bool)) (dropped []string) {
 	for _, r := range m.Expire(before, shown).Tombstones {
 		dropped = append(dropped, r.Path)
@@ -129,13 +133,15 @@ func (m *Map) RemoveCounter(r *Record) {
 	}
 }
 
-// Drop discards the tombstones that the second callback selects, given their arrival time, and adds
-// them to [Map.Dropped]. It retains those that [Map.Expire] does, which describes shown.
+// Drop is like [Map.Discard], but returns nothing.
+//
+// Deprecated: Use [Map.Discard], whose result a log of the merged records needs.
 func (m *Map) Drop(shown func(string) (*Record, bool), selects func(r *Record, at uint64) bool) {
 	m.Discard(shown, selects)
 }
 
-// Discard is like [Map.Drop], but returns the tombstones.
+// Discard discards the tombstones that the second callback selects, given their arrival time, and
+// adds them to [Map.Dropped]. It retains those that [Map.Expire] does, which describes shown.
 func (m *Map) Discard(
 	shown func(string) (*Record, bool), selects func(r *Record, at uint64) bool,
 ) Discarded {

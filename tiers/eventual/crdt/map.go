@@ -174,7 +174,7 @@ func (m *Map) Limit(clock uint64) {
 }
 
 // At sets the current time, which is recorded as the arrival time of the tombstones merged from now
-// on. [Map.Forget] expires tombstones by that time. If At is never called, the highest time passed
+// on. [Map.Expire] discards tombstones by that time. If At is never called, the highest time passed
 // to Tick is used.
 func (m *Map) At(now uint64) { m.now, m.timed = now, true }
 
