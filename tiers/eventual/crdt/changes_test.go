@@ -16,7 +16,7 @@ func originStates(m *Map) map[Origin]map[string]bool {
 		if states[o] == nil {
 			states[o] = make(map[string]bool)
 		}
-		states[o][fmt.Sprint(fact)] = true
+		states[o][fmt.Sprintln(fact...)] = true
 	}
 	for name, v := range map[string]Vector{"known": m.Known(), "relayed": m.Relayed(), "dropped": m.Dropped()} {
 		for o, n := range v {
