@@ -50,6 +50,9 @@ func TestDeletionOutlastsRecordsThatMembersWrite(t *testing.T) {
 			"a delete, b move, c<b, b recreate, a<c, b<a", "b recreate"},
 		{"create at the previous host", tiers.Ephemeral,
 			"a delete, c<a, a create, b move, c<b, a<c", "a create"},
+		{"setACL at the previous host", tiers.Ephemeral, "a setACL, b move", "initial+acl"},
+		{"setACL after an update that another member restores", tiers.Ephemeral,
+			"a update, c<a, a setACL, b move, a<b, c<b", "a update+acl"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for seed := range uint64(10) {

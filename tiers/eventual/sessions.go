@@ -264,7 +264,7 @@ func (w *writer) resolveSession(old, r *crdt.Record, now time.Time) *crdt.Record
 //   - r reaps a parent without keeping its content (see lacksContent);
 //   - r reaps an outdated state of a znode, or repeats an earlier deletion (see restoreChange);
 //   - r expires an outdated state of an ephemeral znode (see repairExpiry);
-//   - r would overwrite a more recent change to the data, or to a reaped parent's ACL;
+//   - r would overwrite a more recent change to the data, or to the ACL (see missesACL);
 //   - r would lower the znode's visible modification clock; or
 //   - r revives a znode that this member had deleted, which is one more child list change.
 //
