@@ -92,7 +92,8 @@ func (w *writer) repairLoser(r, current *crdt.Record, now time.Time) *crdt.Recor
 		(!mayBeVisible(current) || w.t.sessionEnded(current.Session)) {
 		return nil
 	}
-	if current != nil && isDeletion(current) && createdAfter(r, current) {
+	// If r sorts higher, it has lost because the version vector covers it, so it is obsolete.
+	if current != nil && isDeletion(current) && current.Compare(r) > 0 && createdAfter(r, current) {
 		return w.restoreChange(r, current, now)
 	}
 	return w.repeatDeletion(r, current, now)

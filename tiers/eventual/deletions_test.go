@@ -95,6 +95,24 @@ func TestDeletionThatArrivesAfterLaterCopyIsRepeated(t *testing.T) {
 	}
 }
 
+// A page of a sync covers the create, and a later page has the record that has superseded it. The
+// push of the create arrives between them.
+func TestCoveredCreateIsNotRestored(t *testing.T) {
+	s := newReplicaSet(t, 2, tiers.Persistent, nil)
+	a, b := s.replicas[0], s.replicas[1]
+	s.start(a)
+	s.run("a delete, b<a, a create")
+	created := a.record(contestedPath)
+	s.run("a setACL")
+
+	s.receive(b, nil, crdt.Vector{created.Origin: created.Seq})
+	s.receive(b, []*crdt.Record{&created}, nil)
+	s.settle(rand.New(rand.NewPCG(1, 0)))
+	if got, want := s.agreedState(), "a create+acl"; got != want {
+		t.Errorf("the znode is %q, want %q", got, want)
+	}
+}
+
 // randomHistory performs random actions and transfers, and then lets the members settle. It returns
 // the data that the last write by a client has left, or "" if several results are allowed.
 func (s *replicaSet) randomHistory(r *rand.Rand) (want string) {
