@@ -83,9 +83,12 @@ func (s *search) populate() {
 			s.put(k, n)
 		}
 	}
-	if s.deployment != Fleet && !s.oneIn(4) {
-		s.pass(2*time.Second, false)
-		s.seedSummary(pick(s.rand, s.members()...))
+	if s.deployment != Fleet && !s.oneIn(8) {
+		// The runs of all members but the first come in later pages of a sync.
+		for _, n := range s.members()[1:] {
+			s.pass(3*time.Second, false)
+			s.seedSummary(n)
+		}
 	}
 	if !s.awaitReady() || !s.check() {
 		s.t.Fatal("the cluster did not converge without faults")

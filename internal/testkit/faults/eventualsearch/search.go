@@ -98,7 +98,7 @@ func newScenario(seed uint64, r *rand.Rand) scenario {
 		retention:  shortRetention,
 		skew:       pick(r, 0, 0, 2*time.Second, 10*time.Second),
 		rate:       pick(r, 1<<20, 5<<20, 100<<20),
-		maxData:    pick(r, 400, 1000, 2000),
+		maxData:    pick(r, 800, 1200, 2000),
 		conflicts:  r.IntN(2) == 0,
 	}
 	if s.deployment == Fleet {
