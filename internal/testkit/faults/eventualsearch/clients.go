@@ -23,6 +23,8 @@ type client struct {
 	lease   tiers.Lease
 	keys    []*key
 	ended   bool     // the session has expired, or the client has abandoned it
+	roams   bool     // the client disconnects by itself
+	moved   bool     // the session may have changed its member in this round
 	history []string // for the report of a violation
 
 	node         *node
@@ -39,8 +41,11 @@ func (c *client) connected() bool {
 // replenishClients replaces the clients whose sessions have ended.
 func (s *search) replenishClients() {
 	s.clients = slices.DeleteFunc(s.clients, func(c *client) bool { return c.ended })
+	for _, c := range s.clients {
+		c.moved = !c.connected() || replicaFor(c.node, c) == nil
+	}
 	for s.deployment != Standalone && len(s.clients) < sessions {
-		c := new(client)
+		c := &client{roams: !s.oneIn(3)}
 		for range ephemeralsPerClient {
 			k := s.addKey(s.newPath("ephemeral"), tiers.Ephemeral)
 			k.owner = c
@@ -63,7 +68,7 @@ func (s *search) driveClients(restless bool) {
 
 		if c.connected() {
 			c.process.sessions.Touch(c.lease.ID)
-			if restless {
+			if restless && c.roams {
 				s.maybeDisconnect(c)
 			}
 		}
@@ -134,6 +139,7 @@ func (s *search) connect(c *client, n *node) {
 			c.node = n
 			c.process = p
 			c.disconnected = disconnected
+			c.moved = previous.ID != 0 || replicaFor(n, c) == nil
 			s.note(c, "at "+n.name)
 			if previous.ID != 0 {
 				s.checked.Add(sessionMoves, 1)

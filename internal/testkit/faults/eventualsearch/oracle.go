@@ -142,6 +142,8 @@ func (o *oracle) allowedStates(k *key) (states []state) {
 	if k.owner != nil && k.owner.ended {
 		return []state{missing}
 	}
+	// A session's new host copies its znodes, and the tombstones that correct those copies can expire.
+	mayRevert := k.owner != nil && k.owner.moved && o.outlastsRetention
 	for i := range slices.Backward(k.writes) {
 		w := &k.writes[i]
 		if !o.overdue(k, w) {
@@ -150,7 +152,7 @@ func (o *oracle) allowedStates(k *key) (states []state) {
 		if o.mayHaveExpired(k, w) {
 			states = append(states, missing)
 		}
-		if !w.uncertain {
+		if !w.uncertain && !mayRevert {
 			break
 		}
 	}
