@@ -113,6 +113,26 @@ func TestCoveredCreateIsNotRestored(t *testing.T) {
 	}
 }
 
+// While the session's znode is provisionally deleted, clients see another owner's znode with later
+// zxids. The record that raises the zxids of the restored znode must not hide an unreceived update.
+func TestUpdateOutlastsRaisedZxids(t *testing.T) {
+	for seed := range uint64(10) {
+		s := newReplicaSet(t, 3, tiers.Ephemeral, registerWithoutQuorum())
+		for _, m := range s.replicas {
+			m.tier.cfg.ReportsAllTombstones = func() bool { return true }
+		}
+		s.start(s.replicas[0])
+		for _, m := range s.replicas {
+			m.member.merge(crdt.Record{Path: contestedPath, Clock: 1})
+		}
+		s.run("a update, b move, b expire, c<b, b move, c<b")
+		s.settle(rand.New(rand.NewPCG(seed, 0)))
+		if got, want := s.agreedState(), "a update"; got != want {
+			s.fatalf("the znode is %q, want %q", got, want)
+		}
+	}
+}
+
 // randomHistory performs random actions and transfers, and then lets the members settle. It returns
 // the data that the last write by a client has left, or "" if several results are allowed.
 func (s *replicaSet) randomHistory(r *rand.Rand) (want string) {

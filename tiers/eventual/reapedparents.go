@@ -186,13 +186,13 @@ func (w *writer) restoreParent(r *crdt.Record, wasRead bool, now time.Time) *crd
 // raiseClocks makes clients see the new record x as created and changed at the given hybrid clock,
 // because they have seen later zxids at its path than x has.
 //
-// A container or TTL znode keeps its horizon, which would otherwise pass a client's delete that has
-// not arrived yet. That needs feature level 7, because earlier releases would report the horizon
-// as the znode's Mzxid. A standalone tier has no feature level, and assumes this release.
+// The znode keeps its horizon, which would otherwise pass a client's delete or update that has not
+// arrived yet. That needs feature level 7, because earlier releases would report the horizon as
+// the znode's Mzxid. A standalone tier has no feature level, and assumes this release.
 func (w *writer) raiseClocks(x *crdt.Record, clock uint64) {
 	x.Created, x.Clock = clock, max(x.Clock, clock)
 	atLevel7 := w.t.cfg.Register == nil || w.t.cfg.ReportsAllTombstones()
-	if !isReapable(x) || !atLevel7 {
+	if !atLevel7 {
 		x.Changed = clock
 	}
 }
