@@ -9,7 +9,6 @@ import (
 // runRound injects faults while the clients write, and then repairs them.
 func (s *search) runRound() {
 	s.diskLost = false
-	s.outlastsRetention = s.retention > 0 && s.oneIn(3)
 	s.replenish()
 	s.pass(8*time.Second, true)
 

@@ -88,6 +88,7 @@ type scenario struct {
 	skew       time.Duration // the largest offset of a member's wall clock
 	rate       int           // the bytes per second in each direction of a connection
 	maxData    int           // the largest size of a znode's data
+	longRound  int           // the round, if any, in which a partition outlasts the retention
 	conflicts  bool          // members also write persistent znodes whose last write they lack
 }
 
@@ -100,6 +101,10 @@ func newScenario(seed uint64, r *rand.Rand) scenario {
 		rate:       pick(r, 1<<20, 5<<20, 100<<20),
 		maxData:    pick(r, 800, 1200, 2000),
 		conflicts:  r.IntN(2) == 0,
+	}
+	s.longRound = r.IntN(rounds)
+	if s.deployment != Standalone && r.IntN(2) == 0 {
+		s.longRound = rounds // such a round takes most of the CPU time of whole members
 	}
 	if s.deployment == Fleet {
 		s.founders = pick(r, 4, 5, 6)
@@ -161,7 +166,8 @@ func Run(t *testing.T, seed uint64, checked *longtest.Coverage, internals Intern
 	}
 	s.populate()
 
-	for range rounds {
+	for round := range rounds {
+		s.outlastsRetention = s.retention > 0 && (round == s.longRound || s.oneIn(10))
 		s.runRound()
 		if !s.awaitReady() || !s.check() {
 			return
