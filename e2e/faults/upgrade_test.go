@@ -112,8 +112,8 @@ func (l *ledger) upgradeUnderFaults(c *cluster, m, witness, absentee *member) {
 	c.ready()
 }
 
-// replaceDisk lets m write while only the witness can receive its znodes, and then deletes its data.
-// It kills m once more while m fetches all znodes.
+// replaceDisk lets m write while only the witness can receive its znodes, and then deletes its
+// data. It kills m once more while m fetches all znodes.
 func (l *ledger) replaceDisk(c *cluster, m, witness, absentee *member) {
 	atMember, atWitness := m.mustConnect(), witness.mustConnect()
 	defer atMember.Close()

@@ -62,9 +62,9 @@ func (w *writer) lacksContent(old, r *crdt.Record) bool {
 	return w.t.view.znodes[r.Path] != nil && (!keepsContent(r) || old.Aversion > r.Aversion)
 }
 
-// missesACL reports whether r is a copy of a znode without a setACL that the record old has, which r
-// has replaced. A session's new host copies its znodes with the same horizon. The restoration of a
-// parent advances its clocks, but not its version.
+// missesACL reports whether r is a copy of a znode without a setACL that the record old has, which
+// r has replaced. A session's new host copies its znodes with the same horizon. The restoration of
+// a parent advances its clocks, but not its version.
 func missesACL(old, r *crdt.Record) bool {
 	if old != nil && r.Session != 0 {
 		ahead := wrapVersion(old.Aversion - r.Aversion)

@@ -55,8 +55,8 @@ func (s *search) replenishClients() {
 	}
 }
 
-// driveClients sends the clients' heartbeats, and reconnects those that need it. If restless is set,
-// some clients also disconnect by themselves.
+// driveClients sends the clients' heartbeats, and reconnects those that need it. If restless is
+// set, some clients also disconnect by themselves.
 func (s *search) driveClients(restless bool) {
 	for _, c := range s.clients {
 		select {

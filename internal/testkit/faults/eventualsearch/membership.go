@@ -104,8 +104,9 @@ func (s *search) scaleDown() {
 	}
 }
 
-// retire closes instances of a fleet together, after one of them has accepted many writes. It deletes
-// the directory of each instance whose Close succeeds, which must lose none of those writes.
+// retire closes instances of a fleet together, after one of them has accepted many writes. It
+// deletes the directory of each instance whose Close succeeds, which must lose none of those
+// writes.
 func (s *search) retire(instances ...*node) {
 	s.burst(instances[0], 1000)
 	s.logf("retire %v", instances)

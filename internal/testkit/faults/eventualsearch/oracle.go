@@ -35,16 +35,17 @@ func (s state) String() string {
 // key is the oracle's model of one znode of one owner.
 //
 // Concurrent writes have no order that a client can predict, so the search avoids them. It sends a
-// write to a member only if that member shows the previous write, or if so much time has passed that
-// no clock can reorder the two. The writes to a key therefore form a list, and the last one must win.
+// write to a member only if that member shows the previous write, or if so much time has passed
+// that no clock can reorder the two. The writes to a key therefore form a list, and the last one
+// must win.
 //
 // A write is uncertain if it has failed with an unknown outcome, or if a fault was allowed to lose
 // it. After the faults, all members must show the same state: that of the last certain write, or of
 // a later one. A check then replaces the list with that state.
 //
-// For example, a check finds the data 1. Member A writes 2, B shows that and writes 3, and B crashes
-// 10 ms later. If another member shows 3 at that moment, all must end with 3. Otherwise that write
-// is uncertain, and they may agree on either 2 or 3.
+// For example, a check finds the data 1. Member A writes 2, B shows that and writes 3, and B
+// crashes 10 ms later. If another member shows 3 at that moment, all must end with 3. Otherwise
+// that write is uncertain, and they may agree on either 2 or 3.
 type key struct {
 	path   string
 	mode   tiers.CreateMode

@@ -1,5 +1,5 @@
-// Package eventualsearch runs the eventual tier through random faults on fake time. It checks that a
-// znode disappears only because a client, the end of its session or its TTL has removed it, and
+// Package eventualsearch runs the eventual tier through random faults on fake time. It checks that
+// a znode disappears only because a client, the end of its session or its TTL has removed it, and
 // that all members then agree.
 //
 // A seed selects a [Deployment], and runs several rounds of writes and faults. After each round,
@@ -11,8 +11,8 @@
 //
 //   - There are thousands of znodes whose data does not compress, so that syncs have several pages.
 //     Links have a limited rate, and some faults begin while a page is in flight.
-//   - Most seeds shorten the retention of tombstones from a day to a few minutes. Members are absent
-//     for longer than that, and have short runs that the others forget.
+//   - Most seeds shorten the retention of tombstones from a day to a few minutes. Members are
+//     absent for longer than that, and have short runs that the others forget.
 //   - A crash loses the writes that the journal has not flushed.
 package eventualsearch
 
@@ -140,7 +140,8 @@ type search struct {
 	pages chan [2]string
 }
 
-// Internals gives the search access to a node's parts. Only the tests of package coord can provide it.
+// Internals gives the search access to a node's parts. Only the tests of package coord can provide
+// it.
 type Internals struct {
 	// TuneEventual makes a member pass the configuration of its eventual tier to a function.
 	TuneEventual func(*coord.Config, func(*eventual.Config))

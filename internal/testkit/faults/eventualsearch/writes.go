@@ -237,9 +237,9 @@ func (s *search) apply(k *key, n *node, op tiers.Op, result state, conflict bool
 	return err == nil
 }
 
-// replicaFor returns the replica to which n applies a write, for the session of owner unless that is
-// nil. It returns nil if n forwards the write. An instance of a fleet attaches its sessions to any
-// member.
+// replicaFor returns the replica to which n applies a write, for the session of owner unless that
+// is nil. It returns nil if n forwards the write. An instance of a fleet attaches its sessions to
+// any member.
 func replicaFor(n *node, owner *client) tiers.Tier {
 	if owner != nil && n.role == coord.Auto {
 		return nil
