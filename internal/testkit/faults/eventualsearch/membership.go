@@ -61,6 +61,7 @@ func (s *search) leave(n *node) {
 	}
 	s.crash(n)
 	s.remove(n)
+	s.passWrites(n)
 	s.checked.Add(handovers, 1)
 }
 
@@ -122,7 +123,7 @@ func (s *search) retire(instances ...*node) {
 	}
 	s.wait(closing.Wait)
 
-	for i, n := range slices.Clone(instances) {
+	for i, n := range instances {
 		if errs[i] != nil {
 			s.logf("%s ended with: %v", n, errs[i])
 			s.start(n)
@@ -135,11 +136,15 @@ func (s *search) retire(instances ...*node) {
 		s.awaitStart(n)
 		n.join = s.addresses()
 	}
+	s.passWrites(instances...)
+}
 
-	// The oracle does not know which successor has received the writes.
+// passWrites records that the writes of members that have handed over now depend on an unknown
+// successor, which may not have stored them yet.
+func (s *search) passWrites(previous ...*node) {
 	for _, k := range s.keys {
 		for i := range k.writes {
-			if w := &k.writes[i]; slices.Contains(instances, w.holder) {
+			if w := &k.writes[i]; slices.Contains(previous, w.holder) {
 				w.holder = nil
 				w.storedAt = time.Now().Add(remoteFlush)
 			}
