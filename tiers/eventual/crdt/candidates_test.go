@@ -235,3 +235,26 @@ func TestRecordsRelayedByOldReleaseAreFetchedAgain(t *testing.T) {
 			n.Len(), n.Shown("/x", hideNone))
 	}
 }
+
+// Members discard a tombstone at different times, which must not affect the clocks that they report
+// once the next candidate becomes visible.
+func TestDiscardingTombstoneChangesNoClockOfHiddenCandidate(t *testing.T) {
+	const path = "/services/x"
+	clocksOfRevealed := func(discards bool) [2]uint64 {
+		a := &testWriter{m: New(), origin: Origin{Name: "a", Incarnation: 1}, now: 1000}
+		ended := a.write(Record{Path: path, Session: 1})
+		a.write(Record{Path: path, Session: 2})
+		visible := a.write(Record{Path: path, Session: 3})
+		a.tombstone(ended)
+		if discards {
+			shown := func(string) (*Record, bool) { return visible, true }
+			a.m.Discard(shown, func(*Record, uint64) bool { return true })
+		}
+		a.tombstone(visible)
+		s := a.m.Shown(path, hideNone)
+		return [2]uint64{s.Created, s.Changed}
+	}
+	if got, want := clocksOfRevealed(true), clocksOfRevealed(false); got != want {
+		t.Errorf("clocks after Discard = %v, want %v, as without it", got, want)
+	}
+}

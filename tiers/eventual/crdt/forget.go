@@ -168,7 +168,7 @@ func (m *Map) discard(
 		if !selects(r, at) {
 			continue
 		}
-		if now, visible := shown(r.Path); visible && (now == nil || m.preceded(now)) {
+		if now, visible := shown(r.Path); visible && (now == nil || m.preceded(now) || m.hides(now)) {
 			continue
 		}
 		m.Remove(r)

@@ -63,6 +63,13 @@ func (m *Map) Shown(path string, hidden func(*Record) bool) (s Shown) {
 	return s
 }
 
+// hides reports whether the visible record r hides another candidate. Once that becomes visible,
+// its clocks depend on all tombstones of the path.
+func (m *Map) hides(r *Record) bool {
+	hidden := func(x *Record) bool { return x != r && !x.Deleted }
+	return hidden(m.records[r.Path]) || slices.ContainsFunc(m.others[r.Path], hidden)
+}
+
 // preceded reports whether clients may have seen another record at r's path with clocks as late as
 // r's: one that takes precedence over r, or whose data changed no earlier.
 func (m *Map) preceded(r *Record) bool {
