@@ -1,6 +1,7 @@
 package eventual
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -48,7 +49,7 @@ func (t *Tier) Synced() bool {
 	}
 	had, missing := t.replicator.progress(t.Members())
 	overdue := t.clock.Now().Sub(t.awake) > completeAfter && !c.transferring()
-	if had > 0 && (missing == 0 || overdue) {
+	if had > 0 && (len(missing) == 0 || overdue) {
 		c.synced.Store(true)
 	}
 	return c.synced.Load()
@@ -87,8 +88,8 @@ func (t *Tier) SyncedThrough() tiers.Zxid {
 }
 
 // progress returns the number of members that this member has synced with, including any that have
-// since left, and the number of live members that it must still sync with.
-func (s *replicator) progress(members []Member) (had, missing int) {
+// since left, and the names of the live members that it must still sync with.
+func (s *replicator) progress(members []Member) (had int, missing []string) {
 	now := s.t.clock.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -104,8 +105,18 @@ func (s *replicator) progress(members []Member) (had, missing int) {
 	for _, m := range members {
 		began, synced := s.lastSync[m.Name]
 		if m.State == Alive && m.Name != s.t.cfg.Name && (!synced || began.Before(lastStop)) {
-			missing++
+			missing = append(missing, m.Name)
 		}
 	}
 	return len(s.lastSync), missing
+}
+
+// prolongsInitialSync reports whether the initial sync waits for records from the named member.
+// Later syncs do not count, because they can have several pages for as long as clients write.
+func (t *Tier) prolongsInitialSync(name string) bool {
+	if t.complete.synced.Load() {
+		return false
+	}
+	_, missing := t.replicator.progress(t.Members())
+	return slices.Contains(missing, name)
 }

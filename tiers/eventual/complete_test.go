@@ -2,6 +2,7 @@ package eventual
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -66,6 +67,31 @@ func TestInitialSyncCompletesEvenIfSourceMemberLeaves(t *testing.T) {
 		}
 		if !joiner.tier.Complete() {
 			t.Error("m3 is incomplete although it has fetched the records of m1")
+		}
+	})
+}
+
+// The joining member cannot reach m2, whose writes m1 relays in several pages per sync. Those pages
+// do not belong to the initial sync, so they must not prolong it.
+func TestRelayedWritesDoNotProlongInitialSync(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		relay, writer, joiner := c.members[0], c.members[1], &member{name: "m3", ip: "10.0.0.3"}
+		paths := []string{"/services/a", "/services/b", "/services/c"}
+		for _, path := range paths {
+			writer.do(t, 0, create(path, tiers.Persistent))
+		}
+		c.net.Bridge(relay.ip, []string{writer.ip}, []string{joiner.ip})
+		c.members = append(c.members, joiner)
+		c.start(joiner)
+
+		for began := time.Now(); !joiner.tier.Synced(); <-time.After(time.Second) {
+			if waited := time.Since(began); waited > 4*completeAfter {
+				t.Fatalf("Synced() = false after %v, want true", waited)
+			}
+			for _, path := range paths {
+				writer.do(t, 0, set(path, strings.Repeat("x", firstResponseBytes)))
+			}
 		}
 	})
 }

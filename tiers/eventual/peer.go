@@ -220,7 +220,7 @@ func (p *peer) callWith(method byte, body []byte) ([]byte, error) {
 
 // recordProgress notes that a part of the peer's records has arrived.
 func (p *peer) recordProgress() {
-	if !p.s.t.complete.synced.Load() {
+	if p.s.t.prolongsInitialSync(p.name) {
 		p.s.t.complete.progressed.Store(new(time.Now()))
 	}
 }
