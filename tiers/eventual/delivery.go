@@ -3,6 +3,7 @@ package eventual
 import (
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -17,6 +18,9 @@ import (
 //     keep the peer from ever being up to date.
 //   - A sync that began later has pushed all records that the peer lacked. This works even if a
 //     record follows a gap in its origin's sequence, so that no vector covers it.
+//
+// While this member is downloading a peer's records, the sync provides neither until it ends, so
+// the Delivery requests the peer's vector separately.
 type Delivery struct {
 	s     *replicator
 	held  crdt.Vector // covers the records
@@ -25,11 +29,19 @@ type Delivery struct {
 	// confirmed has a channel for each peer of interest, which is closed once the peer has the
 	// records. A restarted member is a new peer. Guarded by s.mu.
 	confirmed map[*peer]chan struct{}
+	probing   map[*peer]bool // the peers for which probe is running; guarded by s.mu
+
+	ctx    context.Context // canceled by Close
+	stop   context.CancelFunc
+	probes sync.WaitGroup
 }
 
 // NewDelivery starts to track the records that t holds now. The caller must call Close.
 func NewDelivery(t *Tier) *Delivery {
-	d := &Delivery{s: t.replicator, confirmed: make(map[*peer]chan struct{})}
+	d := &Delivery{
+		s: t.replicator, confirmed: make(map[*peer]chan struct{}), probing: make(map[*peer]bool),
+	}
+	d.ctx, d.stop = context.WithCancel(d.s.ctx)
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
 	d.held, d.empty = t.view.records.Known(), t.view.records.Len() == 0
@@ -49,9 +61,11 @@ func NewDelivery(t *Tier) *Delivery {
 // Close stops the tracking.
 func (d *Delivery) Close() {
 	d.s.mu.Lock()
-	defer d.s.mu.Unlock()
+	d.stop()
 	d.s.deliveries = slices.DeleteFunc(slices.Clone(d.s.deliveries),
 		func(x *Delivery) bool { return x == d })
+	d.s.mu.Unlock()
+	d.probes.Wait()
 }
 
 // Empty reports whether there are no records to deliver.
@@ -66,6 +80,10 @@ func (d *Delivery) Await(ctx context.Context, name string) bool {
 		confirmed = d.confirmation(p)
 		if !isClosed(confirmed) {
 			p.requestSync()
+			if p.downloading.Load() && !d.probing[p] && d.ctx.Err() == nil {
+				d.probing[p] = true
+				d.probes.Go(func() { d.probe(p) })
+			}
 		}
 	}
 	d.s.mu.Unlock()
@@ -74,6 +92,43 @@ func (d *Delivery) Await(ctx context.Context, name string) bool {
 	case <-ctx.Done():
 	}
 	return isClosed(confirmed)
+}
+
+// probe confirms p if its version vector covers the records. It uses a connection of its own,
+// because that of p may be busy with a large page. The request skips all records of the held
+// origins, so the response has their whole entries, unless another origin's record truncates it.
+func (d *Delivery) probe(p *peer) {
+	own := newPeer(d.s, Member{Name: p.name, Addr: p.addr, Incarnation: p.incarnation})
+	stopWithDelivery := context.AfterFunc(d.ctx, own.stop)
+	defer func() {
+		stopWithDelivery()
+		own.stop()
+		own.client.Load().Close()
+		d.s.mu.Lock()
+		defer d.s.mu.Unlock()
+		delete(d.probing, p)
+	}()
+
+	skipped := make(crdt.Vector, len(d.held))
+	for o := range d.held {
+		if o.Incarnation != 0 {
+			skipped[o] = maxNumber
+		}
+	}
+	for {
+		x, err := own.requestPage(&message{known: skipped, limit: 1})
+		if err != nil {
+			return // the next Await tries again
+		}
+		if covers(x.known, d.held) {
+			d.confirm(p)
+			return
+		}
+		if !x.more || skipped[x.records[0].Origin] != 0 {
+			return
+		}
+		skipped[x.records[0].Origin] = maxNumber
+	}
 }
 
 // confirmation returns the channel of p in d.confirmed. The caller must hold d.s.mu.

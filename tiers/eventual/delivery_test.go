@@ -190,3 +190,30 @@ func TestInitialSyncIncludesRecordsThatStoppedMemberHandedOver(t *testing.T) {
 		}
 	})
 }
+
+// A new member has only records that its source has too, but the next page would show that late.
+func TestDeliveryDoesNotWaitForOwnDownload(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		source := c.members[0]
+		source.createLarge(t, "/services/", 32)
+		c.delayPages(3 * time.Second)
+		joiner := c.addJoiner()
+		c.until("m2 has a znode", func() bool { return joiner.has(t, "/services/0") })
+		// A push, or a page from another member, can be ahead of the pages from the source.
+		v := source.tier.view
+		v.mu.RLock()
+		ahead := v.records.Of("/services/30", 0)
+		v.mu.RUnlock()
+		joiner.tier.replicator.mergeAndLearn([]*crdt.Record{ahead}, nil)
+
+		d := NewDelivery(joiner.tier)
+		defer d.Close()
+		if !isDelivered(t, d, source, time.Second) {
+			t.Error("Await = false for a second, want true")
+		}
+		if joiner.has(t, "/services/31") {
+			t.Error("the download ended before the confirmation, so the test shows nothing")
+		}
+	})
+}

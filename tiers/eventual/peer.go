@@ -61,6 +61,8 @@ type peer struct {
 	// 0 if it is unknown. Only the peer's goroutine uses them.
 	pulled     crdt.Vector
 	pulledFrom uint64
+	// downloading is set while a pull continues beyond its first page, or waits for its turn to.
+	downloading atomic.Bool
 	// baseline is nil unless syncs are partial. Only the peer's goroutine uses it.
 	baseline *baseline
 	// posted counts the bytes that replicator.broadcast has sent since the last call began.
@@ -326,6 +328,8 @@ func (p *peer) pull() (*message, error) {
 			continue
 		}
 		limit = 0
+		p.downloading.Store(true)
+		defer p.downloading.Store(false)
 		select {
 		case p.s.pullSemaphore <- struct{}{}:
 			defer func() { <-p.s.pullSemaphore }()
@@ -336,8 +340,22 @@ func (p *peer) pull() (*message, error) {
 	}
 }
 
-// fetch sends a sync request and returns one page of records.
+// fetch is like requestPage, and records what the page shows about the peer.
 func (p *peer) fetch(request *message) (*message, error) {
+	x, err := p.requestPage(request)
+	if err != nil {
+		return nil, err
+	}
+	p.legacy.Store(x.legacy)
+	p.confirmCovered(x.known)
+	if x.more {
+		p.recordProgress()
+	}
+	return x, nil
+}
+
+// requestPage sends a sync request and returns one page of records.
+func (p *peer) requestPage(request *message) (*message, error) {
 	request.acceptsZstd = true
 	b, err := p.call(methodSync, request)
 	if err == nil {
@@ -351,13 +369,8 @@ func (p *peer) fetch(request *message) (*message, error) {
 		p.s.reportRejected(p.addr, err)
 		return nil, err
 	}
-	p.legacy.Store(x.legacy)
-	p.confirmCovered(x.known)
 	if x.more && len(x.records) == 0 {
 		return nil, errors.New("a member's anti-entropy response is marked as partial but contains no records")
-	}
-	if x.more {
-		p.recordProgress()
 	}
 	return x, nil
 }
