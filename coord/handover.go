@@ -65,7 +65,11 @@ func (m *member) closeHandoverTimeout(ctx context.Context) time.Duration {
 // instance's own handover determines the result.
 func (m *member) handOverAtClose(ctx context.Context, timeout time.Duration) error {
 	err := m.handOver(ctx, timeout)
-	if err == nil || errors.Is(err, membership.ErrNoRecipient) {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, membership.ErrNoRecipient) {
+		m.log.Info("stopping while all other members are stopping or unreachable; keep the data directory, which may have the only copy of some znodes on eventual routes", "dir", m.cfg.Dir)
 		return nil
 	}
 	m.log.Warn("stopping before another member has confirmed that it has this member's znodes on eventual routes", "err", err)
@@ -73,7 +77,7 @@ func (m *member) handOverAtClose(ctx context.Context, timeout time.Duration) err
 		errors.Is(err, membership.ErrNotPolled) {
 		return nil
 	}
-	return undeliveredError{fmt.Errorf("coord: stop member %s: %w; keep %s, and restart the member with it", m.cfg.Name, err, m.cfg.Dir)}
+	return undeliveredError{fmt.Errorf("coord: stop member %s: %w; keep the data directory %s, and restart the member with it", m.cfg.Name, err, m.cfg.Dir)}
 }
 
 // handOverAtLeave hands over the records for Leave. It returns false and no error if no member can
