@@ -164,8 +164,9 @@ func (m *Map) LearnDropped(v Vector) { m.raiseAll(m.dropped, v) }
 func (m *Map) discard(
 	shown func(string) (*Record, bool), selects func(r *Record, at uint64) bool,
 ) (rs []*Record) {
+	uncovered := m.uncoveredPaths()
 	for r, at := range m.tombstones {
-		if !selects(r, at) {
+		if uncovered[r.Path] || !selects(r, at) {
 			continue
 		}
 		if now, visible := shown(r.Path); visible && (now == nil || m.preceded(now) || m.hides(now)) {

@@ -132,3 +132,22 @@ func TestRemovalsSpareLaterState(t *testing.T) {
 		t.Errorf("count after RemoveCounter of an earlier counter = %d, want 1", got)
 	}
 }
+
+// A member holds a record from an interrupted sync, which its version vector does not cover. Only
+// the tombstone keeps the next sync from restoring that record.
+func TestTombstoneStaysUntilVectorCoversDeletedRecord(t *testing.T) {
+	const path = "/services/x"
+	a := &testWriter{m: New(), origin: Origin{Name: "a", Incarnation: 1}}
+	fetched := &Record{Path: path, Origin: Origin{Name: "b", Incarnation: 1}, Seq: 5, Clock: 1, Whole: true}
+	a.m.Merge(fetched)
+	a.tombstone(a.write(Record{Path: path}))
+	all := func(*Record, uint64) bool { return true }
+
+	if d := a.m.Discard(nothingShown, all); len(d.Tombstones) != 0 {
+		t.Errorf("Discard before the end of the sync = %v, want no tombstone", d.Tombstones)
+	}
+	a.m.Learn(Vector{fetched.Origin: fetched.Seq})
+	if d := a.m.Discard(nothingShown, all); len(d.Tombstones) != 1 {
+		t.Errorf("Discard after the end of the sync = %v, want one tombstone", d.Tombstones)
+	}
+}

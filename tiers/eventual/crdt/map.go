@@ -70,6 +70,8 @@ type Map struct {
 	timed bool   // At has been called
 	lane  uint64 // see Lane
 	lanes uint64 // see Lane; 0 means that lanes are not used
+
+	uncovered map[uncoveredKey]uint64 // the highest sequence numbers; see trackSuperseded
 }
 
 // New returns an empty map.
@@ -242,6 +244,7 @@ func (m *Map) mergeRecord(r *Record) bool {
 		m.reindex(r)
 		if old != nil {
 			m.reindex(old)
+			m.trackSuperseded(old)
 		}
 	} else if r.ListChange > 0 {
 		m.reindex(r)
