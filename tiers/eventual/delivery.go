@@ -179,16 +179,29 @@ func (p *peer) confirmCovered(theirs crdt.Vector) {
 }
 
 // pushAndConfirm calls push, and confirms the deliveries that were open before it if the peer has
-// then received everything.
+// then received everything. A push cannot replace a reconciliation, so the peer must also have
+// received the tombstones that this member has discarded.
 func (p *peer) pushAndConfirm(theirs *message) error {
 	earlier := p.s.openDeliveries()
 	if err := p.push(theirs); err != nil {
 		return err
 	}
-	if p.laggingSince.IsZero() {
+	if len(earlier) > 0 && p.laggingSince.IsZero() && p.hasDiscardedTombstones(theirs.known) {
 		for _, d := range earlier {
 			d.confirm(p)
 		}
 	}
 	return nil
+}
+
+// hasDiscardedTombstones reports whether a version vector of the peer covers the tombstones that
+// this member has discarded.
+func (p *peer) hasDiscardedTombstones(theirs crdt.Vector) bool {
+	if p.baseline != nil {
+		theirs = p.baseline.known.Join(theirs)
+	}
+	v := p.s.t.view
+	v.mu.RLock()
+	defer v.mu.RUnlock()
+	return covers(theirs, v.records.Dropped())
 }

@@ -217,3 +217,32 @@ func TestDeliveryDoesNotWaitForOwnDownload(t *testing.T) {
 		}
 	})
 }
+
+// No push can deliver a deletion whose tombstone is gone. The peer must first reconcile.
+func TestDeliveryWaitsUntilPeerHasReconciled(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const path = "/services/deleted"
+		c := newCluster(t, 2)
+		a, b := c.members[0], c.members[1]
+		a.createLarge(t, "/services/large", 3)
+		a.do(t, 0, create(path, tiers.Persistent))
+		c.awaitEverywhere(path, true)
+		c.net.Partition([]string{a.ip}, []string{b.ip})
+		<-time.After(time.Minute)
+		a.do(t, 0, remove(path))
+		a.dropAllTombstones()
+
+		d := NewDelivery(a.tier)
+		defer d.Close()
+		c.delayPages(2 * time.Second)
+		c.net.Heal()
+		c.until("the delivery is confirmed", func() bool {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			defer cancel()
+			return d.Await(ctx, b.name)
+		})
+		if b.has(t, path) {
+			t.Errorf("%s lists %s after the delivery, want it deleted", b.name, path)
+		}
+	})
+}
