@@ -106,7 +106,8 @@ func TestGossipRejoinsRaftMembersThatItHasForgotten(t *testing.T) {
 		failOnError(t, errors.Join(one.Close(), two.Close()))
 		a.gossipParts = func(g *eventual.Config) { g.Seeds, g.Dir = nil, "" }
 		b.gossipParts = a.gossipParts
-		one, two = openNode(t, a), openNode(t, b)
+		one = openNode(t, a)
+		openNode(t, b)
 		until(t, "gossip connects both members", func() bool {
 			members := one.Status().Members
 			return len(members) == 2 && members[0].State == "alive" && members[1].State == "alive"
