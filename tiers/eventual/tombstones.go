@@ -131,14 +131,16 @@ func (t *Tier) saveDiscarded(d crdt.Discarded) {
 }
 
 // supportsLoss returns a function that reports whether restoreLosses would need a tombstone after a
-// restart: because its znode is listed as lost, or was the sibling of one when that was lost. The
-// caller must hold v.mu while it uses the function.
+// restart: because its znode is listed as lost, or was the sibling of one when that was lost. It
+// also selects one later sibling, which shows that the lost znodes have had a successor. The caller
+// must hold v.mu while it uses the function.
 func (v *view) supportsLoss() func(*crdt.Record) bool {
 	type losses struct {
-		names       map[string]bool
-		first, last uint64 // hybrid clock values
+		names        map[string]bool
+		first, last  uint64 // hybrid clock values
+		hasSuccessor bool   // a later sibling has been selected
 	}
-	byParent, super := make(map[string]losses), []tiers.Identity{{Scheme: "super"}}
+	byParent, super := make(map[string]*losses), []tiers.Identity{{Scheme: "super"}}
 	return func(r *crdt.Record) bool {
 		if r.Owner() == 0 || v.losses.Empty() {
 			return false
@@ -146,7 +148,7 @@ func (v *view) supportsLoss() func(*crdt.Record) bool {
 		dir, name := tiers.SplitPath(r.Path)
 		l, ok := byParent[dir]
 		if !ok {
-			l = losses{names: make(map[string]bool), first: math.MaxUint64}
+			l = &losses{names: make(map[string]bool), first: math.MaxUint64}
 			listed, _ := v.losses.List(dir, openList, super)
 			for _, x := range listed {
 				if at := x.Time.UnixMilli(); x.Name != "" {
@@ -155,6 +157,10 @@ func (v *view) supportsLoss() func(*crdt.Record) bool {
 				}
 			}
 			byParent[dir] = l
+		}
+		if len(l.names) > 0 && r.Created > l.last && !l.hasSuccessor {
+			l.hasSuccessor = true
+			return true
 		}
 		return l.names[name] || r.Created <= l.last && r.Clock >= l.first
 	}
