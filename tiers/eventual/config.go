@@ -73,8 +73,9 @@ type Config struct {
 	Seeds     []string // addresses of members to join; one running member is enough
 	Dir       string   // directory for records and known members; if empty, nothing is persisted
 	// Expected returns the addresses, by name, of the members that belong to the cluster according
-	// to another source, such as the Raft configuration. This member keeps trying to join those that
-	// are not alive, even after it has forgotten them. It may be nil, and must not call the Tier.
+	// to another source, such as the Raft configuration. This member keeps trying to join those
+	// that are not alive, even after it has forgotten them. It may be nil, and must not call the
+	// Tier.
 	Expected func() map[string]string
 	// Keys are the cluster keys, each 16, 24 or 32 bytes long. They encrypt and authenticate
 	// traffic, so a member that has none of them cannot take part. The first key is used for
@@ -151,17 +152,17 @@ type Config struct {
 	// empty containers or expired TTL znodes. It may be nil.
 	MountParents func() []string
 	// TombstoneAge is the longest time for which tombstones and unreachable members are remembered.
-	// A member that has missed a discarded tombstone compares all its records with a peer's, so that
-	// deleted znodes do not reappear. The default is 24h.
+	// A member that has missed a discarded tombstone compares all its records with a peer's, so
+	// that deleted znodes do not reappear. The default is 24h.
 	TombstoneAge time.Duration
 	// DropTombstones reports whether tombstones may be dropped as soon as every member has them,
 	// before TombstoneAge. It must return false while members of release 0.3.0 or earlier may join.
 	// It must not block or call the Tier. If nil, tombstones are retained for TombstoneAge.
 	DropTombstones func() bool
-	// ReportsAllTombstones reports whether all members, now and in the future, report every tombstone
-	// that they discard, as releases after 0.9.0 do. A member that returns after TombstoneAge then
-	// fetches all records only if it has missed one. It must not block or call the Tier. If it is
-	// nil, or Dir is empty, such a member always fetches them.
+	// ReportsAllTombstones reports whether all members, now and in the future, report every
+	// tombstone that they discard, as releases after 0.9.0 do. A member that returns after
+	// TombstoneAge then fetches all records only if it has missed one. It must not block or call
+	// the Tier. If it is nil, or Dir is empty, such a member always fetches them.
 	ReportsAllTombstones func() bool
 	// FixedTTLs reports whether a setData must keep the TTL of its znode, as up to release 0.6.0;
 	// see tiers.Op.TTL. It must not block or call the Tier. If nil, TTLs can be replaced.

@@ -101,7 +101,8 @@ func (w *writer) repairLoser(r, current *crdt.Record, now time.Time) *crdt.Recor
 
 // createdAfter reports whether the znode r was created after the deletion d of the same path and
 // owner, and not by a previous host of its session. d can then supersede r only by an epoch that it
-// has inherited from another owner. The writer of r has not received d, or has already forgotten it.
+// has inherited from another owner. The writer of r has not received d, or has already forgotten
+// it.
 func createdAfter(r, d *crdt.Record) bool {
 	return r.Whole && d.Whole && r.Created > d.Clock && r.Attached >= d.Attached
 }

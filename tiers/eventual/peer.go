@@ -52,13 +52,13 @@ type peer struct {
 	// laggingSince is the time, on Tier.clock, since which the peer has been missing more records
 	// than fit in one message. It is zero otherwise. Only the peer's goroutine uses it.
 	laggingSince time.Time
-	// knownBefore is the peer's version vector at the end of a reconciliation that must be repeated,
-	// or nil. Only the peer's goroutine uses it.
+	// knownBefore is the peer's version vector at the end of a reconciliation that must be
+	// repeated, or nil. Only the peer's goroutine uses it.
 	knownBefore crdt.Vector
 	// pulled joins the vectors of the pages of an unfinished pull. It lets the pull resume after a
-	// failure, although this member has not adopted them. That is safe only if the same run responds,
-	// because a later one may have lost the remaining pages. pulledFrom is that run's incarnation, or
-	// 0 if it is unknown. Only the peer's goroutine uses them.
+	// failure, although this member has not adopted them. That is safe only if the same run
+	// responds, because a later one may have lost the remaining pages. pulledFrom is that run's
+	// incarnation, or 0 if it is unknown. Only the peer's goroutine uses them.
 	pulled     crdt.Vector
 	pulledFrom uint64
 	// downloading is set while a pull continues beyond its first page, or waits for its turn to.
@@ -282,8 +282,8 @@ func (p *peer) syncRecords() error {
 // peer receives meanwhile.
 //
 // The version vectors of the pages are adopted only with the last one. An earlier page's vector can
-// cover a superseded record whose successor is on a later page. If the peer then failed, this member
-// would have neither record, and other members would conclude that the znode was deleted.
+// cover a superseded record whose successor is on a later page. If the peer then failed, this
+// member would have neither record, and other members would conclude that the znode was deleted.
 //
 // Only one pull at a time may continue beyond its short first response. A joining member therefore
 // downloads most records once rather than from every peer.

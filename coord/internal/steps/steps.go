@@ -30,8 +30,8 @@ func NodeOf(p tiers.Provider) tiers.Provider {
 	return p
 }
 
-// LoggerOf returns the logger of the node or agent behind s. If that is unknown, the result discards
-// all records.
+// LoggerOf returns the logger of the node or agent behind s. If that is unknown, the result
+// discards all records.
 func LoggerOf(s *session.Session) *slog.Logger {
 	if e := apptier.EntryOf(tally.Below(s.Tier())); e != nil && e.Log != nil {
 		return e.Log.Logger

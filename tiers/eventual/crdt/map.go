@@ -194,8 +194,9 @@ func (m *Map) arrivalTime(r *Record) uint64 {
 // sequence number; [Map.Learn] closes gaps. A record that the vector already covers is ignored, so
 // superseded or forgotten records cannot reappear.
 //
-// A [Stripped] record only adds its count. It does not advance the vector either: it may stand for a
-// discarded tombstone, and the gap then shows that the deletion is still missing; see [Map.Dropped].
+// A [Stripped] record only adds its count. It does not advance the vector either: it may stand for
+// a discarded tombstone, and the gap then shows that the deletion is still missing; see
+// [Map.Dropped].
 //
 // To save memory, Merge may replace the Path and the ACL of r with equal values.
 func (m *Map) Merge(r *Record) bool {

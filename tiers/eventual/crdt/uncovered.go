@@ -8,8 +8,8 @@ type uncoveredKey struct {
 	origin Origin
 }
 
-// trackSuperseded remembers a record that a merge has replaced, unless the version vector covers it.
-// That happens while a sync is incomplete. Another member will send such a record again, so the
+// trackSuperseded remembers a record that a merge has replaced, unless the version vector covers
+// it. That happens while a sync is incomplete. Another member will send such a record again, so the
 // tombstones of its path must stay until the vector rejects it.
 func (m *Map) trackSuperseded(r *Record) {
 	if r.Deleted || !r.Whole || m.known.Covers(r.Origin, r.Seq) {

@@ -171,7 +171,8 @@ func (s *search) burst(n *node, count int) {
 	if !n.isMember() {
 		return
 	}
-	// Time passes only if n has stopped serving its replica, and then each write could take seconds.
+	// Time passes only if n has stopped serving its replica, and then each write could take
+	// seconds.
 	for start := time.Now(); count > 0 && time.Since(start) == 0; count-- {
 		switch k, percent := pick(s.rand, s.persistent...), s.rand.IntN(100); {
 		case percent < deletePercent:

@@ -75,8 +75,8 @@ type write struct {
 	replica   tiers.Tier // of that node; nil if it has forwarded the write
 	uncertain bool
 
-	// holder is the member on which the write's survival depends. If it is nil, an agent has sent the
-	// write to an unknown member.
+	// holder is the member on which the write's survival depends. If it is nil, an agent has sent
+	// the write to an unknown member.
 	holder *node
 	// storedAt is the time by which the holder has the write on its disk.
 	storedAt time.Time
@@ -143,7 +143,8 @@ func (o *oracle) allowedStates(k *key) (states []state) {
 	if k.owner != nil && k.owner.ended {
 		return []state{missing}
 	}
-	// A session's new host copies its znodes, and the tombstones that correct those copies can expire.
+	// A session's new host copies its znodes, and the tombstones that correct those copies can
+	// expire.
 	mayRevert := k.owner != nil && k.owner.moved && o.outlastsRetention
 	for i := range slices.Backward(k.writes) {
 		w := &k.writes[i]

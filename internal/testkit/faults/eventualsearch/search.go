@@ -145,7 +145,8 @@ type search struct {
 type Internals struct {
 	// TuneEventual makes a member pass the configuration of its eventual tier to a function.
 	TuneEventual func(*coord.Config, func(*eventual.Config))
-	// MemberTier returns the tree of a node's own member, or nil unless that serves eventual routes.
+	// MemberTier returns the tree of a node's own member, or nil unless that serves eventual
+	// routes.
 	MemberTier func(*coord.Node) tiers.Tier
 }
 

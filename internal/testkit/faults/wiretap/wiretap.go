@@ -34,10 +34,11 @@ const (
 	SnapshotInstalls = "snapshot installs"
 	// Resends are the forwarded batches that begin with a write that was forwarded before.
 	Resends = "resent batches"
-	// SyncPages are the sync responses of the eventual tier that omit records, so that the requester
-	// must fetch another page.
+	// SyncPages are the sync responses of the eventual tier that omit records, so that the
+	// requester must fetch another page.
 	SyncPages = "sync pages"
-	// RunSummaries are the large sync responses whose version vector summarizes a member's old runs.
+	// RunSummaries are the large sync responses whose version vector summarizes a member's old
+	// runs.
 	RunSummaries = "summaries of old runs"
 )
 
