@@ -214,7 +214,8 @@ func TestWatchReportsStalenessOfIsolatedMember(t *testing.T) {
 		for _, dir := range []string{strongDir, readonlyDir, eventualDir, "/"} { // "/" uses reads
 			indexes[dir] = startIndex(t, c.Node(0), dir, indexOptions{})
 		}
-		const outage, maxIdle = 30 * time.Second, 2 * time.Second
+		// Syncs are up to 1.5 s apart, a member adds 0.2 s, and a feed reports every 0.5 s.
+		const outage, maxIdle = 30 * time.Second, 2500 * time.Millisecond
 		for _, isolated := range []bool{false, true, false} {
 			if c.Heal(); isolated {
 				c.Isolate(0)
