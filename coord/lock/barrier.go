@@ -41,7 +41,7 @@ func (b *Barrier) Create(ctx context.Context) error {
 			if !errors.Is(err, tiers.ErrNoNode) {
 				return steps.IgnoreExisting(ctx, s.Tier(), b.queue.path, err)
 			}
-			if err := steps.MakeAll(ctx, s.Tier(), steps.Parent(b.queue.path)); err != nil {
+			if err := steps.MakeSharedParents(ctx, s.Tier(), b.queue.path); err != nil {
 				return err
 			}
 		}

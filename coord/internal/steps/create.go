@@ -3,8 +3,11 @@ package steps
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
+	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -73,7 +76,12 @@ func MakeImplicit(ctx context.Context, t tiers.Tier, path string) error {
 // MakeParents creates the missing ancestors of a value with [Create]. Existing znodes require no
 // permission.
 func MakeParents(ctx context.Context, t tiers.Tier, path string) error {
-	return ensure(ctx, t, Create(Parent(path), nil, tiers.Persistent), tiers.InheritOwned)
+	return ensureParent(ctx, t, path, Create("", nil, tiers.Persistent))
+}
+
+// MakeSharedParents is like [MakeParents], but uses [CreateShared].
+func MakeSharedParents(ctx context.Context, t tiers.Tier, path string) error {
+	return ensureParent(ctx, t, path, CreateShared("", nil))
 }
 
 // EnsureShared creates a znode and its missing ancestors with [CreateShared]. Existing znodes are
@@ -99,12 +107,51 @@ func ensure(ctx context.Context, t tiers.Tier, op tiers.Op, ancestors tiers.Inhe
 		if !errors.Is(err, tiers.ErrNoNode) {
 			return IgnoreExisting(ctx, t, op.Path, err)
 		}
-		parent := Create(Parent(op.Path), nil, tiers.Persistent)
-		parent.Inherit, parent.Version = ancestors, op.Version
-		if err := ensure(ctx, t, parent, ancestors); err != nil {
+		ancestor := Create("", nil, tiers.Persistent)
+		ancestor.Inherit, ancestor.Version = ancestors, op.Version
+		if err := ensureParent(ctx, t, op.Path, ancestor); err != nil {
 			return err
 		}
 	}
+}
+
+// placeholderDelay covers the time in which the leader creates a placeholder; see ensureParent.
+const placeholderDelay = 500 * time.Millisecond
+
+// ensureParent creates the missing ancestors of path. The op ancestor is their template.
+//
+// An existing parent usually implies that all ancestors exist, but an eventual route does not need
+// those of its prefix. A strong route below it does, because the replicated tree holds a
+// placeholder for the eventual parent; see package routing. The leader creates that placeholder
+// soon after the nearest strong ancestor exists.
+func ensureParent(ctx context.Context, t tiers.Tier, path string, ancestor tiers.Op) error {
+	isReplicated := func(path string) bool { return t.Contract(path).ReplicatedZxids }
+	ancestor.Path = Parent(path)
+	err := ensure(ctx, t, ancestor, ancestor.Inherit)
+	if err != nil || !isReplicated(path) || isReplicated(ancestor.Path) {
+		return err
+	}
+
+	for ancestor.Path != "/" && !isReplicated(ancestor.Path) {
+		ancestor.Path = Parent(ancestor.Path)
+	}
+	if ancestor.Path == "/" {
+		return nil
+	}
+	v, err := t.Read(ctx, tiers.Query{Path: ancestor.Path, Want: tiers.WantStat, Fresh: true})
+	switch {
+	case errors.Is(err, tiers.ErrNoAuth): // only an existing znode can deny a read
+		return nil
+	case err == nil && v.Stat.EphemeralOwner != 0:
+		return &tiers.OpError{Op: "create", Path: path,
+			Err: fmt.Errorf("its ancestor is %s: %w", ancestor.Path, tiers.ErrEphemeral)}
+	case !errors.Is(err, tiers.ErrNoNode):
+		return err
+	}
+	if err := ensure(ctx, t, ancestor, ancestor.Inherit); err != nil {
+		return err
+	}
+	return retry.Sleep(ctx, placeholderDelay)
 }
 
 // IgnoreExisting filters the error of creating path: it returns nil if the znode already exists.
