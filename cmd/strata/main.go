@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	_ "time/tzdata" // validation rules can name time zones, and the image has no zone files
 
 	"github.com/spf13/cobra"
 

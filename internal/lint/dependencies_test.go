@@ -50,3 +50,11 @@ func TestDependencyLists(t *testing.T) {
 		report("removed", listed, linked)
 	}
 }
+
+// The image has no zone files, so a validation rule that names a time zone would reject all values.
+func TestBinaryLinksTimeZones(t *testing.T) {
+	linked := strings.Fields(runGo(t, "cmd/strata", "list", "-deps"))
+	if !slices.Contains(linked, "time/tzdata") {
+		t.Error("cmd/strata does not import time/tzdata")
+	}
+}
