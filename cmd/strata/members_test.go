@@ -42,6 +42,9 @@ func TestMembersAndStatusCommandsShowAndChangeMembership(t *testing.T) {
 		adminFlag...)...); code != 0 || stdout != "two: promoted to voter\n" {
 		t.Fatalf("members promote: exit %d, %s%s, want 0", code, stdout, stderr)
 	}
+	if !strings.Contains(stderr, "--role voter") {
+		t.Errorf("members promote printed %q, want the advice to change --role", stderr)
+	}
 	if _, stdout, _ = runStrata("members", "list", "--admin", m.addrs["admin"]); !strings.Contains(
 		stdout, "two   voter ") {
 		t.Errorf("members list = %s, want two as a voter", stdout)

@@ -60,7 +60,7 @@ To add a member, start it with --join. To replace a member that has lost its dis
 	for _, x := range []struct{ change, done, short, long string }{
 		{"remove", "removed", "Remove a member permanently", "Remove a member from the cluster permanently. It no longer counts toward the quorum, and cannot rejoin with the same data directory.\n\nThe command refuses to remove a running member (stop it first), or a voter without which too few voters would respond to form a quorum. --force skips both checks, but the current quorum must still commit the change."},
 		{"promote", "promoted to voter", "Promote a replica to voter",
-			"Promote a replica to voter. The promotion takes effect after the replica has caught up with the log, so that it does not delay commits."},
+			"Promote a replica to voter. The promotion takes effect after the replica has caught up with the log, so that it does not delay commits.\n\nIf the member runs with --role replica, change that to --role voter too. Otherwise it does not regain its vote after \"strata prepare-stop --demote\" and a restart, or after the loss of its disk."},
 		{"demote", "demoted to replica", "Demote a voter to replica",
 			"Demote a voter to a non-voting replica. Unless --force is set, the command refuses if too few of the remaining voters respond to form a quorum. For a healthy voter, it also refuses if too few of them can write, for example because a disk is full."},
 	} {
@@ -80,6 +80,9 @@ To add a member, start it with --join. To replace a member that has lost its dis
 				}
 				c.NameCluster(cmd.Context(), cmd.ErrOrStderr()) // a refusal names it in its one line
 				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", args[0], x.done)
+				if x.change == "promote" {
+					fmt.Fprintf(cmd.ErrOrStderr(), "If %s runs with --role replica, change that to --role voter too, or it can return as a replica after a planned stop.\n", args[0])
+				}
 				return errors.Join(err, body.Close())
 			},
 		}
