@@ -42,8 +42,8 @@ type Status struct {
 	QuorumRoundTripMS float64            `json:"quorum_round_trip_ms,omitempty"`
 	// Disk describes the current problem with the member's disk, if any.
 	Disk string `json:"disk,omitempty"`
-	// Notices describe problems that keep this member from reaching others and that need an
-	// operator, such as a join address that belongs to a different cluster.
+	// Notices describe problems of this member that need an operator, such as a join address that
+	// belongs to a different cluster, or a shortage of session IDs.
 	Notices []string `json:"notices,omitempty"`
 	// Unfinished describes the procedures that have begun but are not complete: a restore, a route
 	// change, the removal or demotion of a member, and changed files that failed to reload. Agents

@@ -1,6 +1,8 @@
 package coord
 
 import (
+	"reflect"
+
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 )
@@ -15,4 +17,11 @@ func MemberTier(n *Node) tiers.Tier {
 		return m.tier
 	}
 	return nil
+}
+
+// SetIssuedSessionIDs makes the node's member act as if it had opened that many sessions. No
+// session may be opened concurrently.
+func SetIssuedSessionIDs(n *Node, issued uint32) {
+	field := reflect.ValueOf(n.member().sessions).Elem().FieldByName("issued")
+	*(*uint32)(field.Addr().UnsafePointer()) = issued
 }

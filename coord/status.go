@@ -40,8 +40,8 @@ type Status struct {
 	// Checksum reports whether this member's replica matches those of the other members. It is nil
 	// on an agent.
 	Checksum *strong.ChecksumStatus `json:"checksum,omitempty"`
-	// Notices lists problems that need an operator and prevent this member from connecting to
-	// peers, such as a Join address that belongs to another cluster.
+	// Notices lists problems of this member that need an operator, such as a Join address that
+	// belongs to another cluster, or a shortage of session IDs.
 	Notices []string `json:"notices,omitempty"`
 	// Unfinished describes the procedures that have begun but are not complete: a restore, a route
 	// change, the removal or demotion of a member, and a failed reload of the files of Config.TLS.
@@ -176,6 +176,9 @@ func (m *member) status() Status {
 	if len(blocked) > 0 {
 		notices = append(notices, fmt.Sprintf("no UDP packets arrive from %s, although TCP works: allow UDP between the members' peer ports, or gossip may declare live members dead",
 			strings.Join(blocked, ", ")))
+	}
+	if warning := m.sessions.IDWarning(); warning != "" {
+		notices = append(notices, warning)
 	}
 	s := Status{
 		Member: m.cfg.Name, Role: m.cfg.Role, Address: m.cfg.Advertise, Ready: true,

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -118,6 +119,7 @@ func open(cfg Config, primary *Client, yield func()) (*Client, error) {
 	c.rpc.init(c)
 	c.routes.init(cfg.Contracts)
 	c.connector.c, c.adoption.c = c, c
+	c.topology.idsRanOut = notify.NewSignal()
 	c.txnLimit.Store(maxTxn)
 	c.inbox.init()
 	c.watches.init(c)
@@ -220,6 +222,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	c.topology.setMembers(w.Members, w.Cut) // before receive can apply an update
 	c.rpc.beginRecovery(l, w)
 	c.topology.setQuarantined(w.Quarantined)
+	c.topology.setNoSessionIDs(w.NoSessionIDs)
 	c.txnLimit.Store(maxTxn)
 	if w.MaxTxn > 0 {
 		c.txnLimit.Store(int64(min(w.MaxTxn, maxTxn)))

@@ -21,9 +21,16 @@ const (
 	// One of directShare probes goes to a member's own address if the configured addresses are the
 	// more likely way to a quorum.
 	directShare = 5
+	// A search for session IDs begins with quickProbes probes at a mean interval of
+	// quickProbeInterval, because callers are waiting for it.
+	quickProbes        = 10
+	quickProbeInterval = 500 * time.Millisecond
 )
 
-var errQuorumElsewhere = errors.New("the member has no quorum, but another member has one")
+var (
+	errQuorumElsewhere = errors.New("the member has no quorum, but another member has one")
+	errIDsElsewhere    = errors.New("the member has run out of session IDs, but another member has some")
+)
 
 // responses holds the last response from each dialed address. It is nil for an address at which
 // nothing responded, or another cluster did.
@@ -44,6 +51,9 @@ type responses map[string]*protocol.Welcome
 //
 // Direct addresses get only one of directShare probes if none of them responds, as behind a
 // firewall. The same applies behind a relay, which searches on behalf of its agents.
+//
+// A member that has run out of session IDs starts the same search, for a member that has both IDs
+// and a quorum. Ordinary failovers ignore the IDs, so that they never delay existing sessions.
 //
 // The client keeps its connection until a probe succeeds, and then continues on the probe's
 // connection. The search belongs to one connection, and to the goroutine that calls run.
@@ -70,12 +80,25 @@ func newQuorumSearch(cn *connector, l *protocol.Link, w *protocol.Welcome) *quor
 // the cluster has been superseded. ctx must end with the connection.
 func (s *quorumSearch) run(ctx context.Context) {
 	c := s.cn.c
-	interval := func() time.Duration { return quorumProbeInterval/2 + rand.N(quorumProbeInterval) }
+	quick := 0 // the number of quick probes so far
+	interval := func() time.Duration {
+		mean := quorumProbeInterval
+		if s.needsSessionIDs() && quick < quickProbes {
+			quick++
+			mean = quickProbeInterval
+		}
+		return mean/2 + rand.N(mean)
+	}
 	timer := time.NewTimer(interval())
 	defer timer.Stop()
 	for s.link.Err() == nil {
 		select {
 		case <-timer.C:
+		case <-c.topology.idsRanOut:
+			if quick == 0 {
+				timer.Reset(interval())
+			}
+			continue
 		case <-ctx.Done():
 			return
 		}
@@ -85,7 +108,32 @@ func (s *quorumSearch) run(ctx context.Context) {
 			s.link.Fail(errWrongCluster)
 		} else if c.Alone() {
 			s.probe(ctx)
+		} else if s.needsSessionIDs() {
+			s.probeForSessionIDs(ctx)
 		}
+	}
+}
+
+// needsSessionIDs reports whether the client opens sessions, and its member refuses them.
+func (s *quorumSearch) needsSessionIDs() bool {
+	return !s.cn.c.chunksOnly && s.cn.c.topology.noSessionIDs.Load()
+}
+
+// probeForSessionIDs dials the next address, and hands the connection over if that member has both
+// session IDs and a quorum.
+func (s *quorumSearch) probeForSessionIDs(ctx context.Context) {
+	addr, _ := s.nextAddress(ctx)
+	if addr == "" {
+		return
+	}
+	d := s.cn.dial(ctx, addr, s.cn.c.cfg.Dial)
+	s.responses[addr] = d.ownWelcome()
+	switch {
+	case d.err != nil:
+	case d.welcome.Alone || d.welcome.NoSessionIDs:
+		d.link.Fail(errUnused)
+	default:
+		s.cn.handOver(s.link, &d, errIDsElsewhere)
 	}
 }
 

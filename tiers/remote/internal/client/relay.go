@@ -197,7 +197,7 @@ func (cn *connector) probeRelays(ctx context.Context, l *protocol.Link) {
 			if d.err != nil {
 				continue
 			}
-			if d.welcome.Relayed && !d.welcome.Alone {
+			if d.welcome.Relayed && !d.welcome.Alone && !d.welcome.NoSessionIDs {
 				cn.handOver(l, &d, errRelayBack)
 				return
 			}

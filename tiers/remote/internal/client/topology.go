@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -20,6 +21,9 @@ type topology struct {
 
 	quarantined []string      // member names, as last reported; guarded by mu
 	quarantines atomic.Uint32 // number of reports that added a name to quarantined
+
+	noSessionIDs atomic.Bool   // as last reported by the member
+	idsRanOut    notify.Signal // set with noSessionIDs; wakes quorumSearch
 }
 
 // applyUpdate processes a protocol.Topology from the member.
@@ -34,7 +38,15 @@ func (w *topology) applyUpdate(body []byte, pin *clusterPin) error {
 	w.setMembers(now.Members, now.Cut)
 	w.setCluster(now.Cluster)
 	w.setQuarantined(now.Quarantined)
+	w.setNoSessionIDs(now.NoSessionIDs)
 	return nil
+}
+
+func (w *topology) setNoSessionIDs(none bool) {
+	w.noSessionIDs.Store(none)
+	if none {
+		w.idsRanOut.Set()
+	}
 }
 
 func (w *topology) setMembers(members []string, cut bool) {

@@ -126,6 +126,8 @@ type Welcome struct {
 	SyncedThrough int64
 	// Paced is set if the server supports Link.Pace. Release 0.5.0 omits it.
 	Paced bool
+	// NoSessionIDs is as in Topology.
+	NoSessionIDs bool
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.
@@ -158,4 +160,7 @@ type Topology struct {
 	Cut bool
 	// Quarantined names the members that are known to be quarantined. Release 0.3.0 omits it.
 	Quarantined []string
+	// NoSessionIDs is set if the member refuses new sessions; see sessioninfo.ErrNoIDs. Release
+	// 0.9.0 omits it.
+	NoSessionIDs bool
 }

@@ -280,7 +280,7 @@ func (s *Server) welcome() protocol.Welcome {
 	}
 	at := s.topology()
 	w.Members, w.Cluster, w.Cut, w.Alone = at.Members, at.Cluster, at.Cut, at.Cut
-	w.Quarantined = at.Quarantined
+	w.Quarantined, w.NoSessionIDs = at.Quarantined, at.NoSessionIDs
 	w.Paths, w.Leads = s.contracts(), s.cfg.Leads != nil && s.cfg.Leads()
 	if s.cfg.SyncedThrough != nil {
 		w.SyncedThrough = int64(s.cfg.SyncedThrough())

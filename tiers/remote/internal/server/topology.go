@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/tiers/remote/internal/protocol"
 )
@@ -18,6 +19,9 @@ func (s *Server) topology() (w protocol.Topology) {
 	if s.cfg.Quarantined != nil {
 		w.Quarantined = s.cfg.Quarantined()
 	}
+	if supply, ok := s.cfg.Sessions.(sessioninfo.IDSupply); ok {
+		w.NoSessionIDs = supply.OutOfIDs()
+	}
 	w.Cut = s.cfg.Alone != nil && s.cfg.Alone()
 	return w
 }
@@ -25,8 +29,7 @@ func (s *Server) topology() (w protocol.Topology) {
 // topologyInterval is how often the server polls for topology changes.
 const topologyInterval = 2 * time.Second
 
-// broadcastTopology notifies all agents whenever the member addresses, the cluster ID, the quorum
-// state or the quarantined members change, until Close.
+// broadcastTopology notifies all agents whenever the topology changes, until Close.
 func (s *Server) broadcastTopology(last protocol.Topology) {
 	tick := align.NewTicker(topologyInterval)
 	defer tick.Stop()
@@ -38,7 +41,7 @@ func (s *Server) broadcastTopology(last protocol.Topology) {
 		}
 		now := s.topology()
 		if now.Cluster == last.Cluster && now.Cut == last.Cut &&
-			slices.Equal(now.Members, last.Members) &&
+			now.NoSessionIDs == last.NoSessionIDs && slices.Equal(now.Members, last.Members) &&
 			slices.Equal(now.Quarantined, last.Quarantined) {
 			continue
 		}
