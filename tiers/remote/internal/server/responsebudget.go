@@ -24,7 +24,7 @@ const (
 //
 //  1. It executes. A small response is sent immediately, and never waits for other connections.
 //  2. A large response needs a reservation. That is granted if the total is below the limit, so a
-//     response of any size fits, and no read waits while the total is below the limit.
+//     response of any size fits. A connection requests one at a time; see [subtreeReads].
 //  3. Otherwise the read discards its result, waits for the reservation, and executes again. It
 //     waits on its own goroutine, without a turn or any of the agent's quota, so heartbeats and
 //     other requests continue. It has no session, so no request is ordered after it.

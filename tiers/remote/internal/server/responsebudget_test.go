@@ -90,6 +90,17 @@ func (f *budgetFixture) expectWaiting(want int) {
 	}
 }
 
+// expectExecuted checks how often a large subtree has been read from the tier.
+func (f *budgetFixture) expectExecuted(want int) {
+	f.t.Helper()
+	synctest.Wait()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.results) != want {
+		f.t.Fatalf("%d large reads were executed, want %d", len(f.results), want)
+	}
+}
+
 // keepAlive sends a frame that has no response every second, for the given time.
 func (r *manualAgent) keepAlive(d time.Duration) {
 	for range d / time.Second {
@@ -291,12 +302,58 @@ func TestOneConnectionDoesNotDiscardAllOfItsReads(t *testing.T) {
 		greedy.request(9, "/large")
 		greedy.request(1, "/small")
 		greedy.expect(1, false)
-		f.expectWaiting(10)
+		f.expectWaiting(1)
+		f.expectExecuted(1 + 10)
 
 		greedy.request(10, "/large")
-		f.expectWaiting(maxWaitingSubtrees)
+		f.expectExecuted(1 + maxWaitingSubtrees)
 		first.expect(1, false)
 		greedy.expect(20, false)
+	})
+}
+
+func TestConnectionHasOneReservationAtATime(t *testing.T) {
+	const fit, reads = 3, 6
+	for name, waitFirst := range map[string]bool{"free budget": false, "exhausted budget": true} {
+		t.Run(name, func(t *testing.T) {
+			testBudget(t, fit, func(t *testing.T, f *budgetFixture) {
+				all, _ := f.server.responses.reserve(fit * largeSubtree)
+				if !waitFirst {
+					f.server.responses.release(all)
+				}
+				slow := f.reader()
+				slow.request(reads-1, "/large")
+				if !waitFirst {
+					f.expectExecuted(1) // the others would only discard their results
+				}
+				f.server.responses.release(all)
+
+				for range reads {
+					synctest.Wait()
+					if total := f.server.responses.total; total >= 2*largeSubtree {
+						t.Fatalf("one connection has reserved %d bytes, want one response", total)
+					}
+					f.reader().expect(1, false)
+					slow.expect(1, false)
+				}
+			})
+		})
+	}
+}
+
+func TestCanceledReadStopsWaitingForItsConnectionsReservation(t *testing.T) {
+	testBudget(t, 1, func(t *testing.T, f *budgetFixture) {
+		first, second := f.reader(), f.reader()
+		second.request(1, "/large")
+		for _, n := range []uint64{2, 1} { // 2 waits for the connection, and 1 for the budget
+			second.link.Send(protocol.Message{Kind: protocol.KindCancel, Number: n})
+			if got, err := second.link.Read(); err != nil || got.Number != n {
+				t.Fatalf("Read = response %d, %v; want response %d", got.Number, err, n)
+			}
+		}
+		first.expect(1, false)
+		second.request(1, "/large")
+		second.expect(1, false)
 	})
 }
 

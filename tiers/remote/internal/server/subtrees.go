@@ -27,8 +27,9 @@ const (
 
 	// maxSmallSubtree is the footprint up to which a response needs no reservation.
 	maxSmallSubtree = 512 << 10
-	// maxWaitingSubtrees is the number of reads that wait for a reservation at which a connection's
-	// other reads wait too. A burst would otherwise execute all its reads only to discard the results.
+	// maxWaitingSubtrees is the number of a connection's large reads at which its other reads wait
+	// even while the budget is exhausted. A burst would otherwise execute all its reads only to
+	// discard the results.
 	maxWaitingSubtrees = 16
 	// resultOverhead and omissionOverhead are the memory of a znode in a tiers.View and of a value
 	// that an encoded response references, without paths and data.
@@ -51,17 +52,28 @@ var errSubtreeStalled = errors.New("the agent has stopped reading a subtree resp
 //
 // A small request can have a response of 32 MiB. The connection's queue is therefore paused while
 // its responses are not being sent, and the agent's own speed limits the member's work and memory.
-// A [responseBudget] limits the total of all connections.
+//
+// A [responseBudget] limits the total of all connections. A connection has one reservation at a
+// time, so that a slow reader cannot take the whole budget by repeating its read. Its other large
+// reads discard their results and wait in order. They lose little, because the link sends one
+// response at a time. The queue is paused until they are done, unless they are waiting for other
+// connections, which must not delay a small read.
 type subtreeReads struct {
 	pool  *turns.Pool
 	queue *turns.Queue
+	// reserving holds a value while a read has the connection's reservation, or awaits its grant.
+	reserving chan struct{}
 
-	mu     sync.Mutex
-	weight int32 // of the admitted reads whose responses have not been encoded; guarded by mu
-	unsent int   // the footprint of the queued responses; see also awaitGrant; guarded by mu
+	mu           sync.Mutex // guards the remaining fields
+	weight       int32      // of the admitted reads whose responses have not been encoded
+	unsent       int        // the footprint of the queued responses
+	large        int        // the reads that hold or await reserving
+	awaitsBudget bool       // the connection's reservation has not been granted
 }
 
-func (s *subtreeReads) init(pool *turns.Pool) { s.pool, s.queue = pool, pool.NewQueue() }
+func (s *subtreeReads) init(pool *turns.Pool) {
+	s.pool, s.queue, s.reserving = pool, pool.NewQueue(), make(chan struct{}, 1)
+}
 
 // admit counts a read of the given weight, unless the connection has reached its limit.
 func (s *subtreeReads) admit(weight int32) bool {
@@ -80,7 +92,56 @@ func (s *subtreeReads) add(weight, unsent int32) {
 	defer s.mu.Unlock()
 	s.weight += weight
 	s.unsent += int(unsent)
-	s.queue.SetPaused(s.unsent >= maxUnsentSubtrees)
+	s.updateQueue()
+}
+
+// addLarge adjusts the number of large reads.
+func (s *subtreeReads) addLarge(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.large += n
+	s.updateQueue()
+}
+
+func (s *subtreeReads) setAwaitsBudget(awaits bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.awaitsBudget = awaits
+	s.updateQueue()
+}
+
+// updateQueue pauses or resumes the queue. Callers hold mu.
+func (s *subtreeReads) updateQueue() {
+	maxLarge := 1
+	if s.awaitsBudget {
+		maxLarge = maxWaitingSubtrees
+	}
+	s.queue.SetPaused(s.unsent >= maxUnsentSubtrees || s.large >= maxLarge)
+}
+
+// beginLarge lets a large read use the connection's reservation, until it calls endLarge. If another
+// read is using it, beginLarge clears v and waits. It fails if ctx is done.
+func (s *subtreeReads) beginLarge(ctx context.Context, v *tiers.View) (waited bool, err error) {
+	s.addLarge(1)
+	select {
+	case s.reserving <- struct{}{}:
+		return false, nil
+	default:
+	}
+
+	*v = tiers.View{} // a waiting read must not retain its result
+	select {
+	case s.reserving <- struct{}{}:
+		return true, nil
+	case <-ctx.Done():
+		s.addLarge(-1)
+		return true, ctxerr.Of(ctx)
+	}
+}
+
+func (s *subtreeReads) endLarge() {
+	<-s.reserving
+	s.addLarge(-1)
 }
 
 // readSubtree starts a read that takes a turn, or refuses it with a *tiers.LimitedError.
@@ -106,6 +167,7 @@ func (ac *agentConn) readSubtree(ctx context.Context, f *protocol.Frame, q *tier
 			return
 		}
 
+		defer ac.subtrees.endLarge()
 		defer ac.server.responses.release(reserved)
 		r.reserved = reserved
 		r.respondView(&v, err)
@@ -113,22 +175,38 @@ func (ac *agentConn) readSubtree(ctx context.Context, f *protocol.Frame, q *tier
 	})
 }
 
-// readWithinBudget executes a subtree read. The caller must release the reservation, which is nil
-// for a small response.
+// readWithinBudget executes a subtree read. The reservation is nil for a small response. Otherwise
+// the caller must release it, and then call endLarge.
 func (ac *agentConn) readWithinBudget(
 	ctx context.Context, q tiers.Query,
-) (tiers.View, *reservation, error) {
+) (v tiers.View, kept *reservation, err error) {
+	v, err = ac.tier.Read(turns.WithQueue(ctx, ac.subtrees.queue), q)
+	size := viewFootprint(&v)
+	if size <= maxSmallSubtree {
+		return v, nil, err
+	}
+	discarded, waitErr := ac.subtrees.beginLarge(ctx, &v)
+	if waitErr != nil {
+		return v, nil, &tiers.OpError{Op: "read", Path: q.Path, Err: waitErr}
+	}
+	defer func() {
+		if kept == nil {
+			ac.subtrees.endLarge()
+		}
+	}()
+
 	budget := &ac.server.responses
-	v, err := ac.tier.Read(turns.WithQueue(ctx, ac.subtrees.queue), q)
-	for size := viewFootprint(&v); size > maxSmallSubtree; {
+	for ; size > maxSmallSubtree; discarded = false {
 		reserved, granted := budget.reserve(size)
-		if granted {
+		if granted && !discarded {
 			return v, reserved, err
 		}
 		v = tiers.View{} // a waiting read must not retain its result
-		if err := ac.awaitGrant(ctx, reserved); err != nil {
-			budget.release(reserved)
-			return v, nil, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+		if !granted {
+			if err := ac.awaitGrant(ctx, reserved); err != nil {
+				budget.release(reserved)
+				return v, nil, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+			}
 		}
 
 		// Rate limits have already charged the read. It precedes the new reads, which would only
@@ -150,8 +228,8 @@ func (ac *agentConn) readWithinBudget(
 
 // awaitGrant waits until r is granted. It fails if ctx is done.
 func (ac *agentConn) awaitGrant(ctx context.Context, r *reservation) error {
-	ac.subtrees.add(0, maxUnsentSubtrees/maxWaitingSubtrees)
-	defer ac.subtrees.add(0, -maxUnsentSubtrees/maxWaitingSubtrees)
+	ac.subtrees.setAwaitsBudget(true)
+	defer ac.subtrees.setAwaitsBudget(false)
 	ac.subtrees.pool.CountDelay()
 
 	return ac.measureSilence(ctx, r.granted, func(d time.Duration) {
