@@ -232,6 +232,7 @@ func (c *Client) serve(l *protocol.Link, w *protocol.Welcome) error {
 	c.noParts.Store(!w.Parts)
 	c.noExtended.Store(!w.ExtendedOps)
 	c.routes.replace(decodeRoutes(w.Paths))
+	l.ReturnConfirms = w.Pauses // a member that cannot pause would close the connection sooner
 
 	// The recovery sends requests, so it needs the reader and the monitor. It can also wait for a
 	// quorum that only another member has.
@@ -284,6 +285,8 @@ func (c *Client) receive(l *protocol.Link) error {
 			default:
 				c.inbox.putResponse(x, f.Body)
 			}
+		case protocol.KindConfirm:
+			c.inbox.receipts.confirm(l, f.Number)
 		case protocol.KindEvent:
 			var ev protocol.Event
 			if err := wire.Unmarshal(f.Body, &ev); err != nil {

@@ -190,7 +190,7 @@ func (cn *connector) dial(
 	l.Unlimited = true
 	begun := time.Now()
 	w, err := handshake(l, protocol.Hello{
-		Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly, Paced: true,
+		Release: cn.c.cfg.Release, Pieces: cn.c.chunksOnly, Paced: true, DelaysReceipts: true,
 		Local: conn.LocalAddr().String(), Priority: peernet.HasPriority(ctx),
 	})
 	l.RoundTrip.Store(int64(time.Since(begun)))

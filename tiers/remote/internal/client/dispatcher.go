@@ -39,6 +39,7 @@ type dispatcher struct {
 	// qualifyXids is set if the member can find a write by its ZooKeeper xid even when the request
 	// ID also includes an epoch; see write.nextID.
 	qualifyXids  bool
+	memberPauses bool       // see protocol.Welcome.Pauses
 	relay        *feedTable // feeds of the connected relay, or nil
 	dialingRelay bool       // the relay is being dialed, so relayable requests are held
 
@@ -176,6 +177,10 @@ func (x *call) size() int {
 func (d *dispatcher) roundTrip(
 	ctx context.Context, l *protocol.Link, k protocol.Kind, record, to any,
 ) (uint64, error) {
+	if !k.Urgent() { // the response needs the member's window, and the inbox may be waiting for it
+		d.c.inbox.receipts.suspend()
+		defer d.c.inbox.receipts.resume()
+	}
 	ch := make(chan error, 1)
 	n := d.start(&call{kind: k, record: record, link: l, urgent: true,
 		done: func(body []byte, err error) {
@@ -204,6 +209,7 @@ func (d *dispatcher) activate(l *protocol.Link, w *protocol.Welcome) {
 	d.c.observedAddr.Store(&from)
 	d.connections++
 	d.qualifyXids = w.WriteIDs
+	d.memberPauses = w.Pauses
 	d.dialingRelay = d.c.connector.hasRelay(w)
 	d.resendAll()
 	d.notifyChanged()
@@ -231,6 +237,11 @@ func (d *dispatcher) cancel(n uint64) {
 		delete(d.calls, n)
 	} else if x != nil && d.link != nil {
 		x.abandonedAt = d.last
+		if d.memberPauses {
+			// A pause closes this client's window, and canceling large reads can end that pause. An
+			// urgent frame has no effect if it overtakes its request, so the ordered one is sent too.
+			d.link.Send(protocol.Message{Kind: protocol.KindCancel, Number: n, Urgent: true})
+		}
 		d.link.Send(protocol.Message{Kind: protocol.KindCancel, Number: n})
 	}
 	d.mu.Unlock()

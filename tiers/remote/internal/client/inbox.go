@@ -9,12 +9,15 @@ import (
 )
 
 // inbox runs response and event callbacks in order on its own goroutine. A callback may therefore
-// wait for an urgent call, whose response another goroutine delivers.
+// wait for an urgent call, whose response another goroutine delivers. Such a wait must suspend the
+// delay of receipts; see [receiptQueue].
 type inbox struct {
 	mu    sync.Mutex
 	queue []delivery // guarded by mu
 	spare []delivery // the previous queue, for reuse; guarded by mu
 	wake  notify.Signal
+
+	receipts receiptQueue
 }
 
 // delivery is a function to run, or else the response to a call.
@@ -31,7 +34,10 @@ func (b *inbox) init() { b.wake = make(chan struct{}, 1) }
 
 func (b *inbox) put(f func()) { b.add(delivery{run: f}) }
 
-func (b *inbox) putResponse(x *call, body []byte) { b.add(delivery{call: x, body: body}) }
+func (b *inbox) putResponse(x *call, body []byte) {
+	b.receipts.recordArrival(len(body))
+	b.add(delivery{call: x, body: body})
+}
 
 func (b *inbox) add(d delivery) {
 	b.mu.Lock()
@@ -57,14 +63,15 @@ func (b *inbox) drain() {
 		}
 		done, b.queue, b.spare = b.queue, b.spare, nil
 		b.mu.Unlock()
-		for _, d := range done {
+		for i, d := range done {
+			done[i] = delivery{} // the rest of the batch must not retain a delivered response
 			if d.run != nil {
 				d.run()
 			} else {
 				d.call.done(d.body, nil)
 			}
+			b.receipts.recordDelivery(len(d.body))
 		}
-		clear(done)
 	}
 }
 

@@ -390,6 +390,12 @@ func (ws *watchTable) sendAttempts(
 		to   *protocol.Response
 		body []byte
 	}
+	if len(all) == 0 {
+		return
+	}
+	ws.c.inbox.receipts.suspend()
+	defer ws.c.inbox.receipts.resume()
+
 	responses, open := make(chan response, 2*len(all)), 0
 	send := func(k *attempt, kind protocol.Kind, q *protocol.Query, to *protocol.Response) {
 		k.outstanding, open = k.outstanding+1, open+1

@@ -46,8 +46,8 @@ const (
 	// KindConfirm requests a KindReceipt with the same number. It has no body.
 	KindConfirm Kind = 33
 	// KindReceipt confirms that the data before a KindConfirm has been read. With the number 0, it
-	// only reports that a frame is still arriving or being validated. Its body is the sender's
-	// clock in nanoseconds (8 bytes).
+	// only reports that a frame is still arriving, or that earlier frames are being processed. Its
+	// body is the sender's clock in nanoseconds (8 bytes).
 	KindReceipt Kind = 34
 
 	KindResponse    Kind = 64
@@ -87,10 +87,12 @@ type Message struct {
 	Urgent bool // the message may overtake those that are not urgent; see [Link]
 	Number uint64
 	Body   func() []any // called by the writer; nil if there are no records
-	Size   int          // estimated size in bytes, for the queue limit
-	// Shared is a value that Size includes, and that other messages may reference too. It counts
-	// toward the queue limit only once.
-	Shared []byte
+	Size   int          // estimated size in bytes, for the queue's limits
+	// Borrowed is the part of Size that counts toward [Link.Full], but never closes the link. The
+	// sender must stop producing such messages while the link is full.
+	Borrowed int
+	// Shared is a part of Size that other messages may reference too. It counts only once.
+	Shared Shared
 	// Record is an alternative to Body for frequent messages, which needs no allocations.
 	Record wire.Record
 	// Encoded holds records that are already encoded. They are written to the frame before the
@@ -102,6 +104,22 @@ type Message struct {
 	// It stays open if the link fails first. The peer confirms such a message in parts of at most
 	// maxMonitoredPart, so that the sender can monitor its progress. The message must not be urgent.
 	Written chan<- struct{}
+
+	retained int // the message's share of batch.retained
+}
+
+// Shared identifies an immutable value or list that several messages can reference.
+type Shared struct {
+	first any // a pointer to the first element
+	size  int
+}
+
+// Share returns the Shared for s, which contributes size bytes to Message.Size.
+func Share[T any](s []T, size int) Shared {
+	if len(s) == 0 || size < minSharedValue {
+		return Shared{}
+	}
+	return Shared{&s[0], size}
 }
 
 // AppendMessage appends the frame of m to b. A response that exceeds MaxFrame is replaced by a

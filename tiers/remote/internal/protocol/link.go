@@ -15,8 +15,12 @@ const (
 	HeaderSize = 9
 	// MaxFrame limits the size of a frame. A transaction has at most 63 MiB.
 	MaxFrame = 64 << 20
-	// maxQueued limits the bytes queued on one link. A peer that reads more slowly is disconnected.
+	// maxQueued limits the bytes queued on one link, except for Message.Borrowed. A peer that reads
+	// more slowly is disconnected.
 	maxQueued = 128 << 20
+	// fullSize is the size of the unwritten messages above which a link is full. The rest of
+	// maxQueued is left for the results of work that had already started.
+	fullSize = maxQueued / 2
 )
 
 var (
@@ -61,6 +65,11 @@ type Link struct {
 	window window
 	wake   notify.Signal // wakes a writer that awaits the window
 
+	// retained is the estimated size of the unwritten messages that are not urgent, including those
+	// of the batch that the writer has taken.
+	retained atomic.Int64
+	drained  notify.Signal // see Drained
+
 	writing       sync.WaitGroup // counts running calls of write
 	writeDeadline time.Time      // owned by write
 	lastWrite     time.Time      // when the previous write began; owned by write
@@ -78,7 +87,7 @@ type Link struct {
 func NewLink(c net.Conn, buffer int) *Link {
 	return &Link{
 		conn: c, in: newReader(c, buffer), MaxBody: MaxFrame, done: make(chan struct{}),
-		wake: notify.NewSignal(), opened: time.Now(),
+		wake: notify.NewSignal(), drained: notify.NewSignal(), opened: time.Now(),
 	}
 }
 
@@ -97,6 +106,14 @@ func (l *Link) Arrivals() uint64 { return l.arrivals.Load() }
 // Progress returns a counter that grows while a transfer advances in either direction. Occasional
 // short messages do not count.
 func (l *Link) Progress() uint64 { return l.progress.Load() }
+
+// Full reports whether the unwritten messages retain so much that the caller should start no work
+// that adds to them.
+func (l *Link) Full() bool { return l.retained.Load() > fullSize }
+
+// Drained returns a channel that receives a value when the link is no longer full. The value can be
+// outdated, so the receiver must call Full again. Only one goroutine at a time may receive.
+func (l *Link) Drained() <-chan struct{} { return l.drained }
 
 // Send queues m without blocking. It does nothing once the link has failed.
 func (l *Link) Send(m Message) {
@@ -141,8 +158,11 @@ func (l *Link) enqueue(m Message, when urgency) (writes bool) {
 		*queue = batches.Get().(*batch)
 	}
 	b := *queue
-	b.add(&m)
-	slow := b.size > maxQueued && !l.Unlimited
+	added := b.add(&m)
+	if queue == &l.queue {
+		l.retained.Add(int64(added))
+	}
+	slow := b.owned > maxQueued && !l.Unlimited
 	if when == writeNow {
 		writes = l.claimWriter()
 	} else if when == writeSoon && !l.writerActive && !l.flushPending {

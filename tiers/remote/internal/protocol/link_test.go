@@ -5,7 +5,10 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
 )
 
@@ -70,12 +73,99 @@ func TestSendQueueCountsSharedValueOnce(t *testing.T) {
 		conn, peer := net.Pipe()
 		l := NewLink(conn, ServerBuffer)
 		for i := range maxQueued / size {
-			l.SendWithNext(Message{Size: size, Shared: values[i*tc.stride:][:size]})
+			l.SendWithNext(Message{Size: size, Shared: Share(values[i*tc.stride:], size)})
 		}
 		if err := l.Err(); err != tc.want {
 			t.Errorf("%s: Err() = %v, want %v", name, err, tc.want)
 		}
 		conn.Close()
 		peer.Close()
+	}
+}
+
+func TestBorrowedBytesFillLinkWithoutClosingIt(t *testing.T) {
+	const size = 1 << 20
+	for name, tc := range map[string]struct {
+		borrowed, messages int
+		full               bool
+		err                error
+	}{
+		"below the limit":  {size, fullSize/size - 1, false, nil},
+		"borrowed":         {size, 2 * maxQueued / size, true, nil},
+		"partly borrowed":  {size / 2, 2 * maxQueued / size, true, errSlow},
+		"nothing borrowed": {0, maxQueued/size - 1, true, nil},
+	} {
+		conn, peer := net.Pipe()
+		l := NewLink(conn, ServerBuffer)
+		for range tc.messages {
+			l.SendWithNext(Message{Size: size, Borrowed: tc.borrowed})
+		}
+		if full, err := l.Full(), l.Err(); full != tc.full || err != tc.err {
+			t.Errorf("%s: Full() = %v and Err() = %v, want %v and %v", name, full, err, tc.full, tc.err)
+		}
+		conn.Close()
+		peer.Close()
+	}
+}
+
+func TestLinkRetainsMessageUntilItIsWritten(t *testing.T) {
+	const large = fullSize + 1
+	value, body := make([]byte, 1), make([]byte, 4*minWindow)
+	for name, tc := range map[string]struct {
+		first, second Message
+		fullAfter     bool // the first message has been written
+	}{
+		"large first":  {Message{Size: large}, Message{}, false},
+		"large second": {Message{}, Message{Size: large}, true},
+		"shared value": {
+			Message{Size: large, Shared: Share(value, large)},
+			Message{Size: large, Shared: Share(value, large)}, true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				from, to := slowPair(t)
+				from.Pace()
+				written := make(chan struct{})
+				tc.first.Encoded, tc.first.Written, tc.second.Encoded = body, written, body
+				from.SendWithNext(tc.first)
+				from.Send(tc.second)
+				synctest.Wait()
+				if !from.Full() {
+					t.Error("the link is not full while its writer holds the messages")
+				}
+
+				if _, err := to.Read(); err != nil {
+					t.Fatal(err)
+				}
+				<-written
+				synctest.Wait()
+				if got := from.Full(); got != tc.fullAfter {
+					t.Errorf("Full() = %v after the first message, want %v", got, tc.fullAfter)
+				}
+
+				if _, err := to.Read(); err != nil {
+					t.Fatal(err)
+				}
+				<-from.Drained()
+				go to.Read()
+				from.Wait()
+				if n := from.retained.Load(); n != 0 {
+					t.Errorf("the idle link retains %d bytes, want 0", n)
+				}
+			})
+		})
+	}
+}
+
+func TestWindowIsLimitedOnFastLink(t *testing.T) {
+	var w window
+	now := time.Now()
+	if err := w.recordReceipt(w.recordWrite(10*maxWindow, 1, now), 0, now); err != nil {
+		t.Fatal(err)
+	}
+	w.recordWrite(maxWindow, 1, now)
+	if part := w.nextPart(minWindow, now); part != 0 {
+		t.Errorf("nextPart = %d with maxWindow unconfirmed bytes, want 0", part)
 	}
 }

@@ -10,8 +10,38 @@ import (
 func ResponseSize(r *tiers.Receipt) int {
 	v := &r.View
 	size, _ := partsSize(v.Parts)
-	size += 200*(1+len(r.Results)+len(v.History)) + len(v.Data) + 24*len(v.Children) +
+	size += 200*(1+len(r.Results)+len(v.History)) + len(v.Data) + childSize*len(v.Children) +
 		lossesSize(v.Losses)
+	for i := range r.Results {
+		if data := r.Results[i].Data; data != nil {
+			size += len(*data)
+		}
+	}
+	return size
+}
+
+// childSize estimates the size of an entry in a listing.
+const childSize = 24
+
+// SharedPart returns the value or the listing in v. A tree returns the same one to all readers
+// until it changes.
+func SharedPart(v *tiers.View) Shared {
+	if len(v.Children) > 0 {
+		return Share(v.Children, childSize*len(v.Children))
+	}
+	return Share(v.Data, len(v.Data))
+}
+
+// CurrentValuesSize returns the size of the znode values in r that the tree held when it produced
+// r. An old version is a copy, and is not included. The result can exceed ResponseSize if the
+// response is too large to be sent.
+func CurrentValuesSize(r *tiers.Receipt) (size int) {
+	if len(r.View.History) == 0 {
+		size = len(r.View.Data)
+	}
+	for i := range r.View.Parts {
+		size += len(r.View.Parts[i].View.Data)
+	}
 	for i := range r.Results {
 		if data := r.Results[i].Data; data != nil {
 			size += len(*data)

@@ -91,6 +91,9 @@ type Hello struct {
 	Paced    bool   // the agent supports Link.Pace; not sent by 0.5.0
 	Local    string // the agent's own address, which a relay hides; not sent by 0.5.0
 	Priority bool   // the agent has a running lease; not sent by 0.7.0
+	// DelaysReceipts is set if the agent confirms responses only as fast as it processes them,
+	// provided that Welcome.Pauses is set. Release 0.9.0 omits it.
+	DelaysReceipts bool
 }
 
 // Welcome is the response to a Hello.
@@ -128,6 +131,9 @@ type Welcome struct {
 	Paced bool
 	// NoSessionIDs is as in Topology.
 	NoSessionIDs bool
+	// Pauses is set if the server pauses this connection's requests while its link is full, instead
+	// of closing it. Release 0.9.0 omits it.
+	Pauses bool
 }
 
 // Contract is the wire form of the tiers.Contract of the route at Prefix.

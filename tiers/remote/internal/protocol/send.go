@@ -34,27 +34,34 @@ const (
 // no buffers and a busy one allocates none.
 type batch struct {
 	messages []Message
-	size     int            // estimated bytes that the messages retain
-	shared   map[*byte]bool // the large values of Message.Shared that size includes
+	retained int         // estimated bytes that the messages retain
+	owned    int         // the part of retained that is not borrowed
+	shared   map[any]int // the index of the last message that references each Shared
 	out      []byte
 	codec    wire.Codec
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
 
-// add appends a copy of m.
-func (b *batch) add(m *Message) {
-	b.messages = append(b.messages, *m)
-	b.size += m.Size + HeaderSize
-	switch {
-	case len(m.Shared) < minSharedValue:
-	case b.shared[&m.Shared[0]]:
-		b.size -= len(m.Shared)
-	case b.shared == nil:
-		b.shared = map[*byte]bool{&m.Shared[0]: true}
-	default:
-		b.shared[&m.Shared[0]] = true
+// add appends a copy of m, and returns by how much that has increased b.retained.
+func (b *batch) add(m *Message) (added int) {
+	m.retained = m.Size + HeaderSize
+	added = m.retained
+	if key := m.Shared.first; key != nil {
+		// A shared value is retained until its last message is written, so that one pays for it.
+		if previous, ok := b.shared[key]; ok {
+			b.messages[previous].retained -= m.Shared.size
+			added -= m.Shared.size
+		} else if b.shared == nil {
+			b.shared = make(map[any]int)
+		}
+		b.shared[key] = len(b.messages)
 	}
+
+	b.messages = append(b.messages, *m)
+	b.retained += added
+	b.owned += min(added, m.retained-m.Borrowed)
+	return added
 }
 
 // release returns b to the pool.
@@ -132,9 +139,10 @@ func (l *Link) write() {
 // agent's connection a write. Only the writer calls it, with mu held and between two batches, so the
 // messages keep their order.
 func (l *Link) shareUrgentWrite() {
-	if b := l.queue; b != nil && l.urgent != nil && l.flushPending && b.size <= maxSharedWrite {
+	if b := l.queue; b != nil && l.urgent != nil && l.flushPending && b.retained <= maxSharedWrite {
 		l.urgent.messages = append(l.urgent.messages, b.messages...)
 		l.queue = nil
+		l.reduceRetained(b.retained)
 		b.release()
 	}
 }
@@ -162,7 +170,9 @@ func (l *Link) writeUrgent() (err error) {
 
 // writeBatch writes the messages of b in order, and urgent messages in between.
 func (l *Link) writeBatch(b *batch) error {
+	b.shared = nil // its keys would retain the values of written messages
 	for rest := b.messages; len(rest) > 0; {
+		unwritten := rest
 		floor := minWindow
 		if rest[0].Size < longBody {
 			floor = burstWindow
@@ -200,14 +210,31 @@ func (l *Link) writeBatch(b *batch) error {
 		if err != nil {
 			return err
 		}
-	}
-
-	for i := range b.messages {
-		if written := b.messages[i].Written; written != nil {
-			close(written)
-		}
+		l.forget(b, unwritten[:len(unwritten)-len(rest)])
 	}
 	return nil
+}
+
+// forget drops the references to messages of b that have been written. The rest of a batch can take
+// minutes on a slow link.
+func (l *Link) forget(b *batch, written []Message) {
+	size := 0
+	for i := range written {
+		size += written[i].retained
+		if done := written[i].Written; done != nil {
+			b.out, b.codec = nil, wire.Codec{} // they hold the encoded message
+			close(done)
+		}
+	}
+	clear(written)
+	l.reduceRetained(size)
+}
+
+// reduceRetained subtracts size from l.retained, and signals if the link is then no longer full.
+func (l *Link) reduceRetained(size int) {
+	if left := l.retained.Add(-int64(size)); left <= fullSize && left+int64(size) > fullSize {
+		l.drained.Set()
+	}
 }
 
 // insertOmitted returns the frame that starts at out[begin], with the omitted slices in place.

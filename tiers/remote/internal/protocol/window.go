@@ -16,6 +16,9 @@ const (
 	// rateInterval.
 	windowGain   = 3
 	rateInterval = 150 * time.Millisecond
+	// maxWindow limits what a peer has to buffer after it has stopped sending receipts. It exceeds
+	// the usual limits of TCP's own window.
+	maxWindow = 32 << 20
 	// partsPerWindow is the number of writes, and of receipts, that a full window consists of.
 	partsPerWindow = 8
 	// maxPart limits the body of a KindPart frame.
@@ -34,9 +37,9 @@ const (
 // trips.
 //
 // The window therefore follows the rate at which the peer confirms data: it holds what the link
-// carries in 450 ms, and at least minWindow. That is also the longest queue ahead of an urgent
-// message. A window that is too small triples with each round trip, which is faster than TCP's own.
-// The measured rate is forgotten after 300 ms, because the link may have become slower.
+// carries in 450 ms, between minWindow and maxWindow. That is also the longest queue ahead of an
+// urgent message. A window that is too small triples with each round trip, which is faster than
+// TCP's own. The measured rate is forgotten after 300 ms, because the link may have become slower.
 //
 // The rate is measured on the peer's clock. Receipts can wait behind a transfer in the opposite
 // direction and then arrive together, which would look like a fast link.
@@ -66,7 +69,7 @@ func (w *window) nextPart(floor int, now time.Time) int {
 	defer w.mu.Unlock()
 	size := minWindow
 	if now.Sub(w.lastReceipt) < 2*rateInterval {
-		size = max(size, windowGain*max(w.current, w.previous))
+		size = min(max(size, windowGain*max(w.current, w.previous)), maxWindow)
 	}
 	if w.requested-w.confirmed >= uint64(max(size, floor)) {
 		return 0

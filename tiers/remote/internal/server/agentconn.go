@@ -61,6 +61,7 @@ func newAgentConn(s *Server, l *protocol.Link, who Agent, a *quota) *agentConn {
 	ac.detached = context.Background()
 	ac.subtrees.init(s.turns.SubtreeReads)
 	ac.backlog = backlog{link: l, limit: maxBacklog, handle: ac.handle, flush: ac.startResuming}
+	ac.backlog.pause.init(l)
 	return ac
 }
 
@@ -83,7 +84,7 @@ func (ac *agentConn) run() error {
 	}
 
 	if errors.Is(err, io.EOF) {
-		ac.backlog.worker.Wait() // the agent's last frames may close or detach its sessions
+		ac.backlog.finish() // the agent's last frames may close or detach its sessions
 	}
 	ac.link.Fail(err)
 	ac.cancel()
@@ -112,10 +113,13 @@ func (ac *agentConn) run() error {
 // receive handles or queues a frame that the reader has read. An error closes the connection.
 func (ac *agentConn) receive(f protocol.Frame) error {
 	switch {
-	case !ac.backlog.inUse():
+	case !ac.backlog.inUse() && !ac.backlog.pause.applies():
 		return ac.handle(f, 0)
 	case f.Kind == protocol.KindPing, f.Kind == protocol.KindTouch, f.Kind == protocol.KindClock:
 		return ac.dispatch(f, 0) // these use none of the handler's state
+	case f.Kind == protocol.KindCancel:
+		// The frame is queued as well, for a request that the handler has yet to start.
+		ac.cancelRequest(f.Number)
 	}
 	return ac.backlog.add(f)
 }
@@ -155,12 +159,7 @@ func (ac *agentConn) dispatch(f protocol.Frame, waited time.Duration) error {
 	case protocol.KindSubmit:
 		return ac.submit(f, time.Now().Add(-waited))
 	case protocol.KindCancel:
-		ac.mu.Lock()
-		cancel := ac.cancels[f.Number]
-		ac.mu.Unlock()
-		if cancel != nil {
-			cancel()
-		}
+		ac.cancelRequest(f.Number)
 	case protocol.KindAddWatch:
 		return ac.addWatch(f)
 	case protocol.KindUnwatch:

@@ -19,18 +19,20 @@ const (
 	backlogReportInterval = 500 * time.Millisecond
 )
 
-// backlog keeps a connection alive while the tier validates one of its transactions.
+// backlog keeps a connection alive while its requests wait, either because the tier validates one
+// of its transactions, or for a [pause].
 //
 // The order in which frames are handled is the order of each session, so one goroutine at a time
 // handles them, and waits for Submit. That handler is normally the connection's reader. However,
 // Submit can validate for seconds, and the heartbeats of all the agent's sessions arrive on the same
 // connection. For such a transaction, the reader therefore starts a worker, which becomes the
-// handler. The reader then answers only pings, heartbeats and clock requests, and copies all other
-// frames to the backlog. Once the worker has emptied it, the reader is the handler again.
+// handler. It does the same for a frame that arrives during a pause. The reader then handles only
+// pings, heartbeats, clock requests and cancellations, and copies all other frames to the backlog.
+// Once the worker has emptied it, the reader is the handler again.
 //
 // The agent's requests for receipts wait in the backlog too. Its window therefore closes, and it
-// keeps further requests in its own queue, where heartbeats overtake them. Only a window above
-// maxBacklog can fill the backlog, which stops the reader.
+// keeps further requests in its own queue, where heartbeats overtake them. The window rarely admits
+// enough to fill the backlog, which stops the reader.
 type backlog struct {
 	link  *protocol.Link
 	limit int // maxBacklog, or less in tests
@@ -38,6 +40,7 @@ type backlog struct {
 	handle func(f protocol.Frame, waited time.Duration) error
 	// flush starts the work that handle has batched.
 	flush func()
+	pause pause
 
 	// active is set while a worker is the handler. Only the reader sets it, and it changes under mu.
 	active atomic.Bool
@@ -48,9 +51,12 @@ type backlog struct {
 
 	mu     sync.Mutex // guards the remaining fields
 	frames []queuedFrame
-	size   int           // of frames, in bytes
-	freed  chan struct{} // closed when the backlog is no longer full; nil unless the reader waits
-	report *time.Timer   // calls reportProgress; nil before the first worker
+	// canceled holds the numbers of the KindCancel frames in frames. It is allocated on first use.
+	canceled  map[uint64]struct{}
+	finishing bool          // the reader has read the last frame
+	size      int           // of frames, in bytes
+	freed     chan struct{} // closed when the backlog is no longer full; nil unless the reader waits
+	report    *time.Timer   // calls reportProgress; nil before the first worker
 }
 
 type queuedFrame struct {
@@ -80,6 +86,12 @@ func (b *backlog) add(f protocol.Frame) error {
 	b.mu.Lock()
 	b.frames = append(b.frames, queuedFrame{f, time.Now()})
 	b.size += len(f.Body) + frameOverhead
+	if f.Kind == protocol.KindCancel {
+		if b.canceled == nil {
+			b.canceled = make(map[uint64]struct{})
+		}
+		b.canceled[f.Number] = struct{}{}
+	}
 	if !b.active.Load() {
 		b.startWorker(func() {})
 	}
@@ -90,6 +102,7 @@ func (b *backlog) add(f protocol.Frame) error {
 	freed := make(chan struct{})
 	b.freed = freed
 	b.mu.Unlock()
+	b.pause.recheck.Set()
 
 	select {
 	case <-freed:
@@ -97,6 +110,34 @@ func (b *backlog) add(f protocol.Frame) error {
 	case <-b.link.Done():
 		return b.link.Err()
 	}
+}
+
+// finish waits until the queued frames have been handled, regardless of a pause. The reader calls it
+// after the last frame.
+func (b *backlog) finish() {
+	b.mu.Lock()
+	b.finishing = true
+	b.mu.Unlock()
+	b.pause.recheck.Set()
+	b.worker.Wait()
+}
+
+// readerWaits reports whether the reader is waiting for the worker.
+func (b *backlog) readerWaits() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.freed != nil || b.finishing
+}
+
+// isCanceled reports whether a KindCancel frame for request n is queued. Only the handler calls it.
+func (b *backlog) isCanceled(n uint64) bool {
+	if !b.active.Load() {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_, ok := b.canceled[n]
+	return ok
 }
 
 // startWorker starts a worker that calls first, and then handles the frames. Callers hold mu.
@@ -119,6 +160,10 @@ func (b *backlog) startWorker(first func()) {
 // agent resends them elsewhere.
 func (b *backlog) drain() {
 	for f, ok := b.next(); ok; f, ok = b.next() {
+		if b.pause.applies() {
+			b.flush() // the batched requests precede the pause
+			b.pause.wait(b.readerWaits)
+		}
 		if b.link.Err() != nil {
 			continue
 		}
@@ -139,6 +184,9 @@ func (b *backlog) next() (f queuedFrame, ok bool) {
 	f, b.frames[0] = b.frames[0], queuedFrame{}
 	b.frames = b.frames[1:]
 	b.size -= len(f.Body) + frameOverhead
+	if f.Kind == protocol.KindCancel {
+		delete(b.canceled, f.Number)
+	}
 	if b.freed != nil && b.size < b.limit {
 		close(b.freed)
 		b.freed = nil
@@ -153,7 +201,7 @@ func (b *backlog) stopIfEmpty() bool {
 	if len(b.frames) > 0 {
 		return false
 	}
-	b.frames = nil
+	b.frames, b.canceled = nil, nil
 	b.report.Stop()
 	b.active.Store(false)
 	return true

@@ -26,11 +26,15 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	if err == nil && q.Want == tiers.WantParts && !tiers.ReadsParts(ac.tier) {
 		err = fmt.Errorf("%w: this member does not accept queries with parts", tiers.ErrBadArguments)
 	}
+	discardable := f.Kind == protocol.KindRead && record.Watch.Number == 0
+	if err == nil && discardable && ac.backlog.isCanceled(f.Number) {
+		err = context.Canceled
+	}
 	if err != nil {
 		ac.respondError(f.Number, err)
 		return nil
 	}
-	if f.Kind == protocol.KindRead && turns.Needed(&q) && record.Watch.Number == 0 {
+	if discardable && turns.Needed(&q) {
 		ac.readSubtree(withTrace(ac.ctx, record.Trace), &f, &q)
 		return nil
 	}
@@ -46,7 +50,7 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	if r.watch != nil {
 		q.Watch, r.replaces = r.watch.spec(&record.Watch), record.Watch.Replaces
 	}
-	r.discardable = f.Kind == protocol.KindRead && r.watch == nil
+	r.discardable = discardable
 	if f.Kind == protocol.KindRead && !ac.readsLikeFollow(&q) {
 		ac.startRead(withTrace(ac.ctx, record.Trace), r, q)
 		return nil
@@ -89,6 +93,16 @@ func (ac *agentConn) setCancel(n uint64, cancel context.CancelFunc) {
 		ac.cancels = make(map[uint64]context.CancelFunc)
 	}
 	ac.cancels[n] = cancel
+}
+
+// cancelRequest cancels request n if it is a blocking read, or if its large response is queued.
+func (ac *agentConn) cancelRequest(n uint64) {
+	ac.mu.Lock()
+	cancel := ac.cancels[n]
+	ac.mu.Unlock()
+	if cancel != nil {
+		cancel()
+	}
 }
 
 func (ac *agentConn) clearCancel(n uint64) {

@@ -36,12 +36,18 @@ type request struct {
 	// request. On a slow link, the retries of a large read would otherwise build a backlog. The agent
 	// needs the result of a read that sets a watch, and may still wait for a canceled KindFollow.
 	discardable bool
-	canceled    atomic.Bool
+	// borrows is set if the request started while the pause was able to stop further ones. The
+	// values in its response then cannot close the connection.
+	borrows  bool
+	canceled atomic.Bool
 }
 
 // newRequest returns the request for a frame that admit has accepted.
 func (ac *agentConn) newRequest(f *protocol.Frame, session tiers.SessionID) *request {
-	return &request{conn: ac, number: f.Number, size: len(f.Body), session: session}
+	return &request{
+		conn: ac, number: f.Number, size: len(f.Body), session: session,
+		borrows: ac.backlog.pause.armed(),
+	}
 }
 
 // await responds when p completes. Until then, later reads can be ordered after the request.
@@ -81,7 +87,10 @@ func (r *request) respond(receipt *tiers.Receipt) {
 		r.conn.link.Send(response)
 		return
 	}
-	response.Shared = receipt.View.Data
+	response.Shared = protocol.SharedPart(&receipt.View)
+	if r.borrows {
+		response.Borrowed = min(protocol.CurrentValuesSize(receipt), size)
+	}
 	r.conn.link.Send(response)
 	r.conn.quota.release(r.size)
 }

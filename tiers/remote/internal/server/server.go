@@ -217,12 +217,13 @@ func (s *Server) serve(c net.Conn) error {
 			most)
 	}
 	wantsPasswords := s.cfg.RequirePasswords && !who.Trusted
+	pauses := h.Paced && h.DelaysReceipts && !s.cfg.FeedsOnly
 	var parts bool // set before the answer is sent
 	answer := protocol.Message{Kind: protocol.KindResponse, Number: f.Number, Body: func() []any {
 		w := s.welcome()
 		w.Parts, w.WantsPasswords = parts, wantsPasswords
 		w.From, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // empty on error
-		w.Relayed = who.Relayed
+		w.Relayed, w.Pauses = who.Relayed, pauses
 		if full != nil {
 			w.Err = protocol.EncodeError(full)
 		}
@@ -243,6 +244,7 @@ func (s *Server) serve(c net.Conn) error {
 		l.Pace()
 	}
 	ac := newAgentConn(s, l, who, account)
+	ac.backlog.pause.enabled = pauses
 	ac.description = describeAgent(c.RemoteAddr(), &who, h.Local)
 	ac.auth.logins.required = wantsPasswords
 	ac.auth.logins.warn = sync.OnceFunc(func() {
