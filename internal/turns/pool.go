@@ -18,12 +18,16 @@ const overloadedAfter = time.Second
 // maxNewestFirst limits the length of a newestFirst queue.
 const maxNewestFirst = 4096
 
+// maxHold is how long a serial queue waits for its owner after a turn; see Queue.SetSerial.
+const maxHold = 20 * time.Millisecond
+
 var errEvicted = errors.New("too much newer work is waiting")
 
 // Pool has a fixed number of slots for one kind of work. It gives a free slot to its queues
 // round-robin, so the length of one queue does not delay another. It is safe for concurrent use.
 //
-// A queue is ready if it has waiters and is not paused. No queue is ready while a slot is free.
+// A queue is ready if it has waiters and is neither paused nor held. No queue is ready while a slot
+// is free.
 type Pool struct {
 	rests bool // see longTurn; immutable
 
@@ -96,6 +100,9 @@ type Queue struct {
 	waiters    list.List     // of *waiter, the next one first
 	place      *list.Element // in pool.ready; nil unless the queue is ready
 	paused     bool
+	serial     bool        // see SetSerial
+	held       bool        // a serial queue has begun a turn, and awaits its owner
+	holdTimer  *time.Timer // ends the hold; nil until that turn has ended
 }
 
 type waiter struct {
@@ -114,6 +121,38 @@ func (q *Queue) SetPaused(paused bool) {
 	q.pool.mu.Lock()
 	defer q.pool.mu.Unlock()
 	q.paused = paused
+	q.endHold()
+}
+
+// SetSerial specifies whether the queue is held whenever it begins a turn, until the next call of
+// SetPaused. Its owner can then inspect each result before more work starts. The hold also ends
+// maxHold after its turn, because one read can need several turns.
+func (q *Queue) SetSerial(serial bool) {
+	q.pool.mu.Lock()
+	defer q.pool.mu.Unlock()
+	q.serial = serial
+}
+
+// limitHold schedules the end of the queue's hold, if it has one.
+func (q *Queue) limitHold() {
+	q.pool.mu.Lock()
+	defer q.pool.mu.Unlock()
+	if !q.held || q.holdTimer != nil {
+		return
+	}
+	q.holdTimer = time.AfterFunc(maxHold, func() {
+		q.pool.mu.Lock()
+		defer q.pool.mu.Unlock()
+		q.endHold()
+	})
+}
+
+// endHold ends any hold, and updates the pool. Callers hold pool.mu.
+func (q *Queue) endHold() {
+	if q.holdTimer != nil {
+		q.holdTimer.Stop()
+	}
+	q.held, q.holdTimer = false, nil
 	q.pool.update(q)
 }
 
@@ -125,9 +164,10 @@ func (q *Queue) SetPaused(paused bool) {
 func (q *Queue) tryTake() bool {
 	p := q.pool
 	p.mu.Lock()
-	free := p.free > 0 && !q.paused
+	free := p.free > 0 && !q.paused && !q.held
 	if free {
 		p.free--
+		q.held = q.serial
 	}
 	p.mu.Unlock()
 	if free && q.discipline != begun {
@@ -156,6 +196,7 @@ func (q *Queue) take(ctx context.Context) error {
 	case <-ctx.Done():
 	}
 	if !q.withdraw(w) && <-w.result == nil {
+		q.limitHold()
 		q.pool.release()
 	}
 	return ctxerr.Of(ctx)
@@ -217,7 +258,7 @@ func (p *Pool) update(q *Queue) {
 
 // place adds q to the ready queues or removes it, as its state requires. Callers hold mu.
 func (p *Pool) place(q *Queue) {
-	ready := q.waiters.Len() > 0 && !q.paused
+	ready := q.waiters.Len() > 0 && !q.paused && !q.held
 	switch {
 	case ready == (q.place != nil):
 	case !ready:
@@ -236,6 +277,7 @@ func (p *Pool) grant() {
 		q := p.ready.Remove(p.ready.Front()).(*Queue)
 		q.place = nil
 		p.free--
+		q.held = q.serial
 		q.remove(q.waiters.Front()).result <- nil
 		p.place(q)
 	}

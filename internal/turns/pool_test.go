@@ -99,6 +99,39 @@ func TestPausedQueueWaitsWithoutDelayingOthers(t *testing.T) {
 	})
 }
 
+func TestSerialQueueWaitsForItsOwnerAfterEachTurn(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		q := (&Pool{free: 3}).NewQueue()
+		q.SetSerial(true)
+		begun := make(chan Turn, 3)
+		for range cap(begun) {
+			go func() {
+				turn, _ := ForRead(WithQueue(t.Context(), q), &tiers.Query{Want: tiers.WantSubtree})
+				begun <- turn
+			}()
+		}
+		expectAfter := func(d time.Duration, want int) {
+			t.Helper()
+			time.Sleep(d)
+			synctest.Wait()
+			if len(begun) != want {
+				t.Fatalf("%d turns are running, want %d", len(begun), want)
+			}
+		}
+
+		expectAfter(time.Minute, 1)
+		turn := <-begun
+		turn.End()
+		expectAfter(maxHold/2, 0)
+		q.SetPaused(false)
+		expectAfter(time.Minute, 1)
+
+		turn = <-begun
+		turn.End()
+		expectAfter(maxHold, 1) // the owner does not respond
+	})
+}
+
 func TestFullQueueEvictsItsOldestWaiter(t *testing.T) {
 	q := &Queue{pool: new(Pool), discipline: newestFirst}
 	var all []*waiter

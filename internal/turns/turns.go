@@ -76,7 +76,8 @@ const longTurn, maxRest = 120 * time.Millisecond, 2 * time.Second
 // Turn is the right to use a slot. The zero value holds no slot.
 type Turn struct {
 	pool  *Pool
-	begun time.Time // set only for a read
+	queue *Queue    // set only for a read
+	begun time.Time // likewise
 }
 
 // End releases the slot, unless that has been done.
@@ -86,6 +87,9 @@ func (t *Turn) End() {
 		return
 	}
 	t.pool = nil
+	if t.queue != nil {
+		t.queue.limitHold()
+	}
 	if took := time.Since(t.begun); p.rests && took >= longTurn {
 		time.AfterFunc(min(took, maxRest), p.release)
 	} else {
@@ -107,5 +111,5 @@ func ForRead(ctx context.Context, q *tiers.Query) (Turn, error) {
 	if err := queue.take(ctx); err != nil {
 		return Turn{}, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
-	return Turn{queue.pool, time.Now()}, nil
+	return Turn{queue.pool, queue, time.Now()}, nil
 }

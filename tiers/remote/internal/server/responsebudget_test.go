@@ -336,6 +336,9 @@ func TestConnectionHasOneReservationAtATime(t *testing.T) {
 					f.reader().expect(1, false)
 					slow.expect(1, false)
 				}
+				if !waitFirst {
+					f.expectExecuted(2 * reads) // no result was discarded
+				}
 			})
 		})
 	}

@@ -55,9 +55,9 @@ var errSubtreeStalled = errors.New("the agent has stopped reading a subtree resp
 //
 // A [responseBudget] limits the total of all connections. A connection has one reservation at a
 // time, so that a slow reader cannot take the whole budget by repeating its read. Its other large
-// reads discard their results and wait in order. They lose little, because the link sends one
-// response at a time. The queue is paused until they are done, unless they are waiting for other
-// connections, which must not delay a small read.
+// reads discard their results and wait in order. To keep that rare, the queue starts one read at a
+// time after a large result, and is paused until the large reads are done. It continues while those
+// wait for other connections, which must not delay a small read.
 type subtreeReads struct {
 	pool  *turns.Pool
 	queue *turns.Queue
@@ -182,6 +182,7 @@ func (ac *agentConn) readWithinBudget(
 ) (v tiers.View, kept *reservation, err error) {
 	v, err = ac.tier.Read(turns.WithQueue(ctx, ac.subtrees.queue), q)
 	size := viewFootprint(&v)
+	ac.subtrees.queue.SetSerial(size > maxSmallSubtree)
 	if size <= maxSmallSubtree {
 		return v, nil, err
 	}
