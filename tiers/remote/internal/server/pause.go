@@ -26,10 +26,10 @@ import (
 //
 // Requests that have started still complete, and their responses can exceed the limit by far. Their
 // values are borrowed: the tree held them when the requests ran, so they cost memory only once they
-// have been replaced, and at most one copy of the values that were read. Borrowed values never
-// close the connection. Everything else also counts toward the link's hard limit of 128 MiB,
-// because a pause cannot bound it: events need no request, and old versions, the listings of a
-// changing parent and a relay's chunks are copies that the started requests would multiply.
+// have been replaced. Borrowed values never close the connection. Everything else also counts
+// toward the link's hard limit of 128 MiB, because a pause cannot bound it: events need no request,
+// and old versions, the listings of a changing parent and a relay's chunks are copies that the
+// started requests would multiply.
 //
 // Both ends announce their part in the handshake, and neither works alone. Without the delay, a
 // busy agent would have to buffer the whole burst. Without the pause, the delay would only make the
