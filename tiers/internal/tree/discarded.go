@@ -184,14 +184,10 @@ func (d *Discarded) finishRestore(at int64) {
 	r, backup := d.restore, d.restore.loader
 	d.restore = nil
 	gap := gapSince(backup.at, d.at)
-	if d.level == FirstLevel {
-		d.zxid = gap.zxid(max(backup.zxid, d.zxid))
-	} else {
-		// The tree's time was between at and d.at. The earlier time can give the higher zxid,
-		// because a time that precedes the backup selects a larger random offset.
-		d.zxid = max(restoredZxid(backup.zxid, d.zxid, backup.at, at, r.id[:]),
-			restoredZxid(backup.zxid, d.zxid, backup.at, d.at, r.id[:]))
-	}
+	// The tree's time was between at and d.at. The earlier time can give the higher zxid, because a
+	// time that precedes the backup selects a larger random offset.
+	d.zxid = max(d.level.onlineRestoreZxid(backup.zxid, d.zxid, backup.at, at, r.id[:]),
+		d.level.onlineRestoreZxid(backup.zxid, d.zxid, backup.at, d.at, r.id[:]))
 	d.at = max(d.at, backup.at)
 
 	for path, saved := range r.counters {
@@ -228,8 +224,8 @@ func (d *Discarded) Reseed(at int64, key []byte, identity [16]byte) error {
 		return err
 	}
 
-	// Raise the zxid last. Beside the tree's older time, it would look like the result of a wrong
-	// clock, and Tree.Reseed would move it up to a day ahead.
+	// Raise the zxid last. Tree.Reseed would otherwise add the zxids that can have been issued since
+	// the tree's older time, and so move ahead of the clock.
 	t.zxid = max(t.zxid, restoredZxid(d.zxid, 0, d.at, at, key))
 	t.history.Reset(uint64(t.zxid))
 	return nil

@@ -90,11 +90,12 @@ func TestDiscardedEntriesAdvanceCountersLikeAppliedOnes(t *testing.T) {
 		"old backup":               entriesOfRestore(t, 1, discardTime-dayMS),
 		"backup with a high zxid":  entriesOfRestore(t, farAhead, discardTime-dayMS),
 		"backup from the future":   entriesOfRestore(t, 1, discardTime+10*dayMS),
+		"backup of a restore":      entriesOfRestore(t, zxidAt(discardTime+500), discardTime),
 		"rejected backup":          entriesOfRestore(t, maxZxid+1, discardTime),
 		"aborted restore":          aborted,
 		"abort of another restore": lateAbort,
 	} {
-		for _, level := range []Level{FirstLevel, NewestLevel} {
+		for _, level := range []Level{FirstLevel, Level6, NewestLevel} {
 			if level == FirstLevel && entries[0].FirstZxid != 0 {
 				continue
 			}

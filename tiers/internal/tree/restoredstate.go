@@ -93,11 +93,7 @@ func (c *changes) supersede(old *content, at int64, restore [16]byte) {
 	// meaningless here.
 	same := len(old.key) > 0 && bytes.Equal(c.key, old.key)
 	l := gapSince(c.at, max(at, old.at))
-	if old.level == FirstLevel {
-		c.zxid = l.zxid(max(c.zxid, old.zxid))
-	} else {
-		c.zxid = restoredZxid(c.zxid, old.zxid, c.at, max(at, old.at), restore[:])
-	}
+	c.zxid = old.level.onlineRestoreZxid(c.zxid, old.zxid, c.at, max(at, old.at), restore[:])
 	c.at = max(c.at, old.at, at)
 
 	c.endAll(c.zxid)
@@ -247,6 +243,9 @@ func (z *state) supersede(w *state, zxid tiers.Zxid, l counterGap, same bool) {
 // and sessions of the old cluster are not accepted. The timestamp is the current time in Unix
 // milliseconds. Reseed must be called before the tree is read. It fails if the tree's zxid is too
 // large to continue from.
+//
+// Only one member calls Reseed, and all others receive its result as a snapshot. The new zxid
+// therefore need not depend on the feature level.
 func (t *Tree) Reseed(at int64, key []byte, identity [16]byte) error {
 	if t.zxid < 0 || t.zxid > maxZxid {
 		return errZxidTooLarge

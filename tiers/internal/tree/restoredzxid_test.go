@@ -66,11 +66,11 @@ func TestZxidsIncreaseAcrossRepeatedRestores(t *testing.T) {
 	}
 }
 
-// Regardless of the clock, zxids continue above all earlier ones, and different restores use
-// distant ranges.
+// Regardless of the clock, zxids continue above all earlier ones. Under a clock that is behind,
+// different restores use distant ranges.
 func TestRestoredZxidIsHigherAndDistinct(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 9))
-	for _, now := range []int64{-5, 0, noon - 400*dayMS, noon - 1, noon} { // none is after the last entry's time
+	for _, now := range []int64{-5, 0, noon - 400*dayMS, noon - precisionMS - 1} { // wrong clocks
 		seen := make(map[tiers.Zxid]bool)
 		for range 100 {
 			saved := zxidAt(noon) - tiers.Zxid(r.Int64N(1e6))
@@ -98,24 +98,58 @@ func TestRestoredZxidIsHigherAndDistinct(t *testing.T) {
 	}
 }
 
+// A board without a battery starts in 1970, so its clock need not be behind the saved state.
+func TestRestoresUnderUnsetClockUseDistantRanges(t *testing.T) {
+	first := restoredZxid(100, 0, 60_000, 120_000, []byte("one"))
+	second := restoredZxid(100, 0, 60_000, 120_000, []byte("two"))
+	if distance := max(first-second, second-first); distance < maxLead {
+		t.Errorf("two restores start %d zxids apart, want at least %d", distance, maxLead)
+	}
+}
+
+// Zxids can be far ahead of the clock, for example after an import from ZooKeeper. A restore must
+// exceed the lost ones even if its clock shows no time since the backup.
+func TestRestoreOfStateAheadOfClockAllowsForImpreciseClock(t *testing.T) {
+	const saved, lost = 1 << 56, precisionMS * zxidsPerMilli / 2
+	first := restoredZxid(saved, 0, noon, noon, []byte("one"))
+	second := restoredZxid(saved, 0, noon, noon, []byte("two"))
+	if min(first, second) <= saved+lost {
+		t.Errorf("restores start at %d and %d, want both above %d", first, second, saved+lost)
+	}
+	if first == second {
+		t.Errorf("both restores start at %d, want different zxids", first)
+	}
+}
+
 // Each member computes the zxid of a restore for itself, so no release may change the results.
 func TestRestoredZxidHasKnownResults(t *testing.T) {
 	for name, c := range map[string]struct {
 		saved, present tiers.Zxid
 		now            int64
-		want           tiers.Zxid
+		below7, from7  tiers.Zxid
 	}{
-		"a minute later":          {100, 0, noon + 60_000, 904200440893643},
-		"cluster ahead of clock":  {100, 1 << 52, noon + 60_000, 4503599630504139},
-		"clock stopped":           {100, 0, noon, 904525380669643},
-		"clock behind":            {100, 0, noon - 60_000, 904525380669643},
-		"backup as fast as clock": {zxidAt(noon), 0, noon + 60_000, 904525630525643},
+		"a minute later":          {100, 0, noon + 60_000, 904200440893643, 904200440893643},
+		"cluster ahead of clock":  {100, 1 << 52, noon + 60_000, 4503599630504139, 1<<52 + 1},
+		"same millisecond":        {100, 0, noon, 904525380669643, 904200195133643},
+		"clock a second behind":   {100, 0, noon - 1000, 904525380669643, 904200195133643},
+		"clock behind":            {100, 0, noon - 1001, 904525380669643, 904525380669643},
+		"backup as fast as clock": {zxidAt(noon), 0, noon + 60_000, 904525630525643, 904200440893643},
+		"backup a second ahead":   {zxidAt(noon + 1000), 0, noon + 10, 904525388902603, 904200196149249},
+		"backup an hour ahead":    {zxidAt(noon + 3600_000), 0, noon + 10, 904540130406603, 904214944882891},
 	} {
-		if got := restoredZxid(c.saved, c.present, noon, c.now, []byte("seed")); got != c.want {
-			t.Errorf("%s: restoredZxid = %d, want %d", name, got, c.want)
+		for level := FirstLevel + 1; level <= NewestLevel; level++ {
+			want := c.from7
+			if level < Level7 {
+				want = c.below7
+			}
+			got := level.onlineRestoreZxid(c.saved, c.present, noon, c.now, []byte("seed"))
+			if got != want {
+				t.Errorf("%s: zxid at level %d = %d, want %d", name, level, got, want)
+			}
 		}
 	}
-	if got, want := gapSince(noon, noon+2*3600_000).zxid(100), tiers.Zxid(3<<32); got != want {
+	got := FirstLevel.onlineRestoreZxid(100, 0, noon, noon+2*3600_000, nil)
+	if want := tiers.Zxid(3 << 32); got != want {
 		t.Errorf("zxid of a restore at the first level after two hours = %v, want %v", got, want)
 	}
 }
