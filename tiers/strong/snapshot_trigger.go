@@ -71,13 +71,16 @@ func (s *snapshotter) reclaimSpace(left replayCost) {
 		return // a new snapshot would equal the latest, even if that exceeds the estimate below
 	}
 
-	room, state := s.space.free.Now(), stateBytes(s.tree.Stats())
-	past := left.bytes
+	room, stats := s.space.free.Now(), s.tree.Stats()
+	state, past := stateBytes(stats), left.bytes
 	if len(all) > 0 {
 		past += uint64(all[0].Size)
 	}
-	if past < state+state/8+room.Reserve/4 || room.Free < state+state/16+room.Reserve/8 {
-		return // a new snapshot would free too little, or does not fit yet
+	if past < state+state/8+uint64(stats.PastBytes)+room.Reserve/4 {
+		return // a new snapshot, which has the version histories too, would free too little
+	}
+	if room.Free < state+state/16+room.Reserve/8 {
+		return // it does not fit yet
 	}
 	s.log.Info(
 		"taking a snapshot to reclaim disk space",
@@ -106,7 +109,9 @@ func (s *snapshotter) retentionBudget() uint64 {
 	return min(budget, room.Less(room.Reserve+state).Free)
 }
 
-// stateBytes estimates the size in bytes of a snapshot of the tree.
+// stateBytes estimates the size in bytes of a snapshot of the tree, without the version histories.
+// Only their size in memory is known, which can be several times larger. It must not prevent a
+// snapshot that would fit, and spaceGuardWriter stops one that does not.
 func stateBytes(s tree.Stats) uint64 { return uint64(s.DataBytes) + znodeBytes*uint64(s.Znodes) }
 
 // checkSpace returns ErrNoSpace if a snapshot would leave less than Config.DiskReserve free. A

@@ -108,32 +108,62 @@ func TestDeletesReclaimDiskSpace(t *testing.T) {
 	}
 }
 
-// Version history makes a snapshot larger than its estimate, so that replacing it seems to free
-// space.
-func TestLowDiskSpaceDoesNotRepeatSnapshotOfUnchangedTree(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		const reserve, versions = 1 << 20, 32
-		space := newFakeFreeSpace()
-		c := tunedCluster(t, 1, func(cfg *Config) {
-			space.tune(cfg)
-			cfg.DiskReserve = reserve
-		})
-		m := c.members[0]
-		m.tier.BeginAt(NewestLevel, &History{
-			Room: 8 * reserve, Rules: []HistoryRule{{Prefix: "/a", Versions: versions}},
-		})
-		c.form()
-		m.do(t, 0, create("/a", "", tiers.Persistent))
-		value, random := make([]byte, reserve/2/versions), rand.NewChaCha8([32]byte{})
-		for range versions {
-			random.Read(value) // similar versions would be stored as small deltas
-			m.do(t, 0, set("/a", string(value)))
-		}
+const historyTestReserve = 1 << 20
 
-		space.set(reserve*3/4, m.name)
-		<-time.After(5 * reclaimInterval)
-		if n := m.tier.Metrics().Snapshot.Count; n != 1 {
-			t.Errorf("the member took %d snapshots, want 1", n)
+// memberWithHistory returns a single member whose znode /a has a history of the given size.
+func memberWithHistory(t *testing.T, bytes int) (*member, *fakeFreeSpace) {
+	const versions = 32
+	space := newFakeFreeSpace()
+	c := tunedCluster(t, 1, func(cfg *Config) {
+		space.tune(cfg)
+		cfg.DiskReserve = historyTestReserve
+	})
+	m := c.members[0]
+	m.tier.BeginAt(NewestLevel, &History{
+		Room: 8 * historyTestReserve, Rules: []HistoryRule{{Prefix: "/a", Versions: versions}},
+	})
+	c.form()
+	m.do(t, 0, create("/a", "", tiers.Persistent))
+	value, random := make([]byte, bytes/versions), rand.NewChaCha8([32]byte{})
+	for range 2 * versions { // the log is twice as large as the history
+		random.Read(value) // similar versions would be stored as small deltas
+		m.do(t, 0, set("/a", string(value)))
+	}
+	return m, space
+}
+
+// The first snapshot frees the log. Another one would free almost nothing, because it would contain
+// the same histories.
+func TestLowDiskSpaceDoesNotRepeatSnapshotOfLargeHistories(t *testing.T) {
+	for name, deletes := range map[string]int{"idle": 0, "busy": 10} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				m, space := memberWithHistory(t, historyTestReserve/2)
+				for i := range deletes {
+					m.do(t, 0, create(fmt.Sprint("/n", i), "", tiers.Persistent))
+				}
+
+				space.set(historyTestReserve*3/4, m.name)
+				for i := range deletes { // a nearly full disk accepts only deletes
+					<-time.After(reclaimInterval)
+					m.do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: fmt.Sprint("/n", i)})
+				}
+				<-time.After(5 * reclaimInterval)
+				if n := m.tier.Metrics().Snapshot.Count; n != 1 {
+					t.Errorf("the member took %d snapshots, want 1", n)
+				}
+			})
+		})
+	}
+}
+
+func TestHistoriesDoNotMakeSpaceCheckRejectSnapshot(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		m, space := memberWithHistory(t, historyTestReserve/2)
+		space.set(historyTestReserve*5/4, m.name)
+		<-time.After(reclaimInterval)
+		if err := m.tier.raft.Snapshot().Error(); err != nil {
+			t.Errorf("snapshot that fits on the disk: %v", err)
 		}
 	})
 }
