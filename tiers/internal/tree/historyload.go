@@ -12,6 +12,7 @@ type historyLoader struct {
 	past    *pathHistory // the history being loaded, or nil
 	missing int          // number of its previous versions that are still to be read
 	ended   bool         // the closing record has been read
+	stale   []string     // paths whose histories finish has dropped
 }
 
 // record loads a history record whose kind has already been read. ok is false if the record is
@@ -54,6 +55,9 @@ func (l *historyLoader) record(s *historyStore, kind uint64, r *reader) (ok bool
 
 // finish verifies that every loaded history matches its znode and can be decoded, so that reads
 // need no further checks.
+//
+// It drops a stale history of a staged value instead of rejecting the snapshot. An online restore
+// in releases up to 0.9.0 leaves such a history behind, and all their later snapshots contain it.
 func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 	if c.level > FirstLevel && !l.ended {
 		return fmt.Errorf("%w: the snapshot's version histories have no end record", ErrCorrupt)
@@ -62,13 +66,31 @@ func (l *historyLoader) finish(c *content, isACL func([]byte) bool) error {
 	c.pasts.all.each(func(path string, p *pathHistory) bool {
 		z, there := c.znodes.get(path)
 		there = there && z.kind() != ephemeral
-		if there == p.current.deleted || there && z.size() != p.current.size || !p.valid(isACL) {
+		matches := there != p.current.deleted && (!there || z.size() == p.current.size)
+		switch {
+		case matches && p.valid(isACL):
+		case strings.HasPrefix(path, stagedValuesRoot+"/"):
+			l.stale = append(l.stale, path)
+		default:
 			err = fmt.Errorf("%w: the version history of %q does not match the znode",
 				ErrCorrupt, path)
 		}
 		return err == nil
 	})
+	for _, path := range l.stale {
+		c.pasts.remove(path)
+	}
 	return err
+}
+
+// checkLevel returns ErrCorrupt unless all members of a cluster at the given feature level accept
+// the loaded histories. Releases below Level7 reject the stale ones that finish drops.
+func (l *historyLoader) checkLevel(level Level) error {
+	if level >= Level7 || len(l.stale) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: an earlier release has left a stale version history of %q in it, which a running cluster accepts only from feature level %d: finish the upgrade, or restore into a new cluster",
+		ErrCorrupt, l.stale[0], Level7)
 }
 
 // valid reports whether every version in the history can be decoded and its data reconstructed.

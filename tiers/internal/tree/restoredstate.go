@@ -257,9 +257,7 @@ func (t *Tree) Reseed(at int64, key []byte, identity [16]byte) error {
 	t.at = max(t.at, at)
 	t.changes.endAll(t.zxid)
 	if t.level >= Level2 { // state that release 0.2.0 saved must open unchanged
-		for _, path := range t.discardStagedValues() {
-			t.pasts.remove(path) // a snapshot is corrupt if a history does not match its znode
-		}
+		t.discardStagedValues()
 	}
 	t.key = bytes.Clone(key)
 	var last uint32

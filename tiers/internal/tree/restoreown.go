@@ -20,19 +20,22 @@ const (
 
 // discardStagedValues deletes the new values of all configuration rollouts that were in progress in
 // a backup, which makes the leader end those rollouts. None may resume, because it may have been
-// rolled back after the backup. It returns the deleted paths.
-func (c *content) discardStagedValues() []string {
+// rolled back after the backup.
+//
+// It deletes their histories too, because a snapshot is corrupt if a history does not match its
+// znode. That needs no feature level: no entry's result and no checksum depends on histories.
+func (c *content) discardStagedValues() {
 	paths := c.subtreePaths(stagedValuesRoot)
 	if len(paths) < 2 {
-		return nil
+		return
 	}
 	for _, path := range slices.Backward(paths[1:]) {
 		c.set(path, nil)
+		c.pasts.remove(path)
 	}
 	root := c.znode(stagedValuesRoot)
 	root.pzxid = c.zxid
 	c.set(stagedValuesRoot, root)
-	return paths[1:]
 }
 
 // inheritChunks copies the chunks of large values from the running tree to the restored state c,

@@ -54,8 +54,8 @@ func (x *staging) drop() {
 
 // applyStep loads the part of a backup that one log entry carries. It returns the complete state
 // after the last part, and nil before. On error, it discards what was loaded for that restore. It
-// returns the same errors as Tree.Stage. base holds the tree's current znodes.
-func (x *staging) applyStep(s *Stage, base *znodeTable) (*content, error) {
+// returns the same errors as Tree.Stage. running is the tree's current state.
+func (x *staging) applyStep(s *Stage, running *content) (*content, error) {
 	if s.Step == 0 {
 		x.id, x.next, x.loader = s.ID, 0, newLoader()
 		x.on.Store(true)
@@ -73,8 +73,8 @@ func (x *staging) applyStep(s *Stage, base *znodeTable) (*content, error) {
 		return nil, nil
 	}
 	l := x.loader
-	l.own.base = base
-	if err := l.step(s); err != nil {
+	l.own.base = running.znodes
+	if err := l.step(s, running.level); err != nil {
 		x.drop()
 		return nil, fmt.Errorf("tree: stage: %w", err)
 	}
@@ -101,7 +101,7 @@ func (t *Tree) StartTerm() { t.staging.drop() }
 // returns ErrNotStaged, ErrVersion, or ErrCorrupt, which also wraps ErrChecksum after a checksum
 // mismatch.
 func (t *Tree) Stage(at int64, s *Stage) error {
-	staged, err := t.staging.applyStep(s, t.znodes)
+	staged, err := t.staging.applyStep(s, &t.content)
 	if err != nil || staged == nil {
 		return err
 	}
@@ -111,8 +111,9 @@ func (t *Tree) Stage(at int64, s *Stage) error {
 	return nil
 }
 
-// step loads the part of a backup in s. After the last part, it also verifies the complete state.
-func (l *loader) step(s *Stage) error {
+// step loads the part of a backup in s. After the last part, it also verifies the complete state
+// for a cluster at the given feature level.
+func (l *loader) step(s *Stage, level Level) error {
 	if err := l.feed(s.Data); err != nil || !s.Last {
 		return err
 	}
@@ -125,7 +126,7 @@ func (l *loader) step(s *Stage) error {
 	if l.zxid < 0 || l.zxid > maxZxid {
 		return fmt.Errorf("%w: %w", ErrCorrupt, errZxidTooLarge)
 	}
-	return nil
+	return l.histories.checkLevel(level)
 }
 
 // feed loads data, which must consist of whole snapshot chunks.
