@@ -171,7 +171,9 @@ func (c *aclFixture) zkClient(tier tiers.Tier, s tiers.Sessions, user aclUser) s
 		for _, op := range ops {
 			switch op.Kind {
 			case tiers.OpCreate:
-				multi = append(multi, &zk.CreateRequest{Path: op.Path, Data: op.Data, Acl: open})
+				multi = append(multi, &zk.CreateRequest{
+					Path: op.Path, Data: op.Data, Acl: open, Flags: int32(op.Mode),
+				})
 			case tiers.OpSetData:
 				multi = append(multi, &zk.SetDataRequest{Path: op.Path, Data: op.Data, Version: -1})
 			case tiers.OpDelete:

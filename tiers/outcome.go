@@ -96,7 +96,7 @@ type Outcome struct {
 	// failed transaction, it is the first KiB of the path of the operation that failed.
 	Path string
 	Op   int   // index of the operation that failed
-	Err  error // for FateFailed, the cause: one of this package's errors
+	Err  error // for FateFailed, the cause; it matches one of this package's errors
 	// Version is the data version that the first setData op on an existing znode produced. It is 0
 	// if there was none, or if the member learned of the txn from a snapshot.
 	Version int32

@@ -24,6 +24,8 @@ type creation struct {
 // Sequential appends a ten-digit number to the path, which may then end with a slash. The numbers
 // increase in the order in which the parent's children are created. On an eventual route they are
 // unique, but increase only among the znodes created through one member.
+//
+// On other routes, the create fails with tiers.ErrNodeExists once the parent has had 2³¹ children.
 func Sequential() CreateOption { return func(c *options) { c.sequential = true } }
 
 // TTL makes the cluster delete the znode once it has no children and has not been modified for the

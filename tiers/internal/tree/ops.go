@@ -15,6 +15,11 @@ import (
 // This file implements the operations on znodes. Each one performs its checks in ZooKeeper's order
 // (permission before version, for example), because clients depend on which error is reported.
 
+// errSequenceExhausted rejects a sequential create once the parent's counter has reached its
+// maximum. ZooKeeper's protocol has no better code for that than NodeExists.
+var errSequenceExhausted = fmt.Errorf("%w: the parent znode has no sequence numbers left for sequential children: use another parent, or delete this one and create it again",
+	tiers.ErrNodeExists)
+
 // creation describes a create that has passed all checks except quotas and validation rules.
 type creation struct {
 	path, parentPath string
@@ -43,8 +48,7 @@ func (a *txnApplier) creatable(op *tiers.Op) (c creation, err error) {
 	}
 	if op.Mode.IsSequential() {
 		if c.parent.creates == math.MaxInt32 {
-			return c, fmt.Errorf("%w: the parent znode has no sequence numbers left for sequential children",
-				tiers.ErrNodeExists)
+			return c, errSequenceExhausted
 		}
 		c.path = numbered(op.Path, c.parent.creates)
 	}

@@ -200,9 +200,16 @@ func TestSequentialCreateFailsWhenNumbersAreExhausted(t *testing.T) {
 		t.Errorf("path = %s, want /q/2147483646", p)
 	}
 	d.must(0, tiers.Op{Kind: tiers.OpDelete, Path: "/q/2147483646", Version: -1})
-	if _, err := d.do(0, createWithPath("/q/", tiers.PersistentSequential)); !errors.Is(err,
-		tiers.ErrNodeExists) {
+	r, err := d.do(0, createWithPath("/q/", tiers.PersistentSequential))
+	if !errors.Is(err, tiers.ErrNodeExists) {
 		t.Errorf("create after the last number = %v, want ErrNodeExists", err)
+	}
+	// A client that has lost the response gets its error from the outcome.
+	if err := d.Outcome(r.Write).Err; !errors.Is(err, errSequenceExhausted) {
+		t.Errorf("error in the outcome = %v, want %v", err, errSequenceExhausted)
+	}
+	if err := d.reloaded().Outcome(r.Write).Err; !errors.Is(err, tiers.ErrNodeExists) {
+		t.Errorf("error in the outcome after a snapshot = %v, want ErrNodeExists", err)
 	}
 	d.must(0, createWithPath("/q/plain", 0))
 }

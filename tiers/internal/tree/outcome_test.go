@@ -125,7 +125,7 @@ func TestOutcomeWindowEvictsOldWrites(t *testing.T) {
 			}
 		}
 	}
-	tr.writes.outcomes.oldest().version = 0 // the only field that snapshots omit
+	tr.writes.outcomes.oldest().version = 0 // snapshots omit it
 	if a, b := tr.writes.outcomes.oldest(), again.writes.outcomes.oldest(); *a != *b ||
 		tr.writes.outcomes.base != again.writes.outcomes.base {
 		t.Errorf("oldest outcomes = %+v and %+v, want them equal", a, b)

@@ -36,9 +36,12 @@ type outcome struct {
 	zxid    tiers.Zxid
 	at      int64 // commit time in Unix milliseconds
 	path    string
-	code    outcomeCode
 	op      uint16 // index of the op that failed
-	version int32  // see tiers.Outcome.Version; not part of snapshots
+	code    outcomeCode
+
+	// The following fields are not part of snapshots.
+	exhausted bool  // the error was errSequenceExhausted
+	version   int32 // see tiers.Outcome.Version
 }
 
 // outcomes is the sliding window of recent transaction outcomes. Its elements are immutable until
@@ -169,6 +172,8 @@ func (o *outcome) public() tiers.Outcome {
 	switch err := outcomeErrors[o.code]; {
 	case errors.Is(err, tiers.ErrSealed):
 		x.Fate = tiers.FateNever
+	case o.exhausted:
+		x.Fate, x.Err = tiers.FateFailed, errSequenceExhausted
 	case err != nil:
 		x.Fate, x.Err = tiers.FateFailed, err
 	}

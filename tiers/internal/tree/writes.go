@@ -2,6 +2,7 @@ package tree
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -177,6 +178,7 @@ func newOutcome(at int64, from Origin, n uint64, txn *tiers.Txn, r *Applied, fai
 	switch {
 	case r.Err != nil && failed < len(txn.Ops):
 		o.op, o.path = uint16(min(failed, 1<<16-1)), txn.Ops[failed].Path
+		o.exhausted = errors.Is(r.Err, errSequenceExhausted)
 	case r.Err == nil:
 		upserted := ""
 		for i := range r.Results {
