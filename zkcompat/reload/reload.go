@@ -19,8 +19,8 @@ func New[T any](files []string, load func() (T, error), log *slog.Logger) (*Valu
 }
 
 // Get returns the current value, checking the files for changes at most once per second. If changed
-// files cannot be loaded, Get logs the error and keeps the previous value until they change again.
-// A file that could not be read is retried at each check.
+// files cannot be loaded, Get logs the error, keeps the previous value, and retries: after two
+// seconds, or up to a minute for large files.
 func (v *Value[T]) Get() T { return v.of.Get() }
 
 // Reload loads the files immediately, even if they are unchanged. On error, the previous value is

@@ -18,9 +18,21 @@ const (
 	checkTimeout = time.Second
 	// reloadTimeout is the same for Reload, whose caller wants the result.
 	reloadTimeout = 10 * time.Second
+
+	// minRetryDelay and maxRetryDelay bound the time until invalid files are loaded again.
+	minRetryDelay, maxRetryDelay = 2 * time.Second, time.Minute
+	// retryBytesPerSecond is the rate at which retries may read files, within those bounds.
+	retryBytesPerSecond = 64 << 10
+	// maxCauses limits the errors that are logged for one version of the files, in case their text
+	// differs at each attempt.
+	maxCauses = 4
 )
 
 // Value holds a value that is loaded from files. It is safe for concurrent use.
+//
+// A failed load is retried even if the files do not change, because the remedy need not touch them:
+// a certificate becomes valid, or chown makes a file readable. Each cause is logged once per version
+// of the files.
 //
 // Handshakes call Get, and files can be on a network or FUSE file system that hangs. A check
 // therefore runs in its own goroutine, which its callers join unless it hangs. They use the
@@ -33,9 +45,10 @@ type Value[T any] struct {
 	// stamps are the files' stamps before the last attempt to load them. The running check owns
 	// them.
 	stamps []stamp
-	// unreadable is set if that attempt could not read an existing file. The remedy, such as chown,
-	// need not change a stamp. The running check owns it too.
-	unreadable bool
+	// retryAt is when to repeat that attempt, or zero if it needs no retry. causes holds the errors
+	// that have been reported for these stamps. The running check owns both too.
+	retryAt time.Time
+	causes  []string
 
 	mu sync.Mutex
 	// mu guards the fields below.
@@ -76,8 +89,8 @@ func New[T any](files []string, load func() (T, error), log *slog.Logger) (*Valu
 }
 
 // Get returns the current value, checking the files for changes at most once per second. If changed
-// files cannot be loaded, Get logs the error and keeps the previous value until they change again.
-// A file that could not be read is retried at each check.
+// files cannot be loaded, Get logs the error, keeps the previous value, and retries: after two
+// seconds, or up to a minute for large files.
 func (v *Value[T]) Get() T {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -149,30 +162,56 @@ func (v *Value[T]) awaitCheck(timeout time.Duration) bool {
 }
 
 func (v *Value[T]) check(forced bool) {
-	now := v.statFiles()
-	changed := !slices.EqualFunc(now, v.stamps, stamp.equal)
-	if !forced && !changed && !v.unreadable {
+	now, stamps := time.Now(), v.statFiles()
+	changed := !slices.EqualFunc(stamps, v.stamps, stamp.equal)
+	retry := !v.retryAt.IsZero() && !now.Before(v.retryAt)
+	if !forced && !changed && !retry {
 		return
 	}
 
-	v.stamps = now
+	v.stamps, v.retryAt = stamps, time.Time{}
 	value, err := v.reload()
-	v.unreadable = errors.As(err, new(*os.PathError)) && !errors.Is(err, os.ErrNotExist)
+	if changed || err == nil {
+		v.causes = nil
+	}
+	if err != nil && !errors.Is(err, errPipe) {
+		v.retryAt = now.Add(retryDelay(stamps, err))
+	}
+
 	switch {
 	case err == nil:
 		v.log.Info("reloaded changed files", "files", v.files)
-	case !forced && changed:
-		v.log.Warn(
-			"failed to reload changed files; the previous contents stay in use until the files are fixed",
-			"err", err,
-		)
+	case len(v.causes) < maxCauses && !slices.Contains(v.causes, err.Error()):
+		v.causes = append(v.causes, err.Error())
+		if !forced { // the caller of Reload reports its error
+			v.log.Warn(
+				"failed to reload changed files; the previous contents stay in use until the files are fixed",
+				"err", err,
+			)
+		}
 	}
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.err = err
 	if err == nil {
 		v.value = value
 	}
+}
+
+// retryDelay returns how long to wait before files are loaded again after the given error.
+func retryDelay(stamps []stamp, err error) time.Duration {
+	var size int64
+	for _, s := range stamps {
+		if s.info != nil {
+			size += s.info.Size()
+		}
+	}
+	delay := min(time.Duration(size/retryBytesPerSecond), maxRetryDelay/time.Second) * time.Second
+	if errors.As(err, new(*os.PathError)) && !errors.Is(err, os.ErrNotExist) {
+		return delay // an unreadable file costs no parsing, so small files are retried at each check
+	}
+	return max(delay, minRetryDelay)
 }
 
 func (v *Value[T]) reload() (value T, err error) {

@@ -2,6 +2,7 @@ package reload_test
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -60,7 +61,7 @@ func TestValueReloadsChangedFilesAndKeepsLastGoodValue(t *testing.T) {
 			!strings.Contains(log.String(), "it is too long") {
 			t.Errorf("log = %s, want a warning with the load error", log.String())
 		}
-		after(time.Second, "two", 3) // an invalid file is loaded only once
+		after(time.Second, "two", 3) // the retry is not due yet
 		write(t, file, "three")
 		after(time.Second, "three", 4)
 
@@ -115,6 +116,64 @@ func TestValueRetriesFileThatCouldNotBeRead(t *testing.T) {
 			t.Errorf("Get once the file is readable = %q, want the new value", got)
 		}
 	})
+}
+
+func TestValueRetriesFailedLoadAndLogsEachCauseOnce(t *testing.T) {
+	const seconds = 120 // for which the files stay invalid
+	for _, tc := range []struct {
+		name                string
+		size                int64
+		cause               func(attempt int) error
+		wantLoads, wantLogs int
+	}{
+		{"small file", 10, func(int) error { return errors.New("not valid yet") }, 60, 1},
+		{"medium file", 640 << 10, func(int) error { return errors.New("not valid yet") }, 12, 1},
+		{"huge file", 100 << 20, func(int) error { return errors.New("not valid yet") }, 2, 1},
+		{"missing second file", 10, func(int) error { return os.ErrNotExist }, 60, 1},
+		{"alternating causes", 10, func(n int) error { return fmt.Errorf("cause %d", n%2) }, 60, 2},
+		{"unstable text", 10, func(n int) error { return fmt.Errorf("attempt %d", n) }, 60, 4},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			file := filepath.Join(t.TempDir(), "f")
+			write(t, file, "one")
+			faketime.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				value, failing, loads := "old", false, 0
+				v, err := reload.New([]string{file}, func() (string, error) {
+					if loads++; failing {
+						return "", tc.cause(loads)
+					}
+					return value, nil
+				}, slog.New(slog.NewTextHandler(&log, nil)))
+				if err := errors.Join(err, os.Truncate(file, tc.size)); err != nil {
+					t.Fatal(err)
+				}
+
+				value, failing, loads = "new", true, 0
+				for range seconds {
+					time.Sleep(time.Second)
+					v.Get()
+				}
+				if loads != tc.wantLoads {
+					t.Errorf("loads in %d s = %d, want %d", seconds, loads, tc.wantLoads)
+				}
+				if n := strings.Count(log.String(), "level=WARN"); n != tc.wantLogs {
+					t.Errorf("logged %d warnings, want %d", n, tc.wantLogs)
+				}
+
+				failing = false
+				time.Sleep(time.Second)
+				if got := v.Get(); got != "new" || v.Err() != nil {
+					t.Errorf("after the cause has passed, Get = %q and Err = %v, want the new value", got, v.Err())
+				}
+				loads = 0
+				time.Sleep(time.Hour)
+				if v.Get(); loads != 0 {
+					t.Errorf("loads after a success = %d, want 0", loads)
+				}
+			})
+		})
+	}
 }
 
 func TestNewReturnsErrorOfFirstLoad(t *testing.T) {
