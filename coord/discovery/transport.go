@@ -29,6 +29,9 @@ import (
 // draining instance run to completion. If Base itself retries a request and cannot connect,
 // Transport trusts that the retry was safe.
 //
+// With TLS 1.3, an instance rejects the caller's certificate only after the request has been sent.
+// That counts as a failed connection, but only an idempotent request fails over.
+//
 // An instance is ejected for 5 seconds if a connection to it fails. It is ejected for 10 to 30
 // seconds if connecting times out, or if a request times out while the instance responds to no
 // other request. It then receives one trial request. Timeouts come from the request's deadline,

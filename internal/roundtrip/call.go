@@ -117,6 +117,11 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 	standard := direct || nestedUnsent
 	c.unconnected = err != nil && progress.failedToConnect(err, standard, cause != nil)
 	c.unsent = c.unconnected && !progress.sentEarlier(standard || isConnectError(err), idempotent(c.request))
+	// This follows the assignment of c.unsent, because such a request may have been received. An
+	// error from the body's source, such as a proxy's client, says nothing about the server.
+	if err != nil && cause == nil && progress.rejectedLate(err) && (loan == nil || !loan.failed.Load()) {
+		c.unconnected = true
+	}
 	if !c.unsent {
 		c.deliveries.CompareAndSwap(delivered, delivered+1) // unless a nested call has counted it
 	}
@@ -190,7 +195,8 @@ func (c *Call) Discard(response *http.Response) {
 func (c *Call) Unsent() bool { return c.unsent }
 
 // FailedToConnect reports whether the last attempt ended for lack of a connection, which includes
-// the TLS handshake and a proxy's tunnel.
+// the TLS handshake and a proxy's tunnel. That does not imply [Call.Unsent], because a server can
+// reject the handshake after the request has been sent.
 func (c *Call) FailedToConnect() bool { return c.unconnected }
 
 // Replayable reports whether the request may be repeated even if it has been executed.

@@ -1,9 +1,11 @@
 package roundtrip
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"sync"
+	"sync/atomic"
 )
 
 // bodyLoan lends a request body that cannot be rewound to one attempt. A RoundTripper closes the
@@ -14,7 +16,8 @@ import (
 // The loan ends in one of two ways. Either the attempt keeps the body, and its Close takes effect,
 // or the call reclaims the unread body, and the attempt can no longer read or close it.
 type bodyLoan struct {
-	body io.ReadCloser
+	body   io.ReadCloser
+	failed atomic.Bool // body has returned an error
 
 	mu     sync.Mutex
 	kept   bool // the body belongs to the attempt
@@ -29,7 +32,11 @@ func (l *bodyLoan) Read(p []byte) (int, error) {
 	}
 	l.kept = true
 	l.mu.Unlock()
-	return l.body.Read(p)
+	n, err := l.body.Read(p)
+	if err != nil && !errors.Is(err, io.EOF) {
+		l.failed.Store(true)
+	}
+	return n, err
 }
 
 func (l *bodyLoan) Close() error {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http/httptrace"
+	"strings"
 	"sync/atomic"
 )
 
@@ -14,18 +15,22 @@ type connectionTrace struct {
 	connecting   atomic.Bool // the attempt is waiting for a connection
 	connected    atomic.Bool // it has had one
 	wrote        atomic.Bool // it has written the request's header, at least to a buffer
+	unconfirmed  atomic.Bool // the connection is new, and the server may still reject its handshake
+	responded    atomic.Bool // the response has begun
 	handshakeErr atomic.Pointer[error]
 }
 
 func (t *connectionTrace) attach(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
 		GetConn: func(string) { t.connecting.Store(true) },
-		GotConn: func(httptrace.GotConnInfo) {
+		GotConn: func(info httptrace.GotConnInfo) {
+			t.unconfirmed.Store(!info.Reused && usesTLS13(info.Conn))
 			t.connected.Store(true)
 			t.connecting.Store(false)
 		},
-		TLSHandshakeDone: func(_ tls.ConnectionState, err error) { t.handshakeErr.Store(&err) },
-		WroteHeaders:     func() { t.wrote.Store(true) },
+		TLSHandshakeDone:     func(_ tls.ConnectionState, err error) { t.handshakeErr.Store(&err) },
+		WroteHeaders:         func() { t.wrote.Store(true) },
+		GotFirstResponseByte: func() { t.responded.Store(true) },
 	})
 }
 
@@ -48,6 +53,38 @@ func (t *connectionTrace) failedToConnect(err error, standard, canceled bool) bo
 // redialed is set if the failure is that of such a retry, even behind a wrapper.
 func (t *connectionTrace) sentEarlier(redialed, idempotent bool) bool {
 	return t.connected.Load() && (idempotent || !redialed && t.wrote.Load())
+}
+
+// rejectedLate reports whether err shows that the server has rejected a handshake after the client
+// completed it.
+//
+// In TLS 1.3, the server verifies the client's certificate while the client is already sending its
+// request. It then sends an alert and closes the connection. net/http reports whichever it notices
+// first: the alert, a failed write, or that a new HTTP/2 connection has closed. The last two can
+// have other causes, and a server may request a certificate after it has read the request. None of
+// these errors therefore proves that the request was not received.
+func (t *connectionTrace) rejectedLate(err error) bool {
+	var op *net.OpError
+	switch isOp := errors.As(err, &op); {
+	case t.responded.Load():
+		return false
+	case isOp && op.Op == "remote error":
+		return true
+	case !t.unconfirmed.Load():
+		return false
+	case isOp:
+		return op.Op == "write" && !op.Timeout()
+	}
+	// A write returns the bare net.ErrClosed if the reader has received the alert first.
+	return errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), http2NotEstablished)
+}
+
+// http2NotEstablished is the text of an error that net/http does not export.
+const http2NotEstablished = "http2: client conn could not be established"
+
+func usesTLS13(c net.Conn) bool {
+	t, ok := c.(interface{ ConnectionState() tls.ConnectionState })
+	return ok && t.ConnectionState().Version >= tls.VersionTLS13
 }
 
 func isConnectError(err error) bool {
