@@ -201,7 +201,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	}
 	var names *resolver.Resolver // has no lookup in flight until Prefetch
 	names, cfg.Network = peernet.NewResolver(cfg.Network)
-	own, err := cfg.TLS.open(cfg.Logger)
+	own, err := cfg.TLS.open(cfg.role(), cfg.Logger)
 	if err != nil {
 		return nil, err
 	}

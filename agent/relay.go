@@ -37,8 +37,16 @@ type relay struct {
 	feeds *remote.Server
 }
 
-// checkListen verifies that the agent's TLS configuration allows it to serve other agents on
-// Config.Listen. It fails with ErrListen, ErrCertificateFile or tiers.ErrBadArguments.
+// role returns the purpose for which the agent's certificate must be valid.
+func (cfg *Config) role() certs.Role {
+	if cfg.Listen != "" {
+		return certs.Relay
+	}
+	return certs.Agent
+}
+
+// checkListen verifies that the agent may serve other agents on Config.Listen. It fails with
+// ErrListen or tiers.ErrBadArguments.
 func (cfg *Config) checkListen(own *certs.Source) error {
 	if cfg.Listen == "" {
 		return nil
@@ -47,12 +55,7 @@ func (cfg *Config) checkListen(own *certs.Source) error {
 		return fmt.Errorf("agent: Config.Listen: %w: %q: want HOST:PORT", tiers.ErrBadArguments,
 			cfg.Listen)
 	}
-	switch {
-	case own != nil:
-		if err := own.Serves(); err != nil {
-			return fmt.Errorf("agent: Config.Listen %s: %w", cfg.Listen, err)
-		}
-	case peernet.Reachable(cfg.Network, cfg.Listen):
+	if own == nil && peernet.Reachable(cfg.Network, cfg.Listen) {
 		return fmt.Errorf("agent: Config.Listen %s: %w: set Config.TLS", cfg.Listen, ErrListen)
 	}
 	return nil

@@ -41,7 +41,7 @@ var (
 
 // open loads the TLS files and watches them for changes. It returns nil if TLS is disabled, and
 // fails with tiers.ErrBadArguments or ErrCertificateFile.
-func (t *TLS) open(log *slog.Logger) (*certs.Source, error) {
+func (t *TLS) open(role certs.Role, log *slog.Logger) (*certs.Source, error) {
 	pair := t.Cert != "" && t.Key != ""
 	switch {
 	case *t == TLS{}:
@@ -51,7 +51,7 @@ func (t *TLS) open(log *slog.Logger) (*certs.Source, error) {
 			tiers.ErrBadArguments)
 	}
 	files := certs.Files{Cert: t.Cert, Key: t.Key, CA: t.CA, Token: t.Token}
-	source, err := certs.Follow(files, false, log)
+	source, err := certs.Follow(files, role, log)
 	if err != nil {
 		return nil, fmt.Errorf("agent: Config.TLS: %w", err)
 	}

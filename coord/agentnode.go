@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/agentconn"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -72,7 +73,11 @@ func (a *agentNode) connect(dialer *peernet.Port, c agentconn.Config) (err error
 // returns ErrKeyFile or ErrCertificateFile for unusable files.
 func (c *Config) dialer() (d *peernet.Port, who func() string, err error) {
 	o := peernet.Options{Mixed: c.TLS.Optional, Logger: c.Logger}
-	if o.Certificates, err = c.TLS.open(false, c.Logger); err != nil {
+	role := certs.Agent
+	if c.Role == Auto {
+		role |= certs.Member
+	}
+	if o.Certificates, err = c.TLS.open(role, c.Logger); err != nil {
 		return nil, nil, err
 	}
 	who = o.Certificates.Identity

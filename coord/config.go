@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/coord/internal/sessions"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/resolver"
@@ -314,6 +315,9 @@ type Config struct {
 	queries *fanout.Responder
 	// turns limits the node's expensive work. Open sets it.
 	turns *turns.Node
+	// autoCertificates holds the credentials of a node with Role Auto, which its members share. A
+	// promotion therefore cannot load a certificate that a reload has refused.
+	autoCertificates *certs.Source
 	// names resolves host names for all parts of the node. Open sets it.
 	names *resolver.Resolver
 	// releaseOverride lets tests advertise a different release to other members.

@@ -97,12 +97,8 @@ func (h *instanceHost) Listen(
 	if err != nil {
 		return nil, err
 	}
-	certificates, err := cfg.TLS.open(true, cfg.Logger)
-	if err != nil {
-		return nil, err
-	}
 	port, err := peernet.Open(cfg.Network, cfg.Bind, peernet.Options{
-		Keys: keys, Certificates: certificates, Mixed: cfg.TLS.Optional, Logger: cfg.Logger,
+		Keys: keys, Certificates: h.certificates, Mixed: cfg.TLS.Optional, Logger: cfg.Logger,
 		Turns: cfg.turns, AgentByToken: cfg.agentByToken(),
 		Only:  []peernet.Protocol{peernet.Hello, peernet.Agents},
 		Admin: peernet.AdminLocation{Member: cfg.Name, URL: cfg.AdminURL},
@@ -124,6 +120,7 @@ func (h *instanceHost) StartMember(
 ) (fleet.Member, error) {
 	cfg := h.config()
 	cfg.Dir, cfg.Join, cfg.fleet = c.Dir, c.Join, c
+	cfg.autoCertificates = h.certificates
 	m, err := openMember(ctx, &cfg)
 	if err == nil {
 		err = h.bind(m.port.Addr())

@@ -17,7 +17,8 @@ var ErrCertificateFile = certs.ErrFile
 type TLS struct {
 	// Cert is the file with this node's certificate and any intermediate certificates. A member's
 	// certificate must include the DNS name member.strata.internal. A certificate without that name
-	// identifies an agent.
+	// identifies an agent. If it lists extended key usages, it needs clientAuth, and a member's also
+	// needs serverAuth. A reload that would lose one of them is refused.
 	Cert string
 	// Key is the file with the private key for Cert.
 	Key string
@@ -44,23 +45,38 @@ func (t *TLS) mode() string {
 
 // open loads the certificate files of a member or an agent, and watches them for changes. It
 // returns nil if TLS is disabled, and ErrCertificateFile if a file is unusable.
-func (t *TLS) open(member bool, log *slog.Logger) (*certs.Source, error) {
+func (t *TLS) open(role certs.Role, log *slog.Logger) (*certs.Source, error) {
 	switch {
 	case t.Cert == "" && t.Key == "" && t.CA == "" && !t.Optional:
 		return nil, nil
 	case t.Cert == "" || t.Key == "" || t.CA == "":
 		return nil, errors.New("coord: Config.TLS: Cert, Key and CA must be set together")
 	}
-	source, err := certs.Follow(certs.Files{Cert: t.Cert, Key: t.Key, CA: t.CA}, member, log)
+	source, err := certs.Follow(certs.Files{Cert: t.Cert, Key: t.Key, CA: t.CA}, role, log)
 	if err != nil {
 		return nil, fmt.Errorf("coord: Config.TLS: %w", err)
 	}
 	return source, nil
 }
 
-// CheckTLS validates a member's TLS files as [Open] would, without starting a node. It returns
-// [ErrCertificateFile] if a file is unusable.
+// memberCertificates returns the credentials of a member, or nil if TLS is disabled.
+func (c *Config) memberCertificates(log *slog.Logger) (*certs.Source, error) {
+	if c.autoCertificates != nil {
+		return c.autoCertificates, nil
+	}
+	return c.TLS.open(certs.Member, log)
+}
+
+// CheckTLS validates a member's TLS files without starting a node. It returns [ErrCertificateFile]
+// if [Open] would, and also for a certificate without the extended key usage serverAuth, for which
+// Open only logs a warning.
 func CheckTLS(t TLS) error {
-	_, err := t.open(true, slog.New(slog.DiscardHandler))
-	return err
+	source, err := t.open(certs.Member, slog.New(slog.DiscardHandler))
+	if source == nil {
+		return err
+	}
+	if err := source.ServerErr(); err != nil {
+		return fmt.Errorf("coord: Config.TLS: %w", err)
+	}
+	return nil
 }

@@ -53,7 +53,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 			agents = append(agents, a)
 		}
 	}
-	pair, err := certs.Files{Cert: web.Cert, Key: web.Key, CA: roots}.Read(false)
+	pair, err := certs.Files{Cert: web.Cert, Key: web.Key, CA: roots}.Read(certs.Agent)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@
 package certs
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -28,6 +29,16 @@ type Authority struct {
 	Key  crypto.Signer
 
 	minNotBefore time.Time // limits the backdating of new certificates
+	maxNotAfter  time.Time // limits their lifetime, unless it is zero
+}
+
+// Intermediate reports whether another CA has signed the CA's certificate, so that only that CA can
+// renew it.
+func (a *Authority) Intermediate() bool {
+	c := a.Cert
+	// Unlike CheckSignatureFrom, CheckSignature accepts SHA-1, with which old roots are signed.
+	return !bytes.Equal(c.RawIssuer, c.RawSubject) ||
+		c.CheckSignature(c.SignatureAlgorithm, c.RawTBSCertificate, c.Signature) != nil
 }
 
 // Holder describes the member or agent to which a certificate is issued.
@@ -107,7 +118,7 @@ func (a *Authority) Certify(
 	now := time.Now()
 	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: h.Name}, NotBefore: latest(now.Add(-backdated), a.minNotBefore),
-		NotAfter: now.Add(lifetime), BasicConstraintsValid: true,
+		NotAfter: earlier(a.maxNotAfter, now.Add(lifetime)), BasicConstraintsValid: true,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}

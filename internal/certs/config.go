@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"time"
 )
 
@@ -43,17 +42,8 @@ func (s *Source) Client() (c *tls.Config, token string) {
 	return c, p.Token
 }
 
-// Serves returns an error unless the credentials let an agent serve other agents as a relay. That
-// needs a server certificate with a host name that they can verify.
-func (s *Source) Serves() error {
-	switch c := s.get().Own.Leaf; {
-	case c == nil:
-		return fmt.Errorf("%w: a relay cannot authenticate to other agents with a token: use a certificate", ErrFile)
-	case len(HolderOf(c).Hosts) == 0 || !slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageServerAuth):
-		return fmt.Errorf("%w: the certificate of %q has no host name that other agents can verify: issue one with \"strata ca --agent NAME=HOST,...\"", ErrFile, c.Subject)
-	}
-	return nil
-}
+// Chain returns the current certificate and its intermediate certificates in DER, or nil for a token.
+func (s *Source) Chain() [][]byte { return s.get().Own.Certificate }
 
 // Identity returns a stable identifier for the agent's credentials: the certificate's subject,
 // which renewal preserves, or a hash of the token. It returns "" if s is nil.

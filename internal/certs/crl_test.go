@@ -128,7 +128,7 @@ func TestTruncatedDERListIsLoggedAndDoesNotPreventStartup(t *testing.T) {
 	dir := filepath.Dir(r.memberCA())
 	_, err := Follow(Files{
 		Cert: filepath.Join(dir, CertName), Key: filepath.Join(dir, KeyName), CA: r.memberCA(),
-	}, true, slog.New(slog.NewTextHandler(&log, nil)))
+	}, Member, slog.New(slog.NewTextHandler(&log, nil)))
 	r.check(err)
 	if !strings.Contains(log.String(), "truncated") {
 		t.Errorf("log = %q, want a warning about the truncated list", log.String())
@@ -141,7 +141,7 @@ func TestReloadOfTruncatedDERListKeepsRevocations(t *testing.T) {
 		ca, base, dir := r.open().CA, r.open().caFile(), filepath.Dir(r.memberCA())
 		source, err := Follow(Files{
 			Cert: filepath.Join(dir, CertName), Key: filepath.Join(dir, KeyName), CA: r.memberCA(),
-		}, true, slog.New(slog.DiscardHandler))
+		}, Member, slog.New(slog.DiscardHandler))
 		r.check(err)
 		der := newCRL(t, ca, 0, 1)
 		for _, size := range []int{len(der), 100, 50, 0} {

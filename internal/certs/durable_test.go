@@ -98,7 +98,7 @@ func TestAddExtendsCALifetimeAndPreservesTrust(t *testing.T) {
 		for name, peer := range map[string]string{"old": "new", "new": "old"} {
 			mixed := files(f, name)
 			mixed.CA = files(f, peer).CA
-			if _, err := mixed.Read(false); err != nil {
+			if _, err := mixed.Read(Agent); err != nil {
 				t.Errorf("%s does not trust %s: %v", peer, name, err)
 			}
 		}

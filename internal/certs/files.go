@@ -43,13 +43,15 @@ type Pair struct {
 	Token   string
 
 	certExpiry, caExpiry time.Time // see Expiry
+	serverErr            error     // see Source.ServerErr
 }
 
 const howToMake = `create the certificate files with "strata ca"`
 
-// Read loads the files, and verifies that members would accept the credentials. Its errors wrap
-// ErrFile, and name the file and a remedy.
-func (f Files) Read(member bool) (*Pair, error) {
+// Read loads the files, and verifies that members would accept a connection with the credentials.
+// Its errors wrap ErrFile, and name the file and a remedy. Their text does not depend on the time of
+// the call, so that a retry does not look like a new cause.
+func (f Files) Read(role Role) (*Pair, error) {
 	wrong := func(format string, args ...any) (*Pair, error) {
 		return nil, fmt.Errorf("%w: "+format, append([]any{ErrFile}, args...)...)
 	}
@@ -68,6 +70,7 @@ func (f Files) Read(member bool) (*Pair, error) {
 	if f.Token != "" {
 		_, p.caExpiry = Expiry(nil, ca)
 		p.Token, err = readToken(f.Token)
+		p.serverErr = p.checkServer(f, role)
 		return p, err
 	}
 	cert, err := os.ReadFile(f.Cert)
@@ -84,7 +87,8 @@ func (f Files) Read(member bool) (*Pair, error) {
 		return wrong("%s and %s are not a matching certificate and key: %w", f.Cert, f.Key, err)
 	}
 	p.certExpiry, p.caExpiry = Expiry(p.Own.Certificate, ca)
-	return p, p.check(f, member)
+	p.serverErr = p.checkServer(f, role)
+	return p, p.check(f, role)
 }
 
 // readPrivate reads a file that must not be accessible to other users. Group read access is
@@ -122,37 +126,56 @@ func readToken(path string) (string, error) {
 	return token, nil
 }
 
-// check verifies the local certificate as a peer would, so that problems are reported at startup.
-func (p *Pair) check(f Files, member bool) error {
-	leaf, between := p.Own.Leaf, x509.NewCertPool()
+// verify verifies the local certificate for one usage, as a peer would.
+func (p *Pair) verify(usage x509.ExtKeyUsage) error {
+	between := x509.NewCertPool()
 	for _, der := range p.Own.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {
 			between.AddCert(c)
 		}
 	}
-	now := time.Now()
-	_, err := leaf.Verify(x509.VerifyOptions{Roots: p.CA, Intermediates: between, CurrentTime: now,
-		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}})
-	var unknown x509.UnknownAuthorityError
+	_, err := p.Own.Leaf.Verify(x509.VerifyOptions{
+		Roots: p.CA, Intermediates: between, KeyUsages: []x509.ExtKeyUsage{usage},
+	})
+	return err
+}
+
+// check verifies the local certificate as a client's, so that problems are reported at startup.
+func (p *Pair) check(f Files, role Role) error {
+	leaf, now := p.Own.Leaf, time.Now()
+	err := p.verify(x509.ExtKeyUsageClientAuth)
+	var (
+		unknown x509.UnknownAuthorityError
+		invalid x509.CertificateInvalidError
+	)
 	switch {
 	case now.Before(leaf.NotBefore):
-		return fmt.Errorf("%w: %s is not valid until %s: check this machine's clock",
-			ErrFile, f.Cert,
-			leaf.NotBefore.Format(time.DateTime))
+		return notYetValid(f.Cert, leaf)
 	case now.After(leaf.NotAfter):
 		return fmt.Errorf("%w: %s expired on %s: renew it with \"strata ca --renew\"", ErrFile,
 			f.Cert, leaf.NotAfter.Format(time.DateTime))
 	case errors.As(err, &unknown):
 		return fmt.Errorf("%w: %s is not signed by the CA in %s: all members and agents must use the same CA", ErrFile, f.Cert, f.CA)
+	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
+		return fmt.Errorf("%w: the CA %q, on which %s depends, is valid only from %s to %s: renew it, or check this machine's clock",
+			ErrFile, invalid.Cert.Subject, f.Cert, invalid.Cert.NotBefore.Format(time.DateTime),
+			invalid.Cert.NotAfter.Format(time.DateTime))
+	case isUsageError(err):
+		return lacksUsage(f.Cert, x509.ExtKeyUsageClientAuth)
 	case err != nil:
 		return fmt.Errorf("%w: verify %s against the CA in %s: %w", ErrFile, f.Cert, f.CA, err)
-	case member && !IsMember(leaf):
+	case role&Member != 0 && !IsMember(leaf):
 		return fmt.Errorf("%w: %s is an agent certificate, because it lacks the DNS name %s: issue a member certificate with \"strata ca --member\"", ErrFile, f.Cert, MemberName)
 	}
-	if _, err := AgentSubject(leaf); err != nil && !member {
+	if _, err := AgentSubject(leaf); err != nil && role&(Agent|Relay) != 0 {
 		return fmt.Errorf("%w: %s: %w", ErrFile, f.Cert, err)
 	}
 	return nil
+}
+
+func notYetValid(file string, c *x509.Certificate) error {
+	return fmt.Errorf("%w: %s is not valid until %s: check this machine's clock", ErrFile, file,
+		c.NotBefore.Format(time.DateTime))
 }
 
 // Source provides the current TLS credentials or token, reloading their files if it was created by
@@ -168,14 +191,31 @@ type Source struct {
 
 // Follow loads the files and returns a Source that reloads them when they change. It checks for
 // changes at most once per second.
-func Follow(f Files, member bool, log *slog.Logger) (*Source, error) {
-	var guard RevocationGuard
+//
+// A reload never replaces a certificate that is valid for a server with one that is not, and a relay
+// does not start without one. A member starts and reloads with a warning instead, because a single
+// member may work without one, and must still receive the revocations in the CA file.
+func Follow(f Files, role Role, log *slog.Logger) (*Source, error) {
+	var (
+		guard RevocationGuard
+		inUse *Pair // nil before the first load
+	)
 	v, err := reload.New(f.names(), func() (*Pair, error) {
-		p, err := f.Read(member)
-		if err == nil {
-			guard.Apply(&p.Revoked, log, f.CA)
+		p, err := f.Read(role)
+		if err != nil {
+			return nil, err
 		}
-		return p, err
+		switch {
+		case p.serverErr == nil:
+		case inUse != nil && inUse.serverErr == nil, role&Relay != 0:
+			return nil, p.serverErr
+		case inUse == nil || !inUse.Own.Leaf.Equal(p.Own.Leaf):
+			log.Warn("members and agents cannot connect to this member, because its certificate is not valid for a server",
+				"err", p.serverErr)
+		}
+		inUse = p
+		guard.Apply(&p.Revoked, log, f.CA)
+		return p, nil
 	}, log)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package certs
 
 import (
 	"crypto"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
@@ -81,7 +82,7 @@ func OpenFolder(dir string) (*Folder, error) {
 	if err != nil {
 		return nil, err
 	}
-	pair, err := KeyPair(cert, key)
+	pair, err := findKeyPair(cert, key)
 	if errors.Is(err, ErrEncryptedKey) {
 		return nil, fmt.Errorf("%w: %s: %w", ErrFile, keyFile, err)
 	} else if err != nil {
@@ -101,6 +102,19 @@ func OpenFolder(dir string) (*Folder, error) {
 	return f, f.loadRevocations()
 }
 
+// findKeyPair is like KeyPair, but the key's certificate may be anywhere in the bundle. Of several,
+// it selects the one that expires last.
+func findKeyPair(file bundle, key []byte) (tls.Certificate, error) {
+	best, err := KeyPair(file, key)
+	for _, c := range file.certificates() {
+		pair, mismatch := KeyPair(file[c.start:c.end], key)
+		if mismatch == nil && (err != nil || c.NotAfter.After(best.Leaf.NotAfter)) {
+			best, err = pair, nil
+		}
+	}
+	return best, err
+}
+
 // CertFile returns the path of the certificate of the named member or agent.
 func (f *Folder) CertFile(name string) string { return filepath.Join(f.Dir, name, CertName) }
 
@@ -117,9 +131,11 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Add issues a certificate for h, unless one exists. If a self-signed CA would expire before the
-// new certificate, it first extends the CA. It returns ErrExists if the existing certificate does
-// not match h or is unusable.
+// Add issues a certificate for h, unless one exists. It returns ErrExists if the existing
+// certificate does not match h or is unusable.
+//
+// No certificate outlives the CA. Add first extends a self-signed CA, if necessary. With an
+// intermediate CA, it shortens the lifetime instead, or returns ErrCAExpired.
 func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, made bool, err error) {
 	if err := CheckName(h.Name); err != nil {
 		return nil, false, err
@@ -142,71 +158,14 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, false, err
 	}
-	if time.Now().Add(lifetime).After(f.CA.Cert.NotAfter) {
-		if f.CA.Cert.CheckSignatureFrom(f.CA.Cert) != nil {
-			return nil, false, fmt.Errorf("the intermediate CA expires on %s, before the certificate of %s would: use fewer years, or renew the CA with its issuer",
-				f.CA.Cert.NotAfter.Format(time.DateOnly), h.Name)
-		}
-		if err := f.extendCA(lifetime); err != nil {
-			return nil, false, err
-		}
+	if err := f.prepareCA(lifetime); err != nil {
+		return nil, false, err
 	}
 	pair, err := f.issuer().Issue(h, lifetime)
 	if err != nil {
 		return nil, false, err
 	}
 	return pair.Leaf, true, f.write(h.Name, pair.Leaf, pair.PrivateKey)
-}
-
-// Renew reissues all certificates that are not revoked, with their existing keys and the given
-// lifetime, and returns them. It first extends the CA if that would expire earlier.
-func (f *Folder) Renew(lifetime time.Duration) (renewed []*x509.Certificate, err error) {
-	if time.Now().Add(lifetime).After(f.CA.Cert.NotAfter) {
-		if err := f.extendCA(lifetime); err != nil {
-			return nil, err
-		}
-	}
-	entries, err := os.ReadDir(f.Dir)
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range entries {
-		name := e.Name()
-		if CheckName(name) != nil || e.Type().IsRegular() {
-			continue
-		}
-		old, err := f.read(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // not a holder's directory
-		}
-		if err != nil {
-			return renewed, err
-		}
-		if f.revoked.contains(old, f.CA.Cert) {
-			continue
-		}
-		c, err := f.issuer().Certify(HolderOf(old), old.PublicKey, lifetime)
-		if err == nil {
-			err = errors.Join(f.disk.replaceFile(filepath.Join(f.Dir, name, CAName), f.caFile()),
-				f.replaceCert(name, c))
-		}
-		if err != nil {
-			return renewed, err
-		}
-		renewed = append(renewed, c)
-	}
-	return renewed, nil
-}
-
-// extendCA renews the CA so that it outlives a certificate of the given lifetime. Its key and
-// subject do not change, so peers with the previous CA file trust new certificates.
-func (f *Folder) extendCA(lifetime time.Duration) error {
-	ca, err := f.CA.Renew(caLifetime(lifetime))
-	if err != nil {
-		return err
-	}
-	f.CA = ca
-	return f.replaceCert(caFolder, ca.Cert)
 }
 
 // read loads the certificate of the named member or agent.
@@ -263,11 +222,6 @@ func (f *Folder) write(name string, c *x509.Certificate, key crypto.PrivateKey) 
 	}
 	// The rename fails if the destination already has files, so no certificate is overwritten.
 	return f.disk.Rename(scratch, filepath.Join(f.Dir, name))
-}
-
-// replaceCert atomically replaces the named certificate.
-func (f *Folder) replaceCert(name string, c *x509.Certificate) error {
-	return f.disk.replaceFile(f.CertFile(name), encode("CERTIFICATE", c.Raw))
 }
 
 func encode(kind string, der []byte) []byte {

@@ -50,10 +50,10 @@ func TestFolderAddsAndRenewsTrustedCertificates(t *testing.T) {
 		}
 		add(one, false)
 		add(Holder{Name: "web"}, true)
-		if _, err := files(f, "one").Read(true); err != nil {
+		if _, err := files(f, "one").Read(Member); err != nil {
 			t.Error(err)
 		}
-		if _, err := files(f, "web").Read(false); err != nil {
+		if _, err := files(f, "web").Read(Agent); err != nil {
 			t.Error(err)
 		}
 		if runtime.GOOS != "windows" {
@@ -86,7 +86,7 @@ func TestFolderAddsAndRenewsTrustedCertificates(t *testing.T) {
 		if err := os.Remove(files(f, "web").Key); err != nil {
 			t.Fatal(err)
 		}
-		old, err := files(f, "one").Read(true)
+		old, err := files(f, "one").Read(Member)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,7 +94,7 @@ func TestFolderAddsAndRenewsTrustedCertificates(t *testing.T) {
 		if renewed, err := f.Renew(17 * Year); err != nil || len(renewed) != 2 {
 			t.Fatalf("Renew() = %v, %v; want two certificates", renewed, err)
 		}
-		renewed, err := files(f, "one").Read(true)
+		renewed, err := files(f, "one").Read(Member)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +110,7 @@ func TestFolderAddsAndRenewsTrustedCertificates(t *testing.T) {
 			}
 		}
 		<-time.After(16 * Year)
-		if _, err := files(f, "one").Read(true); err != nil {
+		if _, err := files(f, "one").Read(Member); err != nil {
 			t.Error(err)
 		}
 	})

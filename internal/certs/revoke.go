@@ -96,9 +96,12 @@ func (f *Folder) loadRevocations() error {
 }
 
 // issuer returns the CA, set up so that a certificate is valid even if its name was revoked within
-// the same second.
+// the same second, and does not outlive the CA.
 func (f *Folder) issuer() *Authority {
-	return &Authority{Cert: f.CA.Cert, Key: f.CA.Key, minNotBefore: f.revoked.earliestValid()}
+	return &Authority{
+		Cert: f.CA.Cert, Key: f.CA.Key,
+		minNotBefore: f.revoked.earliestValid(), maxNotAfter: f.CA.Cert.NotAfter,
+	}
 }
 
 // caFile returns the content of the CA file for a member or agent: the CA certificate and the

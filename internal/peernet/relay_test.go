@@ -153,12 +153,5 @@ func TestRelayFeedRequiresCertificatesOnBothEnds(t *testing.T) {
 		!strings.Contains(err.Error(), "present a certificate") {
 		t.Errorf("DialRelay with only a token = %v, want an error that requires a certificate", err)
 	}
-	for name, own := range map[string]*certs.Source{
-		"has no host name": a.agent("web"),
-		"cannot authenticate to other agents with a token": a.token("right"),
-	} {
-		if err := own.Serves(); err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("Serves() = %v, want an error containing %q", err, name)
-		}
-	}
+
 }

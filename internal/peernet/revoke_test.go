@@ -28,8 +28,12 @@ func TestRevocationClosesFeedAndMemberStreams(t *testing.T) {
 		_, _, err := folder.Add(holder, time.Hour)
 		check(err)
 		dir := filepath.Join(folder.Dir, name)
+		role := certs.Agent
+		if member {
+			role = certs.Member
+		}
 		source, err := certs.Follow(certs.Files{Cert: dir + "/cert.pem", Key: dir + "/key.pem",
-			CA: dir + "/ca.pem"}, member, slog.New(slog.DiscardHandler))
+			CA: dir + "/ca.pem"}, role, slog.New(slog.DiscardHandler))
 		check(err)
 		return source
 	}

@@ -29,7 +29,11 @@ func TestEmptyAgentSubjectIsExplained(t *testing.T) {
 		must(err)
 		dir := filepath.Join(folder.Dir, h.Name)
 		f := certs.Files{Cert: dir + "/cert.pem", Key: dir + "/key.pem", CA: dir + "/ca.pem"}
-		p, err := f.Read(h.Member)
+		role := certs.Agent
+		if h.Member {
+			role = certs.Member
+		}
+		p, err := f.Read(role)
 		must(err)
 		return f, p
 	}
@@ -43,7 +47,7 @@ func TestEmptyAgentSubjectIsExplained(t *testing.T) {
 
 	const want = "subject is empty"
 	must(os.WriteFile(files.Cert, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), 0o600))
-	if _, err := files.Read(false); err == nil || !strings.Contains(err.Error(), want) {
+	if _, err := files.Read(certs.Agent); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("load the certificate: %v, want %q", err, want)
 	}
 

@@ -49,9 +49,11 @@ directory "ca" secret: its key can issue member certificates.
 A new CA comes with a new cluster key. To replace the CA of a running cluster, or to move it to TLS,
 use another --dir and pass the cluster's current key with --key-file.
 
-Certificates expire after --years, and the CA is extended if it would expire first. Members and
-agents log a warning 30 days before expiry. --renew extends all certificates and keeps their keys:
-copy cert.pem and ca.pem again, in any order. Running processes reload them.
+Certificates expire after --years, and a self-signed CA is extended if it would expire first. An
+intermediate CA is never changed, and certificates expire with it at the latest. Members and agents
+log a warning 30 days before expiry. --renew extends all certificates, and keeps their keys, their
+chains and any other CA in ca.pem: copy cert.pem and ca.pem again, in any order. Running processes
+reload them.
 
 --revoke revokes every certificate that has been issued for a name so far. It adds the revocation to
 the ca.pem of each member's and agent's directory below --dir. Copy the updated ca.pem from those
@@ -168,9 +170,11 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 	}
 
 	lifetime, caExpiry := time.Duration(r.years)*certs.Year, folder.CA.Cert.NotAfter
+	capped := false // a new certificate expires with the CA, instead of after lifetime
 	if r.renew {
 		renewed, err := folder.Renew(lifetime)
 		for _, c := range renewed {
+			capped = capped || c.NotAfter.Equal(caExpiry)
 			h := certs.HolderOf(c)
 			fmt.Fprintf(w, "renewed %s: %v%s", filepath.Join(r.dir, h.Name), h,
 				expirySuffix(c.NotAfter))
@@ -190,12 +194,17 @@ func (r *caRequest) execute(w *strings.Builder, holders []certs.Holder) error {
 		verb := "kept"
 		if made {
 			verb = "created"
+			capped = capped || c.NotAfter.Equal(caExpiry)
 		}
 		fmt.Fprintf(w, "%s %s: %v%s", verb, filepath.Join(r.dir, h.Name), h,
 			expirySuffix(c.NotAfter))
 	}
 	if expiry := folder.CA.Cert.NotAfter; expiry.After(caExpiry) {
 		fmt.Fprintf(w, "extended %s: the CA%s", filepath.Join(r.dir, "ca"), expirySuffix(expiry))
+	}
+	if capped && folder.CA.Intermediate() {
+		fmt.Fprintf(w, "\nThe new certificates expire with the intermediate CA on %s, earlier than --years %d. For longer ones, renew %s with its issuer, and run \"strata ca --renew\".\n",
+			caExpiry.Format(time.DateOnly), r.years, folder.CertFile("ca"))
 	}
 
 	if len(holders) > 0 {

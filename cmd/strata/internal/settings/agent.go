@@ -124,7 +124,7 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	if len(errs) == 0 {
 		log := warningLogger(stderr)
 		errs.Add(s.checkListenerFiles(log))
-		errs.Add(checkAgentCredentials(cfg, log))
+		errs.Add(checkAgentCredentials(cfg, s.Listen != "", log))
 		info, err := os.Stat(s.Dir)
 		errs.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)
 		errs.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && isPublicIP(s.Listen),
@@ -150,12 +150,20 @@ func isPublicIP(addr string) bool {
 	return err == nil && (host == "" || ip != nil && !ip.IsLoopback())
 }
 
-// checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded.
-func checkAgentCredentials(cfg agent.Config, log *slog.Logger) error {
+// checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded, and
+// that the certificate has the usages that an agent or a relay needs.
+func checkAgentCredentials(cfg agent.Config, relay bool, log *slog.Logger) error {
 	t := cfg.TLS
 	var errs confparse.Errors
 	if t.Cert != "" {
-		_, err := cli.LoadKeyPair(certs.Files{Cert: t.Cert, Key: t.Key})
+		role := certs.Agent
+		if relay {
+			role = certs.Relay
+		}
+		pair, err := cli.LoadKeyPair(certs.Files{Cert: t.Cert, Key: t.Key})
+		if err == nil {
+			err = certs.CheckAgent(t.Cert, &pair, role)
+		}
 		errs.AddIf(err != nil, "--member-tls-cert, --member-tls-key: %w", err)
 	}
 	if t.Token != "" {
