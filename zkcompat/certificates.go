@@ -59,7 +59,8 @@ type loadedTLS struct {
 
 // LoadCertificates reads the TLS files. Subsequent handshakes check the files for changes, at most
 // once per second. If changed files cannot be loaded, the error is logged and the previous
-// certificates stay in use. If log is nil, slog.Default() is used.
+// certificates stay in use. They also stay while only the new certificate is not valid yet, or lacks
+// the extended key usage serverAuth. If log is nil, slog.Default() is used.
 func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, error) {
 	if log == nil {
 		log = slog.Default()
@@ -69,7 +70,14 @@ func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, erro
 		names = append(names, f.CA)
 	}
 	var guard certs.RevocationGuard
-	v, err := reload.New(names, func() (*loadedTLS, error) { return f.load(&guard, log) }, log)
+	var inUse *loadedTLS
+	v, err := reload.New(names, func() (*loadedTLS, error) {
+		next, err := f.load(inUse, &guard, log)
+		if err == nil {
+			inUse = next
+		}
+		return next, err
+	}, log)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +113,10 @@ func (c *Certificates) Expiry() (cert, ca time.Time) {
 	return v.certExpiry, v.caExpiry
 }
 
-func (f *CertificateFiles) load(guard *certs.RevocationGuard, log *slog.Logger) (*loadedTLS, error) {
+// load reads the files. inUse is nil for the first load.
+func (f *CertificateFiles) load(
+	inUse *loadedTLS, guard *certs.RevocationGuard, log *slog.Logger,
+) (*loadedTLS, error) {
 	readKeys, readCA := os.ReadFile, os.ReadFile
 	if f.Reader != nil {
 		readKeys, readCA = f.Reader.ReadKeyStore, f.Reader.ReadTrustStore
@@ -113,6 +124,11 @@ func (f *CertificateFiles) load(guard *certs.RevocationGuard, log *slog.Logger) 
 	pair, err := f.loadPair(readKeys)
 	if err != nil {
 		return nil, fmt.Errorf("load certificate %s and key %s: %w", f.Cert, f.Key, err)
+	}
+	if inUse != nil {
+		if err := certs.CheckReplacement(f.Cert, &inUse.Certificates[0], &pair); err != nil {
+			return nil, err
+		}
 	}
 	config := &loadedTLS{
 		Config: &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12,

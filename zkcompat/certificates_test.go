@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/certtest"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
@@ -133,4 +134,30 @@ func (f *certFiles) load() *zkcompat.Certificates {
 		f.t.Fatal(err)
 	}
 	return c
+}
+
+func TestReloadKeepsCertificateThatClientsAccept(t *testing.T) {
+	onlyClient := certtest.Spec{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	for name, tc := range map[string]struct {
+		inUse, next certtest.Spec
+		wantLoaded  bool
+	}{
+		"without usages":       {wantLoaded: true},
+		"loses serverAuth":     {next: onlyClient},
+		"never had serverAuth": {inUse: onlyClient, next: onlyClient, wantLoaded: true},
+		"not valid yet":        {next: certtest.Spec{Delay: time.Hour}},
+		"neither is valid yet": {certtest.Spec{Delay: time.Hour}, certtest.Spec{Delay: time.Hour}, true},
+	} {
+		dir := t.TempDir()
+		certtest.Issue(t, nil, tc.inUse).Install(t, dir)
+		c, err := zkcompat.LoadCertificates(zkcompat.CertificateFiles{Cert: dir + "/cert.pem", Key: dir + "/key.pem"},
+			slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		certtest.Issue(t, nil, tc.next).Install(t, dir)
+		if err := c.Reload(); (err == nil) != tc.wantLoaded {
+			t.Errorf("%s: Reload() = %v, want success: %v", name, err, tc.wantLoaded)
+		}
+	}
 }
