@@ -23,12 +23,14 @@ type ClientCertificate = certs.ClientCertificate
 
 // warnings returns a line for each listed certificate, and one for the rest.
 func (e *ExpiringCertificates) warnings(now time.Time) (lines []string) {
-	kind := e.Listener
+	kind, condition := e.Listener, ""
 	switch kind {
 	case "zookeeper":
 		kind = "ZooKeeper client"
 	case "admin":
 		kind = "admin client"
+	case "agent":
+		condition = " if this warning remains" // agents present a renewed certificate by themselves
 	}
 	for _, c := range e.First {
 		what := "the certificate"
@@ -39,8 +41,8 @@ func (e *ExpiringCertificates) warnings(now time.Time) (lines []string) {
 		if c.Connections > 1 {
 			where += fmt.Sprintf(", one of %d connections", c.Connections)
 		}
-		lines = append(lines, fmt.Sprintf("%s of %s %q (%s) %s: renew it, and reconnect the %s",
-			what, kind, c.Subject, where, expiryText(c.Expires, now), kind))
+		lines = append(lines, fmt.Sprintf("%s of %s %q (%s) %s: renew it, and reconnect the %s%s",
+			what, kind, c.Subject, where, expiryText(c.Expires, now), kind, condition))
 	}
 	if rest := e.Total - len(e.First); rest > 0 {
 		lines = append(lines, fmt.Sprintf("more certificates of %ss are expiring: %d in total; see the log",

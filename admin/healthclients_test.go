@@ -23,7 +23,7 @@ func TestExpiringClientCertificatesCauseWarningsAndMetrics(t *testing.T) {
 	want := []string{
 		`the certificate of ZooKeeper client "CN=web\n" (10.0.0.1:5) expired at 1970-01-01T00:16:40Z: renew it, and reconnect the ZooKeeper client`,
 		"more certificates of ZooKeeper clients are expiring: 7 in total; see the log",
-		`the CA certificate "CN=issuer" of agent "CN=db" (10.0.0.2:5, one of 3 connections) expires at 2999-01-02T00:00:00Z: renew it, and reconnect the agent`,
+		`the CA certificate "CN=issuer" of agent "CN=db" (10.0.0.2:5, one of 3 connections) expires at 2999-01-02T00:00:00Z: renew it, and reconnect the agent if this warning remains`,
 	}
 	if got := statusOf(t, status).Warnings; !slices.Equal(got, want) {
 		t.Errorf("warnings = %q, want %q", got, want)

@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -138,4 +140,55 @@ func TestStatusListsExpiringCertificatesOfEveryListener(t *testing.T) {
 	defer connectAll(certs.Year)()
 	wantExpiring(t, member)
 	wantExpiring(t, relay)
+}
+
+func TestRenewedAgentsLeaveStatusAndKeepConnections(t *testing.T) {
+	t.Parallel()
+	ca, err := certs.NewAuthority("test", certs.Year)
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, cfg := issueFiles(t, ca, certs.Holder{Name: "one", Member: true}, certs.Year), memberConfig(t)
+	cfg.TLS = coord.TLS{Cert: own.Cert, Key: own.Key, CA: own.CA}
+	node := openNode(t, cfg)
+	member := start(t, node, Config{})
+	files := make(map[string]agent.TLS)
+	for _, name := range []string{"embedded", "relay", "relayed"} {
+		files[name] = issueFiles(t, ca, certs.Holder{Name: name}, shortLifetime)
+	}
+	openAgent := func(name string, upstream net.Addr, listen string) *agent.Agent {
+		a, err := agent.Open(t.Context(), agent.Config{
+			Members: []string{upstream.String()}, Listen: listen, Mirror: []string{"/config"}, TLS: files[name],
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { a.Close() })
+		return a
+	}
+	relayNode := openAgent("relay", node.Addr(), "127.0.0.1:0")
+	relay, relayed := start(t, relayNode, Config{}), openAgent("relayed", relayNode.Addr(), "")
+	f := files["embedded"]
+	embedded := openNode(t, coord.Config{
+		Role: coord.Agent, Join: []string{node.Addr().String()}, TLS: coord.TLS{Cert: f.Cert, Key: f.Key, CA: f.CA},
+	})
+	wantExpiring(t, member, "agent CN=embedded 127.0.0.1", "agent CN=relay 127.0.0.1",
+		"agent CN=relayed via relay 127.0.0.1")
+	wantExpiring(t, relay, "agent CN=relayed 127.0.0.1")
+	reconnects := func() int {
+		return int(relayNode.Stats().Reconnects + relayed.Stats().Reconnects + embedded.Stats().Reconnects)
+	}
+	before := reconnects()
+
+	for name, old := range files {
+		renewed := issueFiles(t, ca, certs.Holder{Name: name}, certs.Year)
+		if err := errors.Join(os.Rename(renewed.Key, old.Key), os.Rename(renewed.Cert, old.Cert)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantExpiring(t, member)
+	wantExpiring(t, relay)
+	if got := reconnects(); got != before {
+		t.Errorf("reconnects after the renewal = %d, want %d", got, before)
+	}
 }

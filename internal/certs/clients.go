@@ -54,7 +54,20 @@ type client struct {
 	address string
 	chain   []*x509.Certificate // the verified chain that starts to expire last
 	from    time.Time           // when the first certificate of chain starts to expire
-	logAt   time.Time           // when to call logClient next; guarded by Monitor.mu
+
+	// Monitor.mu guards the fields below.
+	logAt time.Time      // when to call logClient next
+	id    string         // see Monitor.AllowRenewal
+	roots *x509.CertPool // the last that Monitor.reverifyChains has tried
+}
+
+// newClient returns a client with the one of its verified chains that starts to expire last.
+func newClient(address string, chains [][]*x509.Certificate) *client {
+	chain := slices.MaxFunc(chains, func(a, b []*x509.Certificate) int {
+		return expiringFrom(a...).Compare(expiringFrom(b...))
+	})
+	from := expiringFrom(chain...)
+	return &client{address: address, chain: chain, from: from, logAt: from}
 }
 
 // expiringFrom returns when the first of the certificates starts to expire.
@@ -105,11 +118,7 @@ func (m *Monitor) AddClient(
 	if len(chains) == 0 {
 		return
 	}
-	chain := slices.MaxFunc(chains, func(a, b []*x509.Certificate) int {
-		return expiringFrom(a...).Compare(expiringFrom(b...))
-	})
-	from, now := expiringFrom(chain...), time.Now()
-	added := &client{address: address, chain: chain, from: from, logAt: from}
+	added, now := newClient(address, chains), time.Now()
 	m.mu.Lock()
 	if m.clients == nil {
 		m.clients, m.logged = make(map[net.Conn]*client), make(map[string]time.Time)
@@ -173,7 +182,7 @@ func (m *Monitor) logClient(c *client, now time.Time, log *slog.Logger) {
 	if now.After(d.Expires) {
 		log.Warn("a connected client's certificate has expired: renew it before the client reconnects", args...)
 	} else {
-		log.Warn("a connected client's certificate expires soon: renew it, and reconnect the client", args...)
+		log.Warn("a connected client's certificate expires soon: renew it, and reconnect the client if this warning recurs", args...)
 	}
 }
 

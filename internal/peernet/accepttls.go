@@ -41,7 +41,9 @@ func newAcceptor(node *turns.Node, own *certs.Source) *turns.Acceptor {
 		node = turns.NewNode()
 	}
 	return node.NewAcceptor(&tls.Config{
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own.Server(), nil },
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			return negotiateRenewal(own.Server(), hello), nil
+		},
 	})
 }
 

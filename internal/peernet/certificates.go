@@ -35,6 +35,9 @@ func (b *peekedConn) Read(p []byte) (int, error) {
 type secured struct {
 	*tls.Conn
 	monitor *certs.Monitor // nil if the peer's credentials are not rechecked
+
+	own     *tls.Certificate // the dialer's certificate; nil on an accepted stream or with a token
+	renewer *Renewer         // nil unless a Renewer tracks the stream
 }
 
 // monitored registers the TLS stream with the monitor m, which closes it if the peer's certificate
@@ -42,7 +45,8 @@ type secured struct {
 func (s secured) monitored(m *certs.Monitor, own *certs.Source) secured {
 	state := s.ConnectionState()
 	m.Add(s.NetConn(), func() error { return own.Verify(state) })
-	return secured{s.Conn, m}
+	s.monitor = m
+	return s
 }
 
 // monitorExpiry reports an agent's certificate when it is expiring. s must be monitored.
@@ -52,6 +56,9 @@ func (s secured) monitorExpiry(log *slog.Logger) {
 		address = "via relay " + address
 	}
 	s.monitor.AddClient(s.NetConn(), address, s.ConnectionState().VerifiedChains, log)
+	if id := s.renewalID(); id != "" {
+		s.monitor.AllowRenewal(s.NetConn(), id)
+	}
 }
 
 // ExpiringAgents returns the expiring certificates of the connected agents, including those that
@@ -68,6 +75,9 @@ func (r *Relay) ExpiringAgents() certs.Expiring { return r.monitor.Expiring() }
 func (s secured) Close() error {
 	if s.monitor != nil {
 		s.monitor.Remove(s.NetConn())
+	}
+	if s.renewer != nil {
+		s.renewer.forget(s.NetConn())
 	}
 	return s.NetConn().Close()
 }

@@ -98,6 +98,7 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	p.issueLocalToken()
 	p.work.Go(p.accept)
 	if o.Certificates != nil {
+		p.monitor.Own = o.Certificates
 		p.work.Go(func() { p.monitor.Run(p.done, p.log) })
 	}
 	return p, nil

@@ -84,6 +84,9 @@ type Relay struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
+	network   Network
+	upstreams upstreams
+
 	tls     *turns.Acceptor // nil without RelayOptions.Certificates
 	monitor certs.Monitor   // checks feed streams; members check the forwarded streams
 }
@@ -98,7 +101,7 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := &Relay{
-		opts: o, l: l, slots: make(chan struct{}, maxForwarded),
+		opts: o, network: n, l: l, slots: make(chan struct{}, maxForwarded),
 		tls: newAcceptor(o.Turns, o.Certificates),
 		feeds: &listener{addr: l.Addr(), streams: make(chan net.Conn, backlog),
 			done: make(chan struct{})},
@@ -113,6 +116,7 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 	r.ctx, r.stop = context.WithCancel(context.Background())
 	r.work.Go(r.accept)
 	if o.Certificates != nil {
+		r.monitor.Own = o.Certificates
 		r.work.Go(func() { r.monitor.Run(r.ctx.Done(), o.Logger) })
 	}
 	return r, nil
@@ -152,7 +156,7 @@ func (r *Relay) accept() {
 			continue
 		}
 		r.work.Go(func() {
-			if err := r.serve(c); err != nil {
+			if err := r.serve(c); err != nil && !errors.Is(err, errAnswered) {
 				r.opts.Logger.Debug("a relayed agent connection was closed",
 					"from", c.RemoteAddr(), "err",
 					err)
@@ -202,7 +206,13 @@ func (r *Relay) serve(c net.Conn) error {
 	default:
 		return fmt.Errorf("the relay has reached its limit of %d forwarded agent connections", maxForwarded)
 	}
-	up, err := r.dialUpstream(way, first)
+	opening := []byte{byte(first)}
+	if first == tlsHandshake {
+		if opening, err = readClientHello(c); err != nil {
+			return err
+		}
+	}
+	up, err := r.dialUpstream(way, opening)
 	if err != nil {
 		if first == tlsHandshake {
 			refuse(c, noUpstreamAlert)
@@ -212,6 +222,9 @@ func (r *Relay) serve(c net.Conn) error {
 		return err
 	}
 	defer up.Close()
+	if first == tlsHandshake && !offersRenewal(opening) {
+		defer r.upstreams.add(up.RemoteAddr().String())()
+	}
 	stopUp := context.AfterFunc(r.ctx, func() { up.Close() })
 	defer stopUp()
 
@@ -223,8 +236,8 @@ func (r *Relay) serve(c net.Conn) error {
 }
 
 // dialUpstream connects to the next relay or member. It sends the IDs of the relays that the stream
-// has passed, for loop detection, followed by the stream's first byte.
-func (r *Relay) dialUpstream(way []byte, first Protocol) (net.Conn, error) {
+// has passed, for loop detection, followed by the opening bytes of the stream.
+func (r *Relay) dialUpstream(way, opening []byte) (net.Conn, error) {
 	for id := range slices.Chunk(way, idSize) {
 		if string(id) == string(r.id[:]) {
 			return nil, errRelayLoop
@@ -235,19 +248,32 @@ func (r *Relay) dialUpstream(way []byte, first Protocol) (net.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, upstreamTimeout)
 	defer cancel()
-	up, err := r.opts.Up(ctx)
+	up, err := r.connect(ctx, opening)
 	if err != nil {
 		return nil, err
 	}
 	head := append([]byte{byte(forwarded), byte(len(way) / idSize)}, way...)
 	err = up.SetDeadline(time.Now().Add(helloTimeout))
 	if err == nil {
-		_, err = up.Write(append(head, byte(first)))
+		_, err = up.Write(append(head, opening...))
 	}
 	if err != nil {
 		return nil, errors.Join(err, up.Close())
 	}
 	return up, nil
+}
+
+// connect opens a connection to the relay's current upstream or, for a renewal, to any that has
+// forwarded streams.
+func (r *Relay) connect(ctx context.Context, opening []byte) (net.Conn, error) {
+	if offersRenewal(opening) {
+		if addr := r.upstreams.pick(); addr != "" {
+			if up, err := r.network.Dial(ctx, addr); err == nil {
+				return up, nil
+			}
+		}
+	}
+	return r.opts.Up(ctx)
 }
 
 // readHops reads the rest of a relay preamble, and returns the concatenated IDs of the relays that
@@ -273,6 +299,9 @@ func (r *Relay) admit(c net.Conn) error {
 		t, err := acceptTLS(r.tls, c)
 		if err != nil {
 			return err
+		}
+		if t.isRenewal() {
+			return t.answerRenewal(&r.monitor, r.opts.Logger)
 		}
 		if PeerCertificate(t) == nil {
 			refuse(t, encodeText(msgNeedsAuth))

@@ -154,7 +154,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} client certificates at the {{ $labels.listener }} listener of {{ $labels.instance }} expire soon or have expired"
-          description: 'A client cannot reconnect with an expired certificate. Run "strata status" to list the clients. Renew their certificates, and reconnect them.'
+          description: 'A client cannot reconnect with an expired certificate. Run "strata status" to list the clients. Renew their certificates, and reconnect the clients that remain listed.'
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataclientcertificateexpiring
       - alert: StrataDiskLow
         expr: strata_disk_free_bytes < 8 * strata_disk_reserve_bytes

@@ -450,7 +450,7 @@ tests:
           - exp_labels: {job: 'strata', instance: 'one:8080', listener: 'zookeeper', severity: 'warning'}
             exp_annotations:
               summary: '2 client certificates at the zookeeper listener of one:8080 expire soon or have expired'
-              description: 'A client cannot reconnect with an expired certificate. Run "strata status" to list the clients. Renew their certificates, and reconnect them.'
+              description: 'A client cannot reconnect with an expired certificate. Run "strata status" to list the clients. Renew their certificates, and reconnect the clients that remain listed.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataclientcertificateexpiring'
       - eval_time: 11m
         alertname: StrataClientCertificateExpiring
