@@ -17,8 +17,8 @@ var ErrCertificateFile = certs.ErrFile
 type TLS struct {
 	// Cert is the file with this node's certificate and any intermediate certificates. A member's
 	// certificate must include the DNS name member.strata.internal. A certificate without that name
-	// identifies an agent. If it lists extended key usages, it needs clientAuth, and a member's also
-	// needs serverAuth. A reload that would lose one of them is refused.
+	// identifies an agent. If it lists extended key usages, it needs clientAuth, and a member's
+	// also needs serverAuth. A reload that would lose one of them is refused.
 	Cert string
 	// Key is the file with the private key for Cert.
 	Key string

@@ -42,7 +42,8 @@ func (s *Source) Client() (c *tls.Config, token string) {
 	return c, p.Token
 }
 
-// Chain returns the current certificate and its intermediate certificates in DER, or nil for a token.
+// Chain returns the current certificate and its intermediate certificates in DER, or nil for a
+// token.
 func (s *Source) Chain() [][]byte { return s.get().Own.Certificate }
 
 // Identity returns a stable identifier for the agent's credentials: the certificate's subject,

@@ -49,8 +49,8 @@ type Pair struct {
 const howToMake = `create the certificate files with "strata ca"`
 
 // Read loads the files, and verifies that members would accept a connection with the credentials.
-// Its errors wrap ErrFile, and name the file and a remedy. Their text does not depend on the time of
-// the call, so that a retry does not look like a new cause.
+// Its errors wrap ErrFile, and name the file and a remedy. Their text does not depend on the time
+// of the call, so that a retry does not look like a new cause.
 func (f Files) Read(role Role) (*Pair, error) {
 	wrong := func(format string, args ...any) (*Pair, error) {
 		return nil, fmt.Errorf("%w: "+format, append([]any{ErrFile}, args...)...)
@@ -192,9 +192,9 @@ type Source struct {
 // Follow loads the files and returns a Source that reloads them when they change. It checks for
 // changes at most once per second.
 //
-// A reload never replaces a certificate that is valid for a server with one that is not, and a relay
-// does not start without one. A member starts and reloads with a warning instead, because a single
-// member may work without one, and must still receive the revocations in the CA file.
+// A reload never replaces a certificate that is valid for a server with one that is not, and a
+// relay does not start without one. A member starts and reloads with a warning instead, because a
+// single member may work without one, and must still receive the revocations in the CA file.
 func Follow(f Files, role Role, log *slog.Logger) (*Source, error) {
 	var (
 		guard RevocationGuard

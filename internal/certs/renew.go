@@ -99,9 +99,9 @@ func (f *Folder) updateCAFile(path string, c *x509.Certificate, chain bundle) er
 	return f.disk.replaceFile(path, f.revoked.appendTo(cas))
 }
 
-// prepareCA extends a self-signed CA so that it outlives a certificate of the given lifetime. Its key
-// and subject do not change, so peers with the previous CA file trust new certificates. It never
-// changes an intermediate CA.
+// prepareCA extends a self-signed CA so that it outlives a certificate of the given lifetime. Its
+// key and subject do not change, so peers with the previous CA file trust new certificates. It
+// never changes an intermediate CA.
 func (f *Folder) prepareCA(lifetime time.Duration) error {
 	now, expiry, path := time.Now(), f.CA.Cert.NotAfter, f.CertFile(caFolder)
 	switch {

@@ -62,9 +62,9 @@ func CheckAgent(file string, own *tls.Certificate, role Role) error {
 	return nil
 }
 
-// CheckReplacement returns an ErrFile if a listener must keep its certificate inUse, because clients
-// would reject next, which was read from file, for a fault that inUse does not have. It is for
-// listeners that do not know their clients' CAs.
+// CheckReplacement returns an ErrFile if a listener must keep its certificate inUse, because
+// clients would reject next, which was read from file, for a fault that inUse does not have. It is
+// for listeners that do not know their clients' CAs.
 func CheckReplacement(file string, inUse, next *tls.Certificate) error {
 	const usage = x509.ExtKeyUsageServerAuth
 	if permits(inUse, usage) && !permits(next, usage) {

@@ -14,10 +14,10 @@ import (
 // upstreams counts a relay's forwarded streams by the address of their member or next relay. The
 // zero value is empty, and it is safe for concurrent use.
 //
-// A relay that changes its member leaves the streams that it has forwarded where they are. A renewal
-// must reach the member that has its stream, but names that stream only inside TLS. The relay
-// therefore forwards each renewal to a random upstream that has streams, and the agent retries as it
-// does behind a load balancer.
+// A relay that changes its member leaves the streams that it has forwarded where they are. A
+// renewal must reach the member that has its stream, but names that stream only inside TLS. The
+// relay therefore forwards each renewal to a random upstream that has streams, and the agent
+// retries as it does behind a load balancer.
 type upstreams struct {
 	mu      sync.Mutex
 	streams map[string]int // guarded by mu
@@ -72,8 +72,8 @@ func readClientHello(r io.Reader) ([]byte, error) {
 	return record, err
 }
 
-// offersRenewal reports whether a ClientHello, whose protocols are in plaintext, starts a renewal. It
-// affects only the choice of an upstream, so a search suffices.
+// offersRenewal reports whether a ClientHello, whose protocols are in plaintext, starts a renewal.
+// It affects only the choice of an upstream, so a search suffices.
 func offersRenewal(hello []byte) bool {
 	return bytes.Contains(hello, append([]byte{byte(len(renewalProtocol))}, renewalProtocol...))
 }

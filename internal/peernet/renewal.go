@@ -81,7 +81,8 @@ func (s secured) renewalID() string {
 
 func (s secured) isRenewal() bool { return s.ConnectionState().NegotiatedProtocol == renewalProtocol }
 
-// answerRenewal serves a renewal for one of the streams in m. It returns errAnswered or an I/O error.
+// answerRenewal serves a renewal for one of the streams in m. It returns errAnswered or an I/O
+// error.
 func (s secured) answerRenewal(m *certs.Monitor, log *slog.Logger) error {
 	var id [streamIDSize]byte
 	if _, err := io.ReadFull(s, id[:]); err != nil {

@@ -59,7 +59,8 @@ type renewableStream struct {
 	warned  bool          // a failure to present chain has been logged
 }
 
-// NewRenewer starts a Renewer, which the caller must close. It returns nil if own has no certificate.
+// NewRenewer starts a Renewer, which the caller must close. It returns nil if own has no
+// certificate.
 func NewRenewer(n Network, own *certs.Source, log *slog.Logger) *Renewer {
 	if own == nil || own.Chain() == nil {
 		return nil

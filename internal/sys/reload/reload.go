@@ -31,8 +31,8 @@ const (
 // Value holds a value that is loaded from files. It is safe for concurrent use.
 //
 // A failed load is retried even if the files do not change, because the remedy need not touch them:
-// a certificate becomes valid, or chown makes a file readable. Each cause is logged once per version
-// of the files.
+// a certificate becomes valid, or chown makes a file readable. Each cause is logged once per
+// version of the files.
 //
 // Handshakes call Get, and files can be on a network or FUSE file system that hangs. A check
 // therefore runs in its own goroutine, which its callers join unless it hangs. They use the

@@ -1,4 +1,5 @@
-// Package certtest issues certificates as an external CA would: with any validity, usages and chain.
+// Package certtest issues certificates as an external CA would: with any validity, usages and
+// chain.
 package certtest
 
 import (

@@ -150,8 +150,8 @@ func isPublicIP(addr string) bool {
 	return err == nil && (host == "" || ip != nil && !ip.IsLoopback())
 }
 
-// checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded, and
-// that the certificate has the usages that an agent or a relay needs.
+// checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded,
+// and that the certificate has the usages that an agent or a relay needs.
 func checkAgentCredentials(cfg agent.Config, relay bool, log *slog.Logger) error {
 	t := cfg.TLS
 	var errs confparse.Errors
