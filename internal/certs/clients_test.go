@@ -154,3 +154,16 @@ func TestRunLogsCertificateThatStartsToExpire(t *testing.T) {
 		f.wantLogged(t, "expires soon", 1)
 	})
 }
+
+func TestMonitorForgetsRenewedConnectionThatCloses(t *testing.T) {
+	var f clientsFixture
+	c := f.connect("10.0.0.1:1", []*x509.Certificate{validFor("web", oneDay)})
+	f.AllowRenewal(c, "id")
+	if err := f.Renew("id", [][]*x509.Certificate{{validFor("web", Year)}}, f.log()); err != nil {
+		t.Fatal(err)
+	}
+	f.Remove(c)
+	if n := len(f.renewable); n != 0 {
+		t.Errorf("the monitor retains %d closed connections, want 0", n)
+	}
+}

@@ -113,13 +113,15 @@ func TestRenewReplacesOnlyTheExtendedCA(t *testing.T) {
 	}
 }
 
-func TestRenewAddsMissingCA(t *testing.T) {
+func TestRenewRepairsCAFileOfAgent(t *testing.T) {
 	own := certtest.Issue(t, nil, certtest.Spec{Name: "CA", CA: true})
 	other := certtest.Issue(t, nil, certtest.Spec{Name: "other", CA: true})
 	f := externalFolder(t, own, certtest.PEM(own))
-	certtest.Write(t, files(f, "one").CA, certtest.PEM(other))
+	certtest.Issue(t, own, certtest.Spec{Name: "web"}).Install(t, f.Dir+"/web")
+	path := files(f, "web").CA
+	certtest.Write(t, path, append(certtest.PEM(other), "-----BEGIN X509 CRL-----\n"...))
 	renewOne(t, f, Year)
-	if got, want := readFile(t, files(f, "one").CA), certtest.PEM(own, other); !bytes.Equal(got, want) {
+	if got, want := readFile(t, path), certtest.PEM(own, other); !bytes.Equal(got, want) {
 		t.Errorf("ca.pem =\n%s\nwant\n%s", got, want)
 	}
 }

@@ -195,3 +195,13 @@ func TestRelayNeedsCertificateInsteadOfToken(t *testing.T) {
 		t.Errorf("Follow() = %v, want an ErrFile about the token", err)
 	}
 }
+
+func TestUnrelatedCertificateInFileDoesNotRestrictUsages(t *testing.T) {
+	h := newHost(t)
+	own := h.install(certtest.Spec{}, nil)
+	unrelated := certtest.Issue(t, nil, certtest.Spec{Name: "other", CA: true, Usages: usages{clientAuth}})
+	own.Install(t, h.dir, unrelated)
+	if _, err := Follow(h.files, Relay, slog.New(slog.DiscardHandler)); err != nil {
+		t.Errorf("Follow() = %v, want nil", err)
+	}
+}

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // Spec describes a certificate.
@@ -76,8 +78,7 @@ func (c *Cert) Install(t testing.TB, dir string, chain ...*Cert) {
 func Write(t testing.TB, path string, content []byte) {
 	t.Helper()
 	check(t, os.MkdirAll(filepath.Dir(path), 0o700))
-	check(t, os.WriteFile(path+".new", content, 0o600))
-	check(t, os.Rename(path+".new", path))
+	check(t, atomicfile.FS{}.WriteFile(path, content, 0o600))
 }
 
 func check(t testing.TB, err error) {
