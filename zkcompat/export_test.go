@@ -23,3 +23,13 @@ func (s *Server) AllowStalls(d time.Duration) { s.memory.stall.Store(int64(d)) }
 func (s *Server) SetReceivedBytesFunc(received func() uint32) {
 	s.hostActivity = func(*conn) (uint32, bool) { return received(), true }
 }
+
+// ReplyMemory returns the total load of the connections, and the size of the charged copies.
+func (s *Server) ReplyMemory() (load, copied int) {
+	s.replies.mu.Lock()
+	defer s.replies.mu.Unlock()
+	return int(s.replies.load.Load()), s.replies.copied
+}
+
+// RequestMemory returns the memory that is charged for requests and send buffers.
+func (s *Server) RequestMemory() int { return s.memory.inUse() }

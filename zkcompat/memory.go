@@ -8,7 +8,7 @@ import (
 )
 
 // memory enforces Config.MaxMemory, the total memory for partially received requests, requests in
-// flight and unsent replies.
+// flight and the buffers of replies that are being sent. See [replyFlow] for the queued replies.
 //
 // A large request is read only once its memory is reserved. If memory runs out, the connection that
 // has been stalled longest is closed, so that other clients can proceed. While requests in flight
@@ -77,6 +77,13 @@ func (p *memory) admit(c *conn, n int) bool {
 	}
 	p.add(c, n)
 	return true
+}
+
+// inUse returns the number of bytes that are accounted for.
+func (p *memory) inUse() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.used
 }
 
 // addUnanswered adds n bytes to the memory of requests in flight. A negative n releases memory.
@@ -223,8 +230,8 @@ func (p *memory) unlink(a *account) {
 	a.prev, a.next = nil, nil
 }
 
-// closeEvicted closes the connections that memory.evict has selected. It is called with locks held,
-// so it does the work on a new goroutine.
+// closeEvicted closes the connections that were selected to free memory. It may be called with
+// locks held, so it does the work on a new goroutine.
 func (s *Server) closeEvicted(dropped []*conn) {
 	s.totals.dropped.Add(uint64(len(dropped)))
 	s.work.Go(func() { // safe, because every caller is itself tracked by s.work

@@ -160,6 +160,7 @@ func (q *sender) writeBlocking(rest [][]byte) {
 	for q.hold(bufferedBytes(rest)); ; q.hold(len(q.buf)) {
 		for _, b := range rest {
 			for len(b) > 0 {
+				flowOf(q.conn).beginWrite(q.conn)
 				n, err := w.Write(b[:min(len(b), writeChunk)])
 				if err != nil {
 					q.broken(err)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"hash/maphash"
 	"net"
 	"net/netip"
 	"slices"
@@ -45,7 +46,9 @@ type Server struct {
 	idle       atomic.Int32 // the number of idle workers
 	logLimiter *logLimiter
 	memory     memory
-	shares     fairShare // divides the requests in flight among connections
+	replies    replyMemory
+	digestSeed maphash.Seed // see slot.digest
+	shares     fairShare    // divides the requests in flight among connections
 	clients    clients
 	console    console
 	leases     leases
@@ -83,6 +86,8 @@ func Listen(cfg Config) (*Server, error) {
 	s.turns = node
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
+	s.replies.limit = cfg.MaxMemory
+	s.digestSeed = maphash.MakeSeed()
 	s.readCtx = tiers.ForClient(context.Background())
 	s.memory.stall.Store(int64(stallTime))
 	s.shares.init()

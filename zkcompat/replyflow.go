@@ -1,0 +1,334 @@
+package zkcompat
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/zkcompat/jute"
+)
+
+// replyFlow is the flow control of one connection's reads. A request of 20 bytes can have a reply
+// of a megabyte, which stays in memory until the client reads it. On an agent, each such reply is
+// also a separate copy, and arrives on a link to the member that all clients share. That link must
+// never wait for one client, so a read can only be delayed before it starts.
+//
+// The rule is: count what a connection retains; at the limit, start no further read; close the
+// connection only if it makes no progress.
+//
+// # Counting
+//
+// A connection's load is the size of its unsent replies, plus an estimate for each of its reads in
+// flight. Its budget is (maxLoad − the loads of all connections) / 4, and at least minBudget, where
+// maxLoad is half of Config.MaxMemory, up to maxTotalLoad. A single connection thus gets a fifth of
+// maxLoad, and paused clients always leave a part for the next one.
+//
+// The estimate starts at coldEstimate, and rises immediately to the size of a larger reply. It
+// falls only if it limits the client: when the load reaches the budget, each of the reads in flight
+// lowers it by a quarter, but not below the recent mean. A client that reads sequentially therefore
+// keeps a small window, and one that pipelines small reads has its full window after one or two
+// round trips. The estimate returns to coldEstimate once the client has not pipelined for
+// coolingTime.
+//
+// # Pausing
+//
+// While the load is at the budget, the connection's next read waits, and so do all requests after
+// it. The reader keeps receiving them, and answers the pings among them; see readahead.go. The
+// connection continues as soon as the client has read enough, or the estimate has fallen.
+//
+// # Wrong estimates
+//
+// A client can follow a thousand small reads with a thousand large ones, which then all start. On
+// a member, their results share memory with the tree. An agent instead charges each large result to
+// Config.MaxMemory, as a replyCopy. If the copy does not fit, the agent discards the data, keeps
+// the rest of the result, and fetches the data again when the client is ready for it; see
+// refetch.go. The memory limit therefore never depends on the estimate.
+//
+// # Closing
+//
+// While a connection waits for the memory to send its next reply, the server closes those that
+// hold copies and have accepted no output for replyStallTime. Otherwise a client that does not read
+// stays connected for as long as its session lives.
+//
+// # Example
+//
+// With 64 MiB of memory, a client sends 900 reads of 1 MB and stops reading. The agent forwards
+// seven of them, and one more for each reply that the socket accepts. It then retains seven replies
+// and the remaining requests. Other clients have a budget of about 5 MiB.
+//
+// A connection has no replyFlow before its first read. output.mu guards the fields, unless their
+// comments state otherwise.
+type replyFlow struct {
+	// full is set if the load had reached the budget at its last change. It lets the reader start
+	// most reads without a further lock.
+	full atomic.Bool
+	// writingSince is the connection's age when its current blocking write began, or 0 if there is
+	// none. The sender writes it without output.mu.
+	writingSince atomic.Int64
+
+	paused     bool  // the reader is waiting in pauseRead
+	refetching bool  // the goroutine of conn.refetch is running
+	discarded  int32 // the number of replies whose data must be fetched again
+
+	reads          int           // the reads in flight; each operation of a multiRead counts
+	probes         int           // those of reads that were in flight when the load reached the budget
+	estimate, mean int           // the expected and the average size of one read's reply
+	pipelinedAt    time.Duration // the connection's age when a read last joined another in flight
+
+	retained int        // the size of the unsent replies to reads, including sending
+	sending  int        // the part of retained that the sender has taken
+	copies   *replyCopy // the list of the copies in sending
+	reported int        // the connection's part of replyMemory.load
+
+	ahead readAhead // owned by the reader
+}
+
+const (
+	// minBudget is the load below which a connection may always start a read.
+	minBudget = 256 << 10
+	// maxTotalLoad keeps the expected replies below the 128 MiB of unsent responses at which a
+	// member of release 0.9.0 disconnects an agent.
+	maxTotalLoad = 96 << 20
+	// coldEstimate is the expected size of a reply without any evidence. It is the largest value
+	// that a ZooKeeper client writes by default.
+	coldEstimate = 1 << 20
+	coolingTime  = 10 * time.Second
+	// meanWeight is about the number of replies that replyFlow.mean covers.
+	meanWeight = 64
+	// stringOverhead is the approximate memory of a string, apart from its bytes.
+	stringOverhead = 24
+)
+
+// readsStoredData reports whether the size of a reply depends on the znodes, and not on its request.
+func readsStoredData(op jute.Opcode) bool {
+	switch op {
+	case jute.OpGetData, jute.OpGetChildren, jute.OpGetChildren2, jute.OpGetACL,
+		jute.OpGetEphemerals, jute.OpMultiRead:
+		return true
+	}
+	return false
+}
+
+// reads returns the number of reads in s that flow control counts.
+func (s *slot) reads() int {
+	switch {
+	case s.op == jute.OpMultiRead:
+		return len(s.parts)
+	case readsStoredData(s.op):
+		return 1
+	}
+	return 0
+}
+
+// memorySize estimates the memory that the result in s retains.
+func (s *slot) memorySize() int {
+	strings := len(s.receipt.View.Children) + 2*len(s.receipt.View.ACL)
+	for i := range s.parts {
+		strings += len(s.parts[i].view.Children)
+	}
+	return s.size() + stringOverhead*strings
+}
+
+// flowOf returns the replyFlow of c, or nil if it has none. c may be nil.
+func flowOf(c *conn) *replyFlow {
+	if c != nil {
+		if a := c.lease.Load(); a != nil {
+			return a.flow.Load()
+		}
+	}
+	return nil
+}
+
+// startReads counts the reads of s, which has just been queued. Callers hold mu.
+func (o *output) startReads(s *slot) {
+	n, c := s.reads(), o.conn
+	if n == 0 || c == nil {
+		return
+	}
+	f := flowOf(c)
+	if f == nil {
+		f = &replyFlow{estimate: coldEstimate}
+		c.lease.Load().flow.Store(f)
+		if o.claimed { // the sender may already be blocked
+			f.beginWrite(c)
+		}
+	}
+
+	switch age := s.at.Sub(c.since); {
+	case f.reads > 0:
+		f.pipelinedAt = age
+	case age-f.pipelinedAt > coolingTime:
+		f.estimate, f.pipelinedAt = max(f.estimate, coldEstimate), age
+	}
+	f.reads += n
+	o.updateLoad(f)
+}
+
+// finishReads replaces the estimate for the reads of s with their result. Callers hold mu.
+func (o *output) finishReads(s *slot) {
+	n, f := s.reads(), flowOf(o.conn)
+	if n == 0 || f == nil || o.retired {
+		return
+	}
+	size := s.memorySize()
+	f.reads -= n
+	f.adaptEstimate(size/n, n)
+	if o.keepResult(f, s, size) {
+		s.retained = size
+		f.retained += size
+	}
+	o.updateLoad(f)
+}
+
+// adaptEstimate records that n reads have returned the given size each.
+func (f *replyFlow) adaptEstimate(size, n int) {
+	for range min(n, meanWeight) {
+		f.mean += (size - f.mean) / meanWeight
+		if f.probes > 0 {
+			f.probes--
+			f.estimate = max(f.estimate-f.estimate/4, f.mean)
+		}
+	}
+	f.probes = min(f.probes, f.reads)
+	f.estimate = max(f.estimate, size)
+}
+
+// beginSending records that the sender has taken s from the reply queue. Callers hold mu.
+func (o *output) beginSending(s *slot) {
+	if s.retained == 0 {
+		return
+	}
+	f := flowOf(o.conn)
+	f.sending += s.retained
+	if s.copy != nil {
+		s.copy.next, f.copies = f.copies, s.copy
+	}
+}
+
+// finishSending releases the replies that the sender had taken. Callers hold mu.
+func (o *output) finishSending() {
+	f := flowOf(o.conn)
+	if f == nil {
+		return
+	}
+	if f.writingSince.Load() != 0 {
+		f.writingSince.Store(0)
+	}
+	if f.sending == 0 {
+		return
+	}
+	for ; f.copies != nil; f.copies = f.copies.next {
+		o.conn.srv.replies.release(f.copies)
+	}
+	f.retained -= f.sending
+	f.sending = 0
+	o.updateLoad(f)
+}
+
+// releaseReplies releases all that a closed connection has counted. Callers hold mu.
+func (o *output) releaseReplies() {
+	f := flowOf(o.conn)
+	if f == nil {
+		return
+	}
+	o.finishSending()
+	for _, s := range o.slots {
+		if s.copy != nil {
+			o.conn.srv.replies.release(s.copy)
+		}
+	}
+	f.reads, f.retained = 0, 0
+	o.updateLoad(f)
+}
+
+// updateLoad reports a changed load to the server, compares it with the budget, and wakes the
+// paused reader if it may continue. Callers hold mu.
+func (o *output) updateLoad(f *replyFlow) {
+	all := &o.conn.srv.replies
+	load := f.retained + f.reads*f.estimate
+
+	// Omit one read, so that a client that does not pipeline never writes to the shared counter.
+	// Small changes are skipped for the same reason. The cap keeps a wrong estimate from taking the
+	// budget of all other connections.
+	shared := min(load-min(f.reads, 1)*f.estimate, all.maxLoad()/4)
+	if shared <= minBudget {
+		shared = 0
+	}
+	if change := shared - f.reported; max(change, -change) > f.reported/8 {
+		all.load.Add(int64(change))
+		f.reported = shared
+	}
+
+	full := f.discarded > 0 || load >= minBudget && load >= all.budget()
+	if full {
+		f.probes = f.reads
+	}
+	if full != f.full.Load() {
+		f.full.Store(full)
+	}
+	if f.paused && !full {
+		o.broadcast()
+	}
+}
+
+// beginWrite records that the sender starts a blocking write, so the previous one has made
+// progress. f may be nil.
+func (f *replyFlow) beginWrite(c *conn) {
+	if f != nil {
+		f.writingSince.Store(int64(max(time.Since(c.since), 1)))
+	}
+}
+
+// mustPause reports whether the request in body must wait in pauseRead. Only the reader calls it.
+func (c *conn) mustPause(body []byte) bool {
+	f := flowOf(c)
+	return f != nil && f.full.Load() && readsStoredData(opcodeOf(body))
+}
+
+// pauseRead blocks until the connection may start another read, or starts to close. Meanwhile it
+// calls receive at intervals of readAheadInterval. Only the reader calls it, and must call
+// memory.unprotect after handling the request.
+func (c *conn) pauseRead(receive func()) error {
+	if c.stored > 0 { // the request is complete, so its client must not be closed as stalled
+		c.srv.memory.protect(c, int(c.stored))
+	}
+	f := flowOf(c)
+	for {
+		// The interval spans pauses, because a slow client causes many short ones.
+		if age := time.Since(c.since); age >= f.ahead.due {
+			f.ahead.due = age + readAheadInterval
+			receive()
+		}
+		full := c.out.awaitBudget(f, f.ahead.due-time.Since(c.since))
+		if err := c.closeReason(); err != nil {
+			return err
+		}
+		if !full {
+			c.receivedAt = time.Now()
+			return nil
+		}
+	}
+}
+
+// awaitBudget blocks for at most the given time while the connection's load is at its budget, and
+// reports whether it still is.
+func (o *output) awaitBudget(f *replyFlow, limit time.Duration) (full bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	expired := false // guarded by mu
+	timer := time.AfterFunc(limit, func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		expired = true
+		o.broadcast()
+	})
+	defer timer.Stop()
+
+	o.updateLoad(f) // other connections may have left a larger budget
+	o.yieldToWriters()
+	f.paused = true
+	for f.full.Load() && !expired && o.dead == nil && !o.leaving {
+		o.await()
+	}
+	f.paused = false
+	return f.full.Load()
+}
