@@ -48,8 +48,8 @@
 //   - tlsrecords.go divides the output of a TLS connection into records.
 //   - clients.go, memory.go, fairshare.go and throttle.go limit connections, memory, requests in
 //     flight and request rates.
-//   - replyflow.go limits the replies that a connection retains, with replymemory.go, readahead.go
-//     and refetch.go.
+//   - replyflow.go limits the replies that a connection retains, with forecast.go,
+//     replymemory.go, readahead.go and refetch.go.
 //   - words.go, monitor.go, dump.go and commands.go implement the four-letter words and the
 //     AdminServer's commands.
 package zkcompat

@@ -42,7 +42,7 @@ func (o *output) keepResult(f *replyFlow, s *slot, size int) bool {
 		return true
 	}
 
-	s.copy.data, s.copy.discarded, s.copy.digest = nil, true, s.digest(srv.digestSeed)
+	s.copy.data, s.copy.discarded, s.copy.digest = nil, true, s.digest(srv.hashSeed)
 	s.moveData(&slot{parts: make([]part, len(s.parts))})
 	f.discarded++
 	// Starting a goroutine is safe, because srv.work counts the connection until it has retired.
@@ -185,7 +185,7 @@ func (c *conn) readAgain(s *slot) {
 // restoreData completes the discarded reply in s with the data of the second read.
 func (o *output) restoreData(s, again *slot, err error) {
 	c := o.conn
-	if err == nil && again.digest(c.srv.digestSeed) != s.copy.digest {
+	if err == nil && again.digest(c.srv.hashSeed) != s.copy.digest {
 		err = errors.New("the data has changed")
 	}
 	if err != nil && c.srv.logLimiter.allow("refetch", "") {

@@ -17,31 +17,24 @@ import (
 //
 // # Counting
 //
-// A connection's load is the size of its unsent replies, plus an estimate for each of its reads in
-// flight. Its budget is (maxLoad − the loads of all connections) / 4, and at least minBudget, where
+// A connection's load is the size of its unsent replies, plus a [forecast] for its reads in flight.
+// Its budget is (maxLoad − the loads of all connections) / 4, and at least minBudget, where
 // maxLoad is half of Config.MaxMemory, up to maxTotalLoad. A single connection thus gets a fifth of
 // maxLoad, and paused clients always leave a part for the next one.
-//
-// The estimate starts at coldEstimate, and rises immediately to the size of a larger reply. It
-// falls only if it limits the client: when the load reaches the budget, each of the reads in flight
-// lowers it by a quarter, but not below the recent mean. A client that reads sequentially therefore
-// keeps a small window, and one that pipelines small reads has its full window after one or two
-// round trips. The estimate returns to coldEstimate once the client has not pipelined for
-// coolingTime.
 //
 // # Pausing
 //
 // While the load is at the budget, the connection's next read waits, and so do all requests after
 // it. The reader keeps receiving them, and answers the pings among them; see readahead.go. The
-// connection continues as soon as the client has read enough, or the estimate has fallen.
+// connection continues as soon as the client has read enough, or the forecast has fallen.
 //
-// # Wrong estimates
+// # Wrong forecasts
 //
-// A client can follow a thousand small reads with a thousand large ones, which then all start. On
-// a member, their results share memory with the tree. An agent instead charges each large result to
-// Config.MaxMemory, as a replyCopy. If the copy does not fit, the agent discards the data, keeps
-// the rest of the result, and fetches the data again when the client is ready for it; see
-// refetch.go. The memory limit therefore never depends on the estimate.
+// A client can follow a thousand small reads with a thousand large ones in the same directory,
+// which then all start. On a member, their results share memory with the tree. An agent instead
+// charges each large result to Config.MaxMemory, as a replyCopy. If the copy does not fit, the agent
+// discards the data, keeps the rest of the result, and fetches the data again when the client is
+// ready for it; see refetch.go. The memory limit therefore never depends on the forecast.
 //
 // # Closing
 //
@@ -69,11 +62,7 @@ type replyFlow struct {
 	refetching bool  // the goroutine of conn.refetch is running
 	discarded  int32 // the number of replies whose data must be fetched again
 
-	reads          int           // the reads in flight; each operation of a multiRead counts
-	probes         int           // those of reads that were in flight when the load reached the budget
-	estimate, mean int           // the expected and the average size of one read's reply
-	pipelinedAt    time.Duration // the connection's age when a read last joined another in flight
-
+	expected forecast
 	retained int        // the size of the unsent replies to reads, including sending
 	sending  int        // the part of retained that the sender has taken
 	copies   *replyCopy // the list of the copies in sending
@@ -88,12 +77,6 @@ const (
 	// maxTotalLoad keeps the expected replies below the 128 MiB of unsent responses at which a
 	// member of release 0.9.0 disconnects an agent.
 	maxTotalLoad = 96 << 20
-	// coldEstimate is the expected size of a reply without any evidence. It is the largest value
-	// that a ZooKeeper client writes by default.
-	coldEstimate = 1 << 20
-	coolingTime  = 10 * time.Second
-	// meanWeight is about the number of replies that replyFlow.mean covers.
-	meanWeight = 64
 	// stringOverhead is the approximate memory of a string, apart from its bytes.
 	stringOverhead = 24
 )
@@ -146,50 +129,31 @@ func (o *output) startReads(s *slot) {
 	}
 	f := flowOf(c)
 	if f == nil {
-		f = &replyFlow{estimate: coldEstimate}
+		f = new(replyFlow)
 		c.lease.Load().flow.Store(f)
 		if o.claimed { // the sender may already be blocked
 			f.beginWrite(c)
 		}
 	}
 
-	switch age := s.at.Sub(c.since); {
-	case f.reads > 0:
-		f.pipelinedAt = age
-	case age-f.pipelinedAt > coolingTime:
-		f.estimate, f.pipelinedAt = max(f.estimate, coldEstimate), age
-	}
-	f.reads += n
+	s.kind = kindOf(s, c.srv.hashSeed)
+	f.expected.start(s, n, s.at.Sub(c.since))
 	o.updateLoad(f)
 }
 
-// finishReads replaces the estimate for the reads of s with their result. Callers hold mu.
+// finishReads replaces the forecast for the reads of s with their result. Callers hold mu.
 func (o *output) finishReads(s *slot) {
 	n, f := s.reads(), flowOf(o.conn)
 	if n == 0 || f == nil || o.retired {
 		return
 	}
 	size := s.memorySize()
-	f.reads -= n
-	f.adaptEstimate(size/n, n)
+	f.expected.finish(s, n, size/n)
 	if o.keepResult(f, s, size) {
 		s.retained = size
 		f.retained += size
 	}
 	o.updateLoad(f)
-}
-
-// adaptEstimate records that n reads have returned the given size each.
-func (f *replyFlow) adaptEstimate(size, n int) {
-	for range min(n, meanWeight) {
-		f.mean += (size - f.mean) / meanWeight
-		if f.probes > 0 {
-			f.probes--
-			f.estimate = max(f.estimate-f.estimate/4, f.mean)
-		}
-	}
-	f.probes = min(f.probes, f.reads)
-	f.estimate = max(f.estimate, size)
 }
 
 // beginSending records that the sender has taken s from the reply queue. Callers hold mu.
@@ -236,7 +200,7 @@ func (o *output) releaseReplies() {
 			o.conn.srv.replies.release(s.copy)
 		}
 	}
-	f.reads, f.retained = 0, 0
+	f.expected, f.retained = forecast{}, 0
 	o.updateLoad(f)
 }
 
@@ -244,12 +208,15 @@ func (o *output) releaseReplies() {
 // paused reader if it may continue. Callers hold mu.
 func (o *output) updateLoad(f *replyFlow) {
 	all := &o.conn.srv.replies
-	load := f.retained + f.reads*f.estimate
+	load := f.retained + f.expected.bytes()
 
-	// Omit one read, so that a client that does not pipeline never writes to the shared counter.
-	// Small changes are skipped for the same reason. The cap keeps a wrong estimate from taking the
-	// budget of all other connections.
-	shared := min(load-min(f.reads, 1)*f.estimate, all.maxLoad()/4)
+	// A client that does not pipeline, and small changes, cause no write to the shared counter. The
+	// cap keeps a wrong forecast from taking the budget of all other connections.
+	shared := f.retained
+	if f.expected.reads() > 1 {
+		shared = load
+	}
+	shared = min(shared, all.maxLoad()/4)
 	if shared <= minBudget {
 		shared = 0
 	}
@@ -260,7 +227,7 @@ func (o *output) updateLoad(f *replyFlow) {
 
 	full := f.discarded > 0 || load >= minBudget && load >= all.budget()
 	if full {
-		f.probes = f.reads
+		f.expected.limited()
 	}
 	if full != f.full.Load() {
 		f.full.Store(full)

@@ -149,13 +149,19 @@ func (c *rawClient) recordOf(q request) []byte {
 	return record
 }
 
-// pipelineSmallReads makes the server expect small replies, so that it starts all following reads.
+// pipelineSmallReads makes the server expect small replies in any directory, so that it starts all
+// following reads.
 func (c *rawClient) pipelineSmallReads() {
 	c.t.Helper()
-	q := requestOf(get("/", false))
-	want := c.recordOf(q)
-	c.write(c.frames(300, q))
-	c.expectRecords(c.xid-299, 300, want)
+	const n = 300
+	var b []byte
+	for i := range n {
+		b = append(b, c.frames(1, requestOf(list(fmt.Sprint("/", i), false)))...)
+	}
+	c.write(b)
+	for xid := c.xid - n + 1; xid <= c.xid; xid++ {
+		c.expectReply(xid, jute.CodeNoNode)
+	}
 }
 
 // createLargeReplies creates znodes, and returns requests whose replies have about flowValueSize.
@@ -322,13 +328,16 @@ func TestSharedResultIsChargedOnce(t *testing.T) {
 }
 
 // With the default memory, a deep pipeline of small reads loses at most one round trip to flow
-// control. After a quiet period, the server no longer relies on replies being small.
+// control. The server does not expect small replies in other directories, or after a quiet period.
 func TestWindowFollowsReplySizes(t *testing.T) {
 	t.Parallel()
 	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
 		const n = 400 // fits the read buffer, so that the write does not block
 		c, small := connect(), requestOf(get("/", false))
-		large, want := c.createLargeReplies()["getData"], c.recordOf(small)
+		large := c.createLargeReplies()["getData"]
+		c.do(create("/other", ""), jute.CodeOK)
+		c.do(create("/other/a", ""), jute.CodeOK)
+		want := c.recordOf(small)
 		for _, roundTrips := range []time.Duration{2, 1, 1} {
 			start := time.Now()
 			c.write(c.frames(n, small))
@@ -338,16 +347,24 @@ func TestWindowFollowsReplySizes(t *testing.T) {
 			}
 		}
 
+		expectSmallWindow := func(when string, q request) {
+			const reads = 60
+			before := a.link.reads.Load()
+			c.write(c.frames(reads, q))
+			synctest.Wait()
+			if got := a.link.reads.Load() - before; got > reads/2 {
+				t.Errorf("%s, %d reads have started, want at most %d", when, got, reads/2)
+			}
+			for xid := c.xid - reads + 1; xid <= c.xid; xid++ {
+				c.expectReply(xid, jute.CodeOK)
+			}
+		}
+		expectSmallWindow("in another directory", requestOf(get("/other/a", false)))
 		time.Sleep(11 * time.Second)
 		for range 50 {
 			c.recordOf(small)
 		}
-		before := a.link.reads.Load()
-		c.write(c.frames(n, large))
-		synctest.Wait()
-		if got := a.link.reads.Load() - before; got > 25 {
-			t.Errorf("%d reads started after sequential ones, want at most 25", got)
-		}
+		expectSmallWindow("after sequential reads", large)
 	}, func(c *zkcompat.Config) { c.MaxMemory = 0 })
 }
 

@@ -52,7 +52,7 @@ func (m *replyMemory) maxLoad() int { return min(m.limit/2, maxTotalLoad) }
 func (m *replyMemory) budget() int { return max((m.maxLoad()-int(m.load.Load()))/4, minBudget) }
 
 // maxPerConn returns the most that one connection retains in copies. It is at least twice the
-// budget, so only a wrong estimate reaches it.
+// budget, so only a wrong forecast reaches it.
 func (m *replyMemory) maxPerConn() int { return m.limit / 4 }
 
 // charge counts x toward the limit, unless it does not fit. other is the memory in use for other

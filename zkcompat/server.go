@@ -47,7 +47,7 @@ type Server struct {
 	logLimiter *logLimiter
 	memory     memory
 	replies    replyMemory
-	digestSeed maphash.Seed // see slot.digest
+	hashSeed   maphash.Seed // for slot.digest and kindOf
 	shares     fairShare    // divides the requests in flight among connections
 	clients    clients
 	console    console
@@ -87,7 +87,7 @@ func Listen(cfg Config) (*Server, error) {
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
 	s.replies.limit = cfg.MaxMemory
-	s.digestSeed = maphash.MakeSeed()
+	s.hashSeed = maphash.MakeSeed()
 	s.readCtx = tiers.ForClient(context.Background())
 	s.memory.stall.Store(int64(stallTime))
 	s.shares.init()

@@ -56,6 +56,8 @@ type slot struct {
 	// one that an agent has received from its member. output.mu guards both.
 	retained int
 	copy     *replyCopy
+	kind     readKind // see forecast
+	familiar bool     // the kind was familiar when the read started
 
 	// Request-specific fields that are needed to encode the reply.
 	gap    watchGap      // set if the request leaves a watch that may have missed changes
