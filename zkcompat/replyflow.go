@@ -32,9 +32,9 @@ import (
 //
 // A client can follow a thousand small reads with a thousand large ones in the same directory,
 // which then all start. On a member, their results share memory with the tree. An agent instead
-// charges each large result to Config.MaxMemory, as a replyCopy. If the copy does not fit, the agent
-// discards the data, keeps the rest of the result, and fetches the data again when the client is
-// ready for it; see refetch.go. The memory limit therefore never depends on the forecast.
+// charges each large result to Config.MaxMemory, as a replyCopy. If the copy does not fit, the
+// agent discards the data, keeps the rest of the result, and fetches the data again when the client
+// is ready for it; see refetch.go. The memory limit therefore does not depend on the forecast.
 //
 // # Closing
 //
