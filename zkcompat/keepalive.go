@@ -157,6 +157,50 @@ func startKeepalive(c *conn) (stop func()) {
 	}
 }
 
+// receiveCheck is the state of renewWhileReceiving. It spans batches, because each of them can be
+// shorter than the interval between two checks.
+type receiveCheck struct {
+	mu       sync.Mutex    // guards the fields below
+	timer    *time.Timer   // nil unless the sender is writing
+	due      time.Duration // the connection's age at the next check
+	activity uint32        // the result of Server.hostActivity at the previous check
+}
+
+// renewWhileReceiving renews the session of a client that is accepting large replies, until stop is
+// called. kazoo sends no ping while it has a reply to read. The sender must call stop before it
+// gives up the right to send, after which the socket can close.
+func (r *receiveCheck) renewWhileReceiving(c *conn) (stop func()) {
+	l := c.lease.Load()
+	interval := l.Timeout / livenessChecks
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	// Start from the current activity, unless the previous check is recent. Older activity may
+	// precede a crash of the client.
+	if age := time.Since(c.since); age-r.due > interval || r.due == 0 {
+		r.activity, _ = c.srv.hostActivity(c)
+		r.due = age + interval
+	}
+	r.timer = time.AfterFunc(r.due-time.Since(c.since), func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.timer == nil {
+			return
+		}
+		n, open := c.srv.hostActivity(c)
+		if open && n != r.activity {
+			c.srv.cfg.Sessions.Touch(l.ID)
+		}
+		r.activity, r.due = n, time.Since(c.since)+interval
+		r.timer.Reset(interval)
+	})
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.timer.Stop()
+		r.timer = nil
+	}
+}
+
 // queueKeepalive queues an unsolicited ping reply, unless one is already queued. A writer goroutine
 // sends it, so call this only while the connection's reader is blocked.
 func (o *output) queueKeepalive() {

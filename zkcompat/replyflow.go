@@ -26,7 +26,8 @@ import (
 //
 // While the load is at the budget, the connection's next read waits, and so do all requests after
 // it. The reader keeps receiving them, and answers the pings among them; see readahead.go. The
-// connection continues as soon as the client has read enough, or the forecast has fallen.
+// connection continues as soon as the client has read enough, or the forecast has fallen. A client
+// that keeps accepting its replies also keeps its session; see renewWhileReceiving.
 //
 // # Wrong forecasts
 //
@@ -68,7 +69,8 @@ type replyFlow struct {
 	copies   *replyCopy // the list of the copies in sending
 	reported int        // the connection's part of replyMemory.load
 
-	ahead readAhead // owned by the reader
+	ahead     readAhead    // owned by the reader
+	receiving receiveCheck // has its own mutex
 }
 
 const (
@@ -81,7 +83,7 @@ const (
 	stringOverhead = 24
 )
 
-// readsStoredData reports whether the size of a reply depends on the znodes, and not on its request.
+// readsStoredData reports whether the size of a reply depends on the znodes instead of its request.
 func readsStoredData(op jute.Opcode) bool {
 	switch op {
 	case jute.OpGetData, jute.OpGetChildren, jute.OpGetChildren2, jute.OpGetACL,
@@ -243,6 +245,13 @@ func (f *replyFlow) beginWrite(c *conn) {
 	if f != nil {
 		f.writingSince.Store(int64(max(time.Since(c.since), 1)))
 	}
+}
+
+// retainsLargeReplies reports whether the unsent replies to reads exceed freeBytes.
+func (o *output) retainsLargeReplies(f *replyFlow) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return f.retained > freeBytes
 }
 
 // mustPause reports whether the request in body must wait in pauseRead. Only the reader calls it.

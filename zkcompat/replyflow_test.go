@@ -446,3 +446,27 @@ func TestPingsKeepSessionOfPausedClient(t *testing.T) {
 		}
 	})
 }
+
+// The server has started all reads, and the client sends nothing while it receives their replies.
+func TestReceivingRepliesKeepsSession(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		const n, timeout = 60, 30 * time.Second
+		var acknowledged atomic.Uint32
+		a.server.SetReceivedBytesFunc(func() uint32 { return acknowledged.Load() + 1 })
+		c := connect()
+		q := c.createLargeReplies()["getData"]
+		want, first := c.recordOf(q), c.xid+1
+		c.write(c.frames(n, q))
+		for i := range int32(n - 5) {
+			time.Sleep(time.Second)
+			c.expectRecords(first+i, 1, want)
+			acknowledged.Add(1)
+		}
+
+		time.Sleep(timeout * 12 / 10)
+		if !a.sessions.SafeUntil(tiers.SessionID(c.SessionID)).IsZero() {
+			t.Error("the session is alive after its client has stopped receiving, want it expired")
+		}
+	}, func(c *zkcompat.Config) { c.MaxMemory = 0 })
+}
