@@ -191,8 +191,10 @@ func (a *autoNode) shutdown(ctx context.Context, s *shutdownSteps, orderly bool)
 	a.instance.Stop()
 	s.run("the instance's background tasks to stop", func() error { a.instance.Wait(); return nil })
 	s.run("the instance's listener to close", a.instance.CloseListener)
+	running, awaitAutopilot := a.instance.StopAutopilot()
+	s.run("the management of the voters to stop", func() error { awaitAutopilot(); return nil })
 	var err error
-	if m, ok := a.instance.StopAutopilot().(fleetMember); ok {
+	if m, ok := running.(fleetMember); ok {
 		err = m.shutdown(ctx, s, orderly)
 	} else {
 		err = s.wait()

@@ -246,3 +246,27 @@ func (s *testFleet) recoverFleet() {
 	}
 	s.each(all, s.start)
 }
+
+// The surviving voter keeps trying to join the silent ones, which takes seconds for each.
+func TestFleetVoterStopsWhileJoiningSilentVoters(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 1, 6, func(t *testing.T, s *testFleet) {
+		s.tune = func(_ int, c *Config) { c.Voters = 5 }
+		order := s.boot(6)
+		survivor, nonVoter := order[0], order[5]
+		var silent []string
+		for _, i := range order[1:5] {
+			silent = append(silent, fleetHost(i))
+		}
+		s.net.Partition([]string{fleetHost(survivor), fleetHost(nonVoter)}, silent)
+		<-time.After(16 * time.Second)
+
+		start := time.Now()
+		if err := s.remove(survivor).Abort(); err != nil {
+			t.Errorf("Abort = %v, want nil", err)
+		}
+		if took, limit := time.Since(start), stepTimeout+time.Second; took > limit {
+			t.Errorf("Abort took %v, want at most %v", took, limit)
+		}
+	})
+}

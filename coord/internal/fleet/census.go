@@ -95,6 +95,9 @@ func (ap *autopilot) announceTo(ctx context.Context, addr string) bool {
 		others = append(others, x.Members...)
 	}
 	for _, a := range others {
+		if ctx.Err() != nil {
+			return false
+		}
 		if err := ap.member.JoinGossip(a); err != nil {
 			ap.log.Debug("failed to connect to a member for gossip", "address", a, "err", err)
 		}

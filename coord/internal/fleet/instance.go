@@ -164,15 +164,16 @@ func (i *Instance) CloseListener() error {
 	return l.Close()
 }
 
-// StopAutopilot stops the autopilot and returns its member, which the caller must shut down. It
-// returns nil if no member is running.
-func (i *Instance) StopAutopilot() Member {
+// StopAutopilot stops the autopilot and returns its member, which the caller must shut down, or nil
+// if no member is running. wait returns when the autopilot has exited. Changing the voters and
+// joining a silent member cannot be canceled, so that can take until the member shuts down.
+func (i *Instance) StopAutopilot() (m Member, wait func()) {
 	v := i.current()
 	if v == nil {
-		return nil
+		return nil, func() {}
 	}
-	v.stopAutopilot()
-	return v.member
+	v.stop()
+	return v.member, v.work.Wait
 }
 
 func (v *runningMember) stopAutopilot() {
