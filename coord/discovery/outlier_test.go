@@ -146,6 +146,24 @@ func TestTransportEjectsHostWhoseHandshakeFails(t *testing.T) {
 	})
 }
 
+// A host that rejects the caller's certificate can cause the same error as one that drops an upload.
+func TestTransportEjectsHostThatDropsUploadsOnlyIfItHasNotResponded(t *testing.T) {
+	withClient(t, func(t *testing.T, _ *cluster, n *fakeNet, h *http.Client) {
+		n.set("a:1", "drops uploads")
+		if failed := countFailures(h, 10); failed != 1 {
+			t.Errorf("before the host's first response, %d requests failed, want 1", failed)
+		}
+		n.set("a:1", "")
+		advance(time.Minute)
+		countFailures(h, 4)
+
+		n.set("a:1", "drops uploads")
+		countFailures(h, 2)
+		n.set("a:1", "")
+		wantInRotation(t, n, h, "a:1")
+	})
+}
+
 func TestTransportUsesOtherZoneWhenLocalHostsAreEjected(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		for _, zone := range []string{"a", "b"} {

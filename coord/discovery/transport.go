@@ -95,7 +95,7 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 			attempt.Responded()
 			return response, nil
 		}
-		if call.FailedToConnect() {
+		if call.FailedToConnect() || call.MaybeRejected() && !attempt.HostHasWorked() {
 			attempt.FailedToConnect(ctx, err)
 		} else {
 			attempt.Unanswered(ctx, err)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"os"
 	"strings"
 	"sync"
@@ -37,6 +38,12 @@ func (f *fakeNet) count(addr string) int {
 
 var errReset = errors.New("connection reset by peer")
 
+type tls13Conn struct{ net.Conn }
+
+func (tls13Conn) ConnectionState() tls.ConnectionState {
+	return tls.ConnectionState{Version: tls.VersionTLS13}
+}
+
 func (f *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 	f.mu.Lock()
 	f.got[r.URL.Host]++
@@ -56,6 +63,9 @@ func (f *fakeNet) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 	case "has expired":
 		return nil, &tls.CertificateVerificationError{Err: errors.New("expired")}
+	case "drops uploads":
+		httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{Conn: tls13Conn{}})
+		return nil, &net.OpError{Op: "write", Err: errReset}
 	case "breaks":
 		return nil, errReset
 	case "hangs":

@@ -22,10 +22,11 @@ type Call struct {
 	base    http.RoundTripper
 	request *http.Request
 
-	bodyUsed    bool // an attempt has consumed request.Body
-	bodyLost    bool // GetBody has failed
-	unsent      bool // the last attempt was certainly not executed
-	unconnected bool // the last attempt ended for lack of a connection
+	bodyUsed    bool      // an attempt has consumed request.Body
+	bodyLost    bool      // GetBody has failed
+	unsent      bool      // the last attempt was certainly not executed
+	unconnected bool      // the last attempt ended for lack of a connection
+	rejection   rejection // of the last attempt
 	*history
 }
 
@@ -82,7 +83,7 @@ type Attempt struct {
 // The response's Request has the caller's URL, against which redirects are resolved, and the
 // headers that were sent.
 func (c *Call) Send(a Attempt) (*http.Response, error) {
-	c.unconnected = false
+	c.unconnected, c.rejection = false, notRejected
 	body, err := c.nextBody()
 	if err != nil {
 		return nil, err
@@ -119,8 +120,8 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 	c.unsent = c.unconnected && !progress.sentEarlier(standard || isConnectError(err), idempotent(c.request))
 	// This follows the assignment of c.unsent, because such a request may have been received. An
 	// error from the body's source, such as a proxy's client, says nothing about the server.
-	if err != nil && cause == nil && progress.rejectedLate(err) && (loan == nil || !loan.failed.Load()) {
-		c.unconnected = true
+	if err != nil && cause == nil && (loan == nil || !loan.failed.Load()) {
+		c.rejection = progress.rejectionOf(err)
 	}
 	if !c.unsent {
 		c.deliveries.CompareAndSwap(delivered, delivered+1) // unless a nested call has counted it
@@ -197,7 +198,12 @@ func (c *Call) Unsent() bool { return c.unsent }
 // FailedToConnect reports whether the last attempt ended for lack of a connection, which includes
 // the TLS handshake and a proxy's tunnel. That does not imply [Call.Unsent], because a server can
 // reject the handshake after the request has been sent.
-func (c *Call) FailedToConnect() bool { return c.unconnected }
+func (c *Call) FailedToConnect() bool { return c.unconnected || c.rejection == rejected }
+
+// MaybeRejected reports whether a new TLS 1.3 connection closed while the last attempt was writing
+// its request. Either the server has rejected the client's certificate and its alert was lost, or
+// it has dropped the upload.
+func (c *Call) MaybeRejected() bool { return c.rejection == maybeRejected }
 
 // Replayable reports whether the request may be repeated even if it has been executed.
 func (c *Call) Replayable() bool { return c.rewindable() && idempotent(c.request) }

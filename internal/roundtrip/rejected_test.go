@@ -54,8 +54,8 @@ func TestRejectedCertificateIsFailureToConnect(t *testing.T) {
 						r, _ := http.NewRequest(http.MethodPost, "https://users/", bytes.NewReader(body))
 						call := roundtrip.NewCall(bases[i%len(bases)], r)
 						_, err := call.Send(roundtrip.Attempt{Addr: addr})
-						if !call.FailedToConnect() {
-							t.Errorf("POST of %d bytes: FailedToConnect() after %q = false, want true", len(body), err)
+						if !call.FailedToConnect() && !call.MaybeRejected() {
+							t.Errorf("POST of %d bytes: %q counts as no rejection, want a certain or possible one", len(body), err)
 						}
 						if version == tls.VersionTLS12 && !call.CanRetry() {
 							t.Errorf("CanRetry() after %q = false, want true for a failed handshake", err)

@@ -55,28 +55,38 @@ func (t *connectionTrace) sentEarlier(redialed, idempotent bool) bool {
 	return t.connected.Load() && (idempotent || !redialed && t.wrote.Load())
 }
 
-// rejectedLate reports whether err shows that the server has rejected a handshake after the client
-// completed it.
+// rejection is the evidence that a server has rejected a handshake after the client completed it.
 //
 // In TLS 1.3, the server verifies the client's certificate while the client is already sending its
 // request. It then sends an alert and closes the connection. net/http reports whichever it notices
-// first: the alert, a failed write, or that a new HTTP/2 connection has closed. The last two can
-// have other causes, and a server may request a certificate after it has read the request. None of
-// these errors therefore proves that the request was not received.
-func (t *connectionTrace) rejectedLate(err error) bool {
+// first: the alert, a failed write, or that a new HTTP/2 connection has closed. A server may also
+// request a certificate after it has read the request, so none of these errors proves that the
+// request was not received.
+type rejection uint8
+
+const (
+	notRejected rejection = iota
+	// maybeRejected is a failed write on a new connection. A healthy server that drops an upload
+	// causes the same error.
+	maybeRejected
+	rejected
+)
+
+// rejectionOf classifies the error of the traced attempt.
+func (t *connectionTrace) rejectionOf(err error) rejection {
 	var op *net.OpError
 	switch isOp := errors.As(err, &op); {
 	case t.responded.Load():
-		return false
 	case isOp && op.Op == "remote error":
-		return true
+		return rejected
 	case !t.unconfirmed.Load():
-		return false
-	case isOp:
-		return op.Op == "write" && !op.Timeout()
-	}
+	case strings.Contains(err.Error(), http2NotEstablished):
+		return rejected
 	// A write returns the bare net.ErrClosed if the reader has received the alert first.
-	return errors.Is(err, net.ErrClosed) || strings.Contains(err.Error(), http2NotEstablished)
+	case isOp && op.Op == "write" && !op.Timeout(), !isOp && errors.Is(err, net.ErrClosed):
+		return maybeRejected
+	}
+	return notRejected
 }
 
 // http2NotEstablished is the text of an error that net/http does not export.

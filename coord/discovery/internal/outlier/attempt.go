@@ -23,7 +23,7 @@ const (
 	timedOut
 )
 
-// Attempt is one request to one instance. The caller must call exactly one of its methods.
+// Attempt is one request to one instance. The caller must record exactly one outcome.
 type Attempt struct {
 	tracker *Tracker
 	host    *host
@@ -49,6 +49,13 @@ func (a *Attempt) Unanswered(ctx context.Context, err error) {
 // FailedToConnect is like Unanswered, for a request that ended for lack of a connection.
 func (a *Attempt) FailedToConnect(ctx context.Context, err error) {
 	a.tracker.finish(a, classify(ctx, a.start, err, true))
+}
+
+// HostHasWorked reports whether the host has responded to a request, and has not failed since.
+func (a *Attempt) HostHasWorked() bool {
+	a.tracker.mu.Lock()
+	defer a.tracker.mu.Unlock()
+	return a.host.responded > 0 && !a.host.failing
 }
 
 // classify decides what an unanswered request reveals about the health of its host.
