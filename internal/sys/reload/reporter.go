@@ -22,5 +22,5 @@ func (v *Value[T]) ReloadErr() error {
 	if err == nil || errors.Is(err, errPipe) {
 		return nil
 	}
-	return fmt.Errorf("failed to reload files, so their previous contents stay in use and a restart would fail: %w", err)
+	return fmt.Errorf("failed to reload files, so their previous contents stay in use and a restart could fail: %w", err)
 }

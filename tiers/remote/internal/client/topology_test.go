@@ -20,6 +20,7 @@ func TestQuorumLossIsDecodedFromAnyTopologyVersion(t *testing.T) {
 		Cluster  string
 		Cut      bool
 		Names    []string
+		NoIDs    bool
 		More     string
 	}
 	c := new(Client)
