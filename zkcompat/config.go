@@ -117,9 +117,12 @@ type Config struct {
 	MaxConnections int
 
 	// MaxMemory limits the total bytes used for partially received requests, requests in flight and
-	// unsent replies, not counting the first 64 KiB of each connection. A connection starts no
-	// further reads while its unsent and expected replies take its share, which is at most a tenth.
-	// When the limit is reached, stalled connections are closed. The default is 256 MiB.
+	// unsent replies, not counting the first 64 KiB of each connection. When the limit is reached,
+	// stalled connections are closed. The default is 256 MiB.
+	//
+	// With SessionsWait, a connection starts no further reads while its unsent and expected replies
+	// take its share, which is at most a tenth. Replies that precede a write of their connection may
+	// use up to MaxMemory in addition.
 	MaxMemory int
 
 	// FourLetterWords lists the enabled four-letter words; "*" enables all of them, and srvr is

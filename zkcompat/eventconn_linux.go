@@ -373,7 +373,8 @@ func (e *eventConn) requests(b []byte, wait bool) (rest []byte, waits bool, err 
 			if !wait {
 				return b, true, nil
 			}
-			if err := c.pauseRead(func() { b = c.receiveAhead(b, e.readNow) }); err != nil {
+			receive := func() { b = c.receiveAhead(b, e.readNow) }
+			if err := c.pause(opcodeOf(b[4:]), receive); err != nil {
 				return nil, false, err
 			}
 		}

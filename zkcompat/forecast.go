@@ -14,8 +14,8 @@ import (
 //
 // An estimate starts at coldEstimate, and rises immediately to the size of a larger reply. It falls
 // only if it limits the client: when the load reaches the budget, each of the reads in flight
-// lowers it by a quarter, but not below the recent mean. A client that reads sequentially therefore
-// keeps a small window, and one that pipelines small reads has its full window after one to three
+// lowers it to a quarter, but not below the recent mean. A client that reads sequentially therefore
+// keeps a small window, and one that pipelines small reads has its full window after about two
 // round trips. The estimates return to coldEstimate once the client has not pipelined for
 // coolingTime.
 //
@@ -34,6 +34,7 @@ type forecast struct {
 // estimate is the expected size of one read's reply.
 type estimate struct {
 	size, mean int
+	confirmed  int // the part of size that replies have shown, as opposed to coldEstimate
 	reads      int // the reads in flight to which it applies; each operation of a multiRead counts
 }
 
@@ -67,6 +68,11 @@ func (f *forecast) reads() int { return f.familiar.reads + f.other.reads }
 // bytes returns the expected size of the replies to the reads in flight.
 func (f *forecast) bytes() int {
 	return f.familiar.reads*f.familiar.size + f.other.reads*f.other.size
+}
+
+// confirmedBytes returns the part of bytes that is based on replies.
+func (f *forecast) confirmedBytes() int {
+	return f.familiar.reads*f.familiar.confirmed + f.other.reads*f.other.confirmed
 }
 
 func (f *forecast) entryOf(k readKind) *readKind { return &f.kinds[k%readKind(len(f.kinds))] }
@@ -109,10 +115,10 @@ func (f *forecast) finish(s *slot, n, size int) {
 
 	if size <= freeBytes {
 		*entry = s.kind
-		f.familiar.size = max(f.familiar.size, size)
+		f.familiar.raise(size)
 	} else if *entry == s.kind {
 		*entry = 0
-		f.other.size = max(f.other.size, size)
+		f.other.raise(size)
 	}
 }
 
@@ -120,9 +126,15 @@ func (f *forecast) finish(s *slot, n, size int) {
 func (e *estimate) record(size int, lower bool) {
 	e.mean += (size - e.mean) / meanWeight
 	if lower {
-		e.size = max(e.size-e.size/4, e.mean)
+		e.size = max(e.size/4, e.mean)
 	}
+	e.raise(size)
+}
+
+// raise makes e cover a reply of the given size.
+func (e *estimate) raise(size int) {
 	e.size = max(e.size, size)
+	e.confirmed = max(min(e.confirmed, e.size), size)
 }
 
 // limited records that the load has reached the budget.

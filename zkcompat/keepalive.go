@@ -92,18 +92,28 @@ func (l *attachment) clientAlive(c *conn) bool {
 	return open && (n == 0 || l.lastActivity.Swap(n) != n)
 }
 
-// tcpActivity returns [lifesigns.Count] for the client's socket. The caller must be the reader, or
-// otherwise prevent the reader from closing the socket.
+// tcpActivity returns [lifesigns.Count] for the client's socket; see withSocket.
 func tcpActivity(c *conn) (bytes uint32, open bool) {
-	if c.stream == nil {
-		return lifesigns.Count(uintptr(c.event.fd))
-	}
 	open = true
-	if c.stream.raw != nil {
-		// Control fails only if the connection is closed, in which case the reader exits anyway.
-		_ = c.stream.raw.Control(func(fd uintptr) { bytes, open = lifesigns.Count(fd) })
-	}
+	c.withSocket(func(fd uintptr) { bytes, open = lifesigns.Count(fd) })
 	return bytes, open
+}
+
+// tcpAcknowledged returns [lifesigns.Acknowledged] for the client's socket; see withSocket.
+func tcpAcknowledged(c *conn) (bytes uint32) {
+	c.withSocket(func(fd uintptr) { bytes = lifesigns.Acknowledged(fd) })
+	return bytes
+}
+
+// withSocket calls f with the connection's descriptor, if it has one. The caller must be the
+// reader, or otherwise prevent the reader from closing the socket.
+func (c *conn) withSocket(f func(fd uintptr)) {
+	if c.stream == nil {
+		f(uintptr(c.event.fd))
+	} else if c.stream.raw != nil {
+		// Control fails only if the connection is closed, in which case the reader exits anyway.
+		_ = c.stream.raw.Control(f)
+	}
 }
 
 const (
@@ -192,6 +202,7 @@ func (r *receiveCheck) renewWhileReceiving(c *conn) (stop func()) {
 		}
 		r.activity, r.due = n, time.Since(c.since)+interval
 		r.timer.Reset(interval)
+		c.out.checkProgress(flowOf(c)) // so that a stall is known before memory runs short
 	})
 	return func() {
 		r.mu.Lock()

@@ -18,6 +18,7 @@ import (
 type readAhead struct {
 	due     time.Duration // the connection's age at the next poll
 	charged int           // the bytes of buffered requests that are charged to srv.memory
+	closes  bool          // the client has sent closeSession
 }
 
 const (
@@ -45,7 +46,8 @@ func (c *conn) receiveAhead(b []byte, read func([]byte) (int, error)) []byte {
 	return c.answerPings(b)
 }
 
-// answerPings answers the pings among the frames in b, and returns b without them.
+// answerPings answers the pings among the frames in b, and returns b without them. It also records
+// whether they include closeSession.
 func (c *conn) answerPings(b []byte) []byte {
 	kept, rest := b[:0], b
 	for len(rest) >= 4 {
@@ -59,6 +61,9 @@ func (c *conn) answerPings(b []byte) []byte {
 			c.lease.Load().touch(c, true)
 			c.srv.totals.received.Add(1)
 			c.out.ping()
+		case opcodeOf(frame[4:]) == jute.OpCloseSession:
+			flowOf(c).ahead.closes = true
+			fallthrough
 		default:
 			kept = append(kept, frame...)
 		}

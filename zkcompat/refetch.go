@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"math"
 	"slices"
 	"time"
 
@@ -30,15 +31,20 @@ var errRefetch = errors.New("read a response again after discarding it at the cl
 func (s *slot) isReady() bool { return s.filled && (s.copy == nil || !s.copy.discarded) }
 
 // keepResult charges the new result in s to the memory limit if it is a large copy. If that does
-// not fit, it discards the result's data and returns false. Callers hold mu.
+// not fit, it discards the result's data and returns false. A result that precedes a write may
+// exceed the usual limits. Callers hold mu.
 func (o *output) keepResult(f *replyFlow, s *slot, size int) bool {
 	srv := o.conn.srv
-	forwarded := srv.cfg.SessionsWait && s.request != nil && !s.implicit
+	forwarded := s.request != nil && !s.implicit
 	if !forwarded || size <= minCopy || f.retained+size <= freeBytes {
 		return true
 	}
 	s.copy = &replyCopy{size: size, data: s.dataAddress()}
-	if o.chargeCopy(f, s, srv.replies.maxPerConn()) {
+	if s.seq > f.beforeWrite {
+		if o.chargeCopy(f, s, srv.replies.maxPerConn()) {
+			return true
+		}
+	} else if o.chargeCopy(f, s, math.MaxInt) || srv.replies.overdraw(s.copy) {
 		return true
 	}
 
@@ -199,14 +205,14 @@ func (o *output) restoreData(s, again *slot, err error) {
 	if o.retired {
 		return
 	}
+	f := flowOf(c)
 	if err == nil {
 		s.moveData(again)
-	} else {
+		f.discarded--
+	} else { // the reply still counts as discarded, so that no later write starts
 		s.err, s.fatal = fmt.Errorf("%w: %w", errRefetch, err), true
 	}
-	f := flowOf(c)
 	s.copy.discarded = false
-	f.discarded--
 	o.updateLoad(f)
 	o.scheduleWriter()
 }

@@ -1,16 +1,19 @@
 package zkcompat
 
 import (
+	"errors"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// replyFlow is the flow control of one connection's reads. A request of 20 bytes can have a reply
-// of a megabyte, which stays in memory until the client reads it. On an agent, each such reply is
-// also a separate copy, and arrives on a link to the member that all clients share. That link must
-// never wait for one client, so a read can only be delayed before it starts.
+// replyFlow is the flow control of one connection's reads on an agent. A request of 20 bytes can
+// have a reply of a megabyte, which stays in memory until the client reads it. Each such reply is a
+// separate copy, and arrives on a link to the member that all clients share. That link must never
+// wait for one client, so a read can only be delayed before it starts. Members need no flow
+// control, because their results share memory with the tree.
 //
 // The rule is: count what a connection retains; at the limit, start no further read; close the
 // connection only if it makes no progress.
@@ -32,16 +35,29 @@ import (
 // # Wrong forecasts
 //
 // A client can follow a thousand small reads with a thousand large ones in the same directory,
-// which then all start. On a member, their results share memory with the tree. An agent instead
-// charges each large result to Config.MaxMemory, as a replyCopy. If the copy does not fit, the
-// agent discards the data, keeps the rest of the result, and fetches the data again when the client
-// is ready for it; see refetch.go. The memory limit therefore does not depend on the forecast.
+// which then all start. The agent therefore charges each large result to Config.MaxMemory, as a
+// replyCopy. If the copy does not fit, the agent discards the data, keeps the rest of the result,
+// and fetches the data again when the client is ready for it; see refetch.go. The memory limit
+// therefore does not depend on the forecast.
+//
+// # Writes
+//
+// A client that pipelines get(x) and delete(x) would lose the value if the agent discarded it. So a
+// write waits while an earlier result is discarded, and once it has started, the earlier results
+// are kept. Those that do not fit go to an overdraft of another Config.MaxMemory, and are discarded
+// only if that is full too. A write never waits for reads in flight.
 //
 // # Closing
 //
 // While a connection waits for the memory to send its next reply, the server closes those that
 // hold copies and have accepted no output for replyStallTime. Otherwise a client that does not read
 // stays connected for as long as its session lives.
+//
+// A client can send closeSession and close its socket while that request is still paused. A reset
+// therefore does not close a delayed connection immediately. The sender drops its output, and the
+// reader receives the remaining input. If that includes closeSession, the reader continues in
+// order, but skips the reads. Otherwise it drops the input, because the client may resume its
+// session and repeat the requests.
 //
 // # Example
 //
@@ -58,10 +74,19 @@ type replyFlow struct {
 	// writingSince is the connection's age when its current blocking write began, or 0 if there is
 	// none. The sender writes it without output.mu.
 	writingSince atomic.Int64
+	// reset is set once the client has reset a delayed connection. It is written under output.mu.
+	reset atomic.Bool
 
-	paused     bool  // the reader is waiting in pauseRead
-	refetching bool  // the goroutine of conn.refetch is running
-	discarded  int32 // the number of replies whose data must be fetched again
+	paused     bool        // the reader is waiting in pause
+	pausedOp   jute.Opcode // the request for which it waits
+	refetching bool        // the goroutine of conn.refetch is running
+	discarded  int32       // the number of replies whose data must be fetched again
+
+	delayedAt   time.Duration // the connection's age when a request last had to wait, or 0
+	beforeWrite uint64        // the seq of the last request before the latest write
+
+	acknowledged   uint32        // the last result of Server.acknowledged
+	acknowledgedAt time.Duration // the connection's age when that result last changed
 
 	expected forecast
 	retained int        // the size of the unsent replies to reads, including sending
@@ -79,6 +104,8 @@ const (
 	// maxTotalLoad keeps the expected replies below the 128 MiB of unsent responses at which a
 	// member of release 0.9.0 disconnects an agent.
 	maxTotalLoad = 96 << 20
+	// coldShares is the number of connections whose unconfirmed forecasts can fill maxLoad.
+	coldShares = 32
 	// stringOverhead is the approximate memory of a string, apart from its bytes.
 	stringOverhead = 24
 )
@@ -88,6 +115,16 @@ func readsStoredData(op jute.Opcode) bool {
 	switch op {
 	case jute.OpGetData, jute.OpGetChildren, jute.OpGetChildren2, jute.OpGetACL,
 		jute.OpGetEphemerals, jute.OpMultiRead:
+		return true
+	}
+	return false
+}
+
+// changesStoredData reports whether a request can change the result of an earlier read.
+func changesStoredData(op jute.Opcode) bool {
+	switch op {
+	case jute.OpCreate, jute.OpCreate2, jute.OpCreateContainer, jute.OpCreateTTL, jute.OpDelete,
+		jute.OpSetData, jute.OpSetACL, jute.OpMulti, jute.OpReconfig, jute.OpCloseSession:
 		return true
 	}
 	return false
@@ -126,7 +163,7 @@ func flowOf(c *conn) *replyFlow {
 // startReads counts the reads of s, which has just been queued. Callers hold mu.
 func (o *output) startReads(s *slot) {
 	n, c := s.reads(), o.conn
-	if n == 0 || c == nil {
+	if n == 0 || c == nil || !c.srv.cfg.SessionsWait {
 		return
 	}
 	f := flowOf(c)
@@ -213,10 +250,11 @@ func (o *output) updateLoad(f *replyFlow) {
 	load := f.retained + f.expected.bytes()
 
 	// A client that does not pipeline, and small changes, cause no write to the shared counter. The
-	// cap keeps a wrong forecast from taking the budget of all other connections.
+	// caps keep a wrong forecast, or a few cold ones, from taking the budget of all other
+	// connections.
 	shared := f.retained
 	if f.expected.reads() > 1 {
-		shared = load
+		shared = min(load, f.retained+f.expected.confirmedBytes()+all.maxLoad()/coldShares)
 	}
 	shared = min(shared, all.maxLoad()/4)
 	if shared <= minBudget {
@@ -234,7 +272,7 @@ func (o *output) updateLoad(f *replyFlow) {
 	if full != f.full.Load() {
 		f.full.Store(full)
 	}
-	if f.paused && !full {
+	if f.paused && !f.delays(f.pausedOp) {
 		o.broadcast()
 	}
 }
@@ -254,40 +292,83 @@ func (o *output) retainsLargeReplies(f *replyFlow) bool {
 	return f.retained > freeBytes
 }
 
-// mustPause reports whether the request in body must wait in pauseRead. Only the reader calls it.
-func (c *conn) mustPause(body []byte) bool {
-	f := flowOf(c)
-	return f != nil && f.full.Load() && readsStoredData(opcodeOf(body))
+// delays reports whether a request with the given opcode must wait. Callers hold output.mu.
+func (f *replyFlow) delays(op jute.Opcode) bool {
+	return readsStoredData(op) && f.full.Load() || changesStoredData(op) && f.discarded > 0
 }
 
-// pauseRead blocks until the connection may start another read, or starts to close. Meanwhile it
-// calls receive at intervals of readAheadInterval. Only the reader calls it, and must call
-// memory.unprotect after handling the request.
-func (c *conn) pauseRead(receive func()) error {
+// mustFindClose reports whether the connection may only continue if its input includes
+// closeSession. Only the reader calls it.
+func (f *replyFlow) mustFindClose() bool { return f.reset.Load() && !f.ahead.closes }
+
+// skipsReads reports whether the client can no longer receive replies. f may be nil.
+func (f *replyFlow) skipsReads() bool { return f != nil && f.reset.Load() }
+
+// mustPause reports whether the request in body must wait in pause. Only the reader calls it.
+func (c *conn) mustPause(body []byte) bool {
+	f := flowOf(c)
+	if f == nil {
+		return false
+	}
+	op := opcodeOf(body)
+	if f.mustFindClose() {
+		return true
+	}
+	if !f.full.Load() && !changesStoredData(op) {
+		return false
+	}
+	c.out.mu.Lock()
+	defer c.out.mu.Unlock()
+	return !c.out.admit(f, op)
+}
+
+// admit reports whether a request may start. It announces a write in the same critical section, so
+// that no earlier result is discarded in between. Callers hold mu.
+func (o *output) admit(f *replyFlow, op jute.Opcode) bool {
+	if f.delays(op) {
+		f.delayedAt = max(time.Since(o.conn.since), 1)
+		return false
+	}
+	if changesStoredData(op) {
+		f.beforeWrite = o.lastSeq()
+	}
+	return true
+}
+
+// pause blocks until a request with the given opcode may start, or the connection starts to close.
+// Meanwhile it calls receive at intervals of readAheadInterval. Only the reader calls it, and must
+// call memory.unprotect after handling the request.
+func (c *conn) pause(op jute.Opcode, receive func()) error {
 	if c.stored > 0 { // the request is complete, so its client must not be closed as stalled
 		c.srv.memory.protect(c, int(c.stored))
 	}
 	f := flowOf(c)
+	f.ahead.closes = f.ahead.closes || op == jute.OpCloseSession
 	for {
 		// The interval spans pauses, because a slow client causes many short ones.
-		if age := time.Since(c.since); age >= f.ahead.due {
+		reset := f.mustFindClose()
+		if age := time.Since(c.since); age >= f.ahead.due || reset {
 			f.ahead.due = age + readAheadInterval
 			receive()
 		}
-		full := c.out.awaitBudget(f, f.ahead.due-time.Since(c.since))
+		if reset && !f.ahead.closes {
+			c.out.kill(errGone)
+		}
+
+		admitted := c.out.awaitAdmission(f, op, f.ahead.due-time.Since(c.since))
 		if err := c.closeReason(); err != nil {
 			return err
 		}
-		if !full {
+		if admitted {
 			c.receivedAt = time.Now()
 			return nil
 		}
 	}
 }
 
-// awaitBudget blocks for at most the given time while the connection's load is at its budget, and
-// reports whether it still is.
-func (o *output) awaitBudget(f *replyFlow, limit time.Duration) (full bool) {
+// awaitAdmission blocks for at most the given time while a request must wait, and reports whether
+// it may start.
+func (o *output) awaitAdmission(f *replyFlow, op jute.Opcode, limit time.Duration) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	expired := false // guarded by mu
@@ -301,10 +382,27 @@ func (o *output) awaitBudget(f *replyFlow, limit time.Duration) (full bool) {
 
 	o.updateLoad(f) // other connections may have left a larger budget
 	o.yieldToWriters()
-	f.paused = true
-	for f.full.Load() && !expired && o.dead == nil && !o.leaving {
+	f.paused, f.pausedOp = true, op
+	for !o.admit(f, op) && !f.mustFindClose() && !expired && o.dead == nil && !o.leaving {
 		o.await()
 	}
 	f.paused = false
-	return f.full.Load()
+	return !f.mustFindClose() && o.admit(f, op)
+}
+
+// outlivesReset reports whether the sender must drop its output and continue after the given write
+// error, because flow control may have delayed a closeSession request.
+func (o *output) outlivesReset(err error) bool {
+	f := flowOf(o.conn)
+	if f == nil {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delayed := f.paused || f.delayedAt > 0 && time.Since(o.conn.since)-f.delayedAt < backlogTime
+	if delayed && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
+		f.reset.Store(true)
+		o.broadcast()
+	}
+	return f.reset.Load()
 }

@@ -40,6 +40,13 @@ type forwardingTier struct {
 
 func (f *forwardingTier) ReadsParts() bool { return true }
 
+// Contract describes a strong route, whose deletes do not wait for earlier replies.
+func (f *forwardingTier) Contract(path string) tiers.Contract {
+	c := f.Tier.Contract(path)
+	c.MinorityWritable = false
+	return c
+}
+
 func (f *forwardingTier) Follow(ctx context.Context, q tiers.Query, _ *tiers.Pending) *tiers.Pending {
 	f.reads.Add(1)
 	r, err := f.Tier.Follow(ctx, q, nil).Wait(ctx)
@@ -192,30 +199,38 @@ func (c *rawClient) createLargeReplies() map[string]request {
 // A client that does not read has few reads started, stays connected, and later gets every reply.
 func TestPausedClientStartsFewReads(t *testing.T) {
 	t.Parallel()
-	for name, isAgent := range map[string]bool{"agent": true, "member": false} {
-		t.Run(name, func(t *testing.T) {
-			onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
-				const n = 30
-				c := connect()
-				for op, q := range c.createLargeReplies() {
-					want, before := c.recordOf(q), a.link.reads.Load()
-					c.write(c.frames(n, q))
-					time.Sleep(6 * time.Second)
-					if got := a.link.reads.Load() - before; got > 10 {
-						t.Errorf("%s: %d reads have started, want at most 10", op, got)
-					}
-					c.expectRecords(c.xid-n+1, n, want)
-					if got := a.link.reads.Load() - before; got != n {
-						t.Errorf("%s: %d reads in total, want %d", op, got, n)
-					}
-				}
-			}, func(c *zkcompat.Config) { c.SessionsWait = isAgent })
-		})
-	}
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		const n = 30
+		c := connect()
+		for op, q := range c.createLargeReplies() {
+			want, before := c.recordOf(q), a.link.reads.Load()
+			c.write(c.frames(n, q))
+			time.Sleep(6 * time.Second)
+			if got := a.link.reads.Load() - before; got > 10 {
+				t.Errorf("%s: %d reads have started, want at most 10", op, got)
+			}
+			c.expectRecords(c.xid-n+1, n, want)
+			if got := a.link.reads.Load() - before; got != n {
+				t.Errorf("%s: %d reads in total, want %d", op, got, n)
+			}
+		}
+	})
 }
 
-// After small replies, all reads start before their size is known. The copies still fit the limit,
-// and the replies show the state before the client's later write.
+func TestMemberDelaysNoReads(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		const n = 30
+		c := connect()
+		c.write(c.frames(n, c.createLargeReplies()["getData"]))
+		synctest.Wait()
+		if got := a.link.reads.Load(); got != n {
+			t.Errorf("%d reads have started, want %d", got, n)
+		}
+	}, func(c *zkcompat.Config) { c.SessionsWait = false })
+}
+
+// After small replies, all reads start before their size is known. The copies still fit the limit.
 func TestUnexpectedlyLargeRepliesAreFetchedAgain(t *testing.T) {
 	t.Parallel()
 	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
@@ -225,13 +240,12 @@ func TestUnexpectedlyLargeRepliesAreFetchedAgain(t *testing.T) {
 			want := c.recordOf(q)
 			c.pipelineSmallReads()
 			before, first := a.link.reads.Load(), c.xid+1
-			c.write(slices.Concat(c.frames(n, q), c.frames(1, requestOf(create("/parent/"+op+"/x", "")))))
+			c.write(c.frames(n, q))
 			time.Sleep(time.Second)
-			if _, copied := a.server.ReplyMemory(); copied == 0 || copied > flowMemory/3 {
-				t.Errorf("%s: copies take %d bytes, want about a quarter of %d", op, copied, flowMemory)
+			if _, copied := a.server.ReplyMemory(); copied == 0 || copied > flowMemory/2 {
+				t.Errorf("%s: copies take %d bytes, want up to half of %d", op, copied, flowMemory)
 			}
 			c.expectRecords(first, n, want)
-			c.expectReply(c.xid, jute.CodeNoNode)
 			if got := a.link.reads.Load() - before; got <= n || got >= 2*n {
 				t.Errorf("%s: %d reads for %d requests, want some of them repeated once", op, got, n)
 			}
@@ -239,17 +253,89 @@ func TestUnexpectedlyLargeRepliesAreFetchedAgain(t *testing.T) {
 	})
 }
 
-// The reply would otherwise show a change before its place in the order of the session.
+// startLargeReads makes the server start n reads of /value together, followed by the given
+// requests. It returns the first xid and the expected record.
+func (c *rawClient) startLargeReads(n int, then ...request) (first int32, want []byte) {
+	c.t.Helper()
+	q := c.createLargeReplies()["getData"]
+	want = c.recordOf(q)
+	c.pipelineSmallReads()
+	first = c.xid + 1
+	b := c.frames(n, q)
+	for _, q := range then {
+		b = append(b, c.frames(1, q)...)
+	}
+	c.write(b)
+	return first, want
+}
+
+// A client that drains a queue must get each value that it deletes, although the values exceed the
+// memory limit. The delete does not wait for the reads, and other clients do not wait for memory.
+func TestResultsBeforeWriteAreKept(t *testing.T) {
+	t.Parallel()
+	for name, write := range map[string]request{
+		"delete":  requestOf(remove("/value")),
+		"setData": requestOf(set("/value", "")),
+		"multi":   {jute.OpMulti, jute.AppendMulti(nil, []jute.NodeOp{remove("/value")})},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+				const n = 60
+				c, other := connect(), connect()
+				first, want := c.startLargeReads(n, write)
+				synctest.Wait()
+				q := tiers.Query{Path: "/value", Want: tiers.WantData}
+				if r, _ := a.link.Tier.Follow(t.Context(), q, nil).Wait(t.Context()); len(r.View.Data) > 0 {
+					t.Error("the write waits for the reads")
+				}
+				time.Sleep(time.Second)
+				other.do(list("/parent", false), jute.CodeOK)
+				c.expectRecords(first, n, want)
+				c.expectReply(c.xid, jute.CodeOK)
+			})
+		})
+	}
+}
+
+func TestResultsBeforeWriteFitTwiceTheLimit(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		const n = 120
+		c := connect()
+		first, want := c.startLargeReads(n, requestOf(create("/other", "")))
+		time.Sleep(time.Second)
+		if _, copied := a.server.ReplyMemory(); copied <= flowMemory || copied > 2*flowMemory {
+			t.Errorf("copies take %d bytes, want between once and twice %d", copied, flowMemory)
+		}
+		c.expectRecords(first, n, want)
+		c.expectReply(c.xid, jute.CodeOK)
+	})
+}
+
+func TestWriteWaitsForDiscardedResults(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		const n = 60
+		c := connect()
+		first, want := c.startLargeReads(n)
+		time.Sleep(time.Second)
+		c.sendOp(remove("/value"))
+		time.Sleep(time.Second)
+		c.expectRecords(first, n, want)
+		c.expectReply(c.xid, jute.CodeOK)
+	})
+}
+
+// The reply would otherwise show a change before its place in the order of the session. The
+// client's later delete is dropped, because the client has not received the value.
 func TestChangeOfDiscardedDataClosesConnection(t *testing.T) {
 	t.Parallel()
 	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
 		const n = 60
 		c := connect()
-		q := c.createLargeReplies()["getData"]
-		want := c.recordOf(q)
-		c.pipelineSmallReads()
-		c.write(c.frames(n, q))
+		_, want := c.startLargeReads(n)
 		time.Sleep(time.Second)
+		c.sendOp(remove("/value"))
 		connect().do(set("/value", strings.Repeat("y", flowValueSize)), jute.CodeOK)
 		replies := 0
 		for ; ; replies++ {
@@ -267,6 +353,7 @@ func TestChangeOfDiscardedDataClosesConnection(t *testing.T) {
 		if !strings.Contains(a.log.String(), "the data has changed") {
 			t.Errorf("log = %q, want the cause of the disconnection", a.log)
 		}
+		connect().do(exists("/value", false), jute.CodeOK)
 	})
 }
 
@@ -312,6 +399,31 @@ func TestReplyMemoryShortageClosesOnlyStalledClients(t *testing.T) {
 	})
 }
 
+// No write to these clients returns, but their hosts acknowledge data. Their pings do not count.
+func TestAcknowledgedBytesAreProgress(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		var received, acknowledged atomic.Uint32
+		a.server.SetReceivedBytesFunc(func() uint32 { return received.Add(1) })
+		a.server.SetAcknowledgedBytesFunc(acknowledged.Load)
+		connect().do(create("/value", strings.Repeat("x", 1_000_000)), jute.CodeOK)
+		for range 6 {
+			connect().sendOp(get("/value", false))
+		}
+		for range 3 {
+			time.Sleep(4 * time.Second)
+			acknowledged.Add(1)
+		}
+		if n := a.server.Stats().Dropped; n != 0 {
+			t.Errorf("dropped connections = %d, want 0 while they accept data", n)
+		}
+		time.Sleep(6 * time.Second)
+		if a.server.Stats().Dropped == 0 {
+			t.Error("no connection is dropped after 6 s without progress")
+		}
+	})
+}
+
 func TestSharedResultIsChargedOnce(t *testing.T) {
 	t.Parallel()
 	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
@@ -348,7 +460,7 @@ func TestWindowFollowsReplySizes(t *testing.T) {
 		}
 
 		expectSmallWindow := func(when string, q request) {
-			const reads = 60
+			const reads = 200
 			before := a.link.reads.Load()
 			c.write(c.frames(reads, q))
 			synctest.Wait()
@@ -368,11 +480,102 @@ func TestWindowFollowsReplySizes(t *testing.T) {
 	}, func(c *zkcompat.Config) { c.MaxMemory = 0 })
 }
 
+// Cold pipelines of small reads lose at most two round trips to flow control.
+func TestColdPipelinesTakeFewRoundTrips(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct{ conns, dirs, reads int }{
+		"many directories": {1, 16, 25},
+		"many connections": {30, 1, 30},
+		"both":             {16, 4, 25},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+				var work sync.WaitGroup
+				start := time.Now()
+				for range tc.conns {
+					c := connect()
+					var b []byte
+					for dir := range tc.dirs {
+						b = append(b, c.frames(tc.reads, requestOf(get(fmt.Sprint("/", dir, "/x"), false)))...)
+					}
+					work.Go(func() { _, _ = c.nc.Write(b) }) // a failure also fails the reads
+					synctest.Wait()
+					work.Go(func() {
+						for range tc.dirs * tc.reads {
+							if _, err := c.tryReadFrame(); err != nil {
+								t.Errorf("reading a reply: %v", err)
+								return
+							}
+						}
+					})
+				}
+				work.Wait()
+				if got := time.Since(start) / flowRoundTrip; got > 3 {
+					t.Errorf("the reads took %d round trips, want at most 3", got)
+				}
+			}, func(c *zkcompat.Config) { c.MaxMemory = 0 })
+		})
+	}
+}
+
+// forEachTransport runs test with a session on each kind of TCP connection.
+func forEachTransport(t *testing.T, test func(*testing.T, *agentServer, *rawClient, net.Conn)) {
+	forEachIOMode(t, func(t *testing.T, mode option) {
+		a := newAgentServer(t, mode)
+		c := a.connect()
+		test(t, a, c, c.nc)
+	})
+	t.Run("TLS", func(t *testing.T) {
+		ca := newAuthority(t, "ca")
+		a := newAgentServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()))
+		c := a.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).openSession()
+		test(t, a, c, c.nc.(*tls.Conn).NetConn())
+	})
+}
+
+// The C client closes its socket without waiting for the reply to closeSession. Without that
+// request, the client may resume its session, so its paused writes must not be applied.
+func TestResetDuringPauseRunsOnlyClosingRequests(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, a *agentServer, c *rawClient, socket net.Conn, closes bool) {
+		const n = 300 // more than the socket buffers hold
+		q := c.createLargeReplies()["getData"]
+		b := slices.Concat(c.frames(n, q), c.frames(1, requestOf(create("/a", ""))),
+			c.frames(n, q), c.frames(1, requestOf(create("/a/b", ""))))
+		c.write(b)
+		c.readFrame()
+		if closes {
+			c.send(jute.OpCloseSession, nil)
+		}
+		socket.Close() // unread replies make this a reset
+		a.waitFor("the connection is closed", func() bool { return a.server.Stats().Connections == 0 })
+
+		if got := a.link.reads.Load(); got >= n {
+			t.Errorf("%d reads have started, want fewer than %d", got, n)
+		}
+		if closed := a.sessions.SafeUntil(tiers.SessionID(c.SessionID)).IsZero(); closed != closes {
+			t.Errorf("session closed = %t, want %t", closed, closes)
+		}
+		if other := a.connect(); closes {
+			other.do(exists("/a/b", false), jute.CodeOK)
+		} else {
+			other.do(exists("/a", false), jute.CodeNoNode)
+		}
+	}
+	for name, closes := range map[string]bool{"closeSession": true, "crash": false} {
+		t.Run(name, func(t *testing.T) {
+			forEachTransport(t, func(t *testing.T, a *agentServer, c *rawClient, socket net.Conn) {
+				test(t, a, c, socket, closes)
+			})
+		})
+	}
+}
+
 // The client finishes sending before it reads, as kazoo does with a large request. Its ping
 // overtakes the paused reads, and its writes stay behind them.
 func TestPausedConnectionKeepsReceiving(t *testing.T) {
 	t.Parallel()
-	test := func(t *testing.T, a *agentServer, c *rawClient, socket net.Conn) {
+	forEachTransport(t, func(t *testing.T, a *agentServer, c *rawClient, socket net.Conn) {
 		const n = 150 // more than the socket buffers hold
 		if err := socket.(*net.TCPConn).SetReadBuffer(128 << 10); err != nil {
 			t.Fatal(err)
@@ -410,17 +613,6 @@ func TestPausedConnectionKeepsReceiving(t *testing.T) {
 		}
 		c.do(exists("/value", false), jute.CodeOK)
 		a.waitFor("the buffer is released", func() bool { return a.server.RequestMemory() == 0 })
-	}
-	forEachIOMode(t, func(t *testing.T, mode option) {
-		a := newAgentServer(t, mode)
-		c := a.connect()
-		test(t, a, c, c.nc)
-	})
-	t.Run("TLS", func(t *testing.T) {
-		ca := newAuthority(t, "ca")
-		a := newAgentServer(t, withTLS(t, newCertFiles(t, ca, nil).load().Config()))
-		c := a.dialTLS(&tls.Config{RootCAs: ca.pool(), ServerName: "127.0.0.1"}).openSession()
-		test(t, a, c, c.nc.(*tls.Conn).NetConn())
 	})
 }
 

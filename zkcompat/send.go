@@ -93,6 +93,9 @@ func (q *sender) send() {
 			q.now, q.n, q.err = rest[0], 0, nil
 			q.tryWrite()
 			if q.err != nil {
+				if q.conn.out.outlivesReset(q.err) {
+					break
+				}
 				q.broken(q.err)
 				return
 			}
@@ -158,7 +161,7 @@ func (q *sender) writeBlocking(rest [][]byte) {
 		w = f
 	}
 	for q.hold(bufferedBytes(rest)); ; q.hold(len(q.buf)) {
-		if err := q.writeSegments(w, rest); err != nil {
+		if err := q.writeSegments(w, rest); err != nil && !q.conn.out.outlivesReset(err) {
 			q.broken(err)
 			return
 		}

@@ -67,6 +67,7 @@ type Server struct {
 	// hostActivity reports whether a client's host shows TCP activity. It is tcpActivity, except
 	// in tests, whose in-memory pipes have no TCP statistics.
 	hostActivity func(*conn) (bytes uint32, open bool)
+	acknowledged func(*conn) uint32 // tcpAcknowledged, except in tests
 }
 
 // Listen starts a server that accepts ZooKeeper clients on the listeners in cfg, and returns
@@ -86,6 +87,7 @@ func Listen(cfg Config) (*Server, error) {
 	s.turns = node
 	s.clients.init(s)
 	s.memory.limit, s.memory.drop = cfg.MaxMemory, s.closeEvicted
+	s.acknowledged = tcpAcknowledged
 	s.replies.limit = cfg.MaxMemory
 	s.hashSeed = maphash.MakeSeed()
 	s.readCtx = tiers.ForClient(context.Background())

@@ -145,7 +145,7 @@ func (s *stream) handle(body []byte) error {
 	defer c.srv.memory.unprotect(c)
 	if c.mustPause(body) {
 		body = c.keep(body) // receiveAhead empties the read buffer
-		if err := c.pauseRead(s.receiveAhead); err != nil {
+		if err := c.pause(opcodeOf(body), s.receiveAhead); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,11 @@ func (s *stream) receiveAhead() {
 		_, _ = s.r.Discard(n)
 	}
 	// A TLS connection has no non-blocking read. The calls fail only on a closed connection.
-	_ = s.nc.SetReadDeadline(time.Now().Add(time.Millisecond))
+	limit := time.Millisecond
+	if flowOf(s.conn).reset.Load() {
+		limit = hangUpTimeout // reads no longer block, and this is the last attempt
+	}
+	_ = s.nc.SetReadDeadline(time.Now().Add(limit))
 	s.src.early = s.conn.receiveAhead(b, s.src.nc.Read)
 	_ = s.nc.SetReadDeadline(time.Time{})
 }
