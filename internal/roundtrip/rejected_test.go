@@ -6,7 +6,7 @@ import (
 	"crypto/x509"
 	"fmt"
 	"io"
-	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -21,7 +21,8 @@ import (
 // startTLS starts a server, and returns its address and a transport that trusts it.
 func startTLS(t *testing.T, http2 bool, c *tls.Config, h http.HandlerFunc) (string, *http.Transport) {
 	s := httptest.NewUnstartedServer(h)
-	s.EnableHTTP2, s.TLS, s.Config.ErrorLog = http2, c, log.New(io.Discard, "", 0)
+	s.EnableHTTP2, s.TLS = http2, c
+	s.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	s.StartTLS()
 	t.Cleanup(s.Close)
 	return s.Listener.Addr().String(), s.Client().Transport.(*http.Transport)
