@@ -46,7 +46,11 @@ func (v *view) recount(path string, z *znode) {
 	}
 	if now.Count == m.changes {
 		m.mark = now.Mark
-		delete(v.unpublished, path)
+		if v.showsReplacedClock(m, now) {
+			v.trackUnpublished(path)
+		} else {
+			delete(v.unpublished, path)
+		}
 	}
 	m.listClock = max(m.listClock, now.Clock)
 	if unused && m.changes != 0 && z.record != nil && z.record.Container {
@@ -67,11 +71,26 @@ func (v *view) listChanged(path string, z *znode, r *crdt.Record) {
 	default: // no record accounts for this change yet
 		m.changes++
 		m.mark = 0
-		if _, ok := v.unpublished[path]; !ok {
-			v.unpublished[path] = time.Now()
-		}
+		v.trackUnpublished(path)
 	}
 	m.sorted.Store(nil)
+}
+
+// showsReplacedClock reports whether a znode's Pzxid has the clock of a count that a higher but
+// earlier one has replaced. That happens if their writer has lost its records, and has counted from
+// zero again. Pzxid must not decrease, and the members that received the higher count first have
+// ignored the other, so only a later change makes them agree. No change can follow a clock that is
+// beyond the limit, and the clocks of release 0.1.0 belong to no count.
+func (v *view) showsReplacedClock(m *znodeExtra, now crdt.Changes) bool {
+	return m.listClock > now.Clock && m.uncounted == 0 &&
+		(v.clocks == nil || m.listClock <= v.clocks.limit())
+}
+
+// trackUnpublished schedules publishListChanges for path. The caller must hold v.mu.
+func (v *view) trackUnpublished(path string) {
+	if _, ok := v.unpublished[path]; !ok {
+		v.unpublished[path] = time.Now()
+	}
 }
 
 // parentsOfHidden returns the paths that have a hidden ephemeral child. The caller must hold v.mu.
@@ -108,7 +127,7 @@ func (w *writer) publishListChanges(rank int, now time.Time) (rs []*crdt.Record)
 		}
 		delete(v.unpublished, path)
 		missing := v.znodes[path].extra().changes - v.records.Children(path).Count
-		rs = append(rs, w.placeholder(path, missing, now))
+		rs = append(rs, w.placeholder(path, max(missing, 1), now)) // see showsReplacedClock
 	}
 	return rs
 }

@@ -63,6 +63,27 @@ func (w *writer) repeatDeletion(loser, winner *crdt.Record, now time.Time) *crdt
 	case loser.Ended != 0 && winner.Created > loser.Created:
 		return nil // a delete spares an ephemeral znode that its member has not received
 	}
+	return w.copyDeletion(loser, winner, now)
+}
+
+// renewDeletion handles a current record that has defeated a znode which the version vector did not
+// cover. If it is a deletion so old that other members may have discarded it, they accept that
+// znode, and their vectors keep them from receiving the deletion again. renewDeletion then returns
+// a tombstone that repeats it, and otherwise nil. The caller must hold view.mu and commit the
+// returned record.
+func (w *writer) renewDeletion(current *crdt.Record, now time.Time) *crdt.Record {
+	// A repeated deletion has an old clock, and a reaped parent's tombstone has an old Mtime.
+	written := max(current.Clock, millisToClock(current.Mtime))
+	recent := millisToClock(w.t.clocks.wall(now).Add(-w.t.tombstoneHorizon()).UnixMilli())
+	if !current.Whole || !isDeletion(current) || written >= recent {
+		return nil
+	}
+	return w.copyDeletion(current, current, now)
+}
+
+// copyDeletion returns a tombstone that repeats the deletion loser, and supersedes winner.
+func (w *writer) copyDeletion(loser, winner *crdt.Record, now time.Time) *crdt.Record {
+	deleted := horizon(loser)
 	x := w.deletion(winner, now)
 	x.Ended, x.Created, x.Changed = loser.Ended, max(loser.Created, winner.Created), deleted
 	// The tombstone supersedes only winner, and not the writes that have followed it elsewhere.

@@ -134,7 +134,7 @@ func openJournal(
 	if j.incarnation, err = nextIncarnation(filepath.Join(dir, incarnationFile), now); err != nil {
 		return nil, err
 	}
-	rs := recordsOf(into)
+	rs := snapshotOf(into)
 	if size == 0 || (j.repaired || j.replayed > len(rs)+len(rs)/4) && fits(sizeOf(rs), j.space.Now()) {
 		known := &message{known: into.Known(), relayed: into.Relayed(), dropped: into.Dropped(),
 			hold: j.evicted, time: j.last.UnixMilli()}
@@ -166,6 +166,9 @@ func recordsOf(m *crdt.Map) (rs []*crdt.Record) {
 	})
 	return rs
 }
+
+// snapshotOf returns the records that a compacted journal needs.
+func snapshotOf(m *crdt.Map) []*crdt.Record { return append(recordsOf(m), m.Superseded()...) }
 
 // start launches the goroutine that flushes queued records.
 func (j *journal) start(all func() []*crdt.Record, known func() *message) {

@@ -300,12 +300,19 @@ func (s *replicator) merge(rs []*crdt.Record, relayed bool) {
 		if s.t.writer.contradictsOwnCount(r) {
 			recount = append(recount, tiers.ParentPath(r.Path))
 		}
+		covered := s.t.view.records.Covers(r.Origin, r.Seq)
 		old, stored := s.t.view.put(r, relayed)
 		if !stored {
-			if s.t.view.records.Counts(r) {
+			// Such a record keeps the tombstones of its path; see crdt.Map.Superseded.
+			superseded := !covered && r.Whole && !r.Deleted && old != nil && r.Compare(old) < 0
+			if superseded || s.t.view.records.Counts(r) {
 				toJournal = append(toJournal, r)
 			}
-			if x := s.t.writer.repairLoser(r, old, now); x != nil {
+			x := s.t.writer.repairLoser(r, old, now)
+			if x == nil && superseded {
+				x = s.t.writer.renewDeletion(old, now)
+			}
+			if x != nil {
 				s.t.writer.commit(x)
 				wrote = append(wrote, x)
 			}

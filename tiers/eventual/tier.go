@@ -287,7 +287,7 @@ func (t *Tier) Stats() Stats {
 func (t *Tier) durable() (rs []*crdt.Record) {
 	t.view.mu.RLock()
 	defer t.view.mu.RUnlock()
-	return recordsOf(t.view.records)
+	return snapshotOf(t.view.records)
 }
 
 // known returns the current version vectors and time, for writing to the journal.

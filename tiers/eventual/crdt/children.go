@@ -121,7 +121,10 @@ func (m *Map) count(r *Record) (before *Record) {
 		c.last = slices.Insert(c.last, i, r)
 		c.changes += r.ListChange
 		c.sum += r.mark()
-	case r.ListChange > c.last[i].ListChange:
+	// A member that has lost its records can issue a count twice. The later record then wins, so
+	// that the counter's clock does not depend on the order of arrival.
+	case r.ListChange > c.last[i].ListChange,
+		r.ListChange == c.last[i].ListChange && r.Clock > c.last[i].Clock:
 		before = c.last[i]
 		c.last[i] = r
 		c.changes += r.ListChange - before.ListChange

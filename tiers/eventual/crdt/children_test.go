@@ -16,7 +16,8 @@ func TestCounterMatchesLatestRecordOfEachMember(t *testing.T) {
 		r := &Record{Path: parent + "/" + strings.Repeat("x", 1+rng.IntN(2*maxUnchargedPath)),
 			Origin: Origin{name, 1}, Seq: seq + 1, Clock: rng.Uint64N(1000), Whole: true,
 			ListChange: uint32(1 + seq/10 + rng.Uint64N(5))}
-		if old := latest[name]; old == nil || r.ListChange > old.ListChange {
+		if old := latest[name]; old == nil || r.ListChange > old.ListChange ||
+			r.ListChange == old.ListChange && r.Clock > old.Clock {
 			latest[name] = r
 		}
 		m.Merge(r)

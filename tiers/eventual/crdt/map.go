@@ -71,7 +71,7 @@ type Map struct {
 	lane  uint64 // see Lane
 	lanes uint64 // see Lane; 0 means that lanes are not used
 
-	uncovered map[uncoveredKey]uint64 // the highest sequence numbers; see trackSuperseded
+	uncovered map[uncoveredKey]*Record // the latest of each key; see trackSuperseded
 }
 
 // New returns an empty map.
@@ -209,7 +209,13 @@ func (m *Map) Merge(r *Record) bool {
 	} else if !m.holds(r) {
 		m.changes.add(r.Origin)
 	}
-	return m.mergeRecord(r)
+	if m.mergeRecord(r) {
+		return true
+	}
+	if held := m.Of(r.Path, r.Owner()); held != nil && r.Compare(held) < 0 {
+		m.trackSuperseded(r)
+	}
+	return false
 }
 
 // MergeRelayed is like Merge for a record received from a member of release 0.1.0. That release
