@@ -121,8 +121,8 @@ type Config struct {
 	// stalled connections are closed. The default is 256 MiB.
 	//
 	// With SessionsWait, a connection starts no further reads while its unsent and expected replies
-	// take its share, which is at most a tenth. Replies that precede a write of their connection may
-	// use up to MaxMemory in addition.
+	// take its share, which is at most a tenth. Replies that precede a write of their connection
+	// may use up to MaxMemory in addition.
 	MaxMemory int
 
 	// FourLetterWords lists the enabled four-letter words; "*" enables all of them, and srvr is

@@ -146,7 +146,8 @@ func TestTransportEjectsHostWhoseHandshakeFails(t *testing.T) {
 	})
 }
 
-// A host that rejects the caller's certificate can cause the same error as one that drops an upload.
+// A host that rejects the caller's certificate can cause the same error as one that drops an
+// upload.
 func TestTransportEjectsHostThatDropsUploadsOnlyIfItHasNotResponded(t *testing.T) {
 	withClient(t, func(t *testing.T, _ *cluster, n *fakeNet, h *http.Client) {
 		n.set("a:1", "drops uploads")

@@ -224,8 +224,8 @@ func (d *Discarded) Reseed(at int64, key []byte, identity [16]byte) error {
 		return err
 	}
 
-	// Raise the zxid last. Tree.Reseed would otherwise add the zxids that can have been issued since
-	// the tree's older time, and so move ahead of the clock.
+	// Raise the zxid last. Tree.Reseed would otherwise add the zxids that can have been issued
+	// since the tree's older time, and so move ahead of the clock.
 	t.zxid = max(t.zxid, restoredZxid(d.zxid, 0, d.at, at, key))
 	t.history.Reset(uint64(t.zxid))
 	return nil

@@ -39,8 +39,8 @@ const (
 	// sequence counter of a parent to 0.
 	Level6 Level = 6
 	// Level7 keeps the zxid of a restore close to the clock; see restoredZxid. It also lets a
-	// restore accept a backup with stale histories; see historyLoader.finish. From this level, every
-	// member of the eventual tier reports all tombstones that it discards; see
+	// restore accept a backup with stale histories; see historyLoader.finish. From this level,
+	// every member of the eventual tier reports all tombstones that it discards; see
 	// docs/internals/gossip.md.
 	Level7 Level = 7
 	// NewestLevel is the highest feature level that this release supports.

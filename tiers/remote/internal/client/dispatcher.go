@@ -239,7 +239,8 @@ func (d *dispatcher) cancel(n uint64) {
 		x.abandonedAt = d.last
 		if d.memberPauses {
 			// A pause closes this client's window, and canceling large reads can end that pause. An
-			// urgent frame has no effect if it overtakes its request, so the ordered one is sent too.
+			// urgent frame has no effect if it overtakes its request, so the ordered one is sent
+			// too.
 			d.link.Send(protocol.Message{Kind: protocol.KindCancel, Number: n, Urgent: true})
 		}
 		d.link.Send(protocol.Message{Kind: protocol.KindCancel, Number: n})

@@ -14,7 +14,8 @@ const (
 	// minCountedResponse is the size from which a response counts. A smaller one needs about as
 	// much memory as its call, which the client retains anyway.
 	minCountedResponse = 1 << 10
-	// deliveryReportInterval is the minimum time between two progress reports for a delayed receipt.
+	// deliveryReportInterval is the minimum time between two progress reports for a delayed
+	// receipt.
 	deliveryReportInterval = 500 * time.Millisecond
 )
 
@@ -92,7 +93,8 @@ func (q *receiptQueue) confirm(l *protocol.Link, number uint64) {
 	}
 	q.delayed = append(q.delayed, delayedReceipt{number, due})
 
-	// A concurrent recordDelivery either sees the flag, or has updated the count that sendDue reads.
+	// A concurrent recordDelivery either sees the flag, or has updated the count that sendDue
+	// reads.
 	q.delaying.Store(true)
 	q.sendDue()
 }

@@ -112,8 +112,8 @@ func (b *backlog) add(f protocol.Frame) error {
 	}
 }
 
-// finish waits until the queued frames have been handled, regardless of a pause. The reader calls it
-// after the last frame.
+// finish waits until the queued frames have been handled, regardless of a pause. The reader calls
+// it after the last frame.
 func (b *backlog) finish() {
 	b.mu.Lock()
 	b.finishing = true

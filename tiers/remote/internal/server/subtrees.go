@@ -119,8 +119,8 @@ func (s *subtreeReads) updateQueue() {
 	s.queue.SetPaused(s.unsent >= maxUnsentSubtrees || s.large >= maxLarge)
 }
 
-// beginLarge lets a large read use the connection's reservation, until it calls endLarge. If another
-// read is using it, beginLarge clears v and waits. It fails if ctx is done.
+// beginLarge lets a large read use the connection's reservation, until it calls endLarge. If
+// another read is using it, beginLarge clears v and waits. It fails if ctx is done.
 func (s *subtreeReads) beginLarge(ctx context.Context, v *tiers.View) (waited bool, err error) {
 	s.addLarge(1)
 	select {
