@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -54,7 +55,7 @@ func TestRecipesCreateMissingAncestorsOfNestedRoute(t *testing.T) {
 		for name := range writes {
 			names = append(names, "/member"+name, "/agent"+name)
 		}
-		c := coordtest.NewCluster(t, 1, nestedRoutes(names...))
+		c := seeded.NewCluster(t, 1, nestedRoutes(names...))
 		clients := map[string]strata.Client{"/member": c.Node(0), "/agent": c.Agent(c.AddAgent())}
 		time.Sleep(5 * time.Second)
 
@@ -73,7 +74,7 @@ func TestRecipesCreateMissingAncestorsOfNestedRoute(t *testing.T) {
 func TestPutFailsIfAncestorOfNestedRouteIsEphemeral(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		n := coordtest.NewCluster(t, 1, nestedRoutes("/shop")).Node(0)
+		n := seeded.NewCluster(t, 1, nestedRoutes("/shop")).Node(0)
 		s, err := n.NewSession(t.Context(), 10*time.Second)
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,7 +26,7 @@ type idCluster struct {
 	t *testing.T
 }
 
-func newIDCluster(t *testing.T) idCluster { return idCluster{coordtest.NewCluster(t, 3), t} }
+func newIDCluster(t *testing.T) idCluster { return idCluster{seeded.NewCluster(t, 3), t} }
 
 // indexOf returns the index of the member that serves a.
 func (c idCluster) indexOf(a *agent.Agent) int {
@@ -135,7 +136,7 @@ func TestAgentStaysUntilMemberWithSessionIDsHasQuorum(t *testing.T) {
 func TestMemberReportsShortageOfSessionIDs(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c := idCluster{coordtest.NewCluster(t, 1), t}
+		c := idCluster{seeded.NewCluster(t, 1), t}
 		for _, step := range []struct {
 			issued uint32 // after the step's session
 			want   string
