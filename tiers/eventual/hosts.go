@@ -188,6 +188,7 @@ func (t *Tier) checkAbsentHosts(now time.Time) {
 
 	wrote = append(wrote, t.writer.expire(now)...)
 	wrote = append(wrote, t.writer.publishListChanges(h.rank, now)...)
+	wrote = append(wrote, t.writer.repeatTombstones(now)...)
 	for _, r := range wrote {
 		t.writer.commit(r)
 	}

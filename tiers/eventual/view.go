@@ -69,7 +69,10 @@ type view struct {
 	// unpublished holds the parents with child list changes that only this member has counted, and
 	// since when; see publishListChanges. Guarded by mu.
 	unpublished map[string]time.Time
-	sequences   *sequences // nil until newWriter has loaded them; guarded by mu
+	// raised holds the paths whose zxids have been raised since repeatTombstones last ran. It may be
+	// nil. Guarded by mu.
+	raised    map[string]struct{}
+	sequences *sequences // nil until newWriter has loaded them; guarded by mu
 }
 
 // totals counts the visible ephemeral znodes, the bytes of visible data, and the footprint of the
@@ -125,6 +128,7 @@ func newView(records *crdt.Map, mounts []string, zxid func() tiers.Zxid) *view {
 	v.restoreLosses()
 	v.seq = 1 // the first state that readers can see
 	v.events = nil
+	v.raised = nil // a restart must not change zxids
 	clear(v.precounted)
 	clear(v.unpublished)
 	return v
@@ -304,6 +308,7 @@ func (v *view) refresh(path string) {
 		v.ensureZnode(path, now.Record.Data)
 	case z != nil:
 		was, acl := z.record, z.versionedACL()
+		wasRaised := z.hasRaisedZxids()
 		_, last := z.clocks()
 		changed := last != now.Changed
 		v.recordFeedChange(path, z)
@@ -319,6 +324,9 @@ func (v *view) refresh(path string) {
 		}
 		if v.znodes[path] == nil {
 			return
+		}
+		if !wasRaised {
+			v.trackRaised(path, z)
 		}
 		if was == nil || z.record == nil {
 			v.indexImplicit(path, z, z.record == nil)
@@ -360,6 +368,7 @@ func (v *view) ensureZnode(path string, data []byte) *znode {
 	v.znodes[path] = z
 	v.peak = max(v.peak, len(v.znodes))
 	v.trackReapable(path)
+	v.trackRaised(path, z)
 	if path == "/" {
 		return z
 	}
