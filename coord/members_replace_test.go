@@ -52,3 +52,33 @@ func testWipedVoterRejoinsAsNewMember(t *testing.T, w *testNetwork) {
 		t.Error(err)
 	}
 }
+
+// A leader has recorded the removal of a wiped voter's old directory, but has failed before it could
+// change the Raft configuration. The next leader knows only the new directory from gossip.
+func TestWipedVoterRejoinsAfterInterruptedRemoval(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		ns := w.startVoters(3)
+		ready(t, ns...)
+		leader, others := leaderOf(t, ns)
+		lost, stays := others[0], others[1]
+		number, _ := lost.member().number()
+		failOnError(t, lost.Abort())
+		failOnError(t, leader.member().strong.SetRank(number, strong.RankRemoved))
+		failOnError(t, leader.Abort())
+		failOnError(t, stays.Abort())
+
+		leader = openNode(t, leader.member().cfg)
+		again := w.addNode(Config{Name: lost.Name(), Dir: t.TempDir(),
+			Join: []string{leader.Addr().String(), stays.Addr().String()}})
+		until(t, "gossip has the new directory", func() bool {
+			return slices.ContainsFunc(leader.member().roster.Members(), func(m membership.Peer) bool {
+				return m.Name == lost.Name() && m.State == membership.StateAlive
+			})
+		})
+		openNode(t, stays.member().cfg)
+
+		ready(t, again)
+		until(t, "the new member is a voter", func() bool { return len(votersOf(again)) == 3 })
+	})
+}

@@ -172,6 +172,9 @@ func (ms *Manager) replaceDataDir(
 			old = append(old, r)
 		}
 	}
+	if len(old) == 0 && !seated && m.Role != "" {
+		old = ms.removedOccupant(ctx, registered, m)
+	}
 	for i, r := range old {
 		if i == len(old)-1 && m.Role != "" && !seated {
 			ms.log.Warn("a member restarted with a different data directory; removing it and adding it back as a new member",
@@ -189,6 +192,26 @@ func (ms *Manager) replaceDataDir(
 		return ms.raft.Enroll(m.Name, m.Identity)
 	}
 	return nil
+}
+
+// removedOccupant handles an unregistered member m whose name is in the Raft configuration. If that
+// entry belongs to a member whose removal a leader has left unfinished, it returns that member.
+// resumeChanges misses such a removal, because gossip already reports the new data directory.
+//
+// The founder of a restored cluster can also have the name of a removed member, but has Raft state.
+func (ms *Manager) removedOccupant(
+	ctx context.Context, registered []strong.Registered, m Peer,
+) []strong.Registered {
+	latest := NumberOf(registered, m.Name, [16]byte{})
+	i := slices.IndexFunc(registered, func(r strong.Registered) bool { return r.Number == latest })
+	if latest == 0 || i < 0 {
+		return nil
+	}
+	x, err := ms.greeter.Greet(ctx, m.Address, ms.greeter.introduction())
+	if err != nil || x.Identity != m.Identity || !x.Fresh {
+		return nil
+	}
+	return registered[i : i+1]
 }
 
 // resumeChanges finishes the removals and demotions that a previous leader started.
