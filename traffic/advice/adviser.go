@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/strata-coord/strata/internal/clip"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -165,7 +166,7 @@ func (a *Adviser) addClipped(r *traffic.Request) {
 	if r.Tag != "" {
 		a.attributeConnection(client, r)
 	}
-	if r.Path == "" {
+	if r.Path == "" || isInternal(r.Path) {
 		return
 	}
 	at := clientPath{client, r.Path}
@@ -282,6 +283,13 @@ func (a *Adviser) trackClaims(at clientPath, r *traffic.Request) {
 	if r.Ephemeral && !r.Sequential && r.Error == "NodeExists" {
 		a.claims.Add(at.clientKey, &claim{at.path, r.At, r.At})
 	}
+}
+
+// isInternal reports whether Strata's own code chooses how path is accessed, as for the heartbeats
+// of a rollout. Applications cannot act on advice about it. They do choose how often they transfer
+// the chunks of a large value.
+func isInternal(path string) bool {
+	return tiers.AtOrBelow(path, tiers.OwnPath) && !strings.HasPrefix(path, tiers.PiecesPath+"/")
 }
 
 // parent returns the parent of path. The root is its own parent.
