@@ -1,11 +1,15 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
+	"encoding/base64"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"os"
+	"strings"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -33,8 +37,14 @@ func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error
 	if u.Path == "" || u.Path == "/" {
 		u.Path = "/v1/traces" // the standard OTLP path
 	}
-	exporter, err := otlptracehttp.New(context.Background(),
-		otlptracehttp.WithEndpointURL(u.String()))
+	if u.RawQuery != "" {
+		log.Warn("the query of --trace-to is not sent to the collector; pass tokens in OTEL_EXPORTER_OTLP_HEADERS")
+	}
+	exporting := []otlptracehttp.Option{otlptracehttp.WithEndpointURL(u.String())}
+	if u.User != nil { // the exporter uses only the URL's scheme, host and path
+		exporting = append(exporting, otlptracehttp.WithHeaders(headersWithLogin(u.User)))
+	}
+	exporter, err := otlptracehttp.New(context.Background(), exporting...)
 	if err != nil {
 		return nil, fmt.Errorf("--trace-to: %w", err)
 	}
@@ -49,6 +59,28 @@ func (t *tracing) open(to, name string, log *slog.Logger) (traffic.Tracer, error
 	}))
 	t.provider = sdk.NewTracerProvider(options...)
 	return trafficotel.Tracer(t.provider), nil
+}
+
+// headersWithLogin returns the headers of an export, with basic authentication. They replace those
+// that the exporter reads from the environment, so they include them. As in package http, an
+// explicit Authorization header takes precedence over the URL.
+func headersWithLogin(user *url.Userinfo) map[string]string {
+	password, _ := user.Password()
+	login := base64.StdEncoding.EncodeToString([]byte(user.Username() + ":" + password))
+	headers := map[string]string{"Authorization": "Basic " + login}
+
+	list := cmp.Or(strings.TrimSpace(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_HEADERS")),
+		os.Getenv("OTEL_EXPORTER_OTLP_HEADERS"))
+	for pair := range strings.SplitSeq(list, ",") {
+		name, escaped, ok := strings.Cut(pair, "=")
+		name = strings.TrimSpace(name)
+		// The exporter also parses the list, and reports invalid entries.
+		value, err := url.PathUnescape(escaped)
+		if ok && err == nil && name != "" && !strings.ContainsAny(name, " \t\"(),/:;<>?@[\\]{}") {
+			headers[http.CanonicalHeaderKey(name)] = strings.TrimSpace(value)
+		}
+	}
+	return headers
 }
 
 // close flushes the remaining spans.
