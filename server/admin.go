@@ -54,6 +54,7 @@ func (a *adminAPI) init(s *Server) {
 	a.limits.Init(a.requests, adminConnections()/8, s.log)
 	a.requests.Connect(a.queries)
 	a.limits.Connect(a.queries)
+	a.shards.Connect(a.queries)
 	a.locks.Connect(a.queries, func(r *http.Request) []tiers.Identity {
 		return s.adminAuth.userIdentities(r)
 	})

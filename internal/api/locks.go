@@ -46,8 +46,21 @@ type Claimant struct {
 
 // ShardGroups is the response of /v1/shards without a path.
 type ShardGroups struct {
-	Groups []string `json:"groups"` // the paths of groups with running instances
-	// Hidden is like LockList.Hidden, because groups are found through their coordinators' locks.
-	Hidden int    `json:"hidden,omitempty"`
-	Note   string `json:"note,omitempty"` // set if this process could not search every path
+	// Groups has the paths of the groups with running instances, followed by those in Stopped.
+	Groups []string `json:"groups"`
+	// Stopped has the groups without running instances that the member has seen running.
+	Stopped []string `json:"stopped,omitempty"`
+	// Health is set only on request, and covers at most the first 100 groups.
+	Health []ShardHealth `json:"health,omitempty"`
+	Hidden int           `json:"hidden,omitempty"` // see LockList.Hidden
+	Note   string        `json:"note,omitempty"`   // set if this process could not search every path
+}
+
+// ShardHealth counts the shards of one group. It can be some seconds old.
+type ShardHealth struct {
+	Path   string `json:"path"`
+	Shards int    `json:"shards"`
+	Served int    `json:"served"` // the shards that have a ready primary
+	// Failed counts the other shards, except those that an ordinary move explains.
+	Failed int `json:"failed"`
 }

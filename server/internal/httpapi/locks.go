@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -114,7 +113,8 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 		if s := node.Status(); s.Checksum != nil && s.Checksum.State == divergence.Diverged {
 			return nil, fmt.Errorf("list the locks: %w", node.ReadyErr())
 		}
-		if err := checkCaughtUp(apptier.EntryOf(tally.Below(node.Tier()))); err != nil {
+		entry := apptier.EntryOf(tally.Below(node.Tier()))
+		if err := checkCaughtUp(entry, "list the locks"); err != nil {
 			return nil, err
 		}
 		c := &contenders{tier: tally.Below(node.Tier()), at: make(map[tiers.SessionID]string)}
@@ -129,12 +129,12 @@ func MemberContenders(node *coord.Node) ContenderFinder {
 
 // checkCaughtUp returns an error until a member has caught up after its start. Its tree may be empty
 // until then, which would look like a cluster without locks.
-func checkCaughtUp(e *apptier.Entry) error {
+func checkCaughtUp(e *apptier.Entry, operation string) error {
 	if e.Startup.Started() {
 		return nil
 	}
 	if err := e.Startup.StartErr(tiers.Contract{ReplicatedZxids: true}, false); err != nil {
-		return fmt.Errorf("list the locks: %w", err)
+		return fmt.Errorf("%s: %w", operation, err)
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ func (l *Locks) search(r *http.Request, q lockQuery) (api.LockList, error) {
 	if find == nil {
 		return api.LockList{}, errNoCluster
 	}
-	if reply, ok := l.askVoter(r, q); ok && reply.Error != "" {
+	if reply, ok := askVoter(l, r, kindLocks, q); ok && reply.Error != "" {
 		return api.LockList{}, errors.New(reply.Error)
 	} else if ok {
 		return reply.List, nil
@@ -174,7 +174,7 @@ func (q lockQuery) selectFrom(all *api.LockList) api.LockList {
 		}
 	}
 	return api.LockList{
-		Locks: found[:min(len(found), q.Limit)], Count: len(found), Note: all.Note, Hidden: all.Hidden,
+		Locks: truncateLocks(found, q.Limit), Count: len(found), Note: all.Note, Hidden: all.Hidden,
 	}
 }
 
@@ -255,13 +255,7 @@ func (l *Locks) survey(
 			HolderCount: len(x.Holders), Waiting: describe(x.Waiting), WaitingCount: len(x.Waiting)})
 	}
 
-	// The longest wait comes first, and locks without waiters come last.
-	slices.SortStableFunc(all, func(a, b api.Lock) int {
-		if len(a.Waiting) == 0 || len(b.Waiting) == 0 {
-			return cmp.Compare(len(b.Waiting), len(a.Waiting))
-		}
-		return a.Waiting[0].Since.Compare(b.Waiting[0].Since)
-	})
+	slices.SortStableFunc(all, compareLocks)
 	return api.LockList{
 		Locks: all, Count: len(all), Note: candidates.note, Hidden: max(hidden, candidates.hidden),
 	}, nil

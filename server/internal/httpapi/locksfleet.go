@@ -40,24 +40,26 @@ func (l *Locks) Connect(
 	clusterquery.Handle(queries, kindLocks, l.respond)
 }
 
-// askVoter runs a search at a voter. ok is false if this server does not belong to an instance with
+// askVoter runs a query at a voter. ok is false if this server does not belong to an instance with
 // Role Auto, or if no voter replied.
-func (l *Locks) askVoter(r *http.Request, q lockQuery) (reply lockReply, ok bool) {
+func askVoter[Q, R any](
+	l *Locks, r *http.Request, kind clusterquery.Kind[Q, R], q Q,
+) (reply R, ok bool) {
 	if l.queries == nil {
-		return lockReply{}, false
+		return reply, false
 	}
 	entry := l.Sessions.entry.Load()
 	if entry == nil || entry.Cluster == nil {
-		return lockReply{}, false
+		return reply, false
 	}
 	conn, _ := entry.Conn.(*agentconn.Conn)
 	if conn == nil {
-		return lockReply{}, false
+		return reply, false
 	}
 	// The voter that serves the instance is known to be running. Ask the others only if it fails.
 	for _, members := range [][]string{{conn.Client.Member()}, nil} {
-		result, err := clusterquery.Ask(r.Context(), l.queries, kindLocks,
-			clusterquery.Query[lockQuery]{Args: q, Caller: l.identities(r), Members: members})
+		result, err := clusterquery.Ask(r.Context(), l.queries, kind,
+			clusterquery.Query[Q]{Args: q, Caller: l.identities(r), Members: members})
 		if err != nil {
 			break
 		}
@@ -65,7 +67,7 @@ func (l *Locks) askVoter(r *http.Request, q lockQuery) (reply lockReply, ok bool
 			return result.Replies[0].Value, true
 		}
 	}
-	return lockReply{}, false
+	return reply, false
 }
 
 // respond serves kindLocks from the replica of this process's member.
@@ -82,7 +84,7 @@ func (l *Locks) respond(
 		return lockReply{}, d.Err()
 	}
 	find := &ContenderFinder{at: func(context.Context, string) (*contenders, error) {
-		if err := checkCaughtUp(l.Sessions.entry.Load()); err != nil {
+		if err := checkCaughtUp(l.Sessions.entry.Load(), "list the locks"); err != nil {
 			return nil, err
 		}
 		c := &contenders{tier: d.Tier(), at: make(map[tiers.SessionID]string)}

@@ -2,9 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,7 +14,7 @@ import (
 )
 
 const (
-	maxShardGroups      = 100 // groups that have metrics; the first ones by path
+	maxShardGroups      = 100 // groups that have metrics and summaries; see shardRegistry
 	shardMetricsTTL     = 5 * time.Second
 	shardMetricsTimeout = 2 * time.Second
 )
@@ -86,11 +83,10 @@ func (t *shardTotals) add(s *shard.Status) {
 	for i := range s.Instances {
 		t.instances[s.Instances[i].State]++
 	}
-	starting := make(map[int]bool)
 	for _, move := range s.Moves {
 		t.moves[move.Reason]++
-		starting[move.Shard] = starting[move.Shard] || move.Step == "starting"
 	}
+	starting := startingShards(s)
 	for i := range s.Routes {
 		r := &s.Routes[i]
 		copies := len(r.Secondaries)
@@ -134,38 +130,27 @@ func (m *ShardMetrics) addGroups(path string, groups []*shard.Status) {
 	}
 }
 
-// LabeledGroups returns the status of the running groups for [ShardMetrics]. A group that every
-// client may read is labeled with its path. The others share the empty label, because metrics need
-// no credentials. It omits the groups that it cannot read in time. On an agent, which would have to
-// fetch them, it returns none.
+// LabeledGroups returns the status of the running and stopped groups for [ShardMetrics]. A group
+// that every client may read is labeled with its path. The others share the empty label, because
+// metrics need no credentials. It omits the groups that it cannot read in time. On an agent, which
+// would have to fetch them, it returns none.
 func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
-	find, tree := s.Locks.find.Load(), s.tree.Load()
-	if find == nil || find.within != nil || tree == nil {
-		return nil
-	}
-	found, err := find.at(ctx, "")
+	found, tree, err := s.memberGroups(ctx)
 	if err != nil {
 		return nil
 	}
-	running := make(map[string]bool)
-	for _, path := range found.paths {
-		if group, _, ok := strings.Cut(path, coordinatorSuffix+"/"); ok {
-			running[group] = true
-		}
-	}
-	paths := slices.Sorted(maps.Keys(running))
-	privileged := &bareTree{tiers.As(tree.tier, identity.Super())}
+	privileged := &bareTree{tiers.As(tree, identity.Super())}
 	groups := make(map[string][]*shard.Status)
-	for _, path := range paths[:min(len(paths), maxShardGroups)] {
-		status, err := shard.Inspect(ctx, privileged, path)
+	for _, g := range found[:min(len(found), maxShardGroups)] {
+		status, err := shard.Inspect(ctx, privileged, g.path)
 		if err != nil {
 			continue
 		}
 		label := ""
-		public, _, err := filterReadableLocks(ctx, tree.tier,
-			[]lock.Standing{{Path: path + "/shards"}}) // the routing table and its ancestors
+		public, _, err := filterReadableLocks(ctx, tree,
+			[]lock.Standing{{Path: g.path + tableSuffix}}) // the routing table and its ancestors
 		if err == nil && len(public) > 0 {
-			label = path
+			label = g.path
 		}
 		groups[label] = append(groups[label], status)
 	}

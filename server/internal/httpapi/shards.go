@@ -1,29 +1,33 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
-	"slices"
-	"strings"
+	"strconv"
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// coordinatorSuffix ends the path of the lock that a running shard group's coordinator holds.
-const coordinatorSuffix = "/shard-coordinator"
-
 // Shards serves /v1/shards. Set Locks before use.
 type Shards struct {
-	Locks *Locks                   // finds the groups
+	Locks *Locks                   // provides the member, and finds the groups on an agent
 	tree  atomic.Pointer[bareTree] // nil before Start
+
+	registry shardRegistry
+	health   shardHealth
+}
+
+// Connect lets an instance with Role Auto list the groups for other instances.
+func (s *Shards) Connect(queries *clusterquery.Service) {
+	clusterquery.Handle(queries, kindShards, s.respond)
 }
 
 // bareTree is a tiers.Provider for a fixed tier.
@@ -36,13 +40,12 @@ func (s *Shards) Start(t tiers.Tier) { s.tree.Store(&bareTree{t}) }
 
 // ServeHTTP lists the groups, or returns the shard.Status of the group in the parameter path.
 func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var response any
-	var err error
-	if path := r.URL.Query().Get("path"); path != "" {
-		response, err = s.inspect(r, path)
-	} else {
-		response, err = s.list(r)
+	path := r.URL.Query().Get("path")
+	if path == "" {
+		s.serveList(w, r)
+		return
 	}
+	status, err := s.inspect(r, path)
 	if err != nil {
 		// Report a missing group as status 400, because clients take 404 to mean that the server
 		// lacks this endpoint.
@@ -52,27 +55,22 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, err)
 		return
 	}
-	httpjson.Write(w, response)
+	httpjson.Write(w, status)
 }
 
-func (s *Shards) list(r *http.Request) (*api.ShardGroups, error) {
-	all, err := s.Locks.search(r, lockQuery{Like: coordinatorSuffix, Limit: math.MaxInt32})
+func (s *Shards) serveList(w http.ResponseWriter, r *http.Request) {
+	text := r.URL.Query().Get("health")
+	health, err := strconv.ParseBool(cmp.Or(text, "false"))
 	if err != nil {
-		return nil, httpjson.WithStatus(http.StatusServiceUnavailable, err)
+		httpjson.Error(w, fmt.Errorf("health=%q: want true or false: %w", text, tiers.ErrBadArguments))
+		return
 	}
-	groups := []string{}
-	for i := range all.Locks {
-		if path, ok := strings.CutSuffix(all.Locks[i].Path, coordinatorSuffix); ok {
-			groups = append(groups, path)
-		}
+	list, err := s.list(r, shardQuery{Health: health})
+	if err != nil {
+		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
+		return
 	}
-	slices.Sort(groups)
-
-	list := &api.ShardGroups{Groups: groups, Hidden: all.Hidden}
-	if all.Note != "" {
-		list.Note = "This server cannot search every path. A member that has a quorum lists all groups."
-	}
-	return list, nil
+	httpjson.Write(w, list)
 }
 
 func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {

@@ -31,9 +31,10 @@ func NewShards() *cobra.Command {
 the pending moves with their reasons, the copies that wait because instances have reached their
 MaxCopies, and the errors of the instances' callbacks.
 
-Without PATH, list the shard groups that have running instances. If --admin points to a member, the
-list covers the whole tree. If it points to an agent, the list covers only /locks, because an agent
-must fetch a subtree to search it.`,
+Without PATH, list the shard groups. If --admin points to a member, the list covers the whole tree.
+It ends with the groups that have lost all instances, which are also named on stderr. If --admin
+points to an agent, the list has only the running groups below /locks, because an agent must fetch
+a subtree to search it.`,
 		Example: "  strata shards\n  strata shards /locks/users -o json",
 		Args:    cli.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -64,6 +65,9 @@ must fetch a subtree to search it.`,
 			case response.ShardGroups == nil || len(response.Groups) == 0:
 				fmt.Fprintln(cmd.ErrOrStderr(), "strata: no shard groups found")
 				return nil
+			}
+			for _, path := range response.Stopped {
+				fmt.Fprintf(cmd.ErrOrStderr(), "strata: shard group %s has no running instance: start one, or retire the group by deleting its znodes\n", cli.Quote(path))
 			}
 			var text strings.Builder
 			for _, path := range response.Groups {
