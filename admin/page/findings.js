@@ -1,6 +1,6 @@
 // @ts-check
-// Summarizes the state of services and locks for the overview. Each cause gets one line, however
-// many services it affects, so that an outage does not bury the other warnings.
+// Summarizes the state of services, shards and locks for the overview. Each cause gets one line,
+// however many services it affects, so that an outage does not bury the other warnings.
 import {lacksQuorum} from "./availability.js";
 import {link} from "./page.js";
 import {h, more, nothing, panel, soft} from "./parts.js";
@@ -9,8 +9,9 @@ import {age, count, number, span} from "./text.js";
 /** @import {Status} from "./availability.js" */
 /** @typedef {{service: string, instances: number, ready: number, rule: string}} ServiceCount */
 /** @typedef {{path: string, waiting_count: number, waiting: {since: string}[]}} Lock */
+/** @typedef {{path: string, shards: number, served: number, failed: number}} ShardHealth */
 
-/** The number of services or locks that a summary names. */
+/** The number of services, groups or locks that a summary names. */
 const maxNames = 5;
 
 /**
@@ -58,6 +59,26 @@ function summarize(kind, problem, services) {
     `${number(names.length)} services have ${problem}: ${names.slice(0, maxNames).join(", ")}` +
     (names.length > maxNames ? ` and ${number(names.length - maxNames)} more` : "");
   return [{kind, text, href: link("services")}];
+}
+
+/**
+ * Returns one warning for all groups with failed shards, or undefined if there are none.
+ * @param {ShardHealth[]} groups
+ */
+export function summarizeShards(groups) {
+  const failing = groups.filter((g) => g.failed > 0);
+  if (failing.length === 0) return undefined;
+  const href = link("shards", failing[0].path);
+  /** @param {ShardHealth} g */
+  const share = (g) => `${number(g.shards - g.served)} of ${count(g.shards, "shard")}`;
+  if (failing.length === 1) {
+    return {text: `shard group ${failing[0].path} has no primary for ${share(failing[0])}`, href};
+  }
+  const names = failing.slice(0, maxNames).map((g) => `${g.path} (${share(g)})`);
+  const text =
+    `${number(failing.length)} shard groups have shards with no primary: ${names.join(", ")}` +
+    (failing.length > maxNames ? ` and ${number(failing.length - maxNames)} more` : "");
+  return {text, href};
 }
 
 /**

@@ -1,12 +1,13 @@
 // The overview: the warnings, the state of the cluster, and the metrics of the serving process.
 import {ask} from "./ask.js";
-import {describeOutage, renderLongWaits, summarizeServices} from "./findings.js";
+import {describeOutage, renderLongWaits, summarizeServices, summarizeShards} from "./findings.js";
 import {isAgent, link, now, seldom} from "./page.js";
 import {h, nothing, panel, soft, state} from "./parts.js";
 import {loadRoutes, renderRoutes} from "./routelist.js";
 import {age, bytes, count, few, number, span} from "./text.js";
 import * as locks from "./locks.js";
 import * as services from "./services.js";
+import * as shards from "./shards.js";
 import * as traffic from "./traffic.js";
 
 export const title = "Overview";
@@ -96,6 +97,8 @@ function needs() {
   for (const m of members)
     if (m.state !== "alive" && !unavailable(m))
       add("bad", `${m.name} is ${stateText(m)}`);
+  const unserved = summarizeShards(shards.counts());
+  if (unserved) add("bad", unserved.text, unserved.href);
   for (const text of s.notes || []) add("warn", text);
   for (const text of security) add("warn", text);
   for (const w of summarizeServices(services.counts())) add(w.kind, w.text, w.href);

@@ -79,7 +79,8 @@ export function diff(text) {
 }
 
 // bars is a list of names with a bar as long as their part of the greatest. head says what the
-// figures are.
+// figures are. A row's notes wrap with its name, and its detail has its own line, so the figures
+// stay in their columns.
 export function bars(head, rows) {
   const most = Math.max(...rows.map((r) => r.part), 1e-9);
   return h(
@@ -91,8 +92,14 @@ export function bars(head, rows) {
         "li",
         {key: r.name},
         h("i", {style: {width: (100 * r.part) / most + "%"}, "aria-hidden": "true"}),
-        h(r.href ? "a" : "span", {href: r.href, class: "name"}, r.name),
+        h(
+          "span",
+          {class: "label"},
+          h(r.href ? "a" : "span", {href: r.href, class: "name"}, r.name),
+          h("span", {class: "notes"}, r.notes),
+        ),
         h("span", {class: "figures"}, r.figures),
+        r.detail && h("span", {class: "detail soft"}, r.detail),
       ),
     ),
   );

@@ -3,6 +3,7 @@ import {ask, query} from "./ask.js";
 import {shorten} from "./longlist.js";
 import {link, page, seldom} from "./page.js";
 import {finder, h, hidden, nothing, panel, soft, state} from "./parts.js";
+import {count, number} from "./text.js";
 
 export const title = "Shards";
 
@@ -19,21 +20,40 @@ const kinds = {
 
 let groups; // the paths from /v1/shards
 let omitted = {}; // its fields "hidden" and "note"
+let stopped = []; // the groups that have no running instance
+let health = []; // the counts of the first groups' shards
+let listing = Promise.resolve(); // the latest request for the groups
 let loaded; // the path and status of the group that was read last
 let filter = "";
 
 const selected = (place) => (place.rest ? "/" + place.rest : groups?.[0]);
 
-const readGroups = seldom(5000, async () => {
-  ({groups, ...omitted} = await ask("/v1/shards"));
+async function readGroups() {
+  try {
+    ({groups, stopped = [], health = [], ...omitted} = await ask("/v1/shards?health=true"));
+  } catch (error) {
+    health = []; // a warning must not outlast its evidence
+    throw error;
+  }
+}
+
+const listAgain = seldom(5000, () => {
+  listing = readGroups();
+  listing.then(page.draw, () => {}); // load reports a failure
 });
+
+// watch is called on every tab, for the header's warning. It does not delay the other requests.
+export const watch = () => void listAgain();
+
+export const counts = () => health;
 
 const readStatus = seldom(3000, async (path) => {
   loaded = {path, status: await ask(query("/v1/shards", {path}))};
 });
 
 export async function load(place) {
-  await readGroups();
+  watch();
+  await listing;
   if (selected(place)) await readStatus(selected(place));
 }
 
@@ -78,9 +98,10 @@ const failure = (e) => row(`Shard ${e.shard}: ${e.message}`, soft(`${e.instance}
 
 const secondaries = (r) => (r.secondaries || []).map((s) => s.name);
 
-const route = (r) =>
+const route = (r, served) =>
   row(
     `Shard ${r.shard}`,
+    r.token > 0 && !served && state("warn", "not ready"),
     r.token ? h("span", {title: "token " + r.token}, r.primary?.name) : state("bad", "no primary"),
     r.secondaries && soft("secondaries: " + secondaries(r).join(", ")),
   );
@@ -90,16 +111,42 @@ const matches = (r) =>
   String(r.shard) === filter ||
   [r.primary?.name || "", ...secondaries(r)].some((name) => name.includes(filter));
 
+// servedCount is red only for failed shards, because every move interrupts its shard for a moment.
+const servedCount = ({served, shards, failed}) =>
+  state(
+    served === shards ? "good" : failed ? "bad" : "warn",
+    `${number(served)} of ${count(shards, "shard")} served`,
+  );
+
+function groupRow(path) {
+  const counted = health.find((g) => g.path === path);
+  return row(
+    h("a", {href: link("shards", path)}, path),
+    stopped.includes(path) && state("bad", "no running instance"),
+    counted && servedCount(counted),
+  );
+}
+
 function group({path, status}) {
+  const starting = new Set(status.moves.filter((m) => m.step === "starting").map((m) => m.shard));
+  const isServed = (r) => r.token > 0 && !starting.has(r.shard);
+  const served = status.routes.filter(isServed),
+    unserved = status.routes.filter((r) => !isServed(r)),
+    failed = health.find((g) => g.path === path)?.failed;
   return panel(
     "shard-group",
     path,
+    h("p", {}, servedCount({served: served.length, shards: status.routes.length, failed})),
+    stopped.includes(path) &&
+      nothing(
+        'This group has no running instance. Start one. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".',
+      ),
     list("Instances", status.instances, instance),
     status.errors && list("Errors", status.errors, failure),
     status.errors && nothing("Each instance reports only its recent errors."),
     status.shortages && list("Blocked by MaxCopies", status.shortages, shortage),
     list("Pending moves", status.moves, move),
-    list("Owners", status.routes.filter(matches), route),
+    list("Owners", [...unserved, ...served].filter(matches), (r) => route(r, isServed(r))),
   );
 }
 
@@ -108,12 +155,8 @@ export function view(place) {
     panel(
       "shards",
       "Shard groups",
-      h(
-        "ul",
-        {class: "rows"},
-        groups?.map((path) => row(h("a", {href: link("shards", path)}, path))),
-      ),
-      groups?.length === 0 && nothing("No shard group with running instances was found."),
+      h("ul", {class: "rows"}, groups?.map(groupRow)),
+      groups?.length === 0 && nothing("No shard group was found."),
       hidden(omitted.hidden, "znode"),
       omitted.note && nothing(omitted.note),
       loaded &&

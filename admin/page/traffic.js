@@ -98,13 +98,12 @@ export function table(of, rows) {
             name: [r.name, r.tag || r.client].filter(Boolean).join(" "), // whose session it is
             part: r.requests,
             href: href?.(r.name),
-            figures: [
-              via(r),
+            detail: via(r),
+            notes: [
               r.errors > 0 && h("span", {class: "state bad"}, count(r.errors, "error")),
               whom && limits.way({[whom]: r.name}, r.requests / s),
-              cell(few(r.requests / s)),
-              cell(few(r.p99_ms) + " ms"),
             ],
+            figures: [cell(few(r.requests / s)), cell(few(r.p99_ms) + " ms")],
           })),
         )
       : nothing("No requests in this period."),
