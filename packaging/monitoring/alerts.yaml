@@ -254,10 +254,11 @@ groups:
           summary: "{{ $labels.instance }} is retaining {{ $value }} service registrations of unreachable members"
           description: Without a quorum, the member cannot determine whether these registrations have expired. Restore the quorum.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceskept
+      # If the scrape target has a label "service", Prometheus renames Strata's to "exported_service".
       - alert: StrataServiceEmpty
         expr: >-
-          sum by (job, instance, service) (strata_discovery_instances{state="passing"}) == 0
-          and sum by (job, instance, service) (strata_discovery_instances) > 0
+          sum by (job, instance, service) (label_replace(strata_discovery_instances{state="passing"}, "service", "$1", "exported_service", "(.+)")) == 0
+          and sum by (job, instance, service) (label_replace(strata_discovery_instances, "service", "$1", "exported_service", "(.+)")) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -265,13 +266,26 @@ groups:
           description: 'Run "strata services" to see the state of each instance and its cause.'
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceempty
       - alert: StrataServiceKept
-        expr: strata_discovery_kept == 1
+        expr: label_replace(strata_discovery_kept, "service", "$1", "exported_service", "(.+)") == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "callers of service {{ $labels.service }} are using its last known instances"
           description: The last ready instances lost their sessions, or the cluster is unreachable. Check whether the instances are still running.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept
+      # A scrape target's own label "group" is replaced, or removed for the protected groups, which have no
+      # path. The delay exceeds the default PrepareTimeout, within which a move completes.
+      - alert: StrataShardsUnavailable
+        expr: >-
+          max by (job, group) (label_replace(
+          label_replace(strata_shard_unavailable_shards, "group", "$1", "exported_group", "(.+)"),
+          "group", "", "group", "[^/].*")) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $value }} shards of {{ or $labels.group "protected groups" }} have no ready primary'
+          description: 'Run "strata shards PATH" to see the cause, and start or repair the instances. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".'
+          runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratashardsunavailable
       - alert: StrataConfigurationOld
         expr: strata_config_expired == 1 or strata_config_problem == 1
         for: 5m

@@ -241,6 +241,70 @@ tests:
               summary: 'callers of service api are using its last known instances'
               description: 'The last ready instances lost their sessions, or the cluster is unreachable. Check whether the instances are still running.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept'
+  - name: service alerts with a target label "service"
+    interval: 1m
+    input_series:
+      - {series: 'strata_discovery_instances{job="strata", instance="one:8080", service="strata", exported_service="api", state="passing"}', values: '0x20'}
+      - {series: 'strata_discovery_instances{job="strata", instance="one:8080", service="strata", exported_service="api", state="critical"}', values: '3x20'}
+      - {series: 'strata_discovery_instances{job="strata", instance="one:8080", service="strata", exported_service="web", state="passing"}', values: '2x20'}
+      - {series: 'strata_discovery_kept{job="strata", instance="one:8080", service="strata", exported_service="api"}', values: '1x20'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataServiceEmpty
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', service: 'api', severity: 'critical'}
+            exp_annotations:
+              summary: 'service api has no passing instances'
+              description: 'Run "strata services" to see the state of each instance and its cause.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataserviceempty'
+      - eval_time: 8m
+        alertname: StrataServiceKept
+        exp_alerts:
+          - exp_labels: {job: 'strata', instance: 'one:8080', service: 'api', exported_service: 'api', severity: 'critical'}
+            exp_annotations:
+              summary: 'callers of service api are using its last known instances'
+              description: 'The last ready instances lost their sessions, or the cluster is unreachable. Check whether the instances are still running.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept'
+  - name: StrataShardsUnavailable
+    interval: 1m
+    input_series:
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="/locks/users"}', values: '0 8x20'}
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="two:8080", group="/locks/users"}', values: '0 8x20'}
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080"}', values: '0 2x20'}
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="/locks/moving"}', values: '0x6 1 1 0x12'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataShardsUnavailable
+        exp_alerts:
+          - exp_labels: {job: 'strata', group: '/locks/users', severity: 'critical'}
+            exp_annotations:
+              summary: '8 shards of /locks/users have no ready primary'
+              description: 'Run "strata shards PATH" to see the cause, and start or repair the instances. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratashardsunavailable'
+          - exp_labels: {job: 'strata', severity: 'critical'}
+            exp_annotations:
+              summary: '2 shards of protected groups have no ready primary'
+              description: 'Run "strata shards PATH" to see the cause, and start or repair the instances. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratashardsunavailable'
+  - name: StrataShardsUnavailable with a target label "group"
+    interval: 1m
+    input_series:
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="production", exported_group="/locks/users"}', values: '0 8x20'}
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="production"}', values: '0 2x20'}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: StrataShardsUnavailable
+        exp_alerts:
+          - exp_labels: {job: 'strata', group: '/locks/users', severity: 'critical'}
+            exp_annotations:
+              summary: '8 shards of /locks/users have no ready primary'
+              description: 'Run "strata shards PATH" to see the cause, and start or repair the instances. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratashardsunavailable'
+          - exp_labels: {job: 'strata', severity: 'critical'}
+            exp_annotations:
+              summary: '2 shards of protected groups have no ready primary'
+              description: 'Run "strata shards PATH" to see the cause, and start or repair the instances. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratashardsunavailable'
   - name: StrataConfigurationOld
     interval: 1m
     input_series:
@@ -547,6 +611,7 @@ tests:
       - {series: 'strata_discovery_kept{job="strata", instance="one:8080", service="api"}', values: '0x20'}
       - {series: 'strata_config_expired{job="strata", instance="one:8080", path="/config/app"}', values: '0x20'}
       - {series: 'strata_config_problem{job="strata", instance="one:8080", path="/config/app"}', values: '0x20'}
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="/locks/users"}', values: '0x20'}
       - {series: 'strata_synced_files_old{job="strata", instance="one:8080"}', values: '0x20'}
     alert_rule_test:
       - {eval_time: 8m, alertname: StrataNoMajority}
@@ -563,5 +628,6 @@ tests:
       - {eval_time: 8m, alertname: StrataServicesKept}
       - {eval_time: 8m, alertname: StrataServiceEmpty}
       - {eval_time: 8m, alertname: StrataServiceKept}
+      - {eval_time: 8m, alertname: StrataShardsUnavailable}
       - {eval_time: 8m, alertname: StrataConfigurationOld}
       - {eval_time: 8m, alertname: StrataFilesOld}
