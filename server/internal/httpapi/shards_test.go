@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/internal/api"
@@ -276,6 +277,36 @@ func TestAgentReportsPrimaryThatStaysUnready(t *testing.T) {
 			if got := listGroups(t, s).Health; !slices.Equal(got, want) {
 				t.Errorf("health in request %d = %+v, want %+v", i, got, want)
 			}
+		}
+	})
+}
+
+func TestStaleRouteDoesNotHideOtherGroups(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		c := seeded.NewCluster(t, 3, coordtest.Configure(func(_ int, cfg *coord.Config) {
+			cfg.Routes = []coord.Route{
+				{Prefix: "/recent", Tier: coord.TierReadonly, MaxStaleness: 3 * time.Second},
+			}
+		}))
+		for _, path := range []string{"/recent/a", "/strong"} {
+			in, err := shard.Join(t.Context(), c.Node(0), path, shard.Config{Spec: shard.Spec{Shards: 1}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer in.Close()
+		}
+		s, stop := startShards(t, c.Node(1), "")
+		defer stop()
+		time.Sleep(time.Second)
+		c.Isolate(1)
+		time.Sleep(4 * time.Second)
+		list := listGroups(t, s)
+		if want := []string{"/strong"}; !slices.Equal(list.Groups, want) {
+			t.Errorf("groups = %q, want %q", list.Groups, want)
+		}
+		if list.Note == "" {
+			t.Error("the list omits a stale route without a note")
 		}
 	})
 }
