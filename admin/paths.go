@@ -67,6 +67,8 @@ func (h handler) paths(metrics http.Handler) []path {
 		open("GET /page/{file}", h.requireAllowedHost(http.HandlerFunc(h.serveConsole))),
 		open("GET /healthz", h.healthz),
 		open("GET /readyz", h.readyz),
+		open("OPTIONS /healthz", h.healthz), // the default method of HAProxy's health checks
+		open("OPTIONS /readyz", h.readyz),
 		open("GET /metrics", metrics.ServeHTTP),
 
 		operators("POST /page/diff", always(BacksUp), previewEdit),

@@ -44,6 +44,8 @@ var endpoints = [][2]string{
 	{"POST /page/diff", "Compares two texts for the console's preview of an edit. It is not for other clients."},
 	{"GET /healthz", "Returns 200 while the process is running, or 503 if an application has closed the embedded node."},
 	{"GET /readyz", "Returns 200 if the process serves clients, or 503 with the reason. 'for=discovery' requires only service discovery, 'for=reads' also accepts cached reads, and 'for=quorum' additionally requires a connection to a quorum."},
+	{"OPTIONS /healthz", "Responds like 'GET /healthz'."},
+	{"OPTIONS /readyz", "Responds like 'GET /readyz'. HAProxy's health checks use this method by default."},
 	{"GET /metrics", "Returns the [Prometheus metrics](metrics.md)."},
 
 	{"Status and diagnostics"},
@@ -91,9 +93,9 @@ var endpoints = [][2]string{
 	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version, or -2 while its history cannot be read. No write accepts that ETag."},
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits empty znodes."},
 	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also deletes its descendants. That is not atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
-	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},
+	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. If there are more, the locks of shards are omitted first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},
 	{"GET /v1/sessions", "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. The filters are 'id', 'client', 'agent', 'identity', 'tag', 'member' and 'path'. 'limit' is 100 by default and at most 1,000, and 'count' includes the omitted sessions. 'coverage' names the members that did not respond."},
-	{"GET /v1/shards", "Lists the shard groups. With 'path', returns that group's instances, owners and pending moves."},
+	{"GET /v1/shards", "Lists the shard groups, running ones first. 'stopped' repeats those without instances. 'health=true' adds the numbers of 'shards', 'served' shards and ['failed' shards](../sharding.md#monitor-a-group) of the first 100 groups. With 'path', returns that group's instances, owners and pending moves."},
 
 	{"ZooKeeper AdminServer"},
 	{"GET /commands", "Lists the AdminServer commands."},

@@ -10,6 +10,7 @@ from pathlib import Path
 import harness
 from harness import Agent, scratch, single, until
 from kazoo.client import KazooClient
+from kazoo.exceptions import NodeExistsError
 from kazoo.security import make_digest_acl
 from page import EVIL, TELEPHONE, Browser
 from selenium.webdriver.common.keys import Keys
@@ -213,11 +214,50 @@ def no_list_ends_silently():
         check_rendering(page)
 
 
+def unserved_shards_are_reported():
+    member = single(*user_flags())[0]
+    with connect(member) as client, Browser(1280, 1000) as page:
+        client.create("/group/shards", b'{"shards":3,"hash":"fnv1a64-xor32"}', makepath=True)
+        for shard in "01":
+            client.create(f"/group/shards/{shard}/x__lock__", b'{"id":"a","name":"a"}',
+                          ephemeral=True, sequence=True, makepath=True)
+        client.create("/group/shard-coordinator/x__lock__", ephemeral=True, sequence=True, makepath=True)
+        visit(page, member, "overview", "read")
+        for part in ("needs", "health"):
+            page.shows(part, "shard group /group has no primary for 1 of 3 shards")
+        page.click("needs", "shard group")
+        page.shows("shard-group", "2 of 3 shards served", "Owners\nShard 2")
+        check_rendering(page)
+
+        client.delete("/group/shard-coordinator", recursive=True)
+        page.shows("shards", "no running instance")
+        client.delete("/group", recursive=True)
+        page.shows("health", "healthy")
+
+
+def rates_stay_under_their_heading():
+    member = single(*user_flags())[0]
+    agent = Agent([member], user_flags()).start().ready()
+    with connect(agent) as client, Browser(1280, 1000) as page:
+        for _ in range(2):
+            with contextlib.suppress(NodeExistsError):
+                client.create("/a-path-that-is-longer-than-its-column-of-the-table")
+        client.exists("/short")
+        visit(page, member, "traffic", "change")
+        page.shows("by-paths", "1 error", "/short", "through agent")
+        edges = page.driver.execute_script("""
+            return [...document.querySelectorAll(".bars")].map((table) => [...table.children].map((row) =>
+                [...row.querySelectorAll(".cell")].map((c) => Math.round(c.getBoundingClientRect().right))))""")
+        assert all(row == table[0] for table in edges for row in table), edges
+
+
 if __name__ == "__main__":
     cases = [
         instances_are_found_by_their_attributes,
         ending_a_session_frees_its_lock,
         the_dialog_never_ends_the_next_holder,
         no_list_ends_silently,
+        unserved_shards_are_reported,
+        rates_stay_under_their_heading,
     ]
     sys.exit(harness.run(cases, sys.argv[1:]))

@@ -35,8 +35,9 @@ type Config struct {
 	// node; with [Start], set coord.Config.SuperUsers too.
 	SuperUsers []tiers.Identity
 
-	// Dir stores HTTP service registrations across restarts. The default is the node's own
-	// directory, coord.Config.Dir or agent.Config.Dir. If that is empty too, nothing is stored.
+	// Dir stores HTTP service registrations and the list of shard groups across restarts. The
+	// default is the node's own directory, coord.Config.Dir or agent.Config.Dir. If that is empty
+	// too, nothing is stored.
 	Dir string
 	// ConfirmInstances is the interval at which the server connects to service instances, to omit
 	// unreachable ones from DNS and HTTP responses. It is at least 100ms. Zero disables the check.

@@ -213,7 +213,7 @@ func (s *Server) attachAgent(owner agentOwner) error {
 type attachment struct {
 	tree config.Node        // serves requests on behalf of clients
 	own  discoveryhttp.Node // serves the server's own reads and watches
-	dir  string             // empty if registrations are not stored
+	dir  string             // empty if registrations and shard groups are not stored
 	zk   zkcompat.Config
 }
 
@@ -228,6 +228,9 @@ func (s *Server) attach(a attachment) error {
 	s.api.configuration.Start(s.running, a.tree)
 	s.api.znodes.Start(a.tree)
 	s.api.shards.Start(tally.Below(a.tree.Tier()))
+	if s.member != nil {
+		s.work.Go(func() { s.api.shards.Remember(s.running, a.dir, s.log) })
+	}
 	s.api.limits.Start(a.own)
 	var storage discoveryhttp.Storage
 	if a.dir != "" {

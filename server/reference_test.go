@@ -186,7 +186,7 @@ func renderMetrics(t *testing.T) string {
 	section("Traffic and rate limits", "Members and agents export these metrics. Applications can export them, except for\nthe rate limit counters, with package `traffic/trafficprom`. Above about 1,000 requests per second, the request metrics\nare estimated from a sample.",
 		trafficRows)
 	section("Service discovery and DNS", "A member exports these metrics for all services. An agent with a DNS listener exports them for the services that\nclients query. Only the first 100 services by name have series, and those that are not world-readable appear only in\n[totals](../monitoring.md#services). Applications can export the metrics with package `coord/discovery/discoveryprom`.", discoveryRows)
-	section("Shard groups", "Members export these metrics for the first 100 [shard groups](../sharding.md) by path that have a running instance.\n"+
+	section("Shard groups", "Members export these metrics for the first 100 shard groups: the running ones by path, and then the\n[stopped ones](../sharding.md#monitor-a-group).\n"+
 		"The groups that not every client may read are summed under an empty `group` label.", shardRows)
 	section("Dynamic configuration", "Applications export these metrics with package `coord/config/configprom`.", allMetricRows(t, configprom.New(group)))
 	return text

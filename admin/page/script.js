@@ -2,6 +2,7 @@
 import {render} from "./preact.js";
 import {Refusal, ask, token} from "./ask.js";
 import {confirm, dialogs, say} from "./dialog.js";
+import {summarizeShards} from "./findings.js";
 import {isAgent, link, now, page, readPlace} from "./page.js";
 import {button, h, nothing, problem, soft} from "./parts.js";
 import * as overview from "./overview.js";
@@ -36,6 +37,7 @@ async function look() {
     try {
       [now.status, now.access] = await Promise.all([ask("/v1/status"), ask("/v1/access")]);
       silent = unknown = undefined;
+      shards.watch();
       const [, part] = await Promise.allSettled([traffic.watch(), tabs[tabOf(place)].load(place)]);
       failed = part.reason;
     } catch (why) {
@@ -61,7 +63,7 @@ function health() {
   if (s.disk) return ["bad", s.disk];
   if (s.read_only || (!isAgent() && !s.leader))
     return ["bad", "no quorum: strong reads, strong writes and configuration writes fail"];
-  const problem = s.hangs?.[0] || s.warnings?.[0];
+  const problem = s.hangs?.[0] || s.warnings?.[0] || summarizeShards(shards.counts())?.text;
   if (problem) return ["warn", problem];
   return ["good", "healthy"];
 }

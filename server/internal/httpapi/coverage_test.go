@@ -49,6 +49,8 @@ var endpointPolicies = map[string]string{
 	"GET /v1/backup": exemptAdmin, "GET /v1/outcome": exemptAdmin, "POST /v1/outcome": exemptAdmin,
 	"DELETE /v1/sessions/{id}": exemptAdmin,
 
+	"OPTIONS /healthz": exemptAdmin,
+	"OPTIONS /readyz":  exemptAdmin,
 	"POST /page/diff":  exemptAdmin,
 	"GET /v1/verify":   exemptAdmin,
 	"GET /v1/sessions": exemptAdmin,

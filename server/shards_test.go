@@ -1,0 +1,41 @@
+package server
+
+import (
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/simnet"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func TestFleetReportsStoppedShardGroups(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		all, stop := startServedFleet(t, simnet.New(1))
+		defer stop()
+		voter, other := all[0], all[3]
+		for _, path := range []string{"/billing/users", "/private/users"} {
+			in, err := shard.Join(t.Context(), other, path, shard.Config{Spec: shard.Spec{Shards: 2}})
+			mustDo(t, "join "+path, err)
+			time.Sleep(3 * time.Second) // until the voters have scanned
+			mustDo(t, "leave "+path, in.Close())
+		}
+		_, err := tiers.Do(t.Context(), other.Tier(), tiers.Txn{Ops: []tiers.Op{{
+			Kind: tiers.OpSetACL, Path: "/private", Version: tiers.AnyVersion,
+			ACL: []tiers.ACL{{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "a:b"}}},
+		}}})
+		mustDo(t, "restrict /private", err)
+		time.Sleep(2 * time.Second)
+
+		for _, x := range []servedInstance{voter, other} {
+			x.expect(t, "change", "GET", "/v1/shards", `"stopped":\["/private/users","/billing/users"]`)
+			x.expect(t, "read", "GET", "/v1/shards?health=true",
+				`"stopped":\["/billing/users"],"health":\[{"path":"/billing/users",[^}]*"failed":2}]`)
+			x.expect(t, "read", "GET", "/v1/shards?health=maybe", `^400`)
+		}
+		voter.expect(t, "read", "GET", "/metrics",
+			`unavailable_shards{group=""} 2\n\w+{group="/billing/users"} 2\n`)
+	})
+}
