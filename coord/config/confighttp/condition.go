@@ -1,25 +1,22 @@
 package confighttp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 	"net/http"
-	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/strata-coord/strata/coord/config"
-	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // condition is what a write requires of the value's current version. All its parts must hold.
 type condition struct {
-	seen *int64 // the query parameter, or nil
-	// The entity tags of If-Match and If-None-Match, with their quotes, or nil. The tag of a value
-	// is its version number, as in the ETag of GET /v1/tree/value.
-	match, noneMatch []string
+	seen    *int64 // the query parameter, or nil
+	headers etag.Condition
 }
 
 func parseCondition(r *http.Request) (c condition, err error) {
@@ -29,7 +26,10 @@ func parseCondition(r *http.Request) (c condition, err error) {
 				tiers.ErrBadArguments, name, UnknownVersion)
 		}
 	}
-	if text := queryParam(r, "seen"); text != "" {
+	if r.URL.Query().Has("seen") {
+		// An empty parameter comes from a script that has found no version, or has failed to read
+		// it. That script may create the value, but must not overwrite one.
+		text := cmp.Or(queryParam(r, "seen"), fmt.Sprint(config.Never))
 		seen, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || seen < config.Never {
 			return c, fmt.Errorf("%w: seen=%s: want a version number, or -1 for none",
@@ -37,36 +37,36 @@ func parseCondition(r *http.Request) (c condition, err error) {
 		}
 		c.seen = &seen
 	}
-	if c.match, err = parseTags(r, "If-Match"); err != nil {
-		return c, err
-	}
-	c.noneMatch, err = parseTags(r, "If-None-Match")
+	c.headers, err = etag.Parse(r)
 	return c, err
 }
 
-// parseTags returns the entity tags in a header. An empty header is an error, because it usually
-// comes from a script that has failed to read the ETag.
-func parseTags(r *http.Request, header string) (tags []string, err error) {
-	for _, list := range r.Header.Values(header) {
-		for tag := range strings.SplitSeq(list, ",") {
-			tag = strings.TrimSpace(tag)
-			rest, opened := strings.CutPrefix(strings.TrimPrefix(tag, "W/"), `"`)
-			if quoted := opened && strings.HasSuffix(rest, `"`); !quoted && tag != "*" {
-				return nil, fmt.Errorf(`%w: %s: %.100s: want *, or the ETag of GET /v1/tree/value with its quotes, like "3"`,
-					tiers.ErrBadArguments, header, list)
+// refuseUnsupported rejects the parameters of PUT /v1/config/value that restrict a write in other
+// endpoints or in other stores. Ignoring one would make a change that the client has ruled out.
+func refuseUnsupported(r *http.Request) error {
+	const useSeen = "for a conditional write, pass seen=VERSION or the header If-Match"
+	query := r.URL.Query()
+	for _, p := range []struct{ name, remedy string }{
+		{"version", useSeen},
+		{"cas", useSeen},
+		{"ttl", "a configuration value does not expire, so omit the parameter"},
+		{"dry", `to validate a value without writing it, run "strata config rule test"`},
+	} {
+		for _, text := range query[p.name] {
+			dry, err := strconv.ParseBool(text)
+			if off := p.name == "dry" && err == nil && !dry; text != "" && !off {
+				return fmt.Errorf("%w: PUT /v1/config/value does not support %s=%.100q: %s",
+					tiers.ErrBadArguments, p.name, text, p.remedy)
 			}
-			tags = append(tags, tag)
 		}
 	}
-	return tags, nil
+	return nil
 }
-
-func (c condition) hasHeaders() bool { return c.match != nil || c.noneMatch != nil }
 
 // write makes a change if the condition holds. If seen is not nil, change must fail with a
 // *config.ChangedError unless that is the current version.
 func (c condition) write(change func(seen *int64) error) error {
-	if !c.hasHeaders() {
+	if !c.headers.IsSet() {
 		return change(c.seen)
 	}
 
@@ -89,29 +89,10 @@ func (c condition) write(change func(seen *int64) error) error {
 // check returns an error unless the condition holds for the current version of path.
 func (c condition) check(path string, current *tiers.Revision) error {
 	exists := current.Number != config.Never && !current.Deleted
-	tag := fmt.Sprintf(`"%d"`, current.Number)
-	listed := func(tags []string, tag string) bool {
-		return exists && (slices.Contains(tags, "*") || slices.Contains(tags, tag))
+	if err := c.headers.Check("write", path, current.Number, exists); err != nil {
+		return err
 	}
-	failed := func(header string) error {
-		state := "does not exist"
-		if exists {
-			state = "has the ETag " + tag
-		}
-		return httpjson.WithStatus(http.StatusPreconditionFailed, fmt.Errorf(
-			"write %s: %s does not hold, because the value %s: read the current value and retry",
-			path, header, state))
-	}
-
-	// An unknown version could be the current one, so it satisfies neither header.
-	unknown := fmt.Sprintf(`"%d"`, UnknownVersion)
-	switch {
-	case c.match != nil && !listed(c.match, tag):
-		return failed("If-Match")
-	case listed(c.noneMatch, tag), listed(c.noneMatch, "W/"+tag), // only this header accepts weak tags
-		slices.Contains(c.noneMatch, unknown), slices.Contains(c.noneMatch, "W/"+unknown):
-		return failed("If-None-Match")
-	case c.seen == nil, *c.seen == current.Number, *c.seen == config.Never && !exists:
+	if c.seen == nil || *c.seen == current.Number || *c.seen == config.Never && !exists {
 		return nil
 	}
 	return &config.ChangedError{Path: path, Seen: *c.seen, Is: *current}

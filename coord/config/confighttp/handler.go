@@ -23,6 +23,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/internal/versions"
+	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
@@ -42,7 +43,7 @@ const (
 
 // UnknownVersion is reported in place of a version number if the value's history cannot be read, as
 // at an agent that reaches no member. No conditional write accepts it.
-const UnknownVersion int64 = -2
+const UnknownVersion int64 = etag.Unknown
 
 // Config configures a [Handler]. Node is required.
 type Config struct {
@@ -212,6 +213,10 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := refuseUnsupported(r); err != nil {
+		return nil, err
+	}
+
 	// Start a new timeout, so that the upload time does not count against it.
 	ctx, cancel := context.WithTimeout(r.Context(),
 		requestTimeout+time.Duration(len(data)>>20)*timeoutPerMiB)

@@ -6,46 +6,74 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// remove serves DELETE /v1/tree?path=PATH&version=N, which requires the header "Strata-Confirm:
-// delete". N is the expected version, and the optional changed_zxid is the expected zxid of the
-// last change. With below=true, descendants are deleted first, and an error says whether some of
-// them have been deleted.
-func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
+// deletion is a request to delete a znode. All its conditions must hold.
+type deletion struct {
+	path string
+	// version is the expected Stat.Version, which is negative after an overflow. Unlike in
+	// ZooKeeper's protocol, -1 matches only a znode with that version.
+	version int32
+	zxid    *tiers.Zxid // the expected Stat.Mzxid, or nil
+	headers etag.Condition
+}
+
+func parseDeletion(r *http.Request) (d deletion, err error) {
 	q := r.URL.Query()
-	path := q.Get("path")
+	d.path = q.Get("path")
+	if d.headers, err = etag.Parse(r); err != nil {
+		return d, err
+	}
+	if text := q.Get("changed_zxid"); text != "" {
+		zxid, err := strconv.ParseInt(text, 0, 64)
+		if err != nil {
+			return d, fmt.Errorf("changed_zxid=%q: want a zxid like 0x1f: %w", text,
+				tiers.ErrBadArguments)
+		}
+		d.zxid = new(tiers.Zxid(zxid))
+	}
+
 	version, err := strconv.ParseInt(q.Get("version"), 10, 32)
+	d.version = int32(version)
 	switch {
-	case !tiers.ValidPath(path) || path == "/":
-		err = fmt.Errorf("path=%q: %s: %w", path, pathcheck.Advice(path, "/config/limits"),
+	case !tiers.ValidPath(d.path) || d.path == "/":
+		err = fmt.Errorf("path=%q: %s: %w", d.path, pathcheck.Advice(d.path, "/config/limits"),
 			tiers.ErrBadArguments)
-	case tiers.AtOrBelow(path, "/zookeeper"):
+	case tiers.AtOrBelow(d.path, "/zookeeper"):
 		err = fmt.Errorf("cannot delete %s: the path is reserved for ZooKeeper and Strata: %w",
-			path, tiers.ErrBadArguments)
-	case err != nil || version < 0:
-		err = fmt.Errorf("version=%q: want the znode's expected current version: %w",
-			q.Get("version"),
-			tiers.ErrBadArguments)
-	case requiresUnknownVersion(r):
+			d.path, tiers.ErrBadArguments)
+	case err != nil:
+		err = fmt.Errorf("version=%q: want the znode's current version, as GET /v1/tree returns it: %w",
+			q.Get("version"), tiers.ErrBadArguments)
+	case d.headers.RequiresUnknown():
 		err = httpjson.WithStatus(http.StatusPreconditionFailed, fmt.Errorf(
 			"delete %s: If-Match does not hold, because the version was unknown when the value was read: read the value again while a quorum is reachable",
-			path))
+			d.path))
 	case r.Header.Get("Strata-Confirm") != "delete":
 		err = fmt.Errorf("this deletes data: confirm it with the header Strata-Confirm: delete: %w",
 			tiers.ErrBadArguments)
 	}
+	return d, err
+}
+
+// remove serves DELETE /v1/tree?path=PATH&version=N, which requires the header "Strata-Confirm:
+// delete". N is the expected version, and the optional changed_zxid is the expected zxid of the
+// last change. If-Match and If-None-Match refer to the ETag of GET /v1/tree/value. With below=true,
+// descendants are deleted first, and an error says whether some of them have been deleted.
+func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
+	d, err := parseDeletion(r)
 	if err != nil {
 		return nil, err
 	}
 
+	q, path := r.URL.Query(), d.path
 	names, err := data.Children(r.Context(), t, path)
 	if err != nil {
 		return nil, err
@@ -55,8 +83,12 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 			len(names), tiers.ErrNotEmpty)
 	}
 
+	stat, err := d.check(r.Context(), t)
+	if err != nil {
+		return nil, err
+	}
 	as := attributedTree{attributedTier{t.Tier(), callerOf(r)}}
-	conditions, err := deleteIfUnchanged(r, as, path, int32(version))
+	conditions, err := deleteIfUnchanged(r.Context(), as, path, &stat)
 	if errors.Is(err, tiers.ErrNotEmpty) && q.Get("below") == "true" {
 		if err = checkNoRouteBelow(r.Context(), t.Tier(), path); err == nil {
 			err = data.Delete(r.Context(), as, path, append(conditions, data.Recursive())...)
@@ -67,56 +99,52 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	}{path}, err
 }
 
-// requiresUnknownVersion reports whether r depends on the ETag of a value without a known version.
-func requiresUnknownVersion(r *http.Request) bool {
-	return strings.TrimPrefix(r.Header.Get("If-Match"), "W/") == entityTag(confighttp.UnknownVersion)
+// check compares the znode with the conditions of d, and returns its Stat. Below feature level 3,
+// this is the only check that detects a recreated znode. On an eventual route, it is the only check.
+func (d *deletion) check(ctx context.Context, t data.Tree) (tiers.Stat, error) {
+	v, err := t.Tier().Read(ctx, tiers.Query{Path: d.path, Want: tiers.WantStat, Fresh: true})
+	if err != nil {
+		return tiers.Stat{}, err
+	}
+	if d.headers.IsSet() {
+		number := confighttp.NumberOf(ctx, t, d.path, &v.Stat)
+		if err := d.headers.Check("delete", d.path, number, true); err != nil {
+			return tiers.Stat{}, err
+		}
+	}
+	if v.Stat.Version != d.version || d.zxid != nil && v.Stat.Mzxid != *d.zxid {
+		return tiers.Stat{}, &tiers.OpError{Op: "delete", Path: d.path, Err: tiers.ErrBadVersion}
+	}
+	return v.Stat, nil
 }
 
-// deleteIfUnchanged deletes a znode that has no children, and has the request's version and zxid.
-// It returns the conditions that the tier and the feature level support, for a recursive delete to
-// use after tiers.ErrNotEmpty.
+// deleteIfUnchanged deletes a znode that has no children, and still has the version and the Mzxid
+// in stat. It returns the conditions that the tier and the feature level support, for a recursive
+// delete to use after tiers.ErrNotEmpty.
 func deleteIfUnchanged(
-	r *http.Request, t data.Tree, path string, version int32,
+	ctx context.Context, t data.Tree, path string, stat *tiers.Stat,
 ) ([]data.Condition, error) {
 	contract := t.Tier().Contract(path)
 	if !contract.Conditional {
-		return nil, data.Delete(r.Context(), t, path)
-	}
-	zxid, err := checkUnchanged(r, t.Tier(), path, version)
-	if err != nil {
-		return nil, err
+		return nil, data.Delete(ctx, t, path)
 	}
 
 	if contract.ExtendedOps {
-		conditions := []data.Condition{data.IfVersion(version), data.IfMzxid(zxid)}
-		err := data.Delete(r.Context(), t, path, conditions...)
+		conditions := []data.Condition{data.IfVersion(stat.Version), data.IfMzxid(stat.Mzxid)}
+		err := data.Delete(ctx, t, path, conditions...)
 		// An agent learns only from the refusal that its cluster is below feature level 3.
 		if !errors.Is(err, tiers.ErrContract) || errors.Is(err, tiers.ErrUnknownOutcome) {
 			return conditions, err
 		}
 	}
-	conditions := []data.Condition{data.IfVersion(version)}
-	return conditions, data.Delete(r.Context(), t, path, conditions...)
-}
-
-// checkUnchanged compares a znode with the request's version and zxid, and returns its zxid. Below
-// feature level 3, this is the only check that detects a recreated znode.
-func checkUnchanged(r *http.Request, t tiers.Tier, path string, version int32) (tiers.Zxid, error) {
-	v, err := t.Read(r.Context(), tiers.Query{Path: path, Want: tiers.WantStat, Fresh: true})
-	if err != nil {
-		return 0, err
-	}
-	zxid := int64(v.Stat.Mzxid)
-	if text := r.URL.Query().Get("changed_zxid"); text != "" {
-		if zxid, err = strconv.ParseInt(text, 0, 64); err != nil {
-			return 0, fmt.Errorf("changed_zxid=%q: want a zxid like 0x1f: %w", text,
-				tiers.ErrBadArguments)
+	if stat.Version == tiers.AnyVersion {
+		return nil, &tiers.ContractError{
+			Tier: contract.Tier, Path: path, What: "a conditional delete at version -1",
+			Hint: "write the znode once more, and delete it at version 0",
 		}
 	}
-	if v.Stat.Version != version || v.Stat.Mzxid != tiers.Zxid(zxid) {
-		return 0, &tiers.OpError{Op: "delete", Path: path, Err: tiers.ErrBadVersion}
-	}
-	return v.Stat.Mzxid, nil
+	conditions := []data.Condition{data.IfVersion(stat.Version)}
+	return conditions, data.Delete(ctx, t, path, conditions...)
 }
 
 // checkNoRouteBelow refuses a subtree that contains the root of another tree, at which a recursive

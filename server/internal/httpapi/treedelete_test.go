@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -122,5 +123,84 @@ func TestTreeDeleteKeepsRootRecreatedMeanwhile(t *testing.T) {
 	body := wantSubtreeDelete(t, racing, "path=/a", http.StatusConflict)
 	if !strings.Contains(body, "partly deleted") {
 		t.Errorf("DELETE = %s, want it to report a partial delete", body)
+	}
+}
+
+// overflowedTier has one znode, whose version is version instead of 0.
+type overflowedTier struct {
+	tiers.Tier
+	version int32
+}
+
+func (o overflowedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	v, err := o.Tier.Read(ctx, q)
+	v.Stat.Version += o.version
+	return v, err
+}
+
+func (o overflowedTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	for i := range txn.Ops {
+		if op := &txn.Ops[i]; op.Kind == tiers.OpDelete && op.Version != tiers.AnyVersion {
+			op.Version -= o.version
+		}
+	}
+	return o.Tier.Submit(ctx, txn)
+}
+
+func TestTreeDeleteHonorsEveryCondition(t *testing.T) {
+	t.Parallel()
+	belowLevel3, eventual := memtier.Full, memtier.Full
+	belowLevel3.ExtendedOps = false
+	eventual.Conditional, eventual.ExtendedOps = false, false
+	// The znode has been recreated, so its ETag is "2" and its version is 0.
+	for _, c := range []struct {
+		name, query, header string
+		contract            tiers.Contract
+		overflowedTo        int32
+		want                int
+	}{
+		{name: "current ETag", query: "version=0", header: `If-Match: "2"`, want: 200},
+		{name: "any ETag", query: "version=0", header: `If-Match: *`, want: 200},
+		{name: "version as ETag", query: "version=0", header: `If-Match: "0"`, want: 412},
+		{name: "weak ETag", query: "version=0", header: `If-Match: W/"2"`, want: 412},
+		{name: "unknown ETag", query: "version=0", header: `If-Match: "-2"`, want: 412},
+		{name: "empty ETag", query: "version=0", header: `If-Match:`, want: 400},
+		{name: "excluded ETag", query: "version=0", header: `If-None-Match: "2"`, want: 412},
+		{name: "ETag with wrong version", query: "version=1", header: `If-Match: "2"`, want: 409},
+		{name: "empty version", query: "version=", want: 400},
+		{name: "-1 is not any", query: "version=-1", want: 409},
+		{name: "overflow", query: "version=-2147483648", overflowedTo: math.MinInt32, want: 200},
+		{name: "overflow to -1", query: "version=-1", overflowedTo: -1, want: 200},
+		{name: "-1 below level 3", query: "version=-1", overflowedTo: -1, contract: belowLevel3, want: 409},
+		{name: "eventual", query: "version=0", contract: eventual, want: 200},
+		{name: "eventual with -1", query: "version=-1", contract: eventual, want: 409},
+		{name: "eventual with old zxid", query: "version=0&changed_zxid=1", contract: eventual, want: 409},
+		{name: "eventual with old ETag", query: "version=0", header: `If-Match: "7"`, contract: eventual, want: 412},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			tier := memtier.New(memtier.Options{Contract: c.contract, Histories: 10})
+			defer tier.Close()
+			putEmptyZnodes(t, tier, "/a")
+			if err := data.Delete(t.Context(), treeNode{tier}, "/a"); err != nil {
+				t.Fatal(err)
+			}
+			putEmptyZnodes(t, tier, "/a")
+
+			var z Tree
+			z.Start(treeNode{overflowedTier{tier, c.overflowedTo}})
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodDelete, "/v1/tree?path=/a&"+c.query, nil)
+			r.Header.Set("Strata-Confirm", "delete")
+			if name, value, found := strings.Cut(c.header, ":"); found {
+				r.Header.Set(name, value)
+			}
+			w := httptest.NewRecorder()
+			z.ServeHTTP(w, r)
+			if w.Code != c.want {
+				t.Errorf("DELETE = %d %s, want %d", w.Code, w.Body, c.want)
+			}
+			if _, err := data.Stat(t.Context(), treeNode{tier}, "/a"); (err != nil) != (c.want == http.StatusOK) {
+				t.Errorf("Stat = %v, want a deletion only with status 200", err)
+			}
+		})
 	}
 }

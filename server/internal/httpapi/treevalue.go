@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
@@ -52,7 +52,7 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 	version := confighttp.NumberOf(r.Context(), t, q.Path, &v.Stat)
 	header := http.Header{}
 	header.Set("Content-Disposition", "attachment")
-	header.Set("ETag", entityTag(version))
+	header.Set("ETag", etag.Of(version))
 	return httpjson.Stream(w, r, httpjson.Body{
 		ContentType: "application/octet-stream", Size: size, Header: header,
 		Write: func(body io.Writer) error {
@@ -60,6 +60,3 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 		},
 	})
 }
-
-// entityTag returns the ETag of a value with the given version number.
-func entityTag(version int64) string { return strconv.Quote(strconv.FormatInt(version, 10)) }
