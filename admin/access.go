@@ -16,28 +16,48 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Role is a set of permissions on the admin API. Roles are nested: [Changes] includes [BacksUp],
-// which includes [Reads].
+// Role is a set of permissions on the admin API. Every role includes [Reads], and [Changes] includes
+// every role. The numbers imply no order.
 type Role int
 
 const (
 	Reads   Role = 1 + iota // may view the status of the member and its cluster
 	BacksUp                 // may also read all data, including password digests in backups
 	Changes                 // may also modify data, membership, routes and rate limits
-	// Registers is the role for applications. It may view the status, like [Reads], and register
-	// service instances. The role [Changes] includes it, but [BacksUp] does not.
+	// Registers may view the status, like [Reads], and register service instances. The role
+	// [BacksUp] does not include it.
 	Registers
+	// App is the role for applications that read configuration. It includes [Registers], and may
+	// read the znodes and configuration values that ACLs permit. It cannot fetch backups.
+	App
 )
 
-// includes reports whether role r grants everything that role need grants.
-func (r Role) includes(need Role) bool {
-	switch {
-	case r == Registers:
-		return need == Reads || need == Registers
-	case need == Registers:
-		return r == Changes
+// admitted returns the roles that may use an endpoint that requires r.
+func (r Role) admitted() []Role {
+	switch r {
+	case Reads:
+		return []Role{Reads, Registers, App, BacksUp, Changes}
+	case Registers:
+		return []Role{Registers, App, Changes}
+	case App:
+		return []Role{App, BacksUp, Changes}
+	case BacksUp:
+		return []Role{BacksUp, Changes}
+	case Changes:
+		return []Role{Changes}
 	}
-	return need <= r
+	return nil
+}
+
+// satisfies reports whether r may use an endpoint that requires need. An unknown role may use none.
+func (r Role) satisfies(need Role) bool { return slices.Contains(need.admitted(), r) }
+
+// requirement names the least privileged roles that satisfy r, in quotes.
+func (r Role) requirement() string {
+	if r == App { // neither role includes the other
+		return fmt.Sprintf("%q or %q", App, BacksUp)
+	}
+	return fmt.Sprintf("%q", r)
 }
 
 func (r Role) String() string {
@@ -50,6 +70,8 @@ func (r Role) String() string {
 		return "change"
 	case Registers:
 		return "register"
+	case App:
+		return "app"
 	}
 	return "none"
 }
@@ -113,6 +135,14 @@ func refuse(code int, format string, args ...any) *refusal {
 	return &refusal{code: code, text: fmt.Sprintf(format, args...)}
 }
 
+// currentUsers returns the users, which the caller must not modify.
+func (a *Access) currentUsers() []User {
+	if a == nil || a.Users == nil {
+		return nil
+	}
+	return a.Users()
+}
+
 // authorize checks that the caller has the required role. It may identify the caller even if the
 // request is denied.
 func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
@@ -120,10 +150,7 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 		return caller{name: "anybody", role: Changes}, nil
 	}
 
-	var users []User
-	if a.Users != nil {
-		users = a.Users()
-	}
+	users := a.currentUsers()
 	here, local := isLocal(r), User{Name: localUser, Role: Changes, Token: a.LocalToken}
 	if !here && a.TrustedNetwork && len(users) == 0 {
 		_, here = identify(r, []User{local})
@@ -135,7 +162,7 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 	switch {
 	case len(users) == 0 && here:
 		return caller{name: "local", role: Changes}, a.checkHost(r)
-	case len(users) == 0 && a.Strangers.includes(need):
+	case len(users) == 0 && a.Strangers.satisfies(need):
 		return caller{name: "stranger", role: a.Strangers}, nil
 	case len(users) == 0:
 		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires TLS and admin users: connect over loopback on the server's host (--admin-listen must include loopback), or start the server with --admin-users, --admin-tls-cert and --admin-tls-key")
@@ -149,10 +176,10 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 		return caller{}, a.unauthenticated(r)
 	}
 	c := caller{name: u.Name, role: u.Role, signedIn: true}
-	if !u.Role.includes(need) {
+	if !u.Role.satisfies(need) {
 		return c, refuse(http.StatusForbidden,
-			"permission denied: user %s has role %q, but this request requires role %q",
-			u.Name, u.Role, need)
+			"permission denied: user %s has role %q, but this request requires role %s",
+			u.Name, u.Role, need.requirement())
 	}
 	if a.Identities != nil {
 		c.identities = a.Identities(u)
@@ -187,11 +214,11 @@ func (a *Access) admitsAnonymous(r *http.Request) bool {
 	rest, isService := strings.CutPrefix(path, "/v1/services/")
 	switch r.Method {
 	case http.MethodGet, http.MethodHead:
-		return a.Discovery.includes(Reads) && (isService || path == "/v1/services" ||
+		return a.Discovery.satisfies(Reads) && (isService || path == "/v1/services" ||
 			path == "/v1/http_sd" || path == "/v1/openapi.yaml")
 	case http.MethodPut, http.MethodDelete:
 		service, id, _ := strings.Cut(rest, "/")
-		return a.Discovery.includes(Registers) && isService && service != "" && id != "" &&
+		return a.Discovery.satisfies(Registers) && isService && service != "" && id != "" &&
 			!strings.Contains(id, "/")
 	}
 	return false

@@ -4,7 +4,6 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
@@ -25,15 +24,18 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 		w, r, record = h.auditChange(w, r, who, role)
 		defer record()
 	}
+	started := false // the response has begun, so it cannot carry a refusal
 	switch {
 	case no != nil:
-	case longpoll.Requested(r):
-		no = h.serveLongPoll(role, next, w, withCaller(r, who))
+	case isStream(r), respondsLate(r):
+		no, started = h.serveReauthorized(role, next, w, withCaller(r, who))
 	default:
 		next(w, withCaller(r, who))
 	}
 	if no != nil {
 		h.auditDenial(r, who.name, no)
+	}
+	if no != nil && !started {
 		if no.code == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="strata"`)
 		}

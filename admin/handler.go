@@ -103,11 +103,11 @@ type Config struct {
 	// an instance requires the role [Registers]. Draining an instance, changing a service's policy
 	// and removing a service require the role [Changes].
 	Services http.Handler
-	// Configuration serves the paths under /v1/config. GET requires the role BacksUp because it
-	// exposes stored data. Other methods require Changes.
+	// Configuration serves the paths under /v1/config. GET requires the role App or BacksUp because
+	// it exposes stored data, to which the handler must apply ACLs. Other methods require Changes.
 	Configuration http.Handler
-	// Tree serves /v1/tree and its subpaths. GET requires the role BacksUp because it exposes
-	// stored data. DELETE requires Changes.
+	// Tree serves /v1/tree and its subpaths. GET requires the role App or BacksUp, as for
+	// Configuration. DELETE requires Changes.
 	Tree http.Handler
 	// Locks serves GET /v1/locks.
 	Locks http.Handler

@@ -30,7 +30,7 @@ func TestAnonymousDiscoveryRoleGrantsOnlyDiscoveryEndpoints(t *testing.T) {
 				r := testRequest{method: method, path: path, from: remoteIP, to: "10.0.0.1",
 					host: "strata"}
 				code, text := r.status(t, h)
-				allowed := role.includes(need)
+				allowed := role.satisfies(need)
 				if allowed && code/100 != 2 || !allowed && code != http.StatusForbidden {
 					t.Errorf("role %v, %d users: %s = %d %s, want allowed: %v",
 						role, len(users), request, code, text, allowed)

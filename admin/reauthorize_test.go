@@ -3,11 +3,16 @@ package admin_test
 import (
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -23,6 +28,7 @@ func TestLongPollIsAuthorizedAgainBeforeItsResponse(t *testing.T) {
 		{"token replaced", value, admin.User{Role: admin.Changes, Token: "another"}, 401},
 		{"role too low", value, admin.User{Role: admin.Reads, Token: token}, 403},
 		{"identity lost", value, admin.User{Role: admin.BacksUp, Token: token}, 403},
+		{"limit trial", "/v1/limits/trial", admin.User{Role: admin.Changes, Token: "another"}, 401},
 		{"service", service, admin.User{Role: admin.Changes, Token: "another"}, 401},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -34,7 +40,7 @@ func TestLongPollIsAuthorizedAgainBeforeItsResponse(t *testing.T) {
 					Write: func(w io.Writer) error { _, err := io.WriteString(w, secret); return err },
 				})
 			})
-			s := serve(t, admin.Config{Status: leaderStatus, Configuration: poll, Services: poll,
+			s := serve(t, admin.Config{Status: leaderStatus, Configuration: poll, Services: poll, Limits: poll,
 				Access: &admin.Access{
 					Users: func() []admin.User { return []admin.User{user} },
 					Identities: func(u admin.User) []tiers.Identity {
@@ -58,5 +64,66 @@ func TestLongPollIsAuthorizedAgainBeforeItsResponse(t *testing.T) {
 				t.Errorf("body and ETag = %q, want the data only with status 200", sent)
 			}
 		})
+	}
+}
+
+func TestStreamIsAuthorizedAgainWhenUsersChange(t *testing.T) {
+	const token = "token-of-16-letters"
+	ann := admin.User{Name: "ann", Role: admin.Changes, Token: token}
+	bob := admin.User{Name: "bob", Role: admin.Reads, Token: "another"}
+	for _, c := range []struct {
+		name  string
+		after []admin.User
+		busy  bool // an event directly follows the change
+		want  string
+		took  time.Duration
+	}{
+		{"another user added", []admin.User{ann, bob}, true, "early late", time.Minute},
+		{"removed", []admin.User{bob}, true, "early", 0},
+		{"removed while idle", []admin.User{bob}, false, "early", time.Second},
+		{"identity lost", []admin.User{{Name: "ann", Role: admin.Reads, Token: token}}, true, "early", 0},
+	} {
+		for target, accept := range map[string]string{
+			"/v1/services/api": "text/event-stream", "/v1/traffic/requests": "*/*",
+		} {
+			t.Run(c.name+target, func(t *testing.T) {
+				faketime.Test(t, func(t *testing.T) {
+					var users atomic.Pointer[[]admin.User]
+					users.Store(&[]admin.User{ann})
+					stream := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+						io.WriteString(w, "early")
+						users.Store(&c.after)
+						if c.busy {
+							if _, err := io.WriteString(w, " late"); err != nil {
+								return
+							}
+						}
+						retry.Sleep(r.Context(), time.Minute)
+					})
+					h, err := admin.Handler(admin.Config{Status: leaderStatus, Requests: stream, Services: stream,
+						Access: &admin.Access{
+							Users: func() []admin.User { return *users.Load() },
+							Identities: func(u admin.User) []tiers.Identity {
+								return []tiers.Identity{{Scheme: "x509", ID: u.Role.String()}}
+							},
+						}})
+					if err != nil {
+						t.Fatal(err)
+					}
+
+					r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "https://one"+target, nil)
+					r.Header.Set("Authorization", "Bearer "+token)
+					r.Header.Set("Accept", accept)
+					w, began := httptest.NewRecorder(), time.Now()
+					h.ServeHTTP(w, r)
+					if w.Body.String() != c.want {
+						t.Errorf("stream = %q, want %q", w.Body, c.want)
+					}
+					if took := time.Since(began); took != c.took {
+						t.Errorf("the stream ended after %v, want %v", took, c.took)
+					}
+				})
+			})
+		}
 	}
 }

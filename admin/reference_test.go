@@ -23,7 +23,7 @@ const referenceIntro = `# HTTP API reference
 Members and agents serve these endpoints on the admin listener ('--admin-listen').
 
 - **Roles.** Each endpoint lists the admin role that its caller needs.
-  The 'backup' and 'register' roles each include 'read', and 'change'
+  Every role includes 'read', 'app' includes 'register', and 'change'
   includes all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client certificate. Without
   '--admin-users', loopback clients have every role,
   unless '--trust-loopback=false' is set. See [security](../security.md).
@@ -80,7 +80,7 @@ var endpoints = [][2]string{
 	{"Traffic analysis and rate limits"},
 	{"GET /v1/traffic", "Returns the request statistics and advice of this process. 'last' is the period (default 1m, up to 1h), and 'rows' is the size of each table (default 10, up to 128)."},
 	{"GET /v1/traffic/cluster", "Like '/v1/traffic', for all members. The field 'via' of a row names its members and agents, and 'coverage' names the members that did not respond. 'agent_clients' has the address of each client behind an agent, by session. 'rows=0' returns only totals. An agent covers only itself, and says so in 'coverage'."},
-	{"GET /v1/traffic/requests", "Streams the requests of this process as one JSON object per line. The filters are 'path', 'client', 'op', 'tag', 'identity' and 'slower' (a minimum latency)."},
+	{"GET /v1/traffic/requests", "Streams the requests of this process as one JSON object per line. The filters are 'path', 'client', 'op', 'tag', 'identity' and 'slower' (a minimum latency). The stream ends if its user loses access."},
 	{"GET /v1/limits", "Lists the rate limits and the requests that they throttled at this process."},
 	{"GET /v1/limits/cluster", "Returns 'limits' and 'coverage'. The field 'cluster' of each limit has its statistics at all members."},
 	{"PUT /v1/limits", "Sets a rate limit. The selectors are 'client', 'session', 'identity', 'tag', 'path' and 'op'. The maximums are 'rate', 'bytes', 'concurrent', 'watches' and 'sessions'. 'for=1h' makes the limit expire."},
@@ -92,7 +92,7 @@ var endpoints = [][2]string{
 	{"GET /v1/tree", "Returns the metadata, tier, ACL, children and first 64 KiB of the znode 'path'. 'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' select a page of them. 'head=true' adds the first 512 bytes in hexadecimal."},
 	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version, or -2 while its history cannot be read. No write accepts that ETag."},
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits empty znodes."},
-	{"DELETE /v1/tree", "Deletes the znode 'path' if its version is 'version' and its last change has the optional 'changed_zxid' from 'GET /v1/tree'. 'below=true' also deletes its descendants. That is not atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
+	{"DELETE /v1/tree", "Deletes the znode 'path' if it has the 'version' and the optional 'changed_zxid' from 'GET /v1/tree'. Otherwise the status is 409. A version is negative after an overflow, and -1 does not mean any version. 'If-Match' and 'If-None-Match' are also compared with the ETag of 'GET /v1/tree/value', and fail with status 412. On an eventual route, the comparisons are not atomic with the delete. 'below=true' also deletes its descendants. A recursive delete is never atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. If there are more, the locks of shards are omitted first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},
 	{"GET /v1/sessions", "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. The filters are 'id', 'client', 'agent', 'identity', 'tag', 'member' and 'path'. 'limit' is 100 by default and at most 1,000, and 'count' includes the omitted sessions. 'coverage' names the members that did not respond."},
 	{"GET /v1/shards", "Lists the shard groups, running ones first. 'stopped' repeats those without instances. 'health=true' adds the numbers of 'shards', 'served' shards and ['failed' shards](../sharding.md#monitor-a-group) of the first 100 groups. With 'path', returns that group's instances, owners and pending moves."},
@@ -120,7 +120,7 @@ func newReferenceWriter(t *testing.T) *referenceWriter {
 			delete(w.undocumented, p.Pattern)
 			rw.Header().Set("Role", "none")
 			if p.need != nil {
-				rw.Header().Set("Role", "`"+p.need(r).String()+"`")
+				rw.Header().Set("Role", strings.ReplaceAll(p.need(r).requirement(), `"`, "`"))
 			}
 		})
 	}

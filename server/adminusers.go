@@ -108,10 +108,10 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 		}
 		switch key {
 		case "role":
-			roles := []admin.Role{admin.Reads, admin.Registers, admin.BacksUp, admin.Changes}
+			roles := []admin.Role{admin.Reads, admin.Registers, admin.App, admin.BacksUp, admin.Changes}
 			i := slices.IndexFunc(roles, func(r admin.Role) bool { return r.String() == values[0] })
 			if i < 0 {
-				return u, fmt.Errorf("unknown role %q: want read, register, backup or change",
+				return u, fmt.Errorf("unknown role %q: want read, register, app, backup or change",
 					values[0])
 			}
 			u.Role = roles[i]
@@ -129,7 +129,7 @@ func adminUser(e *ast.MappingValueNode) (admin.User, error) {
 
 	switch {
 	case u.Role == 0:
-		return u, errors.New("has no role: want read, register, backup or change")
+		return u, errors.New("has no role: want read, register, app, backup or change")
 	case u.Token == "" && u.Subject == "":
 		return u, errors.New("has neither a token nor a certificate")
 	}

@@ -211,7 +211,7 @@ const acl = (entries) => [
 // These roles may read znodes, so only an ACL can have refused them.
 const aclAdvice = (error) =>
   error?.status === 403 &&
-  ["backup", "change"].includes(now.access?.role) &&
+  ["app", "backup", "change"].includes(now.access?.role) &&
   nothing(`To read a protected znode, sign in to a member's console with the "change" role.`);
 
 // view shows what load has read.
