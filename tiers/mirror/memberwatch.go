@@ -140,7 +140,7 @@ func (t *Tier) mayWaitInVain(q *tiers.Query) bool {
 	c := t.up.Contract(q.Path)
 	need := &requirement{Need: Need{Age: c.MaxStaleness}, ignoresBarriers: true}
 	_, cached, _ := t.mirror.read(q, need, false)
-	loadable := cacheable(q) && q.AtLeast == 0 && t.stream.HasRelay()
+	loadable := (cacheable(q) || isLocalSubtree(q)) && q.AtLeast == 0 && t.stream.HasRelay()
 	return c.ReplicatedZxids && (cached || loadable)
 }
 

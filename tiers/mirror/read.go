@@ -38,7 +38,7 @@ func (m *Mirror) read(
 		v, ok = m.readParts(q, need)
 		return v, ok, nil
 	}
-	if !cacheable(q) {
+	if !cacheable(q) && !isLocalSubtree(q) {
 		return v, false, nil
 	}
 	path := readPath(q.Path)
@@ -52,6 +52,10 @@ func (m *Mirror) read(
 	defer c.mu.RUnlock()
 	if !c.isRecent(q, need, &v) {
 		return v, false, nil
+	}
+	if q.Want == tiers.WantSubtree {
+		ok, err = c.answerSubtree(q, &v)
+		return v, ok, err
 	}
 	ok, err = c.answer(q, path, &v)
 	if v.Armed && arm {

@@ -56,7 +56,11 @@ func (t *Tier) shownByCache(q *tiers.Query, v *tiers.View, err error) (shown tie
 	}
 	include(q.Path, &v.Stat, err)
 	for i := range v.Parts {
-		include(q.Parts[i].Path, &v.Parts[i].View.Stat, v.Parts[i].Err)
+		if p := &v.Parts[i]; q.Want == tiers.WantSubtree {
+			include(v.Children[i], &p.View.Stat, p.Err)
+		} else {
+			include(q.Parts[i].Path, &p.View.Stat, p.Err)
+		}
 	}
 	return shown
 }

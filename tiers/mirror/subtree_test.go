@@ -1,0 +1,78 @@
+package mirror
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
+
+func createFor(path string, reader tiers.Identity) tiers.Op {
+	return tiers.Op{Kind: tiers.OpCreate, Path: path,
+		ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: reader}, {Perms: tiers.PermCreate, Who: tiers.Anyone}}}
+}
+
+// identifiedUpstream is a member that checks ACLs against the agent's own identity, which is empty.
+type identifiedUpstream struct{ *flakyUpstream }
+
+func (u identifiedUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	q.Caller = nil
+	return u.flakyUpstream.Feed(q)
+}
+
+func TestOfflineSubtreeComesFromOneCachedSubtree(t *testing.T) {
+	ann := tiers.Identity{Scheme: "digest", ID: "ann:hash"}
+	for _, c := range []struct {
+		name, path string
+		own        bool
+		caller     []tiers.Identity
+		want       []string // the readable paths
+		err        error
+	}{
+		{name: "denied", path: "/a", want: []string{"/a", "/a/x"}},
+		{name: "permitted", path: "/a", caller: []tiers.Identity{ann},
+			want: []string{"/a", "/a/secret", "/a/secret/y", "/a/x"}},
+		{name: "hidden from the agent", path: "/a", own: true, want: []string{"/a", "/a/x"}},
+		{name: "digest may reveal more", path: "/a", own: true, caller: []tiers.Identity{ann},
+			err: tiers.ErrUnavailable},
+		{name: "address may permit", path: "/ip", err: tiers.ErrUnavailable},
+		{name: "denied root", path: "/a/secret", err: tiers.ErrNoAuth},
+		{name: "missing root", path: "/a/none", err: tiers.ErrNoNode},
+		{name: "several subtrees", path: "/b", err: tiers.ErrUnavailable},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				up := newFlakyUpstream(t, "one")
+				up.do(t, create("/a"), create("/a/x"), createFor("/a/secret", ann), create("/a/secret/y"),
+					create("/b"), create("/b/x"), create("/b/y"),
+					create("/ip"), createFor("/ip/x", tiers.Identity{Scheme: "ip", ID: "10.0.0.1"}))
+				var source Upstream = up
+				if c.own {
+					source = identifiedUpstream{up}
+				}
+				tier := Over(source, Options{Keep: []string{"/a", "/b/x", "/b/y", "/ip"}, Own: c.own})
+				defer tier.Close()
+				<-time.After(time.Second)
+				up.disconnected.Store(true)
+
+				v, err := tier.Read(t.Context(),
+					tiers.Query{Path: c.path, Want: tiers.WantSubtree, Local: true, Caller: c.caller})
+				if !errors.Is(err, c.err) {
+					t.Fatalf("Read = %v, want %v", err, c.err)
+				}
+				var got []string
+				for i, path := range v.Children {
+					if v.Parts[i].Err == nil {
+						got = append(got, path)
+					}
+				}
+				if !slices.Equal(got, c.want) {
+					t.Errorf("paths = %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}
