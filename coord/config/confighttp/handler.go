@@ -82,6 +82,7 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 		"GET /v1/config/log":      jsonHandler(h.log),
 		"GET /v1/config/value":    h.value,
 		"PUT /v1/config/value":    jsonHandler(h.put),
+		"GET /v1/config/values":   h.values,
 		"GET /v1/config/diff":     jsonHandler(h.diff),
 		"PUT /v1/config/rollback": jsonHandler(h.rollback),
 		"GET /v1/config/releases": jsonHandler(h.releases),

@@ -5,8 +5,8 @@ info:
     Read, write and roll back versioned configuration values and releases. Every member and agent
     serves this API on its admin listener. Error responses contain one line of plain text. Status 429
     means that the client exceeded a rate limit, and Retry-After gives the delay in seconds.
-    Configuration data can be secret, so GET requests require an admin user with the `backup` role,
-    which can read all data, or the `change` role. PUT requests require the `change` role.
+    Configuration data can be secret, so GET requests require an admin user with the role `app`,
+    `backup` or `change`. PUT requests require the `change` role.
   version: "1"
 paths:
   /v1/config/log:
@@ -55,11 +55,7 @@ paths:
             Pass 0 at first and after status 404, which waits only while the path has no version.
             It cannot be combined with the version parameter.
           schema: {type: integer, format: int64, minimum: 0}
-        - name: wait
-          in: query
-          description: How long to wait for a change, as a duration with a unit. The maximum is 10m.
-          schema: {type: string, default: 30s}
-          example: 1m
+        - {$ref: "#/components/parameters/wait"}
       responses:
         "200":
           description: >-
@@ -86,6 +82,9 @@ paths:
         default: {$ref: "#/components/responses/Error"}
     put:
       summary: Create or update a value
+      description: >-
+        A request with a nonempty `version`, `cas` or `ttl` parameter, or with `dry=true`, is refused
+        with status 400, because this endpoint cannot honor them.
       operationId: putValue
       parameters:
         - {$ref: "#/components/parameters/message"}
@@ -97,6 +96,66 @@ paths:
         content: {"*/*": {schema: {type: string, format: binary}}}
       responses:
         "200": {$ref: "#/components/responses/Written"}
+        default: {$ref: "#/components/responses/Error"}
+  /v1/config/values:
+    get:
+      summary: Get all values below a prefix from one state
+      description: >-
+        The response contains all of a release or none of it. It omits the znodes that the caller
+        may not read, and their descendants. The status is 403 if that applies to the prefix, and
+        404 if the prefix does not exist. It is 409 if the prefix is on an eventual route or
+        contains one. It is 413 above 131,072 znodes, or above 32 MiB of paths and values, in which
+        large values count in full. With the index parameter, the request is a long poll, as for a
+        single value. While no quorum is reachable, the response has the field staleness_ms. An
+        offline agent responds from one cached subtree that contains the prefix, or with status 503.
+      operationId: getValues
+      parameters:
+        - name: path
+          in: query
+          required: true
+          description: The prefix, which is the path of a znode.
+          schema: {type: string}
+          example: /config/web
+        - name: index
+          in: query
+          description: >-
+            The index field of the previous response. The request waits until a listed value is
+            written, or the list changes. Pass 0 at first and after status 404, which waits only
+            while the prefix does not exist.
+          schema: {type: integer, format: int64, minimum: 0}
+        - {$ref: "#/components/parameters/wait"}
+      responses:
+        "200":
+          description: >-
+            The values of the prefix and its descendants, in depth-first order with siblings sorted
+            by name. An empty znode is omitted if it is the prefix or has a readable child. If the
+            read of a large value fails after the response has started, the body is shorter than
+            its Content-Length.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [path, index, values]
+                properties:
+                  path: {type: string}
+                  index: {type: integer, format: int64, description: "A hash that identifies the listed values at every server, with or without a quorum."}
+                  staleness_ms:
+                    type: integer
+                    format: int64
+                    description: >-
+                      Present only if the values were read without a quorum. The response reflects
+                      every write that was committed more than this many milliseconds earlier.
+                  values:
+                    type: array
+                    items:
+                      type: object
+                      required: [path, time, size]
+                      properties:
+                        path: {type: string, description: The full path of the znode.}
+                        time: {type: string, format: date-time, description: When the value was written.}
+                        size: {type: integer, description: The size of the value in bytes.}
+                        value: {type: string, description: The data as text. Omitted if it is not UTF-8.}
+                        value_base64: {type: string, description: The data in Base64 if it is not valid UTF-8.}
         default: {$ref: "#/components/responses/Error"}
   /v1/config/diff:
     get:
@@ -319,6 +378,12 @@ components:
       description: The path of the znode.
       schema: {type: string}
       example: /config/limits
+    wait:
+      name: wait
+      in: query
+      description: How long to wait for a change, as a duration with a unit. The maximum is 10m.
+      schema: {type: string, default: 30s}
+      example: 1m
     message:
       name: message
       in: query
@@ -329,8 +394,8 @@ components:
       in: query
       description: >-
         Makes the write conditional. Pass the number of the current version as GET /v1/config/log
-        lists it, or -1 to require that the znode does not exist. If the path keeps no version
-        history, pass the znode's ZooKeeper version. If the condition does not hold, nothing is
+        lists it, or -1 to require that the znode does not exist. An empty value means -1. If the
+        path keeps no version history, pass the znode's ZooKeeper version. If the condition does not hold, nothing is
         written and the status is 409. The unknown version -2 is refused with status 400.
       schema: {type: integer, format: int64, minimum: -1}
     ifMatch:
@@ -369,9 +434,9 @@ components:
       description: >-
         The body explains the error. 400: the request is invalid. 403: permission
         was denied. 404: the znode, version or release does not exist. 409: the value was modified
-        concurrently, its route keeps no version history, or the rollout's state does not allow the
-        request. 412: If-Match or If-None-Match does not
-        hold. 422: a validation rule rejected the value. 503: the cluster is unavailable, or the
+        concurrently, its route keeps no version history or does not support the request, or the
+        rollout's state does not allow the request. 412: If-Match or If-None-Match does not
+        hold. 413: the data exceeds a size limit. 422: a validation rule rejected the value. 503: the cluster is unavailable, or the
         server is stopping or has too many long polls.
       content: {text/plain: {schema: {type: string}}}
   schemas:

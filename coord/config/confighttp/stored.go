@@ -72,12 +72,14 @@ func alignWithZnode(view tiers.View) tiers.View {
 
 // metadata returns the JSON form of v without its data.
 func (v *storedVersion) metadata() Value {
-	roundedUp := v.staleness + time.Millisecond - 1
 	return Value{
 		Path: v.path, Version: VersionOf(&v.revision), Index: indexOf(&v.revision),
-		StalenessMS: roundedUp.Milliseconds(),
+		StalenessMS: stalenessMS(v.staleness),
 	}
 }
+
+// stalenessMS rounds up, because 0 means that a quorum has confirmed the read.
+func stalenessMS(d time.Duration) int64 { return (d + time.Millisecond - 1).Milliseconds() }
 
 // completeSize returns the size of a value, given the value itself or its manifest.
 func completeSize(path string, raw []byte) int {

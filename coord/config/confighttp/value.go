@@ -24,7 +24,7 @@ const (
 
 // value serves GET /v1/config/value as a plain read or a long poll.
 func (h *Handler) value(w http.ResponseWriter, r *http.Request) {
-	err := h.waitIfRequested(r)
+	err := h.waitIfRequested(r, tiers.ScopePersistent, h.isCurrent)
 	if err != nil {
 		httpjson.Error(w, err)
 		return
@@ -54,7 +54,7 @@ func (h *Handler) sendValue(w http.ResponseWriter, r *http.Request) error {
 	}
 
 	// The transfer takes as long as the client needs, so the timeout does not apply to it.
-	body, err := v.jsonBody(r.Context())
+	body, err := v.jsonBody(r.Context(), v.metadata(), "\n")
 	if err != nil {
 		return err
 	}
@@ -84,9 +84,12 @@ func (h *Handler) openRequested(r *http.Request) (v storedVersion, err error) {
 	return v, err
 }
 
-// jsonBody prepares the response for v. Its length and the name of its last field depend on all of
-// the data, so text is read twice. For other data, the first pass ends at the first invalid byte.
-func (v *storedVersion) jsonBody(ctx context.Context) (httpjson.Body, error) {
+// jsonBody prepares a JSON object with the fields of the struct metadata and the data of v, followed
+// by end. Its length and the name of its last field depend on all of the data, so text is read
+// twice. For other data, the first pass ends at the first invalid byte.
+func (v *storedVersion) jsonBody(
+	ctx context.Context, metadata any, end string,
+) (httpjson.Body, error) {
 	field, encode := "value", v.encodeText
 	var size byteCounter
 	err := whileProgressing(ctx, v.path, func(ctx context.Context) error {
@@ -99,12 +102,12 @@ func (v *storedVersion) jsonBody(ctx context.Context) (httpjson.Body, error) {
 		return httpjson.Body{}, err
 	}
 
-	metadata, err := json.Marshal(v.metadata())
+	fields, err := json.Marshal(metadata)
 	if err != nil {
 		return httpjson.Body{}, fmt.Errorf("encode the metadata of %s: %w", v.path, err)
 	}
-	prefix := fmt.Appendf(metadata[:len(metadata)-len("}")], `,%q:"`, field)
-	const suffix = "\"}\n"
+	prefix := fmt.Appendf(fields[:len(fields)-len("}")], `,%q:"`, field)
+	suffix := `"}` + end
 	return httpjson.Body{
 		ContentType: "application/json",
 		Size:        int64(len(prefix)+len(suffix)) + int64(size),

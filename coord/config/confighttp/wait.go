@@ -44,9 +44,13 @@ func hashIndex(text string) uint64 {
 	return binary.BigEndian.Uint64(sum[:]) & longpoll.IndexMask
 }
 
+// indexCheck reports whether index identifies the current state of path, and whether that state was
+// read without a quorum. It returns no data, so that a waiting long poll retains none.
+type indexCheck func(ctx context.Context, path string, index uint64) (current, stale bool, err error)
+
 // waitIfRequested delays a long poll until its response is due. The caller then reads the value as
 // for any request, so that the ACL at that time applies.
-func (h *Handler) waitIfRequested(r *http.Request) error {
+func (h *Handler) waitIfRequested(r *http.Request, scope tiers.Scope, isCurrent indexCheck) error {
 	poll, err := longpoll.Parse(r)
 	if err != nil || poll.Wait == 0 {
 		return err
@@ -64,22 +68,24 @@ func (h *Handler) waitIfRequested(r *http.Request) error {
 		return err
 	}
 	defer h.waiting.Release()
-	return h.waitForChange(r.Context(), path, poll)
+	return h.waitForChange(r.Context(), path, scope, poll, isCurrent)
 }
 
 // waitForChange blocks until the index of path differs from the client's, or the wait expires.
-func (h *Handler) waitForChange(ctx context.Context, path string, poll longpoll.Options) error {
+func (h *Handler) waitForChange(
+	ctx context.Context, path string, scope tiers.Scope, poll longpoll.Options, isCurrent indexCheck,
+) error {
 	expired := time.After(poll.Wait)
 
 	// Set the watch before the first read, so that no change falls between them.
 	tier, changed := h.cfg.Node.Tier(), notify.NewSignal()
-	if err := tier.AddWatch(path, tiers.ScopePersistent, changed); err != nil {
+	if err := tier.AddWatch(path, scope, changed); err != nil {
 		return err
 	}
-	defer tier.Unwatch(changed, path, tiers.ScopePersistent)
+	defer tier.Unwatch(changed, path, scope)
 
 	for first := true; ; first = false {
-		current, stale, err := h.isCurrent(ctx, path, poll.Index)
+		current, stale, err := isCurrent(ctx, path, poll.Index)
 		if err != nil {
 			return err
 		}
@@ -103,8 +109,7 @@ func (h *Handler) waitForChange(ctx context.Context, path string, poll longpoll.
 	}
 }
 
-// isCurrent reports whether index identifies the current version of path, and whether that was read
-// without a quorum.
+// isCurrent is the indexCheck for a single value.
 func (h *Handler) isCurrent(
 	ctx context.Context, path string, index uint64,
 ) (current, stale bool, err error) {

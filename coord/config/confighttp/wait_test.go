@@ -76,6 +76,9 @@ func TestLongPollsAreValidatedAndLimited(t *testing.T) {
 		}
 		synctest.Wait()
 		expect("index=0", http.StatusServiceUnavailable)
+		if w := f.send(http.MethodGet, "values?index=0", ""); w.Code != http.StatusServiceUnavailable {
+			t.Errorf("poll of a prefix = %d %s, want 503 from the shared limit", w.Code, w.Body)
+		}
 		expect("", http.StatusNotFound)
 		f.change("put")
 		polls.Wait()
