@@ -152,3 +152,45 @@ func TestListingCountsLargeValuesInFull(t *testing.T) {
 		}
 	})
 }
+
+// nestedRoute is a tier without a quorum, whose state is a minute old, and in which valuePath/a has
+// its own contract.
+type nestedRoute struct {
+	tiers.Tier
+	nested tiers.Contract
+}
+
+func (n nestedRoute) Contract(path string) tiers.Contract {
+	if path == valuePath+"/a" {
+		return n.nested
+	}
+	return n.Tier.Contract(path)
+}
+
+func (n nestedRoute) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	v, err := n.Tier.Read(ctx, q)
+	v.Staleness = time.Minute
+	return v, err
+}
+
+func TestListingHonorsContractsOfRoutes(t *testing.T) {
+	for _, c := range []struct {
+		name, below string
+		nested      tiers.Contract
+		want        int
+	}{
+		{"within max-staleness", "", tiers.Contract{MaxStaleness: time.Hour}, http.StatusOK},
+		{"beyond max-staleness", "", tiers.Contract{MaxStaleness: time.Second}, http.StatusServiceUnavailable},
+		{"eventual", "/a", tiers.Contract{Tier: "eventual"}, http.StatusConflict},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFixture(t)
+			f.change("put")
+			f.write("+/a=1")
+			f.handler = confighttp.New(confighttp.Config{Node: node{nestedRoute{f.tree, c.nested}}})
+			if w := f.send(http.MethodGet, "values?path="+valuePath+c.below, ""); w.Code != c.want {
+				t.Errorf("GET = %d %s, want %d", w.Code, w.Body, c.want)
+			}
+		})
+	}
+}
