@@ -16,8 +16,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Role is a set of permissions on the admin API. Every role includes [Reads], and [Changes] includes
-// every role. The numbers imply no order.
+// Role is a set of permissions on the admin API. Every role includes [Reads], and [Changes]
+// includes every role. The numbers imply no order.
 type Role int
 
 const (

@@ -37,8 +37,9 @@ func respondsLate(r *http.Request) bool {
 }
 
 // serveReauthorized calls next, and authorizes the request again when the response starts, and
-// after each change of the users. Otherwise a user who is removed or demoted meanwhile would receive
-// data that was written afterward. If it returns a refusal and started is false, it has sent nothing.
+// after each change of the users. Otherwise a user who is removed or demoted meanwhile would
+// receive data that was written afterward. If it returns a refusal and started is false, it has
+// sent nothing.
 func (h handler) serveReauthorized(
 	role Role, next http.HandlerFunc, w http.ResponseWriter, r *http.Request,
 ) (no *refusal, started bool) {

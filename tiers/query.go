@@ -42,8 +42,8 @@ const (
 	// result of WantData for each. A descendant that the caller may not read has ErrNoAuth, and its
 	// own descendants are omitted. The read fails with [ErrTooLarge] beyond [MaxParts] znodes or
 	// [MaxReadBytes], and with [ErrContract] if another tree is mounted below the path. A tier that
-	// does not support it returns no parts, or an error. With Query.Local, an agent may serve it from
-	// one cached subtree of a readonly route, and then omits the znodes that are hidden from itself.
+	// does not support it returns no parts, or an error. With Query.Local, an agent may serve it
+	// from one cached subtree of a readonly route. It then omits the znodes that it may not read.
 	WantSubtree
 )
 
@@ -63,8 +63,8 @@ type Query struct {
 	// already waiting for a quorum when the mode begins. Reads that local state cannot satisfy,
 	// because of Fresh or AtLeast, fail immediately with ErrUnavailable.
 	//
-	// Except with [WantSubtree], Local has no effect while there is a quorum, or on routes that need
-	// none. All reads of a session must use the same value.
+	// Except with [WantSubtree], Local has no effect while there is a quorum, or on routes that
+	// need none. All reads of a session must use the same value.
 	Local bool
 	// Prefix allows the read to return stale state, provided that it includes all commits up to
 	// AtLeast. On a linearizable route, this saves the round trip to the leader. It is for callers

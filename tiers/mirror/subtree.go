@@ -48,8 +48,8 @@ func (c *Copy) answerSubtree(q *tiers.Query, v *tiers.View) (ok bool, err error)
 	return true, err
 }
 
-// denies reports whether a member would certainly refuse to show n, which may be nil, to the caller.
-// The only identity that a member adds for an agent without credentials is that of its address.
+// denies reports whether a member would certainly refuse to show n, which may be nil, to the
+// caller. For an agent without credentials, a member adds only the identity of its address.
 func (c *Copy) denies(n *node, caller []tiers.Identity) bool {
 	if n == nil || c.m.cfg.Own || n.readableBy(caller) {
 		return false

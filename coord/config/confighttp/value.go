@@ -84,9 +84,9 @@ func (h *Handler) openRequested(r *http.Request) (v storedVersion, err error) {
 	return v, err
 }
 
-// jsonBody prepares a JSON object with the fields of the struct metadata and the data of v, followed
-// by end. Its length and the name of its last field depend on all of the data, so text is read
-// twice. For other data, the first pass ends at the first invalid byte.
+// jsonBody prepares a JSON object with the fields of the struct metadata and the data of v,
+// followed by end. Its length and the name of its last field depend on all of the data, so text is
+// read twice. For other data, the first pass ends at the first invalid byte.
 func (v *storedVersion) jsonBody(
 	ctx context.Context, metadata any, end string,
 ) (httpjson.Body, error) {

@@ -100,7 +100,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 }
 
 // check compares the znode with the conditions of d, and returns its Stat. Below feature level 3,
-// this is the only check that detects a recreated znode. On an eventual route, it is the only check.
+// this is the only check that detects a recreated znode. An eventual route has no other check.
 func (d *deletion) check(ctx context.Context, t data.Tree) (tiers.Stat, error) {
 	v, err := t.Tier().Read(ctx, tiers.Query{Path: d.path, Want: tiers.WantStat, Fresh: true})
 	if err != nil {
