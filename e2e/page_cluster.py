@@ -17,7 +17,7 @@ from page import EVIL, TELEPHONE, Browser, run
 from selenium.webdriver.common.keys import Keys
 
 TAG = "<img>"  # markup for the names that cannot contain spaces or equals signs
-TOKENS = {role: role + "-token-0123456789" for role in ("read", "register", "backup", "change")}
+TOKENS = {role: role + "-token-0123456789" for role in ("read", "register", "app", "backup", "change")}
 
 
 def write_file(text):
@@ -215,17 +215,18 @@ def rollout_is_shown_and_controlled_by_role():
         # The first of these users signs in on the page that has just shown the protected value.
         for server in member, agent:
             page.driver.get(f"http://{server.admin}/#/release/sale")
-            with signed_in(page, "backup"):
-                assert "secret" not in page.driver.page_source
-                page.shows("release", "+" + EVIL, "An ACL hides this value", "sign in with the change role")
-                assert "Pause" not in page.text("release")
-                check_rendering(page)
-            assert "secret" not in request(server, "backup", "GET", "sale/diff")[1]
+            for role in "app", "backup":
+                with signed_in(page, role):
+                    assert "secret" not in page.driver.page_source
+                    page.shows("release", "+" + EVIL, "An ACL hides this value", "sign in with the change role")
+                    assert "Pause" not in page.text("release")
+                    check_rendering(page)
+                assert "secret" not in request(server, role, "GET", "sale/diff")[1]
             for role in "read", "register":
                 with signed_in(page, role):
-                    page.shows("main", 'requires role "backup"')
+                    page.shows("main", 'requires role "app" or "backup"')
                     assert "limit: 10" not in page.text("main")
-            for role in "read", "register", "backup":
+            for role in "read", "register", "app", "backup":
                 for action in "pause", "resume":
                     assert request(server, role, "PUT", "sale/" + action)[0] == 403, (role, action)
 
