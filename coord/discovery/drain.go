@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/stopsignal"
 )
 
 const (
@@ -67,6 +67,9 @@ func (r *Registration) Drain(ctx context.Context, finish func(context.Context) e
 // instances should call it concurrently for each of them. It is typically the last call in main:
 //
 //	return reg.DrainAtSignal(ctx, 25*time.Second, server.Shutdown)
+//
+// A signal within a second of the first is ignored, because supervisors often send a duplicate. A
+// later one terminates the process, unless the application catches it too.
 func (r *Registration) DrainAtSignal(
 	ctx context.Context, within time.Duration, finish func(context.Context) error,
 	signals ...os.Signal,
@@ -74,9 +77,9 @@ func (r *Registration) DrainAtSignal(
 	if len(signals) == 0 {
 		signals = []os.Signal{syscall.SIGTERM, os.Interrupt}
 	}
-	ended, stop := signal.NotifyContext(ctx, signals...)
+	ended, stop := stopsignal.NotifyContext(ctx, signals...)
 	<-ended.Done()
-	stop() // restore default handling, so that a second signal ends the process
+	stop()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), within)
 	defer cancel()
 	return r.Drain(ctx, finish)

@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
+	"github.com/strata-coord/strata/internal/sys/stopsignal"
 	"github.com/strata-coord/strata/server"
 )
 
@@ -51,9 +52,8 @@ func runProcess(
 	stdout, stderr io.Writer, open openFunc,
 ) (err error) {
 	started := time.Now()
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
+	ctx, stop := stopsignal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	hangup := make(chan os.Signal, 1)
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)

@@ -21,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/sys/stopsignal"
 )
 
 // recordFile is the file in ZooKeeper's dataDir in which "strata migrate run" persists its
@@ -126,8 +127,7 @@ func (h *host) run(cmd *cobra.Command) (err error) {
 	if err := cli.PrintText(cmd.OutOrStdout(), ready); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
-	context.AfterFunc(ctx, stop)      // a second signal terminates the process immediately
+	ctx, stop := stopsignal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	hangup := make(chan os.Signal, 1) // SIGHUP must not terminate the member
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"regexp"
 	"strings"
 	"syscall"
@@ -28,6 +27,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoverygrpc"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/stopsignal"
 )
 
 // registration holds the flags of "strata services register".
@@ -256,9 +256,8 @@ func (r *registration) run(cmd *cobra.Command, args []string) error {
 		return err
 	}
 
-	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
+	ctx, stop := stopsignal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal terminates the process immediately
 	cli.ProtectServerOutput(cmd)
 	r.cluster.Warnings = cmd.ErrOrStderr() // for example, that the instance starts drained
 	a, err := r.cluster.Wait(ctx, &cli.ErrorReporter{Out: cmd.ErrOrStderr()})
