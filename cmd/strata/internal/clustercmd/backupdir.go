@@ -26,6 +26,8 @@ const (
 	pendingBackup = "strata-pending"
 	// abandonedAfter is the age at which the temporary file of a killed backup is deleted.
 	abandonedAfter = 24 * time.Hour
+	// nameAttempts limits the search for a name that no concurrent backup has taken.
+	nameAttempts = 100
 )
 
 var unsafeInName = regexp.MustCompile(`[^0-9A-Za-z]`)
@@ -50,9 +52,9 @@ func (d backupDir) save(r io.Reader) (path string, info coord.BackupInfo, err er
 		return "", info, err
 	}
 	commit := func(temp string, info *coord.BackupInfo) error {
-		path = filepath.Join(string(d),
-			backupPrefix(info.Cluster)+time.Now().UTC().Format(backupTimeLayout)+backupSuffix)
-		return (&BackupFile{Path: path}).commit(temp, info)
+		var err error
+		path, err = d.commit(temp, info)
+		return err
 	}
 	err = fileowner.Adopt(string(d), func() (err error) {
 		info, err = writeVerified(filepath.Join(string(d), pendingBackup), r, commit)
@@ -61,26 +63,44 @@ func (d backupDir) save(r io.Reader) (path string, info coord.BackupInfo, err er
 	return path, info, err
 }
 
-// prune deletes abandoned temporary files, and the oldest backups of cluster until keep remain. It
-// never deletes latest. Backups that are dated in the future are neither counted nor deleted, since
-// either their date or the clock is wrong; prune returns their paths.
+// commit names the verified backup in temp after the current time. If a concurrent backup has taken
+// that name, it waits for the next one.
+func (d backupDir) commit(temp string, info *coord.BackupInfo) (path string, err error) {
+	for range nameAttempts {
+		path = filepath.Join(string(d),
+			backupPrefix(info.Cluster)+time.Now().UTC().Format(backupTimeLayout)+backupSuffix)
+		err = (&BackupFile{Path: path}).commit(temp, info)
+		if !errors.Is(err, ErrNotReplaced) {
+			break
+		}
+		time.Sleep(time.Millisecond) // the resolution of backupTimeLayout
+	}
+	return path, err
+}
+
+// prune deletes abandoned temporary files, and all but the newest keep backups of cluster. latest
+// is the backup that the caller has stored. Other backups that are dated in the future are neither
+// counted nor deleted, since either their date or the clock is wrong; prune returns their paths.
+//
+// Concurrent commands need no lock, because each deletes a backup only if it has seen keep newer
+// ones. They must agree on that order, so latest has no priority over a newer backup.
 func (d backupDir) prune(latest, cluster string, keep int) (future []string, err error) {
 	entries, err := os.ReadDir(string(d)) // sorted by name, and therefore by time
-	var older, obsolete []string
+	var backups, obsolete []string
 	for _, e := range entries {
 		name := e.Name()
 		taken, isBackup := backupTime(cluster, name)
 		switch {
-		case !e.Type().IsRegular() || name == filepath.Base(latest):
-		case isBackup && taken.After(time.Now()):
+		case !e.Type().IsRegular():
+		case isBackup && taken.After(time.Now()) && name != filepath.Base(latest):
 			future = append(future, filepath.Join(string(d), name))
 		case isBackup:
-			older = append(older, name)
+			backups = append(backups, name)
 		case isAbandoned(e):
 			obsolete = append(obsolete, name)
 		}
 	}
-	for _, name := range append(obsolete, older[:max(0, len(older)-(keep-1))]...) {
+	for _, name := range append(obsolete, backups[:max(0, len(backups)-keep)]...) {
 		if e := os.Remove(filepath.Join(string(d), name)); !errors.Is(e, os.ErrNotExist) {
 			err = errors.Join(err, e)
 		}
