@@ -43,7 +43,10 @@ type Checker struct {
 type run struct {
 	token  int64
 	cancel context.CancelCauseFunc
-	done   chan struct{}
+	// supersede reports that a call with a higher token is waiting. Unlike cancel, it has an effect
+	// even if the caller's context is already done.
+	supersede context.CancelFunc
+	done      chan struct{}
 }
 
 // NewChecker returns a Checker that records the highest token of each resource in store. If store
@@ -88,11 +91,21 @@ func (c *Checker) Check(ctx context.Context, resource string, token int64) error
 func (c *Checker) Do(
 	ctx context.Context, resource string, token int64, f func(ctx context.Context) error,
 ) error {
+	return c.do(ctx, resource, token, func(ctx, _ context.Context) error { return f(ctx) })
+}
+
+// do implements Do. While f runs, superseded is canceled only by a call with a higher token.
+func (c *Checker) do(
+	ctx context.Context, resource string, token int64, f func(ctx, superseded context.Context) error,
+) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	superseded, supersede := context.WithCancel(context.Background())
+	defer supersede()
 	// Register the call before checking its token, so that a concurrent call with a higher token
 	// finds it and waits for it.
-	mine := c.enter(resource, token, cancel)
+	mine := &run{token: token, cancel: cancel, supersede: supersede, done: make(chan struct{})}
+	c.enter(resource, mine)
 	defer c.leave(resource, mine)
 	if err := c.Check(ctx, resource, token); err != nil {
 		return err
@@ -102,6 +115,7 @@ func (c *Checker) Do(
 	stale := c.runsBelow(resource, token)
 	for _, earlier := range stale {
 		earlier.cancel(&StaleTokenError{Resource: resource, Token: earlier.token, Highest: token})
+		earlier.supersede()
 	}
 	for _, earlier := range stale {
 		select {
@@ -114,15 +128,13 @@ func (c *Checker) Do(
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %w", resource, ctxerr.Of(ctx))
 	}
-	return f(ctx)
+	return f(ctx, superseded)
 }
 
-func (c *Checker) enter(resource string, token int64, cancel context.CancelCauseFunc) *run {
-	r := &run{token: token, cancel: cancel, done: make(chan struct{})}
+func (c *Checker) enter(resource string, r *run) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.running[resource] = append(c.running[resource], r)
-	c.mu.Unlock()
-	return r
 }
 
 func (c *Checker) leave(resource string, r *run) {

@@ -27,8 +27,11 @@ const (
 // token is missing, 400 if it is not a positive integer, 412 if it is stale, and 503 if the store
 // fails.
 //
-// Cancellation does not interrupt a read of the request's body. Set http.Server.ReadTimeout, or a
-// holder that is paused during an upload blocks the next one.
+// If a canceled handler is still running after a second, its reads of the body and its writes of
+// the response fail, so that a paused holder cannot block the next one. That needs the deadlines of
+// [http.ResponseController], so an outer handler that wraps the ResponseWriter must give it an
+// Unwrap method. With HTTP/2, also set [http.HTTP2Config.WriteByteTimeout], because a deadline
+// cannot end a write to a connection whose buffers are full.
 func Middleware(c *Checker, resource func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method {
@@ -48,9 +51,9 @@ func Middleware(c *Checker, resource func(*http.Request) string, next http.Handl
 			return
 		}
 		served := false
-		err = c.Do(r.Context(), resource(r), token, func(ctx context.Context) error {
+		err = c.do(r.Context(), resource(r), token, func(ctx, superseded context.Context) error {
 			served = true
-			next.ServeHTTP(w, r.WithContext(ctx))
+			serveInterruptibly(ctx, superseded, next, w, r)
 			return nil
 		})
 		if served || err == nil {
