@@ -72,7 +72,10 @@ SIGQUIT or SIGTERM, they are stopped without that wait.
 
 The exit code is that of COMMAND, or 128 plus the number of the signal that terminated it. It is 75
 if --wait or --no-wait gave up, 76 if the lock was lost, 126 if COMMAND cannot be executed, 127 if
-COMMAND was not found, and 1 on any other failure.`,
+COMMAND was not found, and 1 on any other failure.
+
+If a terminal's Ctrl-C kills COMMAND or ends the wait, "strata lock" releases the lock and passes
+SIGINT on, so that a calling script stops too. A shell reports that as exit code 130.`,
 		Example: `  strata lock /locks/migrate -- ./migrate.sh
   strata lock /locks/nightly --no-wait -- sh -c 'backup --token "$STRATA_LOCK_TOKEN"'`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -134,6 +137,9 @@ func (o *options) run(ctx context.Context, path string, argv []string, stderr io
 	if _, err := exec.LookPath(argv[0]); err != nil {
 		return fail(startFailure(err), err)
 	}
+	// Passing on Ctrl-C ends this process, so it must follow all other deferred calls.
+	var ctrlC procgroup.CtrlC
+	defer func() { ctrlC.PassOn() }()
 	watchdog, err := procgroup.StartWatchdog("lock", "--watchdog")
 	if err != nil {
 		return err
@@ -149,9 +155,13 @@ func (o *options) run(ctx context.Context, path string, argv []string, stderr io
 	defer node.close(ctx, stderr)
 
 	held, err := o.acquire(ctx, node, path, signals)
-	if errors.Is(err, lock.ErrHeld) || errors.Is(err, errWaitOver) {
+	switch {
+	case errors.Is(err, lock.ErrHeld) || errors.Is(err, errWaitOver):
 		return fail(exitBusy, err)
-	} else if err != nil {
+	case errors.Is(err, cli.ExitCode(procgroup.ExitStatus(os.Interrupt))):
+		ctrlC = procgroup.ReceivedCtrlC()
+		return err
+	case err != nil:
 		return err
 	}
 	// Report that the work has stopped, without waiting. Closing the session confirms the release.
@@ -166,6 +176,7 @@ func (o *options) run(ctx context.Context, path string, argv []string, stderr io
 	case err != nil:
 		return fail(startFailure(err), err)
 	case status != 0:
+		ctrlC = s.ctrlC
 		return cli.ExitCode(status)
 	}
 	return nil

@@ -34,7 +34,8 @@ type supervisor struct {
 	deadline time.Time
 	grace    time.Duration // time between SIGTERM and SIGKILL
 
-	interrupted bool // a request to terminate has been forwarded
+	interrupted bool            // a request to terminate has been forwarded
+	ctrlC       procgroup.CtrlC // the Ctrl-C that has killed the command, if any; set by run
 }
 
 // run runs command and returns its exit status when no process of its group can continue. The error
@@ -55,6 +56,7 @@ func (s *supervisor) run(command *exec.Cmd) (status int, err error) {
 	}
 	s.terminate(group)
 	status = group.Close()
+	s.ctrlC = group.CtrlC()
 	s.watchdog.Close() // the group's ID can now be reused
 	return status, err
 }

@@ -26,5 +26,8 @@ func (*Group) Interrupted() bool       { return false }
 func (*Group) Empty() bool             { return true }
 func (*Group) Forward(os.Signal)       {}
 func (*Group) Close() int              { return 1 }
+func (*Group) CtrlC() CtrlC            { return noCtrlC }
+func ReceivedCtrlC() CtrlC             { return noCtrlC }
+func (CtrlC) PassOn()                  {}
 func kill(int)                         {}
 func detach(*exec.Cmd) error           { return errUnsupported }

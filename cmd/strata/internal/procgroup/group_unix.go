@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/strata-coord/strata/internal/sys/stopsignal"
 )
 
 // terminalInterval is the time between attempts to give the terminal to a command that is waiting
@@ -44,7 +46,16 @@ type Group struct {
 	id     int
 	tty    terminal
 	exited chan struct{}
-	status int // set before exited is closed
+
+	// These fields are set before exited is closed.
+	status         int
+	killedBySIGINT bool
+	hadTerminal    bool // the group was in the foreground when the command exited
+
+	// These fields are set by Forward.
+	forwardedSIGINT bool
+	forwardedCtrlC  CtrlC // classifies the latest forwarded SIGINT
+	lastSIGTERM     time.Time
 }
 
 // Start starts cmd as the leader of a new process group, with this process's standard streams. If
@@ -76,6 +87,7 @@ func Start(cmd *exec.Cmd) (*Group, error) {
 	go func() {
 		defer close(g.exited)
 		g.status = g.wait()
+		g.hadTerminal = g.tty.foreground() == g.id
 		g.reclaimTerminal()
 		_ = cmd.Process.Release() // it only frees the handle
 	}()
@@ -103,6 +115,7 @@ func (g *Group) wait() int {
 		case status.Exited():
 			return status.ExitStatus()
 		case status.Signaled():
+			g.killedBySIGINT = status.Signal() == unix.SIGINT
 			return signalStatus(status.Signal())
 		case status.StopSignal() == unix.SIGTSTP:
 			g.signal(unix.SIGCONT) // the shell cannot resume a group that it does not know
@@ -139,11 +152,22 @@ func (g *Group) hasExited() bool {
 // exists reports whether the group has a process, which may be a zombie.
 func (g *Group) exists() bool { return !errors.Is(unix.Kill(-g.id, 0), unix.ESRCH) }
 
-// Forward sends sig to the group. It drops the signals that would suspend the group.
+// Forward sends sig to the group. It drops the signals that would suspend the group, and a
+// duplicate of SIGTERM, which many programs take as a request to abort their shutdown. It must not
+// be called concurrently.
 func (g *Group) Forward(sig os.Signal) {
 	s, ok := sig.(syscall.Signal)
 	if !ok || s == unix.SIGTSTP || s == unix.SIGTTIN {
 		return
+	}
+	switch s {
+	case unix.SIGINT:
+		g.forwardedSIGINT, g.forwardedCtrlC = true, ReceivedCtrlC()
+	case unix.SIGTERM:
+		if time.Since(g.lastSIGTERM) < stopsignal.RepeatWindow {
+			return
+		}
+		g.lastSIGTERM = time.Now()
 	}
 	g.signal(s)
 	if ExitStatus(s) != 0 {
