@@ -64,6 +64,10 @@ type ZKConfig struct {
 	PEMReader zkcompat.PEMReader
 	// ClientAuth is "need", "want" or "none". The default is "need" with CAFile, otherwise "none".
 	ClientAuth string
+	// AlsoIPv6Loopback also serves the port of Config.ZKListen on ::1, if that can be bound, because
+	// clients of "localhost" try both addresses. They all count as 127.0.0.1 in ACLs and limits.
+	// The host of Config.ZKListen must be 127.0.0.1.
+	AlsoIPv6Loopback bool
 	// PortUnification also accepts TLS on Config.ZKListen.
 	PortUnification bool
 	// SASLUsersFile is a YAML file of "USER: PASSWORD" lines for SASL DIGEST-MD5.

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/apptier"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/server/internal/httpapi"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic/tally"
@@ -261,6 +262,9 @@ func (s *Server) serveZK(c zkcompat.Config) error {
 	}
 	zk := &s.cfg.ZK
 	c.Listen, c.Logger, c.FourLetterWords = s.zkListener, s.log, zk.FourLetterWords
+	if s.zkIPv6Listener != nil {
+		c.Listen = &netlisten.Localhost{Listener: s.zkListener, IPv6: s.zkIPv6Listener}
+	}
 	c.Traffic, c.Gate = s.api.requests.Sink, s.api.limits.Gate
 	c.MaxFrame, c.MaxPerAddress = int(zk.MaxFrame), zk.MaxPerAddress
 	c.MaxConnections, c.MaxMemory = s.maxConnections(), int(zk.ClientMemory)
@@ -279,7 +283,7 @@ func (s *Server) closeZK(ctx context.Context) error {
 		return clients.Close(ctx)
 	}
 	var errs []error
-	for _, l := range []net.Listener{s.zkListener, s.zkTLSListener} {
+	for _, l := range []net.Listener{s.zkListener, s.zkIPv6Listener, s.zkTLSListener} {
 		if l != nil {
 			errs = append(errs, l.Close())
 		}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/strata-coord/strata/admin"
@@ -47,6 +48,7 @@ type Server struct {
 	// The listeners are bound before the node is opened, so that a start that fails on a port
 	// conflict does not create a data directory. A disabled listener is nil.
 	zkListener, zkTLSListener net.Listener
+	zkIPv6Listener            net.Listener // see ZKConfig.AlsoIPv6Loopback
 	dns                       dnsFrontend
 	admin                     adminFrontend
 
@@ -151,7 +153,29 @@ func (s *Server) bind() (err error) {
 		return err
 	}
 	s.admin.listener, err = netlisten.TCP("Config.AdminListen", s.cfg.AdminListen)
-	return err
+	if err != nil {
+		return err
+	}
+	if s.cfg.ZK.AlsoIPv6Loopback { // last, so that it cannot take a configured address
+		s.bindIPv6Loopback()
+	}
+	return nil
+}
+
+// bindIPv6Loopback binds the port of the plaintext ZooKeeper listener on ::1, if possible.
+func (s *Server) bindIPv6Loopback() {
+	_, port, _ := net.SplitHostPort(s.zkListener.Addr().String())
+	addr := net.JoinHostPort("::1", port)
+	l, err := netlisten.Listen(context.Background(), net.ListenConfig{KeepAlive: -1}, addr)
+	switch {
+	case err == nil:
+		s.zkIPv6Listener = l
+	case errors.Is(err, syscall.EADDRINUSE):
+		s.log.Warn("ZooKeeper clients of localhost may reach another server, because its IPv6 address is in use: stop that server, or connect the clients to 127.0.0.1",
+			"address", addr)
+	default: // many hosts have no IPv6
+		s.log.Debug("ZooKeeper clients are not served on the IPv6 loopback address", "err", err)
+	}
 }
 
 // Addrs holds the bound addresses of a server. The address of a disabled listener is nil.

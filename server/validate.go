@@ -101,6 +101,8 @@ func (c *Config) validateZKAuth() error {
 		"Config.ZKTLSListen and Config.ZK.PortUnification need Config.ZK.CertFile and Config.ZK.KeyFile")
 	wrong.AddIf(!c.usesZKTLS() && (c.ZK.CertFile != "" || c.ZK.KeyFile != "" || c.ZK.CAFile != ""),
 		"Config.ZK.CertFile, Config.ZK.KeyFile and Config.ZK.CAFile need a port that accepts TLS: set Config.ZKTLSListen or Config.ZK.PortUnification")
+	wrong.AddIf(c.ZK.AlsoIPv6Loopback && !strings.HasPrefix(c.ZKListen, "127.0.0.1:"),
+		"Config.ZK.AlsoIPv6Loopback needs a Config.ZKListen on 127.0.0.1")
 	wrong.AddIf(c.ZK.PortUnification && c.ZKListen == "",
 		"Config.ZK.PortUnification needs Config.ZKListen, the port on which to accept both plaintext and TLS")
 	wrong.AddIf(!known, `Config.ZK.ClientAuth %q: must be "need", "want" or "none"`,

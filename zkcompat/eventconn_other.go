@@ -5,7 +5,6 @@ package zkcompat
 import (
 	"errors"
 	"io"
-	"net"
 	"sync/atomic"
 )
 
@@ -20,7 +19,7 @@ type (
 	}
 )
 
-func (s *Server) startLoops(net.Listener) (*loops, error) { return nil, nil }
+func (s *Server) startLoops([]listenSocket) (*loops, error) { return nil, nil }
 
 func (ls *loops) close() {}
 

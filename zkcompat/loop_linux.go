@@ -21,11 +21,9 @@ import (
 // The sockets are not registered with Go's network poller. Each loop's epoll descriptor is, so the
 // runtime wakes the loop when a socket is ready and no thread blocks in a system call.
 type loops struct {
-	srv         *Server
-	listener    net.Listener
-	rawListener syscall.RawConn // the listener's raw connection
-	fd          int             // the listener's file descriptor
-	all         []*loop
+	srv       *Server
+	listeners []*loopListener
+	all       []*loop
 	// next is the index of the loop that gets the next connection. Only the first loop, which
 	// accepts connections, uses it.
 	next int
@@ -36,6 +34,15 @@ type loops struct {
 	// handshakes times out connections that have no session yet. hangUps times out closing
 	// connections whose clients have not closed their side.
 	handshakes, hangUps *timeoutList
+}
+
+// loopListener is a listening socket in the epoll set of the first loop.
+type loopListener struct {
+	listenSocket
+	raw syscall.RawConn
+	fd  int
+	// ready is set if epoll has reported waiting connections. Only the first loop uses it.
+	ready bool
 }
 
 // loop is an epoll set and the goroutine that serves it.
@@ -62,22 +69,27 @@ const (
 	acceptBatch = 64
 )
 
-// startLoops starts the event loops for l. It returns nil if l is not a plain TCP listener. After
-// closing l, call close to stop the loops.
-func (s *Server) startLoops(l net.Listener) (*loops, error) {
-	tcp, ok := l.(*net.TCPListener)
-	if !ok {
-		return nil, nil
+// startLoops starts the event loops for sockets. It returns nil unless all of them are plain TCP
+// listeners. After closing them, call close to stop the loops.
+func (s *Server) startLoops(sockets []listenSocket) (*loops, error) {
+	var listeners []*loopListener
+	for _, socket := range sockets {
+		tcp, ok := socket.Listener.(*net.TCPListener)
+		if !ok {
+			return nil, nil
+		}
+		raw, err := tcp.SyscallConn()
+		if err != nil {
+			return nil, fmt.Errorf("set up the listener for epoll: %w", err)
+		}
+		listeners = append(listeners, &loopListener{listenSocket: socket, raw: raw})
 	}
+
 	ls := &loops{
 		srv:        s,
-		listener:   l,
+		listeners:  listeners,
 		handshakes: newTimeoutList(s.cfg.HandshakeTimeout),
 		hangUps:    newTimeoutList(hangUpTimeout),
-	}
-	var err error
-	if ls.rawListener, err = tcp.SyscallConn(); err != nil {
-		return nil, fmt.Errorf("set up the listener for epoll: %w", err)
 	}
 	for range min(runtime.GOMAXPROCS(0), maxLoops) {
 		x, err := ls.newLoop()
@@ -88,23 +100,36 @@ func (s *Server) startLoops(l net.Listener) (*loops, error) {
 		ls.all = append(ls.all, x)
 	}
 	ls.validations = make(chan struct{}, len(ls.all))
+	for _, l := range listeners {
+		if err := ls.addListener(l); err != nil {
+			ls.close()
+			return nil, fmt.Errorf("set up the listener for epoll: %w", err)
+		}
+	}
+
+	for i, x := range ls.all {
+		x.work.Go(func() { x.run(i == 0) })
+	}
+	var err error
+	for _, l := range listeners {
+		err = errors.Join(err, ls.listen(l))
+	}
+	return ls, err
+}
+
+// addListener adds l to the first loop, which ignores it until listen is called.
+func (ls *loops) addListener(l *loopListener) error {
+	var err error
 	// Accepted sockets inherit these options from the listener.
-	outer := ls.rawListener.Control(func(fd uintptr) {
-		ls.fd = int(fd)
+	outer := l.raw.Control(func(fd uintptr) {
+		l.fd = int(fd)
 		err = errors.Join(
 			syscall.SetsockoptInt(int(fd), syscall.IPPROTO_TCP, syscall.TCP_NODELAY, 1),
 			syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_KEEPALIVE, 1),
 			ls.all[0].control(syscall.EPOLL_CTL_ADD, int(fd), 0),
 		)
 	})
-	if err := errors.Join(outer, err); err != nil {
-		ls.close()
-		return nil, fmt.Errorf("set up the listener for epoll: %w", err)
-	}
-	for i, x := range ls.all {
-		x.work.Go(func() { x.run(i == 0) })
-	}
-	return ls, ls.listen()
+	return errors.Join(outer, err)
 }
 
 func (ls *loops) newLoop() (*loop, error) {
@@ -166,7 +191,10 @@ func (l *loop) run(accepts bool) {
 	var n int
 	var failed error
 	var calls []readyEvent
-	var accept bool
+	var listeners []*loopListener
+	if accepts {
+		listeners = l.all.listeners
+	}
 	// The poll does not block. It runs under l.mu, so that an event of a closed connection cannot be
 	// attributed to a new one that reuses the descriptor.
 	poll := func(epoll uintptr) bool {
@@ -175,12 +203,12 @@ func (l *loop) run(accepts bool) {
 		for failed = syscall.EINTR; errors.Is(failed, syscall.EINTR); {
 			n, failed = rawsock.Poll(epoll, events[:])
 		}
-		accept = false
 		for _, e := range events[:max(n, 0)] {
-			switch fd := int(e.Fd); {
-			case accepts && fd == l.all.fd:
-				accept = true
-			case fd < len(l.byFD) && l.byFD[fd] != nil:
+			fd := int(e.Fd)
+			for _, listener := range listeners {
+				listener.ready = listener.ready || fd == listener.fd
+			}
+			if fd < len(l.byFD) && l.byFD[fd] != nil {
 				const hungUp = syscall.EPOLLRDHUP | syscall.EPOLLHUP | syscall.EPOLLERR
 				calls = append(calls, readyEvent{l.byFD[fd], e.Events&hungUp != 0})
 			}
@@ -194,8 +222,11 @@ func (l *loop) run(accepts bool) {
 		runtime.Gosched() // yield the CPU, which also lets requests accumulate into larger batches
 		clear(calls)
 		calls = calls[:0]
-		if accept {
-			l.all.accept()
+		for _, listener := range listeners {
+			if listener.ready {
+				listener.ready = false
+				l.all.accept(listener)
+			}
 		}
 	}
 }
@@ -208,9 +239,9 @@ type readyEvent struct {
 
 // listen rearms the listener's one-shot epoll event, which also reports connections that are
 // already waiting.
-func (ls *loops) listen() error {
+func (ls *loops) listen(l *loopListener) error {
 	var err error
-	outer := ls.rawListener.Control(func(fd uintptr) {
+	outer := l.raw.Control(func(fd uintptr) {
 		err = ls.all[0].control(syscall.EPOLL_CTL_MOD, int(fd),
 			syscall.EPOLLIN|syscall.EPOLLONESHOT)
 	})
@@ -218,7 +249,7 @@ func (ls *loops) listen() error {
 }
 
 // accept accepts up to acceptBatch connections, and then rearms the listener.
-func (ls *loops) accept() {
+func (ls *loops) accept(l *loopListener) {
 	var fd int
 	var from syscall.Sockaddr
 	var err error
@@ -227,31 +258,31 @@ func (ls *loops) accept() {
 			syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC)
 	}
 	for range acceptBatch {
-		if ls.rawListener.Control(one) != nil {
+		if l.raw.Control(one) != nil {
 			return // the listener is closed
 		}
 		switch {
 		case err == nil:
-			ls.assign(fd, from)
+			ls.assign(l, fd, from)
 			continue
 		case errors.Is(err, syscall.EINTR), errors.Is(err, syscall.ECONNABORTED):
 			continue
 		case !errors.Is(err, syscall.EAGAIN):
 			cause := err
 			ls.all[0].work.Go(func() {
-				if !ls.srv.handleAcceptError(ls.listener, cause) {
-					_ = ls.listen() // it fails only when the listener is closed
+				if !ls.srv.handleAcceptError(l, cause) {
+					_ = ls.listen(l) // it fails only when the listener is closed
 				}
 			})
 			return
 		}
 		break
 	}
-	_ = ls.listen() // it fails only when the listener is closed
+	_ = ls.listen(l) // it fails only when the listener is closed
 }
 
 // assign registers an accepted socket and assigns it to an event loop in round-robin order.
-func (ls *loops) assign(fd int, from syscall.Sockaddr) {
+func (ls *loops) assign(l *loopListener, fd int, from syscall.Sockaddr) {
 	s := ls.srv
 	var peer netip.AddrPort
 	switch a := from.(type) {
@@ -260,7 +291,7 @@ func (ls *loops) assign(fd int, from syscall.Sockaddr) {
 	case *syscall.SockaddrInet6:
 		peer = netip.AddrPortFrom(netip.AddrFrom16(a.Addr).Unmap(), uint16(a.Port))
 	}
-	c := newConn(s, peer)
+	c := newConn(s, l.clientAddr(peer))
 	c.event.fd = fd
 	if !s.registerConn(c) {
 		syscall.Close(fd)

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/panics"
+	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	counted "github.com/strata-coord/strata/traffic/tally"
@@ -115,17 +116,20 @@ func Listen(cfg Config) (*Server, error) {
 		wrap = unified
 	}
 	if cfg.Listen != nil {
+		sockets := socketsOf(cfg.Listen)
 		var err error
-		if s.loops, err = s.startLoops(cfg.Listen); err != nil {
+		if s.loops, err = s.startLoops(sockets); err != nil {
 			cfg.Logger.Warn("failed to start the event loops; ZooKeeper connections will use more memory",
 				"err", err)
 		}
 		if s.loops == nil {
-			s.work.Go(func() { s.accept(cfg.Listen, wrap) })
+			for _, socket := range sockets {
+				s.work.Go(func() { s.accept(socket, wrap) })
+			}
 		}
 	}
 	if cfg.TLS != nil && cfg.TLS.Listen != nil {
-		s.work.Go(func() { s.accept(cfg.TLS.Listen, secure) })
+		s.work.Go(func() { s.accept(listenSocket{Listener: cfg.TLS.Listen}, secure) })
 	}
 
 	if cfg.TLS.verifies() {
@@ -210,8 +214,30 @@ func (s *Server) closeListeners() error {
 	return errors.Join(errs...)
 }
 
+// listenSocket is one socket of a listener.
+type listenSocket struct {
+	net.Listener
+	asIPv4Loopback bool // its clients count as 127.0.0.1
+}
+
+// socketsOf returns the sockets on which l accepts clients.
+func socketsOf(l net.Listener) []listenSocket {
+	if both, ok := l.(*netlisten.Localhost); ok {
+		return []listenSocket{{Listener: both.Listener}, {Listener: both.IPv6, asIPv4Loopback: true}}
+	}
+	return []listenSocket{{Listener: l}}
+}
+
+// clientAddr returns the address that identifies the client at peer in ACLs, limits and reports.
+func (l listenSocket) clientAddr(peer netip.AddrPort) netip.AddrPort {
+	if l.asIPv4Loopback {
+		return netlisten.AsIPv4Loopback(peer)
+	}
+	return peer
+}
+
 // accept is the accept loop for a listener whose connections each get a reader goroutine.
-func (s *Server) accept(l net.Listener, w tlsMode) {
+func (s *Server) accept(l listenSocket, w tlsMode) {
 	for {
 		nc, err := l.Accept()
 		if err != nil {
@@ -220,7 +246,7 @@ func (s *Server) accept(l net.Listener, w tlsMode) {
 			}
 			continue
 		}
-		c := newConn(s, addrOf(nc.RemoteAddr()))
+		c := newConn(s, l.clientAddr(addrOf(nc.RemoteAddr())))
 		c.stream = newStream(c, nc, w)
 		if !s.registerConn(c) {
 			nc.Close()

@@ -44,6 +44,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 	if s.zoo != nil {
 		s.classifyZooKeys()
 	}
+	s.applyListenerDefaults(flags)
 	s.fitClientMemory(flags)
 	errs.Add(s.complete())
 	routes, err := parseRoutes(s.routes)

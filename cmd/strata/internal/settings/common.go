@@ -43,7 +43,7 @@ func (s *Common) registerSync(f *pflag.FlagSet) {
 
 func (s *Common) registerListeners(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.ZKListen, "zk-listen", "127.0.0.1:2181",
-		"`HOST:PORT` for ZooKeeper clients; empty disables the listener")
+		"`HOST:PORT` for ZooKeeper clients; empty disables the listener. If this is unset, [::1]:2181 is served too, and its clients count as 127.0.0.1")
 	f.StringVar(&s.listeners.AdminListen, "admin-listen", "127.0.0.1:8080",
 		"`HOST:PORT` for the admin API, console, health checks and metrics; empty disables the listener")
 	s.security.registerTrust(f)
@@ -51,6 +51,11 @@ func (s *Common) registerListeners(f *pflag.FlagSet) {
 	s.registerDNS(f)
 	cli.DurationVar(f, &s.listeners.ConfirmInstances, "confirm-instances", 0,
 		"probe the instances of queried services by TCP every `DURATION`, and omit unreachable ones from DNS and HTTP responses (default: disabled)")
+}
+
+// applyListenerDefaults serves both addresses of localhost, unless the user has chosen an address.
+func (s *Common) applyListenerDefaults(flags *pflag.FlagSet) {
+	s.listeners.ZK.AlsoIPv6Loopback = !cli.FlagGiven(flags.Lookup("zk-listen"))
 }
 
 func (s *Common) registerLimits(f *pflag.FlagSet) {

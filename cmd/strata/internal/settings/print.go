@@ -82,6 +82,8 @@ func (s *Common) mustStayUnset(name string) bool {
 	switch name {
 	case "client-memory", "mirror-bytes": // only the default follows the memory limit
 		return true
+	case "zk-listen": // only the default also binds ::1
+		return true
 	case "trust-loopback":
 		// An explicit true silences a warning, and an explicit false can close the peer port. A
 		// false that only a zoo.cfg implies must be explicit, or the admin API would be open.
