@@ -155,6 +155,15 @@ func TestPausedHolderDoesNotBlockSuccessor(t *testing.T) {
 	}
 }
 
+func TestPausedHolderWithoutBodyDoesNotBlockSuccessor(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newPipeServer(t, writeEndlessly)
+		fmt.Fprintf(s.dial(), "DELETE /stale HTTP/1.1\r\nHost: x\r\n%s: 1\r\n\r\n", fence.Header)
+		synctest.Wait()
+		s.expectSuccessor()
+	})
+}
+
 func TestPausedHTTP2HolderDoesNotBlockSuccessor(t *testing.T) {
 	for name, handler := range map[string]http.HandlerFunc{
 		"reading the body": readBody, "writing the response": writeEndlessly,
@@ -238,8 +247,8 @@ func TestInterruptionDoesNotCancelLaterRequestsOfConnection(t *testing.T) {
 			t.Fatalf("PUT = %d, %v, want 204", status, err)
 		}
 		s.expectSuccessor()
-		if status, err := put(c, 3); err == nil && status != http.StatusOK {
-			t.Errorf("the connection's next PUT = %d, want 200 or a closed connection", status)
+		if status, err := put(c, 3); status != http.StatusOK && err != io.ErrClosedPipe {
+			t.Errorf("the connection's next PUT = %d, %v, want 200 or a closed connection", status, err)
 		}
 	})
 }

@@ -106,8 +106,9 @@ func TestOnlyCtrlCThatKillsCommandStopsCallingScript(t *testing.T) {
 
 func TestCtrlCWhileWaitingStopsCallingScript(t *testing.T) {
 	f := newFixture(t)
-	_, err := lock.New(f.node, lockPath).Acquire(f.ctx)
+	held, err := lock.New(f.node, lockPath).Acquire(f.ctx)
 	f.must(err)
+	defer held.Release(f.ctx)
 	s := startTerminalScript(f, `"$0" lock `+lockPath+` -- true`)
 	polltest.Until(t, "the command to queue", 10*time.Millisecond, testTimeout,
 		func() bool { return len(f.contenders()) == 2 })
