@@ -6,8 +6,10 @@ package procgroup
 // it was waiting for has died of that signal. An exit code of 130 is not enough. A terminal signals
 // only its foreground group, so the shell receives nothing while a [Group] has the terminal.
 //
-// The sender of a signal is unknown. Like a shell with job control, this package attributes SIGINT
-// to the terminal if its receiver was in the foreground.
+// Other processes are signaled only if a witness shows that SIGINT was sent to the command's whole
+// group while that had the terminal. A SIGINT that this process receives in the foreground may have
+// another sender, but passing it on terminates only this process, which a script ignores unless it
+// has received the signal too.
 type CtrlC int
 
 const (

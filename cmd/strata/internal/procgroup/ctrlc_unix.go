@@ -29,9 +29,9 @@ func (g *Group) CtrlC() CtrlC {
 	switch {
 	case !g.killedBySIGINT:
 		return noCtrlC
-	case g.forwardedSIGINT:
+	case g.forwardedSIGINT: // the witness has received that signal too
 		return g.forwardedCtrlC
-	case g.hadTerminal:
+	case g.witnessedCtrlC:
 		return ctrlCAtCommand
 	}
 	return noCtrlC
