@@ -44,6 +44,10 @@ func execute(
 	stdout, stderr = cli.EscapeIfTerminal(stdout), cli.EscapeIfTerminal(stderr)
 	ctx, closeResolver := resolver.NewContext(ctx, resolver.System)
 	defer closeResolver()
+	if err := cli.CheckDryRun(root, args); err != nil {
+		cli.PrintError(stderr, err)
+		return 1
+	}
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)

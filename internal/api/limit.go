@@ -56,6 +56,17 @@ func ParseLimit(q url.Values, now time.Time) (l Limit, err error) {
 	return l, nil
 }
 
+// CheckLimitSelectors returns an error if the parameters of a new limit have an empty selector,
+// which would match all requests.
+func CheckLimitSelectors(q url.Values) error {
+	for _, name := range []string{"client", "session", "identity", "tag", "path", "op"} {
+		if q.Has(name) && q.Get(name) == "" {
+			return fmt.Errorf("%w: the rate limit's %s selector is empty: check for an empty shell variable, or omit the selector to match any %[2]s", tiers.ErrBadArguments, name)
+		}
+	}
+	return nil
+}
+
 // LimitUsage holds the throttling statistics of a limit at one process. GET /v1/limits returns
 // them beside the fields of the limit.
 type LimitUsage struct {

@@ -50,3 +50,24 @@ func TestSettingLimitFailsBeforeStart(t *testing.T) {
 		t.Errorf("PUT /v1/limits = %d %q, want 503 with %q", w.Code, w.Body, want)
 	}
 }
+
+func TestEmptySelectorIsRefusedOnlyWhenSettingLimit(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	var limits Limits
+	limits.Init(NewTraffic(0, log), 32, log)
+	expect := func(method, query string, want int) {
+		t.Helper()
+		w := httptest.NewRecorder()
+		limits.ServeHTTP(w, httptest.NewRequest(method, "/v1/limits?rate=1&"+query, http.NoBody))
+		if w.Code != want {
+			t.Errorf("%s with %s = %d %q, want %d", method, query, w.Code, w.Body, want)
+		}
+	}
+	const accepted = http.StatusServiceUnavailable // there is no cluster
+	for _, selector := range []string{"client", "session", "identity", "tag", "path"} {
+		expect(http.MethodPut, "op=write&"+selector+"=", http.StatusBadRequest)
+	}
+	expect(http.MethodPut, "tag=x&op=", http.StatusBadRequest)
+	expect(http.MethodPut, "tag=x&for=&bytes=", accepted)
+	expect(http.MethodDelete, "op=write&client=", accepted)
+}

@@ -126,6 +126,9 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	q := c.query()
+	if err := api.CheckLimitSelectors(q); err != nil { // a server of 0.9.0 would accept it
+		return err
+	}
 	parsed, err := api.ParseLimit(q, time.Now())
 	l := gate.Limit(parsed)
 	if err == nil {
