@@ -35,3 +35,23 @@ func TestWatchOmitsLargeValueFromJSON(t *testing.T) {
 		t.Errorf("output = %s, %v, want a record without a value", &out, err)
 	}
 }
+
+func TestWatchDistinguishesLargeValueInText(t *testing.T) {
+	const note = "(5242880 bytes, not shown)"
+	for name, c := range map[string]struct {
+		value string
+		size  int
+		want  string
+	}{
+		"large":                {"", 5 << 20, "present /a " + note + "\n"},
+		"empty":                {"", 0, "present /a\n"},
+		"same text as a value": {note, len(note), `present /a "` + note + "\"\n"},
+		"other parentheses":    {"(x)", 3, "present /a (x)\n"},
+	} {
+		e := data.Event{Kind: data.Present, Path: "/a", Value: []byte(c.value)}
+		e.Stat.DataLength = int32(c.size)
+		if got := eventText(&e); got != c.want {
+			t.Errorf("%s: line = %q, want %q", name, got, c.want)
+		}
+	}
+}

@@ -130,7 +130,8 @@ func NewWatch() *cobra.Command {
   deleted PATH         the znode was deleted
   complete PATH        the initial state has been printed, and later lines are changes
 
-Znodes that you may not read are skipped, and their number is reported on stderr.
+A large value is printed as "(SIZE bytes, not shown)": read it with "strata get". Znodes that you
+may not read are skipped, and their number is reported on stderr.
 
 Events arrive in groups. With -o json, the last event of each has "last": true. If it also has
 "zxid", the events so far describe exactly the subtree at that zxid. That requires -r, and a subtree
@@ -177,7 +178,7 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 	r := &cli.ZnodeRecord{Path: e.Path}
 	if e.Kind == data.Present {
 		r = cli.NewZnodeRecord(e.Path, &e.Stat)
-		if len(e.Value) == int(e.Stat.DataLength) { // the event of a large value has only its size
+		if hasValue(e) {
 			r.WithValue(e.Value)
 		}
 	}
@@ -187,6 +188,10 @@ func printEvent(w io.Writer, e *data.Event, format string) error {
 	}
 	return cli.PrintJSONLine(w, r)
 }
+
+// hasValue reports whether e includes its znode's value. The event of a large value has only its
+// size.
+func hasValue(e *data.Event) bool { return len(e.Value) == int(e.Stat.DataLength) }
 
 // statText formats a Stat with one property per line.
 func statText(path string, s *tiers.Stat) string {
@@ -202,16 +207,22 @@ func statText(path string, s *tiers.Stat) string {
 	return text
 }
 
-// eventText formats an event as one line. A value with unprintable characters or a leading quote is
-// quoted as in Go.
+// notShown ends the text that replaces a large value in an event's line.
+const notShown = " bytes, not shown)"
+
+// eventText formats an event as one line. A value is quoted as in Go if it has unprintable
+// characters or a leading quote, or resembles the text that replaces a large value.
 func eventText(e *data.Event) string {
 	if e.Kind != data.Present {
 		return e.Kind.String() + " " + e.Path + "\n"
 	}
+	if !hasValue(e) {
+		return fmt.Sprintf("%s %s (%d%s\n", e.Kind, e.Path, e.Stat.DataLength, notShown)
+	}
 	value := string(e.Value)
 	plain := func(r rune) bool { return unicode.IsPrint(r) && r != utf8.RuneError }
-	if strings.HasPrefix(value, `"`) || slices.ContainsFunc([]rune(value),
-		func(r rune) bool { return !plain(r) }) {
+	if strings.HasPrefix(value, `"`) || strings.HasSuffix(value, notShown) ||
+		slices.ContainsFunc([]rune(value), func(r rune) bool { return !plain(r) }) {
 		value = strconv.Quote(value)
 	}
 	return strings.TrimSuffix(e.Kind.String()+" "+e.Path+" "+value, " ") + "\n"
