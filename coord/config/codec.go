@@ -39,7 +39,8 @@ func (v *Value[T]) decode(data []byte, into *T) (err error) {
 //
 // In DotEnv, a $ is literal unless it starts a reference to a variable from an earlier line. If B
 // is $A and [Value.Update] changes A, it rewrites B as a literal with its previous value. NAME=
-// clears the default of a string, list or map field, and other types keep their default.
+// clears the default of a string, list or map field, and other types keep their default. So does
+// "NAME= # comment", whereas "NAME= #fff" has the value #fff.
 //
 // A secret's type may mask it when it is marshaled, for example as "***". [Value.Update] can change
 // the fields beside such a secret, but Update and [Value.Set] fail if the secret would be read back

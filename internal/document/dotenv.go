@@ -10,9 +10,12 @@ import (
 
 var (
 	dotEnvName = regexp.MustCompile(
-		`^(?:export[ \t]+)?([\pL\pN_.]+(?: +[\pL\pN_.]+)*)[\t\p{Zs}]*[=:][\t\p{Zs}]*`)
-	dotEnvComment   = regexp.MustCompile(`[\t\p{Zs}]#`)
-	dotEnvReference = regexp.MustCompile(`^\$(?:\{[A-Z0-9_]+\}|[A-Z0-9_]+)`)
+		`^(?:export[ \t]+)?([\pL\pN_.]+(?: +[\pL\pN_.]+)*)[\t\p{Zs}]*[=:]`)
+	dotEnvSpace = regexp.MustCompile(`^[\t\p{Zs}]*`)
+	// A comment in place of a value needs a space on both sides of its "#", unlike "A= #fff".
+	dotEnvOnlyComment = regexp.MustCompile(`^[\t\p{Zs}]+#(?:[\s\p{Zs}]|$)`)
+	dotEnvComment     = regexp.MustCompile(`[\t\p{Zs}]#`)
+	dotEnvReference   = regexp.MustCompile(`^\$(?:\{[A-Z0-9_]+\}|[A-Z0-9_]+)`)
 )
 
 // parseDotEnv parses NAME=value lines. The last assignment to a name wins.
@@ -33,6 +36,9 @@ func parseDotEnv(d *Document) error {
 			return &Error{Line: line, Err: errors.New("want NAME=value")}
 		}
 		rest = rest[len(name[0]):]
+		if !dotEnvOnlyComment.Match(rest) { // otherwise an edit must keep the space before the "#"
+			rest = rest[len(dotEnvSpace.Find(rest)):]
+		}
 		raw, closed := scanDotEnvValue(rest)
 		if !closed {
 			return &Error{Line: line, Err: errors.New("a quote is not closed: want NAME=value")}
@@ -44,7 +50,7 @@ func parseDotEnv(d *Document) error {
 		}
 		d.builtNodes++
 		d.expandedBytes += len(n.Text) / copiesPerParsedByte
-		n.Line, n.keyStart, n.start, n.raw = line, offset, offset+len(name[0]), raw
+		n.Line, n.keyStart, n.start, n.raw = line, offset, len(d.text)-len(rest), raw
 		d.Root.set(string(name[1]), n)
 		d.Root.appendAt, rest = n.start+len(raw), rest[len(raw):]
 	}

@@ -75,3 +75,32 @@ func TestDotEnvUpdatePreservesDependentValues(t *testing.T) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
+
+func TestDotEnvCommentAfterEmptyValue(t *testing.T) {
+	for text, want := range map[string]string{
+		"A= # text":          "",
+		"A=\t#\ttext\nB=1":   "",
+		"export A =  #":      "",
+		"A= #\r\nB=1\r\n":    "",
+		"A:\u00a0# it's $B":  "",
+		"A=#fff":             "#fff",
+		"A= #fff":            "#fff",
+		"A= #fff # text":     "#fff",
+		"A=# text":           "# text",
+		`A= "# text" # more`: "# text",
+	} {
+		var got map[string]string
+		if err := decodeText(text, DotEnv, &got); err != nil || got["A"] != want {
+			t.Errorf("A in %q = %q, %v, want %q", text, got["A"], err, want)
+		}
+	}
+}
+
+func TestDotEnvUpdatePreservesCommentAfterEmptyValue(t *testing.T) {
+	type variables = map[string]string
+	got, err := Editor[variables]{Format: DotEnv}.Update([]byte("A= # a\nB=  # b\n"),
+		variables{"A": "", "B": ""}, variables{"A": "7", "B": "", "C": "8"})
+	if want := "A=7 # a\nB=  # b\nC=8\n"; err != nil || string(got) != want {
+		t.Errorf("Update = %q, %v, want %q", got, err, want)
+	}
+}

@@ -53,7 +53,7 @@ func TestTemplateParsesDocuments(t *testing.T) {
 		{"{d: 1, b: 1, e: 1, a: 1, c: 1}", `fromYaml $v | keys | join ""`, "abcde"},
 		{"[db]\nport = 5432", `(fromToml $v).db.port`, "5432"},
 		{"KEY=pa$5W0RD", `(fromDotenv $v).KEY`, "pa$5W0RD"},
-		{"KEY= # comment", `(fromDotenv $v).KEY`, "# comment"},
+		{"KEY= # comment", `(fromDotenv $v).KEY | len`, "0"},
 		{`KEY="" # comment`, `(fromDotenv $v).KEY | len`, "0"},
 	} {
 		l.put("/config/a", c.value)
