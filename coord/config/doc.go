@@ -24,7 +24,8 @@
 //	the path cannot be read        the last valid value           *StaleError, immediately
 //
 // A Value recognizes the rollback of a release by the znode's version history. If that is absent or
-// denied, the Value keeps the last valid value.
+// denied, the Value keeps the last valid value. A staged value that was rolled back does not count
+// as the last valid value.
 //
 // [WithDefault] sets the default, and [WithMaxAge] can substitute a fallback for a stale value.
 // [Value.Changed] signals each new value and each change of Err.

@@ -154,6 +154,11 @@ func (v *Value[T]) read(ctx context.Context) error {
 
 	v.mu.Lock()
 	k.stage = v.staging.stageState()
+	overtaken := missing && k.at != at // Set or Update has stored a value during the read
+	restored := false
+	if err == nil || missing && !overtaken {
+		restored = v.trackStage()
+	}
 	switch {
 	case err == nil:
 		k.due = false
@@ -161,13 +166,16 @@ func (v *Value[T]) read(ctx context.Context) error {
 		if _, is := large.Size(v.path, view.Data); is && k.at == view.Stat.Mzxid {
 			k.manifest = view.Data
 		}
-	case missing && k.at != at: // Set or Update has stored a value during the read
+	case overtaken:
 		k.due, missing, err = true, false, errRecreated
 	case missing:
 		v.applyAbsence(err, tree, asOf)
 		err = nil
 	default:
 		k.failed = err
+	}
+	if restored && v.expired == nil && v.current.Load() != v.good {
+		v.publish(v.good)
 	}
 	undecided, held := missing && k.due, k.at
 	if k.tree != tree {
@@ -187,8 +195,6 @@ func (v *Value[T]) applyAbsence(err error, tree treeID, asOf time.Time) {
 	k := &v.known
 	k.confirm(asOf)
 	switch {
-	case errors.Is(err, errOnlyStaged):
-		v.resetToDefault()
 	case v.hasDefault && k.tree.generation != tree.generation:
 		v.resetToDefault() // the znode has never existed in the rebuilt cluster
 		k.tree, k.rolledBack = tree, 0

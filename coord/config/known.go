@@ -52,6 +52,17 @@ func (e *StaleError) Unwrap() []error {
 
 // known records the most recently read state of a znode and how fresh that state is.
 type known struct {
+	content
+	stage stageState
+
+	asOf   time.Time // see Status.AsOf
+	begun  time.Time // when Bind was called
+	failed error     // error of the most recent read
+	due    bool      // a read is needed: the znode has changed or has never been read
+}
+
+// content is the state of a znode, as a Value has read it.
+type content struct {
 	tree treeID     // the tree that the zxid belongs to
 	at   tiers.Zxid // the Mzxid of data; 0 if the znode has never existed
 	data []byte     // the most recent document, whether valid or not
@@ -63,12 +74,6 @@ type known struct {
 	// rolledBack is the zxid of the rollback that reset the value, or 0 once there is new data. An
 	// offline agent can still return the data from before it.
 	rolledBack tiers.Zxid
-	stage      stageState
-
-	asOf   time.Time // see Status.AsOf
-	begun  time.Time // when Bind was called
-	failed error     // error of the most recent read
-	due    bool      // a read is needed: the znode has changed or has never been read
 }
 
 // treeID identifies the znode store that a value was read from. Transaction IDs (zxids) from

@@ -3,7 +3,6 @@ package config
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/internal/stage"
@@ -34,7 +33,8 @@ type stagedTier struct {
 	change int          // index of path in the changes of that release
 	shown  *stagedValue // the staged value in use, or nil
 	since  tiers.Zxid   // zxid of the plan that last changed shown
-	never  bool         // the znode existed only in a release that was rolled back
+	// promoted is true if the staged value that was loaded last has been applied to all hosts.
+	promoted bool
 
 	generation uint32 // tiers.Contract.Generation of the fields above
 }
@@ -96,7 +96,7 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	if g := s.Contract(s.path).Generation; g != s.generation {
 		s.generation, s.at, s.since = g, 0, 0
 		s.setRelease(nil, 0)
-		s.shown, s.never = nil, false
+		s.shown, s.promoted = nil, false
 		s.planDirty.Store(true)
 	}
 	if s.planDirty.Swap(false) {
@@ -110,10 +110,7 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	if err := s.updateShown(ctx, &v); err != nil {
 		return tiers.View{}, err
 	}
-	s.never = s.never && missing
 	switch x := s.shown; {
-	case x == nil && s.never:
-		return v, fmt.Errorf("%w: %w", errOnlyStaged, err)
 	case x == nil && missing, x != nil && x.deleted:
 		return v, &tiers.OpError{Op: "read", Path: s.path, Err: tiers.ErrNoNode}
 	case x != nil:
@@ -128,10 +125,6 @@ func (s *stagedTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 	return v, nil
 }
 
-// errOnlyStaged indicates that the znode existed only on canaries, in a release that was rolled
-// back.
-var errOnlyStaged = errors.New("the znode existed only in a staged release that was rolled back")
-
 // loadPlan finds the active rollout that changes the Value's path, if any. If the read fails, the
 // previous result stays in effect.
 func (s *stagedTier) loadPlan(ctx context.Context) {
@@ -145,6 +138,12 @@ func (s *stagedTier) loadPlan(ctx context.Context) {
 		return
 	}
 	s.at = at
+	if s.shown != nil { // a later release of the path may already hide this one from Find
+		plan, _ := stage.ParsePlan(data) // the valid entries still apply
+		if r := plan.Get(s.shown.release); r != nil {
+			s.promoted = r.State == stage.Done
+		}
+	}
 	s.setRelease(stage.Find(data, s.path))
 }
 
@@ -190,7 +189,6 @@ func (s *stagedTier) updateShown(ctx context.Context, v *tiers.View) error {
 		// holds the previous data. A znode that is missing afterwards was created and then deleted.
 		if stat.Mzxid != s.shown.under || v.Zxid >= s.at {
 			s.drop()
-			s.never = false
 		}
 	default:
 		s.drop()
@@ -220,15 +218,14 @@ func (s *stagedTier) load(ctx context.Context, stat *tiers.Stat) error {
 		release: r.Name, data: data, deleted: r.Changes[s.change].Deleted,
 		created: r.Changes[s.change].Created, under: stat.Mzxid, list: stat.Aversion,
 	}
-	s.since = s.at
+	s.since, s.promoted = s.at, false
 	return nil
 }
 
 // drop stops using the staged value, so that reads return the znode's data again.
 func (s *stagedTier) drop() {
-	if x := s.shown; x != nil {
+	if s.shown != nil {
 		s.shown, s.since = nil, s.at
-		s.never = x.under == 0 && !x.deleted
 	}
 }
 

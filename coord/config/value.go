@@ -34,11 +34,12 @@ type Value[T any] struct {
 	group       *Group        // nil if the value has no group; immutable after Bind
 
 	mu             sync.Mutex
-	known          known     // guarded by mu
-	good           *T        // the last valid value, or the default; guarded by mu
-	expired        *T        // the value hidden by the WithMaxAge fallback, or nil; guarded by mu
-	generation     uint64    // counts stores to current; guarded by mu
-	lastDirectRead time.Time // when the znode was last read directly; guarded by mu
+	known          known        // guarded by mu
+	good           *T           // the last valid value, or the default; guarded by mu
+	preStage       *preStage[T] // nil unless a staged value is in use; guarded by mu
+	expired        *T           // the value hidden by the WithMaxAge fallback, or nil; guarded by mu
+	generation     uint64       // counts stores to current; guarded by mu
+	lastDirectRead time.Time    // when the znode was last read directly; guarded by mu
 
 	// checked is the latest health check result for a rollout's new value, or nil. Only the run
 	// goroutine writes it.

@@ -272,6 +272,9 @@ func (v *Value[T]) written(data []byte, stat *tiers.Stat, begun time.Time) {
 	tree := treeOf(v.tier.Contract(v.path))
 	v.mu.Lock()
 	v.applyData(data, stat, tree, begun)
+	if v.known.at == stat.Mzxid {
+		v.preStage = nil // the written value is the latest one that is not staged
+	}
 	v.mu.Unlock()
 	v.watcher.wake.Set()
 }
