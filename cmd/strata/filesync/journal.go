@@ -21,6 +21,11 @@ const (
 	reloadSidecar = "reload" // marks that the service may not have loaded the current file
 	checkSidecar  = "check"  // the root of a shadowTree, if the temporary directory is unusable
 	lockSidecar   = "lock"   // held by the process that uses the other sidecars; see lock
+
+	// These sidecars last as long as the file has staged values; see prestage.go.
+	releasesSidecar       = "releases"      // the names of the staged releases, one per line
+	preStageSidecar       = "prestage"      // the backupSidecar of the first staged update
+	preStageAbsentSidecar = "prestage-none" // the absentSidecar of that update
 )
 
 func sidecarPath(file, kind string) string {
@@ -72,6 +77,11 @@ func createBackup(c *change) error {
 	})
 }
 
+// hasBackup reports whether file has the sidecar of an update that restoreBackup can undo.
+func hasBackup(file string) bool {
+	return fileExists(sidecarPath(file, backupSidecar)) || fileExists(sidecarPath(file, absentSidecar))
+}
+
 func removeBackups(files []string) (err error) {
 	for _, f := range files {
 		err = errors.Join(err, removeIfExists(sidecarPath(f, backupSidecar)),
@@ -109,8 +119,7 @@ func restoreBackup(file string) error {
 func (s *Syncer) recoverInterrupted() error {
 	var files []string
 	for _, f := range s.files {
-		if fileExists(sidecarPath(f.File, backupSidecar)) ||
-			fileExists(sidecarPath(f.File, absentSidecar)) {
+		if hasBackup(f.File) {
 			files = append(files, f.File)
 		}
 	}

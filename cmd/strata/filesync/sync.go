@@ -88,11 +88,13 @@ type Syncer struct {
 	library template.FuncMap
 	watches *watchSet // nil unless Follow is running
 
-	acls      map[string]aclState // ACL state of the znodes read by the last pass
-	protected bool                // a value that is not world-readable has been read
-	lastGood  []content           // content from the last successful pass, or nil
-	reloaded  bool                // the current pass has attempted a reload
-	locked    bool                // the current pass has locked the files
+	acls       map[string]aclState // ACL state of the znodes read by the last pass
+	protected  bool                // a value that is not world-readable has been read
+	lastGood   []content           // content from the last successful pass, or nil
+	lastStable []content           // the latest lastGood without staged values, or nil
+	reverted   bool                // no pass has succeeded since revertStage restored the files
+	reloaded   bool                // the current pass has attempted a reload
+	locked     bool                // the current pass has locked the files
 	// unsignaled is the state of the PID file when the reload signal last could not be sent because
 	// the service was not running. It is nil if no signal remains to be sent.
 	unsignaled *pidState
@@ -174,6 +176,9 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 				changed = append(changed, file)
 			}
 		}
+		if s.reverted && !s.hasUnfinishedUpdate() {
+			s.values.ReportReverted(ctx)
+		}
 		result := err
 		if err == nil && s.cfg.Signal != "" && !s.findService() {
 			result = config.ErrServiceDown
@@ -204,8 +209,13 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	if ctx.Err() != nil || errors.Is(err, errLocked) {
 		return changed, err
 	}
-	// If the update failed, still recreate the files that were deleted locally. In either case,
-	// retry any reload of the service that is still pending.
+	// If the update failed, still undo a stage that was rolled back, and recreate the files that
+	// were deleted locally. In either case, retry any reload of the service that is still pending.
+	if err != nil && !retry.Transient(err) {
+		var revertErr error
+		changed, revertErr = s.revertStage(ctx)
+		err = errors.Join(err, revertErr)
+	}
 	if err != nil {
 		if err := s.restoreDeleted(ctx); err != nil {
 			s.cfg.Logger.Warn("file sync failed to recreate files that were deleted locally", "err", err)
@@ -236,10 +246,17 @@ func (s *Syncer) converge(ctx context.Context, desired []content) (changed []str
 		}
 		return s.converge(ctx, desired) // another process may have changed the files meanwhile
 	}
-	if err := s.apply(ctx, changes, s.lastGood != nil); err != nil {
+	staged := s.values.Staged()
+	if err := s.apply(ctx, changes, staged, s.lastGood != nil); err != nil {
 		return nil, err
 	}
-	s.lastGood = desired
+	s.lastGood, s.reverted = desired, false
+	if len(staged) == 0 {
+		s.lastStable = desired
+	}
+	if err := s.updateStage(ctx, staged); err != nil {
+		return nil, err
+	}
 	return fileNames(changes), nil
 }
 
@@ -265,7 +282,7 @@ func (s *Syncer) restoreDeleted(ctx context.Context) error {
 			changes = append(changes, c)
 		}
 	}
-	return s.apply(ctx, changes, false)
+	return s.apply(ctx, changes, nil, false)
 }
 
 // Follow reconciles the files until ctx is done, retrying failures with backoff. It calls report

@@ -62,9 +62,10 @@ Templates have the deterministic functions of sprig, and these:
   fail "no instances"        abort and keep the current files
 
 The --check command validates a file's new content before it is installed. $STRATA_FILE holds the
-path of a temporary file with that content and the same name. The --exec command runs after a
-change, and $STRATA_FILES lists the paths of the changed files. Both commands run in sh, and fail
-after --hook-timeout. A shutdown stops --check immediately, and waits at most a minute for --exec.
+path of a temporary file with that content and the same name. That file is below $TMPDIR or /tmp,
+even if it holds a secret. The --exec command runs after a change, and $STRATA_FILES lists the paths
+of the changed files. Both commands run in sh, and fail after --hook-timeout. A shutdown stops
+--check immediately, and waits at most a minute for --exec.
 
 If one synced file includes the others, as nginx.conf may, make it the first argument and use
 relative include paths. An included file usually fails --check on its own, so it is validated

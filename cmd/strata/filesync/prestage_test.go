@@ -1,0 +1,123 @@
+package filesync_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/cmd/strata/filesync"
+	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/coord/config/rollout"
+)
+
+const (
+	canaryPath = "/config/canary"
+	noFile     = "(no file)"
+)
+
+// follow syncs canaryPath to file on web-0, until stop is called. Its check rejects "invalid".
+func (h *hosts) follow(file string) (stop func()) {
+	h.Helper()
+	s, err := filesync.New(filesync.Config{
+		Tree: config.On(h, config.Host{Name: "web-0"}), Targets: oneTarget(canaryPath, file),
+		Check: `! grep -q invalid "$STRATA_FILE"`,
+		Exec:  `cat "$STRATA_FILES" > "$STRATA_FILES.loaded" || rm "$STRATA_FILES.loaded"`,
+	})
+	if err != nil {
+		h.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(h.Context())
+	var work sync.WaitGroup
+	work.Go(func() { s.Follow(ctx, func([]string, error) {}) })
+	return func() {
+		cancel()
+		work.Wait()
+	}
+}
+
+// expectLoaded waits a few seconds, and checks a file and the content that its service has loaded.
+func (h *hosts) expectLoaded(file, want string) {
+	h.Helper()
+	<-time.After(6 * time.Second)
+	for _, name := range []string{file, file + ".loaded"} {
+		got, err := os.ReadFile(name)
+		if err != nil {
+			got = []byte(noFile)
+		}
+		if string(got) != want {
+			h.Errorf("%s = %q, want %q", filepath.Base(name), got, want)
+		}
+	}
+}
+
+func (h *hosts) expectReportedBack(name string) {
+	h.Helper()
+	all, err := rollout.Hosts(h.Context(), h, name)
+	if err != nil || len(all) != 1 || !all[0].Back {
+		h.Errorf("Hosts = %+v, %v, want one that has returned to the previous values", all, err)
+	}
+}
+
+func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
+	for name, c := range map[string]struct {
+		stored            []string // the successive values before the stage
+		promoted, restart bool
+		want              string
+	}{
+		"empty":                  {stored: []string{"1", ""}, want: "1"},
+		"invalid":                {stored: []string{"1", "invalid"}, want: "1"},
+		"valid":                  {stored: []string{"1"}, want: "1"},
+		"never valid":            {stored: []string{""}, want: noFile},
+		"missing":                {want: noFile},
+		"restart":                {stored: []string{"1", ""}, restart: true, want: "1"},
+		"promotion":              {stored: []string{"1", ""}, promoted: true, want: "2"},
+		"promotion with restart": {stored: []string{"1", ""}, promoted: true, restart: true, want: "2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			file := filepath.Join(t.TempDir(), "file")
+			onHosts(t, 0, filesync.Config{}, func(h *hosts) {
+				stop := h.follow(file)
+				defer func() { stop() }()
+				for _, value := range c.stored {
+					h.put(canaryPath, value)
+					<-time.After(3 * time.Second)
+				}
+				h.stageValue("r", canaryPath, "2")
+				<-time.After(6 * time.Second)
+				h.expectLoaded(file, "2")
+
+				if c.promoted {
+					// The host misses the promoted value, because it is overwritten immediately.
+					for r := (rollout.Record{}); !r.State.Ended(); r, _ = rollout.Get(h.Context(), h, "r") {
+						<-time.After(10 * time.Millisecond)
+					}
+					h.put(canaryPath, "invalid")
+				}
+				if c.restart {
+					stop()
+				}
+				if !c.promoted {
+					if _, err := rollout.Withdraw(h.Context(), h, "r", "", ""); err != nil {
+						h.Fatal(err)
+					}
+				}
+				if c.restart {
+					stop = h.follow(file)
+				}
+				h.expectLoaded(file, c.want)
+				<-time.After(time.Minute)
+				h.expectLoaded(file, c.want)
+				if !c.promoted && !c.restart {
+					h.expectReportedBack("r")
+				}
+				stop()
+				if left, _ := filepath.Glob(filepath.Dir(file) + "/.*"); len(left) > 0 {
+					h.Errorf("hidden files after the rollout = %q, want none", left)
+				}
+			})
+		})
+	}
+}
