@@ -120,10 +120,14 @@ type View struct {
 	// Unchecked means that an agent served the read from its cache, and that no member has checked
 	// the session's watches up to Zxid. A watch that the read has set is complete only up to Zxid.
 	Unchecked bool
-	ACL       []ACL
-	Stat      Stat
-	History   []Revision   // for WantHistory and WantRevision
-	Losses    []Loss       // for WantLosses: oldest first, and non-nil if supported
-	Seq       Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
-	Parts     []PartResult // for WantParts and WantSubtree: the result of each part, in order
+	// HasTTL marks the TTL znodes among the Parts of WantSubtree. It is valid only if the enclosing
+	// View has MarksTTLs, which strong and readonly routes set, except on members up to 0.9.0.
+	HasTTL, MarksTTLs bool
+
+	ACL     []ACL
+	Stat    Stat
+	History []Revision   // for WantHistory and WantRevision
+	Losses  []Loss       // for WantLosses: oldest first, and non-nil if supported
+	Seq     Seq          // the state that was read; also set with ErrNoNode and ErrNoAuth
+	Parts   []PartResult // for WantParts and WantSubtree: the result of each part, in order
 }

@@ -35,15 +35,18 @@ func (t *Tree) Read(q tiers.Query) (v tiers.View, err error) {
 		return v, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
 	if q.Want != tiers.WantParts && q.Want != tiers.WantSubtree {
-		err = t.readZnode(&q, &v)
+		_, err = t.readZnode(&q, &v)
 		return v, err
 	}
+	subtree := q.Want == tiers.WantSubtree
 	readPart := func(q tiers.Query) (tiers.View, error) {
 		part := tiers.View{Zxid: t.zxid}
-		err := t.readZnode(&q, &part)
+		hasTTL, err := t.readZnode(&q, &part)
+		part.HasTTL = subtree && hasTTL
 		return part, err
 	}
-	if q.Want == tiers.WantSubtree {
+	if subtree {
+		v.MarksTTLs = true
 		err = q.ReadSubtree(&v, readPart)
 	} else {
 		v.Parts, err = q.ReadParts(readPart)
@@ -51,22 +54,23 @@ func (t *Tree) Read(q tiers.Query) (v tiers.View, err error) {
 	return v, err
 }
 
-// readZnode executes a query for a single znode and fills in v. The caller must hold t.mu.
-func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) error {
+// readZnode executes a query for a single znode and fills in v. It reports whether it has read a
+// TTL znode. The caller must hold t.mu.
+func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) (hasTTL bool, err error) {
 	path := readPath(q.Path)
 	if watch.QueryNeedsZnode(q) && t.znode(path) == nil {
-		return &tiers.OpError{Op: "watch", Path: path, Err: watch.ErrTooDeep}
+		return false, &tiers.OpError{Op: "watch", Path: path, Err: watch.ErrTooDeep}
 	}
 	if q.Want == tiers.WantNothing {
 		v.Armed = arm(t.hub, path, nil, q.Watch)
-		return nil
+		return false, nil
 	}
 	z := t.znode(path)
 	if err := readable(z, path, q); err != nil {
 		if q.Want == tiers.WantStat && errors.Is(err, tiers.ErrNoNode) {
 			v.Armed = arm(t.hub, path, nil, q.Watch)
 		}
-		return &tiers.OpError{Op: "read", Path: q.Path, Err: err}
+		return false, &tiers.OpError{Op: "read", Path: q.Path, Err: err}
 	}
 	v.Stat = z.stat()
 	switch q.Want {
@@ -85,7 +89,7 @@ func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) error {
 		v.ACL = z.acl.Redacted(q.Caller)
 	}
 	v.Armed = arm(t.hub, path, z, q.Watch)
-	return nil
+	return z.kind == expiring, nil
 }
 
 // AddWatch registers a watch without a read. It fails only with [watch.ErrTooDeep].

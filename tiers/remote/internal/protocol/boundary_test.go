@@ -79,6 +79,7 @@ func TestConversionsKeepCountersAtLimits(t *testing.T) {
 		receipt := boundary.Fill[tiers.Receipt](s)
 		view := &receipt.View
 		view.Unchecked, view.Losses, view.Parts = false, nil, nil
+		view.HasTTL = false // only parts have it
 		for i := range view.History {
 			view.History[i].Time = time.UnixMilli(s.Int64())
 		}

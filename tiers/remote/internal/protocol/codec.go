@@ -116,7 +116,7 @@ func (a *Response) Code(c *wire.Codec) {
 
 // Code implements wire.Record.
 func (v *View) Code(c *wire.Codec) {
-	defer c.End(c.Begin(12))
+	defer c.End(c.Begin(13))
 	wire.Int(c, &v.Zxid)
 	wire.Int(c, &v.Staleness)
 	c.Bytes(&v.Data)
@@ -135,6 +135,7 @@ func (v *View) Code(c *wire.Codec) {
 	for i := range wire.List(c, &v.Parts) {
 		v.Parts[i].Code(c)
 	}
+	c.Bool(&v.MarksTTLs)
 }
 
 // Code implements wire.Record.
@@ -150,13 +151,14 @@ func (r *Result) Code(c *wire.Codec) {
 
 // Code implements wire.Record.
 func (p *PartResult) Code(c *wire.Codec) {
-	defer c.End(c.Begin(6))
+	defer c.End(c.Begin(7))
 	p.Err.Code(c)
 	wire.Int(c, &p.Zxid)
 	wire.Uint(c, &p.Seq)
 	c.Bytes(&p.Data)
 	c.Strings(&p.Children)
 	p.Stat.Code(c)
+	c.Bool(&p.HasTTL)
 }
 
 // Code implements wire.Record.

@@ -20,6 +20,7 @@ type PartResult struct {
 	Data     []byte
 	Children []string
 	Stat     Stat
+	HasTTL   bool // not sent by 0.9.0
 }
 
 func encodeParts(parts []tiers.Part) (to []Part) {
@@ -72,7 +73,7 @@ func encodePartResults(results []tiers.PartResult) []PartResult {
 			continue
 		}
 		p.Err, p.Stat = EncodeError(results[i].Err), encodeStat(&v.Stat)
-		p.Data, p.Children = v.Data, v.Children
+		p.Data, p.Children, p.HasTTL = v.Data, v.Children, v.HasTTL
 	}
 	return to
 }
@@ -86,7 +87,7 @@ func decodePartResults(results []PartResult) []tiers.PartResult {
 		p := &results[i]
 		to[i] = tiers.PartResult{Err: p.Err.Decode(), View: tiers.View{
 			Zxid: tiers.Zxid(p.Zxid), Seq: tiers.Seq(p.Seq), Data: p.Data, Children: p.Children,
-			Stat: p.Stat.Decode(),
+			Stat: p.Stat.Decode(), HasTTL: p.HasTTL,
 		}}
 	}
 	return to

@@ -31,7 +31,7 @@ func transferParts(t *testing.T, parts []tiers.PartResult) []tiers.PartResult {
 func TestPartResultsSurviveEncoding(t *testing.T) {
 	want := slices.Repeat([]tiers.PartResult{
 		{View: tiers.View{Zxid: 5, Seq: 7, Data: []byte("a"), Stat: tiers.Stat{Version: 2}}},
-		{View: tiers.View{Data: []byte{}, Children: []string{"a", "b"}}},
+		{View: tiers.View{Data: []byte{}, Children: []string{"a", "b"}, HasTTL: true}},
 		{View: tiers.View{Zxid: 5, Seq: 7}, Err: tiers.ErrNoNode},
 		{},
 	}, 1000)

@@ -55,7 +55,7 @@ func encodeView(v *tiers.View) View {
 		Zxid: int64(v.Zxid), Staleness: int64(v.Staleness), Data: v.Data, Children: v.Children,
 		Count: v.Count, ACL: EncodeACL(v.ACL), Stat: encodeStat(&v.Stat), Armed: v.Armed,
 		History: encodeHistory(v.History), Losses: encodeLosses(v.Losses), Seq: uint64(v.Seq),
-		Parts: encodePartResults(v.Parts),
+		Parts: encodePartResults(v.Parts), MarksTTLs: v.MarksTTLs,
 	}
 }
 
@@ -91,7 +91,7 @@ func (v *View) decode() tiers.View {
 		Zxid: tiers.Zxid(v.Zxid), Staleness: time.Duration(v.Staleness), Data: v.Data,
 		Children: v.Children, Count: v.Count, ACL: DecodeACL(v.ACL), Stat: v.Stat.Decode(),
 		Armed: v.Armed, History: decodeHistory(v.History), Losses: v.Losses.decode(),
-		Seq: tiers.Seq(v.Seq), Parts: decodePartResults(v.Parts),
+		Seq: tiers.Seq(v.Seq), Parts: decodePartResults(v.Parts), MarksTTLs: v.MarksTTLs,
 	}
 }
 
@@ -152,6 +152,7 @@ type View struct {
 	Losses    LossList
 	Seq       uint64       // not sent by 0.3.0
 	Parts     []PartResult // not sent by 0.3.0
+	MarksTTLs bool         // not sent by 0.9.0
 }
 
 // Revision is the wire form of tiers.Revision.
