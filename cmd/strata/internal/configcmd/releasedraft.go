@@ -23,26 +23,51 @@ const draftHint = `save the value with "strata get" and list the file under "fil
 
 func newReleaseDraft() *cobra.Command {
 	c := &configCommand{}
-	name := ""
+	name, recursive, noVersions := "", false, false
 	cmd := c.Register(&cobra.Command{
 		Use:   "draft PATH...",
-		Short: "Print a release file with the current values, for editing",
+		Short: "Print a release file with the current values, to edit or export",
 		Long: `Print a release file with the current values of the paths, for editing. The file records
 their versions, so the release is refused if another client changes a value first.
 
 Applying an unedited draft changes nothing. Binary values are printed in base64, and paths that do
-not exist are listed under "delete". A draft holds at most 32 MiB of values.`,
+not exist are listed under "delete". A draft holds at most 32 MiB of values.
+
+With --recursive, the draft has the values at and below each PATH, which must exist. Each subtree is
+read from one state. Ephemeral and TTL znodes are skipped, and so are empty znodes that have
+children. The command fails if a znode is unreadable, or if the values exceed one release: 1,000
+values, of which those under 1 MiB may total 4 MiB.
+
+With --no-versions, the release overwrites any version, so you can keep the file in Git and apply it
+to another cluster. A release file has no ACLs. With either flag, the command therefore warns about
+values that are not world-readable.`,
 		Example: `  strata config release draft /config/limits /config/features --name sale > sale.yaml
   vi sale.yaml
-  strata config release apply sale.yaml`,
+  strata config release apply sale.yaml
+  strata config release draft /config/shop --recursive --no-versions > shop.yaml`,
 		Args: cli.Args(1, 1000),
 		RunE: c.Run(func(
 			ctx context.Context, t data.Tree, cmd *cobra.Command, args []string,
 		) error {
-			r, err := draftRelease(ctx, t, name, args)
+			var r release.Release
+			var err error
+			if recursive {
+				r, err = draftSubtrees(ctx, t, name, args, cmd.ErrOrStderr())
+			} else {
+				r, err = draftRelease(ctx, t, name, args, nil)
+			}
+			if err == nil && (recursive || noVersions) {
+				err = warnRestricted(ctx, t, &r, cmd.ErrOrStderr())
+			}
 			if err != nil {
 				return err
 			}
+			if noVersions {
+				for i := range r.Changes {
+					r.Changes[i].Base = nil
+				}
+			}
+
 			text, err := formatDraft(&r)
 			if err == nil && c.Output == "json" {
 				text, err = draftAsJSON(&r, text)
@@ -56,13 +81,17 @@ not exist are listed under "delete". A draft holds at most 32 MiB of values.`,
 	cmd.Flags().StringVar(&name, "name", time.Now().Format("2006-01-02-1504"),
 		"`NAME` of the release (default: the current date and time)")
 	cmd.Flags().Lookup("name").DefValue = "" // keeps the help independent of the clock
+	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false,
+		"include the values of all descendants")
+	cmd.Flags().BoolVar(&noVersions, "no-versions", false,
+		"omit the versions, so that the file can be applied to another cluster")
 	return cmd
 }
 
 // draftRelease returns a configuration release that contains the current values of the given paths,
-// for the user to edit.
+// for the user to edit. For the paths in earlier, it uses that znode data instead.
 func draftRelease(
-	ctx context.Context, t data.Tree, name string, paths []string,
+	ctx context.Context, t data.Tree, name string, paths []string, earlier map[string][]byte,
 ) (release.Release, error) {
 	r := release.Release{Name: name}
 	for _, path := range paths {
@@ -75,6 +104,11 @@ func draftRelease(
 	var total int64
 	for i := range p.Steps {
 		s, c := &p.Steps[i], &r.Changes[i]
+		if was, ok := earlier[s.Path]; ok && (!s.Exists || !bytes.Equal(was, s.Was)) {
+			// The draft is already outdated. An older version makes "release apply" report that.
+			s.Exists, s.Was = true, was
+			s.Before.Number--
+		}
 		total += lengthOf(s.Path, s.Was)
 		if total > maxDraftBytes {
 			return r, fmt.Errorf("draft %s: %w: a draft holds at most %d MiB: %s", s.Path,
