@@ -18,12 +18,13 @@ const (
 	noFile     = "(no file)"
 )
 
-// follow syncs canaryPath to file on web-0, until stop is called. Its check rejects "invalid".
+// follow syncs canaryPath to file on web-0, until stop is called. Its check rejects "invalid",
+// and all content while the installed file is "broken".
 func (h *hosts) follow(file string) (stop func()) {
 	h.Helper()
 	s, err := filesync.New(filesync.Config{
 		Tree: config.On(h, config.Host{Name: "web-0"}), Targets: oneTarget(canaryPath, file),
-		Check: `! grep -q invalid "$STRATA_FILE"`,
+		Check: `! grep -q invalid "$STRATA_FILE" && ! grep -qs broken "$STRATA_TARGET"`,
 		Exec:  `cat "$STRATA_FILES" > "$STRATA_FILES.loaded" || rm "$STRATA_FILES.loaded"`,
 	})
 	if err != nil {
@@ -61,6 +62,50 @@ func (h *hosts) expectReportedBack(name string) {
 	}
 }
 
+// readHidden returns the hidden files beside file, by path.
+func readHidden(h *hosts, file string) map[string][]byte {
+	h.Helper()
+	names, _ := filepath.Glob(filepath.Dir(file) + "/.*")
+	hidden := make(map[string][]byte)
+	for _, name := range names {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			h.Fatal(err)
+		}
+		hidden[name] = text
+	}
+	return hidden
+}
+
+func TestPassesDuringStageKeepFileFromBeforeStage(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
+		h.put(canaryPath, "1")
+		defer h.follow(file)()
+		h.expectLoaded(file, "1")
+		h.put(canaryPath, "")
+		h.stageValue("r", canaryPath, "2")
+		<-time.After(6 * time.Second)
+		h.expectLoaded(file, "2")
+
+		// The first pass repairs the file, and the second fails.
+		for _, c := range []struct{ edit, want string }{{"edited", "2"}, {"broken", "broken"}} {
+			if err := os.WriteFile(file, []byte(c.edit), 0o600); err != nil {
+				h.Fatal(err)
+			}
+			h.put(canaryPath+"/"+c.edit, "") // starts a pass
+			<-time.After(2 * time.Second)
+			if got, err := os.ReadFile(file); string(got) != c.want {
+				h.Errorf("file after the edit %q = %q, %v, want %q", c.edit, got, err, c.want)
+			}
+		}
+		if _, err := rollout.Withdraw(h.Context(), h, "r", "", ""); err != nil {
+			h.Fatal(err)
+		}
+		h.expectLoaded(file, "1")
+	})
+}
+
 func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
 	for name, c := range map[string]struct {
 		stored            []string // the successive values before the stage
@@ -89,8 +134,9 @@ func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
 				<-time.After(6 * time.Second)
 				h.expectLoaded(file, "2")
 
+				var sidecars map[string][]byte
 				if c.promoted {
-					// The host misses the promoted value, because it is overwritten immediately.
+					sidecars = readHidden(h, file)
 					for r := (rollout.Record{}); !r.State.Ended(); r, _ = rollout.Get(h.Context(), h, "r") {
 						<-time.After(10 * time.Millisecond)
 					}
@@ -98,6 +144,11 @@ func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
 				}
 				if c.restart {
 					stop()
+					for name, text := range sidecars { // as if the process had missed the promotion
+						if err := os.WriteFile(name, text, 0o600); err != nil {
+							h.Fatal(err)
+						}
+					}
 				}
 				if !c.promoted {
 					if _, err := rollout.Withdraw(h.Context(), h, "r", "", ""); err != nil {
@@ -114,7 +165,7 @@ func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
 					h.expectReportedBack("r")
 				}
 				stop()
-				if left, _ := filepath.Glob(filepath.Dir(file) + "/.*"); len(left) > 0 {
+				if left := readHidden(h, file); len(left) > 0 {
 					h.Errorf("hidden files after the rollout = %q, want none", left)
 				}
 			})
