@@ -66,6 +66,8 @@ func (v *view) recordLoss(r *crdt.Record, acl *access.List) {
 // its expiry, in a hidden record or in the tombstone. The caller must hold v.mu.
 func (v *view) updateLoss(old, r *crdt.Record) {
 	switch {
+	case deliberate(r) && old != nil && deliberate(old) && old.Created == r.Created:
+		// r repeats a known deletion, so any loss at its path is that of a later znode.
 	case deliberate(r):
 		v.losses.Deleted(r.Path)
 	case v.records.Get(r.Path) == r && (old == nil || old.Changed < r.Changed):

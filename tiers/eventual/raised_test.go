@@ -145,3 +145,29 @@ func TestRunningMemberRepeatsTombstoneOnceAcrossRestart(t *testing.T) {
 		}
 	})
 }
+
+// While c is absent, one session closes and the next expires. c then receives their tombstones a
+// page before that of the znode which it still shows.
+func TestRepeatedTombstoneKeepsLaterLoss(t *testing.T) {
+	s := newReplicaSet(t, 3, tiers.Ephemeral, nil)
+	a, b, c := s.replicas[0], s.replicas[1], s.replicas[2]
+	s.run("a create, b<a, c<a, a close, b<a")
+	for i, expired := range []bool{false, true} {
+		id := ownerSession + 1 + tiers.SessionID(i)
+		b.do(t, id, open(time.Hour))
+		b.do(t, id, create(contestedPath, tiers.Ephemeral))
+		b.do(t, id, tiers.Op{Kind: tiers.OpCloseSession, Expired: expired})
+		s.collect(b)
+		s.now = s.now.Add(time.Minute)
+	}
+	page, _, _ := b.tier.view.records.Delta(a.tier.view.records.Known(), maxBatchBytes)
+	s.receive(c, page, nil)
+	if s.repeatTombstones(c) == 0 {
+		t.Fatal("c repeated no tombstone, want at least one")
+	}
+
+	s.run("b<c")
+	if got := b.lostData(t, "/services"); len(got) != 1 {
+		t.Errorf("b lists %d lost znodes, want 1", len(got))
+	}
+}
