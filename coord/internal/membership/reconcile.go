@@ -139,6 +139,11 @@ func (ms *Manager) checkEnrollment(
 	if m.Role != "" && !slices.ContainsFunc(registered, former) {
 		return m.release.checkLevel(level) // a founding member that is about to register
 	}
+	return ms.checkNewMember(ctx, m)
+}
+
+// checkNewMember implements checkEnrollment for a member that must have no Raft state.
+func (ms *Manager) checkNewMember(ctx context.Context, m Peer) error {
 	x, err := ms.greeter.Greet(ctx, m.Address, ms.greeter.introduction())
 	switch {
 	case err != nil:
@@ -148,7 +153,7 @@ func (ms *Manager) checkEnrollment(
 	case !x.Fresh || x.Cluster != "" && x.Cluster != ms.affiliation.ClusterID():
 		return errHasState
 	}
-	if err := x.release.checkLevel(level); err != nil {
+	if err := x.release.checkLevel(ms.raft.Level()); err != nil {
 		return err
 	}
 	return ms.settings.CheckCandidate(ctx, m.Address)
@@ -204,11 +209,7 @@ func (ms *Manager) removedOccupant(
 ) []strong.Registered {
 	latest := NumberOf(registered, m.Name, [16]byte{})
 	i := slices.IndexFunc(registered, func(r strong.Registered) bool { return r.Number == latest })
-	if latest == 0 || i < 0 {
-		return nil
-	}
-	x, err := ms.greeter.Greet(ctx, m.Address, ms.greeter.introduction())
-	if err != nil || x.Identity != m.Identity || !x.Fresh {
+	if latest == 0 || i < 0 || ms.checkNewMember(ctx, m) != nil {
 		return nil
 	}
 	return registered[i : i+1]
