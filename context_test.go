@@ -177,7 +177,6 @@ var notInTable = []string{
 	"shard.Fail", "shard.Instance.Admit", "shard.Router.Guard", "agent.Agent.ReadErr",
 	// These return no error.
 	"coord.Node.MemberList", "coord.Node.Voters", "config.Reader.Concerned", "config.Reader.Report",
-	"config.Reader.ReportReverted",
 	// These are deprecated names, or steps that only members and other calls run.
 	"lock.Lease.Look", "config.Reader.Tell", "release.Plan.Pack", "rollout.Steerer.Step",
 	"limits.Follow",

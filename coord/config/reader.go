@@ -152,29 +152,6 @@ func (r *Reader) filterReleases(p stage.Plan) (relevant []stage.Release) {
 	return relevant
 }
 
-// Staged returns the sorted names of the releases whose staged values the last Read returned.
-//
-// If such a release is rolled back, the values of the next Read may be missing or invalid. The
-// application should then return to its state from before the stage, and call
-// [Reader.ReportReverted].
-func (r *Reader) Staged() (names []string) {
-	for name, u := range r.uses {
-		if u.shown {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// ReportReverted notifies the rollouts that have been rolled back that the application no longer
-// uses their values, although it could not apply those of the last Read.
-func (r *Reader) ReportReverted(ctx context.Context) {
-	for _, u := range r.uses {
-		u.setApplied(ctx, false)
-	}
-}
-
 // ErrServiceDown, passed to [Reader.Report], reports that the values were accepted but the service
 // that uses them is not running. If the service has already run with the new values of a rollout,
 // that release is rolled back. Other rollouts do not count this host as healthy.

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -32,7 +33,10 @@ type round struct {
 	ended bool       // a release ended during the round; guarded by mu
 
 	inputs []string // the paths that were read, on any route; guarded by mu
+	staged []string // the next result of TakeStaged, unsorted; guarded by mu
 }
+
+var _ stagedread.View = (*round)(nil)
 
 // readKey identifies a read by its path and the requested information.
 type readKey struct {
@@ -135,7 +139,27 @@ func (n *round) useRelease(x *stage.Release) bool {
 	}
 	staged := u.state() == canaryStaged
 	u.shown = u.shown || staged
+	if staged && !slices.Contains(n.staged, x.Name) {
+		n.staged = append(n.staged, x.Name)
+	}
 	return staged
+}
+
+// TakeStaged implements stagedread.View.
+func (n *round) TakeStaged() []string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	names := n.staged
+	n.staged = nil
+	slices.Sort(names)
+	return names
+}
+
+// ReportReverted implements stagedread.View.
+func (n *round) ReportReverted(ctx context.Context) {
+	for _, u := range n.r.uses {
+		u.setApplied(ctx, false)
+	}
 }
 
 // below calls yield for each child of path that is changed by a rollout for which this host is a

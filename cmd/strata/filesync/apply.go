@@ -14,17 +14,15 @@ var errMountPoint = errors.New("the file is a mount point and cannot be replaced
 // apply validates and installs the changed files, and reloads the service that reads them. If the
 // reload fails, it restores the previous files and reloads again. If that fails too and none of the
 // files existed before, it keeps the new ones, unless hasFallback indicates that the caller has
-// other content to try. staged names the releases whose staged values are in the new files.
-func (s *Syncer) apply(
-	ctx context.Context, changes []*change, staged []string, hasFallback bool,
-) error {
+// other content to try.
+func (s *Syncer) apply(ctx context.Context, changes []*change, hasFallback bool) error {
 	if len(changes) == 0 {
 		return nil
 	}
 	reloadCtx, cancel := withGrace(ctx, s.grace)
 	defer cancel()
 	files := fileNames(changes)
-	if err := beginStage(files, staged); err != nil {
+	if err := beginStage(changes); err != nil {
 		return err
 	}
 	if err := s.install(ctx, changes); err != nil {
@@ -32,7 +30,7 @@ func (s *Syncer) apply(
 	}
 	cause := s.reload(reloadCtx, files)
 	if cause == nil {
-		return finishUpdate(files, staged)
+		return finishUpdate(changes)
 	}
 	// Continue the rollback even if the marker files that request another reload cannot be written,
 	// for example because the disk is full.
@@ -52,7 +50,7 @@ func (s *Syncer) apply(
 	if err := s.install(ctx, changes); err != nil {
 		return errors.Join(cause, err)
 	}
-	return errors.Join(fmt.Errorf("new files kept: %w", cause), finishUpdate(files, staged))
+	return errors.Join(fmt.Errorf("new files kept: %w", cause), finishUpdate(changes))
 }
 
 // install validates and replaces the files, leaving backups. On error it undoes its replacements.

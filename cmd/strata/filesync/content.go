@@ -18,6 +18,8 @@ type content struct {
 	data      []byte // the content itself, or the manifest of a large value
 	largePath string // the znode of a large value; otherwise empty
 	protected bool   // derived from a value that is not world-readable
+
+	staged []string // the sorted names of the releases from whose staged values it is derived
 }
 
 func (c *content) size() int64 {

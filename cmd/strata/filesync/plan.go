@@ -21,6 +21,9 @@ type managedFile struct {
 	attrs    *attributes // nil if unknown
 	dirAttrs map[string]attributes
 
+	lastGood   *content // content from the last successful pass, or nil
+	lastStable *content // the latest lastGood without staged values, or nil
+
 	verified verification
 	warned   bool     // the warning about a world-readable file has been logged
 	swept    bool     // abandoned shadow trees have been removed

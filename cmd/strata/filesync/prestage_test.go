@@ -22,11 +22,18 @@ const (
 // and all content while the installed file is "broken".
 func (h *hosts) follow(file string) (stop func()) {
 	h.Helper()
-	s, err := filesync.New(filesync.Config{
-		Tree: config.On(h, config.Host{Name: "web-0"}), Targets: oneTarget(canaryPath, file),
-		Check: `! grep -q invalid "$STRATA_FILE" && ! grep -qs broken "$STRATA_TARGET"`,
-		Exec:  `cat "$STRATA_FILES" > "$STRATA_FILES.loaded" || rm "$STRATA_FILES.loaded"`,
+	return h.followTargets(filesync.Config{
+		Targets: oneTarget(canaryPath, file),
+		Check:   `! grep -q invalid "$STRATA_FILE" && ! grep -qs broken "$STRATA_TARGET"`,
+		Exec:    `cat "$STRATA_FILES" > "$STRATA_FILES.loaded" || rm "$STRATA_FILES.loaded"`,
 	})
+}
+
+// followTargets runs a Syncer on web-0, until stop is called.
+func (h *hosts) followTargets(c filesync.Config) (stop func()) {
+	h.Helper()
+	c.Tree = config.On(h, config.Host{Name: "web-0"})
+	s, err := filesync.New(c)
 	if err != nil {
 		h.Fatal(err)
 	}
@@ -170,5 +177,80 @@ func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestRollbackRestoresOnlyFilesOfItsRelease(t *testing.T) {
+	dir := t.TempDir()
+	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
+		var targets []filesync.Target
+		for _, name := range []string{"back", "promoted", "staged", "set"} {
+			h.put("/config/"+name, "1")
+			targets = append(targets, oneTarget("/config/"+name, filepath.Join(dir, name))...)
+		}
+		defer h.followTargets(filesync.Config{Targets: targets})()
+		<-time.After(3 * time.Second)
+
+		h.stageValue("promoted", "/config/promoted", "2")
+		<-time.After(15 * time.Second)
+		h.stageValue("back", "/config/back", "2")
+		h.stageValue("staged", "/config/staged", "2")
+		h.put("/config/set", "2")
+		<-time.After(12 * time.Second)
+		h.expectState("promoted", rollout.Released)
+
+		h.put("/config/back", "") // rolls the release back, and makes every pass fail
+		<-time.After(6 * time.Second)
+		h.expectState("back", rollout.Back)
+		for name, want := range map[string]string{"back": "1", "promoted": "2", "staged": "2", "set": "2"} {
+			if got, err := os.ReadFile(filepath.Join(dir, name)); string(got) != want {
+				h.Errorf("file %s = %q, %v, want %q", name, got, err, want)
+			}
+		}
+	})
+}
+
+func TestFileOfUnknownReleaseIsRestored(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
+		writeBeside(h, file, map[string]string{
+			"file": "2", ".file.strata-prestage": "1", ".file.strata-releases": "unknown",
+		})
+		defer h.follow(file)()
+		h.expectLoaded(file, "1")
+	})
+}
+
+// Another user may be able to write to the file's directory.
+func TestNamesOfReleasesAreNotReadThroughLink(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
+		writeBeside(h, file, map[string]string{
+			"file": "2", ".file.strata-prestage": "1", "private": "unknown",
+		})
+		if err := os.Symlink("private", filepath.Dir(file)+"/.file.strata-releases"); err != nil {
+			h.Fatal(err)
+		}
+		defer h.follow(file)()
+		<-time.After(3 * time.Second)
+		if got, err := os.ReadFile(file); string(got) != "2" {
+			h.Errorf("file = %q, %v, want it unchanged, because no release is named", got, err)
+		}
+
+		h.put(canaryPath, "3")
+		h.expectLoaded(file, "3")
+		if left := readHidden(h, file); len(left) > 0 {
+			h.Errorf("hidden files after a successful pass = %q, want none", left)
+		}
+	})
+}
+
+// writeBeside creates files with the given names and contents in the directory of file.
+func writeBeside(h *hosts, file string, contents map[string]string) {
+	h.Helper()
+	for name, text := range contents {
+		if err := os.WriteFile(filepath.Join(filepath.Dir(file), name), []byte(text), 0o600); err != nil {
+			h.Fatal(err)
+		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -17,6 +18,7 @@ import (
 // During Follow it watches everything that it reads, even if rendering fails.
 func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 	err = s.values.Read(ctx, func(view tiers.Tier) error {
+		s.lastRead = view.(stagedread.View)
 		for {
 			r := &renderer{ctx: ctx, tree: s.cfg.Tree, view: view, library: s.library,
 				previousACLs: s.acls,
@@ -39,7 +41,7 @@ func (s *Syncer) renderFiles(r *renderer) (desired []content, err error) {
 	for _, f := range s.files {
 		r.protected = false
 		c, err := r.renderTarget(f.Target, s.cfg.Render)
-		c.protected = r.protected
+		c.protected, c.staged = r.protected, s.lastRead.TakeStaged()
 		s.protected = s.protected || r.protected
 		if err == nil && c.size() == 0 && !s.cfg.AllowEmpty {
 			err = errors.New("the synced file would be empty: use --allow-empty to accept that")

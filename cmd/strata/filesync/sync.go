@@ -28,6 +28,7 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -88,13 +89,12 @@ type Syncer struct {
 	library template.FuncMap
 	watches *watchSet // nil unless Follow is running
 
-	acls       map[string]aclState // ACL state of the znodes read by the last pass
-	protected  bool                // a value that is not world-readable has been read
-	lastGood   []content           // content from the last successful pass, or nil
-	lastStable []content           // the latest lastGood without staged values, or nil
-	reverted   bool                // no pass has succeeded since revertStage restored the files
-	reloaded   bool                // the current pass has attempted a reload
-	locked     bool                // the current pass has locked the files
+	acls      map[string]aclState // ACL state of the znodes read by the last pass
+	protected bool                // a value that is not world-readable has been read
+	lastRead  stagedread.View     // the view from which the last pass has read; nil before the first
+	reverted  bool                // no pass has succeeded since revertStage restored the files
+	reloaded  bool                // the current pass has attempted a reload
+	locked    bool                // the current pass has locked the files
 	// unsignaled is the state of the PID file when the reload signal last could not be sent because
 	// the service was not running. It is nil if no signal remains to be sent.
 	unsignaled *pidState
@@ -176,8 +176,8 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 				changed = append(changed, file)
 			}
 		}
-		if s.reverted && !s.hasUnfinishedUpdate() {
-			s.values.ReportReverted(ctx)
+		if s.reverted && s.lastRead != nil && !s.hasUnfinishedUpdate() {
+			s.lastRead.ReportReverted(ctx)
 		}
 		result := err
 		if err == nil && s.cfg.Signal != "" && !s.findService() {
@@ -246,18 +246,16 @@ func (s *Syncer) converge(ctx context.Context, desired []content) (changed []str
 		}
 		return s.converge(ctx, desired) // another process may have changed the files meanwhile
 	}
-	staged := s.values.Staged()
-	if err := s.apply(ctx, changes, staged, s.lastGood != nil); err != nil {
+	hasFallback := slices.ContainsFunc(s.files, func(f *managedFile) bool { return f.lastGood != nil })
+	if err := s.apply(ctx, changes, hasFallback); err != nil {
 		return nil, err
 	}
-	s.lastGood, s.reverted = desired, false
-	if len(staged) == 0 {
-		s.lastStable = desired
+	s.reverted = false
+	for i, f := range s.files {
+		f.lastGood = &desired[i]
+		err = errors.Join(err, s.updateStage(ctx, f, desired[i].staged))
 	}
-	if err := s.updateStage(ctx, staged); err != nil {
-		return nil, err
-	}
-	return fileNames(changes), nil
+	return fileNames(changes), err
 }
 
 // restoreDeleted recreates missing files from the last good content. It leaves edited files alone,
@@ -267,14 +265,16 @@ func (s *Syncer) converge(ctx context.Context, desired []content) (changed []str
 // unreachable.
 func (s *Syncer) restoreDeleted(ctx context.Context) error {
 	var changes []*change
-	for i, good := range s.lastGood {
-		if fileExists(s.files[i].File) {
+	for _, f := range s.files {
+		if f.lastGood == nil || fileExists(f.File) {
 			continue
 		}
 		if err := s.lock(ctx); err != nil {
 			return err
 		}
-		c, err := s.planFile(ctx, s.files[i], good)
+		good := *f.lastGood
+		good.staged = nil // recreating a file does not begin a stage
+		c, err := s.planFile(ctx, f, good)
 		if err != nil {
 			return err
 		}
@@ -282,7 +282,7 @@ func (s *Syncer) restoreDeleted(ctx context.Context) error {
 			changes = append(changes, c)
 		}
 	}
-	return s.apply(ctx, changes, nil, false)
+	return s.apply(ctx, changes, false)
 }
 
 // Follow reconciles the files until ctx is done, retrying failures with backoff. It calls report

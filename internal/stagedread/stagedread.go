@@ -1,0 +1,16 @@
+// Package stagedread lets file sync find the values that a config.Reader has taken from a rollout,
+// so that it can restore its files if a rollback leaves the znodes empty or invalid.
+package stagedread
+
+import "context"
+
+// View is implemented by the tier that config.Reader.Read passes to its callback.
+type View interface {
+	// TakeStaged returns the sorted names of the releases whose staged values have been read since
+	// the previous call.
+	TakeStaged() []string
+	// ReportReverted notifies the rollouts that have been rolled back that the application no longer
+	// uses their values, although it could not apply the current ones. It may be called after Read
+	// has returned, but not concurrently with a method of the Reader.
+	ReportReverted(ctx context.Context)
+}
