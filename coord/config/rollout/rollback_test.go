@@ -99,6 +99,7 @@ func TestCanaryReturnsToValueFromBeforeStage(t *testing.T) {
 			rollout.How{For: 8 * time.Second, Stages: []rollout.Stage{{Hosts: []string{host}}}}))
 	}
 	beginOther := func(f *fleet) { begin(f, "other", "max: 9", "web-1") }
+	leavePlan := func(*fleet) { <-time.After(11 * time.Minute) } // longer than an ended release stays
 	type steps = []func(*fleet)
 	for name, c := range map[string]struct {
 		beforeBind, beforeStage steps
@@ -114,6 +115,8 @@ func TestCanaryReturnsToValueFromBeforeStage(t *testing.T) {
 		"deleted in stage":        {nil, nil, steps{remove}, stable, true},
 		"promoted":                {steps{store("")}, nil, steps{promote}, next, false},
 		"invalid after promotion": {nil, nil, steps{promote, store(invalid)}, next, true},
+		"promotion left the plan": {steps{store("")}, nil, steps{promote, leavePlan}, next, false},
+		"rollback left the plan":  {nil, steps{store(invalid)}, steps{withdraw, leavePlan}, stable, true},
 		"later release":           {nil, nil, steps{promote, store(invalid), beginOther}, next, true},
 	} {
 		t.Run(name, func(t *testing.T) {
