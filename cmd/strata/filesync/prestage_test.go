@@ -210,6 +210,38 @@ func TestRollbackRestoresOnlyFilesOfItsRelease(t *testing.T) {
 	})
 }
 
+func TestRollbackOfSecondReleaseRestoresSharedFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
+		writeBeside(h, file, map[string]string{
+			"file.tmpl": `{{ value "/config/a" }}{{ or (value "/config/b") (fail "empty") }}`,
+		})
+		defer h.followTargets(filesync.Config{
+			Targets: []filesync.Target{{Template: file + ".tmpl", File: file}},
+		})()
+		expect := func(want string) {
+			h.Helper()
+			<-time.After(6 * time.Second)
+			if got, err := os.ReadFile(file); string(got) != want {
+				h.Errorf("file = %q, %v, want %q", got, err, want)
+			}
+		}
+		expect("11")
+		h.stageValue("first", "/config/a", "2")
+		expect("21")
+		h.stageValue("second", "/config/b", "2")
+		expect("22")
+		h.put("/config/b", "")
+		expect("11")
+
+		if err := os.Remove(file); err != nil {
+			h.Fatal(err)
+		}
+		<-time.After(time.Minute)
+		expect("11") // a failed pass recreates the file
+	})
+}
+
 func TestFileOfUnknownReleaseIsRestored(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
