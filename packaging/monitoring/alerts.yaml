@@ -274,11 +274,13 @@ groups:
           description: The last ready instances lost their sessions, or the cluster is unreachable. Check whether the instances are still running.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept
       # A scrape target's own label "group" is replaced, or removed for the protected groups, which have no
-      # path. The delay exceeds the default PrepareTimeout, within which a move completes.
+      # path. A long rebalance always has some moving shards, so they do not trigger the alert. Members of 0.9.0
+      # do not count them. The delay exceeds the default PrepareTimeout, within which a failover completes.
       - alert: StrataShardsUnavailable
         expr: >-
           max by (job, group) (label_replace(
-          label_replace(strata_shard_unavailable_shards, "group", "$1", "exported_group", "(.+)"),
+          label_replace(strata_shard_unavailable_shards unless strata_shard_unavailable_shards == strata_shard_moving_shards,
+          "group", "$1", "exported_group", "(.+)"),
           "group", "", "group", "[^/].*")) > 0
         for: 2m
         labels: {severity: critical}

@@ -271,7 +271,11 @@ tests:
       - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="/locks/users"}', values: '0 8x20'}
       - {series: 'strata_shard_unavailable_shards{job="strata", instance="two:8080", group="/locks/users"}', values: '0 8x20'}
       - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080"}', values: '0 2x20'}
-      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="/locks/moving"}', values: '0x6 1 1 0x12'}
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="/locks/failover"}', values: '0x6 1 1 0x12'}
+      - {series: 'strata_shard_moving_shards{job="strata", instance="one:8080", group="/locks/users"}', values: '0 7x20'}
+      - {series: 'strata_shard_moving_shards{job="strata", instance="two:8080", group="/locks/users"}', values: '0 7x20'}
+      - {series: 'strata_shard_unavailable_shards{job="strata", instance="one:8080", group="/locks/rebalance"}', values: '0 16x20'}
+      - {series: 'strata_shard_moving_shards{job="strata", instance="one:8080", group="/locks/rebalance"}', values: '0 16x20'}
     alert_rule_test:
       - eval_time: 8m
         alertname: StrataShardsUnavailable

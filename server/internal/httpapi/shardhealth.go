@@ -78,17 +78,6 @@ func (h *shardHealth) sample(ctx context.Context, t tiers.Tier, groups []shardGr
 
 // sampleGroup summarizes a status. wasSuspect comes from the group's previous sample.
 func sampleGroup(g shardGroup, s *shard.Status, wasSuspect map[int]bool) groupSample {
-	moving := make(map[int]bool)
-	for _, m := range s.Moves {
-		if m.Step == "starting" && slices.Contains([]string{"rebalance", "drain"}, m.Reason) {
-			moving[m.Shard] = true
-		}
-	}
-	for _, e := range s.Errors {
-		if e.Callback == "Primary" {
-			delete(moving, e.Shard)
-		}
-	}
 	lacksCapacity := make(map[int]bool)
 	for _, x := range s.Shortages {
 		if x.Reason == "unserved" {
@@ -100,7 +89,7 @@ func sampleGroup(g shardGroup, s *shard.Status, wasSuspect map[int]bool) groupSa
 		ShardHealth: api.ShardHealth{Path: g.path, Shards: s.Spec.Shards},
 		suspect:     make(map[int]bool),
 	}
-	starting := startingShards(s)
+	starting, moving := startingShards(s), movingShards(s)
 	for i := range s.Routes {
 		switch n := s.Routes[i].Shard; {
 		case s.Routes[i].Token != 0 && !starting[n]:
@@ -124,4 +113,21 @@ func startingShards(s *shard.Status) map[int]bool {
 		}
 	}
 	return starting
+}
+
+// movingShards returns the starting shards that wait for the target of a rebalance or a drain,
+// unless a Primary callback of the shard has failed.
+func movingShards(s *shard.Status) map[int]bool {
+	moving := make(map[int]bool)
+	for _, m := range s.Moves {
+		if m.Step == "starting" && slices.Contains([]string{"rebalance", "drain"}, m.Reason) {
+			moving[m.Shard] = true
+		}
+	}
+	for _, e := range s.Errors {
+		if e.Callback == "Primary" {
+			delete(moving, e.Shard)
+		}
+	}
+	return moving
 }

@@ -23,6 +23,8 @@ var (
 	shardCount = shardDesc("shards", "Number of shards in a group.")
 	shardsDown = shardDesc("unavailable_shards",
 		"Number of shards without a primary, or whose primary is not ready.")
+	shardsMoving = shardDesc("moving_shards",
+		"Number of unavailable shards that wait for the target of a rebalance or a drain.")
 	shardsShort = shardDesc("underreplicated_shards",
 		"Number of shards with fewer loaded copies than the group's specification requires.")
 	shardInstances = shardDesc("instances", "Number of a group's instances in each state.", "state")
@@ -47,8 +49,8 @@ type ShardMetrics struct {
 
 // Describe implements prometheus.Collector.
 func (m *ShardMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{shardCount, shardsDown, shardsShort, shardInstances,
-		shardMoves, shardErrors} {
+	for _, d := range []*prometheus.Desc{shardCount, shardsDown, shardsMoving, shardsShort,
+		shardInstances, shardMoves, shardErrors} {
 		ch <- d
 	}
 }
@@ -73,12 +75,13 @@ func (m *ShardMetrics) Collect(ch chan<- prometheus.Metric) {
 
 // shardTotals holds the values of the metrics for one group label.
 type shardTotals struct {
-	shards, down, short, errors int
-	instances, moves            map[string]int
+	shards, down, moving, short, errors int
+	instances, moves                    map[string]int
 }
 
 func (t *shardTotals) add(s *shard.Status) {
 	t.shards += s.Spec.Shards
+	t.moving += len(movingShards(s))
 	t.errors += len(s.Errors)
 	for i := range s.Instances {
 		t.instances[s.Instances[i].State]++
@@ -120,6 +123,7 @@ func (m *ShardMetrics) addGroups(path string, groups []*shard.Status) {
 	}
 	gauge(shardCount, t.shards)
 	gauge(shardsDown, t.down)
+	gauge(shardsMoving, t.moving)
 	gauge(shardsShort, t.short)
 	gauge(shardErrors, t.errors)
 	for _, state := range states {

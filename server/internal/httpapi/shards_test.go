@@ -248,6 +248,13 @@ func TestOrdinaryMovesAreNotFailures(t *testing.T) {
 					t.Errorf("sample %d has %d served shards, want %d", i, sample.Served, c.served)
 				}
 			}
+
+			// The alert compares two metrics, and must agree with the console's warning.
+			totals := shardTotals{moves: make(map[string]int)}
+			totals.add(&c.status)
+			if got := totals.down - totals.moving; got != c.failed[1] {
+				t.Errorf("unavailable shards that are not moving = %d, want %d", got, c.failed[1])
+			}
 		})
 	}
 }
