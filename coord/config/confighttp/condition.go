@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/api/etag"
@@ -36,6 +37,9 @@ func parseCondition(r *http.Request) (c condition, err error) {
 				tiers.ErrBadArguments, text)
 		}
 		c.seen = &seen
+	} else if strings.Contains("&"+r.URL.RawQuery, "&seen=") { // Query omits malformed parameters
+		return c, fmt.Errorf("%w: the parameter seen is malformed: want a version number, or -1 for none",
+			tiers.ErrBadArguments)
 	}
 	c.headers, err = etag.Parse(r)
 	return c, err

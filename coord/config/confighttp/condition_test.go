@@ -87,6 +87,7 @@ func TestConditionalHeadersGuardWrites(t *testing.T) {
 		{"", "value?seen=", "", 200},
 		{"put delete", "value?seen=", "", 200},
 		{"put", "value?seen=", "", 409},
+		{"put put", "value?seen=0;x=1", "", 400},
 		{"put", "value?seen", "", 409},
 		{"put put", "rollback?version=0&seen=", "", 409},
 		{"put", "value?version=0", "", 400},

@@ -42,6 +42,7 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 
 	version, err := strconv.ParseInt(q.Get("version"), 10, 32)
 	d.version = int32(version)
+	dry, _ := strconv.ParseBool(q.Get("dry"))
 	switch {
 	case !tiers.ValidPath(d.path) || d.path == "/":
 		err = fmt.Errorf("path=%q: %s: %w", d.path, pathcheck.Advice(d.path, "/config/limits"),
@@ -52,6 +53,9 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 	case err != nil:
 		err = fmt.Errorf("version=%q: want the znode's current version, as GET /v1/tree returns it: %w",
 			q.Get("version"), tiers.ErrBadArguments)
+	case dry:
+		err = fmt.Errorf("DELETE /v1/tree has no dry run: list the znode with GET /v1/tree instead: %w",
+			tiers.ErrBadArguments)
 	case d.headers.RequiresUnknown():
 		err = httpjson.WithStatus(http.StatusPreconditionFailed, fmt.Errorf(
 			"delete %s: If-Match does not hold, because the version was unknown when the value was read: read the value again while a quorum is reachable",

@@ -61,6 +61,14 @@ func TestTreeDeleteIgnoresRouteWhoseParentIsMissing(t *testing.T) {
 	wantSubtreeDelete(t, router, "path=/apps", http.StatusOK)
 }
 
+func TestTreeDeleteRefusesDryRun(t *testing.T) {
+	t.Parallel()
+	router := routerWithMount(t, "/services")
+	putEmptyZnodes(t, router, "/apps/a")
+	wantSubtreeDelete(t, router, "path=/apps&dry=true", http.StatusBadRequest)
+	wantSubtreeDelete(t, router, "path=/apps&dry=false", http.StatusOK)
+}
+
 func TestTreeDeleteAtOrAboveRouteRootChangesNothing(t *testing.T) {
 	t.Parallel()
 	const mount = "/apps/shop/services"
