@@ -16,6 +16,10 @@ import (
 // maxExamples is the number of violations of each kind that a failure prints.
 const maxExamples = 3
 
+// readOffset delays each attempt of a check. Members reap TTL znodes on a timer, so attempts at
+// whole seconds after their start could all see a deletion that is still in flight.
+const readOffset = 37 * time.Millisecond
+
 // znode is what a node shows at one path.
 type znode struct {
 	state
@@ -42,6 +46,7 @@ func (s *search) check() bool {
 	var err error
 	for _, seconds := range []time.Duration{3, 5, 10, 20, 30, 60} {
 		s.pass(seconds*time.Second, false)
+		<-time.After(readOffset)
 		trees, err = s.readTrees()
 		if err != nil {
 			continue
@@ -50,6 +55,7 @@ func (s *search) check() bool {
 		if len(found) == 0 {
 			break
 		}
+		s.logf("not converged yet: %s", strings.Join(slices.Sorted(maps.Keys(found)), ", "))
 	}
 	s.logf("check")
 	if err == nil && len(found) > 0 {
