@@ -91,11 +91,11 @@ db: {role: backup, certificate: "CN=db"}`)
 
 	held.Release(t.Context()) // Close would wait for it
 	a.Close()
-	_, before, _ := runStrata(strings.Fields("stat /services/web/a" + as("web"))...)
+	_, before, _ := runStrata(splitCommand("stat /services/web/a" + as("web"))...)
 	m.stop()
 	m = startMember(t, "one", dir, flags...)
 	polltest.Until(t, "the registration is restored", 10*time.Millisecond, 20*time.Second, func() bool {
-		code, after, _ := runStrata(strings.Fields("stat /services/web/a" + as("web"))...)
+		code, after, _ := runStrata(splitCommand("stat /services/web/a" + as("web"))...)
 		return code == 0 && after != before // the new process has another session
 	})
 }

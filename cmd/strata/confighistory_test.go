@@ -79,6 +79,6 @@ func TestConfigCommandsExplainInvalidPaths(t *testing.T) {
 		"config rule set config/a --format json": "does not begin with a slash",
 		"config rule test config/a 1":            "does not begin with a slash",
 	} {
-		expectFailure(t, []string{want, "want an absolute path"}, strings.Fields(line)...)
+		expectFailure(t, []string{want, "want an absolute path"}, splitCommand(line)...)
 	}
 }

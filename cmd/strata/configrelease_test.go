@@ -100,7 +100,7 @@ func TestReleaseCommandsDraftApplyAndRollBack(t *testing.T) {
 	}
 	runWithStdin("", "config", "release", "apply", write("new.yaml", "name: new\nvalues: {/config/new: 1}"))
 	for _, flags := range []string{"--dry-run", "-o json"} {
-		code, out, errs := runWithStdin("", strings.Fields("config release rollback new "+flags)...)
+		code, out, errs := runWithStdin("", splitCommand("config release rollback new "+flags)...)
 		if code != 0 || strings.Contains(out, "synced files") || !strings.Contains(errs, "synced files") {
 			t.Errorf("rollback of a new value with %s: exit %d, stdout %q, stderr %q, want 0 and a notice on stderr",
 				flags, code, out, errs)
@@ -196,7 +196,7 @@ func TestStagedReleaseCommandsHonorJSONOutput(t *testing.T) {
 		{"rollback sale --dry-run", "", `"stages":["10%"]`},
 	} {
 		code, out, errs := runWithStdin("name: sale\nvalues: {/config/a: "+c.value+"}",
-			strings.Fields("config release "+c.line+" -o json")...)
+			splitCommand("config release "+c.line+" -o json")...)
 		if code != 0 || !json.Valid([]byte(out)) || !strings.Contains(out, c.want) {
 			t.Errorf("%s: exit %d, %q, %q, want JSON with %s", c.line, code, out, errs, c.want)
 		}

@@ -42,7 +42,7 @@ func TestRecursiveDraftExportsPersistentValues(t *testing.T) {
 		t.Fatal(err)
 	}
 	draft := func(args string) (code int, stdout, stderr string) {
-		return runWithStdin("", strings.Fields("config release draft -r "+args)...)
+		return runWithStdin("", splitCommand("config release draft -r "+args)...)
 	}
 
 	for flag, versions := range map[string]bool{"": true, "--no-versions": false} {

@@ -47,7 +47,7 @@ func TestConfigSyncCommandWritesFiles(t *testing.T) {
 		{"sync", 1, "missing argument"},
 		{"snyc", 1, "snyc"},
 	} {
-		code, out, errs := runWithStdin("", append([]string{"config"}, strings.Fields(c.args)...)...)
+		code, out, errs := runWithStdin("", append([]string{"config"}, splitCommand(c.args)...)...)
 		if code != c.code || !strings.Contains(out+errs, c.want) || c.want == "" && out+errs != "" {
 			t.Errorf("%s: exit %d\n%s%s\nwant %d, %q", c.args, code, out, errs, c.code, c.want)
 		}

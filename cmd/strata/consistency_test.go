@@ -81,7 +81,7 @@ func TestCommandsPrintOneJSONDocument(t *testing.T) {
 		"locks": "locks", "services policy api": "policy", "routes set /jobs=eventual": "routes",
 		"config release diff r": "diff", "config release draft /config/a": "values",
 	} {
-		_, stdout, stderr := runStrata(strings.Fields(line + " -o json")...)
+		_, stdout, stderr := runStrata(splitCommand(line + " -o json")...)
 		var document map[string]any
 		if err := json.Unmarshal([]byte(stdout), &document); err != nil || document[key] == nil {
 			t.Errorf("%s: no %q in %q: %v, %s", line, key, stdout, err, stderr)

@@ -80,7 +80,7 @@ func TestDestructiveCommandsNameTheirCluster(t *testing.T) {
 	for _, line := range []string{"restore " + file + " --yes", "routes set /a=readonly --yes",
 		"routes remove /a --yes", "leave",
 		"migrate finalize --yes", "rm -r /x --dry-run", "rm -r /x", "backup --stale " + file} {
-		_, _, stderr := runStrata(strings.Fields(line)...)
+		_, _, stderr := runStrata(splitCommand(line)...)
 		if want := "cluster of member one, at " + m.addrs["members"]; !strings.Contains(stderr, want) {
 			t.Errorf("%s: stderr = %q, want %q", line, stderr, want)
 		}

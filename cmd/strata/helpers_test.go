@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -136,11 +137,23 @@ func runCombined(args ...string) (string, int) {
 	return out.String(), code
 }
 
+// splitCommand splits a command line at white space, except within the path of the temporary
+// directory, which the user chooses.
+func splitCommand(line string) []string {
+	const placeholder = "\x00TMPDIR\x00"
+	dir := filepath.Clean(cmp.Or(os.Getenv("GOTMPDIR"), os.TempDir())) // the parent of t.TempDir
+	args := strings.Fields(strings.ReplaceAll(line, dir, placeholder))
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], placeholder, dir)
+	}
+	return args
+}
+
 // expectCommand runs a command line, checks its exit code and a substring of its output, and
 // returns the output.
 func expectCommand(t *testing.T, line string, wantCode int, want string) string {
 	t.Helper()
-	args := strings.Fields(line)
+	args := splitCommand(line)
 	for i := range args {
 		args[i] = strings.Trim(args[i], "'") // for empty arguments
 	}

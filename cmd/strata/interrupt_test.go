@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"os"
-	"strings"
 	"testing"
 	"time"
 )
@@ -39,7 +38,7 @@ func TestInterruptEndsWaitForStandardInput(t *testing.T) {
 			root.SetIn(interruptingInput{r, cancel})
 
 			watchdog := time.AfterFunc(20*time.Second, func() { w.Close() })
-			code := execute(ctx, root, strings.Fields(line), t.Output(), t.Output())
+			code := execute(ctx, root, splitCommand(line), t.Output(), t.Output())
 			if !watchdog.Stop() {
 				t.Error("the command kept waiting for its input, want an exit after the interrupt")
 			}

@@ -25,7 +25,7 @@ func TestNewInstallationRequiresPasswordsFromAgents(t *testing.T) {
 		"--key-file CA/one/strata.key --member-tls-cert CA/one/cert.pem": true,
 	} {
 		dir := t.TempDir()
-		m := startMember(t, "one", dir, strings.Fields(strings.ReplaceAll(flags, "CA", ca))...)
+		m := startMember(t, "one", dir, splitCommand(strings.ReplaceAll(flags, "CA", ca))...)
 		web := " --members " + m.addrs["members"] + " --member-tls-cert " + ca + "/web/cert.pem"
 		expectCommand(t, "set /mine 7"+web+loginArgs(t, "bob"), 0, "")
 		expectCommand(t, "get /mine"+web+loginArgs(t, "bob"), 0, "7")
@@ -50,7 +50,7 @@ func TestNewInstallationRequiresPasswordsFromAgents(t *testing.T) {
 		}
 		a.Close()
 
-		addrs, stop := startAgent(t, strings.Fields(web)...)
+		addrs, stop := startAgent(t, splitCommand(web)...)
 		client, _, err := zk.Connect([]string{addrs["clients"]}, 30*time.Second, zk.WithLogInfo(false))
 		if err != nil {
 			t.Fatal(err)

@@ -93,7 +93,7 @@ func TestTimeoutInterruptsCredentialPipe(t *testing.T) {
 			t.Fatal(err)
 		}
 		watchdog := time.AfterFunc(5*time.Second, func() { w.Close() })
-		code, _, errs := runStrata(strings.Fields(
+		code, _, errs := runStrata(splitCommand(
 			fmt.Sprintf("%s /proc/self/fd/%d --timeout 300ms", line, r.Fd()))...)
 		if !watchdog.Stop() || code != 1 || !strings.Contains(errs, "timed out after 300ms") {
 			t.Errorf("%s: exit code %d, %q, want a timeout while the pipe is open", line, code, errs)
@@ -117,7 +117,7 @@ func TestTimeoutInterruptsStandardInput(t *testing.T) {
 		}
 		os.Stdin = r
 		watchdog := time.AfterFunc(20*time.Second, func() { w.Close() })
-		code, _, errs := runStrata(strings.Fields(line + " --timeout 300ms")...)
+		code, _, errs := runStrata(splitCommand(line + " --timeout 300ms")...)
 		if !watchdog.Stop() || code != 1 || !strings.Contains(errs, "timed out after 300ms") {
 			t.Errorf("%s: exit code %d, %q, want a timeout while the pipe is open", line, code, errs)
 		}

@@ -19,7 +19,7 @@ func TestRestorePathUndoesRecursiveDelete(t *testing.T) {
 	expectCommand(t, "set /later kept"+members, 0, "")
 	restore := "restore " + file + admin
 
-	code, stdout, stderr := runStrata(strings.Fields(restore + " --path /app --dry-run")...)
+	code, stdout, stderr := runStrata(splitCommand(restore + " --path /app --dry-run")...)
 	if code != 0 || !strings.Contains(stderr, m.addrs["admin"]) {
 		t.Fatalf("dry run: exit %d, stderr %q; want 0 and the cluster", code, stderr)
 	}
@@ -40,7 +40,7 @@ func TestRestorePathUndoesRecursiveDelete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := strings.Fields("restore - --path /app --overwrite -o json" + admin)
+	args := splitCommand("restore - --path /app --overwrite -o json" + admin)
 	if code, _, stderr := runWithStdin(string(raw[:len(raw)-1]), args...); code != 1 ||
 		!strings.Contains(stderr, "truncated") {
 		t.Errorf("restore of a truncated backup: exit %d, %s; want 1 and the cause", code, stderr)

@@ -112,7 +112,7 @@ func TestRevocationClosesOpenConnections(t *testing.T) {
 	}
 	tokenWatch("rejected this agent")
 	certWatch("may be revoked")
-	_, _, stderr := runWithStdin("", strings.Fields("ls /"+direct+" --member-tls-cert "+web.Cert)...)
+	_, _, stderr := runWithStdin("", splitCommand("ls /"+direct+" --member-tls-cert "+web.Cert)...)
 	if strings.Count(stderr, "may be revoked") != 1 {
 		t.Errorf("stderr = %q, want revocation named once", stderr)
 	}
@@ -133,7 +133,7 @@ func startWatchCommand(t *testing.T, args string) func(want string) {
 	r, w := io.Pipe()
 	go func() {
 		defer w.Close()
-		execute(ctx, newRoot(), strings.Fields(args), w, w)
+		execute(ctx, newRoot(), splitCommand(args), w, w)
 	}()
 	t.Cleanup(func() {
 		cancel()

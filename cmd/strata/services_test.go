@@ -165,7 +165,7 @@ func TestServicesCommandsRejectInvalidArguments(t *testing.T) {
 		"services drain api":                                            "missing argument",
 		"register api a:1":                                              "strata services register",
 	} {
-		code, _, errs := runWithStdin("", strings.Fields(args)...)
+		code, _, errs := runWithStdin("", splitCommand(args)...)
 		if code != 1 || !strings.Contains(errs, want) || strings.Count(errs, "\n") != 1 {
 			t.Errorf("%s: exit %d, %s; want %q", args, code, errs, want)
 		}

@@ -172,7 +172,7 @@ func TestAgentWarnsThatZooKeeperClientsGetItsIdentity(t *testing.T) {
 	} {
 		addrs, stop := startAgent(t,
 			append([]string{"--members", m.addrs["members"], "--dir", t.TempDir(),
-				"--member-tls-cert", "web/cert.pem", "--trust-loopback=false"}, strings.Fields(flags)...)...)
+				"--member-tls-cert", "web/cert.pem", "--trust-loopback=false"}, splitCommand(flags)...)...)
 		out := expectCommand(t, "status --admin "+addrs["admin"], 0, "")
 		if got := strings.Contains(out, "has this agent's permissions"); got != want {
 			t.Errorf("agent %s: status = %q, want a warning: %v", flags, out, want)

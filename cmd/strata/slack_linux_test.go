@@ -1,7 +1,6 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,35 +9,25 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
 // printSlackEnv is the environment variable that makes the test binary print its timer slack.
 const printSlackEnv = "STRATA_TEST_SLACK"
 
-func TestMain(m *testing.M) {
-	if os.Getenv(printSlackEnv) == "" {
-		ramdisk.Use()
-		// The parallel tests mostly wait for timeouts, so run more of them than there are CPUs.
-		// An explicit -parallel flag is parsed later, and overrides this.
-		if err := flag.Set("test.parallel", "10"); err != nil {
-			panic(err)
-		}
-		os.Exit(m.Run())
-	}
-	raiseTimerSlack()
-	now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
-	fmt.Print(time.Duration(now), err)
-}
-
 func TestRaiseTimerSlackChangesOnlyTheDefault(t *testing.T) {
+	if os.Getenv(printSlackEnv) != "" { // in the child process
+		raiseTimerSlack()
+		now, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
+		fmt.Print(time.Duration(now), err)
+		os.Exit(0)
+	}
+	onlyThisTest := "-test.run=^" + t.Name() + "$"
 	for _, c := range []struct{ initial, want time.Duration }{
 		{defaultTimerSlack, timerSlack},
 		{3 * time.Millisecond, 3 * time.Millisecond}, // set by the operator
 	} {
 		t.Run(c.initial.String(), func(t *testing.T) {
-			cmd := exec.Command(os.Args[0])
+			cmd := exec.Command(os.Args[0], onlyThisTest)
 			cmd.Env = append(os.Environ(), printSlackEnv+"=1")
 			slack := func(d time.Duration) {
 				if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(d), 0, 0, 0); err != nil {

@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +17,7 @@ func TestStatusWarnsOfEveryFileThatFailedToReload(t *testing.T) {
 	write(t, "sasl.yaml", "bob: secret\n")
 	write(t, "agents.yaml", "batch: token-of-the-agent-batch\n")
 	write(t, "strata.yaml", "log-level: error\n")
-	m := startMember(t, "one", t.TempDir(), strings.Fields(`--config strata.yaml --tls-dir one
+	m := startMember(t, "one", t.TempDir(), splitCommand(`--config strata.yaml --tls-dir one
 		--admin-users admins.yaml --sasl-users sasl.yaml --agent-tokens agents.yaml
 		--zk-tls-listen 127.0.0.1:0 --tls-cert zk/cert.pem --tls-key zk/key.pem`)...)
 	agent, stop := startAgent(t, "--members", m.addrs["members"], "--member-tls-cert", "web/cert.pem")

@@ -21,7 +21,7 @@ func TestUnknownSubcommandsNameTheRightCommand(t *testing.T) {
 		"services regster a b": `did you mean "strata services register"?`,
 	} {
 		var out, errs strings.Builder
-		code := run(strings.Fields(line), &out, &errs)
+		code := run(splitCommand(line), &out, &errs)
 		if code != 1 || !strings.Contains(errs.String(), "unknown command") ||
 			!strings.Contains(errs.String(), want) {
 			t.Errorf("%s: exit %d, stderr %q; want %q", line, code, errs.String(), want)

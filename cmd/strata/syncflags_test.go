@@ -85,8 +85,8 @@ func TestAgentSyncsFilesAndReloadsItsConfiguration(t *testing.T) {
 		write(t, in("next"), fmt.Sprintf(`members: [%s]
 sync:
   - files: /config/app=%s
-    check: if grep -q bad "$STRATA_FILE"; then echo bad > %[3]s; echo it is bad; exit 1; fi
-    exec: cat "$STRATA_FILES" > %[3]s
+    check: if grep -q bad "$STRATA_FILE"; then echo bad > "%[3]s"; echo it is bad; exit 1; fi
+    exec: cat "$STRATA_FILES" > "%[3]s"
 `, members, in(file), in("output")))
 		if err := os.Rename(in("next"), in("agent.yaml")); err != nil {
 			t.Fatal(err)

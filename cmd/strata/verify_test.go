@@ -35,7 +35,7 @@ func unusedAddress(t *testing.T) string {
 // expectOutput runs a command, and checks its exit code and that it prints each of the texts.
 func expectOutput(t *testing.T, line string, wantCode int, texts ...string) (stdout string) {
 	t.Helper()
-	code, stdout, stderr := runStrata(strings.Fields(line)...)
+	code, stdout, stderr := runStrata(splitCommand(line)...)
 	for _, text := range texts {
 		if !strings.Contains(strings.Join(strings.Fields(stdout+stderr), " "), text) {
 			t.Errorf("strata %s printed:\n%s%swant %q", line, stdout, stderr, text)

@@ -53,8 +53,8 @@ func TestZnodeCommandsReturnExpectedOutputAndExitCodes(t *testing.T) {
 		{"", "get /a -o xml", 1, "want text or json"},
 		{"", "get /a --members one", 1, "want HOST:PORT"},
 	} {
-		code, out, errs := runWithStdin(c.stdin, strings.Fields(c.args)...)
-		if slices.Contains(strings.Fields(c.args), "-r") {
+		code, out, errs := runWithStdin(c.stdin, splitCommand(c.args)...)
+		if slices.Contains(splitCommand(c.args), "-r") {
 			errs = strings.TrimPrefix(errs,
 				"target: the cluster of member one, at "+m.addrs["members"]+"\n")
 		}
@@ -73,7 +73,7 @@ func TestCommandsLeaveNoSession(t *testing.T) {
 	m := startMember(t, "one", t.TempDir())
 	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
 	for _, args := range []string{"set /a 1", "get /a", "ls /"} {
-		if code, _, errs := runWithStdin("", strings.Fields(args)...); code != 0 {
+		if code, _, errs := runWithStdin("", splitCommand(args)...); code != 0 {
 			t.Fatalf("%s: %s", args, errs)
 		}
 	}

@@ -18,7 +18,7 @@ func TestSecondSyncerLeavesUpdateInProgressAlone(t *testing.T) {
 	first := make(chan error, 1)
 	go func() {
 		first <- l.sync(filesync.Config{Targets: oneTarget("/config/a", "a"),
-			Exec: "cd " + signals + "; touch reloading; until [ -e finish ]; do sleep 0.05; done; exit 1"})
+			Exec: "cd '" + signals + "'; touch reloading; until [ -e finish ]; do sleep 0.05; done; exit 1"})
 	}()
 	polltest.Until(t, "the first reload runs", 10*time.Millisecond, time.Minute, func() bool {
 		_, err := os.Stat(signals + "/reloading")

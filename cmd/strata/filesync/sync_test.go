@@ -323,7 +323,7 @@ func TestLargeValuesAreSyncedAndRolledBack(t *testing.T) {
 			t.Errorf("%s has %d bytes, want %d; %v", file, len(got), len(value), err)
 		}
 	}
-	sync := filesync.Config{Targets: oneTarget("/config/a", "a"), Exec: "echo run >> " + l.file("log")}
+	sync := filesync.Config{Targets: oneTarget("/config/a", "a"), Exec: l.inDir("echo run >> log")}
 	for range 2 { // the second pass changes nothing
 		if err := l.sync(sync); err != nil {
 			t.Fatal(err)
@@ -337,7 +337,7 @@ func TestLargeValuesAreSyncedAndRolledBack(t *testing.T) {
 	value[len(value)/2]--
 	expectValue("a")
 	value[len(value)/2]++
-	sync.Exec = "echo run >> " + l.file("log")
+	sync.Exec = l.inDir("echo run >> log")
 	if err := l.sync(sync); err != nil {
 		t.Fatal(err)
 	}

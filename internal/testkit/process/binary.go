@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/strata-coord/strata/internal/testkit/userenv"
 )
 
 // BinaryEnv is the environment variable that selects a prebuilt strata binary.
@@ -39,8 +41,10 @@ func Build(source, output string) (string, error) {
 }
 
 // WithBinary calls run with the result of [Binary], and then deletes any binary that it has built.
-// It is meant for TestMain, and returns the exit code of run, or 1 if the build fails.
+// It is meant for TestMain, and returns the exit code of run, or 1 if the build fails. It first
+// calls [userenv.ClearSettings], so that the binary does not inherit the user's settings.
 func WithBinary(run func(binary string) int) int {
+	userenv.ClearSettings()
 	dir, err := os.MkdirTemp("", "strata-binary")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)

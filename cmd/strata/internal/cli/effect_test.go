@@ -25,8 +25,6 @@ func TestOnlyPinnedCommandsUseDefaultAddress(t *testing.T) {
 		}
 	}()
 	t.Setenv("STRATA_MEMBERS", member.Addr().String())
-	t.Setenv("STRATA_ADMIN", "")
-	t.Setenv("STRATA_TLS_DIR", "")
 	for _, c := range []struct {
 		effect                     Effect
 		pinned, usesDefault, named bool

@@ -22,6 +22,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/ramdisk"
+	"github.com/strata-coord/strata/internal/testkit/userenv"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -33,6 +34,7 @@ const (
 // TestMain lets the test binary act as "strata lock".
 func TestMain(m *testing.M) {
 	if len(os.Args) < 2 || os.Args[1] != "lock" {
+		userenv.ClearSettings()
 		ramdisk.Use()
 		os.Exit(m.Run())
 	}

@@ -1,0 +1,12 @@
+package cli
+
+import (
+	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/userenv"
+)
+
+func TestMain(m *testing.M) {
+	userenv.ClearSettings()
+	m.Run()
+}
