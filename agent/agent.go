@@ -83,7 +83,7 @@ type Config struct {
 	// by default; [session.Session.Timeout] returns the result.
 	SessionTimeout time.Duration
 	// Patience is how long requests wait while no member is reachable. After that, they fail
-	// immediately with tiers.ErrUnavailable until the agent reconnects. The default is 10s.
+	// immediately with strata.ErrUnavailable until the agent reconnects. The default is 10s.
 	Patience time.Duration
 	// Mirror lists subtrees that are cached from startup and never evicted. Other subtrees are
 	// cached on demand: a directory or value directly below a readonly or eventual route is cached
@@ -158,7 +158,7 @@ type Agent struct {
 // it also succeeds if a relay's cache or Config.Dir can serve reads. The caller must call
 // [Agent.Close].
 //
-// Open fails with tiers.ErrBadArguments for an invalid Config, with [ErrCertificateFile],
+// Open fails with strata.ErrBadArguments for an invalid Config, with [ErrCertificateFile],
 // [ErrListen] or [ErrRefused], or with a system error if it cannot listen or create Config.Dir. If
 // ctx is done first, the error includes the context's error and the reasons why no member could be
 // reached.
@@ -299,7 +299,7 @@ func (a *Agent) Ready(ctx context.Context) error {
 }
 
 // ReadyErr returns nil if a member serves the agent. Otherwise it returns an error that matches
-// tiers.ErrUnavailable and gives the cause, such as a cluster ID mismatch. It does not block.
+// strata.ErrUnavailable and gives the cause, such as a cluster ID mismatch. It does not block.
 func (a *Agent) ReadyErr() error { return a.conn.Client.ReadyErr() }
 
 // QuorumLost reports whether the connected member has no quorum, in which case its view of the

@@ -50,7 +50,7 @@ var ErrBackup = strong.ErrBackup
 // contains the cluster's secret and the password digests in ACLs, so protect it like the data
 // directory.
 //
-// Backup returns [tiers.ErrUnavailable] if there is no quorum or a prefix changes its tier
+// Backup returns strata.ErrUnavailable if there is no quorum or a prefix changes its tier
 // meanwhile, or the error of ctx or w.
 func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo, error) {
 	if n.forwards() {
@@ -153,7 +153,7 @@ var (
 //     parent that the restore protects.
 //
 // Restore returns [ErrBackup], [ErrRestoring], or [ErrNotRestored] with the cause. It returns
-// [tiers.ErrUnknownOutcome] if the leader failed or ctx was canceled during the final step.
+// strata.ErrUnknownOutcome if the leader failed or ctx was canceled during the final step.
 func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error) {
 	defer n.catchUpAgent(ctx, &err)
 	if n.forwards() {

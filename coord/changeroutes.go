@@ -49,24 +49,24 @@ type RoutePlan struct {
 // switches to a tier with separate storage is first closed to requests. The new route takes effect
 // only after every member has durably confirmed that it no longer serves the prefix, so clients
 // never see the znodes of both tiers at once. Requests for a closed prefix fail with
-// [tiers.ErrUnavailable], typically for tens of milliseconds. Znodes are not migrated: watchers
+// strata.ErrUnavailable, typically for tens of milliseconds. Znodes are not migrated: watchers
 // receive deletion events, and clients reconnect.
 //
 // With [RouteChange.Move], the znodes are copied instead, with their ACLs and owners. Reads
-// continue, and writes fail with [tiers.ErrUnavailable] until every member has stored the copy.
+// continue, and writes fail with strata.ErrUnavailable until every member has stored the copy.
 // Watchers are then notified that their znodes have changed, and a [tiers.SessionWatcher] with a
 // persistent watch on them loses its watches. A move out of the eventual tier lowers the znodes'
 // mzxids, so restart the clients that have a Curator TreeCache of them.
 //
 // After the following errors, the routes are unchanged:
 //
-//   - [tiers.ErrBadArguments]: a route is invalid, the cluster is at feature level 0, or the change
+//   - strata.ErrBadArguments: a route is invalid, the cluster is at feature level 0, or the change
 //     would hide ephemeral znodes of the replicated tree or, unless Hide is set, any other znodes.
 //     It is also returned for a move that has [MovePlan.Obstacles].
-//   - [tiers.ErrUnavailable]: a member or the leader did not respond.
+//   - strata.ErrUnavailable: a member or the leader did not respond.
 //   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
 //
-// [tiers.ErrUnknownOutcome] means that the leader failed during the change. Check the current
+// strata.ErrUnknownOutcome means that the leader failed during the change. Check the current
 // routes, and retry if necessary.
 func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (_ RoutePlan, err error) {
 	defer n.catchUpAgent(ctx, &err)

@@ -159,7 +159,7 @@ type Config struct {
 	// SessionTimeout is the timeout of the session returned by Node.Session, which locks and
 	// service registrations use. It may differ between nodes. The default is five times Tick,
 	// clamped to the bounds. An explicit value outside the cluster's bounds is an error that
-	// matches tiers.ErrBadArguments: Open returns it if the node already knows the bounds, and
+	// matches strata.ErrBadArguments: Open returns it if the node already knows the bounds, and
 	// Node.Session otherwise. With Role Auto, Open checks it against the bounds in this Config.
 	SessionTimeout time.Duration
 
@@ -175,13 +175,13 @@ type Config struct {
 	// times Heartbeat, and the minimum is Heartbeat.
 	DiskDeadline time.Duration
 	// DiskReserve is the space in bytes to keep free on the file system of Dir. While a majority of
-	// the voters have less free space, writes fail with tiers.ErrNoSpace, except for deletes and
+	// the voters have less free space, writes fail with strata.ErrNoSpace, except for deletes and
 	// session closes. The default is 64 MiB, or as little as 40 MiB on a small disk. One eighth of
 	// the tree's size is reserved in addition.
 	DiskReserve uint64
 	// MemoryLimit is the memory in bytes that the member may use: at least 64 MiB, or
 	// [AutoMemoryLimit]. Writes that would take the data above about 40% of the lowest limit of
-	// this member and the voters fail with tiers.ErrNoSpace. The default is no limit. The garbage
+	// this member and the voters fail with strata.ErrNoSpace. The default is no limit. The garbage
 	// collector belongs to the application, which should also set GOMEMLIMIT.
 	MemoryLimit int64
 

@@ -34,7 +34,7 @@ func (n *Node) Children(ctx context.Context, path string) ([]string, error) {
 
 // Watch yields the current state of the znode at path and its children, followed by each change.
 // With [data.Recursive], it covers all descendants. See [data.Watch] for details. When the node
-// closes, the sequence ends with [tiers.ErrClosed].
+// closes, the sequence ends with strata.ErrClosed.
 func (n *Node) Watch(
 	ctx context.Context, path string, opts ...data.Option,
 ) iter.Seq2[data.Event, error] {

@@ -43,8 +43,8 @@ type SessionEnd struct {
 // The request survives elections and restarts, and may be repeated after any error. If wait is
 // true, EndSession returns only once the session has expired.
 //
-// It returns [tiers.ErrSessionExpired] if the session does not exist or has already expired,
-// [tiers.ErrContract] below feature level 5, [tiers.ErrUnavailable] or [tiers.ErrUnknownOutcome] if
+// It returns strata.ErrSessionExpired if the session does not exist or has already expired,
+// strata.ErrContract below feature level 5, strata.ErrUnavailable or strata.ErrUnknownOutcome if
 // there is no quorum, and [ErrNotMember] on an agent.
 func (n *Node) EndSession(
 	ctx context.Context, id tiers.SessionID, wait bool,

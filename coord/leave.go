@@ -36,14 +36,14 @@ const leaveCluster = MemberChange(membership.LeaveCluster)
 //
 //   - [tiers.ErrNewConfigNoQuorum]: the remaining voters would have no quorum that responds or, if
 //     this member is healthy, none that can write; see [Node.Voters].
-//   - [tiers.ErrBadArguments]: the member is the last voter, or has Role Auto.
+//   - strata.ErrBadArguments: the member is the last voter, or has Role Auto.
 //   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
-//   - [tiers.ErrUnavailable]: the cluster has no leader.
+//   - strata.ErrUnavailable: the cluster has no leader.
 //
-// [ErrHandoverFailed], which then also matches tiers.ErrUnavailable, means that the copy is still
+// [ErrHandoverFailed], which then also matches strata.ErrUnavailable, means that the copy is still
 // in flight. The directory stays usable; call Leave again.
 //
-// [tiers.ErrUnknownOutcome] means that ctx was done or the leader failed during the change; it is
+// strata.ErrUnknownOutcome means that ctx was done or the leader failed during the change; it is
 // safe to retry. Leave also returns an error if the member has left but its directory could not be
 // marked.
 func (n *Node) Leave(ctx context.Context, force bool) error {

@@ -73,12 +73,12 @@ func (m *member) progress(ctx context.Context) (list []MemberProgress) {
 //
 // It returns these errors:
 //
-//   - [tiers.ErrBadArguments]: the member is unknown, still running, or the last voter.
+//   - strata.ErrBadArguments: the member is unknown, still running, or the last voter.
 //   - [tiers.ErrNewConfigNoQuorum]: the remaining voters would have no quorum that responds or, if
 //     the member is healthy, none that can write; see [Node.Voters].
 //   - [tiers.ErrReconfigInProgress]: another configuration change is in progress.
-//   - [tiers.ErrUnavailable]: the cluster has no leader.
-//   - [tiers.ErrUnknownOutcome]: the leader failed during the change. Check the member list, and
+//   - strata.ErrUnavailable: the cluster has no leader.
+//   - strata.ErrUnknownOutcome: the leader failed during the change. Check the member list, and
 //     retry if necessary.
 func (n *Node) ChangeMember(
 	ctx context.Context, name string, change MemberChange, force bool,

@@ -19,8 +19,8 @@ import (
 // election or a restart of the member that accepted the write. Writes to the eventual tier complete
 // immediately and have no ID.
 //
-// Outcome returns [tiers.ErrBadArguments] if id was never issued, [tiers.ErrUnavailable] if there
-// is no quorum, [tiers.ErrClosed], or the error of ctx.
+// Outcome returns strata.ErrBadArguments if id was never issued, strata.ErrUnavailable if there
+// is no quorum, strata.ErrClosed, or the error of ctx.
 func (n *Node) Outcome(ctx context.Context, id tiers.WriteID) (tiers.Outcome, error) {
 	return n.outcome(ctx, id, true)
 }

@@ -47,9 +47,9 @@ type SubtreeReport = api.SubtreeReport
 //
 // The restore is not atomic, but can be repeated after any error. A znode that the cluster rejects,
 // for example because of a validation rule, is counted in the report's field Failed, and causes no
-// error. RestoreSubtree returns [ErrBackup] for an invalid backup, [tiers.ErrBadArguments] if the
-// path is invalid or not in the backup, [tiers.ErrContract] below feature level 5, or the error of
-// a write, such as [tiers.ErrQuotaExceeded].
+// error. RestoreSubtree returns [ErrBackup] for an invalid backup, strata.ErrBadArguments if the
+// path is invalid or not in the backup, strata.ErrContract below feature level 5, or the error of
+// a write, such as strata.ErrQuotaExceeded.
 func (n *Node) RestoreSubtree(
 	ctx context.Context, r io.Reader, options SubtreeOptions,
 ) (report SubtreeReport, err error) {

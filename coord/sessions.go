@@ -23,7 +23,7 @@ var ErrNotRenewed = session.ErrNotRenewed
 
 // Session returns the node's shared session, which locks and service registrations use by default.
 // The session is opened on first use, and replaced by a new one if it has been lost. Session
-// returns [tiers.ErrBadArguments] if the cluster does not allow Config.SessionTimeout.
+// returns strata.ErrBadArguments if the cluster does not allow Config.SessionTimeout.
 func (n *Node) Session(ctx context.Context) (s *Session, err error) {
 	err = n.entry.Retry(ctx, func() error {
 		s, err = n.sharedSession(ctx)
@@ -84,7 +84,7 @@ func (n *Node) NewSession(ctx context.Context, timeout time.Duration) (s *Sessio
 }
 
 // NewSession is like [session.Open], but accepts a [tiers.Sessions], such as the result of
-// [Node.Sessions]. It returns [tiers.ErrBadArguments] if sessions does not also implement
+// [Node.Sessions]. It returns strata.ErrBadArguments if sessions does not also implement
 // [tiers.SafeSessions].
 func NewSession(
 	ctx context.Context, t tiers.Tier, sessions tiers.Sessions, timeout time.Duration,

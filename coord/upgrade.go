@@ -37,8 +37,8 @@ func (m *member) outlook() Upgrade { return Upgrade(m.upgrader.Outlook()) }
 // already at that level.
 //
 // It returns [ErrCantFollow] with the blocking members and the remedy,
-// [tiers.ErrReconfigInProgress], or [tiers.ErrUnavailable] if there is no leader.
-// [tiers.ErrUnknownOutcome] means that the leader failed during the change; it is safe to retry.
+// [tiers.ErrReconfigInProgress], or strata.ErrUnavailable if there is no leader.
+// strata.ErrUnknownOutcome means that the leader failed during the change; it is safe to retry.
 func (n *Node) Upgrade(ctx context.Context) (Upgrade, error) {
 	if n.forwards() {
 		r, err := n.forward(ctx, forwardRequest{Op: forwardUpgrade}, nil)

@@ -210,7 +210,7 @@ func (s *Server) Reload() error { return errors.Join(s.zkAuth.reload(), s.adminA
 func (s *Server) Done() <-chan struct{} { return s.done.Done() }
 
 // Err returns nil until Done is closed. Then it returns the listener's error, [coord.ErrLeft], an
-// error that matches [tiers.ErrClosed] if the node was closed, or [net.ErrClosed] after Close.
+// error that matches strata.ErrClosed if the node was closed, or [net.ErrClosed] after Close.
 func (s *Server) Err() error {
 	if err := s.liveErr(); err != nil {
 		s.finish(err) // the goroutine of watchNode may not have run yet

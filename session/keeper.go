@@ -76,7 +76,7 @@ func (k *Keeper) Shared(ctx context.Context, timeout time.Duration) (*Session, e
 }
 
 // Open opens an additional session, which lasts until it or the Keeper is closed. It fails like the
-// package-level [Open], or with tiers.ErrClosed after [Keeper.Close].
+// package-level [Open], or with strata.ErrClosed after [Keeper.Close].
 func (k *Keeper) Open(ctx context.Context, timeout time.Duration) (*Session, error) {
 	s, err := Open(ctx, k.tier, k.table, timeout)
 	if err != nil {

@@ -142,7 +142,7 @@ func (s *Session) Tier() tiers.Tier { return s.tier }
 func (s *Session) Context() context.Context { return s.ctx }
 
 // Session returns s itself, so that the recipes accept a session in place of a node. Unlike a
-// node's shared session, s is never replaced: once it has ended, the error matches tiers.ErrClosed
+// node's shared session, s is never replaced: once it has ended, the error matches strata.ErrClosed
 // as well as the reason, and the recipes stop retrying.
 func (s *Session) Session(ctx context.Context) (*Session, error) {
 	if cause := context.Cause(s.ctx); cause != nil {

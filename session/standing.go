@@ -10,7 +10,7 @@ import (
 
 // ErrNotRenewed is the cause of a session's context being canceled because no quorum acknowledged a
 // renewal for nearly the session timeout. The cluster may not have expired the session yet, but
-// could at any moment. It matches [tiers.ErrSessionExpired].
+// could at any moment. It matches strata.ErrSessionExpired.
 var ErrNotRenewed = fmt.Errorf("%w, or is about to expire: no quorum has confirmed a heartbeat for nearly the session timeout", tiers.ErrSessionExpired)
 
 // Standing describes the state of a session's lease: when it was last renewed and how long it

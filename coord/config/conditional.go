@@ -16,7 +16,7 @@ import (
 const Never int64 = -1
 
 // ChangedError indicates that a conditional write was rejected because the value has changed since
-// the caller read it. It wraps tiers.ErrBadVersion.
+// the caller read it. It wraps strata.ErrBadVersion.
 type ChangedError struct {
 	Path string
 	Seen int64 // the version that the caller expected, or Never
@@ -48,14 +48,14 @@ func (e *ChangedError) Error() string {
 	return text + ": read the current value and retry"
 }
 
-// Unwrap returns tiers.ErrBadVersion.
+// Unwrap returns strata.ErrBadVersion.
 func (e *ChangedError) Unwrap() error { return tiers.ErrBadVersion }
 
 // PutIf is like [Put], but writes only if the value still has the version number that the caller
 // passes as seen. Pass the Number of a tiers.Revision, or [Never] to create the value. If the path
 // keeps no version history, pass the znode's Stat.Version.
 //
-// PutIf fails with a [*ChangedError] if the version differs, and with tiers.ErrContract on an
+// PutIf fails with a [*ChangedError] if the version differs, and with strata.ErrContract on an
 // eventual route, which cannot compare versions.
 func PutIf(
 	ctx context.Context, node Node, path string, value []byte, seen int64, message string,

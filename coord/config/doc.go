@@ -18,7 +18,7 @@
 //	Situation                      Load returns                   Err returns
 //	the znode has never existed    the default, or a zero value   nil
 //	a rollback deleted the znode   the default, or a zero value   nil
-//	any other deletion             the last valid value           tiers.ErrNoNode
+//	any other deletion             the last valid value           strata.ErrNoNode
 //	new data cannot be decoded     the last valid value           *DecodeError
 //	no quorum or no connection     the last valid value           *StaleError, within five seconds
 //	the path cannot be read        the last valid value           *StaleError, immediately

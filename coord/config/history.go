@@ -20,8 +20,8 @@ import (
 // its nearest ancestor must allow that too. Large versions whose chunks were garbage-collected are
 // omitted. With only the create permission on that ancestor, the deletion is listed without data.
 //
-// Log fails with tiers.ErrNoHistory if the route keeps no history, tiers.ErrContract on an eventual
-// route, and tiers.ErrNoNode if the path is unknown.
+// Log fails with tiers.ErrNoHistory if the route keeps no history, strata.ErrContract on an
+// eventual route, and strata.ErrNoNode if the path is unknown.
 func Log(
 	ctx context.Context, node Node, path string, as ...tiers.Identity,
 ) ([]tiers.Revision, error) {
@@ -108,8 +108,8 @@ func Put(
 // they had, without the permissions that their nearest existing ancestor does not grant. Rollback
 // overwrites concurrent changes; [RollbackIf] does not.
 //
-// Errors: those of At; tiers.ErrBadArguments for the current version or a deletion;
-// tiers.ErrNoAuth if the caller may not restore an ACL, or if the current ACL would disclose a
+// Errors: those of At; strata.ErrBadArguments for the current version or a deletion;
+// strata.ErrNoAuth if the caller may not restore an ACL, or if the current ACL would disclose a
 // protected version.
 //
 // Readers that were added to the original znode's ACL do not block a rollback, because only its

@@ -42,7 +42,7 @@ func (e *StaleError) Error() string {
 	return text + ": the member has lost quorum or was removed from the cluster"
 }
 
-// Unwrap returns tiers.ErrStale and, if there is one, the read error.
+// Unwrap returns strata.ErrStale and, if there is one, the read error.
 func (e *StaleError) Unwrap() []error {
 	if e.Err == nil {
 		return []error{tiers.ErrStale}

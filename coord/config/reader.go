@@ -69,8 +69,8 @@ const maxRounds = 20
 
 // Read calls f, which must read all its values through the tier that it is passed. If those reads
 // did not see a single consistent state of the cluster, Read calls f again. Consistency is
-// guaranteed for strong and readonly routes. Read returns the error from f, or tiers.ErrUnavailable
-// if the values keep changing.
+// guaranteed for strong and readonly routes. Read returns the error from f, or
+// strata.ErrUnavailable if the values keep changing.
 func (r *Reader) Read(ctx context.Context, f func(now tiers.Tier) error) error {
 	if r.plans != nil && !r.subscribed {
 		if err := r.plans.enter(r); err != nil {

@@ -46,6 +46,9 @@ func WithEnv[T any](prefix string) Option[T] {
 // explicitly apply. flags must be a parsed *flag.FlagSet or *pflag.FlagSet. The flag --new-checkout
 // sets the field tagged env:"NEW_CHECKOUT". If both WithEnv and WithFlags set a field, the later
 // option wins.
+//
+// The value of a slice field is split at commas. That applies even to the elements of a pflag
+// StringArray, so an element cannot contain a comma.
 func WithFlags[T any, F *flag.Flag | *pflag.Flag](flags interface{ Visit(f func(F)) }) Option[T] {
 	return func(b *Value[T]) {
 		v := variables{from: "the command line", values: make(map[string]string)}

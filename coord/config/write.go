@@ -19,7 +19,7 @@ import (
 // built-in [Format], Set fails rather than store the mask of a secret.
 //
 // When Set returns nil, Load on this Value returns t or a newer value; other processes see it
-// shortly afterwards. After tiers.ErrUnknownOutcome, the value may or may not have been written,
+// shortly afterwards. After strata.ErrUnknownOutcome, the value may or may not have been written,
 // and it is safe to call Set again.
 func (v *Value[T]) Set(ctx context.Context, t T) error { return v.Because("").Set(ctx, t) }
 
@@ -72,8 +72,8 @@ func (c Change[T]) Set(ctx context.Context, t T) error {
 //
 // When Update returns nil, Load returns the new value or a newer one. Nothing is written if f
 // leaves an existing value unchanged or returns an error, which Update returns unwrapped. Update
-// fails with a [*DecodeError] if the current data is invalid, and with tiers.ErrContract on routes
-// without versions, such as eventual routes. After tiers.ErrUnknownOutcome, the change may or may
+// fails with a [*DecodeError] if the current data is invalid, and with strata.ErrContract on routes
+// without versions, such as eventual routes. After strata.ErrUnknownOutcome, the change may or may
 // not have been written.
 func (v *Value[T]) Update(ctx context.Context, f func(*T) error) error {
 	return v.Because("").Update(ctx, f)

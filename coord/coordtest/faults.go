@@ -136,7 +136,7 @@ func (c *Cluster) SetLatency(low, high time.Duration) {
 
 // ExpireSessions ends the sessions that the application holds on node i, without waiting for their
 // timeout. Their contexts, and those of their locks, are canceled with a cause that matches
-// [tiers.ErrSessionExpired]. Their ephemeral znodes are then deleted. If the node cannot reach a
+// strata.ErrSessionExpired. Their ephemeral znodes are then deleted. If the node cannot reach a
 // quorum, ExpireSessions returns within five seconds, and the znodes may remain until the sessions
 // time out. The node opens a new session when it next needs one.
 func (c *Cluster) ExpireSessions(i int) {
@@ -150,7 +150,7 @@ func (c *Cluster) ExpireSessions(i int) {
 
 // LoseResponse drops the response to the next successful write at or below path that the
 // application makes through node i. The write is applied, but fails with an error that matches
-// [tiers.ErrUnknownOutcome]. Each call affects one write, unless the node crashes first. Recipes
+// strata.ErrUnknownOutcome. Each call affects one write, unless the node crashes first. Recipes
 // that recover from a lost response by themselves, such as locks, do not return the error.
 func (c *Cluster) LoseResponse(i int, path string) {
 	c.t.Helper()

@@ -25,7 +25,7 @@ type creation struct {
 // increase in the order in which the parent's children are created. On an eventual route they are
 // unique, but increase only among the znodes created through one member.
 //
-// On other routes, the create fails with tiers.ErrNodeExists once the parent has had 2³¹ children.
+// On other routes, the create fails with strata.ErrNodeExists once the parent has had 2³¹ children.
 func Sequential() CreateOption { return func(c *options) { c.sequential = true } }
 
 // TTL makes the cluster delete the znode once it has no children and has not been modified for the
@@ -83,11 +83,11 @@ func (o *options) update(path string, value []byte) tiers.Op {
 }
 
 // Create creates a znode and returns its path, which differs from the given one with [Sequential].
-// It fails with tiers.ErrNodeExists if the znode exists. Missing parents are created as by [Put],
+// It fails with strata.ErrNodeExists if the znode exists. Missing parents are created as by [Put],
 // and never expire.
 //
 // With an option, the value must fit in one transaction. Do not repeat a sequential create after
-// tiers.ErrUnknownOutcome unless a duplicate is harmless.
+// strata.ErrUnknownOutcome unless a duplicate is harmless.
 func Create(
 	ctx context.Context, t Tree, path string, value []byte, opts ...CreateOption,
 ) (created string, stat tiers.Stat, err error) {

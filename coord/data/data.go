@@ -26,7 +26,7 @@ func Get(ctx context.Context, t Tree, path string) ([]byte, tiers.Stat, error) {
 	return bytes.Clone(v.Data), v.Stat, err
 }
 
-// Stat returns the metadata of the znode at path. It fails with tiers.ErrNoNode if the znode does
+// Stat returns the metadata of the znode at path. It fails with strata.ErrNoNode if the znode does
 // not exist.
 func Stat(ctx context.Context, t Tree, path string) (tiers.Stat, error) {
 	v, err := read(ctx, t, "stat", tiers.Query{Path: path, Want: tiers.WantStat})

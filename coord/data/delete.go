@@ -13,10 +13,10 @@ import (
 // then apply only to a znode that exists. In a transaction, a missing znode costs two more requests.
 func MissingOK() Option { return func(o *options) { o.missingOK = true } }
 
-// Delete deletes the znode at path. It fails with tiers.ErrNoNode if the znode does not exist, unless
-// [MissingOK] is given. With [Recursive], it first deletes all descendants. A recursive delete is
-// not atomic: readers can see a partially deleted subtree, and an error can leave one behind. The
-// error's message then says so.
+// Delete deletes the znode at path. It fails with strata.ErrNoNode if the znode does not exist,
+// unless [MissingOK] is given. With [Recursive], it first deletes all descendants. A recursive
+// delete is not atomic: readers can see a partially deleted subtree, and an error can leave one
+// behind. The error's message then says so.
 //
 // Delete accepts the conditions [IfVersion], [IfMzxid] and [IfCzxid]. With Recursive, it checks
 // them before it deletes any descendant, and again when it deletes the znode at path.

@@ -41,8 +41,8 @@ func From(name string) Option { return func(o *options) { o.from = &name } }
 // skipped. A child that exists during the whole loop is therefore yielded exactly once. For one
 // state of all values, use GetSubtree or [Watch].
 //
-// If the caller may not read a child's value, List yields its Path together with tiers.ErrNoAuth,
-// and continues. Any other error ends the iteration, including tiers.ErrNoNode for a missing
+// If the caller may not read a child's value, List yields its Path together with strata.ErrNoAuth,
+// and continues. Any other error ends the iteration, including strata.ErrNoNode for a missing
 // directory and the error of ctx, so a loop without an error has seen the whole directory.
 func List(ctx context.Context, t Tree, path string, opts ...Option) iter.Seq2[Znode, error] {
 	return func(yield func(Znode, error) bool) {

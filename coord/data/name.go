@@ -41,7 +41,7 @@ func EscapeName(key string) string {
 }
 
 // UnescapeName returns the key that [EscapeName] turns into name. It fails with
-// tiers.ErrBadArguments if there is none.
+// strata.ErrBadArguments if there is none.
 func UnescapeName(name string) (string, error) {
 	if name == emptyName {
 		return "", nil

@@ -7,7 +7,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Option modifies an operation. An operation fails with tiers.ErrBadArguments if it is given an
+// Option modifies an operation. An operation fails with strata.ErrBadArguments if it is given an
 // option that does not apply to it:
 //
 //	Put, Txn.Put        IfVersion, IfMzxid, IfCzxid, IfMissing, TTL

@@ -42,13 +42,13 @@ type Subtree struct {
 // It never shows part of a transaction, and concurrent writes do not make it retry.
 //
 // On strong and readonly routes, it returns the latest committed state, and so needs a quorum. On
-// an eventual route, it returns one state of a member's replica. It fails with tiers.ErrContract if
-// the subtree spans both, or if the tier or a member of release 0.3.0 does not support it.
+// an eventual route, it returns one state of a member's replica. It fails with strata.ErrContract
+// if the subtree spans both, or if the tier or a member of release 0.3.0 does not support it.
 //
 // Descendants that the caller may not read are skipped with their subtrees; see Subtree.Hidden. If
-// path itself is unreadable, GetSubtree fails with tiers.ErrNoAuth.
+// path itself is unreadable, GetSubtree fails with strata.ErrNoAuth.
 //
-// It fails with tiers.ErrTooLarge if the subtree has more than 131,072 znodes or 32 MiB of paths
+// It fails with strata.ErrTooLarge if the subtree has more than 131,072 znodes or 32 MiB of paths
 // and values. Large values do not count toward that size, and may total 256 MiB.
 func GetSubtree(ctx context.Context, t Tree, path string) (Subtree, error) {
 	const what = "get subtree"

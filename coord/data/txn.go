@@ -82,7 +82,7 @@ func (t *Txn) Create(path string, value []byte, opts ...CreateOption) *Txn {
 }
 
 // CreateEphemeral creates a znode that is deleted when the node's own session ends. Missing parents
-// are created as in [Txn.Put]. The operation fails with tiers.ErrNodeExists if the znode exists.
+// are created as in [Txn.Put]. The operation fails with strata.ErrNodeExists if the znode exists.
 //
 // The Tree passed to Commit must have a Session method, as *coord.Node and *agent.Agent do. The
 // znode is not recreated after the session has expired; packages lock and discovery handle that.
@@ -152,12 +152,12 @@ func (e *TxnError) Unwrap() error { return e.Err }
 // three requests if a Put must create its znode or a parent is missing.
 //
 // If an operation fails, the error is a [*TxnError]. In addition to the errors listed in the
-// package documentation, it can wrap [ErrNotHeld]; tiers.ErrContract, if a path is on an eventual
-// route, the paths are in separate tiers or the feature level is too low; and tiers.ErrTooLarge, if
-// the operations together exceed the transaction size limit (4 MiB, or coord.Config.MaxTxn).
+// package documentation, it can wrap [ErrNotHeld]; strata.ErrContract, if a path is on an eventual
+// route, the paths are in separate tiers or the feature level is too low; and strata.ErrTooLarge,
+// if the operations together exceed the transaction size limit (4 MiB, or coord.Config.MaxTxn).
 //
-// Errors that do not belong to one operation, such as tiers.ErrUnavailable, are not a TxnError.
-// After tiers.ErrUnknownOutcome, the whole transaction is applied once or not at all.
+// Errors that do not belong to one operation, such as strata.ErrUnavailable, are not a TxnError.
+// After strata.ErrUnknownOutcome, the whole transaction is applied once or not at all.
 func (t *Txn) Commit(ctx context.Context, tree Tree) ([]tiers.Stat, error) {
 	znodes, err := t.commit(ctx, tree)
 	var stats []tiers.Stat
@@ -172,7 +172,7 @@ func (t *Txn) Commit(ctx context.Context, tree Tree) ([]tiers.Stat, error) {
 // it is zero. Use Do instead of Commit only to obtain those values or a sequential path.
 //
 // If the transaction was applied but the values that it read are lost, Do fails with
-// tiers.ErrUnknownOutcome. That can happen if an agent loses its member's response, or if a large
+// strata.ErrUnknownOutcome. That can happen if an agent loses its member's response, or if a large
 // value cannot be fetched.
 func (t *Txn) Do(ctx context.Context, tree Tree) ([]Znode, error) {
 	znodes, err := t.commit(ctx, tree)

@@ -29,7 +29,7 @@ var ErrRecreated = ctxerr.NewResult("another client recreated the znode during t
 //
 // If another client changes, deletes or recreates the znode first, Update backs off and calls
 // modify again, until ctx is done. modify should therefore have no side effects. At most one of its
-// results is written: Update returns tiers.ErrUnknownOutcome instead of retrying a write that may
+// results is written: Update returns strata.ErrUnknownOutcome instead of retrying a write that may
 // have been applied.
 //
 // Reading the znode does not settle such a write if other clients also update it, as with a shared
@@ -37,7 +37,7 @@ var ErrRecreated = ctxerr.NewResult("another client recreated the znode during t
 // An agent cannot look up outcomes, and has no ID if it lost the member's response. To make a retry
 // safe in every case, store a unique request ID in the value, and let modify check for it.
 //
-// Update fails with tiers.ErrContract on eventual routes, which cannot compare versions. In a
+// Update fails with strata.ErrContract on eventual routes, which cannot compare versions. In a
 // cluster below feature level 3, see [ErrRecreated].
 func Update(
 	ctx context.Context, t Tree, path string,

@@ -87,7 +87,7 @@ type Event struct {
 //
 // Descendants that the caller may not read are skipped with their subtrees; see Event.Hidden. A
 // znode that becomes unreadable is not reported as deleted. If path itself is unreadable, Watch
-// fails with tiers.ErrNoAuth.
+// fails with strata.ErrNoAuth.
 //
 // Watch keeps waiting during leader elections, reconnections and loss of quorum, which [OnFresh]
 // can detect. Any other error is yielded and ends the iteration. Watch keeps the reported paths in

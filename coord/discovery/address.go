@@ -26,7 +26,7 @@ const (
 
 var errWildcard = errors.New("invalid instance address: want a host that callers can reach, not a wildcard")
 
-// CheckAddr returns an error that wraps tiers.ErrBadArguments unless callers can connect to addr.
+// CheckAddr returns an error that wraps strata.ErrBadArguments unless callers can connect to addr.
 // A usable address is HOST:PORT, where HOST is a host name or a unicast IP address and PORT is a
 // number from 1 to 65535. CheckAddr does not use the network.
 func CheckAddr(addr string) error {

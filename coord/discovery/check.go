@@ -56,6 +56,9 @@ type Check struct {
 	// Mark keeps an unhealthy instance registered instead of removing it. Its state is [Starting]
 	// before the first success and [Critical] afterwards. Clients that ignore states, such as
 	// release 0.1.0 and ZooKeeper clients, will still send it requests.
+	//
+	// If [Instance.Data] is set, the state is not stored, so an unhealthy instance stays ready for
+	// all clients. Do not combine the two.
 	Mark bool
 	// TTL, if set, replaces probes with heartbeats. The instance is healthy while
 	// [Registration.Heartbeat] reports success at least once per TTL.

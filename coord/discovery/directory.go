@@ -81,9 +81,9 @@ func (d *Directory) Names(ctx context.Context) ([]string, error) {
 // must not close it. The first use of a service blocks until the service has been read. The service
 // does not have to exist, and its name may contain slashes, as in "team/api".
 //
-// Use fails with tiers.ErrBadArguments for an invalid name, [ErrTooMany], tiers.ErrClosed, or
-// tiers.ErrUnavailable if ctx is done before the cluster responds. It fails with tiers.ErrNoAuth if
-// the service is unreadable; for a service that is already watched, an ACL change takes a few
+// Use fails with strata.ErrBadArguments for an invalid name, [ErrTooMany], strata.ErrClosed, or
+// strata.ErrUnavailable if ctx is done before the cluster responds. It fails with strata.ErrNoAuth
+// if the service is unreadable; for a service that is already watched, an ACL change takes a few
 // seconds to apply.
 func (d *Directory) Use(
 	ctx context.Context, name string,

@@ -14,8 +14,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Get reads the current registration of one instance. It fails with tiers.ErrNoNode if the instance
-// is not registered.
+// Get reads the current registration of one instance. It fails with strata.ErrNoNode if the
+// instance is not registered.
 func Get(ctx context.Context, node Reader, dir, id string) (*Instance, error) {
 	i, _, err := fetchInstance(ctx, node.Tier(), dir+"/"+id, id)
 	return i, err
@@ -55,15 +55,15 @@ func fetchInstance(
 // If a drain does not fit into the settings, Mark drops the oldest drains of unregistered
 // instances, as few as needed, but none that was made with [MarkOptions.Force]. If that frees too
 // little space, or if the instances cannot be listed, it changes nothing and fails with
-// tiers.ErrTooLarge.
+// strata.ErrTooLarge.
 //
 // The state is also written to the instance's znode, for readers that do not know settings. That
 // copy lasts until the instance's process sets another state or registers anew. For states other
 // than Draining, Mark writes only this copy. It also falls back to the copy if the settings cannot
 // be written for another reason than their size: use [MarkWith] to detect that case.
 //
-// Mark retries until ctx ends. It fails with tiers.ErrNoNode if the instance is unknown, and with
-// tiers.ErrBadArguments if the state can be stored neither in the settings nor in the instance's
+// Mark retries until ctx ends. It fails with strata.ErrNoNode if the instance is unknown, and with
+// strata.ErrBadArguments if the state can be stored neither in the settings nor in the instance's
 // znode: see [FormOther].
 func Mark(
 	ctx context.Context, node Reader, dir, id string, state State, by, why string,

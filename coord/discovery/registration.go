@@ -204,8 +204,8 @@ func (r *Registration) run(ctx context.Context) {
 //
 // Update returns once the change has been written, or immediately if the instance is currently
 // deregistered by its health check. If ctx ends during the call, the change is written when the
-// cluster becomes reachable. Update fails with tiers.ErrBadArguments, changing nothing, if the
-// result is invalid. It can also fail with [ErrReplaced] or tiers.ErrClosed.
+// cluster becomes reachable. Update fails with strata.ErrBadArguments, changing nothing, if the
+// result is invalid. It can also fail with [ErrReplaced] or strata.ErrClosed.
 func (r *Registration) Update(ctx context.Context, change func(*Instance)) error {
 	if err := ctxerr.Of(ctx); err != nil {
 		return fmt.Errorf("update instance %s: %w", r.path, err)

@@ -17,8 +17,8 @@ import (
 // Remove makes all callers drop a dead instance that they still use: see [KeptLost]. If id is
 // empty, it removes all dead instances, the service's znode and its [Settings].
 //
-// It returns [tiers.ErrNotEmpty] if the instance is still registered. With an empty id, it does so
-// if any instance or nested service is. It returns [tiers.ErrNoNode] if there is nothing to remove.
+// It returns strata.ErrNotEmpty if the instance is still registered. With an empty id, it does so
+// if any instance or nested service is. It returns strata.ErrNoNode if there is nothing to remove.
 //
 // If the service has more than 256 dead instances, the removal can take up to 10 ms per instance to
 // reach callers.

@@ -40,7 +40,7 @@ type Drain struct {
 }
 
 // GetSettings returns the settings of the service at dir, which need not exist. Without a quorum
-// it returns those of the connected member's replica. It fails with tiers.ErrNoAuth if the caller
+// it returns those of the connected member's replica. It fails with strata.ErrNoAuth if the caller
 // may not read the service.
 func GetSettings(ctx context.Context, node Reader, dir string) (Settings, error) {
 	if err := steps.CheckPath(dir); err != nil {
@@ -105,8 +105,8 @@ func (s *settings) listDrains(registered []string) []Drain {
 // SetFailClosed sets [Settings.FailClosed] for the service at dir, which need not exist. It
 // requires a quorum and retries until ctx ends.
 //
-// It fails with tiers.ErrNoAuth without write permission on dir or, if that is missing, on its
-// nearest ancestor, and with tiers.ErrContract below feature level 2.
+// It fails with strata.ErrNoAuth without write permission on dir or, if that is missing, on its
+// nearest ancestor, and with strata.ErrContract below feature level 2.
 func SetFailClosed(ctx context.Context, node Reader, dir string, failClosed bool) error {
 	err := steps.CheckPath(dir)
 	if err == nil {

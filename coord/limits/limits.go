@@ -59,8 +59,8 @@ var ErrTooMany = ctxerr.NewResult("too many rate limits: remove an existing one 
 // is done, even while the cluster has no leader. After Set succeeds, healthy members apply the
 // limit within moments.
 //
-// Set returns tiers.ErrBadArguments for an invalid limit, [ErrTooMany] or tiers.ErrNoAuth. If ctx
-// is done first, it returns tiers.ErrUnavailable or tiers.ErrUnknownOutcome.
+// Set returns strata.ErrBadArguments for an invalid limit, [ErrTooMany] or strata.ErrNoAuth. If ctx
+// is done first, it returns strata.ErrUnavailable or strata.ErrUnknownOutcome.
 func Set(ctx context.Context, t Tree, l Limit) error {
 	if err := l.Complete(); err != nil {
 		return fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
@@ -128,8 +128,8 @@ func submit(ctx context.Context, t tiers.Tier, ops ...tiers.Op) error {
 }
 
 // Remove deletes the rate limit that has the same selector fields as l, such as Client and Path.
-// The other fields of l are ignored. It retries until ctx is done. It returns tiers.ErrNoNode if no
-// such limit exists, and otherwise the same errors as [Set].
+// The other fields of l are ignored. It retries until ctx is done. It returns strata.ErrNoNode if
+// no such limit exists, and otherwise the same errors as [Set].
 func Remove(ctx context.Context, t Tree, l Limit) error {
 	l.Rate, l.Bytes, l.Concurrent, l.Watches, l.Sessions = 1, 0, 0, 0, 0
 	if err := l.Complete(); err != nil {

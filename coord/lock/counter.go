@@ -56,8 +56,8 @@ func (c *Counter) Get(ctx context.Context) (int64, error) {
 // elections and loss of quorum until ctx is done. If a response is lost, Add checks whether the
 // write was applied before it retries.
 //
-// An error that wraps tiers.ErrUnknownOutcome means that ctx or the session ended before that check
-// completed: delta was added either once or not at all. After any other error, such as
+// An error that wraps strata.ErrUnknownOutcome means that ctx or the session ended before that
+// check completed: delta was added either once or not at all. After any other error, such as
 // [ErrOverflow] or [ErrNoCounter], the counter is unchanged.
 func (c *Counter) Add(ctx context.Context, delta int64) (sum int64, err error) {
 	notAdded := func(err error) bool { // after an unknown outcome, a retry could add delta twice

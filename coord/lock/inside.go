@@ -30,9 +30,11 @@ func (in *Inside) Context() context.Context { return in.held.Context() }
 // State returns the participant's current state, like [Held.State].
 func (in *Inside) State() State { return in.held.State() }
 
-// Leave cancels Context and blocks until every participant that entered the barrier together with
-// this one has left or lost its session. It returns a [*LostError] if this participant had already
-// been lost.
+// Leave blocks until every participant that entered the barrier together with this one has left or
+// lost its session. It returns a [*LostError] if this participant had already been lost.
+//
+// Context is canceled only when Leave releases the participant's znode. One participant of each
+// group keeps its znode until all others have left, so stop your work before you call Leave.
 //
 // If ctx is done first, the error wraps the cause of ctx. The participant still leaves, as soon as
 // the cluster is reachable, and calling Leave again resumes waiting for the others. If the caller

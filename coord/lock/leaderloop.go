@@ -36,7 +36,8 @@ const stableTerm = time.Second
 //     same if lead itself has resigned.
 //
 // If lead panics, Run resigns and the panic continues. Run also returns if a campaign fails
-// permanently, for example with tiers.ErrClosed after the node was closed, or with tiers.ErrNoAuth.
+// permanently, for example with strata.ErrClosed after the node was closed, or with
+// strata.ErrNoAuth.
 func (e *Election) Run(
 	ctx context.Context, data []byte, lead func(ctx context.Context, l *Leadership) error,
 ) error {

@@ -42,11 +42,11 @@ func New(node Node, path string, opts ...Option) *Mutex {
 //
 // Acquire keeps waiting during leader elections and loss of quorum. If the session is lost while it
 // waits, it rejoins the end of the queue with a new session. If the caller loses the permission
-// to read the lock, Acquire fails with tiers.ErrNoAuth after about a minute at most.
+// to read the lock, Acquire fails with strata.ErrNoAuth after about a minute at most.
 func (m *Mutex) Acquire(ctx context.Context) (*Held, error) { return m.queue.take(ctx) }
 
 // TryAcquire is like Acquire, but fails with [ErrHeld] if another contender holds the lock or is
-// waiting for it. During a long outage, it fails with tiers.ErrUnavailable.
+// waiting for it. During a long outage, it fails with strata.ErrUnavailable.
 func (m *Mutex) TryAcquire(ctx context.Context) (*Held, error) {
 	return m.queue.tryTake(ctx, anyOf(isExclusive))
 }
@@ -70,7 +70,7 @@ func (h *Held) Path() string { return h.claim.path() }
 // Release cancels Context and releases the lock. When it returns nil, the next contender can
 // acquire the lock, and further calls also return nil.
 //
-// Release retries transient errors. If ctx is done first, it returns tiers.ErrUnknownOutcome, and
+// Release retries transient errors. If ctx is done first, it returns strata.ErrUnknownOutcome, and
 // the lock is released in the background once the cluster is reachable, or when the session ends.
 // Release returns a [*LostError] if the lock had already been lost, and the session's error if the
 // session ends during the call.

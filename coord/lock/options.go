@@ -68,8 +68,9 @@ func YieldAfter(grace time.Duration) Option {
 //
 // While the lock is held, the check runs at the given interval, never concurrently. Its context is
 // canceled after that interval or when the lock ends, and it must then return. A call that takes
-// longer counts as a failure. An interval that is not positive defaults to one second, and a number
-// of failures below 1 defaults to 1.
+// longer counts as a failure, but if it then succeeds, that still resets the count of failures. An
+// interval that is not positive defaults to one second, and a number of failures below 1 defaults
+// to 1.
 func Healthy(check func(ctx context.Context) error, every time.Duration, failures int) Option {
 	if every <= 0 {
 		every = time.Second

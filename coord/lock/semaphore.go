@@ -70,7 +70,7 @@ func NewSemaphore(node Node, path string, capacity int, opts ...Option) *Semapho
 // The token is greater than those of all earlier grants. Because a semaphore has concurrent
 // holders, the token orders the grants but does not imply that earlier holders have finished.
 //
-// Acquire fails with tiers.ErrBadArguments if weight is not between 1 and the capacity, and with a
+// Acquire fails with strata.ErrBadArguments if weight is not between 1 and the capacity, and with a
 // [*CapacityError] if the stored capacity differs from the caller's.
 func (s *Semaphore) Acquire(ctx context.Context, weight int) (*Held, error) {
 	held, err := s.acquire(ctx, weight, s.turn.take, true)

@@ -99,7 +99,7 @@ func (i *Instance) readState(ctx context.Context) (*sharding.State, error) {
 // the request stays in force when the instance restarts, and never expires. An instance that starts
 // drained logs a warning. Draining an absent instance ends its grace period.
 //
-// SetDrained fails with tiers.ErrNoNode if there is no such group, and with tiers.ErrBadArguments
+// SetDrained fails with strata.ErrNoNode if there is no such group, and with strata.ErrBadArguments
 // if the name is not an instance's, or if there is no such request to end.
 func SetDrained(ctx context.Context, node tiers.Provider, path, name string, drained bool) error {
 	state, err := readState(ctx, node.Tier(), path)

@@ -84,14 +84,14 @@ func Join(ctx context.Context, node lock.Node, path string, cfg Config) (*Instan
 func lostError(cause error) error { return fmt.Errorf("%w: %w", ErrLost, cause) }
 
 // ReadyErr reports whether the instance has started, for use in a readiness probe. It does not
-// block. It fails with tiers.ErrUnavailable until the instance has received its assignments and
+// block. It fails with strata.ErrUnavailable until the instance has received its assignments and
 // Config.Replica has called ready for each of them. After a restart, the assignments include the
 // copies of the previous process with the same Name. An instance that gets no shards is ready too,
 // unless it has lost them because it could load none within Config.PrepareTimeout. Other instances'
 // moves and unassigned shards have no effect.
 //
 // ReadyErr then returns nil until the instance leaves its group, even during moves, drains, failed
-// health checks and outages. After that, it returns tiers.ErrClosed or the error that ended the
+// health checks and outages. After that, it returns strata.ErrClosed or the error that ended the
 // membership. Config.Healthy must not depend on it, because assignments wait for that check.
 func (i *Instance) ReadyErr() error {
 	err := i.member.ReadyErr()

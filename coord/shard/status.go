@@ -79,7 +79,7 @@ type Move struct {
 }
 
 // Inspect reads the status of the group at path. It needs no quorum, and may then be out of date.
-// It fails with tiers.ErrNoNode if there is no such group.
+// It fails with strata.ErrNoNode if there is no such group.
 func Inspect(ctx context.Context, node tiers.Provider, path string) (*Status, error) {
 	status, err := inspect(ctx, node.Tier(), path)
 	if err != nil {

@@ -25,8 +25,8 @@ const resendTimeout = 30 * time.Second
 // describes them. If the response is lost, Apply retries for up to 30 seconds; the release is never
 // applied twice.
 //
-// After tiers.ErrUnknownOutcome, call [Get] to find out whether the release was applied. The
-// following errors mean that nothing was changed: [ErrNothing], [ErrNameTaken], tiers.ErrTooLarge,
+// After strata.ErrUnknownOutcome, call [Get] to find out whether the release was applied. The
+// following errors mean that nothing was changed: [ErrNothing], [ErrNameTaken], strata.ErrTooLarge,
 // a [*ChangedError] if a value has changed since Prepare, and a *tiers.ValueError if a validation
 // rule rejects a value.
 func (p *Plan) Apply(ctx context.Context) (Record, error) {

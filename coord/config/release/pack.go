@@ -16,7 +16,7 @@ import (
 const minPackedSize = 1 << 20
 
 // Pack uploads the plan's large values in chunks and replaces them with manifests, so that the
-// release fits into one transaction. Call it with the tiers.ErrTooLarge that rejected the release;
+// release fits into one transaction. Call it with the strata.ErrTooLarge that rejected the release;
 // [Plan.Apply] does so automatically. Pack returns that error, wrapped, if no value is large enough
 // to chunk, or the error from large.Stage.
 func (p *Plan) Pack(ctx context.Context, refused error) error {

@@ -83,7 +83,7 @@ func (p *Plan) Changes() (n int) {
 
 // Prepare reads the current values and computes the changes that release r would make, without
 // writing anything. It fails if r is invalid or a read fails. It returns a [*ChangedError] if a
-// path does not have the version that [Change.Base] requires, and tiers.ErrContract for paths on
+// path does not have the version that [Change.Base] requires, and strata.ErrContract for paths on
 // eventual routes.
 func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	if err := r.check(); err != nil {

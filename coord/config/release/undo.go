@@ -22,7 +22,7 @@ import (
 // the rollback by its name, so do not change the plan's Name.
 //
 // Errors: ErrNoRelease; a *ChangedError if a value differs; tiers.ErrNoHistory or
-// tiers.ErrNoRevision if a version is no longer retained; tiers.ErrNoAuth if the caller may not
+// tiers.ErrNoRevision if a version is no longer retained; strata.ErrNoAuth if the caller may not
 // restore an ACL, or if the current ACL would disclose a protected version.
 func Undo(ctx context.Context, t Tree, name string, as ...tiers.Identity) (*Plan, error) {
 	r, err := Get(ctx, t, name)

@@ -98,10 +98,10 @@ func (h *How) conditions() (all []stage.Condition, err error) {
 // Begin can be repeated. If the same release and How have started a rollout that is unfinished, it
 // returns that rollout's Record. If that rollout has completed, it returns release.ErrNothing.
 //
-// After tiers.ErrUnknownOutcome, the rollout may have started, so repeat the call. After any other
+// After strata.ErrUnknownOutcome, the rollout may have started, so repeat the call. After any other
 // error, this call has not started it. Begin fails if the release or the How is invalid, with the
 // errors of release.Prepare, or with release.ErrNothing, release.ErrNameTaken, [ErrBusy],
-// [ErrProtected], [ErrLevel] or tiers.ErrTooLarge. If a validation rule rejects a value, the error
+// [ErrProtected], [ErrLevel] or strata.ErrTooLarge. If a validation rule rejects a value, the error
 // is a *tiers.ValueError.
 func Begin(ctx context.Context, t Tree, r release.Release, how How) (Record, error) {
 	if err := how.check(); err != nil {

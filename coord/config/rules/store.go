@@ -73,9 +73,9 @@ const propagationDelay = 500 * time.Millisecond
 // A new or changed rule is invalid if its schema refers to a file, or if compiling it would take
 // too much work.
 //
-// Set also fails if the rule is invalid, with tiers.ErrContract on eventual routes and at feature
-// level 0, with tiers.ErrNoAuth unless the caller has admin permission on prefix and on every
-// descendant that has children, and with the errors of data.Put. After tiers.ErrUnknownOutcome,
+// Set also fails if the rule is invalid, with strata.ErrContract on eventual routes and at feature
+// level 0, with strata.ErrNoAuth unless the caller has admin permission on prefix and on every
+// descendant that has children, and with the errors of data.Put. After strata.ErrUnknownOutcome,
 // call Set again.
 func Set(
 	ctx context.Context, t Tree, prefix string, r Rule, opts ...Option,
@@ -137,7 +137,7 @@ func enforce(ctx context.Context, t tiers.Tier, path string, stat *tiers.Stat) e
 }
 
 // Try returns the values at and below prefix that a rule would reject, skipping znodes that the
-// caller may not read. It changes nothing. It fails if the rule is invalid, with tiers.ErrContract
+// caller may not read. It changes nothing. It fails if the rule is invalid, with strata.ErrContract
 // on eventual routes, and with the errors of data.Watch.
 func Try(ctx context.Context, t Tree, prefix string, r Rule) (bad []BadValue, err error) {
 	c, err := compileCandidate(ctx, t, prefix, r)
@@ -206,7 +206,7 @@ func checkExisting(
 	return nil, 0, ctxerr.Of(ctx)
 }
 
-// Get returns the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.
+// Get returns the rule stored for prefix. It fails with strata.ErrNoNode if there is none.
 func Get(ctx context.Context, t Tree, prefix string) (Stored, error) {
 	record, stat, err := data.Get(ctx, t, tiers.RulePath(prefix))
 	if err != nil {
@@ -250,7 +250,7 @@ func List(ctx context.Context, t Tree) (all []Stored, err error) {
 	return nil, failures.Err(ctx)
 }
 
-// Remove deletes the rule stored for prefix. It fails with tiers.ErrNoNode if there is none.
+// Remove deletes the rule stored for prefix. It fails with strata.ErrNoNode if there is none.
 func Remove(ctx context.Context, t Tree, prefix string) error {
 	if err := data.Delete(ctx, t, tiers.RulePath(prefix), data.Recursive()); err != nil {
 		return fmt.Errorf("rule for %s: %w", prefix, err)

@@ -62,7 +62,7 @@ type Catalog struct {
 }
 
 // Open returns a Catalog without waiting for the cluster; services are read on first use. The
-// caller must call Close. Open fails with tiers.ErrBadArguments if cfg.Dir is not a valid path.
+// caller must call Close. Open fails with strata.ErrBadArguments if cfg.Dir is not a valid path.
 func Open(cfg Config) (*Catalog, error) {
 	if cfg.Dir == "" {
 		cfg.Dir = defaultDir

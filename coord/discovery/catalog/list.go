@@ -99,7 +99,7 @@ func (c *Catalog) Known() *Listing { return c.list.known.Load() }
 // List returns the current service names, after applying any change that this process has already
 // been notified of. If the cluster is unreachable or ctx is done, it returns the last known names.
 // It fails only if the names have never been read, with the read error, the cause of ctx or
-// tiers.ErrClosed.
+// strata.ErrClosed.
 func (c *Catalog) List(ctx context.Context) (*Listing, error) {
 	l := &c.list
 	heard := l.events.Load()

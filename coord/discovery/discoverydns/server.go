@@ -93,7 +93,7 @@ type Server struct {
 var _ dns.Handler = (*Server)(nil)
 
 // New returns a Server that does not listen, for use as a handler in the application's own DNS
-// server. The caller must call Close. New fails with tiers.ErrBadArguments if the domain or a name
+// server. The caller must call Close. New fails with strata.ErrBadArguments if the domain or a name
 // server's name is invalid.
 func New(cfg Config) (*Server, error) {
 	if cfg.Domain == "" {

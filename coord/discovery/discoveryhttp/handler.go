@@ -73,7 +73,7 @@ type Handler struct {
 //go:embed openapi.yaml
 var description []byte
 
-// New returns a Handler, which the caller must close. It returns tiers.ErrBadArguments if cfg is
+// New returns a Handler, which the caller must close. It returns strata.ErrBadArguments if cfg is
 // invalid.
 func New(cfg Config) (*Handler, error) {
 	if cfg.Dir == "" {
