@@ -3,6 +3,7 @@ package coord
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/tiers"
@@ -67,6 +68,7 @@ func TestWipedVoterRejoinsAfterInterruptedRemoval(t *testing.T) {
 		failOnError(t, leader.member().strong.SetRank(number, strong.RankRemoved))
 		failOnError(t, leader.Abort())
 		failOnError(t, stays.Abort())
+		<-time.After(time.Second) // gossip that is still in flight reports the old directory as alive
 
 		leader = openNode(t, leader.member().cfg)
 		again := w.addNode(Config{Name: lost.Name(), Dir: t.TempDir(),
