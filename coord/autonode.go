@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/fleet"
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/internal/succession"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
@@ -53,7 +54,7 @@ func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 		return a, err
 	}
 	template.SessionTimeout = 0 // the application's sessions use the agent connection
-	if a.dir, err = fleet.OpenDir(cfg.Dir, cfg.Name); err != nil {
+	if a.dir, err = fleet.OpenDir(simhook.Files(cfg.Network), cfg.Dir, cfg.Name); err != nil {
 		return a, err
 	}
 	if err := resumeRecovery(cfg.Dir, a.dir, cfg.Logger); err != nil {

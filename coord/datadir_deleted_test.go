@@ -70,6 +70,7 @@ func TestSingleMemberRejectsWritesAfterDeletion(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				w.net.KeepFsyncs()
 				dir := filepath.Join(t.TempDir(), "data")
 				n := w.start("m", "10.0.0.1", dir, 1)
 				ready(t, n)
@@ -111,6 +112,7 @@ func TestSingleMemberRejectsWritesAfterDeletion(t *testing.T) {
 func TestMemberWithDeletedDirectoryDoesNotCountTowardQuorum(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
+		w.net.KeepFsyncs()
 		ns := w.startVoters(3)
 		leader := slices.IndexFunc(ns, func(n *Node) bool { return n.member().strong.Leads() })
 		a, b := ns[(leader+1)%3], ns[(leader+2)%3]

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
@@ -99,7 +100,7 @@ func TestFleetDemotedFoundersDoNotBootstrapAgain(t *testing.T) {
 			s.boot(3)
 			s.stopStaggered(upTo(3), 10*time.Second) // instance 2 keeps the only vote
 			for i := 0; legacy && i < 2; i++ {       // release 0.2.0 did not write these fields
-				d, err := fleet.OpenDir(filepath.Join(s.disks, fmt.Sprint(i, "-0")), "")
+				d, err := fleet.OpenDir(atomicfile.FS{}, filepath.Join(s.disks, fmt.Sprint(i, "-0")), "")
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simhook"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // fleetEnv adds DNS and a bandwidth limit to the network of a testFleet.
@@ -48,6 +50,8 @@ type fleetNetwork struct {
 	peernet.Network
 	env *fleetEnv
 }
+
+func (n fleetNetwork) SimulatedFiles() atomicfile.FS { return simhook.Files(n.Network) }
 
 func (n fleetNetwork) LookupHost(ctx context.Context, host string) ([]string, error) {
 	for {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -22,7 +23,7 @@ const maxDataAge = time.Minute
 
 // recoverInstance implements RecoverDir for the directory of an instance with Role Auto.
 func recoverInstance(dir string, o RecoverOptions) (_ Remains, _ tiers.Zxid, err error) {
-	d, err := fleet.OpenDir(dir, "")
+	d, err := fleet.OpenDir(atomicfile.FS{}, dir, "")
 	if err != nil {
 		return Remains{}, 0, err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
@@ -140,7 +141,7 @@ func interruptRecovery(t *testing.T, dir, step string) {
 	t.Helper()
 	member := filepath.Join(dir, fleet.MemberDir)
 	raft := filepath.Join(member, datadir.StrongDir)
-	d, err := fleet.OpenDir(dir, "")
+	d, err := fleet.OpenDir(atomicfile.FS{}, dir, "")
 	failOnError(t, err)
 	failOnError(t, errors.Join(d.BeginRecovery(), d.Close()))
 	restorer := func(path string) func(to string) error {

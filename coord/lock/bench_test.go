@@ -15,6 +15,7 @@ import (
 // use coordtest, whose simulated disks would leave the cost of fsync out of the results.
 func threeNodes(b *testing.B) (nodes []*coord.Node) {
 	network := simnet.New(2)
+	network.KeepFsyncs()
 	join := []string{ip(0) + ":7400", ip(1) + ":7400", ip(2) + ":7400"}
 	for i, bind := range join {
 		n, err := coord.Open(b.Context(), coord.Config{

@@ -2,7 +2,10 @@
 // passed as Config.Network and detected by its methods, so applications never link it.
 package simhook
 
-import "github.com/strata-coord/strata/tiers"
+import (
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
+	"github.com/strata-coord/strata/tiers"
+)
 
 // Interceptor is implemented by a network that also intercepts the application's requests.
 type Interceptor interface {
@@ -35,4 +38,19 @@ func LogSegmentSize(network any) int {
 		return n.SimulatedLogSegmentSize()
 	}
 	return 0
+}
+
+// Disk is implemented by a simulated network that selects how its host writes files. The result's
+// type is internal, so an application cannot implement Disk and lose durability.
+type Disk interface {
+	SimulatedFiles() atomicfile.FS
+}
+
+// Files returns the file operations of a host on the given network. Unless the network is a Disk,
+// they are durable.
+func Files(network any) atomicfile.FS {
+	if d, ok := network.(Disk); ok {
+		return d.SimulatedFiles()
+	}
+	return atomicfile.FS{}
 }

@@ -36,6 +36,7 @@ type member struct {
 
 func newCluster(t *testing.T, n int, options ...func(*Config)) *cluster {
 	c := &cluster{t: t, net: simnet.New(1), options: options}
+	c.net.KeepFsyncs() // the tests that set Config.Dir are about the journal and crashes
 	for i := range n {
 		c.members = append(c.members,
 			&member{name: fmt.Sprintf("m%d", i+1), ip: fmt.Sprintf("10.0.0.%d", i+1)})

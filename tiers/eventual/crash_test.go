@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -73,7 +74,7 @@ func TestWritesFailAfterJournalIsDeleted(t *testing.T) {
 // Without its vector, a restarted member would accept records whose tombstones it has dropped.
 func TestCompactedJournalKeepsVersionVector(t *testing.T) {
 	dir, want := t.TempDir(), crdt.Vector{remoteOrigin: 5}
-	j, err := openJournal(dir, crdt.New(), unlimitedDisk(), nil, testLogger())
+	j, err := openJournal(atomicfile.FS{}, dir, crdt.New(), unlimitedDisk(), nil, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}

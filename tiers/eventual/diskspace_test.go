@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
@@ -40,7 +41,7 @@ func TestJournalRecoversFromNearlyFullDisk(t *testing.T) {
 	disk := tinyDisk(dir, 160<<20, &other) // the reserve is 40 MiB
 	faketime.Test(t, func(t *testing.T) {
 		m := crdt.New()
-		j, err := openJournal(dir, m, disk, nil, testLogger())
+		j, err := openJournal(atomicfile.FS{}, dir, m, disk, nil, testLogger())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -78,7 +79,7 @@ func TestJournalRecoversFromNearlyFullDisk(t *testing.T) {
 		// Opening the journal needs no free space.
 		other.Store(155 << 20)
 		again := crdt.New()
-		j, err = openJournal(dir, again, disk, nil, testLogger())
+		j, err = openJournal(atomicfile.FS{}, dir, again, disk, nil, testLogger())
 		if err != nil || again.Len() != many {
 			t.Fatalf("reopened journal has %d records, %v; want %d", again.Len(), err, many)
 		}

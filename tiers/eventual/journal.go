@@ -71,6 +71,7 @@ const (
 // members need to send only newer records. Each save appends only the entries that have changed.
 type journal struct {
 	path        string
+	disk        atomicfile.FS
 	log         *slog.Logger
 	clocks      *clocks // if nil, time.Now is used
 	incarnation uint64
@@ -114,12 +115,13 @@ type journal struct {
 // openJournal loads the records stored in dir into the given map, and assigns this run of the
 // member a new incarnation number. The caller must then call start or close.
 func openJournal(
-	dir string, into *crdt.Map, space *freespace.Watch, clocks *clocks, log *slog.Logger,
+	disk atomicfile.FS, dir string, into *crdt.Map, space *freespace.Watch, clocks *clocks,
+	log *slog.Logger,
 ) (*journal, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("eventual: make directory %s: %w", dir, err)
 	}
-	j := &journal{path: filepath.Join(dir, journalFile), space: space, log: log, clocks: clocks,
+	j := &journal{path: filepath.Join(dir, journalFile), disk: disk, space: space, log: log, clocks: clocks,
 		stop: make(chan struct{}), done: make(chan struct{}), own: notify.NewSignal(),
 		syncs: make(chan chan<- bool)}
 	j.footprint = into.Footprint
@@ -131,7 +133,7 @@ func openJournal(
 	j.removeTemporary()
 	j.measure()
 	now := clocks.wall(time.Now())
-	if j.incarnation, err = nextIncarnation(filepath.Join(dir, incarnationFile), now); err != nil {
+	if j.incarnation, err = nextIncarnation(disk, filepath.Join(dir, incarnationFile), now); err != nil {
 		return nil, err
 	}
 	rs := snapshotOf(into)
@@ -215,15 +217,15 @@ func lastIncarnation(path string) (uint64, error) {
 // nextIncarnation chooses and durably stores the incarnation for this run. It is at least the
 // current time in milliseconds, so that a directory restored from a backup does not reuse an
 // incarnation that other members have already seen.
-func nextIncarnation(path string, now time.Time) (uint64, error) {
+func nextIncarnation(disk atomicfile.FS, path string, now time.Time) (uint64, error) {
 	n, err := lastIncarnation(path)
 	if err != nil {
 		return 0, err
 	}
 	n = max(n+1, uint64(now.UnixMilli()))
 	b := []byte(strconv.FormatUint(n, 10) + "\n")
-	if err = replaceFile(path, b); freespace.IsFull(err) {
-		if updateErr := updateInPlace(path, b); updateErr != nil {
+	if err = replaceFile(disk, path, b); freespace.IsFull(err) {
+		if updateErr := updateInPlace(disk, path, b); updateErr != nil {
 			return 0, errors.Join(err, updateErr)
 		}
 		return n, nil
@@ -233,18 +235,18 @@ func nextIncarnation(path string, now time.Time) (uint64, error) {
 
 // updateInPlace durably overwrites an existing file that is no longer than b. That needs no free
 // space, and is atomic if b fits in a disk sector.
-func updateInPlace(path string, b []byte) error {
+func updateInPlace(disk atomicfile.FS, path string, b []byte) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(b)
-	return errors.Join(err, f.Sync(), f.Close())
+	return errors.Join(err, disk.SyncAndClose(f))
 }
 
 // replaceFile atomically and durably replaces a private file.
-func replaceFile(path string, b []byte) error {
-	if err := atomicfile.WriteFile(path, b, 0o600); err != nil {
+func replaceFile(disk atomicfile.FS, path string, b []byte) error {
+	if err := disk.WriteFile(path, b, 0o600); err != nil {
 		return fmt.Errorf("eventual: write %s: %w", path, err)
 	}
 	return nil
@@ -357,7 +359,7 @@ func mergeStrippedAsDeletion(into *crdt.Map, r *crdt.Record) {
 // rewrite atomically replaces the journal file with one that contains only the given records and
 // version vectors.
 func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
-	temp, err := atomicfile.Create(j.path, rewritePrefix+"*")
+	temp, err := j.disk.Create(j.path, rewritePrefix+"*")
 	if err != nil {
 		return fmt.Errorf("eventual: write %s: %w", j.path, err)
 	}
@@ -504,7 +506,7 @@ func (j *journal) write(rs []*crdt.Record, known *message) error {
 		if _, err := j.file.WriteAt(f, j.size); err != nil {
 			return errors.Join(err, j.file.Truncate(j.size))
 		}
-		if err := j.file.Sync(); err != nil {
+		if err := j.disk.Sync(j.file); err != nil {
 			return err
 		}
 		j.size += int64(len(f))

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
@@ -56,7 +57,7 @@ func record(path string, seq uint64) *crdt.Record {
 func load(t *testing.T, dir string) *crdt.Map {
 	t.Helper()
 	m := crdt.New()
-	j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
+	j, err := openJournal(atomicfile.FS{}, dir, m, unlimitedDisk(), nil, testLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +71,7 @@ func TestJournalPersistsMissedRecordsAfterDiskRecovers(t *testing.T) {
 	dir := t.TempDir()
 	faketime.Test(t, func(t *testing.T) {
 		m := crdt.New()
-		j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
+		j, err := openJournal(atomicfile.FS{}, dir, m, unlimitedDisk(), nil, testLogger())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,7 +106,7 @@ func TestJournalCompactionDropsSupersededRecords(t *testing.T) {
 	dir := t.TempDir()
 	faketime.Test(t, func(t *testing.T) {
 		m := crdt.New()
-		j, err := openJournal(dir, m, unlimitedDisk(), nil, testLogger())
+		j, err := openJournal(atomicfile.FS{}, dir, m, unlimitedDisk(), nil, testLogger())
 		if err != nil {
 			t.Fatal(err)
 		}

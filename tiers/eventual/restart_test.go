@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -60,7 +61,7 @@ func BenchmarkRestart(b *testing.B) {
 					b.Fatal(err)
 				}
 				records := crdt.New()
-				j, err := openJournal(dir, records, unlimitedDisk(), nil, testLogger())
+				j, err := openJournal(atomicfile.FS{}, dir, records, unlimitedDisk(), nil, testLogger())
 				if err != nil {
 					b.Fatal(err)
 				}

@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"github.com/strata-coord/strata/internal/membernum"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -68,6 +69,7 @@ const (
 //
 // All fields are guarded by view.mu.
 type sequences struct {
+	disk atomicfile.FS
 	// path is the file that stores the reservations. If it is empty, nothing is persisted, because
 	// a member without a directory is a new member after each restart.
 	path     string
@@ -79,8 +81,12 @@ type sequences struct {
 
 // openSequences loads the reserved counter values from dir. The function live reports whether a
 // parent still exists.
-func openSequences(dir string, live func(parent string) bool) (*sequences, error) {
-	s := &sequences{reserved: make(map[string]uint32), next: make(map[string]uint32), live: live}
+func openSequences(
+	disk atomicfile.FS, dir string, live func(parent string) bool,
+) (*sequences, error) {
+	s := &sequences{
+		disk: disk, reserved: make(map[string]uint32), next: make(map[string]uint32), live: live,
+	}
 	if dir != "" {
 		s.path = filepath.Join(dir, sequencesFile)
 		marks, err := readSequences(s.path)
@@ -224,7 +230,7 @@ func (s *sequences) save() error {
 	if err != nil {
 		return fmt.Errorf("eventual: encode %s: %w", s.path, err)
 	}
-	return replaceFile(s.path, append(b, '\n'))
+	return replaceFile(s.disk, s.path, append(b, '\n'))
 }
 
 // numbered appends to path the ten-digit sequence number that combines a counter value and a

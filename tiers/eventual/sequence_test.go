@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -108,7 +109,7 @@ func TestSequenceNumbersAreNotReusedAfterRestart(t *testing.T) {
 
 func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 	dir := t.TempDir()
-	s, err := openSequences(dir, nil)
+	s, err := openSequences(atomicfile.FS{}, dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +117,7 @@ func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, live := range []bool{true, false} {
-		again, err := openSequences(dir, func(string) bool { return live })
+		again, err := openSequences(atomicfile.FS{}, dir, func(string) bool { return live })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -127,7 +128,7 @@ func TestSequenceFileIsReloadedAndCorruptionDetected(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, sequencesFile), []byte(`{"/q":`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openSequences(dir, nil); !errors.Is(err, ErrCorrupt) {
+	if _, err := openSequences(atomicfile.FS{}, dir, nil); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("openSequences(truncated file) = %v, want ErrCorrupt", err)
 	}
 	if err := Check(dir, testLogger()); !errors.Is(err, ErrCorrupt) {
@@ -139,7 +140,7 @@ func TestSequenceFileLimitsDeletedParentsWithoutLoweringCounters(t *testing.T) {
 	const parents = maxDeletedParents + 500
 	for _, lowest := range []uint32{1, halfCount + 1} {
 		dir := t.TempDir()
-		s, err := openSequences(dir, nil)
+		s, err := openSequences(atomicfile.FS{}, dir, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +151,7 @@ func TestSequenceFileLimitsDeletedParentsWithoutLoweringCounters(t *testing.T) {
 			if err := s.save(); err != nil {
 				t.Fatal(err)
 			}
-			if s, err = openSequences(dir, func(string) bool { return false }); err != nil {
+			if s, err = openSequences(atomicfile.FS{}, dir, func(string) bool { return false }); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -206,7 +207,7 @@ func BenchmarkNextSequenceNumber(b *testing.B) {
 		for i := range siblings {
 			z.ext.kids[numbered("n-", i, 2)] = struct{}{}
 		}
-		s, err := openSequences("", nil)
+		s, err := openSequences(atomicfile.FS{}, "", nil)
 		if err != nil {
 			b.Fatal(err)
 		}

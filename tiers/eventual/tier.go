@@ -12,7 +12,9 @@ import (
 	"github.com/strata-coord/strata/internal/membudget"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/internal/turns"
@@ -84,6 +86,9 @@ func Open(cfg Config) (*Tier, error) {
 	return t, nil
 }
 
+// files returns the operations that write the files in Config.Dir.
+func (t *Tier) files() atomicfile.FS { return simhook.Files(t.cfg.Port.Network()) }
+
 func start(cfg Config) (_ *Tier, err error) {
 	if cfg.Advertise == "" {
 		cfg.Advertise = cfg.Port.Addr().String()
@@ -96,7 +101,7 @@ func start(cfg Config) (_ *Tier, err error) {
 	records := crdt.New()
 	if cfg.Dir != "" {
 		space := &freespace.Watch{Space: cfg.Space, Dir: cfg.Dir, Reserve: cfg.DiskReserve}
-		if t.disk, err = openJournal(cfg.Dir, records, space, t.clocks, t.log); err != nil {
+		if t.disk, err = openJournal(t.files(), cfg.Dir, records, space, t.clocks, t.log); err != nil {
 			return nil, err
 		}
 		t.disk.watch(cfg.Files)

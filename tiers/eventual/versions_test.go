@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/boundary"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
@@ -128,13 +129,13 @@ func TestMalformedJournalRecordIsReportedAndNotMarkedAsReceived(t *testing.T) {
 	bad := record("/bad", 2)
 	bad.Timeout = -1
 	dir := writeJournal(t, t.TempDir(), record("/a", 1), bad, record("/b", 3))
-	if _, err := openJournal(dir, crdt.New(), unlimitedDisk(), nil, testLogger()); !errors.Is(err, errBadRecord) {
+	if _, err := openJournal(atomicfile.FS{}, dir, crdt.New(), unlimitedDisk(), nil, testLogger()); !errors.Is(err, errBadRecord) {
 		t.Errorf("openJournal with a malformed record in the middle = %v, want errBadRecord", err)
 	}
 
 	var log syncLog
 	m := crdt.New()
-	j, err := openJournal(writeJournal(t, dir, record("/a", 1), bad), m, unlimitedDisk(), nil, newLogger(&log))
+	j, err := openJournal(atomicfile.FS{}, writeJournal(t, dir, record("/a", 1), bad), m, unlimitedDisk(), nil, newLogger(&log))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
@@ -20,11 +22,12 @@ import (
 var ErrCorrupt = storage.ErrCorrupt
 
 // openStores opens the stores in c.Dir. If it rejects them as corrupt, it leaves the files
-// unchanged. A segmentSize of 0 selects the default.
-func openStores(c *Config, segmentSize int) (*Stores, error) {
+// unchanged. A simulated network selects the segment size and the syncs; network may be nil.
+func openStores(c *Config, network peernet.Network) (*Stores, error) {
+	disk := simhook.Files(network)
 	s, err := storage.Open(storage.Options{
 		Dir: c.Dir, Logger: newHCLog(c.Logger), Established: c.Established, Check: tree.Check,
-		SegmentSize: segmentSize, Files: c.Files,
+		SegmentSize: simhook.LogSegmentSize(network), Files: c.Files, Disk: disk,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("strong: %w", withRemedy(err))
@@ -32,7 +35,7 @@ func openStores(c *Config, segmentSize int) (*Stores, error) {
 	return &Stores{
 		Log: s.Log, Stable: s.Stable, Snapshots: s.Snapshots,
 		Reopen: s.Reopen, Closers: []io.Closer{s},
-		Probe: func() error { return storage.Probe(c.Dir) },
+		Probe: func() error { return storage.Probe(disk, c.Dir) },
 	}, nil
 }
 

@@ -11,7 +11,7 @@ import (
 // A member that has had state must not start afresh, or create files, if its directory is missing.
 func TestEstablishedMemberRejectsMissingDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "strong")
-	_, err := openStores(&Config{Dir: dir, Logger: testLogger(), Established: true}, 0)
+	_, err := openStores(&Config{Dir: dir, Logger: testLogger(), Established: true}, nil)
 	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(),
 		"empty data directory and --join") {
 		t.Errorf("openStores = %v, want ErrCorrupt with a remedy", err)

@@ -243,7 +243,7 @@ func TestOpenRejectsCorruptStableStore(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(cfg.Dir, "stable.db"), b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s, err := openStores(&cfg, 0)
+		s, err := openStores(&cfg, nil)
 		if err == nil {
 			err = s.close()
 		}

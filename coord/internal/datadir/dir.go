@@ -64,6 +64,9 @@ const corruptRemedy = "restore the file from a backup or, if the other members h
 // Dir is an open data directory. Once the member runs, Meta and Update are safe for concurrent use.
 // The caller must serialize access to the cluster identity, and calls of RecordAlive.
 type Dir struct {
+	// Disk writes the files. Set it before the first write; the zero value is durable.
+	Disk atomicfile.FS
+
 	path  string
 	lock  *flock.Flock
 	files deletion.Watch
@@ -278,7 +281,9 @@ func (d *Dir) Save() error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", MetaFile, err)
 	}
-	err = d.metaFile.Replace(func() error { return WriteFile(d.path, MetaFile, append(b, '\n')) })
+	err = d.metaFile.Replace(func() error {
+		return WriteFile(d.Disk, d.path, MetaFile, append(b, '\n'))
+	})
 	if err != nil {
 		return err
 	}
@@ -336,13 +341,13 @@ func (d *Dir) write(name string, data []byte) error {
 	if err := d.files.CheckAll(); err != nil {
 		return fmt.Errorf("coord: write %s: %w", name, err)
 	}
-	return WriteFile(d.path, name, data)
+	return WriteFile(d.Disk, d.path, name, data)
 }
 
 // WriteFile atomically and durably replaces a file in dir. Only the owner can read it.
-func WriteFile(dir, name string, data []byte) error {
+func WriteFile(disk atomicfile.FS, dir, name string, data []byte) error {
 	path := filepath.Join(dir, name)
-	if err := atomicfile.WriteFile(path, data, 0o600); err != nil {
+	if err := disk.WriteFile(path, data, 0o600); err != nil {
 		return fmt.Errorf("coord: write %s: %w", path, err)
 	}
 	return nil

@@ -6,8 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-
-	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // pendingZnodesFile holds the znodes of eventual routes from an offline restore until the first
@@ -19,7 +17,7 @@ func (d *Dir) SavePendingZnodes(znodes []byte) error {
 	if len(znodes) == 0 {
 		return nil
 	}
-	return WriteFile(d.path, pendingZnodesFile, znodes)
+	return WriteFile(d.Disk, d.path, pendingZnodesFile, znodes)
 }
 
 // ApplyPendingZnodes passes the stored znodes, if any, to apply, which must persist them. It then
@@ -34,7 +32,7 @@ func (d *Dir) ApplyPendingZnodes(apply func(znodes []byte) error) error {
 		err = apply(znodes)
 	}
 	if err == nil {
-		err = errors.Join(os.Remove(path), atomicfile.SyncDir(d.path))
+		err = errors.Join(os.Remove(path), d.Disk.SyncDir(d.path))
 	}
 	if err != nil {
 		return fmt.Errorf("coord: apply the restored znodes in %s: %w", path, err)

@@ -82,7 +82,7 @@ func (d *Dir) BeginRestore(in RestoreInput, l Lineage) error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", restoringFile, err)
 	}
-	return WriteFile(d.path, restoringFile, append(b, '\n'))
+	return WriteFile(d.Disk, d.path, restoringFile, append(b, '\n'))
 }
 
 // removeRestore deletes the given files of a restore, but keeps its record as restoringFile.

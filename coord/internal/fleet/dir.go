@@ -15,6 +15,7 @@ import (
 	"github.com/gofrs/flock"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 )
@@ -33,6 +34,7 @@ const (
 // makes no promise, and so never votes, until its state is saved. Nothing is saved while the
 // directory or its state file is missing.
 type Dir struct {
+	disk  atomicfile.FS
 	path  string
 	files deletion.Watch
 
@@ -67,8 +69,8 @@ type State struct {
 // OpenDir creates or reads the directory, and locks it. A new instance gets a random name that
 // starts with prefix. If an offline restore has filled the directory, the instance becomes the
 // restored cluster's only voter. The errors are those of package datadir.
-func OpenDir(path, prefix string) (_ *Dir, err error) {
-	d := &Dir{path: path}
+func OpenDir(disk atomicfile.FS, path, prefix string) (_ *Dir, err error) {
+	d := &Dir{disk: disk, path: path}
 	if err = os.MkdirAll(path, 0o700); err != nil {
 		err = fmt.Errorf("coord: create data directory %s: %w", path, err)
 	} else if err = d.checkOwnership(); err == nil {
@@ -252,7 +254,7 @@ func (d *Dir) save(s *State) error {
 		return fmt.Errorf("coord: encode %s: %w", instanceFile, err)
 	}
 	err = d.file.Replace(func() error {
-		return datadir.WriteFile(d.path, instanceFile, append(b, '\n'))
+		return datadir.WriteFile(d.disk, d.path, instanceFile, append(b, '\n'))
 	})
 	if err == nil {
 		d.holdFile()

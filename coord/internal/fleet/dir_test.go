@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
 func TestUnwritableDirKeepsFactsButNoPromises(t *testing.T) {
-	d, err := OpenDir(t.TempDir(), "a")
+	d, err := OpenDir(atomicfile.FS{}, t.TempDir(), "a")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +47,7 @@ func TestOpenDirAcceptsOnlyDirectoriesOfInstances(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(path, c.file), []byte(c.content), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			d, err := OpenDir(path, "a")
+			d, err := OpenDir(atomicfile.FS{}, path, "a")
 			if !errors.Is(err, c.want) {
 				t.Fatalf("OpenDir = %v, want %v", err, c.want)
 			}
@@ -67,7 +68,7 @@ func TestOpenDirAcceptsOnlyDirectoriesOfInstances(t *testing.T) {
 // The instance has not locked the copy, so another process may be using it.
 func TestInstanceDoesNotWriteToCopyOfItsDirectory(t *testing.T) {
 	path := t.TempDir()
-	d, err := OpenDir(path, "a")
+	d, err := OpenDir(atomicfile.FS{}, path, "a")
 	if err != nil {
 		t.Fatal(err)
 	}

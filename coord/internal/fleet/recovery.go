@@ -38,7 +38,7 @@ func (d *Dir) BeginRecovery() error {
 	if err != nil {
 		return fmt.Errorf("coord: encode %s: %w", recoveryFile, err)
 	}
-	return datadir.WriteFile(filepath.Join(d.memberPath(), datadir.StrongDir), recoveryFile, b)
+	return datadir.WriteFile(d.disk, filepath.Join(d.memberPath(), datadir.StrongDir), recoveryFile, b)
 }
 
 // RecoveryUnfinished reports whether a recovery has taken effect, but FinishRecovery has not

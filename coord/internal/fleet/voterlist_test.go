@@ -8,12 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 // idleInstance returns an instance of the cluster "own" that runs no member and has no network.
 func idleInstance(t *testing.T) *Instance {
-	d, err := OpenDir(t.TempDir(), "a")
+	d, err := OpenDir(atomicfile.FS{}, t.TempDir(), "a")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -33,7 +33,13 @@ func IgnoreDirSync(err error) error {
 // it or make it fail. The package-level functions use the zero value.
 type FS struct {
 	Fsync func(*os.File) error // if nil, [os.File.Sync] is used
+	// Volatile skips every sync, so changes are atomic but not durable. Only a simulated network can
+	// set it; see simhook.Files.
+	Volatile bool
 }
+
+// SyncsDirs reports whether SyncDir has any effect.
+func (s FS) SyncsDirs() bool { return !s.Volatile && runtime.GOOS != "windows" }
 
 // WriteFile is like [os.WriteFile], but atomic and durable. The file always gets the mode perm
 // (before umask), and a symbolic link at path is replaced rather than followed. The
@@ -98,7 +104,7 @@ func (s FS) Rename(from, to string) error {
 
 // SyncDir implements the package-level [SyncDir].
 func (s FS) SyncDir(dir string) error {
-	if runtime.GOOS == "windows" {
+	if !s.SyncsDirs() {
 		return nil
 	}
 	d, err := os.Open(dir)
@@ -113,6 +119,9 @@ func (s FS) SyncDir(dir string) error {
 
 // Sync makes the content of f durable.
 func (s FS) Sync(f *os.File) error {
+	if s.Volatile {
+		return nil
+	}
 	if s.Fsync != nil {
 		return s.Fsync(f)
 	}

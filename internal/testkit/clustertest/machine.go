@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/simhook"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 	"github.com/strata-coord/strata/tiers"
@@ -39,7 +40,10 @@ type Machine struct {
 	sessions map[tiers.SessionID]heldSession
 }
 
-var _ simhook.Interceptor = (*Machine)(nil)
+var (
+	_ simhook.Interceptor = (*Machine)(nil)
+	_ simhook.Disk        = (*Machine)(nil)
+)
 
 // NewMachine returns a running machine with the given address on net.
 func NewMachine(net *simnet.Net, ip string) *Machine {
@@ -47,6 +51,9 @@ func NewMachine(net *simnet.Net, ip string) *Machine {
 		Network: net.Host(ip), Net: net, IP: ip, sessions: make(map[tiers.SessionID]heldSession),
 	}
 }
+
+// SimulatedFiles implements simhook.Disk for the files that are not on the simulated disk.
+func (m *Machine) SimulatedFiles() atomicfile.FS { return simhook.Files(m.Network) }
 
 // RaftStores opens the stores that replace the files in a member's Raft directory, dir. The stores
 // are empty if dir is new or has been deleted.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // Net is one simulated network. Its methods may be called concurrently.
@@ -41,6 +42,8 @@ type Net struct {
 
 	names   map[string][]string // guarded by mu; DNS records
 	failing map[string]int      // guarded by mu; active FailName calls by name
+
+	keepFsyncs bool // guarded by mu
 }
 
 // span is a range of delays.
@@ -303,6 +306,22 @@ type host struct {
 // SimulatedLogSegmentSize selects small segments for the Raft log; see simhook.LogSegmentSize.
 // Allocating and scanning full-size ones would take a quarter of a short simulation's CPU time.
 func (host) SimulatedLogSegmentSize() int { return 512 << 10 }
+
+// KeepFsyncs makes the members that start afterwards sync their files, as they do in production.
+// It is for tests of storage and of crashes.
+func (n *Net) KeepFsyncs() {
+	n.mu.Lock()
+	n.keepFsyncs = true
+	n.mu.Unlock()
+}
+
+// SimulatedFiles implements simhook.Disk. It skips fsyncs by default: a simulated crash does not
+// lose the page cache, and each real fsync would block the whole simulation.
+func (h host) SimulatedFiles() atomicfile.FS {
+	h.n.mu.Lock()
+	defer h.n.mu.Unlock()
+	return atomicfile.FS{Volatile: !h.n.keepFsyncs}
+}
 
 // claim checks that addr belongs to this host, and assigns a port if it has port 0. A wildcard
 // stands for the host's only address. Callers hold n.mu.

@@ -26,7 +26,7 @@ func TestSyncsReportErrorsOfTheKernel(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, err := range map[string]error{
-		"fsync": atomicfile.FS{}.Sync(null), "fdatasync": dataSync(null)(), "Probe": Probe(dir),
+		"fsync": atomicfile.FS{}.Sync(null), "fdatasync": dataSync(null)(), "Probe": Probe(atomicfile.FS{}, dir),
 	} {
 		if !errors.Is(err, syscall.EINVAL) {
 			t.Errorf("%s of the null device = %v, want EINVAL", name, err)

@@ -247,7 +247,7 @@ func TestMissingSegmentIsNeitherRecreatedNorReplacedByCopy(t *testing.T) {
 func TestOpenSurvivesCleanupOfEmptySnapshotDirectory(t *testing.T) {
 	dir := t.TempDir()
 	cleanUp := func(*os.File) error { return os.RemoveAll(filepath.Join(dir, snapshotsDir)) }
-	s, err := Open(Options{Dir: dir, Logger: hclog.NewNullLogger(), fs: atomicfile.FS{Fsync: cleanUp}})
+	s, err := Open(Options{Dir: dir, Logger: hclog.NewNullLogger(), Disk: atomicfile.FS{Fsync: cleanUp}})
 	if err != nil {
 		t.Fatalf("Open = %v, want nil", err)
 	}

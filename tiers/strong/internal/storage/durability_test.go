@@ -91,7 +91,7 @@ func (m *modelMember) options() Options {
 	return Options{
 		Dir: filepath.Join(m.model.path, stateDir), Logger: hclog.NewNullLogger(),
 		Check: checkSnapshotData, SegmentSize: 4 << 10,
-		fs: atomicfile.FS{Fsync: m.model.syncFile}, segmentFS: modelFS{rwfs.New(), m.model},
+		Disk: atomicfile.FS{Fsync: m.model.syncFile}, segmentFS: modelFS{rwfs.New(), m.model},
 	}
 }
 
@@ -213,7 +213,7 @@ func (m *modelMember) restartFrom(im diskImage) (x raftState, err error) {
 		return x, err
 	}
 	o := m.options()
-	o.Dir, o.segmentFS, o.fs.Fsync = dir, nil, func(*os.File) error { return nil }
+	o.Dir, o.segmentFS, o.Disk.Fsync = dir, nil, func(*os.File) error { return nil }
 	s, err := Open(o)
 	if err != nil {
 		return x, err

@@ -109,7 +109,7 @@ func (m *crashModel) segments() (names []string) {
 func (m *crashModel) start() error {
 	m.crashOnSync = false
 	m.file = newWALFile(m.dir, hclog.NewNullLogger())
-	m.file.size, m.file.files, m.file.flush = 16<<10, files{rwfs.New(), m}, m.flush
+	m.file.size, m.file.files, m.file.disk.Fsync = 16<<10, files{rwfs.New(), m}, m.flush
 	state, err := m.file.meta.Load(m.dir)
 	if err != nil {
 		return err

@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // When raft-wal 0.4.0 opens a log, it verifies only the last batch of entries, and drops that batch
@@ -204,7 +206,7 @@ func (x *logScan) repair(w *walFile) error {
 		w.log.Warn("removing an incomplete write from the end of the log",
 			"segment", t.path, "after", t.end)
 	}
-	if err := t.rewriteTail(w.flush); err != nil {
+	if err := t.rewriteTail(w.disk); err != nil {
 		return fmt.Errorf("fsync the end of the Raft log: %w", err)
 	}
 	w.marks.flushed(t.info.ID, uint64(t.end))
@@ -225,7 +227,7 @@ func (x *logScan) repair(w *walFile) error {
 // rewriteTail overwrites any torn write with zeros, which neither allocates nor frees disk space,
 // and syncs the segment. It first rewrites the valid data that is not known to be durable, because
 // after a failed fsync the page cache can hold data that is marked clean but is not on disk.
-func (t *lastSegment) rewriteTail(flush func(*os.File) error) error {
+func (t *lastSegment) rewriteTail(disk atomicfile.FS) error {
 	n := len(t.b)
 	for n > t.end && t.b[n-1] == 0 {
 		n--
@@ -240,9 +242,5 @@ func (t *lastSegment) rewriteTail(flush func(*os.File) error) error {
 	if err == nil && t.end > t.synced {
 		_, err = f.WriteAt(t.b[t.synced:t.end], int64(t.synced))
 	}
-	dir, openErr := os.Open(filepath.Dir(t.path))
-	if openErr != nil {
-		return errors.Join(err, openErr, f.Close())
-	}
-	return errors.Join(err, flush(f), f.Close(), flush(dir), dir.Close())
+	return errors.Join(err, disk.SyncAndClose(f), disk.SyncDir(filepath.Dir(t.path)))
 }

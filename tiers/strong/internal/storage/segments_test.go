@@ -46,7 +46,7 @@ func (d *diskLog) open() error {
 	d.file = newWALFile(d.dir, hclog.NewNullLogger())
 	d.file.size = 64 << 10
 	d.flushed = make(map[string][]byte)
-	d.file.flush = func(f *os.File) error {
+	d.file.disk.Fsync = func(f *os.File) error {
 		b, _ := os.ReadFile(f.Name()) // fails for a directory
 		d.flushed[f.Name()] = b
 		return f.Sync()

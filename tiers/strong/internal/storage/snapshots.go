@@ -50,7 +50,7 @@ type Snapshots struct {
 func newSnapshots(o Options, current *snapshotFile) (*Snapshots, error) {
 	log := o.Logger.Named("snapshots")
 	s := &Snapshots{
-		dir: filepath.Join(o.Dir, snapshotsDir), fs: o.fs, watch: o.Files, log: log,
+		dir: filepath.Join(o.Dir, snapshotsDir), fs: o.Disk, watch: o.Files, log: log,
 		removals: &remover{log: log},
 	}
 	if err := removeUnfinished(s.dir); err != nil {

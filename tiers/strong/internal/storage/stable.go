@@ -94,7 +94,10 @@ func openStable(files atomicfile.FS, path string) (*raftboltdb.BoltStore, error)
 			// Keep the freelist on disk, which is the default. Without it, bbolt scans for free
 			// pages on its own goroutine, where a panic on a corrupt file would crash the process.
 			s, err = raftboltdb.New(raftboltdb.Options{
-				Path: path, BoltOptions: &bbolt.Options{Timeout: time.Second},
+				Path: path, NoSync: files.Volatile,
+				BoltOptions: &bbolt.Options{
+					Timeout: time.Second, NoSync: files.Volatile, NoGrowSync: files.Volatile,
+				},
 			})
 			return err
 		})

@@ -59,10 +59,12 @@ type Options struct {
 	SegmentSize int
 	// Files receives the files of the stores. If it is nil, deletions are not detected.
 	Files *deletion.Watch
+	// Disk performs the syncs, except those of bbolt and of the log's segments. If it is volatile,
+	// those are skipped too, as far as the libraries allow.
+	Disk atomicfile.FS
 
-	// Tests set these fields to observe every sync, except those of bbolt, or to make it fail.
-	fs        atomicfile.FS
-	segmentFS types.VFS // if nil, raft-wal's file system is used
+	// segmentFS, if set, replaces raft-wal's file system, so that tests can observe its syncs.
+	segmentFS types.VFS
 }
 
 // Stores holds Raft's log, stable and snapshot stores on disk.
@@ -96,7 +98,7 @@ func Open(o Options) (_ *Stores, err error) {
 	}
 	log := newWALFile(filepath.Join(o.Dir, logDir), o.Logger.Named("wal"))
 	log.size, log.watch = cmp.Or(o.SegmentSize, log.size), o.Files
-	log.files, log.flush = cmp.Or(o.segmentFS, log.files), o.fs.Sync
+	log.files, log.disk = cmp.Or(o.segmentFS, newSegmentFS(o.Disk)), o.Disk
 	// Closing the log leaves its metadata database open and locked, so close that separately after
 	// the log.
 	s.closers = append(s.closers, log.meta)
@@ -113,7 +115,7 @@ func Open(o Options) (_ *Stores, err error) {
 
 	// Create the stable store last, so that its presence proves that the other stores were created.
 	path := filepath.Join(o.Dir, stableFile)
-	stable, err := openStable(o.fs, path)
+	stable, err := openStable(o.Disk, path)
 	if err != nil {
 		return nil, err
 	}
@@ -122,11 +124,11 @@ func Open(o Options) (_ *Stores, err error) {
 	s.closers = append(s.closers, stable)
 	// A killed process may have renamed a snapshot without syncing its directory. Raft relies on
 	// every snapshot that it finds, and deletes the log entries that it covers.
-	err = o.fs.SyncDir(s.Snapshots.dir)
+	err = o.Disk.SyncDir(s.Snapshots.dir)
 	if found.snapshot == nil && errors.Is(err, fs.ErrNotExist) {
 		err = nil // a cleanup job has deleted the empty directory
 	}
-	return s, errors.Join(err, o.fs.SyncDir(o.Dir), o.fs.SyncDir(filepath.Dir(o.Dir)))
+	return s, errors.Join(err, o.Disk.SyncDir(o.Dir), o.Disk.SyncDir(filepath.Dir(o.Dir)))
 }
 
 // Close closes the stores in the reverse order of opening.

@@ -33,14 +33,14 @@ func Replace(dir string, o Options, f func(*Stores) error) (old string, err erro
 	if err := errors.Join(f(s), s.Close()); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir+partialSuffix))
 	}
-	if err := rename(o.fs, dir+partialSuffix, dir+readySuffix); err != nil {
+	if err := rename(o.Disk, dir+partialSuffix, dir+readySuffix); err != nil {
 		return "", err
 	}
 	old = dir + time.Now().UTC().Format(".20060102T150405.000")
-	if err := rename(o.fs, dir, old); err != nil {
+	if err := rename(o.Disk, dir, old); err != nil {
 		return "", errors.Join(err, os.RemoveAll(dir+readySuffix))
 	}
-	return old, rename(o.fs, dir+readySuffix, dir)
+	return old, rename(o.Disk, dir+readySuffix, dir)
 }
 
 // Settle finishes replacing a data directory if a crash interrupted Replace just before its final

@@ -2,12 +2,13 @@ package storage
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // syncMark records how much of the last log segment is known to be durable. It distinguishes a torn
@@ -91,10 +92,10 @@ func (m *markWriter) Close() error {
 
 // Probe tests whether the disk of a data directory completes writes. It syncs the file of the
 // syncMark, which each log write leaves dirty.
-func Probe(dir string) error {
+func Probe(disk atomicfile.FS, dir string) error {
 	f, err := os.OpenFile(filepath.Join(dir, logDir, markFile), os.O_WRONLY, 0)
 	if err != nil {
 		return fmt.Errorf("probe the disk: %w", err)
 	}
-	return errors.Join(f.Sync(), f.Close())
+	return disk.SyncAndClose(f)
 }

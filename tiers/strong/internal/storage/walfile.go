@@ -2,17 +2,16 @@ package storage
 
 import (
 	"errors"
-	"os"
 	"path/filepath"
 	"sync"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
-	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
 )
 
@@ -22,9 +21,9 @@ type walFile struct {
 	dir   string
 	meta  *metadb.BoltMetaDB // stays open across reopen
 	log   hclog.Logger
-	size  int                  // segment size in bytes
-	files types.VFS            // raft-wal's file system; tests replace it
-	flush func(*os.File) error // (*os.File).Sync; tests replace it
+	size  int       // segment size in bytes
+	files types.VFS // raft-wal's file system; tests replace it
+	disk  atomicfile.FS
 	watch *deletion.Watch
 
 	mu       sync.Mutex
@@ -36,7 +35,7 @@ type walFile struct {
 func newWALFile(dir string, log hclog.Logger) *walFile {
 	return &walFile{
 		dir: dir, meta: new(metadb.BoltMetaDB), log: log, size: segmentSize,
-		files: fs.New(), flush: (*os.File).Sync, removals: &remover{log: log},
+		files: newSegmentFS(atomicfile.FS{}), removals: &remover{log: log},
 	}
 }
 
@@ -44,6 +43,9 @@ func newWALFile(dir string, log hclog.Logger) *walFile {
 func (w *walFile) open(found logScan) (_ raft.LogStore, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if err := prepareMeta(w.disk, w.dir); err != nil {
+		return nil, err
+	}
 	if err := catchCorruption(func() error {
 		_, err := w.meta.Load(w.dir)
 		return err
