@@ -17,7 +17,7 @@ import (
 // InheritsACLs reports whether the cluster's ACL inheritance is on, as far as this member knows;
 // see Config.InitialACLInherit. It does not block, and returns false if the node is not a member.
 func (n *Node) InheritsACLs() bool {
-	m := n.member()
+	m := memberOf(n)
 	return m != nil && m.inheritance.enabled()
 }
 

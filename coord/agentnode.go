@@ -100,8 +100,6 @@ func (a *agentNode) addr() net.Addr { return nil }
 
 func (a *agentNode) zxid() tiers.Zxid { return a.conn.Client.Zxid() }
 
-func (a *agentNode) member() *member { return nil }
-
 func (a *agentNode) quorumLost() bool { return a.conn.Client.Alone() }
 
 func (a *agentNode) ready(ctx context.Context) error {

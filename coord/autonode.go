@@ -88,6 +88,7 @@ func openAutoNode(ctx context.Context, cfg *Config) (*autoNode, error) {
 	return a, nil
 }
 
+// member returns the member that the instance currently runs, or nil if there is none.
 func (a *autoNode) member() *member {
 	m, _ := a.instance.Member().(fleetMember)
 	return m.member

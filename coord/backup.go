@@ -59,7 +59,7 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 		r.Backup.Time = r.Backup.Time.UTC()
 		return r.Backup, err
 	}
-	m, err := n.asMember(ctx, "back up the tree")
+	m, err := asMember(ctx, n, "back up the tree")
 	if err != nil {
 		return BackupInfo{}, err
 	}
@@ -162,7 +162,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 			func(ctx context.Context, v *voterConn) error { return v.upload(ctx, r) })
 		return result.Restored, err
 	}
-	m, err := n.asMember(ctx, "restore a backup")
+	m, err := asMember(ctx, n, "restore a backup")
 	if err != nil {
 		return Restored{}, err
 	}
@@ -209,7 +209,7 @@ func (n *Node) LockHolders(ctx context.Context) (map[tiers.SessionID]time.Durati
 		r, err := n.forward(ctx, forwardRequest{Op: forwardLockHolders}, nil)
 		return r.Holders, err
 	}
-	m, err := n.asMember(ctx, "list the lock holders")
+	m, err := asMember(ctx, n, "list the lock holders")
 	if err != nil {
 		return nil, err
 	}

@@ -89,7 +89,7 @@ func (n *Node) ChangeRoutes(ctx context.Context, c RouteChange) (_ RoutePlan, er
 // hidden znodes without consent.
 func (n *Node) mayHaveOlderLeader() bool {
 	const firstLevelWithConsent = 5
-	m := n.member()
+	m := memberOf(n)
 	return m == nil || m.strong.Level() < firstLevelWithConsent
 }
 
@@ -114,7 +114,7 @@ func (n *Node) changeRoutes(ctx context.Context, c RouteChange) (RoutePlan, erro
 		return fail(err)
 	}
 
-	m, err := n.asMember(ctx, "change the routes")
+	m, err := asMember(ctx, n, "change the routes")
 	if err != nil {
 		return RoutePlan{}, err
 	}

@@ -13,11 +13,11 @@ import (
 //
 // It returns [ErrNotMember] on an agent, and otherwise the errors of [strong.Tier.Compare].
 func (n *Node) CompareMembers(ctx context.Context, maxPaths int) (*strong.Comparison, error) {
-	if n.forwards() && n.member() == nil { // a member that is not ready can still compare
+	if n.forwards() && memberOf(n) == nil { // a member that is not ready can still compare
 		r, err := n.forward(ctx, forwardRequest{Op: forwardCompare, MaxPaths: maxPaths}, nil)
 		return r.Comparison, err
 	}
-	m, err := n.asMember(ctx, "compare the members")
+	m, err := asMember(ctx, n, "compare the members")
 	if err != nil {
 		return nil, err
 	}

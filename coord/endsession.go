@@ -57,7 +57,7 @@ func (n *Node) EndSession(
 		r, err := n.forward(ctx, forwardRequest{Op: forwardEndSession, Session: id, Wait: wait}, nil)
 		return r.SessionEnd, err
 	}
-	m, err := n.asMember(ctx, "end session "+id.String())
+	m, err := asMember(ctx, n, "end session "+id.String())
 	if err != nil {
 		return SessionEnd{}, err
 	}

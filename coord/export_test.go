@@ -7,6 +7,8 @@ import (
 	"github.com/strata-coord/strata/tiers/eventual"
 )
 
+func (n *Node) member() *member { return memberOf(n) }
+
 // SetGossipParts gives the tests in package coord_test access to Config.gossipParts.
 func SetGossipParts(c *Config, f func(*eventual.Config)) { c.gossipParts = f }
 

@@ -29,7 +29,7 @@ type DiskStatus struct {
 // FsyncLatency returns a moving average of the latest Raft log fsyncs, and a histogram of all since
 // the start: cumulative counts by upper bound in seconds. The histogram is nil on an agent.
 func (n *Node) FsyncLatency() (recent time.Duration, histogram map[float64]uint64) {
-	if m := n.member(); m != nil {
+	if m := memberOf(n); m != nil {
 		return strong.FsyncLatency(m.strong)
 	}
 	return 0, nil

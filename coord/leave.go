@@ -50,7 +50,7 @@ func (n *Node) Leave(ctx context.Context, force bool) error {
 	if _, auto := n.backend.(*autoNode); auto { // the autopilot would promote it again
 		return fmt.Errorf("coord: leave the cluster: %w: an instance with Role Auto hands over its vote when it shuts down, so stop it instead", tiers.ErrBadArguments)
 	}
-	m, err := n.asMember(ctx, "leave the cluster")
+	m, err := asMember(ctx, n, "leave the cluster")
 	if err != nil {
 		return err
 	}

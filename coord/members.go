@@ -91,7 +91,7 @@ func (n *Node) ChangeMember(
 			}, nil)
 			return err
 		}
-		m, err := n.asMember(ctx, "change a member")
+		m, err := asMember(ctx, n, "change a member")
 		if err != nil {
 			return err
 		}

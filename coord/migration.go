@@ -25,7 +25,7 @@ import (
 // becomes empty. FinalizeMigration does not wait for these steps. Its errors are those of
 // [Node.ChangeRoutes], and it is safe to retry.
 func (n *Node) FinalizeMigration(ctx context.Context) error {
-	m, err := n.asMember(ctx, "finalize the migration")
+	m, err := asMember(ctx, n, "finalize the migration")
 	if err != nil {
 		return err
 	}

@@ -75,8 +75,6 @@ type backend interface {
 	status() Status
 	// addStats fills in the fields of Node.Stats that depend on the role.
 	addStats(*Stats)
-	// member returns the member that currently runs in this node, or nil if there is none.
-	member() *member
 	// shutdown stops the backend's components as steps of s, and returns when all steps have
 	// finished. A graceful shutdown also notifies the other members, for as long as ctx allows.
 	shutdown(ctx context.Context, s *shutdownSteps, orderly bool) error
@@ -147,16 +145,28 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// member returns the member that runs in this node, or nil if there is none.
-func (n *Node) member() *member { return n.backend.member() }
+// memberOf returns the member that currently runs in n, or nil if there is none.
+//
+// No field or method of Node mentions the type member. The compiler instantiates all generic types
+// that an imported type can reach, which would add a second to the build of every package that uses
+// a Node.
+func memberOf(n *Node) *member {
+	switch b := n.backend.(type) {
+	case *member:
+		return b
+	case *autoNode:
+		return b.member()
+	}
+	return nil
+}
 
 // asMember returns the member that executes the named cluster operation. It fails if ctx is done,
 // and with ErrNotMember if the node has no member.
-func (n *Node) asMember(ctx context.Context, what string) (*member, error) {
+func asMember(ctx context.Context, n *Node, what string) (*member, error) {
 	if err := ctxerr.Of(ctx); err != nil {
 		return nil, fmt.Errorf("coord: %s: %w", what, err)
 	}
-	if m := n.member(); m != nil {
+	if m := memberOf(n); m != nil {
 		return m, nil
 	}
 	return nil, fmt.Errorf("coord: %s: %w", what, ErrNotMember)
@@ -165,7 +175,7 @@ func (n *Node) asMember(ctx context.Context, what string) (*member, error) {
 // fromMember returns the result of get for the node's member, or the zero value if the node runs no
 // member.
 func fromMember[T any](n *Node, tell func(*member) T) (none T) {
-	if m := n.member(); m != nil {
+	if m := memberOf(n); m != nil {
 		return tell(m)
 	}
 	return none

@@ -61,7 +61,7 @@ func (n *Node) outcome(
 		r.Outcome.Err = r.OutcomeErr.decode()
 		return r.Outcome, err
 	}
-	m, err := n.asMember(ctx, "look up the outcome of a write")
+	m, err := asMember(ctx, n, "look up the outcome of a write")
 	if err != nil {
 		return tiers.Outcome{}, err
 	}

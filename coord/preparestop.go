@@ -32,7 +32,7 @@ func (n *Node) prepareStop(ctx context.Context, mode membership.StopMode) error 
 	if err := ctxerr.Of(ctx); err != nil {
 		return fmt.Errorf("coord: prepare to stop: %w", err)
 	}
-	m := n.member()
+	m := memberOf(n)
 	if m == nil || m.cfg.fleet != nil || m.readyErr() != nil {
 		return nil
 	}

@@ -20,7 +20,7 @@ var _ clusterquery.Cluster = queryCluster{}
 func (c queryCluster) Broadcast(
 	ctx context.Context, q *clusterquery.Request,
 ) ([]clusterquery.Response, error) {
-	if m := c.node.member(); m != nil {
+	if m := memberOf(c.node); m != nil {
 		return m.broadcast(ctx, q)
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.Timeout()+clusterquery.Timeout)

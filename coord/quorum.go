@@ -114,7 +114,7 @@ func (n *Node) QuorumErr() error {
 		return err
 	}
 	var err error
-	if m := n.member(); m != nil {
+	if m := memberOf(n); m != nil {
 		err = m.quorumErr()
 	} else if n.QuorumLost() {
 		err = errNoQuorum

@@ -40,7 +40,7 @@ func (n *Node) ReadyErr() error { return n.backend.readyErr() }
 // paths from its saved state, to both existing and new clients. If that state was more than 30
 // seconds old at the restart, the member must first reach another member.
 func (n *Node) DiscoveryErr() error {
-	if m := n.member(); m != nil {
+	if m := memberOf(n); m != nil {
 		return m.discoveryErr()
 	}
 	return n.backend.readyErr()

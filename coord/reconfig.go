@@ -43,7 +43,7 @@ func (n *Node) Reconfig(ctx context.Context, r tiers.Reconfig) (_ tiers.View, er
 	if err := ctxerr.Of(ctx); err != nil {
 		return fail(err)
 	}
-	m := n.member()
+	m := memberOf(n)
 	if m == nil {
 		return fail(ErrNotMember)
 	}

@@ -60,7 +60,7 @@ func (n *Node) RestoreSubtree(
 		result.Subtree.BackupTime = result.Subtree.BackupTime.UTC()
 		return result.Subtree, err
 	}
-	m, err := n.asMember(ctx, "restore a subtree")
+	m, err := asMember(ctx, n, "restore a subtree")
 	if err != nil {
 		return report, err
 	}

@@ -44,7 +44,7 @@ func (n *Node) Upgrade(ctx context.Context) (Upgrade, error) {
 		r, err := n.forward(ctx, forwardRequest{Op: forwardUpgrade}, nil)
 		return r.Upgrade, err
 	}
-	m, err := n.asMember(ctx, "upgrade the cluster")
+	m, err := asMember(ctx, n, "upgrade the cluster")
 	if err != nil {
 		return Upgrade{}, err
 	}

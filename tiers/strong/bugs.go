@@ -5,4 +5,6 @@ package strong
 // bugInjector does nothing, except in the long test campaigns (see bugs_long.go).
 type bugInjector struct{}
 
-func (bugInjector) inject(*Tier) {}
+// inject receives the Tier. Naming that type here would make it reachable from Config, and slow the
+// build of every package that uses a Config.
+func (bugInjector) inject(any) {}

@@ -95,19 +95,19 @@ type failure struct {
 // Adviser detects inefficient access patterns in a stream of requests. Its memory use is bounded.
 // It is not safe for concurrent use.
 type Adviser struct {
-	reads    *simplelru.LRU[sessionPath, *series] // reads that set no watch
-	lists    *simplelru.LRU[sessionPath, *listing]
-	connects *simplelru.LRU[clientKey, *connectStats]
+	reads    simplelru.LRUCache[sessionPath, *series] // reads that set no watch
+	lists    simplelru.LRUCache[sessionPath, *listing]
+	connects simplelru.LRUCache[clientKey, *connectStats]
 	// fresh records, for each connection that has not sent its client tag yet, whether its
 	// handshake opened a new session or resumed one.
-	fresh    *simplelru.LRU[netip.AddrPort, *string]
-	failures *simplelru.LRU[failure, *series]
-	writes   *simplelru.LRU[string, *writeStats]
-	large    *simplelru.LRU[clientPath, *transferStats]
-	wide     *simplelru.LRU[clientPath, *transferStats]
-	claims   *simplelru.LRU[clientKey, *claim]
-	ignored  *simplelru.LRU[clientPath, *series] // failed ephemeral creates with no owner check
-	locks    *simplelru.LRU[string, *queue]
+	fresh    simplelru.LRUCache[netip.AddrPort, *string]
+	failures simplelru.LRUCache[failure, *series]
+	writes   simplelru.LRUCache[string, *writeStats]
+	large    simplelru.LRUCache[clientPath, *transferStats]
+	wide     simplelru.LRUCache[clientPath, *transferStats]
+	claims   simplelru.LRUCache[clientKey, *claim]
+	ignored  simplelru.LRUCache[clientPath, *series] // failed ephemeral creates with no owner check
+	locks    simplelru.LRUCache[string, *queue]
 	storms   storms
 	seed     maphash.Seed
 	partly   time.Time // when requests were last sampled, or zero if all were seen
@@ -129,13 +129,15 @@ func newAdviser(n int) *Adviser {
 	}
 }
 
-func newLRU[K comparable, V any](n int) *simplelru.LRU[K, V] {
+// newLRU returns an interface, because every package that can reach an Adviser would otherwise
+// compile the methods of each instantiation.
+func newLRU[K comparable, V any](n int) simplelru.LRUCache[K, V] {
 	l, _ := simplelru.NewLRU[K, V](n, nil) // fails only if n is not positive
 	return l
 }
 
 // getOrCreate returns the cache entry for k, adding an empty one if necessary.
-func getOrCreate[K comparable, V any](l *simplelru.LRU[K, *V], k K) *V {
+func getOrCreate[K comparable, V any](l simplelru.LRUCache[K, *V], k K) *V {
 	v, ok := l.Get(k)
 	if !ok {
 		v = new(V)

@@ -23,7 +23,7 @@ func (a *Adviser) Since(begin time.Time, limit int) []Finding {
 }
 
 // each calls f for every cache entry without changing the eviction order.
-func each[K comparable, V any](l *simplelru.LRU[K, *V], f func(K, *V)) {
+func each[K comparable, V any](l simplelru.LRUCache[K, *V], f func(K, *V)) {
 	for _, k := range l.Keys() {
 		if v, ok := l.Peek(k); ok {
 			f(k, v)

@@ -149,9 +149,9 @@ func leadsToRoute(routes []Route, path string) bool {
 	return slices.ContainsFunc(routes, func(r Route) bool { return isAtOrBelow(r.Prefix, path) })
 }
 
-// walk calls visit for each znode of the replicated tree at the moving paths, parents first, until
-// visit returns false.
-func (m *Move) walk(t *strong.Tier, visit func(*strong.Znode) bool) {
+// walkMoving calls visit for each znode of the replicated tree at the paths that m moves, parents
+// first, until visit returns false.
+func walkMoving(m *Move, t *strong.Tier, visit func(*strong.Znode) bool) {
 	prefixes, more := m.prefixes(), true
 	for _, root := range prefixes {
 		strong.Walk(t, root, func(z *strong.Znode) bool {

@@ -24,7 +24,7 @@ func (r strongStore) settle(ctx context.Context, _ *Settings) error {
 
 func (r strongStore) collect(m *Move, plan *MovePlan) (znodes []eventual.Imported) {
 	mounts := EventualMounts(m.To)
-	m.walk(r.raft, func(z *strong.Znode) bool {
+	walkMoving(m, r.raft, func(z *strong.Znode) bool {
 		x := eventual.Imported{Path: z.Path, Data: z.Data, ACL: z.ACL, Stat: z.Stat}
 		mount := slices.Contains(mounts, z.Path)
 		if !mount { // a mount point is never deleted, and must not lose its ACL
@@ -50,7 +50,7 @@ func (r strongStore) collect(m *Move, plan *MovePlan) (znodes []eventual.Importe
 }
 
 func (r strongStore) count(m *Move) (n int) {
-	m.walk(r.raft, func(z *strong.Znode) bool {
+	walkMoving(m, r.raft, func(z *strong.Znode) bool {
 		if len(z.Data) > 0 || !hasRouteBelow(m.From, TierStrong, z.Path) {
 			n++
 		}
@@ -180,7 +180,7 @@ func (r strongStore) purgeOps(s *Settings) (ops []tiers.Op) {
 			add(tiers.OpDelete, path)
 		}
 	}
-	s.Move.walk(r.raft, func(z *strong.Znode) bool {
+	walkMoving(s.Move, r.raft, func(z *strong.Znode) bool {
 		if z.Stat.EphemeralOwner != 0 || !hasRouteBelow(s.Routes, TierStrong, z.Path) {
 			add(tiers.OpDelete, z.Path)
 		}

@@ -1,4 +1,4 @@
-package api_test
+package coord_test
 
 import (
 	"fmt"

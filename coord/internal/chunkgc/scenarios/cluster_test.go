@@ -1,4 +1,4 @@
-package chunkgc_test
+package scenarios
 
 import (
 	"errors"
