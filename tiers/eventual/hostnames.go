@@ -47,7 +47,7 @@ func (g *gossip) saveHostNames() error {
 	if err != nil {
 		return fmt.Errorf("eventual: encode the members' host names: %w", err)
 	}
-	if err := replaceFile(g.t.files(), filepath.Join(g.t.cfg.Dir, hostNamesFile), append(b, '\n')); err != nil {
+	if err := replaceFile(g.t.files, filepath.Join(g.t.cfg.Dir, hostNamesFile), append(b, '\n')); err != nil {
 		return err
 	}
 	g.savedHostNames = names

@@ -229,7 +229,7 @@ func (g *gossip) save() error {
 		return fmt.Errorf("eventual: encode the known members: %w", err)
 	}
 	if err = g.t.cfg.Files.CheckAll(); err == nil {
-		err = replaceFile(g.t.files(), filepath.Join(g.t.cfg.Dir, membersFile), append(b, '\n'))
+		err = replaceFile(g.t.files, filepath.Join(g.t.cfg.Dir, membersFile), append(b, '\n'))
 	}
 	if err != nil {
 		g.mu.Lock()

@@ -32,7 +32,8 @@ type Tier struct {
 	origin     crdt.Origin
 	view       *view
 	writer     *writer
-	disk       *journal // nil if Config.Dir is empty
+	disk       *journal      // nil if Config.Dir is empty
+	files      atomicfile.FS // writes the files in Config.Dir
 	replicator *replicator
 	gossip     *gossip
 	feeds      *feed.Feeder
@@ -86,22 +87,20 @@ func Open(cfg Config) (*Tier, error) {
 	return t, nil
 }
 
-// files returns the operations that write the files in Config.Dir.
-func (t *Tier) files() atomicfile.FS { return simhook.Files(t.cfg.Port.Network()) }
-
 func start(cfg Config) (_ *Tier, err error) {
 	if cfg.Advertise == "" {
 		cfg.Advertise = cfg.Port.Addr().String()
 	}
 	t := &Tier{cfg: cfg, log: cfg.Logger, started: time.Now(), clock: sleepclock.System()}
 	t.awake, t.rejoinNow = t.clock.Now(), notify.NewSignal()
+	t.files = simhook.Files(cfg.Port.Network())
 	t.clocks = newClocks(t.started, cfg.Clock)
 	t.origin = crdt.Origin{Name: cfg.Name, Incarnation: uint64(t.clocks.first.UnixMilli())}
 
 	records := crdt.New()
 	if cfg.Dir != "" {
 		space := &freespace.Watch{Space: cfg.Space, Dir: cfg.Dir, Reserve: cfg.DiskReserve}
-		if t.disk, err = openJournal(t.files(), cfg.Dir, records, space, t.clocks, t.log); err != nil {
+		if t.disk, err = openJournal(t.files, cfg.Dir, records, space, t.clocks, t.log); err != nil {
 			return nil, err
 		}
 		t.disk.watch(cfg.Files)

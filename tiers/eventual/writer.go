@@ -89,7 +89,7 @@ func newWriter(t *Tier) (*writer, error) {
 		return true
 	})
 	var err error
-	t.view.sequences, err = openSequences(t.files(), t.cfg.Dir, func(parent string) bool {
+	t.view.sequences, err = openSequences(t.files, t.cfg.Dir, func(parent string) bool {
 		return t.view.znodes[parent] != nil
 	})
 	return w, err
