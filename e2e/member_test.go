@@ -49,7 +49,7 @@ func (m *member) pause(t *testing.T) {
 
 func (m *member) resume(t *testing.T) {
 	t.Helper()
-	if err := m.Signal(syscall.SIGCONT); err != nil {
+	if err := m.Resume(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -27,7 +27,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
+
+	"github.com/gofrs/flock"
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
@@ -229,18 +230,10 @@ func (d *driver) turns(ctx context.Context, kind, turns, guard string) error {
 
 // probeGuardFile briefly locks the file, and reports whether there was no conflicting holder.
 func probeGuardFile(path string, shared bool) (exclusive bool, err error) {
-	f, err := os.Create(path)
-	if err != nil {
-		return false, err
-	}
-	defer func() { err = errors.Join(err, f.Close()) }()
-	how := syscall.LOCK_EX
+	guard := flock.New(path)
+	defer func() { err = errors.Join(err, guard.Close()) }()
 	if shared {
-		how = syscall.LOCK_SH
+		return guard.TryRLock()
 	}
-	err = syscall.Flock(int(f.Fd()), how|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return false, nil
-	}
-	return err == nil, err
+	return guard.TryLock()
 }

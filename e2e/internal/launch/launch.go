@@ -1,5 +1,3 @@
-//go:build unix
-
 // Package launch runs the servers of the end-to-end tests. It builds a member's command line,
 // starts and restarts the process, waits until it is ready, and calls its admin API.
 package launch

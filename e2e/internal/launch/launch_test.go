@@ -1,5 +1,3 @@
-//go:build unix
-
 package launch
 
 import (
@@ -8,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestRequestChecksStatus(t *testing.T) {
@@ -34,6 +34,7 @@ func TestRequestChecksStatus(t *testing.T) {
 
 func startScript(t *testing.T, script string) *Server {
 	t.Helper()
+	platform.SkipOnWindows(t, platform.NoShell)
 	s := &Server{Name: "script", Program: "sh", Args: []string{"-c", script}}
 	s.StartForTest(t)
 	return s

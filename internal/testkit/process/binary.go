@@ -1,5 +1,3 @@
-//go:build unix
-
 package process
 
 import (
@@ -7,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 
 	"github.com/strata-coord/strata/internal/testkit/userenv"
 )
@@ -24,11 +23,14 @@ func Binary(dir string) (string, error) {
 }
 
 // Build compiles the strata binary of the checkout that contains the directory source. It returns
-// the absolute path of output.
+// the absolute path of output, with the suffix that Windows needs.
 func Build(source, output string) (string, error) {
 	output, err := filepath.Abs(output)
 	if err != nil {
 		return "", err
+	}
+	if runtime.GOOS == "windows" {
+		output += ".exe"
 	}
 	// Without debug information, the binary links in half the time and keeps its stack traces.
 	cmd := exec.Command("go", "build", "-ldflags=-w", "-o", output,

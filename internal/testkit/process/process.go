@@ -1,5 +1,3 @@
-//go:build unix
-
 // Package process builds, starts and stops the child processes of tests and benchmarks.
 //
 // The caller describes a process with an exec.Cmd. This package collects its output, reaps it, and
@@ -12,9 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -67,6 +63,7 @@ func Start(cmd *exec.Cmd, opts Options) (*Process, error) {
 }
 
 func (p *Process) start() error {
+	prepareSignals(p.cmd)
 	if p.opts.OnLine != nil {
 		p.cmd.Stdout = &lineWriter{onLine: p.opts.OnLine}
 	}
@@ -142,7 +139,7 @@ func (p *Process) Log() string {
 
 // Signal sends sig. The error wraps os.ErrProcessDone if the process has exited.
 func (p *Process) Signal(sig syscall.Signal) error {
-	if err := p.cmd.Process.Signal(sig); err != nil {
+	if err := p.signal(sig); err != nil {
 		return fmt.Errorf("send signal %q to %s: %w", sig, p, err)
 	}
 	return nil
@@ -172,41 +169,7 @@ func (p *Process) Kill() {
 	if !p.Running() {
 		return
 	}
-	// Both calls fail only if the process has just exited.
-	if attr := p.cmd.SysProcAttr; attr != nil && attr.Setpgid {
-		_ = syscall.Kill(-p.Pid(), syscall.SIGKILL)
-	}
-	_ = p.cmd.Process.Kill()
+	p.killGroup()
+	_ = p.cmd.Process.Kill() // fails only if the process has just exited
 	<-p.exited
-}
-
-// Pause sends SIGSTOP; SIGCONT reverts it. The signal takes effect asynchronously, so on Linux
-// Pause also waits until every thread has stopped.
-func (p *Process) Pause(timeout time.Duration) error {
-	if err := p.Signal(syscall.SIGSTOP); err != nil || runtime.GOOS != "linux" {
-		return err
-	}
-	deadline := time.Now().Add(timeout)
-	poll := time.NewTicker(10 * time.Millisecond)
-	defer poll.Stop()
-	for !p.allThreadsStopped() {
-		if time.Now().After(deadline) {
-			return fmt.Errorf("%s has not stopped %v after SIGSTOP", p, timeout)
-		}
-		<-poll.C
-	}
-	return nil
-}
-
-func (p *Process) allThreadsStopped() bool {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Pid()))
-	for _, path := range threads {
-		data, _ := os.ReadFile(path)
-		// The state follows the thread's name, which is in parentheses.
-		stat := string(data)
-		if !strings.HasPrefix(stat[strings.LastIndexByte(stat, ')')+1:], " T") {
-			return false
-		}
-	}
-	return len(threads) > 0
 }
