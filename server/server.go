@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryprom"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
@@ -170,7 +171,7 @@ func (s *Server) bindIPv6Loopback() {
 	switch {
 	case err == nil:
 		s.zkIPv6Listener = l
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errno.Is(err, syscall.EADDRINUSE):
 		s.log.Warn("ZooKeeper clients of localhost may reach another server, because its IPv6 address is in use: stop that server, or connect the clients to 127.0.0.1",
 			"address", addr)
 	default: // many hosts have no IPv6

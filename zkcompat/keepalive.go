@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/requestid"
 	"github.com/strata-coord/strata/internal/sessioninfo"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/internal/lifesigns"
 )
@@ -82,7 +83,7 @@ func (l *attachment) hungUp(c *conn) bool {
 
 // closedByClient reports whether the cause of a disconnection is the client's close of its socket.
 func closedByClient(cause error) bool {
-	return errors.Is(cause, io.EOF) || errors.Is(cause, syscall.ECONNRESET)
+	return errors.Is(cause, io.EOF) || errno.Is(cause, syscall.ECONNRESET)
 }
 
 // clientAlive reports whether the connection is open and the client's host has shown TCP activity

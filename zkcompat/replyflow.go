@@ -1,11 +1,11 @@
 package zkcompat
 
 import (
-	"errors"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
@@ -400,7 +400,7 @@ func (o *output) outlivesReset(err error) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delayed := f.paused || f.delayedAt > 0 && time.Since(o.conn.since)-f.delayedAt < backlogTime
-	if delayed && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
+	if delayed && errno.Is(err, syscall.ECONNRESET, syscall.EPIPE) {
 		f.reset.Store(true)
 		o.broadcast()
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
+	"go/types"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +22,7 @@ type mechanism struct {
 
 var mechanisms = []mechanism{
 	{
-		remedy: "calls os.Rename: use internal/sys/atomicfile",
+		remedy: "renames without a sync: use the durable functions of internal/sys/atomicfile",
 		find:   findRenames,
 		exceptions: []string{
 			"internal/sys/atomicfile",
@@ -48,6 +49,11 @@ var mechanisms = []mechanism{
 		remedy: "creates a descriptor that child processes inherit: set close-on-exec atomically",
 		find:   findInheritedDescriptors,
 	},
+	{
+		remedy:     "compares with an error code that Windows never returns: use internal/sys/errno",
+		find:       findErrnoComparisons,
+		exceptions: []string{"internal/sys/errno"},
+	},
 }
 
 // checkMechanisms returns the handwritten copies of shared mechanisms in f.
@@ -67,7 +73,7 @@ func checkMechanisms(f *source) (violations []string) {
 
 func findRenames(f *source, found func(token.Position)) {
 	f.calls(func(at token.Position, call string) {
-		if call == "os.Rename" {
+		if call == "os.Rename" || call == "atomicfile.RenameWithoutSync" {
 			found(at)
 		}
 	})
@@ -97,6 +103,34 @@ func findInheritedDescriptors(f *source, found func(token.Position)) {
 				found(at)
 			}
 		}
+	})
+}
+
+// findErrnoComparisons finds errors.Is, == and != with a constant such as syscall.ECONNRESET,
+// except in files for Unix. On Windows, Go defines ENOENT and ENOTDIR as real error codes.
+func findErrnoComparisons(f *source, found func(token.Position)) {
+	if strings.HasSuffix(f.name, "_unix.go") || strings.HasSuffix(f.name, "_linux.go") {
+		return
+	}
+	isErrno := func(e ast.Expr) bool {
+		name, ok := strings.CutPrefix(types.ExprString(e), "syscall.E")
+		return ok && name == strings.ToUpper(name) && !strings.Contains(name, "_") &&
+			name != "NOENT" && name != "NOTDIR"
+	}
+	ast.Inspect(f.syntax, func(n ast.Node) bool {
+		var operands []ast.Expr
+		switch n := n.(type) {
+		case *ast.CallExpr:
+			if types.ExprString(n.Fun) == "errors.Is" {
+				operands = n.Args
+			}
+		case *ast.BinaryExpr:
+			operands = []ast.Expr{n.X, n.Y}
+		}
+		if slices.ContainsFunc(operands, isErrno) {
+			found(f.fset.Position(n.Pos()))
+		}
+		return true
 	})
 }
 
@@ -143,6 +177,10 @@ func TestMechanismRules(t *testing.T) {
 		{"server/x.go", `c.Listen(ctx, "tcp", addr)`, 1},
 		{"server/x.go", `c.ListenPacket(ctx, "udp", addr)`, 0},
 		{"zkcompat/x.go", "syscall.Dup(3)", 1},
+		{"zkcompat/x.go", "errors.Is(err, syscall.EPIPE)", 1},
+		{"zkcompat/x.go", "_ = err == syscall.EPIPE", 1},
+		{"zkcompat/x.go", "errno.Is(err, syscall.EPIPE)", 0},
+		{"zkcompat/x_unix.go", "errors.Is(err, syscall.EPIPE)", 0},
 	} {
 		f, err := parse(tc.file, []byte(`package p; import ("os"; "syscall"); func f() {`+tc.body+"}"))
 		if err != nil {

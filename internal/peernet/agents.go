@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/turns"
 )
 
@@ -251,7 +252,7 @@ func handshakeTLS(c net.Conn, own *certs.Source, host string, protocols ...strin
 		return secured{}, ErrNoTLS
 	case errors.As(err, &alert) && alert.Err.Error() == certificateUnobtainable.Error():
 		return secured{}, ErrNoWayUp
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+	case errors.Is(err, io.EOF), errno.Is(err, syscall.ECONNRESET, syscall.EPIPE):
 		return secured{}, fmt.Errorf("%w: %w", ErrNoHandshake, err)
 	}
 	return secured{}, certs.Explain(err)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/wire"
 )
 
@@ -152,7 +153,7 @@ func (p *Port) requestIdentity(c net.Conn, to target) (Peer, error) {
 		err = readRecord(c, &resp)
 	}
 	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+	case errors.Is(err, io.EOF), errno.Is(err, syscall.ECONNRESET, syscall.EPIPE):
 		return Peer{}, errNoIdentity
 	case err != nil:
 		return Peer{}, certs.Explain(err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/turns"
 )
 
@@ -86,7 +87,7 @@ func Open(n Network, addr string, o Options) (*Port, error) {
 	}
 	tcp, udp, err := listen(n, addr)
 	if err != nil {
-		if errors.Is(err, syscall.EADDRINUSE) {
+		if errno.Is(err, syscall.EADDRINUSE) {
 			return nil, fmt.Errorf("member address %s is in use by another process: stop it, or choose another address: %w", addr, err)
 		}
 		return nil, fmt.Errorf("listen for other members on %s: %w", addr, err)

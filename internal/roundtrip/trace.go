@@ -6,8 +6,12 @@ import (
 	"errors"
 	"net"
 	"net/http/httptrace"
+	"runtime"
 	"strings"
 	"sync/atomic"
+	"syscall"
+
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 // connectionTrace records how far an attempt has progressed.
@@ -84,6 +88,9 @@ func (t *connectionTrace) rejectionOf(err error) rejection {
 		return rejected
 	// A write returns the bare net.ErrClosed if the reader has received the alert first.
 	case isOp && op.Op == "write" && !op.Timeout(), !isOp && errors.Is(err, net.ErrClosed):
+		return maybeRejected
+	// Windows discards the unread alert when the reset arrives.
+	case runtime.GOOS == "windows" && errno.Is(err, syscall.ECONNRESET):
 		return maybeRejected
 	}
 	return notRejected

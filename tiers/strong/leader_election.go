@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers/strong/internal/transport"
 )
@@ -242,7 +243,7 @@ func (el *elections) probeLeader(e epoch, sent time.Time, then func()) {
 			el.adoptResources(b[8:])
 		}
 		el.detector.recordProbe(
-			e, el.epoch(), sent, time.Now(), leads, errors.Is(err, syscall.ECONNREFUSED), err,
+			e, el.epoch(), sent, time.Now(), leads, errno.Is(err, syscall.ECONNREFUSED), err,
 		)
 		then()
 	})

@@ -1,9 +1,10 @@
 package strong
 
 import (
-	"errors"
 	"syscall"
 	"time"
+
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 const (
@@ -47,7 +48,7 @@ func (e *engine) refuses(voter string) (refused bool) {
 	})
 	if due {
 		e.peers.Get(voter).Go(methodProbe, nil, func(_ []byte, err error) {
-			result := refusalProbe{finished: time.Now(), refused: errors.Is(err, syscall.ECONNREFUSED)}
+			result := refusalProbe{finished: time.Now(), refused: errno.Is(err, syscall.ECONNREFUSED)}
 			e.view.update(voter, func(p *peer) { p.refusal = result })
 		})
 	}

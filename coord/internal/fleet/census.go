@@ -2,7 +2,6 @@ package fleet
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"syscall"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 const (
@@ -160,7 +160,7 @@ func (ap *autopilot) probe(ctx context.Context, addr string) {
 	for name, r := range ap.reports {
 		switch {
 		case r.Address != addr || r.Votes || r.last.After(begun):
-		case !errors.Is(err, syscall.ECONNREFUSED):
+		case !errno.Is(err, syscall.ECONNREFUSED):
 			r.silent = true
 		default:
 			delete(ap.reports, name)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 const (
@@ -147,12 +148,11 @@ func (n *Notices) classify(err error) (why string, persistent bool) {
 		return "no such host", true
 	case errors.As(err, &dns):
 		return "DNS lookup failed", false // the details vary between attempts
-	case errors.Is(err, syscall.ECONNREFUSED):
+	case errno.Is(err, syscall.ECONNREFUSED):
 		return "connection refused", false
 	case errors.Is(err, io.EOF),
 		errors.Is(err, io.ErrUnexpectedEOF),
-		errors.Is(err, syscall.ECONNRESET),
-		errors.Is(err, syscall.EPIPE):
+		errno.Is(err, syscall.ECONNRESET, syscall.EPIPE):
 		if n.hasKeys {
 			return whyClosedWithKey, true
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -134,7 +135,7 @@ func (q *takeQuery) ask(x Member, from, to int, retried bool) {
 		var rejected *peernet.RemoteError
 		switch {
 		case err == nil:
-		case errors.Is(err, syscall.ECONNREFUSED):
+		case errno.Is(err, syscall.ECONNREFUSED):
 			got = make([]takeAllAnswer, to-from)
 		case errors.As(err, &rejected) && to-from > 1 && q.isOpen(from, to): // an older release
 			for i := from; i < to; i++ {

@@ -5,9 +5,12 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestUsedByFollowsLinkToDirectory(t *testing.T) {
+	platform.RequireSymlinks(t)
 	const size = 100
 	dir, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
 	err := os.WriteFile(filepath.Join(dir, "f"), make([]byte, size), 0o600)

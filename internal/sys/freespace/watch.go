@@ -3,15 +3,16 @@
 package freespace
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"syscall"
+
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 // IsFull reports whether err was caused by a lack of free bytes or inodes, or by a disk quota.
 func IsFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+	return errno.Is(err, syscall.ENOSPC, syscall.EDQUOT)
 }
 
 // Room is a measurement of a disk's free space.

@@ -31,8 +31,8 @@ func TestWatchReportsLowSpaceWithHysteresis(t *testing.T) {
 			t.Errorf("reserveOf(%d MiB) = %d MiB, want %d", size>>20, got, want)
 		}
 	}
-	if free, total, err := Of(t.TempDir()); err == nil && (free > total || total == 0) {
-		t.Errorf("Of() = %d of %d bytes free, want a nonzero total that is at least the free space",
-			free, total)
+	if free, total, err := Of(t.TempDir()); err != nil || free > total || total == 0 {
+		t.Errorf("Of() = %d of %d bytes free, %v; want a nonzero total that is at least the free space",
+			free, total, err)
 	}
 }

@@ -3,12 +3,13 @@ package netlisten
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
+	"runtime"
 	"syscall"
 
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 // Listen opens a TCP listener with the options in c. All of Strata's listeners use it, because it
@@ -50,13 +51,16 @@ func listenWith(c net.ListenConfig, flag, addr string) (net.Listener, error) {
 // Explain adds the name of the setting and a remedy to an error from listening on addr.
 func Explain(flag, addr string, err error) error {
 	switch {
-	case errors.Is(err, syscall.EADDRINUSE):
+	case errno.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%s %s: the address is in use: stop the process that listens on it (possibly another Strata or ZooKeeper server), or choose another with %s",
 			flag, addr, flag)
-	case errors.Is(err, syscall.EADDRNOTAVAIL):
+	case errno.Is(err, syscall.EADDRNOTAVAIL):
 		return fmt.Errorf("%s %s: this machine has no such address: choose a local address with %s",
 			flag, addr, flag)
-	case errors.Is(err, syscall.EACCES):
+	case errno.Is(err, syscall.EACCES) && runtime.GOOS == "windows":
+		return fmt.Errorf("%s %s: not permitted: Windows or another process has reserved the port: choose another with %s",
+			flag, addr, flag)
+	case errno.Is(err, syscall.EACCES):
 		return fmt.Errorf("%s %s: not permitted: choose a port above 1023 with %s", flag,
 			addr, flag)
 	}

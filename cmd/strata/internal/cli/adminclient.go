@@ -20,6 +20,7 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 const (
@@ -227,10 +228,10 @@ func (c *AdminClient) roundTrip(r *http.Request, token *localtoken.Token) (*http
 		return nil, fmt.Errorf("admin API request to %s failed: %w", host, errors.Unwrap(err))
 	case r.Context().Err() != nil && unresolved(r.Context(), r.URL.Host) != nil:
 		return nil, fmt.Errorf("admin API request to %s failed: %w: %w", host, r.Context().Err(), unresolved(r.Context(), r.URL.Host))
-	case proxy == nil && c.pinned && errors.Is(err, syscall.ECONNREFUSED):
+	case proxy == nil && c.pinned && errno.Is(err, syscall.ECONNREFUSED):
 		// Do not suggest another member: a repeated "strata leave" would remove that one too.
 		return nil, fmt.Errorf("no member listens at %s: check the address, or start the member; if an earlier command has stopped it, nothing is left to do", host)
-	case proxy == nil && errors.Is(err, syscall.ECONNREFUSED):
+	case proxy == nil && errno.Is(err, syscall.ECONNREFUSED):
 		return nil, fmt.Errorf("no member listens at %s: start the member, or set --admin to the admin API of another member, or --members to a member's --bind address", host)
 	case errors.As(err, &unknown):
 		return nil, fmt.Errorf(

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -172,7 +173,7 @@ func anyListens(ctx context.Context, addrs []string) bool {
 		if err == nil {
 			_ = conn.Close() // the connection was only a probe
 		}
-		if !errors.Is(err, syscall.ECONNREFUSED) {
+		if !errno.Is(err, syscall.ECONNREFUSED) {
 			return true
 		}
 	}

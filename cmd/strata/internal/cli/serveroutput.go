@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
 	"os/signal"
@@ -13,6 +12,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 const (
@@ -75,7 +76,7 @@ func (w *serverWriter) Write(b []byte) (int, error) {
 	}
 	select {
 	case <-done:
-		if err != nil && !errors.Is(err, syscall.EPIPE) {
+		if err != nil && !errno.Is(err, syscall.EPIPE) {
 			return 0, err
 		}
 	case <-time.After(serverWriteTimeout):

@@ -18,6 +18,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 )
 
 func NewBackup() *cobra.Command {
@@ -135,7 +136,7 @@ func (b *backupCommand) run(cmd *cobra.Command, target string) error {
 // explainFullDisk adds the remedy to an error that is caused by a lack of space.
 func (b *backupCommand) explainFullDisk(err error) error {
 	switch {
-	case !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT):
+	case !freespace.IsFull(err):
 		return err
 	case b.keep > 0:
 		return fmt.Errorf("%w: delete old backups or enlarge the volume; --keep %d needs space for %d backups, because it deletes only after storing the new one",

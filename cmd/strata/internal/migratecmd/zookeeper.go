@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
 
@@ -51,7 +51,7 @@ func tryBind(ctx context.Context, addr string) error {
 	return l.Close()
 }
 
-func isInUse(err error) bool { return errors.Is(err, syscall.EADDRINUSE) }
+func isInUse(err error) bool { return errno.Is(err, syscall.EADDRINUSE) }
 
 // checkFree binds each address, which proves that no process listens there. Only an error for which
 // isInUse is true shows that one does.
@@ -85,7 +85,7 @@ func (h *host) observeZooKeeper(ctx context.Context) (_ cutover.Observation, mod
 	// Ignore the end of ctx, so that the result describes the server even after a wait has expired.
 	dialer := resolver.Dialer{Timeout: observeTimeout}
 	conn, err := dialer.DialContext(context.WithoutCancel(ctx), "tcp", addrs[0])
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	if errno.Is(err, syscall.ECONNREFUSED) {
 		return observed(cutover.NotRunning, "no process listens on "+addrs[0])
 	} else if err != nil {
 		return observed(cutover.NotServing, err.Error())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/sys/errno"
 	"github.com/strata-coord/strata/tiers/strong/internal/window"
 )
 
@@ -178,8 +179,7 @@ func (t *Transport) TimeoutNow(
 func retryOnStaleConn(call func() error) error {
 	err := call()
 	for range maxPooledConns {
-		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) &&
-			!errors.Is(err, syscall.EPIPE) {
+		if !errors.Is(err, io.EOF) && !errno.Is(err, syscall.ECONNRESET, syscall.EPIPE) {
 			break
 		}
 		err = call()

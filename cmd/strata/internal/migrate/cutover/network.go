@@ -26,6 +26,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/sys/errno"
 )
 
 const (
@@ -123,7 +124,7 @@ func (n *Network) post(ctx context.Context, to, endpoint string, q *Request) (io
 func isSilence(err error) bool {
 	e, ok := errors.AsType[net.Error](err)
 	return ok && e.Timeout() ||
-		errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
+		errno.Is(err, syscall.EHOSTUNREACH, syscall.ENETUNREACH)
 }
 
 // Call implements Transport.
