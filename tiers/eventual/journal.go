@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -372,6 +373,12 @@ func (j *journal) rewrite(rs []*crdt.Record, known *message) error {
 	if err == nil {
 		if j.file != nil {
 			j.files.Require(j.path) // accept the replacement
+			if runtime.GOOS == "windows" {
+				// Windows cannot replace an open file. If the commit fails, flush appends nothing
+				// until a rewrite has succeeded.
+				_ = j.file.Close() // every write was synced
+				j.file = nil
+			}
 		}
 		err = temp.Commit()
 	}

@@ -66,11 +66,12 @@ func (s *spool) end() error {
 	if s.f == nil {
 		return nil
 	}
+	closeErr := s.f.Close() // Windows cannot remove an open file
 	err := os.Remove(s.f.Name())
 	if errors.Is(err, os.ErrNotExist) {
 		err = nil
 	}
-	return errors.Join(s.f.Close(), err)
+	return errors.Join(closeErr, err)
 }
 
 type writerFunc func([]byte) (int, error)

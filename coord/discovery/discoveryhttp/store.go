@@ -258,11 +258,7 @@ func (s *store) remove(at instanceKey) {
 // sync flushes the storage directory to disk, so that deleted registrations stay deleted after a
 // power failure.
 func (s *store) sync() {
-	dir, err := os.Open(s.Dir)
-	if err == nil {
-		err = errors.Join(dir.Sync(), dir.Close())
-	}
-	if err != nil {
+	if err := atomicfile.SyncDir(s.Dir); err != nil {
 		s.warn(err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -42,7 +43,7 @@ func (d *Dir) RecordAlive(guests []tiers.SessionID) error {
 		}
 		next := path + ".next"
 		if err = os.WriteFile(next, []byte(b.String()), 0o600); err == nil {
-			err = os.Rename(next, path)
+			err = atomicfile.RenameWithoutSync(next, path)
 		}
 		if err == nil {
 			d.recorded = guests

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -41,9 +42,13 @@ func Create(
 		err = d.Save() // last, so that no member starts from an interrupted import
 	}
 	if err != nil {
-		for _, name := range []string{MetaFile, ClusterFile, StrongDir, lockFile} {
+		for _, name := range []string{MetaFile, ClusterFile, StrongDir} {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(path, name)))
 		}
+		if runtime.GOOS == "windows" { // an open file cannot be removed
+			err = errors.Join(err, d.Close())
+		}
+		err = errors.Join(err, os.RemoveAll(filepath.Join(path, lockFile)))
 		if missing {
 			err = errors.Join(err, os.Remove(path))
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -39,7 +40,7 @@ func TestDataDirPersistsIdentityAndLiveness(t *testing.T) {
 	if err := d.RecordAlive([]tiers.SessionID{3, 1 << 62}); err != nil {
 		t.Error(err)
 	}
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
+	if info, err := os.Stat(path); err != nil || !platform.HasMode(info, 0o700) {
 		t.Errorf("directory mode = %v, %v, want 0700", info.Mode(), err)
 	}
 	if _, err := Open(path, "one"); !errors.Is(err, ErrDirInUse) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/sys/align"
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 const (
@@ -56,7 +57,7 @@ func (d *Dir) saveVoters(list VoterList) error {
 	if err := os.WriteFile(path+".next", b, 0o600); err != nil {
 		return err
 	}
-	return os.Rename(path+".next", path)
+	return atomicfile.RenameWithoutSync(path+".next", path)
 }
 
 // touchAlive records that the instance is running now. It needs no free space.

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/wire"
 )
 
@@ -26,7 +27,7 @@ func Save(path string, record any) error {
 		err = os.WriteFile(path+".new", append(sum, body...), 0o600)
 	}
 	if err == nil {
-		err = os.Rename(path+".new", path)
+		err = atomicfile.RenameWithoutSync(path+".new", path)
 	}
 	if err != nil {
 		return fmt.Errorf("save session ownership to %s: %w", path, err)

@@ -96,7 +96,7 @@ func (s FS) Create(path, pattern string) (*File, error) {
 
 // Rename implements the package-level [Rename].
 func (s FS) Rename(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
+	if err := RenameWithoutSync(from, to); err != nil {
 		return err
 	}
 	return s.SyncDir(filepath.Dir(to))
@@ -142,7 +142,7 @@ type File struct {
 
 // Commit replaces the destination. On any error other than [ErrDirSync], the destination is
 // unchanged and the temporary file has been removed.
-func (f *File) Commit() error { return f.CommitFunc(os.Rename) }
+func (f *File) Commit() error { return f.CommitFunc(RenameWithoutSync) }
 
 // CommitFunc is like Commit, but calls install to move the synced and closed temporary file to the
 // destination. It allows the caller to refuse an overwrite at the last moment.

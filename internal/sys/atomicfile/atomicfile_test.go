@@ -8,8 +8,10 @@ import (
 	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // existingFile returns a world-readable file that contains "old", in a directory of its own.
@@ -60,7 +62,7 @@ func TestWriteFileSyncsFileThenDirectory(t *testing.T) {
 		t.Errorf("syncs = %q, want %q", syncs, want)
 	}
 	checkFile(t, path, "new")
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(path); err != nil || !platform.HasMode(info, 0o600) {
 		t.Errorf("Stat = %v, %v; want mode 0600", info, err)
 	}
 }
@@ -137,4 +139,18 @@ func TestRenameSyncsDestinationDirectory(t *testing.T) {
 			err, synced)
 	}
 	checkFile(t, to, "old")
+}
+
+// Windows refuses the rename until the reader has closed the file.
+func TestWriteFileReplacesFileWithBriefReader(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	reader, err := os.Create(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	defer time.AfterFunc(50*time.Millisecond, func() { reader.Close() }).Stop()
+	if err := (atomicfile.FS{Volatile: true}).WriteFile(path, []byte("new"), 0o600); err != nil {
+		t.Errorf("WriteFile while the file is briefly open: %v", err)
+	}
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // rewrite replaces a file atomically, as rsync does.
@@ -34,6 +36,7 @@ func expectCheck(t *testing.T, w *Watch, state string, want error) {
 }
 
 func TestHeldFileAcceptsOnlyCopiesThatSatisfyItsRule(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	for name, c := range map[string]struct {
 		rule    CopyRule
 		content string
@@ -63,6 +66,7 @@ func TestHeldFileAcceptsOnlyCopiesThatSatisfyItsRule(t *testing.T) {
 }
 
 func TestHeldOriginalIsAcceptedInAnotherDirectory(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	w, _, path := holdNew(t, EqualContentInSameDir)
 	dir := filepath.Dir(path)
 	must(t, os.Rename(dir, dir+".old"), os.Mkdir(dir, 0o700), os.Rename(dir+".old/file", path))
@@ -70,6 +74,7 @@ func TestHeldOriginalIsAcceptedInAnotherDirectory(t *testing.T) {
 }
 
 func TestAcceptedCopyReleasesOriginalAndStaysWatched(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	w, h, path := holdNew(t, EqualContent)
 	original := h.file
 	must(t, rewrite(path, "one"), w.CheckAll())
@@ -96,6 +101,7 @@ func TestAcceptedCopyReleasesOriginalAndStaysWatched(t *testing.T) {
 }
 
 func TestCopyMustEqualLastWriteOfOwner(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	w, h, path := holdNew(t, EqualContent)
 	must(t, h.Replace(func() error { return rewrite(path, "two") }), rewrite(path, "one"))
 	expectCheck(t, w, "with an outdated copy", ErrDeleted)
@@ -104,6 +110,7 @@ func TestCopyMustEqualLastWriteOfOwner(t *testing.T) {
 }
 
 func TestConcurrentChecksAcceptCopyWhileOwnerReplacesIt(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	w, h, path := holdNew(t, EqualContent)
 	must(t, rewrite(path, "one"))
 	var checks sync.WaitGroup

@@ -195,5 +195,10 @@ func (w *Watch) lookUp(path string) (fs.FileInfo, error) {
 	if w.stat != nil {
 		return w.stat(path)
 	}
-	return os.Stat(path)
+	info, err := os.Stat(path)
+	// Windows loads a file's identity at the first comparison, when path may lead to another file.
+	if err == nil && !os.SameFile(info, info) {
+		return nil, fmt.Errorf("read the identity of %s: the file is not accessible", path)
+	}
+	return info, err
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // openFile creates a file that stays open until the test ends.
@@ -21,6 +23,7 @@ func openFile(t *testing.T, path string) {
 }
 
 func TestWatchDetectsDeletionAndReplacement(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	replace := func(path string) error {
 		return errors.Join(os.WriteFile(path+".new", nil, 0o600), os.Rename(path+".new", path))
 	}
@@ -59,6 +62,7 @@ func must(t *testing.T, errs ...error) {
 }
 
 func TestDeletionLastsUntilAllOriginalsAreBack(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	var w, outer Watch
 	a, b := filepath.Join(t.TempDir(), "a"), filepath.Join(t.TempDir(), "b")
 	openFile(t, a)
@@ -117,6 +121,7 @@ func TestOnlyCompleteAndLatestCheckEndsDeletion(t *testing.T) {
 
 // On ext4, a new file gets the inode number of the last deleted one unless that is still open.
 func TestHeldFileIsChangedOnlyByItsOwner(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	var w Watch
 	path := filepath.Join(t.TempDir(), "file")
 	replace := func() error {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/gofrs/flock"
 
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/acltable"
@@ -246,7 +247,7 @@ func (d *Disk) quarantine(name string, why error) {
 	aside, err := filepath.Join(d.dir, asideDir), error(nil)
 	if d.canWrite() {
 		if err = makeSubdir(aside); err == nil {
-			err = os.Rename(filepath.Join(d.dir, name), filepath.Join(aside, name))
+			err = atomicfile.RenameWithoutSync(filepath.Join(d.dir, name), filepath.Join(aside, name))
 		}
 	}
 	d.mu.Lock()

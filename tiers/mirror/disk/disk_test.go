@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -132,7 +133,7 @@ func TestSavedCachesAreLoadedAfterRestart(t *testing.T) {
 		t.Errorf("Prune() = %v, want nil and only /big removed", err)
 	}
 	err := filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
-		if info, _ := e.Info(); err == nil && !e.IsDir() && info.Mode().Perm() != 0o600 {
+		if info, _ := e.Info(); err == nil && !e.IsDir() && !platform.HasMode(info, 0o600) {
 			t.Errorf("%s has mode %v, want 0600", path, info.Mode())
 		}
 		return err

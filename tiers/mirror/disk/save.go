@@ -77,7 +77,7 @@ func (d *Disk) clear() error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for name := range d.files {
-		err = errors.Join(err, os.Rename(filepath.Join(d.dir, name), filepath.Join(aside, name)))
+		err = errors.Join(err, atomicfile.RenameWithoutSync(filepath.Join(d.dir, name), filepath.Join(aside, name)))
 	}
 	clear(d.files)
 	d.checkpoints = nil

@@ -108,7 +108,7 @@ func writeVerified(
 func (b *BackupFile) commit(temp string, info *coord.BackupInfo) error {
 	switch {
 	case b.Overwrite:
-		return os.Rename(temp, b.Path)
+		return atomicfile.RenameWithoutSync(temp, b.Path)
 	case b.previous == nil:
 		// Prefer a hard link, which unlike a rename cannot replace a file that was created
 		// meanwhile. If linking fails, as on file systems without links, fall back to a checked
@@ -131,5 +131,5 @@ func (b *BackupFile) commit(temp string, info *coord.BackupInfo) error {
 		!stat.ModTime().Equal(b.existing.ModTime()):
 		return b.refuse("another process wrote the file during the backup")
 	}
-	return os.Rename(temp, b.Path)
+	return atomicfile.RenameWithoutSync(temp, b.Path)
 }

@@ -64,10 +64,11 @@ func (s *Snapshots) release(path string) error {
 	return nil
 }
 
-// list is like listSnapshots, but fails if the current snapshot is not found. Raft would otherwise
-// act as if it had never existed. The caller must hold s.mu.
+// list is like listSnapshots, but omits removed snapshots. It fails if the current snapshot is not
+// found, because Raft would otherwise act as if it had never existed. The caller must hold s.mu.
 func (s *Snapshots) list() ([]snapshotFile, error) {
 	all, err := listSnapshots(s.dir)
+	all = slices.DeleteFunc(all, func(x snapshotFile) bool { return s.isRemoved(x.path) })
 	if err != nil || s.current == nil || slices.ContainsFunc(all, func(x snapshotFile) bool {
 		return x.path == s.current.path && !errors.Is(x.err, fs.ErrNotExist)
 	}) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func openWatched(t *testing.T, dir string, files *deletion.Watch) *Stores {
@@ -26,6 +27,7 @@ func openWatched(t *testing.T, dir string, files *deletion.Watch) *Stores {
 }
 
 func TestFirstWriteAfterDeletionFails(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	writes := map[string]func(*Stores) error{
 		"entry": func(s *Stores) error { return s.Log.StoreLog(&raft.Log{Index: 1, Term: 1}) },
 		"term":  func(s *Stores) error { return s.Stable.SetUint64([]byte(TermKey), 2) },
@@ -81,6 +83,7 @@ func TestCompactionAndReopenAreNotDeletions(t *testing.T) {
 }
 
 func TestDeletionOfAnyStoreFileIsDetected(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	for _, restarted := range []bool{false, true} {
 		for name, pattern := range map[string]string{
 			"full segment":      "log/*-0000000000000000.wal",
@@ -159,6 +162,7 @@ func TestEmptySnapshotDirectoryIsRecreated(t *testing.T) {
 }
 
 func TestOnlyCurrentSnapshotIsWatched(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	dir, files := t.TempDir(), new(deletion.Watch)
 	s := openWatched(t, dir, files)
 	// expectWatched moves a snapshot away and back.
@@ -204,6 +208,7 @@ func TestOnlyCurrentSnapshotIsWatched(t *testing.T) {
 
 // The older snapshot may be all that is left.
 func TestNoSnapshotIsRemovedWhileCurrentOneIsMissing(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	dir := t.TempDir()
 	s := openWatched(t, dir, new(deletion.Watch))
 	older, current := mustStoreSnapshot(t, s, 1), mustStoreSnapshot(t, s, 2)
@@ -217,6 +222,7 @@ func TestNoSnapshotIsRemovedWhileCurrentOneIsMissing(t *testing.T) {
 
 // A segment can disappear after reopen has checked all files.
 func TestMissingSegmentIsNeitherRecreatedNorReplacedByCopy(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	dir := t.TempDir()
 	d := dataFS{VFS: walfs.New(), watch: new(deletion.Watch)}
 	f, err := d.Create(dir, "segment", 0)

@@ -23,6 +23,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // stateDir is the name of the data directory in a powerModel.
@@ -252,6 +253,7 @@ func (m *modelMember) wantDurable(when string) {
 }
 
 func TestWritesAreAtomicAndDurableInPowerFailure(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoDirSync)
 	faketime.Test(t, func(t *testing.T) {
 		m := newModelMember(t, make(map[string]raftState))
 		for _, step := range memberLife() {
@@ -278,6 +280,7 @@ func TestWritesAreAtomicAndDurableInPowerFailure(t *testing.T) {
 // write must not succeed. Raft then relies on all that it finds after a restart, so Open must make
 // that durable.
 func TestFailedSyncIsReportedAndRestartRepairsIt(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoDirSync)
 	opened := make(map[string]raftState)
 	for failAt, reached := 1, true; reached && !t.Failed(); failAt++ {
 		faketime.Test(t, func(t *testing.T) {

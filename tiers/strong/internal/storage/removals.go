@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,7 +82,11 @@ func (r *remover) run() {
 
 // shorten truncates a file to zero length in small steps, pausing after each. It skips symbolic
 // links and files with another hard link, because their data may belong to a copy of the directory.
+// On Windows it skips every file, because a file's metadata does not show its links there.
 func (r *remover) shorten(path string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
 	info, err := os.Lstat(path)
 	if err != nil || !info.Mode().IsRegular() || fileowner.HasOtherLinks(info) {
 		return err

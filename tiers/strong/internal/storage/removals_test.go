@@ -10,10 +10,13 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // A file is truncated gradually before its removal, unless a reader has it open.
 func TestRemoverTruncatesOnlyUnreadFiles(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	for _, read := range []bool{false, true} {
 		path := filepath.Join(t.TempDir(), "old")
 		const size = 5*truncateStep + 7

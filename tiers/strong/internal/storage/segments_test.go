@@ -15,6 +15,8 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
 // diskLog is a log on a real disk that a test can reopen.
@@ -50,6 +52,9 @@ func (d *diskLog) open() error {
 		b, _ := os.ReadFile(f.Name()) // fails for a directory
 		d.flushed[f.Name()] = b
 		return f.Sync()
+	}
+	if err := prepareMeta(d.file.disk, d.dir); err != nil {
+		return err
 	}
 	state, err := d.file.meta.Load(d.dir)
 	if err != nil {
@@ -397,7 +402,7 @@ func FuzzScanSegment(f *testing.F) {
 // A segment records its first sync, which must be a full fsync. Synced data survives reopening.
 func TestSegmentSyncPersistsWrites(t *testing.T) {
 	dir := t.TempDir()
-	vfs := dataFS{fs.New(), new(remover), new(markWriter), nil}
+	vfs := dataFS{newSegmentFS(atomicfile.FS{}), new(remover), new(markWriter), nil}
 	f, err := vfs.Create(dir, "segment", 1<<16)
 	if err != nil {
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -41,9 +42,14 @@ type Snapshots struct {
 	watch    *deletion.Watch
 	log      hclog.Logger
 	removals *remover
+	// awaitReaders delays the removal of a snapshot until its readers are closed. Windows cannot
+	// rename a directory that contains an open file.
+	awaitReaders bool
 
 	mu      sync.Mutex
 	current *currentSnapshot // nil if there is no snapshot; guarded by mu
+	// inUse holds the snapshots that have readers, by path, if awaitReaders is set. Guarded by mu.
+	inUse map[string]*snapshotUse
 }
 
 // newSnapshots opens the store. current is the snapshot that scanDir has chosen, or nil.
@@ -51,7 +57,8 @@ func newSnapshots(o Options, current *snapshotFile) (*Snapshots, error) {
 	log := o.Logger.Named("snapshots")
 	s := &Snapshots{
 		dir: filepath.Join(o.Dir, snapshotsDir), fs: o.Disk, watch: o.Files, log: log,
-		removals: &remover{log: log},
+		removals: &remover{log: log}, awaitReaders: runtime.GOOS == "windows",
+		inUse: make(map[string]*snapshotUse),
 	}
 	if err := removeUnfinished(s.dir); err != nil {
 		return nil, err
@@ -62,9 +69,10 @@ func newSnapshots(o Options, current *snapshotFile) (*Snapshots, error) {
 
 // Close waits for pending deletions, and closes the files of the current snapshot.
 func (s *Snapshots) Close() error {
-	s.removals.wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	clear(s.inUse) // a reader that is closed later must not start a deletion
+	s.removals.wait()
 	if s.current != nil {
 		for _, f := range s.current.files {
 			f.Close()
@@ -139,7 +147,7 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		if m.ID != id {
 			continue
 		}
-		f, err := s.removals.open(filepath.Join(s.dir, id, stateFile))
+		f, err := s.openState(filepath.Join(s.dir, id))
 		if err != nil {
 			return nil, nil, fmt.Errorf("open a snapshot: %w", err)
 		}
@@ -158,8 +166,10 @@ func (s *Snapshots) Remove(id string) error {
 	if err == nil {
 		err = s.release(old)
 	}
-	if err == nil {
-		err = os.Rename(old, old+unfinished)
+	if use := s.inUse[old]; err == nil && use != nil {
+		use.removed = true
+	} else if err == nil {
+		err = s.discard(old)
 	}
 	if err != nil {
 		if s.current != current {
@@ -167,7 +177,15 @@ func (s *Snapshots) Remove(id string) error {
 		}
 		return fmt.Errorf("remove a snapshot: %w", err)
 	}
-	s.removals.remove(old+unfinished, func() error { return os.RemoveAll(old + unfinished) })
+	return nil
+}
+
+// discard renames the snapshot at path, and schedules its deletion. The caller must hold s.mu.
+func (s *Snapshots) discard(path string) error {
+	if err := atomicfile.RenameWithoutSync(path, path+unfinished); err != nil {
+		return err
+	}
+	s.removals.remove(path+unfinished, func() error { return os.RemoveAll(path + unfinished) })
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
@@ -82,6 +83,56 @@ func TestSnapshotsHaveTheFormatOfRaftsStore(t *testing.T) {
 		meta.Peers = nil // only for version 0
 		if !reflect.DeepEqual(*meta, want) {
 			t.Errorf("%T read %+v, want %+v", c.reader, *meta, want)
+		}
+	}
+}
+
+func TestRemovedSnapshotStaysReadableUntilItsReadersClose(t *testing.T) {
+	for _, awaitReaders := range []bool{platform.Windows, true} {
+		dir := t.TempDir()
+		s, err := newSnapshots(Options{Dir: dir, Logger: hclog.NewNullLogger()}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.awaitReaders = awaitReaders
+		sink, err := s.Create(1, 2, 3, raft.Configuration{}, 1, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = io.WriteString(sink, "state")
+		if err := errors.Join(err, sink.Close()); err != nil {
+			t.Fatal(err)
+		}
+		open := func() io.ReadCloser {
+			_, r, err := s.Open(sink.ID())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return r
+		}
+
+		open().Close() // must not remove the snapshot
+		first, last := open(), open()
+		if err := s.Remove(sink.ID()); err != nil {
+			t.Fatalf("Remove with open readers: %v", err)
+		}
+		if all, err := s.List(); err != nil || len(all) != 0 {
+			t.Errorf("List() after Remove = %v, %v; want no snapshot", all, err)
+		}
+		first.Close()
+		first.Close() // must not count twice
+		if _, err := os.Stat(filepath.Join(s.dir, sink.ID())); awaitReaders && err != nil {
+			t.Errorf("Stat with an open reader: %v", err)
+		}
+		if state, err := io.ReadAll(last); err != nil || string(state) != "state" {
+			t.Errorf("read after Remove = %q, %v; want the state", state, err)
+		}
+
+		if err := errors.Join(last.Close(), s.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if left, err := os.ReadDir(s.dir); err != nil || len(left) != 0 {
+			t.Errorf("files after the last reader = %v, %v; want none", left, err)
 		}
 	}
 }

@@ -78,7 +78,7 @@ func (s *sink) Close() error {
 		err = s.writeMeta()
 	}
 	if err == nil {
-		err = os.Rename(s.dir+unfinished, s.dir)
+		err = atomicfile.RenameWithoutSync(s.dir+unfinished, s.dir)
 	}
 	if err != nil {
 		return fmt.Errorf("store snapshot %s: %w", s.meta.ID,

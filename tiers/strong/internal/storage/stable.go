@@ -46,13 +46,14 @@ type stableState struct {
 // readStable opens the stable store at path read-only, and reads every known key to verify that the
 // file is intact.
 func readStable(path string) (x stableState, err error) {
-	err = catchCorruption(func() error {
+	err = catchCorruption(func() (err error) {
 		s, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{
 			Timeout: time.Second, ReadOnly: true, PreLoadFreelist: true,
 		}})
 		if err != nil {
 			return err
 		}
+		defer func() { err = errors.Join(err, s.Close()) }() // also after a panic
 		values := make(map[string][]byte)
 		for _, key := range [][]byte{
 			IncarnationKey, ReachKey, JoinIndexKey,
@@ -60,14 +61,14 @@ func readStable(path string) (x stableState, err error) {
 		} {
 			b, err := BoltStable{BoltStore: s}.Get(key)
 			if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
-				return errors.Join(err, s.Close())
+				return err
 			}
 			values[string(key)] = b
 		}
 		x.term = uintOf(values[TermKey])
 		x.incarnation = uint32(uintOf(values[string(IncarnationKey)]))
 		x.reach = uintOf(values[string(ReachKey)])
-		return s.Close()
+		return nil
 	})
 	if err != nil {
 		return x, fmt.Errorf("open %s: %w", path, err)
