@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -127,6 +128,10 @@ func CheckName(name string) error {
 	if name == "" || strings.EqualFold(name, caFolder) || name[0] == '.' ||
 		strings.ContainsFunc(name, func(r rune) bool { return !plain(r) }) {
 		return fmt.Errorf("invalid certificate name %q: use letters, digits and -_.@, with no leading dot, and not the reserved name %q", name, caFolder)
+	}
+	// Windows reserves the names of devices, such as NUL, and drops a final dot.
+	if runtime.GOOS == "windows" && (!filepath.IsLocal(name) || strings.HasSuffix(name, ".")) {
+		return fmt.Errorf("invalid certificate name %q: Windows does not allow a directory with this name: choose another", name)
 	}
 	return nil
 }

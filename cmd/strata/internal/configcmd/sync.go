@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"os/signal"
+	"runtime"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -90,6 +91,9 @@ through the first file.
 }
 
 func (c *configSync) run(cmd *cobra.Command, args []string) error {
+	if runtime.GOOS == "windows" { // filesync.New would refuse only after the wait for a member
+		return errors.New(`file sync is not supported on Windows: use "strata config get", or run this command in WSL`)
+	}
 	if err := c.Read(args); err != nil {
 		return err
 	}

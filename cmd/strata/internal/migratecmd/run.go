@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -98,6 +99,9 @@ func (h *host) listenAddress() string {
 }
 
 func (h *host) run(cmd *cobra.Command) (err error) {
+	if runtime.GOOS == "windows" {
+		return errors.New(`a migration is not supported on Windows, because fencing a ZooKeeper server requires Linux: stop the ensemble, and use "strata import"`)
+	}
 	h.config, h.keyFile = h.member.ConfigFile, cmd.Flag("key-file").Value.String()
 	network, err := h.open()
 	if err != nil {

@@ -2,5 +2,6 @@
 // outlive a deadline or the process that started it.
 //
 // A process cannot clean up after it has been killed or while it is stopped, so a second process,
-// the watchdog, also enforces the deadline. Only Unix systems are supported.
+// the watchdog, also enforces the deadline. On Windows, a job object takes the place of the
+// process group.
 package procgroup

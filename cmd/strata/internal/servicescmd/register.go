@@ -12,7 +12,9 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"regexp"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -182,6 +184,9 @@ func (x *checkFlags) read() (discovery.Check, error) {
 		found = append(found, discovery.TLS(config, all.Every))
 	}
 	if x.command != "" {
+		if _, err := exec.LookPath("sh"); err != nil && runtime.GOOS == "windows" {
+			return all, fmt.Errorf("--check-command needs a Unix shell: %w: add the sh of Git for Windows to PATH, or use another check", err)
+		}
 		found = append(found, discovery.Command(all.Every, "sh", "-c", x.command))
 	}
 	switch {
