@@ -17,6 +17,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/strong"
 )
@@ -56,6 +57,7 @@ func putWithin(t *testing.T, n *Node, path string) error {
 }
 
 func TestSingleMemberRejectsWritesAfterDeletion(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
 		"directory": removeAll,
@@ -110,6 +112,7 @@ func TestSingleMemberRejectsWritesAfterDeletion(t *testing.T) {
 }
 
 func TestMemberWithDeletedDirectoryDoesNotCountTowardQuorum(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
 		w.net.KeepFsyncs()
@@ -126,6 +129,7 @@ func TestMemberWithDeletedDirectoryDoesNotCountTowardQuorum(t *testing.T) {
 }
 
 func TestFleetReplacesVoterWithDeletedDirectory(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {

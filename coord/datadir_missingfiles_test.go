@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/deletion"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -45,6 +46,7 @@ func awaitHealthy(t *testing.T, ns ...*Node) {
 }
 
 func TestIdleMemberIsUnreadyUntilOriginalFileIsBack(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		dir := filepath.Join(t.TempDir(), "data")
@@ -93,6 +95,7 @@ func TestIdleMemberIsUnreadyUntilOriginalFileIsBack(t *testing.T) {
 }
 
 func TestMemberWithMissingFileNeitherVotesNorAcknowledges(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
@@ -140,6 +143,7 @@ func TestMemberWithMissingFileNeitherVotesNorAcknowledges(t *testing.T) {
 
 // The first write after the move fails only after it has reached the open log.
 func TestClusterKeepsWritesWhileAllDirectoriesAreBrieflyAway(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	withNetwork(t, 3, func(t *testing.T, w *testNetwork) {
 		ns := w.startVoters(3)
@@ -185,6 +189,7 @@ func TestDeletionOfEmptyDirectoriesIsHarmless(t *testing.T) {
 }
 
 func TestFleetResumesWhenFilesAreBack(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {
 		order := s.boot(3)
@@ -216,6 +221,7 @@ func TestFleetResumesWhenFilesAreBack(t *testing.T) {
 }
 
 func TestVoterResumesWithEqualCopiesOfMetadataFiles(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {
 		i := s.boot(3)[0]
@@ -233,6 +239,7 @@ func TestVoterResumesWithEqualCopiesOfMetadataFiles(t *testing.T) {
 }
 
 func TestReplacedInstanceVotesAgainWhenFilesAreBack(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 3, 3, func(t *testing.T, s *testFleet) {

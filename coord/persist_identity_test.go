@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -52,7 +53,7 @@ func TestClusterIdentityIsLoadedAtStartup(t *testing.T) {
 		cluster = n.member().affiliation.ClusterID()
 		do(t, n.Tier(), 0, create("/kept", tiers.Persistent))
 	})
-	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(path); err != nil || !platform.HasMode(info, 0o600) {
 		t.Errorf("Stat of the identity file = %v, %v, want mode 0600 because it holds the cluster secret",
 			info, err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -235,6 +236,9 @@ func TestCheckTLSExplainsInvalidCertificateFiles(t *testing.T) {
 			}
 		}, "chmod 600 " + good.Key},
 	} {
+		if platform.Windows && strings.HasPrefix(c.want, "chmod") {
+			continue // there are no Unix file permissions
+		}
 		f := good
 		c.change(&f)
 		err := CheckTLS(f)

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/auth/authfile"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestInvalidAdminUsersAreRejectedWithoutLeakingTokens(t *testing.T) {
@@ -31,6 +32,7 @@ func TestInvalidAdminUsersAreRejectedWithoutLeakingTokens(t *testing.T) {
 				text, err, want)
 		}
 	}
+	platform.SkipOnWindows(t, platform.NoFileModes)
 	path := filepath.Join(t.TempDir(), "users.yaml")
 	write(t, path, "alice: {role: read, token: secret-secret-secret}")
 	if err := os.Chmod(path, 0o644); err != nil {

@@ -148,7 +148,7 @@ func TestPermissionErrorNamesCallerIdentities(t *testing.T) {
 	t.Setenv("STRATA_MEMBER_TLS_CERT", "web/cert.pem")
 	expectCommand(t, "set /app/secret 1"+loginArgs(t, "alice"), 0, "")
 	for line, code := range map[string]int{"get /app/secret": 1, "ls -r /app": 0,
-		"lock /app/secret -- true": 1} {
+		"lock /app/secret -- " + noOpCommand(): 1} {
 		if out := expectCommand(t, line, code, "as x509:CN=web"); strings.Contains(out, "--login") {
 			t.Errorf("%s: %q advises --login to a caller with a certificate", line, out)
 		}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestBackupWritesVerifiesAndProtectsFiles(t *testing.T) {
@@ -16,7 +18,7 @@ func TestBackupWritesVerifiesAndProtectsFiles(t *testing.T) {
 		!strings.Contains(stderr, "4 znodes") {
 		t.Fatalf("backup: exit %d, %s, want 0 with 4 znodes", code, stderr)
 	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(file); err != nil || !platform.HasMode(info, 0o600) {
 		t.Errorf("Stat(backup) = %v, %v, want mode 0600", info, err)
 	}
 	code, stdout, stderr := runStrata("backup", "verify", file)

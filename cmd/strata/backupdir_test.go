@@ -47,7 +47,7 @@ func TestBackupKeepFlagDeletesOnlyOlderBackupsOfSameCluster(t *testing.T) {
 	first := backUp(m)
 	prefix := first[:strings.LastIndex(first, "-")+1]
 	manual := create(prefix+"manual.strata", 0)
-	inFlight := create(dir+"/strata-pending.1.partial", time.Hour)
+	inFlight := create(filepath.Join(dir, "strata-pending.1.partial"), time.Hour)
 	create(dir+"/strata-pending.2.partial", 48*time.Hour)
 	check(otherCluster, manual, inFlight, backUp(m), backUp(m))
 

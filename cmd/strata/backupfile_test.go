@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/clustercmd"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
@@ -87,6 +88,7 @@ func TestBackupReplacesOnlyEarlierBackupOfSameCluster(t *testing.T) {
 	mustRun(nightly...)
 	expectFailure(t, []string{"--no-clobber"}, append(nightly, "--no-clobber")...)
 
+	platform.RequireSymlinks(t)
 	link := filepath.Join(t.TempDir(), "latest")
 	if err := os.Symlink(nightly[1], link); err != nil {
 		t.Fatal(err)

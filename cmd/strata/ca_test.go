@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/strata-coord/strata/coord"
@@ -25,8 +26,8 @@ func TestCACommandIssuesCertificatesThatServeAccepts(t *testing.T) {
 	ca("no CA in "+dir, "--renew")
 	ca("--key-file one/strata.key --member-tls-cert one/cert.pem", "--member",
 		"one=10.0.0.1,one.example.org", "--agent", "web")
-	ca("kept "+dir+"/one", "--member", "one=one.example.org,10.0.0.1", "--member", "two")
-	ca("renewed "+dir+"/web", "--renew")
+	ca("kept "+filepath.Join(dir, "one"), "--member", "one=one.example.org,10.0.0.1", "--member", "two")
+	ca("renewed "+filepath.Join(dir, "web"), "--renew")
 	ca("already present", "--agent", "one")
 	for _, host := range []string{"10.0.0.1:7400", "[::1]", "", "a b"} {
 		ca("without ports", "--member", "three="+host)
@@ -38,7 +39,7 @@ func TestCACommandIssuesCertificatesThatServeAccepts(t *testing.T) {
 	other := filepath.Join(t.TempDir(), "key")
 	write(t, other, coord.NewKey())
 	ca("a different cluster key", "--agent", "x", "--key-file", other)
-	ca("no such file", "--agent", "x", "--key-file", "nowhere")
+	ca("nowhere: "+syscall.ENOENT.Error(), "--agent", "x", "--key-file", "nowhere")
 
 	file := func(name string) string { return filepath.Join(dir, name) }
 	for _, c := range []struct{ cert, key, ca, want string }{
@@ -58,7 +59,7 @@ func TestCACommandIssuesCertificatesThatServeAccepts(t *testing.T) {
 	// The key and the CA default to files in the certificate's directory.
 	code, stdout, stderr := runCheck(t, "", "--member-tls-cert", file("one/cert.pem"), "--bind",
 		"10.0.0.1:7400", "--key-file", file("one/strata.key"))
-	if code != 0 || !strings.Contains(stdout, file("one/ca.pem")) {
+	if code != 0 || !strings.Contains(strings.ReplaceAll(stdout, `\\`, `\`), file("one/ca.pem")) {
 		t.Errorf("serve --check: exit %d, %s, %s, want 0 with the default CA path",
 			code, stdout, stderr)
 	}

@@ -77,6 +77,7 @@ func TestCheckAcceptsLatin1ZooCfgAndEmptyFile(t *testing.T) {
 	const text = "\ufeff# Zoo\ntickTime=2000\ninitLimit=10\ndataDir=/tmp/gr\xf6\xdfer\n" +
 		"clientPort=2181\n"
 	code, stdout, stderr := runCheck(t, strings.TrimPrefix(text, "\ufeff"))
+	stdout = strings.NewReplacer(`\\`, "/", `"`, "").Replace(stdout) // a Windows path is quoted
 	if code != 0 || !strings.Contains(stdout, "data-dir: /tmp/größer/strata\n") ||
 		!strings.Contains(stderr, "initLimit") || strings.Count(stderr, "\n") != 1 {
 		t.Errorf("zoo.cfg: exit %d, %s%s, want 0 with one warning about initLimit",

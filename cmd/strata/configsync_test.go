@@ -5,9 +5,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestConfigSyncCommandWritesFiles(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
 	file := filepath.Join(t.TempDir(), "app.conf")
 	if code, _, errs := runWithStdin("", "set", "/config/app", "limit: 5\n"); code != 0 {

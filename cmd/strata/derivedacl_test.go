@@ -13,10 +13,10 @@ func TestCreatePermissionIsEnoughForLocksAndValues(t *testing.T) {
 	expectCommand(t, "set /apps 0", 0, "")
 	expectCommand(t, "acl set /apps x509:CN=web:c x509:CN=batch:c x509:CN=guest:r", 0, "")
 
-	expectCommand(t, "lock /apps/locks/nightly --no-wait -- true", 0, "")
-	expectCommand(t, "lock /apps/locks/nightly --no-wait"+batch+" -- true", 0, "")
+	expectCommand(t, "lock /apps/locks/nightly --no-wait -- "+noOpCommand(), 0, "")
+	expectCommand(t, "lock /apps/locks/nightly --no-wait"+batch+" -- "+noOpCommand(), 0, "")
 	code, _, _ := runWithStdin("", "lock", "/apps/locks/nightly", "--no-wait",
-		"--member-tls-cert", "guest/cert.pem", "--", "true")
+		"--member-tls-cert", "guest/cert.pem", "--", noOpCommand())
 	if code == 0 {
 		t.Error("a client with only read permission acquired the lock")
 	}

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // member is a "strata serve" command that runs in the test process.
@@ -147,6 +149,14 @@ func splitCommand(line string) []string {
 		args[i] = strings.ReplaceAll(args[i], placeholder, dir)
 	}
 	return args
+}
+
+// noOpCommand returns a program that succeeds without arguments.
+func noOpCommand() string {
+	if platform.Windows {
+		return "hostname"
+	}
+	return "true"
 }
 
 // expectCommand runs a command line, checks its exit code and a substring of its output, and

@@ -3,6 +3,8 @@ package main
 import (
 	"os"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestLocalAdminRepairsACLsOfSingleMember(t *testing.T) {
@@ -22,7 +24,7 @@ func TestLocalAdminRepairsACLsOfSingleMember(t *testing.T) {
 
 	// Other users cannot read the token.
 	file := peerTokenFileOf(dir, m.addrs["members"])
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(file); err != nil || !platform.HasMode(info, 0o600) {
 		t.Fatalf("token file: %v, %v; want mode 0600", info, err)
 	}
 	if err := os.Remove(file); err != nil {

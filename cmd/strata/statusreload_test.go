@@ -3,6 +3,7 @@ package main
 import (
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
 	"testing"
 	"time"
@@ -33,7 +34,7 @@ func TestStatusWarnsOfEveryFileThatFailedToReload(t *testing.T) {
 				polltest.Until(t, "the warning about "+file+" changes", 50*time.Millisecond, 20*time.Second,
 					func() bool {
 						out := expectCommand(t, "status --admin "+addr, 0, "")
-						return regexp.MustCompile(`warning +failed to reload .*`+file).MatchString(out) == want
+						return regexp.MustCompile(`warning +failed to reload .*`+file).MatchString(filepath.ToSlash(out)) == want
 					})
 			}
 			if code, text := httpStatus(t, http.DefaultClient, "GET", "http://"+addr+"/readyz", "",

@@ -12,7 +12,7 @@ import (
 // Every character device counts as a terminal.
 func TestCommandOutputIsEscapedForTerminalsButNotFiles(t *testing.T) {
 	for path, want := range map[string]bool{os.DevNull: true, t.TempDir() + "/out": false} {
-		f, err := os.Create(path)
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestChecksUseRegisteredAddress(t *testing.T) {
@@ -101,6 +102,7 @@ func TestCheckUsesNamedPort(t *testing.T) {
 }
 
 func TestCommandCheckMapsExitStatusToState(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoShell)
 	t.Parallel()
 	run := func(wait time.Duration, script string, args ...string) error {
 		ctx, cancel := context.WithTimeout(t.Context(), wait)

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // stageValue stages one value on web-0.
@@ -37,6 +38,7 @@ func (h *hosts) expectState(name string, want rollout.State) {
 // The bake time is the period for which a staged value is observed before it is released. A restart
 // counts as an exit.
 func TestReleaseIsRolledBackIfServiceExitsDuringBakeTime(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	for _, event := range []string{"none", "exit", "restart"} {
 		t.Run(event, func(t *testing.T) {
 			c := filesync.Config{Signal: "URG", PIDFile: t.TempDir() + "/pid"} // sleep ignores URG
@@ -74,6 +76,7 @@ func TestReleaseIsRolledBackIfServiceExitsDuringBakeTime(t *testing.T) {
 }
 
 func TestBadReleaseDoesNotRollBackConcurrentRelease(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	for _, names := range [][2]string{{"good", "bad"}, {"bad", "good"}} {
 		for _, gap := range []time.Duration{0, 10 * time.Second} {
 			t.Run(fmt.Sprint(names, gap), func(t *testing.T) {
@@ -93,6 +96,7 @@ func TestBadReleaseDoesNotRollBackConcurrentRelease(t *testing.T) {
 }
 
 func TestUnrelatedReleasesDoNotResetRetryBackoff(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	onHosts(t, 1, filesync.Config{}, func(h *hosts) {
 		h.put("/config/empty", "") // expectError every pass
 		s, err := filesync.New(filesync.Config{Tree: config.On(h, config.Host{Name: "other"}),

@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/rollout"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 const (
@@ -85,6 +86,7 @@ func readHidden(h *hosts, file string) map[string][]byte {
 }
 
 func TestPassesDuringStageKeepFileFromBeforeStage(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	file := filepath.Join(t.TempDir(), "file")
 	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
 		h.put(canaryPath, "1")
@@ -114,6 +116,7 @@ func TestPassesDuringStageKeepFileFromBeforeStage(t *testing.T) {
 }
 
 func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	for name, c := range map[string]struct {
 		stored            []string // the successive values before the stage
 		promoted, restart bool
@@ -181,6 +184,7 @@ func TestCanaryFileReturnsToContentFromBeforeStage(t *testing.T) {
 }
 
 func TestRollbackRestoresOnlyFilesOfItsRelease(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	dir := t.TempDir()
 	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
 		var targets []filesync.Target
@@ -211,6 +215,7 @@ func TestRollbackRestoresOnlyFilesOfItsRelease(t *testing.T) {
 }
 
 func TestRollbackOfSecondReleaseRestoresSharedFile(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	file := filepath.Join(t.TempDir(), "file")
 	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
 		writeBeside(h, file, map[string]string{
@@ -243,6 +248,7 @@ func TestRollbackOfSecondReleaseRestoresSharedFile(t *testing.T) {
 }
 
 func TestFileOfUnknownReleaseIsRestored(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	file := filepath.Join(t.TempDir(), "file")
 	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
 		writeBeside(h, file, map[string]string{
@@ -255,6 +261,7 @@ func TestFileOfUnknownReleaseIsRestored(t *testing.T) {
 
 // Another user may be able to write to the file's directory.
 func TestNamesOfReleasesAreNotReadThroughLink(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	file := filepath.Join(t.TempDir(), "file")
 	onHosts(t, 0, filesync.Config{}, func(h *hosts) {
 		writeBeside(h, file, map[string]string{

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/filesync"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -68,6 +69,7 @@ func (l *fixture) newSyncer(c filesync.Config) func() error {
 // For simulated days, the test changes the file and its inputs. Each change must cause exactly one
 // update of the file, and idle hours must cause none.
 func TestSyncedFileConvergesAfterEachDisturbance(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Parallel()
 	faketime.TestWithin(t, 20*24*time.Hour, func(t *testing.T) {
 		l := &fixture{memtier.New(memtier.Options{}), t, t.TempDir()}

@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -133,6 +134,7 @@ func (h *hosts) expectUpdated(updated ...int) {
 }
 
 func TestFilesFollowStagesAndRollbacksAtomically(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	onHosts(t, 3, filesync.Config{}, func(h *hosts) {
 		h.expectUpdated()
 		h.beginRelease("sale", "2", "web-1")
@@ -157,6 +159,7 @@ func TestFilesFollowStagesAndRollbacksAtomically(t *testing.T) {
 
 // TestFailedCheckRollsBackRelease also checks that the host keeps its previous file throughout.
 func TestFailedCheckRollsBackRelease(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	onHosts(t, 2, filesync.Config{Check: `! grep -q 3 "$STRATA_FILE"`}, func(h *hosts) {
 		h.expectUpdated()
 		h.beginRelease("bad", "3", "web-1")
@@ -172,6 +175,7 @@ func TestFailedCheckRollsBackRelease(t *testing.T) {
 }
 
 func TestStagedReleaseIsNotPromotedWhileServiceIsStopped(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	c := filesync.Config{Signal: "HUP", PIDFile: filepath.Join(t.TempDir(), "missing")}
 	onHosts(t, 2, c, func(h *hosts) {
 		h.expectUpdated()

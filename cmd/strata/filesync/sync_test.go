@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -34,6 +35,7 @@ type tree struct{ tier tiers.Tier }
 func (t tree) Tier() tiers.Tier { return t.tier }
 
 func newFixture(t *testing.T) *fixture {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Parallel()
 	l := &fixture{memtier.New(memtier.Options{}), t, t.TempDir()}
 	t.Cleanup(l.Close)
@@ -231,6 +233,7 @@ func TestDiffReportsChangesWithoutWritingFiles(t *testing.T) {
 }
 
 func TestFollowSurvivesMemberCrashesAndQuorumLoss(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Parallel()
 	dir := t.TempDir()
 	faketime.Test(t, func(t *testing.T) {

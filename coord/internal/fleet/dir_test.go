@@ -9,6 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestUnwritableDirKeepsFactsButNoPromises(t *testing.T) {
@@ -55,6 +56,7 @@ func TestOpenDirAcceptsOnlyDirectoriesOfInstances(t *testing.T) {
 				return
 			}
 			defer d.Close()
+			platform.SkipOnWindows(t, platform.OpenFiles)
 			if err := os.Remove(filepath.Join(path, instanceFile)); err != nil {
 				t.Fatal(err)
 			}
@@ -67,6 +69,7 @@ func TestOpenDirAcceptsOnlyDirectoriesOfInstances(t *testing.T) {
 
 // The instance has not locked the copy, so another process may be using it.
 func TestInstanceDoesNotWriteToCopyOfItsDirectory(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	path := t.TempDir()
 	d, err := OpenDir(atomicfile.FS{}, path, "a")
 	if err != nil {

@@ -7,9 +7,12 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestNotifierSendsSingleLineStatusAndHidesSocket(t *testing.T) {
+	platform.SkipOnWindows(t, "there are no Unix datagram sockets")
 	t.Chdir(t.TempDir()) // socket paths are limited to about 100 bytes
 	conn, err := net.ListenPacket("unixgram", "notify")
 	if err != nil {

@@ -29,7 +29,7 @@ Server {
 func tempFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(slashTempPaths(text)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	return path

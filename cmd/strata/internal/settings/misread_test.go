@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func expectNote(t *testing.T, file string, notes []string, want string) {
@@ -23,6 +25,7 @@ func mkdir(t *testing.T, dir string) string {
 }
 
 func TestMisreadDataDirIsKeptOnlyIfItHasData(t *testing.T) {
+	platform.SkipOnWindows(t, "a directory cannot be named *")
 	for file, old := range map[string]string{
 		"data-dir: !!str data":            "!!str",
 		"data-dir: &dir data":             "&",
@@ -99,6 +102,7 @@ func TestAgentKeepsMisreadDir(t *testing.T) {
 }
 
 func TestSyncEntryAppliesTagsAndAliases(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	s, _, err := parse(t, "sync:\n- !!str /a=a.conf\n- &entry {files: !!seq [/b=b.conf]}\n")
 	if err != nil || len(s.Sync) != 2 || !slices.Equal(s.Sync[1].Names(), []string{"b.conf"}) {
 		t.Errorf("sync = %+v, %v; want a.conf and b.conf", s.Sync, err)

@@ -1,8 +1,10 @@
 package settings
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 
 	"github.com/spf13/pflag"
@@ -18,7 +20,7 @@ func parse(t *testing.T, file string, args ...string) (*Member, []coord.Route, e
 	s.Register(flags)
 	if file != "" {
 		path := filepath.Join(t.TempDir(), "strata.yaml")
-		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(slashTempPaths(file)), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		args = append(args, "--config", path)
@@ -28,4 +30,11 @@ func parse(t *testing.T, file string, args ...string) (*Member, []coord.Route, e
 	}
 	routes, err := s.Read(flags)
 	return s, routes, err
+}
+
+// slashTempPaths writes the temporary paths in text with slashes, because a backslash in a zoo.cfg
+// starts an escape sequence.
+func slashTempPaths(text string) string {
+	dir := filepath.Clean(cmp.Or(os.Getenv("GOTMPDIR"), os.TempDir()))
+	return regexp.MustCompile(regexp.QuoteMeta(dir)+".*").ReplaceAllStringFunc(text, filepath.ToSlash)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/migration"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 // sampleValues has a valid value for every setting, and text that YAML could reinterpret.
@@ -109,6 +110,9 @@ func TestEveryPrintedSettingIsReadBackUnchanged(t *testing.T) {
 	for _, name := range []string{"serve", "agent"} {
 		all := untested(newCommand(name).flags)
 		left := maps.Clone(all)
+		if platform.Windows {
+			delete(left, "sync") // file sync needs Unix
+		}
 		for _, value := range sampleValues {
 			c, scratch := newCommand(name), newCommand(name)
 			for key, unset := range all {
@@ -142,6 +146,7 @@ func readSync(file string) (sets []SyncFlags, printed string, err error) {
 }
 
 func TestEveryPrintedSyncOptionIsReadBackUnchanged(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Chdir(t.TempDir())
 	options := pflag.NewFlagSet("sync", pflag.ContinueOnError)
 	new(SyncFlags).Register(options)
@@ -314,6 +319,7 @@ func TestPrintedAgentSettingsIncludeEnvironment(t *testing.T) {
 }
 
 func TestCheckPrintsNoSecret(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	const secret = "secret" // also the password of the stores
 	zooCfg := "secureClientPort=2281\ndataDir=/no/such\nssl.keyStore.location=testdata/keys.jks\n" +
 		"ssl.trustStore.location=testdata/trust.jks\nssl.keyStore.password=secret\n"
@@ -334,6 +340,7 @@ func TestCheckPrintsNoSecret(t *testing.T) {
 
 // A process that has data starts despite a YAML tag that cannot be applied.
 func TestUnappliedValueInSyncEntryIsPrintedAsItWasRead(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Chdir(t.TempDir())
 	storeMember(t, mkdir(t, "old"))
 	const file = "data-dir: old\nsync:\n  - files: [/a=b]\n    template: true\n    exec: "
@@ -348,6 +355,7 @@ func TestUnappliedValueInSyncEntryIsPrintedAsItWasRead(t *testing.T) {
 }
 
 func TestSyncEntriesAreComparedByText(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Chdir(t.TempDir())
 	entry := func(mode string) *FileSet {
 		c, _ := check(t, "agent", "sync: [{files: /a=b, mode: "+mode+"}]")

@@ -90,7 +90,7 @@ func TestStandaloneZooCfgIsTranslated(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.bootstrapExpect != 1 || len(s.join) != 0 || s.listeners.ZKListen != "127.0.0.1:2181" ||
-		s.listeners.AdminListen != "" || s.DataDir != "/var/lib/zookeeper/strata" ||
+		s.listeners.AdminListen != "" || filepath.ToSlash(s.DataDir) != "/var/lib/zookeeper/strata" ||
 		len(s.Notes) != 0 {
 		t.Errorf("settings = %+v, want a single member without an admin listener", s)
 	}
