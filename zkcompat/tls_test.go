@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -322,7 +323,7 @@ func TestLoadCertificatesRejectsInvalidFiles(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t, "ca")
 	for name, corrupt := range map[string]func(*certFiles){
-		"no such file": func(f *certFiles) { f.Cert += "x" },
+		syscall.ENOENT.Error(): func(f *certFiles) { f.Cert += "x" },
 		"private key": func(f *certFiles) { // the key of another certificate
 			_, key := ca.sign(1, pkix.Name{CommonName: "other"})
 			f.write(f.Key, key)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -78,6 +79,7 @@ func TestDrainLeavesTimeForShutdownCallbackDuringOutage(t *testing.T) {
 // TestDrainAtSignalDrainsOnInterrupt uses real time, because signals come from outside a synctest
 // bubble.
 func TestDrainAtSignalDrainsOnInterrupt(t *testing.T) {
+	platform.SkipOnWindows(t, "a process cannot send itself a signal")
 	t.Parallel()
 	c := &cluster{Cluster: clustertest.New(memtier.Options{}), t: t}
 	defer c.Stop()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -54,6 +55,7 @@ func TestCrashedMemberKeepsItsPeersVectorAndSyncTime(t *testing.T) {
 }
 
 func TestWritesFailAfterJournalIsDeleted(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)
 	disks := withDataDirs(t)
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1, disks)

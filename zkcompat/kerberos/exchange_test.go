@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -141,7 +142,7 @@ func TestLoadRejectsInvalidConfigWithoutLeakingKeys(t *testing.T) {
 	twoRealms := newKeytab(t, key, serviceKey("a@B", 1, aes256))
 	check(t, os.Truncate(truncated, 70))
 	for want, c := range map[string]Config{
-		"no such file":                    {Keytab: good + ".missing"},
+		syscall.ENOENT.Error():            {Keytab: good + ".missing"},
 		`check the file with "klist -k"`:  {Keytab: truncated},
 		"has no AES keys":                 {Keytab: newKeytab(t, serviceKey(service, 1, 23))},
 		`one of ["zookeeper/one@EXAMPLE.`: {Keytab: good, Principal: "zookeeper/_HOST"},
