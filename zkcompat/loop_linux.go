@@ -160,8 +160,9 @@ func (l *loop) control(op, fd int, events uint32) error {
 }
 
 // readable is the epoll event mask for a connection. It is edge-triggered, so epoll reports only
-// input that arrived since the previous event.
-const readable = syscall.EPOLLIN | syscall.EPOLLRDHUP | -syscall.EPOLLET
+// input that arrived since the previous event. The sign of syscall.EPOLLET depends on the
+// architecture.
+const readable = syscall.EPOLLIN | syscall.EPOLLRDHUP | syscall.EPOLLET&(1<<31)
 
 func (l *loop) add(e *eventConn) error {
 	l.mu.Lock()

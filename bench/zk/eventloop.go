@@ -115,7 +115,7 @@ func (s *eventLoop) dial(slot int, server string, number int) error {
 	}
 	if err == nil {
 		err = syscall.EpollCtl(s.epoll, syscall.EPOLL_CTL_ADD, fd, &syscall.EpollEvent{
-			Events: syscall.EPOLLIN | syscall.EPOLLOUT | syscall.EPOLLRDHUP | -syscall.EPOLLET,
+			Events: syscall.EPOLLIN | syscall.EPOLLOUT | syscall.EPOLLRDHUP | syscall.EPOLLET&(1<<31),
 			Fd:     int32(slot),
 		})
 	}
