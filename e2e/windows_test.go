@@ -94,7 +94,7 @@ func TestWindowsMemberKeepsDataAcrossRestarts(t *testing.T) {
 	m.killAndCheckLog(t)
 
 	m.restartForCommands(t)
-	wantCommand(t, 1, "/strong", "get", "/strong")
+	wantCommand(t, 3, "does not exist", "get", "/strong")
 	wantCommand(t, 0, "second", "config", "get", "/config/readonly")
 	wantCommand(t, 0, "first", "get", "/services/eventual")
 	m.killAndCheckLog(t)

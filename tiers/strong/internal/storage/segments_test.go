@@ -232,7 +232,7 @@ func TestOpenSyncsRecoveredEntries(t *testing.T) {
 		if info, err := os.Stat(path); err != nil || info.ModTime().Equal(past) {
 			t.Errorf("the last segment was not rewritten before its sync (error: %v)", err)
 		}
-		if _, ok := d.flushed[d.dir]; !ok || !bytes.Equal(d.flushed[path], whole) {
+		if _, ok := d.flushed[d.dir]; ok != d.file.disk.SyncsDirs() || !bytes.Equal(d.flushed[path], whole) {
 			t.Errorf("synced %d files and %d bytes of the last segment, want the directory and all %d bytes",
 				len(d.flushed), len(d.flushed[path]), len(whole))
 		}

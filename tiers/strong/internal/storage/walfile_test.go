@@ -8,9 +8,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
+
+	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
 func TestCloseWaitsForReads(t *testing.T) {
+	platform.SkipOnWindows(t, platform.NoDirSync) // raft-wal's defaults sync them
 	inner, err := wal.Open(t.TempDir(), wal.WithSegmentSize(4096),
 		wal.WithLogger(hclog.NewNullLogger()))
 	if err != nil {
