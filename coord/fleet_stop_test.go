@@ -249,6 +249,7 @@ func (s *testFleet) recoverFleet() {
 
 // The surviving voter keeps trying to join the silent ones, which takes seconds for each.
 func TestFleetVoterStopsWhileJoiningSilentVoters(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withFleet(t, 1, 6, func(t *testing.T, s *testFleet) {
 		s.tune = func(_ int, c *Config) { c.Voters = 5 }

@@ -153,6 +153,7 @@ func (s *testFleet) awaitCopies(l *eventualLoad, voters int) {
 }
 
 func TestVotersThatStopTogetherHandOverEventualZnodes(t *testing.T) {
+	longtest.Slow(t)
 	withLoadedFleet(t, 6, 3, true, func(t *testing.T, s *testFleet, l *eventualLoad, order []int) {
 		l.setCopyTime(4 * time.Second)
 		remaining := s.nodesOf(order[3:])
@@ -218,6 +219,7 @@ func TestFleetServesWhileSuccessorCopiesOverSlowLink(t *testing.T) {
 }
 
 func TestFailedHandoverOfEventualZnodesResumesAfterRestart(t *testing.T) {
+	longtest.Slow(t)
 	withLoadedFleet(t, 2, 1, false, func(t *testing.T, s *testFleet, l *eventualLoad, order []int) {
 		l.setCopyTime(2 * time.Minute)
 		err := s.shutdown(order[0], closeTimeout)

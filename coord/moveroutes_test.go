@@ -73,6 +73,7 @@ func registerAt(t *testing.T, n interface {
 }
 
 func TestMoveToEventualTierKeepsZnodesAndWatches(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
 		ns := w.startVoters(3)

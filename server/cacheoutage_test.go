@@ -132,6 +132,7 @@ func (o *outage) fire(path string) {
 }
 
 func TestCachedReadDoesNotWaitIfCacheHasSessionPosition(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	for name, before := range map[string]func(*outage){
 		"eventual event":         func(o *outage) { o.fire(instancePath) },

@@ -8,6 +8,7 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // Agents and the server's clients must share one gate, or the member would allow twice the rate.
@@ -24,6 +25,7 @@ func TestStartSharesDefaultGateOfMember(t *testing.T) {
 }
 
 func TestRoleAutoKeepsHTTPRegistrationsAcrossRestart(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	cfg := memberConfig(t)
 	cfg.Role, cfg.Voters = coord.Auto, 1

@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -154,6 +155,7 @@ func removeAll(t *testing.T, dir string) {
 }
 
 func TestOfflineStartServesEverySavedSubtree(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	const nested = "/config/flags"
 	readonly := []coord.Route{{Prefix: nested, Tier: coord.TierReadonly, MaxStaleness: time.Hour}}

@@ -71,6 +71,7 @@ func (s simulation) wantLockDeleted(t *testing.T, path string) {
 }
 
 func TestCrashedInstancesLeaveOneTimeoutAfterOutage(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	forEachOutage(t, func(t *testing.T, s simulation, node int, outage func()) {
 		holder := s.register(t, node, "holder")
@@ -86,6 +87,7 @@ func TestCrashedInstancesLeaveOneTimeoutAfterOutage(t *testing.T) {
 }
 
 func TestClientThatReturnsInTimeKeepsSessionAndRegistration(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	forEachOutage(t, func(t *testing.T, s simulation, node int, outage func()) {
 		first := s.register(t, node, "a")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -284,6 +285,7 @@ func TestFullSettingsKeepHashedDrainsOfRegisteredInstances(t *testing.T) {
 }
 
 func TestFullSettingsDropDrainsThroughMembersAndAgents(t *testing.T) {
+	longtest.Slow(t)
 	onBothTiersAtLevel2(t, "eventual", func(t *testing.T, f *lossFixture) {
 		d := drainFixture{t, f.Node(0), f.dir}
 		f.each(f.register, "pad 0 1 2")
@@ -299,6 +301,7 @@ func TestFullSettingsDropDrainsThroughMembersAndAgents(t *testing.T) {
 
 // Without its drain, the lost instance would become the callers' last resort.
 func TestFullSettingsKeepDrainOfLastResort(t *testing.T) {
+	longtest.Slow(t)
 	onBothTiersAtLevel2(t, "strong", func(t *testing.T, f *lossFixture) {
 		d := drainFixture{t, f.Node(0), f.dir}
 		f.register("lost")

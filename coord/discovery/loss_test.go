@@ -218,6 +218,7 @@ func TestDeliberatelyRemovedInstancesAreDroppedImmediately(t *testing.T) {
 }
 
 func TestInstancesClosedDuringPartitionAreDroppedAfterHealing(t *testing.T) {
+	longtest.Slow(t)
 	onBothTiersAtLevel2(t, "eventual", func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b c d e")
 		f.expect("a b c d e")
@@ -295,6 +296,7 @@ func TestOnlyExpiryRevivesExpiredInstance(t *testing.T) {
 
 // The watchers learn of the expiry and of the later drain together.
 func TestDrainDuringPartitionDoesNotReviveExpiredInstance(t *testing.T) {
+	longtest.Slow(t)
 	onBothTiersAtLevel2(t, "strong", func(t *testing.T, f *lossFixture) {
 		f.each(f.register, "a b")
 		f.expect("a b")

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest"
 )
@@ -47,6 +48,7 @@ func TestStrongTierConformsToTierContract(t *testing.T) {
 
 // All guarantees, including session order, also hold when writes queue in the backlog.
 func TestConformanceWithBacklog(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	tiertest.Run(t, tiertest.Harness{
 		Members: 3, Bubble: faketime.Test, Histories: true,

@@ -213,6 +213,7 @@ func TestConsecutiveHungLeadersAreReplacedQuickly(t *testing.T) {
 // With up to 40 ms of latency between three sites, the failure timeout adapts to the round-trip
 // time. A healthy leader stays, and a hung one is replaced.
 func TestFailureTimeoutAdaptsToWANLatency(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)

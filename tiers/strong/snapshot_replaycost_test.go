@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -45,6 +46,7 @@ func TestWorthSnapshotComparesReplayCostWithStateSize(t *testing.T) {
 
 // A few entries with many operations trigger a snapshot, which shortens the next replay.
 func TestExpensiveReplayTriggersSnapshot(t *testing.T) {
+	longtest.Slow(t)
 	runWithSimDisks(t, 1, func(c *Config) {
 		c.tune = func(rc *raft.Config) {
 			rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = time.Hour, 1<<40, 8192

@@ -7,6 +7,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers/strong/internal/storage"
 )
 
@@ -106,6 +107,7 @@ func TestSuspensionPausesExpiry(t *testing.T) {
 // Each outage is followed by 12 s with a quorum, so the pause ends 6 s after the third. A znode
 // that was renewed after the second one still has its own pause.
 func TestRepeatedOutagesDoNotPostponeExpiryForever(t *testing.T) {
+	longtest.Slow(t)
 	t.Parallel()
 	const between = 12 * time.Second
 	for name, outage := range map[string]func(*cluster){

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/heaptest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -201,6 +202,7 @@ func TestCostIgnoresStoredState(t *testing.T) {
 }
 
 func TestHeapStaysWithinFootprint(t *testing.T) {
+	longtest.Slow(t)
 	const allowance = 512 << 10 // for the empty tables and reused buffers
 	longName := strings.Repeat("n", 32<<10)
 	on := func(kind tiers.OpKind, path string) []tiers.Op {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/testkit/heaptest"
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,6 +27,7 @@ func TestFailedOutcomeKeepsFirstKiBOfPath(t *testing.T) {
 }
 
 func TestLongPathsEvictOldestOutcomes(t *testing.T) {
+	longtest.Slow(t)
 	const writes, pathLen = 100, 500_000
 	before := heaptest.Live()
 	tr, from := New(), Origin{1, 1}
