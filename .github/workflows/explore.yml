@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [simulations, fuzz, race, processes, repeat, soak]
+        part: [simulations, replay, fuzz, race, processes, repeat, soak]
     container:
       image: buildpack-deps:bookworm
       options: --privileged --init # the tests create network, mount and PID namespaces

@@ -75,7 +75,11 @@ func (l *lossy) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 }
 
 // eachSeed runs test in a subtest for each seed that the flags select, and for at least minSeeds.
+// A replay runs only one seed per process.
 func eachSeed(t *testing.T, minSeeds uint64, test func(t *testing.T, seed uint64)) {
+	if longtest.Replaying() {
+		minSeeds = 1
+	}
 	for seed := *firstSeed; seed < *firstSeed+max(*seedCount, minSeeds); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { test(t, seed) })
 	}
@@ -111,7 +115,7 @@ type recipeSearch struct {
 func (x recipeSearch) run(t *testing.T, checked *longtest.Coverage) {
 	var lost atomic.Int64
 	t.Cleanup(func() {
-		if lost.Load() == 0 {
+		if lost.Load() == 0 && !longtest.Replaying() { // .ci/replay sums the losses of all seeds
 			longtest.Livenessf(t, "no holder lost its lock, want the faults to cause at least one loss")
 		}
 	})

@@ -82,7 +82,7 @@ var layers = []layer{
 }
 
 // programs are the directories that contain executables and their tests instead of library code.
-var programs = []string{"cmd", "examples", "e2e", "bench"}
+var programs = []string{"cmd", "examples", "e2e", "bench", "internal/testkit/replay"}
 
 // forbiddenDependencies lists the packages that must not be linked, directly or indirectly.
 var forbiddenDependencies = []struct {

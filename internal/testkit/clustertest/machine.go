@@ -49,6 +49,7 @@ var (
 func NewMachine(net *simnet.Net, ip string) *Machine {
 	return &Machine{
 		Network: net.Host(ip), Net: net, IP: ip, sessions: make(map[tiers.SessionID]heldSession),
+		Log: Log{host: ip},
 	}
 }
 

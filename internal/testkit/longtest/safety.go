@@ -13,6 +13,12 @@ import (
 var safetyOnly = flag.Bool("search.safety", false,
 	"let random searches only log a missed timing or liveness bound, and fail if they check nothing")
 
+var replaying = flag.Bool("search.replay", false,
+	"run only the selected seeds, and leave it to .ci/replay to check the coverage of all its processes")
+
+// Replaying reports whether .ci/replay has started this process to run a single seed.
+func Replaying() bool { return *replaying }
+
 // SafetySearch replaces [Search] in a search that gates every change. .ci/safety must list the
 // test, and runs it with the flag -search.safety.
 //
@@ -23,7 +29,8 @@ var safetyOnly = flag.Bool("search.safety", false,
 //
 // A cluster that does nothing passes every safety check. The search therefore names the subjects of
 // its checks, such as "grants", and counts them in the returned Coverage. With -search.safety, the
-// test fails if all its seeds together have not checked each subject at least once.
+// test fails if all its seeds together have not checked each subject at least once. .ci/replay
+// runs each seed in its own process, and makes that check itself.
 func SafetySearch(t testing.TB, subject string, more ...string) *Coverage {
 	t.Helper()
 	if !*safetyOnly {
@@ -63,13 +70,13 @@ func (c *Coverage) Add(subject string, n int) {
 	c.counts[subject] += n
 }
 
-// report logs the counts in a line that .ci/safety requires.
+// report logs the counts in a line that .ci/safety and .ci/replay require.
 func (c *Coverage) report(t testing.TB) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var counts []string
 	for _, subject := range slices.Sorted(maps.Keys(c.counts)) {
-		if c.counts[subject] == 0 && *safetyOnly {
+		if c.counts[subject] == 0 && *safetyOnly && !*replaying {
 			t.Errorf("the search checked no %s, want at least one", subject)
 		}
 		counts = append(counts, fmt.Sprint(c.counts[subject], " ", subject))

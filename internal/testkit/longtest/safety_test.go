@@ -30,6 +30,18 @@ func TestLivenessFailsOnlyOutsideTheGate(t *testing.T) {
 	}
 }
 
+func TestReplayedSeedNeedNotCheckEverySubject(t *testing.T) {
+	setSafetyOnly(t, true)
+	*replaying = true
+	t.Cleanup(func() { *replaying = false })
+	search := &fakeTest{TB: t}
+	SafetySearch(search, "grants")
+	search.cleanup()
+	if search.failed {
+		t.Error("the seed failed, want .ci/replay to judge the sum of all seeds")
+	}
+}
+
 func TestSafetySearchMustCheckEverySubject(t *testing.T) {
 	setSafetyOnly(t, true)
 	for _, losses := range []int{0, 1} {
