@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"testing/synctest"
 	"time"
 
 	"github.com/strata-coord/strata/coord"
@@ -47,6 +48,9 @@ func (s *search) check() bool {
 	for _, seconds := range []time.Duration{3, 5, 10, 20, 30, 60} {
 		s.pass(seconds*time.Second, false)
 		<-time.After(readOffset)
+		// TTL znodes keep expiring, so all trees must be read at one instant. After Wait, a replay
+		// pauses no goroutine until time advances.
+		synctest.Wait()
 		trees, err = s.readTrees()
 		if err != nil {
 			continue
