@@ -135,7 +135,7 @@ func TestDoubleBarrierRecoversFromRandomFaults(t *testing.T) {
 	t.Cleanup(func() {
 		checked.Add("entries", entered)
 		checked.Add("lost participants", lost)
-		if entered < 100 || lost < 10 {
+		if (entered < 100 || lost < 10) && !longtest.Replaying() { // these are totals of 40 seeds
 			longtest.Livenessf(t, "%d entries and %d losses, want at least 100 and 10", entered, lost)
 		}
 	})
