@@ -9,8 +9,8 @@ import (
 )
 
 // Log is a log output that discards its records, and can be stalled like a pipe without a reader.
-// If STRATA_TEST_LOG is set, it prints them to standard error instead. The zero value is not stalled.
-// Its methods are safe for concurrent use.
+// If STRATA_TEST_LOG is set, it prints them to standard error instead. The zero value is not
+// stalled. Its methods are safe for concurrent use.
 type Log struct {
 	host string // identifies the printed records
 

@@ -37,9 +37,13 @@ func newBuilder(ctx context.Context, checkout, dir, userOverlay string) (*builde
 	}
 	installed, version, _ := strings.Cut(strings.TrimSpace(string(output)), "\n")
 
-	// Go refuses to replace files below GOMODCACHE, which is where it downloads toolchains. It accepts
-	// another path to the same files. With -trimpath, that path does not affect the build cache.
-	b := &builder{checkout, dir, filepath.Join(dir, "goroot"), make(map[string]string)}
+	// Go refuses to replace files below GOMODCACHE, which is where it downloads toolchains. It
+	// accepts another path to the same files. With -trimpath, that path does not affect the build
+	// cache.
+	b := &builder{
+		checkout: checkout, dir: dir, goroot: filepath.Join(dir, "goroot"),
+		binaries: make(map[string]string),
+	}
 	if err := os.Symlink(installed, b.goroot); err != nil {
 		return nil, err
 	}

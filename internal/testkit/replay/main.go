@@ -1,5 +1,5 @@
-// Command replay implements .ci/replay, which runs the random searches on a deterministic Go runtime.
-// It must run in the root of the checkout. Package overlay explains the runtime.
+// Command replay implements .ci/replay, which runs the random searches on a deterministic Go
+// runtime. It must run in the root of the checkout. Package overlay explains the runtime.
 package main
 
 import (
@@ -65,7 +65,10 @@ func replay(args []string, out io.Writer) error {
 	var failures []string
 	for _, s := range o.searches {
 		c := campaign{options: o, search: s, out: out, execute: func(seed uint64) (result, error) {
-			return run{b.binaries[s.pkg], s, seed, o.maxPause, o.traceLevel, o.testFlags}.execute(ctx)
+			return run{
+				binary: b.binaries[s.pkg], search: s, seed: seed,
+				maxPause: o.maxPause, trace: o.trace, testFlags: o.testFlags,
+			}.execute(ctx)
 		}}
 		if err := c.run(); err != nil {
 			return err
@@ -145,7 +148,7 @@ func (c *campaign) runSeed(seed uint64) error {
 		fmt.Fprintf(c.out, "%s digest %s %5.1fs  %s\n", verdict, res.digest, res.cpu.Seconds(), command)
 		if res.digest != digest {
 			c.failures = append(c.failures,
-				fmt.Sprintf("%s: the digests %s and %s differ: compare two runs with -points", command, digest, res.digest))
+				fmt.Sprintf("%s: the digests %s and %s differ: compare two runs with -trace", command, digest, res.digest))
 			break
 		}
 	}
@@ -161,7 +164,7 @@ func (c *campaign) record(res result, command string) {
 		c.failures = append(c.failures, fmt.Sprintf("%s: %v", command, res.failure))
 	}
 	switch {
-	case c.options.traceLevel > 0:
+	case c.options.trace:
 		fmt.Fprint(c.out, res.output)
 	case res.failure != nil:
 		for line := range strings.Lines(res.output) {

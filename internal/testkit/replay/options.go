@@ -17,9 +17,9 @@ Runs the searches of the stage "safety" on a deterministic Go runtime, one seed 
 also yields and pauses goroutines at locks, and repeats its run exactly. The first call compiles the
 standard library and all dependencies again. See docs/internals/fault-testing.md.
 
-  .ci/replay                           all searches, on the seeds of the stage "safety"
-  .ci/replay -seed 500 -time 10m order new seeds of one search, for ten minutes
-  .ci/replay -seed 7 -trace order      repeat one seed, and print its logs and pauses
+  .ci/replay                             all searches, on the seeds of the stage "safety"
+  .ci/replay -seed 500 -time 10m order   new seeds of one search, for ten minutes
+  .ci/replay -seed 7 -trace order        repeat one seed, and print its logs and pauses
 
 Searches: %s
 
@@ -58,7 +58,7 @@ type options struct {
 	budget      time.Duration // for each search
 	runs        uint
 	maxPause    time.Duration
-	traceLevel  int
+	trace       bool
 	userOverlay string
 	testFlags   []string
 }
@@ -74,8 +74,7 @@ func parseOptions(args []string, all []search, help io.Writer) (options, error) 
 	flags.DurationVar(&o.budget, "time", 0, "start new seeds of each search for this long")
 	flags.UintVar(&o.runs, "runs", 1, "run each seed this often, and fail if its digests differ")
 	flags.DurationVar(&o.maxPause, "pause", defaultMaxPause, "the longest pause; 0 leaves only the yields")
-	trace := flags.Bool("trace", false, "print the tests' output, the nodes' logs and the pauses")
-	points := flags.Bool("points", false, "like -trace, but also print each lock operation and select")
+	flags.BoolVar(&o.trace, "trace", false, "print the tests' output, the nodes' logs and the pauses")
 	flags.StringVar(&o.userOverlay, "overlay", "", "a `file` for go build -overlay, such as one with a deliberate bug")
 
 	var known, names []string
@@ -114,11 +113,6 @@ func parseOptions(args []string, all []search, help io.Writer) (options, error) 
 		return o, errors.New("-pause must not be negative")
 	case given["seed"] && !given["seeds"] && !given["time"]:
 		o.seeds = 1
-	}
-	if *points {
-		o.traceLevel = 2
-	} else if *trace {
-		o.traceLevel = 1
 	}
 
 	if len(names) == 0 {

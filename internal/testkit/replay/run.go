@@ -31,12 +31,12 @@ const (
 
 // run is one process, which runs one seed of a search.
 type run struct {
-	binary     string
-	search     search
-	seed       uint64
-	maxPause   time.Duration
-	traceLevel int // 1 prints the pauses, and 2 all points
-	testFlags  []string
+	binary    string
+	search    search
+	seed      uint64
+	maxPause  time.Duration
+	trace     bool // print the pauses
+	testFlags []string
 }
 
 // execute runs the process. It returns an error only if that yields no result.
@@ -86,7 +86,8 @@ func (r run) arguments() []string {
 
 // environment returns all variables of the process, which inherits none.
 func (r run) environment(dir string) []string {
-	// Paths appear in map keys and in messages. Linux has a name for dir that is the same in every run.
+	// Paths appear in map keys and in messages. Linux has a name for dir that is the same in every
+	// run.
 	const ownDir = "/proc/self/cwd"
 	if _, err := os.Stat(ownDir); err == nil {
 		dir = ownDir
@@ -103,7 +104,7 @@ func (r run) environment(dir string) []string {
 		fmt.Sprint("REPLAY_FAVOR_RATE=", pick(8, 16, 64)),
 		fmt.Sprint("REPLAY_MAX_PAUSE=", r.maxPause.Nanoseconds()),
 		fmt.Sprint("REPLAY_MAX_HEAP=", int64(maxHeap)),
-		fmt.Sprint("REPLAY_TRACE=", r.traceLevel),
+		fmt.Sprint("REPLAY_TRACE=", r.trace),
 	}
 }
 
@@ -123,9 +124,9 @@ var (
 	livenessLine = regexp.MustCompile(`\S+ ignores a liveness failure: .*`)
 )
 
-// parseOutput evaluates a run of the given tests. Like .ci/safety, it requires that each test passes
-// and reports what it has checked. The digest covers the runtime's digest, those counts and the
-// verdict.
+// parseOutput evaluates a run of the given tests. Like .ci/safety, it requires that each test
+// passes and reports what it has checked. The digest covers the runtime's digest, those counts and
+// the verdict.
 func parseOutput(output string, tests []string, exitErr error) result {
 	res := result{output: output, failure: exitErr, checked: make(map[string]int)}
 	fail := func(format string, args ...any) {

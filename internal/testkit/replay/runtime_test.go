@@ -48,7 +48,7 @@ func TestSeedDeterminesRun(t *testing.T) {
 			seeds[want.digest] = seed
 			for name, r := range map[string]run{
 				"repeated": {seed: seed},
-				"traced":   {seed: seed, traceLevel: 2},
+				"traced":   {seed: seed, trace: true},
 				"logging":  {seed: seed, testFlags: []string{"-noisy"}},
 			} {
 				if got := execute(t, "TestChoices", r); got.digest != want.digest {

@@ -13,7 +13,7 @@ type edit struct {
 	function string // such as "retake" or "Mutex.Lock"
 
 	first            string // statements that run before the body, which they replace if they return
-	last             string // statements that run after the body, which must not have a return statement
+	last             string // statements that run after the body, which must not return
 	oldCall, newCall string // the body must call oldCall, and calls newCall instead
 }
 
@@ -44,8 +44,8 @@ var goEdits = []edit{
 	{dir: "runtime", function: "memhash32Fallback", first: "return replayHash($1, $2, 4)"},
 	{dir: "runtime", function: "memhash64Fallback", first: "return replayHash($1, $2, 8)"},
 
-	// Real time causes no preemption, no handoff in a system call, and no starvation mode of a mutex.
-	// Real timers do not fire during a bubble, and the garbage collector never runs.
+	// Real time causes no preemption, no handoff in a system call, and no starvation mode of a
+	// mutex. Real timers do not fire during a bubble, and the garbage collector never runs.
 	{dir: "runtime", function: "retake", first: "return 0"},
 	{dir: "runtime", function: "internal_sync_nanotime",
 		first: "if replay.bubble != nil { return replay.bubble.now }"},

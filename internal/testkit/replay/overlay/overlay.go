@@ -10,20 +10,20 @@
 // Such a runtime would switch goroutines only when they block, and would never find a race between
 // two critical sections. The overlay therefore adds points: before each select, before a mutex is
 // locked, and after it is unlocked. At a point, the generator decides whether the goroutine
-// continues, yields, or pauses on fake time. Most points of a run belong to a few busy source lines,
-// so the seed also favors some lines. A favored line pauses with a probability of 1/(2+n) after n
-// pauses, which reaches rare code without stalling busy code.
+// continues, yields, or pauses on fake time. Most points of a run belong to a few busy source
+// lines, so the seed also favors some lines. A favored line pauses with a probability of 1/(2+n)
+// after n pauses, which reaches rare code without stalling busy code.
 //
-// A run changes if anything else advances the generator. To let developers add print statements, the
-// operations on which those depend do not advance it:
+// A run changes if anything else advances the generator. To let developers add print statements,
+// the operations on which those depend do not advance it:
 //
 //   - The standard library's own locks, such as those of log/slog and testing, are not points.
 //   - The seed and the iteration order of a map are derived from the generator's current state.
 //   - A pointer in a map key is hashed by an identity that is derived from that state at its first
 //     use. Its address depends on all earlier allocations.
 //
-// The runtime prints a digest of the source file and the fake time of every point, after each bubble
-// and when the process crashes.
+// The runtime prints a digest of the source file and the fake time of every point, after each
+// bubble and when the process crashes.
 package overlay
 
 import (
@@ -173,7 +173,7 @@ func (fn function) edited(e edit) ([]byte, error) {
 	splices = append(splices,
 		splice{fn.Body.Lbrace + 1, fn.Body.Lbrace + 1, first + ";"},
 		splice{fn.Body.Rbrace, fn.Body.Rbrace, ";" + last})
-	if strings.Contains(first+last, "replayPoint") { // it finds its site through this function's frame
+	if strings.Contains(first+last, "replayPoint") { // it needs this function's frame
 		splices = append(splices, splice{fn.Pos(), fn.Pos(), "//go:noinline\n"})
 	}
 
@@ -186,7 +186,8 @@ func (fn function) edited(e edit) ([]byte, error) {
 	return text, nil
 }
 
-// placeholders replaces $0 with the name of the receiver, and $1 to $9 with those of the parameters.
+// placeholders replaces $0 with the name of the receiver, and $1 to $9 with those of the
+// parameters.
 func (fn function) placeholders() *strings.Replacer {
 	var pairs []string
 	if fn.Recv != nil && len(fn.Recv.List[0].Names) > 0 {

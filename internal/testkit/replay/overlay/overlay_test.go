@@ -17,8 +17,8 @@ func (c *Counter) Add(a, b int) { c.n += next(a) + next(b) }
 func get(_ int) int { return 0 }
 `
 
-// newTree returns a source tree with package p. Its other files declare the same method, but are not
-// built.
+// newTree returns a source tree with package p. Its other files declare the same method, but are
+// not built.
 func newTree(t *testing.T) string {
 	t.Helper()
 	root := t.TempDir()
