@@ -60,6 +60,15 @@ func ReadKeys(path string) (Keys, error) {
 	return keys, nil
 }
 
+// withoutByteOrderMark converts the encodings that Windows' shells and editors write. Keys are
+// ASCII, so their UTF-16 form differs only by zero bytes.
+func withoutByteOrderMark(text string) string {
+	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") {
+		return strings.ReplaceAll(text[2:], "\x00", "")
+	}
+	return strings.TrimPrefix(text, "\ufeff")
+}
+
 // ParseKeys parses the contents of a key file: one base64 key per line. Empty lines and lines that
 // start with # are ignored.
 func ParseKeys(b []byte) (keys Keys, err error) {
@@ -68,7 +77,7 @@ func ParseKeys(b []byte) (keys Keys, err error) {
 			maxKeyFile)
 	}
 	line := 0
-	for text := range strings.Lines(string(b)) {
+	for text := range strings.Lines(withoutByteOrderMark(string(b))) {
 		line++
 		if text = strings.TrimSpace(text); text == "" || text[0] == '#' {
 			continue

@@ -70,6 +70,21 @@ func TestParseKeysRejectsInvalidFilesWithoutLeakingKeys(t *testing.T) {
 	}
 }
 
+func TestParseKeysAcceptsEncodingsOfWindows(t *testing.T) {
+	key := NewKey()
+	characters := strings.Split(key+"\r\n", "")
+	for name, text := range map[string]string{
+		"UTF-8":    "\ufeff" + key + "\r\n",
+		"UTF-16LE": "\xff\xfe" + strings.Join(characters, "\x00") + "\x00",
+		"UTF-16BE": "\xfe\xff\x00" + strings.Join(characters, "\x00"),
+	} {
+		keys, err := ParseKeys([]byte(text))
+		if err != nil || len(keys) != 1 || base64.StdEncoding.EncodeToString(keys[0]) != key {
+			t.Errorf("ParseKeys(%s) = %q, %v, want the key", name, keys, err)
+		}
+	}
+}
+
 func FuzzParseKeys(f *testing.F) {
 	f.Add([]byte("# a comment\n" + NewKey() + "\n"))
 	f.Add([]byte("AAAA\n"))
