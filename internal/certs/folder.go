@@ -146,6 +146,9 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 		return nil, false, err
 	}
 	switch c, err := f.read(h.Name); {
+	case err == nil && f.ignoresCase(h.Name, HolderOf(c).Name):
+		return nil, false, fmt.Errorf("%s is %w, for %v, and this file system ignores case: choose another name",
+			filepath.Join(f.Dir, h.Name), ErrExists, HolderOf(c))
 	case err == nil && f.revoked.contains(c, f.CA.Cert):
 		return nil, false, fmt.Errorf("%s is %w, but revoked: remove it to issue a new certificate",
 			filepath.Join(f.Dir, h.Name), ErrExists)
@@ -171,6 +174,17 @@ func (f *Folder) Add(h Holder, lifetime time.Duration) (c *x509.Certificate, mad
 		return nil, false, err
 	}
 	return pair.Leaf, true, f.write(h.Name, pair.Leaf, pair.PrivateKey)
+}
+
+// ignoresCase reports whether two names differ only in case and lead to the same subdirectory, as
+// they do by default on macOS and Windows. They are still different identities.
+func (f *Folder) ignoresCase(name, other string) bool {
+	if name == other || !strings.EqualFold(name, other) {
+		return false
+	}
+	a, errA := os.Stat(filepath.Join(f.Dir, name))
+	b, errB := os.Stat(filepath.Join(f.Dir, other))
+	return errA == nil && errB == nil && os.SameFile(a, b)
 }
 
 // read loads the certificate of the named member or agent.
