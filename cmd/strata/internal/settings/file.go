@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
@@ -143,6 +145,9 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 	if flag.Changed {
 		return nil
 	}
+	if err := checkBackslashes(runtime.GOOS, values); err != nil {
+		return fmt.Errorf("%s: %w", key, err)
+	}
 	cli.MarkInFile(flag)
 	if repeatable, ok := flag.Value.(pflag.SliceValue); ok {
 		if !list && flag.Value.Type() == "stringSlice" {
@@ -155,6 +160,18 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 	}
 	if err := setFlag(flag, values[0]); err != nil {
 		return fmt.Errorf("%s: %w", key, err)
+	}
+	return nil
+}
+
+// checkBackslashes rejects the remains of a Windows path in double quotes, such as "C:\Users\me" or
+// ".\temp". YAML reads its backslashes as escapes, which would select another directory.
+func checkBackslashes(goos string, values []string) error {
+	escaped := func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }
+	for _, v := range values {
+		if goos == "windows" && strings.ContainsFunc(strings.TrimSuffix(v, "\n"), escaped) {
+			return fmt.Errorf("%q contains a YAML escape: write a path in single quotes, or with forward slashes", v)
+		}
 	}
 	return nil
 }
