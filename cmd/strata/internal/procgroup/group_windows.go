@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/windows"
@@ -35,6 +36,8 @@ type Group struct {
 	pid    uint32
 	exited chan struct{}
 	status int // set before exited is closed
+
+	interrupts atomic.Int32 // how often Forward has received SIGINT
 }
 
 // Start starts cmd in a new job, with this process's standard streams. The caller must call Close.
@@ -100,8 +103,13 @@ func (g *Group) hasExited() bool {
 
 // Forward sends Ctrl-Break to the group, which is the only event that Windows can send to one. It
 // does nothing after the command's exit, because the event is addressed by the command's ID.
-func (g *Group) Forward(os.Signal) {
-	if !g.hasExited() {
+//
+// Some programs, such as the JVM, keep running after Ctrl-Break. A second SIGINT therefore kills
+// the group.
+func (g *Group) Forward(sig os.Signal) {
+	if sig == syscall.SIGINT && g.interrupts.Add(1) > 1 {
+		g.job.kill()
+	} else if !g.hasExited() {
 		// This fails without a console. Close then kills the group.
 		_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, g.pid)
 	}

@@ -72,7 +72,7 @@ func (j job) kill() { _ = windows.TerminateJobObject(windows.Handle(j), killedSt
 func (j job) close() { _ = windows.CloseHandle(windows.Handle(j)) }
 
 // resume starts a process that was created suspended. Package exec has closed the handle of its
-// thread, so resume searches for that thread.
+// main thread, and security software can add others, so resume tries all threads of the process.
 func resume(pid uint32) (err error) {
 	threads, err := windows.CreateToolhelp32Snapshot(windows.TH32CS_SNAPTHREAD, 0)
 	if err != nil {
@@ -82,18 +82,27 @@ func resume(pid uint32) (err error) {
 
 	var entry windows.ThreadEntry32
 	entry.Size = uint32(unsafe.Sizeof(entry))
+	resumed := false
 	err = windows.Thread32First(threads, &entry)
-	for err == nil && entry.OwnerProcessID != pid {
-		err = windows.Thread32Next(threads, &entry)
+	for ; err == nil; err = windows.Thread32Next(threads, &entry) {
+		// An added thread may already have exited, or may be protected.
+		if entry.OwnerProcessID == pid && resumeThread(entry.ThreadID) {
+			resumed = true
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("find the thread of process %d: %w", pid, err)
+	if !resumed {
+		return fmt.Errorf("find a suspended thread of process %d: %w", pid, err)
 	}
+	return nil
+}
 
-	thread, err := windows.OpenThread(windows.THREAD_SUSPEND_RESUME, false, entry.ThreadID)
+// resumeThread reports whether it has resumed a thread that was suspended.
+func resumeThread(id uint32) bool {
+	thread, err := windows.OpenThread(windows.THREAD_SUSPEND_RESUME, false, id)
 	if err != nil {
-		return err
+		return false
 	}
-	_, err = windows.ResumeThread(thread)
-	return errors.Join(err, windows.CloseHandle(thread))
+	suspensions, err := windows.ResumeThread(thread)
+	_ = windows.CloseHandle(thread) // fails only for an invalid handle
+	return err == nil && suspensions > 0
 }
