@@ -49,6 +49,7 @@ func TestIdleMemberIsUnreadyUntilOriginalFileIsBack(t *testing.T) {
 	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		w.net.KeepFsyncs()
 		dir := filepath.Join(t.TempDir(), "data")
 		n := w.start("m", "10.0.0.1", dir, 1)
 		ready(t, n)
@@ -100,6 +101,7 @@ func TestMemberWithMissingFileNeitherVotesNorAcknowledges(t *testing.T) {
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			withNetwork(t, 2, func(t *testing.T, w *testNetwork) {
+				w.net.KeepFsyncs()
 				affected, others := leaderOf(t, w.startVoters(3))
 				if role == "follower" {
 					affected, others[0] = others[0], affected
@@ -146,6 +148,7 @@ func TestClusterKeepsWritesWhileAllDirectoriesAreBrieflyAway(t *testing.T) {
 	platform.SkipOnWindows(t, platform.OpenFiles)
 	t.Parallel()
 	withNetwork(t, 3, func(t *testing.T, w *testNetwork) {
+		w.net.KeepFsyncs()
 		ns := w.startVoters(3)
 		for i, n := range ns {
 			var putBack []func()
@@ -175,6 +178,7 @@ func TestClusterKeepsWritesWhileAllDirectoriesAreBrieflyAway(t *testing.T) {
 func TestDeletionOfEmptyDirectoriesIsHarmless(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		w.net.KeepFsyncs()
 		dir := filepath.Join(t.TempDir(), "data")
 		n := w.start("m", "10.0.0.1", dir, 1)
 		ready(t, n)

@@ -33,6 +33,7 @@ func TestIdentityFaults(t *testing.T) {
 }
 
 func runIdentityFaults(t *testing.T, w *testNetwork, seed uint64) {
+	w.net.KeepFsyncs()
 	w.net.SetDistances(nemesis.NewTiming(seed).Link)
 	c := newPodCluster(w, 3+2*int(seed%2), securityModes[seed%3])
 	c.awaitRecovery()

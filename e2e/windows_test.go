@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -106,10 +107,8 @@ func TestWindowsMemberRestoresBackups(t *testing.T) {
 	wantCommand(t, 0, "", "set", "/app", "saved")
 	wantCommand(t, 0, "", "backup", file)
 	wantCommand(t, 0, "", "backup", file) // replaces the file
-	for range 4 {                         // enough snapshots that the oldest are removed
-		wantCommand(t, 0, "", "set", "/app", "changed")
-		wantCommand(t, 0, "", "restore", file, "--yes", "--no-wait")
-	}
+	wantCommand(t, 0, "", "set", "/app", "changed")
+	wantCommand(t, 0, "", "restore", file, "--yes", "--no-wait")
 	wantCommand(t, 0, "saved", "get", "/app")
 	wantCommand(t, 0, "", "rm", "/app")
 	wantCommand(t, 0, "", "restore", file, "--path", "/app")
@@ -125,6 +124,32 @@ func TestWindowsMemberRestoresBackups(t *testing.T) {
 	m.killAndCheckLog(t)
 }
 
+func TestWindowsMemberRemovesOldSnapshotsAndSegments(t *testing.T) {
+	m := startOnWindows(t)
+	c := connect(t, 30*time.Second, m)
+	c.makePath(t, "/app")
+	value := make([]byte, 900<<10)
+	for _, pattern := range []string{"snapshots/*[0-9]", "log/*.wal"} {
+		var oldest string
+		polltest.Until(t, "the oldest of "+pattern+" is removed", time.Millisecond, 5*time.Minute, func() bool {
+			if _, err := c.Set("/app", value, -1); err != nil {
+				t.Fatal(err)
+			}
+			names, _ := fs.Glob(os.DirFS(filepath.Join(m.dir, "strong")), pattern)
+			if oldest == "" && len(names) > 0 {
+				oldest = names[0]
+			}
+			return oldest != "" && !slices.Contains(names, oldest)
+		})
+	}
+	wantCommand(t, 0, "", "set", "/app", "last")
+	m.killAndCheckLog(t)
+
+	m.restartForCommands(t)
+	wantCommand(t, 0, "last", "get", "/app")
+	m.killAndCheckLog(t)
+}
+
 func TestWindowsAgentServesItsDiskCache(t *testing.T) {
 	m := startOnWindows(t)
 	dir := t.TempDir()
@@ -133,7 +158,7 @@ func TestWindowsAgentServesItsDiskCache(t *testing.T) {
 		t.Helper()
 		until(t, "the agent serves "+want, func() error {
 			got, err := a.Request("GET", "/v1/config/value?path=/config/app", "", "")
-			if err == nil && !strings.Contains(string(got), want) {
+			if err == nil && !strings.Contains(got, want) {
 				err = fmt.Errorf("response = %s", got)
 			}
 			return err
