@@ -10,6 +10,7 @@ func TestWindowsPathInDoubleQuotesIsRejected(t *testing.T) {
 	for text, valid := range map[string]bool{
 		`C:\Users\me\strata`: true, `'C:\temp\new'`: true, `"C:/temp/new"`: true, `"C:\\temp"`: true,
 		`"C:\Users\me\strata"`: false, `"C:\temp\new"`: false, `".\backups"`: false,
+		`"C:\Program Files"`: false, `"C:\Logs"`: false, `"C:\_data"`: false,
 	} {
 		var value string
 		if err := yaml.Unmarshal([]byte(text), &value); err != nil {

@@ -167,7 +167,10 @@ func setFromFile(e *ast.MappingValueNode, flags *pflag.FlagSet) error {
 // checkBackslashes rejects the remains of a Windows path in double quotes, such as "C:\Users\me" or
 // ".\temp". YAML reads its backslashes as escapes, which would select another directory.
 func checkBackslashes(goos string, values []string) error {
-	escaped := func(r rune) bool { return unicode.IsControl(r) || r == unicode.ReplacementChar }
+	escaped := func(r rune) bool {
+		// These come from \_, \L, \P and an invalid \U.
+		return unicode.IsControl(r) || strings.ContainsRune("\u00a0\u2028\u2029\ufffd", r)
+	}
 	for _, v := range values {
 		if goos == "windows" && strings.ContainsFunc(strings.TrimSuffix(v, "\n"), escaped) {
 			return fmt.Errorf("%q contains a YAML escape: write a path in single quotes, or with forward slashes", v)
