@@ -38,6 +38,8 @@ func (s laggingFeeder) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	return laggingFeed{f, s.stalled}, nil
 }
 
+// laggingFeed holds each batch while stalled is set. It drops a held batch when ctx is canceled,
+// because a closing server cancels ctx before it closes its connections, and could still send it.
 type laggingFeed struct {
 	tiers.Feed
 	stalled *atomic.Bool

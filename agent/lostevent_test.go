@@ -73,20 +73,7 @@ func (m *faultyMember) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 		return nil, tiers.ErrUnavailable
 	}
 	f, err := m.feeder.Feed(q)
-	return stallingFeed{f, &m.stale}, err
-}
-
-type stallingFeed struct {
-	tiers.Feed
-	stalled *atomic.Bool
-}
-
-func (f stallingFeed) Next(ctx context.Context) (*tiers.Batch, error) {
-	b, err := f.Feed.Next(ctx)
-	for f.stalled.Load() && ctx.Err() == nil {
-		<-time.After(10 * time.Millisecond)
-	}
-	return b, err
+	return laggingFeed{f, &m.stale}, err
 }
 
 // withOutdatedCache calls arm while reads fall back to a cache that lacks a change of /config/a,
