@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/api"
 )
 
 func TestRestoreCommandRestoresValidBackupOnlineAndOffline(t *testing.T) {
@@ -44,7 +46,8 @@ func TestRestoreCommandRestoresValidBackupOnlineAndOffline(t *testing.T) {
 	expectFailure(t, []string{"checksum"}, "restore", broken, "--data-dir", fresh, "--name", "two")
 	code, stdout, stderr = runStrata("restore", file, "--data-dir", fresh, "--name", "two",
 		"--bind", "127.0.0.1:0")
-	if code != 0 || !strings.Contains(stdout, "strata serve --name two --data-dir "+fresh) {
+	hint := "strata serve --name two --data-dir " + api.ShellWord(filepath.ToSlash(fresh))
+	if code != 0 || !strings.Contains(stdout, hint) {
 		t.Fatalf("restore --data-dir: exit %d, %s%s, want 0 and the command to start the member",
 			code, stdout, stderr)
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/config/release"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/sys/fileowner"
@@ -81,11 +83,12 @@ func flagValue(f *pflag.FlagSet, name string) string {
 }
 
 // StartHint returns a line that shows how to start the member whose data a command has written.
+// The directory has forward slashes, which need no quotes in any shell.
 func StartHint(name, dir, bind string) string {
 	as := ""
 	if owner := fileowner.OtherUser(dir); owner != "" {
 		as = " as the user " + owner + ", not as root"
 	}
 	return fmt.Sprintf("start it%s: strata serve --name %s --data-dir %s --bind %s\n",
-		as, name, dir, bind)
+		as, api.ShellWord(name), api.ShellWord(filepath.ToSlash(dir)), api.ShellWord(bind))
 }
