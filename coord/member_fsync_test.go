@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
@@ -63,10 +64,11 @@ func TestSimulatedNetworkControlsFsyncsOfEachComponent(t *testing.T) {
 		})
 		ready(t, n)
 		failOnError(t, n.Close())
-		for _, prefix := range []string{
-			"instance.json", "strata.json", "cluster.json", "incarnation", "records.journal",
-			"snapshots",
-		} {
+		want := []string{"instance.json", "strata.json", "cluster.json", "incarnation", "records.journal"}
+		if !platform.Windows { // Windows cannot sync a directory
+			want = append(want, "snapshots")
+		}
+		for _, prefix := range want {
 			if !slices.ContainsFunc(r.names, func(s string) bool { return strings.HasPrefix(s, prefix) }) {
 				t.Errorf("synced files = %q, want %s among them", r.names, prefix)
 			}

@@ -169,9 +169,9 @@ func TestWatchOfEventualRouteIncludesOwnWrites(t *testing.T) {
 }
 
 func TestWatchWorksAtOfflineAgent(t *testing.T) {
+	cacheDir := t.TempDir() // must outlive the cluster
 	onMembers(t, 1, func(t *testing.T, c *coordtest.Cluster) {
-		dir := t.TempDir()
-		i := c.AddAgent(func(cfg *agent.Config) { cfg.Dir = dir })
+		i := c.AddAgent(func(cfg *agent.Config) { cfg.Dir = cacheDir })
 		dirs, written := []string{readonlyDir, eventualDir}, make(map[string]tiers.Zxid)
 		for _, dir := range dirs {
 			written[dir] = putString(t, c.Node(0), dir+"/a", "1").Mzxid

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
+	"github.com/strata-coord/strata/internal/testkit/platform"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual/crdt"
 )
@@ -107,6 +108,7 @@ func TestJournalScanDoesNotLoadWholeFile(t *testing.T) {
 // Encoding all records before the first write would double the member's memory use. The test
 // interrupts a compaction at its last record, and expects the earlier frames in the temporary file.
 func TestJournalCompactionWritesOneFrameAtATime(t *testing.T) {
+	platform.SkipOnWindows(t, platform.OpenFiles)          // the panic leaves the temporary file open
 	rs, value := instances(4), make([]byte, maxBatchBytes) // one frame per record
 	for _, r := range rs {
 		r.Data = value

@@ -7,8 +7,10 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
 )
 
 var testSearches = []search{
@@ -60,12 +62,15 @@ func TestFlagsSelectSeeds(t *testing.T) {
 		"-seed 7":                "[7]",
 		"first -seed 7 -seeds 2": "[7 8]",
 		"-seed 7 -runs 3 TestA":  "[7 7 7]",
-		"-time 1ns":              "[1]",
+		"-time 90s":              "[1 2]",
 	} {
 		var seeds []uint64
-		runCampaign(t, args, func(seed uint64) string {
-			seeds = append(seeds, seed)
-			return passingOutput(seed, 1)
+		faketime.Test(t, func(t *testing.T) {
+			runCampaign(t, args, func(seed uint64) string {
+				<-time.After(time.Minute)
+				seeds = append(seeds, seed)
+				return passingOutput(seed, 1)
+			})
 		})
 		if got := fmt.Sprint(seeds); got != want {
 			t.Errorf("seeds of %q = %s, want %s", args, got, want)

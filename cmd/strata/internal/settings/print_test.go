@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -114,6 +115,9 @@ func TestEveryPrintedSettingIsReadBackUnchanged(t *testing.T) {
 			delete(left, "sync") // file sync needs Unix
 		}
 		for _, value := range sampleValues {
+			if checkBackslashes(runtime.GOOS, []string{value}) != nil {
+				continue // on Windows, a file cannot specify control characters
+			}
 			c, scratch := newCommand(name), newCommand(name)
 			for key, unset := range all {
 				f := c.flags.Lookup(key)
