@@ -12,7 +12,7 @@ permissions:
 jobs:
   all:
     runs-on: ubuntu-latest
-    timeout-minutes: 300
+    timeout-minutes: 360
     container:
       image: buildpack-deps:bookworm
       options: --privileged --init # the tests create network, mount and PID namespaces
