@@ -173,15 +173,22 @@ func (s *tombstoneSim) open(m *member) tiers.SessionID {
 	return s.sessions
 }
 
+// recorded returns those of the paths for which m has a record.
+func recorded(m *member, paths []string) []string {
+	m.tier.view.mu.RLock()
+	defer m.tier.view.mu.RUnlock()
+	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
+		return m.tier.view.records.Get(path) == nil
+	})
+}
+
 // wantTombstones checks whether the given members retain a tombstone for each path.
 func (s *tombstoneSim) wantTombstones(want bool, paths []string, members ...*member) {
 	s.t.Helper()
 	for _, m := range members {
+		retained := recorded(m, paths)
 		for _, path := range paths {
-			m.tier.view.mu.RLock()
-			got := m.tier.view.records.Get(path) != nil
-			m.tier.view.mu.RUnlock()
-			if got != want {
+			if got := slices.Contains(retained, path); got != want {
 				s.t.Fatalf("%s: %s has a record of %s = %v, want %v", s.dir, m.name, path, got, want)
 			}
 		}
@@ -369,7 +376,11 @@ func (s *tombstoneSim) massLoss() {
 	later := s.populate(s.a, s.open(s.a))
 	s.delete(s.a, later...)
 	<-time.After(dropTime)
-	s.wantTombstones(false, later, s.members...)
+	for _, m := range s.members {
+		if got := recorded(m, later); len(got) != 1 {
+			s.t.Fatalf("%s has records of %q, want one successor of the lost znodes", m.name, got)
+		}
+	}
 	compacted, err := frames(s.b.tier.durable(), s.b.tier.known())
 	if err != nil {
 		s.t.Fatal(err)
