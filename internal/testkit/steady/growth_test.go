@@ -82,7 +82,12 @@ func TestSteadyWorkloadsNeedConstantResources(t *testing.T) {
 		},
 		{name: "queues", workload: steady.Queues, rounds: 10_000},
 		{name: "registrations", workload: steady.Registrations, rounds: 3000, gossip: true},
-		{name: "drains", workload: steady.Drains, rounds: 600},
+		// For a metric, hashicorp/raft reads its oldest log entry every ten seconds, which makes two
+		// copies. That entry may or may not be a write of the service's settings, of about 256 KiB.
+		{
+			name: "drains", workload: steady.Drains, rounds: 600,
+			retained: usage{idleBytes: int64(idleTime/(10*time.Second)) * 2 * 256 << 10},
+		},
 		{name: "configuration", workload: steady.Configuration, rounds: 10_000},
 		// Chunks are kept for ten minutes. Old versions take up to half of the budget.
 		{
@@ -135,7 +140,7 @@ func checkGrowth(t *testing.T, first, second, retained usage) {
 		{"backup bytes", first.backup, second.backup, retained.backup + 1024*40},
 		{"file bytes", first.files, second.files, retained.files + 4<<10},
 		{"idle allocations", first.idleAllocs, second.idleAllocs, first.idleAllocs / 10},
-		{"idle allocated bytes", first.idleBytes, second.idleBytes, first.idleBytes / 4},
+		{"idle allocated bytes", first.idleBytes, second.idleBytes, retained.idleBytes + first.idleBytes/4},
 	} {
 		report := t.Logf
 		if m.second-m.first > m.allowed {
