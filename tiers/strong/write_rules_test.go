@@ -16,6 +16,7 @@ import (
 func (c *cluster) entriesAppendedBy(f func()) uint64 {
 	c.t.Helper()
 	l := c.leader("")
+	synctest.Wait() // for entries that earlier steps have started
 	before := l.tier.raft.LastIndex()
 	f()
 	synctest.Wait()
@@ -71,6 +72,7 @@ func TestInvalidWritesAreRejectedWithoutLogEntry(t *testing.T) {
 		if _, err := c.try(m.tier, id, noACL); !errors.Is(err, tiers.ErrInvalidACL) {
 			t.Errorf("invalid create in a live session = %v, want ErrInvalidACL", err)
 		}
+		synctest.Wait() // a follower can apply the session before the leader does
 		if _, err := c.try(leader.tier, id, noACL); !errors.Is(err, tiers.ErrSessionMoved) {
 			t.Errorf("invalid create at another member = %v, want ErrSessionMoved", err)
 		}
