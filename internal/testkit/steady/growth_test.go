@@ -36,6 +36,8 @@ const (
 	cleanupTime = 3 * time.Minute
 	// idleTime is a multiple of the intervals of the frequent background tasks.
 	idleTime = time.Minute
+	// trailingEntries is the most entries that remain in the Raft log after a snapshot.
+	trailingEntries = 8192
 )
 
 // usage is the resource use of a cluster, or a difference between two of them.
@@ -82,12 +84,7 @@ func TestSteadyWorkloadsNeedConstantResources(t *testing.T) {
 		},
 		{name: "queues", workload: steady.Queues, rounds: 10_000},
 		{name: "registrations", workload: steady.Registrations, rounds: 3000, gossip: true},
-		// For a metric, hashicorp/raft reads its oldest log entry every ten seconds, which makes two
-		// copies. That entry may or may not be a write of the service's settings, of about 256 KiB.
-		{
-			name: "drains", workload: steady.Drains, rounds: 600,
-			retained: usage{idleBytes: int64(idleTime/(10*time.Second)) * 2 * 256 << 10},
-		},
+		{name: "drains", workload: steady.Drains, rounds: 600},
 		{name: "configuration", workload: steady.Configuration, rounds: 10_000},
 		// Chunks are kept for ten minutes. Old versions take up to half of the budget.
 		{
@@ -140,7 +137,7 @@ func checkGrowth(t *testing.T, first, second, retained usage) {
 		{"backup bytes", first.backup, second.backup, retained.backup + 1024*40},
 		{"file bytes", first.files, second.files, retained.files + 4<<10},
 		{"idle allocations", first.idleAllocs, second.idleAllocs, first.idleAllocs / 10},
-		{"idle allocated bytes", first.idleBytes, second.idleBytes, retained.idleBytes + first.idleBytes/4},
+		{"idle allocated bytes", first.idleBytes, second.idleBytes, first.idleBytes / 4},
 	} {
 		report := t.Logf
 		if m.second-m.first > m.allowed {
@@ -228,6 +225,11 @@ func (c *cluster) runRound(t *testing.T, workload steady.Workload, n int) {
 // measure returns the resource use once the cluster has had time to discard its retained data.
 func (c *cluster) measure(t *testing.T, retention time.Duration) usage {
 	time.Sleep(retention + cleanupTime)
+	// For a metric, hashicorp/raft reads its oldest log entry every ten seconds. Make that entry a
+	// small one in every measurement.
+	for range trailingEntries {
+		c.overwrite(t, 1)
+	}
 	// Give the recent writes the same size in every measurement. One burst would leave the
 	// connections with buffers of a random size.
 	const burst = 128
