@@ -364,7 +364,7 @@ func (s *tombstoneSim) recreateAfterFastClock() {
 }
 
 // massLoss expires a session, and then deletes the siblings of its znodes. After a compaction and a
-// restart, the expired znodes must still be listed with their siblings.
+// restart, the expired znodes must still be listed with their siblings and a later successor.
 func (s *tombstoneSim) massLoss() {
 	expired := s.open(s.a)
 	lost, siblings := s.populate(s.a, expired), s.populate(s.a, s.open(s.a))
@@ -387,8 +387,8 @@ func (s *tombstoneSim) massLoss() {
 	}
 	s.replaceJournal(s.b, slices.Concat(compacted...))
 	v, err := s.b.tier.Read(s.t.Context(), tiers.Query{Path: s.dir, Want: tiers.WantLosses})
-	if err != nil || len(v.Losses) != len(lost) || v.Losses[len(lost)-1].Siblings < len(siblings) {
-		s.t.Fatalf("losses after a restart = %+v, %v; want %d, with at least %d siblings",
+	if err != nil || len(v.Losses) != len(lost) || v.Losses[len(lost)-1].Siblings <= len(siblings) {
+		s.t.Fatalf("losses after a restart = %+v, %v; want %d, with %d siblings and a successor",
 			v.Losses, err, len(lost), len(siblings))
 	}
 	for _, path := range lost {
