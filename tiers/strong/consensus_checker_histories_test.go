@@ -12,6 +12,16 @@ type scriptedHistory struct{ *raftChecker }
 // store records a disk with the given term and a vote in it. Its log has the bootstrap
 // configuration, followed by one entry for each of entryTerms.
 func (h scriptedHistory) store(name string, term uint64, entryTerms ...uint64) {
+	h.recordDisk(name, storedState{term: term, voteTerm: term, log: scriptedLog(entryTerms)})
+}
+
+// storeWithoutVote is like store, but keeps the member's earlier vote.
+func (h scriptedHistory) storeWithoutVote(name string, term uint64, entryTerms ...uint64) {
+	voteTerm := h.members[name].voteTerm
+	h.recordDisk(name, storedState{term: term, voteTerm: voteTerm, log: scriptedLog(entryTerms)})
+}
+
+func scriptedLog(entryTerms []uint64) []*raft.Log {
 	voters := raft.Configuration{Servers: []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}}}
 	log := []*raft.Log{
 		{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(voters)},
@@ -19,7 +29,7 @@ func (h scriptedHistory) store(name string, term uint64, entryTerms ...uint64) {
 	for i, term := range entryTerms {
 		log = append(log, &raft.Log{Index: uint64(i + 2), Term: term})
 	}
-	h.recordDisk(name, storedState{term: term, voteTerm: term, log: log})
+	return log
 }
 
 // newScriptedHistory returns a valid history: a leads term 2 with the vote of b, and has committed
@@ -60,6 +70,23 @@ func TestRaftCheckerAcceptsValidHistory(t *testing.T) {
 	}
 }
 
+// A request for a vote can arrive after its sender has won, and has replaced the voter's newer
+// entries. The response can leave after the voter has appended further entries.
+func TestRaftCheckerJudgesLateVoteByLogWhenItWasStored(t *testing.T) {
+	h := newScriptedHistory()
+	h.store("a", 2, 2, 2)
+	h.elect()
+	h.store("b", 3, 2, 3)
+	h.storeWithoutVote("a", 3, 2, 2)
+	h.storeWithoutVote("a", 3, 2)
+	h.store("a", 3, 2)
+	h.store("a", 3, 2, 3)
+	h.recordVote("a", "b", 3, entryID{2, 2})
+	if len(h.violations) > 0 {
+		t.Errorf("violations = %v, want none", h.violations)
+	}
+}
+
 func TestRaftCheckerRejectsViolations(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
@@ -85,6 +112,13 @@ func TestRaftCheckerRejectsViolations(t *testing.T) {
 		{"vote for a stale candidate", voteRestriction, func(h scriptedHistory) {
 			h.store("b", 3, 2)
 			h.recordVote("b", "c", 3, entryID{1, 1})
+		}},
+		{"first vote after the log has grown", voteRestriction, func(h scriptedHistory) {
+			h.elect()
+			h.store("b", 3, 2, 3)
+			h.storeWithoutVote("a", 3, 2, 3)
+			h.store("a", 3, 2, 3)
+			h.recordVote("a", "c", 3, entryID{2, 2})
 		}},
 		{"leader lacks a committed entry", leaderCompleteness, func(h scriptedHistory) {
 			h.store("b", 3, 2)

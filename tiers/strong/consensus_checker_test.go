@@ -84,7 +84,7 @@ type memberState struct {
 	snapshot       entryID
 	failedFrom     uint64 // first index of the last append, if it was stored but reported an error
 
-	lastAtTerm map[uint64]entryID // the last entry at the time when each term was stored
+	lastAtVote map[uint64]entryID // the last entry at the time when each term's vote was stored
 	votes      map[uint64]string  // the candidate that received the vote of each term
 	committed  entryID            // the newest entry that the member has committed, in any process
 }
@@ -160,7 +160,7 @@ func newRaftChecker(names []string) *raftChecker {
 	}
 	for _, name := range names {
 		c.members[name] = &memberState{
-			lastAtTerm: make(map[uint64]entryID), votes: make(map[uint64]string),
+			lastAtVote: make(map[uint64]entryID), votes: make(map[uint64]string),
 		}
 	}
 	return c
@@ -235,8 +235,8 @@ func (c *raftChecker) recordDisk(name string, s storedState) {
 	if s.term < m.term {
 		c.failf(monotonicTerm, "%s stored term %d after term %d", name, s.term, m.term)
 	}
-	if s.term > m.term {
-		m.lastAtTerm[s.term] = m.lastEntry()
+	if s.voteTerm > m.voteTerm {
+		m.lastAtVote[s.voteTerm] = m.lastEntry()
 	}
 	c.recordEntries(name, s.log)
 	m.term, m.voteTerm, m.snapshot, m.log = s.term, s.voteTerm, s.snapshot, m.log[:0]
@@ -354,8 +354,8 @@ func (c *raftChecker) recordVote(voter, candidate string, term uint64, last entr
 		c.failf(durableVote, "%s voted in term %d, but has stored term %d and a vote in term %d",
 			voter, term, m.term, m.voteTerm)
 	}
-	// A voter may repeat its vote after the term's leader has extended its log.
-	if own := m.lastEntry(); last.olderThan(own) && last.olderThan(m.lastAtTerm[term]) {
+	// The term's leader may extend the voter's log before the vote is sent or repeated.
+	if own := m.lastEntry(); last.olderThan(own) && last.olderThan(m.lastAtVote[term]) {
 		lacks := ""
 		if e := c.lastCommitted().entryID; !c.contains(last, e) {
 			lacks = fmt.Sprintf(" and lacks committed entry %v", e)
