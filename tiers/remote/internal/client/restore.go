@@ -103,13 +103,20 @@ func (ws *watchTable) selectDeferred(f func(*subscription, *baseline) bool) (all
 
 // attach switches the table to the connection l, and defers all subscriptions. It runs in the inbox
 // goroutine, after everything that the previous member has sent.
+//
+// An unanswered read is resent, and arms its watch even if that has fired. Its response then shows
+// the change, and can neither precede nor follow the event without breaking the session order. A
+// SessionWatcher therefore loses its watches in that case.
 func (ws *watchTable) attach(l *protocol.Link) {
 	cluster, _ := ws.c.Whereabouts()
 	ws.seq.restart(l.Instance)
+	var lost []tiers.SessionWatcher
 	ws.mu.Lock()
-	defer ws.mu.Unlock()
 	for _, s := range ws.byNumber {
-		s.done = false // an unanswered read is resent, and arms its watch even if that has fired
+		if s.done && s.session {
+			lost = append(lost, s.watchers[0].watcher.(tiers.SessionWatcher))
+		}
+		s.done = false
 		s.since = ws.startZxid(s)
 	}
 	ws.each(func(s *subscription) {
@@ -121,6 +128,12 @@ func (ws *watchTable) attach(l *protocol.Link) {
 		ws.markDeferred(s, b.cluster, b.zxid)
 	})
 	ws.link, ws.latest = l, [2]change{}
+	ws.mu.Unlock()
+
+	for _, w := range lost { // unlike abandon, this notifies a watcher without confirmed watches
+		ws.Unwatch(w, "", tiers.ScopeAny)
+		w.WatchesLost(errEventsMissed)
+	}
 }
 
 // rearm restores the watches on a new connection, before that takes requests. The persistent

@@ -100,6 +100,31 @@ func TestResentReadArmsFiredWatchAgain(t *testing.T) {
 	}
 }
 
+// A ZooKeeper client would receive that event before the response that sets its watch.
+func TestSessionLosesWatchesIfResentReadHasFired(t *testing.T) {
+	for _, otherWatch := range []bool{false, true} {
+		ws, fired, unfired := newScriptedTable(t, replicated), new(sessionCounter), new(sessionCounter)
+		if otherWatch {
+			ws.arm(fired, tiers.ScopeChildren)
+		}
+		number, _ := ws.request(fired, tiers.ScopeData)
+		ws.change(2, number)
+		_, respond := ws.request(unfired, tiers.ScopeData)
+		ws.attach(ws.link)
+		respond(2)
+		if fired.lost != 1 {
+			t.Errorf("other watch = %t: the watcher with the event lost its watches %d times, want once",
+				otherWatch, fired.lost)
+		}
+		if ws.HasWatch(fired, "/a", tiers.ScopeAny) {
+			t.Errorf("other watch = %t: the watcher with the event still has a watch", otherWatch)
+		}
+		if unfired.lost != 0 || !ws.HasWatch(unfired, "/a", tiers.ScopeData) {
+			t.Errorf("other watch = %t: the watcher without an event lost its watch", otherWatch)
+		}
+	}
+}
+
 // zxidLog is a watcher that records the zxids of its events.
 type zxidLog []tiers.Zxid
 
