@@ -185,9 +185,6 @@ func (q *eventQueue) mustWait(tree treeID, e *event, unsent []*slot) bool {
 // the last event of the watch, and precedes all later events, whose changes the watch may have
 // missed.
 func (q *eventQueue) holdsEventOfRemovedWatch(tree treeID, s *slot) bool {
-	if !s.filled {
-		return false
-	}
 	t := q.trees
 	for t.id != tree {
 		t = t.next

@@ -189,9 +189,10 @@ func TestOutputOrdersRepliesAndEvents(t *testing.T) {
 			o.change("/b", 5)
 			o.change("/a/child", 6)
 			o.change("/b", 7)
+			o.change("/e", 1)
 			o.expect()
 			o.result(1, 4)
-			o.expect("/b@5", "/a/child@6", "1", "/b@7")
+			o.expect("/b@5", "/a/child@6", "1", "/b@7", "/e@1")
 		},
 		"a failed request shows no state": func(o *testOutput) {
 			o.request("/a", false).err = tiers.ErrUnavailable

@@ -13,6 +13,45 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
+// busyUnwatchTier changes /a just before it removes a watch on /a, and changes /a and /b just
+// afterward.
+type busyUnwatchTier struct{ *memtier.Tier }
+
+func (b busyUnwatchTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	if path == "/a" {
+		b.change("/a")
+		defer b.change("/a", "/b")
+	}
+	return b.Tier.Unwatch(w, path, scope)
+}
+
+func (b busyUnwatchTier) change(paths ...string) {
+	for _, path := range paths {
+		op := tiers.Op{Kind: tiers.OpSetData, Path: path, Version: tiers.AnyVersion}
+		<-b.Submit(context.Background(), tiers.Txn{Ops: []tiers.Op{op}}).Done()
+	}
+}
+
+// Until the response, the client considers its watch active. It must not receive the event of /b
+// by then, because the watch has missed an earlier change of /a.
+func TestRemoveWatchesResponseSeparatesEarlierAndLaterEvents(t *testing.T) {
+	t.Parallel()
+	tier := busyUnwatchTier{memtier.New(memtier.Options{})}
+	t.Cleanup(tier.Close)
+	c := newTestServerWithTier(t, tier.Tier, tier).connect()
+	request := func(op jute.Opcode, path string, kind int32) int32 {
+		return c.send(op, (&jute.PathInt{Path: path, Value: kind}).Append(nil))
+	}
+	for _, path := range []string{"/a", "/b"} {
+		c.do(create(path, ""), jute.CodeOK)
+		c.expectReply(request(jute.OpAddWatch, path, jute.AddPersistent), jute.CodeOK)
+	}
+	xid := request(jute.OpRemoveWatches, "/a", jute.WatchPersistent)
+	c.expectEvent(changed, "/a")
+	c.expectReply(xid, jute.CodeOK)
+	c.expectEvent(changed, "/b")
+}
+
 func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
