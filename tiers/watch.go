@@ -91,6 +91,7 @@ type SessionWatcher interface {
 	// the session is zero, that applies to the reads of the agent's Go callers.
 	Session() SessionID
 	// WatchesLost reports that events may have been missed and that the watches were removed. The
-	// watcher must arm them again and then reread the znodes. The rules for Notify apply.
+	// watcher must arm them again and then reread the znodes. A read that is in flight may still set
+	// its watch. The rules for Notify apply.
 	WatchesLost(cause error)
 }

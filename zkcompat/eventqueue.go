@@ -154,7 +154,7 @@ func (q *eventQueue) mustWait(tree treeID, e *event, unsent []*slot) bool {
 			return true // the reply shows no znodes, and its watches may cover any tree
 		case r.watch && r.path == e.path && r.tree != tree:
 			return true // the znode has moved to another tree, with the watch that this reply sets
-		case s.op == jute.OpRemoveWatches && !q.holdsEventOfRemovedWatch(tree, s):
+		case s.op == jute.OpRemoveWatches && s.filled && e.arrival > r.arrivalsAtResult:
 			return true
 		case s.op == jute.OpWhoAmI && s == unsent[0]:
 			return true // no earlier reply can show the change
@@ -172,25 +172,6 @@ func (q *eventQueue) mustWait(tree treeID, e *event, unsent []*slot) bool {
 		}
 		// Without positions, a reply may show every change that was delivered before its result.
 		if e.arrival > r.arrivalsAtResult || r.watch && r.path == e.path {
-			return true
-		}
-	}
-	return false
-}
-
-// holdsEventOfRemovedWatch reports whether the tree has a queued event that may belong to a watch
-// that the removeWatches request s has removed. It returns false until s has its result.
-//
-// The removal takes effect at an unknown time between the request and its result. The reply follows
-// the last event of the watch, and precedes all later events, whose changes the watch may have
-// missed.
-func (q *eventQueue) holdsEventOfRemovedWatch(tree treeID, s *slot) bool {
-	t := q.trees
-	for t.id != tree {
-		t = t.next
-	}
-	for i := 0; i < len(t.events) && t.events[i].arrival <= s.subject.arrivalsAtResult; i++ {
-		if tiers.AtOrBelow(t.events[i].path, s.prefix) {
 			return true
 		}
 	}

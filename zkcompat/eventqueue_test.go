@@ -177,22 +177,10 @@ func TestOutputOrdersRepliesAndEvents(t *testing.T) {
 			o.expect("2", "/a@6", "/e@1")
 		},
 		"an event follows an earlier removeWatches": func(o *testOutput) {
-			s := o.request("", false)
-			s.op, s.prefix = jute.OpRemoveWatches, "/e"
+			o.request("", false).op = jute.OpRemoveWatches
 			o.result(1, 4)
 			o.change("/e", 2)
 			o.expect("1", "/e@2")
-		},
-		"removeWatches precedes the changes that its watch may have missed": func(o *testOutput) {
-			s := o.request("", false)
-			s.op, s.prefix = jute.OpRemoveWatches, "/a"
-			o.change("/b", 5)
-			o.change("/a/child", 6)
-			o.change("/b", 7)
-			o.change("/e", 1)
-			o.expect()
-			o.result(1, 4)
-			o.expect("/b@5", "/a/child@6", "1", "/b@7", "/e@1")
 		},
 		"a failed request shows no state": func(o *testOutput) {
 			o.request("/a", false).err = tiers.ErrUnavailable

@@ -64,7 +64,7 @@ type slot struct {
 	parts  []part        // for multiRead: the result of each operation
 	late   []lateEvent   // for setWatches: missed events, sent before the reply
 	ops    []jute.Opcode // for multi: the opcode of each operation
-	prefix string        // for getEphemerals and removeWatches
+	prefix string        // for getEphemerals
 	// appendBody appends the body of a sync, sasl or whoAmI reply.
 	appendBody func([]byte) []byte
 }

@@ -91,7 +91,6 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 		return c.replyMalformed(s)
 	}
 	path := rooted(q.Path) // an empty path would make Unwatch remove all watches
-	s.prefix = path
 	// Tiers cannot order this request among others, so earlier ones must complete first, and later
 	// ones must wait.
 	run := func() error {

@@ -104,17 +104,17 @@ func (ws *watchTable) selectDeferred(f func(*subscription, *baseline) bool) (all
 // attach switches the table to the connection l, and defers all subscriptions. It runs in the inbox
 // goroutine, after everything that the previous member has sent.
 //
-// An unanswered read is resent, and arms its watch even if that has fired. Its response then shows
-// the change, and can neither precede nor follow the event without breaking the session order. A
-// SessionWatcher therefore loses its watches in that case.
+// An unanswered read is resent, and arms its watch even if that has fired. Its response would then
+// have to precede the event because it sets the watch, and to follow the event because it shows the
+// change. A SessionWatcher therefore loses its watches in that case.
 func (ws *watchTable) attach(l *protocol.Link) {
 	cluster, _ := ws.c.Whereabouts()
 	ws.seq.restart(l.Instance)
-	var lost []tiers.SessionWatcher
+	lost := make(map[tiers.SessionWatcher]bool)
 	ws.mu.Lock()
 	for _, s := range ws.byNumber {
 		if s.done && s.session {
-			lost = append(lost, s.watchers[0].watcher.(tiers.SessionWatcher))
+			lost[s.watchers[0].watcher.(tiers.SessionWatcher)] = true
 		}
 		s.done = false
 		s.since = ws.startZxid(s)
@@ -130,7 +130,7 @@ func (ws *watchTable) attach(l *protocol.Link) {
 	ws.link, ws.latest = l, [2]change{}
 	ws.mu.Unlock()
 
-	for _, w := range lost { // unlike abandon, this notifies a watcher without confirmed watches
+	for w := range lost { // unlike abandon, this notifies a watcher without confirmed watches
 		ws.Unwatch(w, "", tiers.ScopeAny)
 		w.WatchesLost(errEventsMissed)
 	}
