@@ -3,6 +3,7 @@ package zkcompat
 import (
 	"math"
 	"slices"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -43,7 +44,10 @@ type eventQueue struct {
 	contract func(path string) tiers.Contract // immutable
 	trees    *treeEvents                      // list of the non-empty queues; a pointer keeps idle connections small
 	arrivals uint64                           // the number of events received so far
-	bytes    int                              // total size of the queued events
+	bytes    int32                            // total size of the queued events
+	// sinceMark is 0 until MarkWatchRemoval sets it to 1, without output.mu. It then also counts the
+	// events that arrive.
+	sinceMark atomic.Uint32
 }
 
 // treeID identifies a tree: the name of its tier, or replicatedTree.
@@ -73,7 +77,7 @@ type subject struct {
 	tree  treeID // the tree of path; empty until needed
 	watch bool   // the request sets a watch
 	// arrivalsAtRequest and arrivalsAtResult are eventQueue.arrivals when the request and its
-	// result arrived.
+	// result arrived. For removeWatches, arrivalsAtRequest then advances to the removal.
 	arrivalsAtRequest, arrivalsAtResult uint64
 }
 
@@ -89,7 +93,10 @@ func (q *eventQueue) treeOf(path string) treeID {
 // push queues ev. Its ACL and data are not retained, because clients receive neither.
 func (q *eventQueue) push(ev *tiers.Event) {
 	q.arrivals++
-	q.bytes += eventOverhead + len(ev.Path)
+	if q.sinceMark.Load() > 0 {
+		q.sinceMark.Add(1)
+	}
+	q.bytes += int32(eventOverhead + len(ev.Path))
 	e, id := event{ev.Type, ev.Path, ev.Zxid, ev.Until, ev.Seq, q.arrivals}, q.treeOf(ev.Path)
 	for t := q.trees; t != nil; t = t.next {
 		if t.id == id {
@@ -127,7 +134,7 @@ func (q *eventQueue) next(unsent []*slot) (best *treeEvents) {
 func (q *eventQueue) pop(t *treeEvents) event {
 	e := t.events[0]
 	t.events[0] = event{}
-	q.bytes -= eventOverhead + len(e.path)
+	q.bytes -= int32(eventOverhead + len(e.path))
 	if t.events = t.events[1:]; len(t.events) == 0 {
 		link := &q.trees
 		for *link != t {
@@ -154,8 +161,8 @@ func (q *eventQueue) mustWait(tree treeID, e *event, unsent []*slot) bool {
 			return true // the reply shows no znodes, and its watches may cover any tree
 		case r.watch && r.path == e.path && r.tree != tree:
 			return true // the znode has moved to another tree, with the watch that this reply sets
-		case s.op == jute.OpRemoveWatches && s.filled && e.arrival > r.arrivalsAtResult:
-			return true
+		case s.op == jute.OpRemoveWatches:
+			return true // a removed watch may have missed an earlier change
 		case s.op == jute.OpWhoAmI && s == unsent[0]:
 			return true // no earlier reply can show the change
 		case r.tree != tree && s.op != jute.OpMultiRead:

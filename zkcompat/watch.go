@@ -98,12 +98,14 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 		if !c.open(s) {
 			return errGone
 		}
-		find := c.srv.cfg.Tier.HasWatch
+		var found bool
 		if s.op == jute.OpRemoveWatches {
-			find = c.srv.cfg.Tier.Unwatch
+			found = c.removeWatches(s, path, scope)
+		} else {
+			found = c.srv.cfg.Tier.HasWatch(c, path, scope)
 		}
 		var err error
-		if !find(c, path, scope) {
+		if !found {
 			err = tiers.ErrNoWatcher
 		}
 		c.complete(s, &tiers.Receipt{Zxid: s.floor}, err)
@@ -114,6 +116,33 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 	}
 	return run()
 }
+
+// removeWatches removes the matching watches, and reports whether there were any. It places the
+// reply in s among the events that arrive meanwhile.
+//
+// The client relies on a watch until that reply, which must therefore precede the event of every
+// change after the removal: the watch may have missed an earlier one. Only the tier knows when the
+// removal takes effect, and marks that point with MarkWatchRemoval. If it does not, the reply keeps
+// the position of its request, and the last events of the watch may follow it.
+func (c *conn) removeWatches(s *slot, path string, scope tiers.Scope) bool {
+	q := &c.out.events
+	q.sinceMark.Store(0) // an agent also removes a watch when it transfers it to a member
+	found := c.srv.cfg.Tier.Unwatch(c, path, scope)
+
+	c.out.mu.Lock()
+	defer c.out.mu.Unlock()
+	if n := q.sinceMark.Swap(0); n > 0 {
+		s.subject.arrivalsAtRequest = q.arrivals - uint64(n-1)
+	} else if !found { // the event of a one-shot watch that has just fired precedes NoWatcher
+		s.subject.arrivalsAtRequest = q.arrivals
+	}
+	return found
+}
+
+// MarkWatchRemoval records the position of a removal among the connection's events. If a watch
+// spans several trees, the first removal counts. Tiers call it with their locks held, so it takes
+// none.
+func (c *conn) MarkWatchRemoval() { c.out.events.sinceMark.CompareAndSwap(0, 1) }
 
 func scopeOfType(t int32) (s tiers.Scope, known bool) {
 	switch t {

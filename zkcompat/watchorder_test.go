@@ -13,16 +13,24 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// busyUnwatchTier changes /a just before it removes a watch on /a, and changes /a and /b just
+// busyUnwatchTier changes /a just before it removes a watch on /a, and changes /a and /a/b just
 // afterward.
 type busyUnwatchTier struct{ *memtier.Tier }
 
 func (b busyUnwatchTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
 	if path == "/a" {
 		b.change("/a")
-		defer b.change("/a", "/b")
+		defer b.change("/a", "/a/b")
 	}
 	return b.Tier.Unwatch(w, path, scope)
+}
+
+// AddWatch marks an unrelated removal, as an agent does when it transfers a watch to a member.
+func (b busyUnwatchTier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	if m, ok := w.(interface{ MarkWatchRemoval() }); ok {
+		m.MarkWatchRemoval()
+	}
+	return b.Tier.AddWatch(path, scope, w)
 }
 
 func (b busyUnwatchTier) change(paths ...string) {
@@ -32,24 +40,45 @@ func (b busyUnwatchTier) change(paths ...string) {
 	}
 }
 
-// Until the response, the client considers its watch active. It must not receive the event of /b
-// by then, because the watch has missed an earlier change of /a.
+// The client relies on its watch until the response. It must not receive the event of /a/b by then,
+// because the watch has missed an earlier change of /a.
 func TestRemoveWatchesResponseSeparatesEarlierAndLaterEvents(t *testing.T) {
 	t.Parallel()
+	for name, mode := range map[string]int32{
+		"persistent": jute.AddPersistent, "recursive": jute.AddRecursive,
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := connectToBusyUnwatchTier(t)
+			c.do(get("/a/b", true), jute.CodeOK)
+			add := &jute.PathInt{Path: "/a", Value: mode}
+			c.expectReply(c.send(jute.OpAddWatch, add.Append(nil)), jute.CodeOK)
+
+			remove := &jute.PathInt{Path: "/a", Value: jute.WatchAny}
+			xid := c.send(jute.OpRemoveWatches, remove.Append(nil))
+			c.expectEvent(changed, "/a")
+			c.expectReply(xid, jute.CodeOK)
+			c.expectEvent(changed, "/a/b")
+		})
+	}
+}
+
+func TestEventOfFiredWatchPrecedesNoWatcher(t *testing.T) {
+	t.Parallel()
+	c := connectToBusyUnwatchTier(t)
+	c.do(get("/a", true), jute.CodeOK)
+	remove := &jute.PathInt{Path: "/a", Value: jute.WatchAny}
+	xid := c.send(jute.OpRemoveWatches, remove.Append(nil))
+	c.expectEvent(changed, "/a")
+	c.expectReply(xid, jute.CodeNoWatcher)
+}
+
+func connectToBusyUnwatchTier(t *testing.T) *rawClient {
 	tier := busyUnwatchTier{memtier.New(memtier.Options{})}
 	t.Cleanup(tier.Close)
 	c := newTestServerWithTier(t, tier.Tier, tier).connect()
-	request := func(op jute.Opcode, path string, kind int32) int32 {
-		return c.send(op, (&jute.PathInt{Path: path, Value: kind}).Append(nil))
-	}
-	for _, path := range []string{"/a", "/b"} {
-		c.do(create(path, ""), jute.CodeOK)
-		c.expectReply(request(jute.OpAddWatch, path, jute.AddPersistent), jute.CodeOK)
-	}
-	xid := request(jute.OpRemoveWatches, "/a", jute.WatchPersistent)
-	c.expectEvent(changed, "/a")
-	c.expectReply(xid, jute.CodeOK)
-	c.expectEvent(changed, "/b")
+	c.do(create("/a", ""), jute.CodeOK)
+	c.do(create("/a/b", ""), jute.CodeOK)
+	return c
 }
 
 func TestRemoveWatchesTakesEffectInPipelineOrder(t *testing.T) {

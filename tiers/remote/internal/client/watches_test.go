@@ -108,7 +108,8 @@ func TestSessionLosesWatchesIfResentReadHasFired(t *testing.T) {
 			ws.arm(fired, tiers.ScopeChildren)
 		}
 		number, _ := ws.request(fired, tiers.ScopeData)
-		ws.change(2, number)
+		again, _ := ws.request(fired, tiers.ScopeData)
+		ws.change(2, number, again)
 		_, respond := ws.request(unfired, tiers.ScopeData)
 		ws.attach(ws.link)
 		respond(2)
@@ -122,6 +123,25 @@ func TestSessionLosesWatchesIfResentReadHasFired(t *testing.T) {
 		if unfired.lost != 0 || !ws.HasWatch(unfired, "/a", tiers.ScopeData) {
 			t.Errorf("other watch = %t: the watcher without an event lost its watch", otherWatch)
 		}
+	}
+}
+
+// removalCounter is a watcher that counts the removals that the table reports to it.
+type removalCounter struct {
+	eventCounter
+	marks int
+}
+
+func (c *removalCounter) MarkWatchRemoval() { c.marks++ }
+
+func TestUnwatchMarksOnlyActualRemoval(t *testing.T) {
+	ws, w := newScriptedTable(t, replicated), new(removalCounter)
+	ws.arm(w, tiers.ScopePersistent)
+	for range 2 {
+		ws.Unwatch(w, "/a", tiers.ScopeAny)
+	}
+	if w.marks != 1 {
+		t.Errorf("got %d marks for one removed watch, want 1", w.marks)
 	}
 }
 

@@ -552,6 +552,7 @@ func (ws *watchTable) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) b
 	}
 	for _, s := range found {
 		ws.unsubscribe(s, o)
+		watch.MarkRemoval(w)
 	}
 	return len(found) > 0
 }
