@@ -162,7 +162,7 @@ func (q *eventQueue) mustWait(tree treeID, e *event, unsent []*slot) bool {
 		case r.watch && r.path == e.path && r.tree != tree:
 			return true // the znode has moved to another tree, with the watch that this reply sets
 		case s.op == jute.OpRemoveWatches:
-			return true // a removed watch may have missed an earlier change
+			return true // the change may follow the removal; see conn.removeWatches
 		case s.op == jute.OpWhoAmI && s == unsent[0]:
 			return true // no earlier reply can show the change
 		case r.tree != tree && s.op != jute.OpMultiRead:

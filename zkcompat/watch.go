@@ -122,26 +122,29 @@ func (c *conn) findWatches(s *slot, d *jute.Decoder) error {
 //
 // The client relies on a watch until that reply, which must therefore precede the event of every
 // change after the removal: the watch may have missed an earlier one. Only the tier knows when the
-// removal takes effect, and marks that point with MarkWatchRemoval. If it does not, the reply keeps
-// the position of its request, and the last events of the watch may follow it.
+// removal takes effect, and a built-in tier marks that point with MarkWatchRemoval. Without a mark,
+// the reply follows all events that have arrived when Unwatch returns. In both cases, the event of
+// a change that the tier matched before the removal may arrive later.
 func (c *conn) removeWatches(s *slot, path string, scope tiers.Scope) bool {
 	q := &c.out.events
+	c.out.mu.Lock()
 	q.sinceMark.Store(0) // an agent also removes a watch when it transfers it to a member
+	c.out.mu.Unlock()
+
 	found := c.srv.cfg.Tier.Unwatch(c, path, scope)
 
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
+	s.subject.arrivalsAtRequest = q.arrivals
 	if n := q.sinceMark.Swap(0); n > 0 {
-		s.subject.arrivalsAtRequest = q.arrivals - uint64(n-1)
-	} else if !found { // the event of a one-shot watch that has just fired precedes NoWatcher
-		s.subject.arrivalsAtRequest = q.arrivals
+		s.subject.arrivalsAtRequest -= uint64(n - 1)
 	}
 	return found
 }
 
 // MarkWatchRemoval records the position of a removal among the connection's events. If a watch
-// spans several trees, the first removal counts. Tiers call it with their locks held, so it takes
-// none.
+// spans several trees, the first removal counts. Tiers call it with their locks held, so it must
+// not lock output.mu.
 func (c *conn) MarkWatchRemoval() { c.out.events.sinceMark.CompareAndSwap(0, 1) }
 
 func scopeOfType(t int32) (s tiers.Scope, known bool) {

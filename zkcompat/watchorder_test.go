@@ -72,6 +72,34 @@ func TestEventOfFiredWatchPrecedesNoWatcher(t *testing.T) {
 	c.expectReply(xid, jute.CodeNoWatcher)
 }
 
+// wrappingTier hides a watcher's optional methods from its tier, as a custom tier may.
+type wrappingTier struct{ tiers.Tier }
+
+type wrappedWatcher struct{ tiers.Watcher }
+
+func (x wrappingTier) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	return x.Tier.AddWatch(path, scope, wrappedWatcher{w})
+}
+
+func (x wrappingTier) Unwatch(w tiers.Watcher, path string, scope tiers.Scope) bool {
+	return x.Tier.Unwatch(wrappedWatcher{w}, path, scope)
+}
+
+func TestEventPrecedesResponseIfTierDoesNotMarkRemoval(t *testing.T) {
+	t.Parallel()
+	tier := busyUnwatchTier{memtier.New(memtier.Options{})}
+	t.Cleanup(tier.Close)
+	c := newTestServerWithTier(t, tier.Tier, wrappingTier{tier}).connect()
+	c.do(create("/a", ""), jute.CodeOK)
+	add := &jute.PathInt{Path: "/a", Value: jute.AddPersistent}
+	c.expectReply(c.send(jute.OpAddWatch, add.Append(nil)), jute.CodeOK)
+
+	remove := &jute.PathInt{Path: "/a", Value: jute.WatchAny}
+	xid := c.send(jute.OpRemoveWatches, remove.Append(nil))
+	c.expectEvent(changed, "/a")
+	c.expectReply(xid, jute.CodeOK)
+}
+
 func connectToBusyUnwatchTier(t *testing.T) *rawClient {
 	tier := busyUnwatchTier{memtier.New(memtier.Options{})}
 	t.Cleanup(tier.Close)
