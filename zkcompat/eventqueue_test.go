@@ -305,7 +305,7 @@ func TestOutputMergesRandomSchedules(t *testing.T) {
 			}
 		}
 		if o.events.trees != nil || o.events.bytes != 0 || len(o.slots) != 0 {
-			t.Fatalf("seed %d: the output retains %+v and %d replies", seed, o.events, len(o.slots))
+			t.Fatalf("seed %d: the output retains %+v and %d replies", seed, &o.events, len(o.slots))
 		}
 	}
 }
