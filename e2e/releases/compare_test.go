@@ -180,7 +180,10 @@ func (w *workspace) checkAnswers(when string, skip ...string) {
 		if hasAnyPrefix(line, skip...) {
 			continue
 		}
-		if err := asError(diff("output", w.answer(line), want)); err != nil {
+		compare := func() error { return asError(diff("output", w.answer(line), want)) }
+		if strings.HasPrefix(line, "limit list") { // a ready member may still be loading its limits
+			polltest.UntilNoError(w.t, when+": strata "+line, pollInterval, waitTimeout, compare)
+		} else if err := compare(); err != nil {
 			w.t.Errorf("%s: strata %s: %v", when, line, err)
 		}
 	}
