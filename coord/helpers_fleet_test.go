@@ -88,10 +88,15 @@ func (s *testFleet) node(i int) *Node {
 	return s.nodes[i]
 }
 
+// remove forgets a running instance, and returns it. It fails the test if the instance is not
+// running, because a panic would discard the error of a failed start.
 func (s *testFleet) remove(i int) *Node {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := s.nodes[i]
+	if n == nil {
+		s.t.Fatalf("instance %d is not running", i)
+	}
 	delete(s.nodes, i)
 	return n
 }
