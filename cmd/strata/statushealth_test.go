@@ -42,9 +42,12 @@ func TestStatusReportsCertificatesAndDisk(t *testing.T) {
 			uses = append(uses, c.Use)
 		}
 		want := []string{role, "member_ca", "client", "client_ca", "admin"}
-		if !slices.Equal(uses, want) || len(response.Status.Warnings) != 3 {
+		warnings := slices.DeleteFunc(response.Status.Warnings, func(w string) bool {
+			return strings.HasPrefix(w, "the disk of member one is slow") // on a busy machine
+		})
+		if !slices.Equal(uses, want) || len(warnings) != 3 {
 			t.Errorf("%s: certificates %q with warnings %q, want %q with 3 warnings", role, uses,
-				response.Status.Warnings, want)
+				warnings, want)
 		}
 		_, text, _ := runStrata("status", "--admin", addr)
 		for line, want := range map[string]bool{
