@@ -95,6 +95,7 @@ nav:
       - docs/backup.md
       - Upgrades:
           - Procedure: docs/upgrades.md
+          - docs/upgrading/from-0.10.0.md
           - docs/upgrading/from-0.9.0.md
           - docs/upgrading/from-0.8.0.md
           - docs/upgrading/from-0.7.0.md
