@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/restorewait"
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -94,14 +95,16 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 	return info, nil
 }
 
-// checkLogReplayed fails if the member has restarted without a quorum. Raft applies no entry until
-// it has one, so the tree lacks everything that was written after the last snapshot.
+// checkLogReplayed fails if a restarted member has yet to apply the log entries that it had applied
+// before, or has no record of them.
 func checkLogReplayed(t *strong.Tier) error {
 	s := t.Status()
-	if _, _, registered := t.Number(); registered || s.Applied >= s.LastIndex {
+	_, phase := t.SavedState()
+	_, _, registered := t.Number()
+	if registered && phase != savedstate.Replaying || s.Applied >= s.LastIndex {
 		return nil
 	}
-	return fmt.Errorf("%w: this member has not applied %d log entries since its restart: restore the quorum, or stop the member and copy its data directory", tiers.ErrUnavailable,
+	return fmt.Errorf("%w: this member has not applied %d log entries since its restart: retry, restore the quorum, or stop the member and copy its data directory", tiers.ErrUnavailable,
 		s.LastIndex-s.Applied)
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -64,6 +65,9 @@ type localFeed struct {
 // Next checks the routes after each batch, so that it never reports the deletion of the znodes that
 // a move has left behind. An idle feed has periodic batches.
 func (f *localFeed) Next(ctx context.Context) (*tiers.Batch, error) {
+	if !f.m.caughtUp() && f.m.table.Router.Contract(f.path).Linearizable {
+		ctx = savedstate.Withhold(ctx) // the strong tier's feeds serve both kinds of route
+	}
 	b, err := f.Feed.Next(ctx)
 	if err == nil && f.isRerouted() {
 		return nil, &tiers.OpError{Op: "feed", Path: f.path, Err: errFeedRerouted}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/limits"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -34,12 +35,12 @@ func (m *member) followLimits(ctx context.Context) {
 		return
 	}
 
-	// Reads fail until the member reaches a leader. If Follow started earlier, its backoff would
-	// leave a ready member without limits for up to a second.
-	select {
-	case <-m.strong.Registration():
-	case <-ctx.Done():
-		return
+	// If Follow started while reads still fail, its backoff would leave a ready member without
+	// limits for up to a second.
+	for !m.servesReadonly() {
+		if retry.Sleep(ctx, syncPollInterval) != nil {
+			return
+		}
 	}
 
 	err := limits.Follow(ctx, limitsReader{m.tier, &m.limitsWatcher}, g, func(all []limits.Limit) {

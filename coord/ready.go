@@ -18,8 +18,9 @@ import (
 // agent, it blocks until a member serves the agent. If ctx is done first, Ready returns ctx's error
 // together with the reason why the node is not ready.
 //
-// Ready does not check the quorum: a member that has been ready stays ready after losing it. Use
-// [Node.QuorumErr] to find out whether the member has a quorum.
+// On a member, each call needs a quorum, and so blocks during an outage, even if the member has
+// been ready before. A service that must start in an outage should not wait for Ready.
+// [Node.ReadyErr] and [Node.QuorumErr] report the node's state without blocking.
 func (n *Node) Ready(ctx context.Context) error {
 	if err := ctxerr.Of(ctx); err != nil {
 		return fmt.Errorf("coord: wait until %s is ready: %w", n.name,
@@ -98,9 +99,12 @@ func (m *member) ready(ctx context.Context) error {
 	return fmt.Errorf("coord: member %s is not ready: %w", m.cfg.Name, err)
 }
 
+const awaitingLeader = "waiting for a leader: a majority of the voters must reach each other"
+
 func (m *member) readyErr() error {
 	_, _, registered := m.strong.Number()
 	conflict := m.affiliation.JoinConflict()
+	leader, _ := m.strong.Leader()
 	switch awaited := m.bootstrapper.MissingVoters(); {
 	case m.removal.Err() != nil:
 		return m.removal.Err()
@@ -122,10 +126,9 @@ func (m *member) readyErr() error {
 			return m.notJoinedError("waiting to join a cluster; " + reason)
 		}
 		return m.notJoinedError("waiting to join a cluster; to bootstrap a new one, give all members the same bootstrap-expect")
+	case leader == "":
+		return m.notJoinedError(awaitingLeader)
 	default:
-		if leader, _ := m.strong.Leader(); leader == "" {
-			return m.notJoinedError("waiting for a leader: a majority of the voters must reach each other")
-		}
 		return errors.New("waiting for the leader to register this member")
 	}
 
@@ -136,6 +139,9 @@ func (m *member) readyErr() error {
 	}
 	if entry, since := strong.ApplyingAt(m.strong); since > maxApplyStall {
 		return fmt.Errorf("the state machine has been stuck on log entry %d for %v: writes through this member get no response", entry, since.Round(time.Second))
+	}
+	if _, caughtUp := m.strong.CaughtUp(); !caughtUp && leader == "" {
+		return m.notJoinedError(awaitingLeader)
 	}
 	if err := m.strong.CatchUpErr(); err != nil {
 		return err

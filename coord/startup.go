@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -22,8 +23,14 @@ func (m *member) caughtUp() bool {
 	return registered && known && (m.strong.Level() == 0 || !m.agreement.Provisional())
 }
 
-func (m *member) StartErr(c tiers.Contract, _ bool) error {
-	waits := c.ReplicatedZxids && !m.caughtUp() ||
+// servesReadonly reports whether the member serves its own process's reads of readonly routes.
+func (m *member) servesReadonly() bool {
+	_, phase := m.strong.SavedState()
+	return phase == savedstate.Served || m.caughtUp()
+}
+
+func (m *member) StartErr(c tiers.Contract, local bool) error {
+	waits := c.ReplicatedZxids && !m.caughtUp() && (!local || !m.servesReadonly()) ||
 		c.Tier == TierEventual && !m.hasEventualData() && !m.quorumLost()
 	// Waiting does not resolve these errors, and the tiers report them.
 	if !waits || cmp.Or(m.removal.Err(), m.strong.DivergenceErr(), m.agreement.Err()) != nil {

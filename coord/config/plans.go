@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -121,7 +122,9 @@ func (p *plans) read(ctx context.Context) ([]byte, tiers.Zxid, error) {
 	}
 	p.known = true // Notify resets this if the plan changes during the read
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, planTimeout)
+	// The plan in a saved state may stage the value that has crashed this host, and its rollback
+	// could not arrive.
+	ctx, cancel := context.WithTimeout(savedstate.Withhold(ctx), planTimeout)
 	defer cancel()
 	v, err := p.tier.Read(ctx, tiers.Query{Path: stage.PlanPath, Want: tiers.WantData,
 		Prefix: true})

@@ -96,6 +96,7 @@ func Bind[T any](
 		v.tier.Unwatch(v.watcher, "", tiers.ScopeAny)
 		return nil, fmt.Errorf("bind: %w", err)
 	}
+	v.expire() // a saved state or an agent's cache can already be too old
 	if v.group != nil {
 		v.leave = v.group.enter(v)
 	}

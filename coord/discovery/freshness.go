@@ -55,7 +55,8 @@ func (w *Watcher) poll(ctx context.Context) (changed bool) {
 	}
 	began := time.Now()
 	w.builder.begin()
-	changed = w.loadSettings(ctx)
+	settings, _ := w.readSettings(ctx) // after an error, these are the previous settings
+	changed = w.applySettings(settings)
 	err := w.probe(ctx)
 	if ctx.Err() != nil {
 		return false

@@ -3,6 +3,7 @@ package discovery
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -50,6 +52,10 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 	if err == nil {
 		found, err = w.read(ctx, names)
 	}
+	var settings []byte
+	if err == nil && all {
+		settings, err = w.readSettings(ctx)
+	}
 	w.setErr(err)
 	if err != nil {
 		w.events.restore(all, names)
@@ -58,7 +64,7 @@ func (w *Watcher) refresh(ctx context.Context) (changed bool, err error) {
 
 	w.builder.begin()
 	if all {
-		changed = w.loadSettings(ctx)
+		changed = w.applySettings(settings)
 		w.partitioned = w.staleness(age)
 	}
 	now := time.Now()
@@ -197,30 +203,48 @@ func (w *Watcher) optionalTimeout() time.Duration {
 	return optionalReadTimeout
 }
 
-// loadSettings reads the service's settings, applies them, and reports whether they have changed.
-// If they cannot be read, the previous ones remain in effect.
-func (w *Watcher) loadSettings(ctx context.Context) (changed bool) {
+// readSettings returns the encoded settings of the service, or the previous ones if they cannot be
+// read. It fails only if a restarted member will soon be able to tell whether the service is
+// fail-closed, or whether it may have instances.
+func (w *Watcher) readSettings(ctx context.Context) ([]byte, error) {
+	if _, ignores := w.node.(servicedir.WithoutSettings); ignores {
+		return nil, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, w.optionalTimeout())
 	defer cancel()
 	began := time.Now()
 	v, err := w.tier.Read(ctx, tiers.Query{
 		Path: settingsPath(w.dir), Want: tiers.WantData, Prefix: true,
 	})
-	if err != nil && !errors.Is(err, tiers.ErrNoNode) {
+	if err == nil || errors.Is(err, tiers.ErrNoNode) {
+		w.settings.asOf = began.Add(-v.Staleness)
+		return v.Data, nil
+	}
+
+	// Of the settings that a restarted member withholds, take only the policy. Their drains may have
+	// ended since, whereas an outdated policy errs on the safe side.
+	saved, pending := errors.AsType[*savedstate.PendingError](err)
+	switch {
+	case pending && saved.Replaying:
+		return w.settings.data, err
+	case !pending || len(saved.Data) == 0 || !parseSettings(saved.Data).failClosed:
+		return w.settings.data, nil
+	case w.stop == nil && !tiers.Alone(steps.NodeOf(w.node)):
+		return w.settings.data, err // beside a quorum, the first Pick must find the instances
+	}
+	return json.Marshal(settingsDocument{FailClosed: true})
+}
+
+// applySettings applies the result of readSettings, and reports whether the settings have changed.
+func (w *Watcher) applySettings(data []byte) (changed bool) {
+	if bytes.Equal(data, w.settings.data) {
 		return false
 	}
-	w.settings.asOf = began.Add(-v.Staleness)
-	if _, ignores := w.node.(servicedir.WithoutSettings); ignores {
-		return false
-	}
-	if bytes.Equal(v.Data, w.settings.data) {
-		return false
-	}
-	w.settings.data = v.Data
-	if len(v.Data) == 0 {
+	w.settings.data = data
+	if len(data) == 0 {
 		w.builder.configure(new(settings))
 	} else {
-		w.builder.configure(parseSettings(v.Data))
+		w.builder.configure(parseSettings(data))
 	}
 	return true
 }

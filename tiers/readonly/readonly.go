@@ -2,9 +2,11 @@
 // its own replica of the Raft-replicated tree, and reports the replica's staleness with each
 // result. Writes, fresh reads and syncs are forwarded to the strong tier.
 //
-// Reads always reflect a prefix of the commit order. If the member has not caught up since startup,
-// or its staleness exceeds [Options.MaxStaleness], reads fail with [tiers.StaleError]. A member
-// therefore never reports a znode as missing only because it has not loaded the tree yet.
+// Reads always reflect a prefix of the commit order. They fail with [tiers.StaleError] if the
+// replica's staleness is unknown or exceeds [Options.MaxStaleness]. A member therefore never
+// reports a znode as missing only because it has not loaded the tree yet. A restarted member knows
+// its staleness once it has caught up, or after five seconds without a leader, when it serves the
+// state that it had before the restart.
 //
 // Most applications select this tier with a route in package coord. Use [New] only to assemble
 // tiers by hand.
@@ -14,6 +16,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -54,6 +57,7 @@ type Options struct {
 // tree. It implements [tiers.Tier] and is safe for concurrent use.
 type Tier struct {
 	replica Replica
+	saved   savedstate.Source // the replica, or nil if it has no saved state
 	writes  tiers.Tier
 	opts    Options
 }
@@ -67,7 +71,8 @@ var (
 // New returns a tier that reads from replica and forwards writes to the given tier, which must own
 // the replicated tree.
 func New(replica Replica, writes tiers.Tier, opts Options) *Tier {
-	return &Tier{replica: replica, writes: writes, opts: opts}
+	saved, _ := replica.(savedstate.Source)
+	return &Tier{replica: replica, saved: saved, writes: writes, opts: opts}
 }
 
 // TreeOf returns the tier that owns the replicated tree.
@@ -83,8 +88,12 @@ func (t *Tier) Contract(path string) tiers.Contract {
 
 // caughtUp returns the time up to which the replica is known to be current. It returns a
 // *tiers.StaleError for path if the replica is too stale to read.
-func (t *Tier) caughtUp(path string) (time.Time, error) {
+func (t *Tier) caughtUp(ctx context.Context, path string) (time.Time, error) {
 	at, known := t.replica.CaughtUp()
+	if !known {
+		asOf, phase := savedstate.Of(ctx, t.saved)
+		at, known = asOf, phase == savedstate.Served
+	}
 	if known && t.opts.MaxStaleness == 0 {
 		return at, nil // skip reading the clock, which costs as much as a small read
 	}
@@ -122,11 +131,13 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		return tiers.View{}, err
 	}
 	defer turn.End()
-	at, err := t.caughtUp(q.Path) // before the data, so that the data is at least this fresh
+	at, err := t.caughtUp(ctx, q.Path) // before the data, so that the data is at least this fresh
 	if w := q.Watch; w != nil && w.Rearm && q.Prefix {
 		// The client is restoring a watch, which will report later changes. The replica may be
 		// stale, but must have reached the zxid that the client last saw.
 		err = t.reached(q.Path, w.Since)
+	} else if err != nil && at.IsZero() && q.Prefix && q.Want == tiers.WantData {
+		err = t.describePending(ctx, &q, err)
 	}
 	if err != nil {
 		return tiers.View{}, err
@@ -134,6 +145,18 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	v, err := t.replica.ReadLocal(q)
 	v.Staleness = time.Since(at)
 	return v, err
+}
+
+// describePending returns the refusal of q at a starting member as a *savedstate.PendingError, if
+// the member has a saved state.
+func (t *Tier) describePending(ctx context.Context, q *tiers.Query, refusal error) error {
+	_, phase := savedstate.Of(ctx, t.saved)
+	if phase == savedstate.Unusable {
+		return refusal
+	}
+	// A znode that is missing or protected has no data.
+	v, _ := t.replica.ReadLocal(tiers.Query{Path: q.Path, Want: q.Want, Caller: q.Caller})
+	return &savedstate.PendingError{Refusal: refusal, Replaying: phase == savedstate.Replaying, Data: v.Data}
 }
 
 // reached returns ErrStale unless the replica has applied zxid.
@@ -159,7 +182,7 @@ func (t *Tier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) 
 	if q.Fresh {
 		return t.writes.Follow(ctx, q, after)
 	}
-	at, err := t.caughtUp(q.Path)
+	at, err := t.caughtUp(ctx, q.Path)
 	if err != nil {
 		return tiers.Completed(tiers.Receipt{}, err)
 	}

@@ -37,8 +37,8 @@
 //     slow leader is replaced, and leader_placement.go whether a distant one is.
 //     leader_handover.go transfers the leadership to a voter, which leader_handover_successors.go
 //     chooses. All of them use the records in peer_view.go.
-//  5. See how a member behaves without a quorum, in read_freshness.go, read_onlymode.go and
-//     read_lag.go.
+//  5. See how a member behaves without a quorum, in read_freshness.go, read_onlymode.go,
+//     read_lag.go and read_savedstate.go.
 //  6. Read session_heartbeats.go, session_times.go and session_expiry.go for the renewal and expiry
 //     of sessions. session_outages.go keeps an outage of the cluster from expiring them, and
 //     session_terminate.go lets an administrator end one.

@@ -18,8 +18,8 @@ type feeds struct {
 }
 
 // Feed opens a stream of the changes that this member applies to a subtree, from which an agent
-// updates its cache. A reader resumes from a zxid, so it can continue at any other member. The feed
-// delivers nothing until the member has caught up with the leader after startup.
+// updates its cache. A reader resumes from a zxid, so it can continue at any other member. After
+// startup, the feed delivers nothing until the member has caught up or serves its saved state.
 func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 	if f.e.removed.Load() || f.e.diverged() != nil {
 		return nil, &tiers.OpError{Op: "feed", Path: q.Path, Err: f.e.unavailable()}
@@ -30,7 +30,7 @@ func (f *feeds) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
 func newFeeds(t *Tier) *feeds {
 	var order atomic.Uint64 // cached hash of the cluster's secret, which never changes
 	return &feeds{t.engine, feed.New(feed.Options{
-		Tree: t.tree, Fresh: t.CaughtUp, Order: func() uint64 {
+		Tree: t.tree, Fresh: t.CaughtUp, Saved: t, Order: func() uint64 {
 			if order.Load() == 0 {
 				if key := t.tree.Key(); key != nil {
 					sum := sha256.Sum256(append([]byte("order of changes "), key...))

@@ -12,12 +12,14 @@ import (
 )
 
 // indexRecorder saves the applied index in the stable store, so that the next startup can detect a
-// truncated log (see Stores.checkLogLength).
+// truncated log (see Stores.checkLogLength), and replay the log without a leader (see savedState).
 type indexRecorder struct {
 	*engine
 	stable   disk.Stable
 	applied  *watermark
-	recorded atomic.Uint64
+	fresh    *freshness
+	saved    *savedState
+	recorded atomic.Uint64 // starts at the stored index, so that a replay does not lower it
 }
 
 // run periodically saves the applied index until ctx is canceled. It has its own goroutine so that
@@ -38,17 +40,29 @@ func (r *indexRecorder) run(ctx context.Context) {
 		if electing && time.Since(last) < 2*r.disk.Activity().Slowest {
 			continue
 		}
-		r.record()
+		r.save(savedTimeInterval)
 		last = time.Now()
 	}
 }
 
-// record saves the applied index if it has changed since the last call.
+// save stores the applied index, and the savedTime if it has advanced by more than minGain.
+func (r *indexRecorder) save(minGain time.Duration) {
+	at := r.fresh.at.Load() // before the index, so that the index is at least this fresh
+	r.record()
+	if b, due := r.saved.update(at, r.recorded.Load(), minGain); due {
+		if err := r.stable.Set(storage.SavedTimeKey, b); err != nil {
+			r.log.Warn("failed to save the time at which this member was up to date", "err", err)
+		}
+	}
+}
+
+// record saves the applied index if it has increased.
 func (r *indexRecorder) record() {
 	reach := r.applied.load()
-	if reach == 0 || reach == r.recorded.Swap(reach) {
+	if reach <= r.recorded.Load() {
 		return
 	}
+	r.recorded.Store(reach)
 	b := binary.BigEndian.AppendUint64(nil, reach)
 	if err := r.stable.Set(storage.ReachKey, b); err != nil {
 		r.log.Warn("failed to save the applied log index", "err", err)

@@ -55,6 +55,7 @@ type Tier struct {
 	readIndex *readIndex
 	mode      *readOnlyMode
 	placer    *readPlacer
+	saved     *savedState
 
 	heartbeats *heartbeats
 	expiry     *expiry
@@ -119,7 +120,7 @@ func (t *Tier) Close() error {
 		errs = append(errs, t.server.Close(), t.peers.Close(), t.transport.Close())
 		t.work.Wait()
 		t.listings.close()
-		t.recorder.record()
+		t.recorder.save(0)
 		t.reaper.time.saveQuorums()
 		errs = append(
 			errs, t.disk.Do(disk.OfAll, true, func(*disk.Flight) error { return t.stores.close() }),

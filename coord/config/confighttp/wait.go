@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -94,6 +95,11 @@ func (h *Handler) waitForChange(
 			clientMayBeAhead := first && stale && poll.Index != 0
 			if !clientMayBeAhead {
 				return nil
+			}
+			// A saved state can be much older than the client's value, so fail if the result came
+			// from one.
+			if _, _, err := isCurrent(savedstate.Withhold(ctx), path, poll.Index); err != nil {
+				return err
 			}
 			pause = longpoll.CatchUpTime
 		}

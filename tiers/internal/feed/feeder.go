@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/access"
 	"github.com/strata-coord/strata/tiers/internal/paths"
@@ -70,6 +71,8 @@ type Options struct {
 	// Fresh returns a time such that the tree contains every write acknowledged before it. known is
 	// false if there is no such time yet.
 	Fresh func() (at time.Time, known bool)
+	// Saved, if not nil, supplies that time for a member that serves its saved state.
+	Saved savedstate.Source
 	// Order identifies the commit history, so that a reader cannot resume with a position from an
 	// unrelated tree. Two trees with the same Order have the same state at the same position.
 	Order func() uint64
@@ -86,6 +89,7 @@ type Options struct {
 type Feeder struct {
 	tree    Tree
 	fresh   func() (time.Time, bool)
+	saved   savedstate.Source // may be nil
 	order   func() uint64
 	resend  bool   // Options.Corrects
 	refresh func() // causes a step
@@ -114,7 +118,7 @@ type Feeder struct {
 // New returns a Feeder that serves change feeds for a tree of znodes. The caller must call Close.
 func New(o Options) *Feeder {
 	f := &Feeder{
-		tree: o.Tree, fresh: o.Fresh, order: o.Order, classes: newClasses(),
+		tree: o.Tree, fresh: o.Fresh, saved: o.Saved, order: o.Order, classes: newClasses(),
 		wake: make(chan struct{}, 1), streams: make(map[string]*stream),
 		seen: make(map[string]struct{}), resend: o.Corrects, refresh: o.Refresh,
 	}
@@ -246,11 +250,21 @@ func (f *Feeder) historyCovers(at uint64) (yes bool) {
 	return yes
 }
 
+// freshFor returns the result of Options.Fresh, or else the time of the saved state if the reader
+// with this context may see that state.
+func (f *Feeder) freshFor(ctx context.Context) (at time.Time, known bool) {
+	if at, known = f.fresh(); known {
+		return at, true
+	}
+	at, phase := savedstate.Of(ctx, f.saved)
+	return at, phase == savedstate.Served
+}
+
 // advance reads the tree's latest changes into every subscribed subtree's stream, and returns the
 // number of readers that have new changes. It calls the optional callback with the same view of the
 // tree. The caller must hold f.mu.
 func (f *Feeder) advance(also func(Moment)) (readers int) {
-	fresh, _ := f.fresh() // before the data, so that the data is at least this fresh
+	fresh, _ := f.freshFor(f.ctx) // before the data, so that the data is at least this fresh
 	now, known := uint64(0), false
 	var progress tiers.Progress
 	f.tree.View(func(m Moment) {

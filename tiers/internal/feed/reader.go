@@ -143,7 +143,7 @@ func (r *reader) begin(ctx context.Context) error {
 	if err := r.s.endErr(); err != nil {
 		return err
 	}
-	if _, known := r.f.fresh(); !known { // the member has not caught up since startup
+	if _, known := r.f.freshFor(ctx); !known { // the member has not caught up since startup
 		return r.wait(ctx, nil, tickInterval/10)
 	}
 	if at, ours := r.f.parsePosition(r.from); ours {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/freespace"
+	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/acltable"
 )
@@ -55,7 +56,7 @@ type Disk struct {
 	dir  string
 	log  *slog.Logger
 	lock *flock.Flock
-	now  func() moment
+	now  func() sleepclock.Moment
 	// uncreated is set while a full disk has prevented the creation of dir.
 	uncreated atomic.Bool
 
@@ -348,21 +349,27 @@ func (d *Disk) Load(path string, most int64) *Copy {
 	case c.Who != d.cfg.Who():
 		return nil
 	}
-	if now := d.now(); known && noted.Sum == c.Sum && now.since(noted.Fresh) < c.Age {
+	if now := d.now(); known && noted.Sum == c.Sum && now.Since(noted.Fresh) < c.Age {
 		c.Point = noted.point(now)
 	}
 	return c
 }
 
-func (n *checkpoint) point(now moment) Point {
+// Unknown is the age reported for stored data whose real age cannot be determined, because the
+// system clock was set back after it was saved.
+const Unknown = sleepclock.UnknownAge
+
+func currentMoment() sleepclock.Moment { return sleepclock.Now(time.Now()) }
+
+func (n *checkpoint) point(now sleepclock.Moment) Point {
 	return Point{
-		Path: n.Path, Sum: n.Sum, From: n.From, Zxid: tiers.Zxid(n.Zxid), Age: now.since(n.Fresh),
+		Path: n.Path, Sum: n.Sum, From: n.From, Zxid: tiers.Zxid(n.Zxid), Age: now.Since(n.Fresh),
 	}
 }
 
-func checkpointOf(p *Point, now moment) checkpoint {
+func checkpointOf(p *Point, now sleepclock.Moment) checkpoint {
 	return checkpoint{
-		Path: p.Path, Sum: p.Sum, From: p.From, Zxid: int64(p.Zxid), Fresh: now.before(p.Age),
+		Path: p.Path, Sum: p.Sum, From: p.From, Zxid: int64(p.Zxid), Fresh: now.Before(p.Age),
 	}
 }
 

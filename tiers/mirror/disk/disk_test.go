@@ -213,31 +213,6 @@ func TestCorruptFileIsSetAside(t *testing.T) {
 	}
 }
 
-func TestAgeIsNeverUnderstatedAfterClockChange(t *testing.T) {
-	const hour = int64(time.Hour)
-	for _, tt := range []struct {
-		then, now moment
-		want      time.Duration
-	}{
-		{moment{Wall: 10}, moment{Wall: 10 + hour}, time.Hour},
-		{moment{Wall: hour}, moment{Wall: 10}, Unknown}, // set back across a reboot
-		{moment{Wall: hour, Boot: "a", Up: 5 * hour}, moment{Wall: 10, Boot: "b", Up: 6 * hour},
-			Unknown},
-		{moment{Wall: hour, Boot: "a", Up: 5 * hour}, moment{Wall: 10, Boot: "a", Up: 6 * hour},
-			time.Hour},
-		{moment{Wall: 1, Boot: "a", Up: 5 * hour}, moment{Wall: 9 * hour, Boot: "a", Up: 6 * hour},
-			time.Duration(9*hour - 1)},
-	} {
-		if got := tt.now.since(tt.then); got != tt.want {
-			t.Errorf("from %+v to %+v: %v, want %v", tt.then, tt.now, got, tt.want)
-		}
-	}
-	now := currentMoment()
-	if now.Wall == 0 || now.since(now.before(time.Hour)) != time.Hour {
-		t.Errorf("currentMoment() = %+v, want a wall time and a working before/since round trip", now)
-	}
-}
-
 // Only the process that holds the lock may remove temporary files.
 func TestOpenRemovesAbandonedTemporaryFiles(t *testing.T) {
 	dir := t.TempDir()

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/strata-coord/strata/internal/sys/sleepclock"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -63,7 +64,7 @@ type checkpoint struct {
 	Sum      uint64
 	From     []byte
 	Zxid     int64
-	Fresh    moment
+	Fresh    sleepclock.Moment
 }
 
 type znode struct {

@@ -27,6 +27,7 @@ var (
 	ConflictKey    = []byte("strata/conflict")    // names of the members in a checksum conflict, in msgpack
 	MemoryLimitKey = []byte("strata/memorylimit") // the last memory limit that was enforced, 8 bytes
 	QuorumsKey     = []byte("strata/quorums")     // when the cluster recently had a quorum, in msgpack
+	SavedTimeKey   = []byte("strata/savedtime")   // an applied index and when it was current, in msgpack
 )
 
 // These are the keys that hashicorp/raft uses in the stable store.
