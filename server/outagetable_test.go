@@ -84,8 +84,9 @@ const (
 
 // promised returns the outcome of a read after the row's event.
 func (r tableRow) promised(reader tableReader) promise {
-	// A member that restarts without a quorum serves only eventual routes.
-	memberServes := r.outage == oneSurvives || r.outage == oneRestarts && reader.route == eventualRoute
+	// A member that restarts without a quorum withholds its saved state from agents.
+	memberServes := r.outage == oneSurvives ||
+		r.outage == oneRestarts && (reader.route == eventualRoute || r.server == atMember)
 	// An agent caches its --mirror paths, and the subtrees that its clients have been using.
 	agentHas := r.server != atMember && (r.mirror || r.meanwhile != readerStarts || reader.catalog)
 	resumes := reader.session && (r.meanwhile == readerReconnects || r.meanwhile == agentRestarts)

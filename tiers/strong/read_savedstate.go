@@ -71,10 +71,13 @@ func (s *savedState) now() sleepclock.Moment { return sleepclock.Now(s.t.cfg.Clo
 func (s *savedState) run(ctx context.Context) {
 	t := s.t
 	leaderless := silenceTimer{every: t.cfg.Patience / 50, last: time.Now()}
+	var requested uint64 // the term of the last request to replay
 	for t.fresh.at.Load() == nil {
-		hasLeader, replaying := t.epoch().leader != "", t.applied.load() < s.committed
-		if replaying && !hasLeader && t.commitIndex() < s.committed {
-			s.replay(ctx)
+		e := t.epoch()
+		hasLeader, replaying := e.leader != "", t.applied.load() < s.committed
+		if replaying && !hasLeader && e.term != requested && t.commitIndex() < s.committed {
+			requested = e.term
+			s.replay(ctx, e.term)
 		}
 
 		usable := s.loaded != nil && t.applied.load() >= s.loaded.Index
@@ -93,15 +96,15 @@ func (s *savedState) run(ctx context.Context) {
 }
 
 // replay gives Raft the commit index, in a request that names no leader. Raft ignores the request
-// if its term has just increased, so run repeats it. Raft's own option RestoreCommittedLogs is
-// unsafe; see docs/internals/upstream-workarounds.md.
-func (s *savedState) replay(ctx context.Context) {
+// if its term has just increased, so run repeats it in each term. Raft's own option
+// RestoreCommittedLogs is unsafe; see docs/internals/upstream-workarounds.md.
+func (s *savedState) replay(ctx context.Context, term uint64) {
 	t := s.t
-	term, _ := t.rpcFilter.termOf(s.committed) // Raft rejects a wrong term
+	lastTerm, _ := t.rpcFilter.termOf(s.committed) // Raft rejects a wrong term
 	// The injection fails only during the shutdown.
 	_ = t.elections.inject(ctx, &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: t.currentTerm(),
-		PrevLogEntry: s.committed, PrevLogTerm: term, LeaderCommitIndex: s.committed,
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term,
+		PrevLogEntry: s.committed, PrevLogTerm: lastTerm, LeaderCommitIndex: s.committed,
 	})
 }
 
