@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/internal/turns"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
@@ -23,7 +24,7 @@ func serveAgents(m *member) *remote.Server {
 	m.cfg.turns.MemoryLimit = m.memory.Limit()
 	h := remote.Host{
 		Member: m.cfg.Name, Cluster: m.clusterName, Sessions: m.sessions,
-		Tier:    tierWithTurns{m.validating, m.cfg.turns},
+		Tier:    agentsTier{m.validating, m.cfg.turns, m.replicated()},
 		Outcome: m.outcomeOf, Proves: m.sessions.Proves, Feeder: m,
 		Routes: func() []string {
 			s := m.agreement.Current()
@@ -40,15 +41,21 @@ func serveAgents(m *member) *remote.Server {
 	return remote.Serve(m.port.Listener(peernet.Agents), h)
 }
 
-// tierWithTurns passes a node's turns to the server for agents.
-type tierWithTurns struct {
+// agentsTier passes the internal capabilities of a member to the server for agents.
+type agentsTier struct {
 	*validatingTier
 
 	turns *turns.Node
+	log   replicated
 }
 
+var _ savedstate.Host = agentsTier{}
+
 // Turns implements turns.Provider.
-func (t tierWithTurns) Turns() *turns.Node { return t.turns }
+func (t agentsTier) Turns() *turns.Node { return t.turns }
+
+// NeverReachedQuorum implements savedstate.Host.
+func (t agentsTier) NeverReachedQuorum() bool { return t.log.neverReachedQuorum() }
 
 // recentQuorum is how long the confirmation of a quorum shows that a member is current.
 const recentQuorum = 2 * time.Second

@@ -27,10 +27,6 @@ func Example() {
 		return
 	}
 	defer node.Close()
-	if err := node.Ready(ctx); err != nil {
-		fmt.Println(err)
-		return
-	}
 
 	if _, err := node.Put(ctx, "/app/greeting", []byte("hello")); err != nil {
 		fmt.Println(err)

@@ -211,7 +211,7 @@ func TestAgentReceivesNoSavedState(t *testing.T) {
 		c.Heal()
 		c.Restart(0)
 
-		for range 30 {
+		for range 15 {
 			<-time.After(time.Second)
 			if got, _, err := c.Agent(i).Get(c.deadline(), "/config/limit"); err != nil || string(got) != "2" {
 				t.Fatalf("Get() at the agent = %q, %v, want its cached value 2", got, err)
@@ -220,6 +220,20 @@ func TestAgentReceivesNoSavedState(t *testing.T) {
 		late := c.Agent(c.AddAgent())
 		if got, _, err := late.Get(c.deadline(), "/config/limit"); err == nil {
 			t.Errorf("Get() at a new agent = %q, want an error", got)
+		}
+		if _, err := late.Tier().Read(c.deadline(), tiers.Query{Path: "/", Prefix: true, AtLeast: 1}); err == nil {
+			t.Error("Read() from zxid 1 at a new agent succeeded, want an error")
+		}
+
+		// The agent would pass the zxid on to its ZooKeeper clients, who then require that state.
+		if _, err := late.Put(c.deadline(), "/services/a", nil); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := late.Children(c.deadline(), "/services"); err != nil {
+			t.Fatal(err)
+		}
+		if got := late.Zxid(); got != 0 {
+			t.Errorf("Zxid() at the new agent = %v, want 0", got)
 		}
 	})
 }

@@ -45,9 +45,6 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.Close()) }()
-	if err := node.Ready(ctx); err != nil {
-		return err
-	}
 
 	const path = "/config/features"
 	features, err := config.Bind(ctx, node, path, config.YAML,

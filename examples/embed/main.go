@@ -1,5 +1,5 @@
-// Embed runs a member inside the application's process, and uses it to write, read and watch a
-// znode.
+// Embed runs three instances of a service, each with a member inside its process. It stops all of
+// them, and shows that one instance starts and serves with its configuration, without a quorum.
 //
 //	go run ./examples/embed
 package main
@@ -9,12 +9,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/tiers"
 )
 
 func main() {
@@ -26,11 +28,6 @@ func main() {
 	}
 }
 
-// printer is a tiers.Watcher. Notify is called in commit order and must not block.
-type printer chan tiers.Event
-
-func (p printer) Notify(e tiers.Event) { p <- e }
-
 func run(ctx context.Context, out io.Writer) (err error) {
 	dir, err := os.MkdirTemp("", "strata-embed-")
 	if err != nil {
@@ -38,44 +35,45 @@ func run(ctx context.Context, out io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
-	// This member forms a single-member cluster. For three members, set Join to their addresses and
-	// BootstrapExpect to 3.
-	node, err := coord.Open(ctx, coord.Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
+	cfg, err := configureAndStop(ctx, dir)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, node.Close()) }()
-	if err := node.Ready(ctx); err != nil {
-		return err
-	}
+	fmt.Fprintf(out, "three instances have stored the greeting and stopped; only %s restarts\n", cfg.Name)
 
-	// Node.Tier returns the whole tree, and routes each request to a tier by its path prefix.
-	tree := node.Tier()
-	events := make(printer, 2) // buffers both expected events, so that Notify never blocks
-	if err := tree.AddWatch("/hello", tiers.ScopePersistent, events); err != nil {
-		return err
-	}
-	defer tree.Unwatch(events, "", tiers.ScopeAny)
-
-	for _, op := range []tiers.Op{
-		{Kind: tiers.OpCreate, Path: "/hello", Data: []byte("world"), ACL: tiers.OpenACL},
-		// The write is conditional: it succeeds only if the znode is still at version 0.
-		{Kind: tiers.OpSetData, Path: "/hello", Data: []byte("all"), Version: 0},
-	} {
-		receipt, err := tiers.Do(ctx, tree, tiers.Txn{Ops: []tiers.Op{op}})
-		if err != nil {
-			return err
-		}
-		event := <-events // the event is delivered before the write returns
-		fmt.Fprintf(out,
-			"%v %s committed at zxid %v; watch event: %v\n", op.Kind, op.Path, receipt.Zxid,
-			event.Type)
-	}
-
-	view, err := tree.Read(ctx, tiers.Query{Path: "/hello", Want: tiers.WantData})
+	s, err := startService(ctx, cfg)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "/hello holds %q at version %d\n", view.Data, view.Stat.Version)
+	defer func() { err = errors.Join(err, s.Close()) }()
+	response := httptest.NewRecorder()
+	s.ServeHTTP(response, httptest.NewRequestWithContext(ctx, http.MethodGet, "/", nil))
+	fmt.Fprintf(out, "quorum lost: %t\n", s.node.QuorumLost())
+	fmt.Fprintf(out, "GET /: %s", response.Body)
+	fmt.Fprintln(out, "status:", s.settings.Err())
 	return nil
+}
+
+// configureAndStop starts three instances, changes their greeting, and stops them. It returns the
+// configuration of the last instance.
+func configureAndStop(ctx context.Context, dir string) (cfg coord.Config, err error) {
+	var instances []*service
+	defer func() {
+		for _, s := range instances {
+			err = errors.Join(err, s.Close())
+		}
+	}()
+	for _, name := range []string{"one", "two", "three"} {
+		cfg = coord.Config{Name: name, Dir: filepath.Join(dir, name), Bind: "127.0.0.1:0"}
+		if len(instances) > 0 {
+			cfg.Join = []string{instances[0].node.Addr().String()}
+		}
+		s, err := startService(ctx, cfg)
+		if err != nil {
+			return cfg, err
+		}
+		instances = append(instances, s)
+	}
+	_, err = instances[2].node.Put(ctx, settingsPath, []byte(`{"greeting": "good morning"}`))
+	return cfg, err
 }

@@ -7,13 +7,15 @@ import (
 	"testing"
 )
 
-func TestRunWritesAndReadsValue(t *testing.T) {
+func TestServiceStartsWithItsConfigurationInOutage(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
 	if err := run(t.Context(), &out); err != nil {
 		t.Fatalf("run() = %v, output:\n%s", err, out.String())
 	}
-	if !strings.Contains(out.String(), `/hello holds "all" at version 1`) {
-		t.Errorf("output = %s, want /hello at version 1", out.String())
+	for _, want := range []string{"quorum lost: true", "GET /: good morning", "may be stale"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("output = %s, want %q", out.String(), want)
+		}
 	}
 }

@@ -57,9 +57,6 @@ func run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, node.Close()) }()
-	if err := node.Ready(ctx); err != nil {
-		return err
-	}
 
 	// The shard rejects tokens older than the newest one it has seen. The file preserves that token
 	// across restarts.

@@ -26,6 +26,10 @@ func (ac *agentConn) read(f protocol.Frame) error {
 	if err == nil && q.Want == tiers.WantParts && !tiers.ReadsParts(ac.tier) {
 		err = fmt.Errorf("%w: this member does not accept queries with parts", tiers.ErrBadArguments)
 	}
+	positioned := q.Prefix && q.AtLeast > 0 || record.Watch.Rearm && record.Watch.Since > 0
+	if err == nil && positioned && ac.server.hidesZxid() && ac.tier.Contract(q.Path).ReplicatedZxids {
+		err = &tiers.StaleError{Path: q.Path}
+	}
 	discardable := f.Kind == protocol.KindRead && record.Watch.Number == 0
 	if err == nil && discardable && ac.backlog.isCanceled(f.Number) {
 		err = context.Canceled
