@@ -75,7 +75,7 @@ func (w *Watcher) poll(ctx context.Context) (changed bool) {
 		!w.builder.closed {
 		err = nil
 	}
-	w.setErr(errors.Join(err, w.cache.save(w.dir, w.Set(), time.Now(), false)))
+	w.setErr(errors.Join(err, w.cache.save(w.dir, w.builder, time.Now(), false)))
 	return changed
 }
 

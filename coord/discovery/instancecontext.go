@@ -46,8 +46,8 @@ func (w *Watcher) instanceContext(i *Instance) context.Context {
 }
 
 // cancelDeparted cancels the requests to instances that have stopped being ready, so that they can
-// fail over. It spares instances that are Draining or Starting, or were removed in one of those
-// states.
+// fail over. It spares instances that are Draining or Starting, were removed in one of those
+// states, or have stopped matching the selection.
 func (s *instanceContexts) cancelDeparted(old, cur *Set, drained []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/coord/discovery/internal/selection"
 	"github.com/strata-coord/strata/internal/ctxerr"
 )
 
@@ -37,10 +38,13 @@ type options struct {
 	confirm Check   // the zero Check disables Confirm
 	file    string  // see RememberIn
 	reread  bool    // see rereadInterval
+
+	selection    selection.Selection // see Matching
+	selectionErr error               // why the selection is invalid
 }
 
 func optionsOf(opts []Option) options {
-	o := options{part: 1}
+	o := options{part: 1, selection: make(selection.Selection)}
 	for _, set := range opts {
 		set(&o)
 	}
@@ -67,6 +71,9 @@ type choice struct {
 }
 
 func newChoice(o *options, dir string) *choice {
+	if len(o.selection) > 0 {
+		dir += " with " + o.selection.String()
+	}
 	c := &choice{balance: o.balance, none: fmt.Errorf("pick from %s: %w", dir, ErrNoInstance)}
 	// Start at random positions. Otherwise, all new callers would pick the same instance, and so
 	// would a caller that often builds a new set.

@@ -18,6 +18,9 @@ import (
 // the cached instances, and [Set.Rule] reports [KeptCut]. Without this option, Follow waits for the
 // cluster.
 //
+// The file holds the whole service, regardless of [Matching]. If none of its instances matches,
+// Follow waits for the cluster.
+//
 // The file is written after changes, at most every 30 seconds, and on Close.
 func RememberIn(file string) Option { return func(o *options) { o.file = file } }
 
@@ -64,10 +67,13 @@ func (m *cacheFile) load(dir string) (known map[string][]byte, damage, err error
 	return r.Instances, nil, nil
 }
 
-// save writes the ready instances to the cache file if they have changed. For a fail-closed service
-// it saves none, because callers must not use stale instances.
-func (m *cacheFile) save(dir string, s *Set, now time.Time, last bool) error {
-	if m == nil || s == m.set || s.rule != Live && !s.failClosed {
+// save writes the ready instances of the whole service to the cache file if they have changed,
+// because the next start may select others. For a fail-closed service it saves none, because
+// callers must not use stale instances.
+func (m *cacheFile) save(dir string, b *setBuilder, now time.Time, last bool) error {
+	s := b.set
+	live := s.rule == Live && len(b.retained) == 0
+	if m == nil || s == m.set || !live && !s.failClosed {
 		return nil
 	}
 	if !last && m.set != nil && s.failClosed == m.set.failClosed &&
@@ -75,8 +81,8 @@ func (m *cacheFile) save(dir string, s *Set, now time.Time, last bool) error {
 		return nil
 	}
 	r := remembered{Service: dir, Instances: make(map[string][]byte)}
-	for i := range s.All() {
-		if !s.failClosed && (i.Ready() || i.marked) {
+	for _, i := range b.known {
+		if !s.failClosed && b.isReady(i) {
 			r.Instances[i.ID] = i.Data
 		}
 	}
@@ -101,6 +107,9 @@ func (w *Watcher) begin(ctx context.Context) error {
 		if known, damage, err = w.cache.load(w.dir); err != nil {
 			return err
 		}
+	}
+	if !w.builder.selectsCached(known) {
+		known = nil
 	}
 	patient := ctx
 	if len(known) > 0 {

@@ -140,10 +140,11 @@ func changeOf(was, is *Set) Change {
 }
 
 // NewSet returns a Set of the given instances, whose IDs must be unique. Use it to load-balance
-// over instances that do not come directly from a [Watcher], such as a filtered subset. The
-// [KeepLost] option has no effect.
+// over instances that do not come directly from a [Watcher], such as a filtered subset. Only
+// the options [PickBy] and [InZone] have an effect.
 func NewSet(all []Instance, opts ...Option) *Set {
-	b := newSetBuilder(optionsOf(opts), "a set")
+	o := optionsOf(opts)
+	b := newSetBuilder(options{balance: o.balance, zone: o.zone}, "a set")
 	b.begin()
 	for _, i := range all {
 		if i.Weight == 0 {

@@ -10,6 +10,9 @@ import (
 // setBuilder computes the instances that a watcher's callers see, from the registrations, the
 // service's settings and the client-side health checks. It has no clock and no I/O, and belongs to
 // the watcher's goroutine. Each batch of changes starts with the method begin and ends with next.
+//
+// The fields known, ready, guard and retained cover the whole service. The selection of [Matching]
+// applies afterwards, in the method visible.
 type setBuilder struct {
 	options  options
 	settings *settings
@@ -33,10 +36,10 @@ type setBuilder struct {
 	usable, marked int
 	zones          map[string]int // number of ready instances in each zone
 
-	set  *Set // the published set, on which the edits are based
+	set  *Set // the latest set, on which the edits are based
 	edit struct {
 		all, ready, near *edit
-		drained          []string // instances that were removed while Draining or Starting
+		drained          []string // instances that leave the set, but may finish their requests
 	}
 }
 
@@ -85,13 +88,16 @@ func (b *setBuilder) learn(id string, is, last *Instance, now time.Time) bool {
 		if last == nil {
 			last = was
 		}
-		if last.State == Draining || last.State == Starting {
+		if last.State == Draining || last.State == Starting || !b.selects(last) {
 			b.edit.drained = append(b.edit.drained, id)
 		}
 		delete(b.known, id)
 		b.guard.removed(last, len(b.known), now)
 	} else {
 		b.known[id] = is
+		if !b.selects(is) {
+			b.edit.drained = append(b.edit.drained, id)
+		}
 		if b.isReady(is) {
 			b.ready++
 		}
@@ -187,7 +193,7 @@ func (b *setBuilder) applyPolicy(partitioned error, now time.Time) (changed bool
 	switch lost := len(b.retained); {
 	case partitioned != nil:
 		rule, why = KeptCut, partitioned
-	case lost > 0:
+	case b.selectsRetained():
 		rule, why = KeptLost, fmt.Errorf("%d of %d instances were lost without deregistering",
 			lost, lost+b.ready)
 	case lastResort:
@@ -249,7 +255,10 @@ func (b *setBuilder) visible(id string) *Instance {
 	default:
 		is = b.retained[id]
 	}
-	if m, marked := b.marks[id]; marked && is != nil && is.Ready() {
+	if !b.selects(is) {
+		return nil
+	}
+	if m, marked := b.marks[id]; marked && is.Ready() {
 		is = unreachable(is, m.at, m.why)
 		is.marked, is.kept = true, b.lastResort
 	}

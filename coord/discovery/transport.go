@@ -26,8 +26,8 @@ import (
 // Idempotency-Key header) also fails over if the connection breaks before the response, or if its
 // instance fails its check or disappears. Once Base has read from a request's body, failover
 // requires http.Request.GetBody, which http.NewRequest sets for in-memory bodies. Requests to a
-// draining instance run to completion. If Base itself retries a request and cannot connect,
-// Transport trusts that the retry was safe.
+// draining instance run to completion, as do those to one that stops [Matching]. If Base itself
+// retries a request and cannot connect, Transport trusts that the retry was safe.
 //
 // With TLS 1.3, an instance rejects the caller's certificate only after the request has been sent.
 // That counts as a failed connection, but only an idempotent request fails over.

@@ -66,6 +66,9 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 		return nil, fmt.Errorf("watch: %w", err)
 	}
 	o := optionsOf(opts)
+	if o.selectionErr != nil {
+		return nil, fmt.Errorf("watch %s: %w: %w", dir, o.selectionErr, tiers.ErrBadArguments)
+	}
 	w := &Watcher{
 		node: node, tier: node.Tier(), dir: dir, changed: notify.NewSignal(),
 		events: newEvents(dir), builder: newSetBuilder(o, dir), done: make(chan struct{}),
@@ -92,7 +95,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 		err = w.begin(ctx)
 	}
 	if err == nil {
-		err = w.cache.save(dir, w.Set(), time.Now(), true)
+		err = w.cache.save(dir, w.builder, time.Now(), true)
 	}
 	if err != nil {
 		w.removeWatches()
@@ -139,7 +142,7 @@ func (w *Watcher) run(ctx context.Context) {
 	defer func() { close(w.Set().over) }()
 	defer w.removeWatches()
 	defer func() {
-		if err := w.cache.save(w.dir, w.Set(), time.Now(), true); err != nil {
+		if err := w.cache.save(w.dir, w.builder, time.Now(), true); err != nil {
 			w.setErr(err)
 		}
 	}()
@@ -218,11 +221,14 @@ func (w *Watcher) noteAsOf(t time.Time) {
 // caller sets edited if the registered instances have changed. commit reports whether the result of
 // Instances has changed.
 func (w *Watcher) commit(edited bool) (changed bool) {
-	was, closed := w.builder.set, w.builder.closed
+	was, closed := w.Set(), w.builder.closed
 	if !w.builder.applyPolicy(w.partitioned, time.Now()) && !edited {
 		return false
 	}
 	is := w.builder.next()
+	if len(w.builder.options.selection) > 0 && equivalent(was, is) {
+		return false // only instances outside the selection have changed
+	}
 	w.set.Store(is)
 	w.sets.Add(1)
 	close(was.over)

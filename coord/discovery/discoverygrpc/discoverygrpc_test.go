@@ -217,3 +217,33 @@ func TestHealthCheckPassesOnlyWhenServing(t *testing.T) {
 		t.Error("check of a stopped server = nil, want an error")
 	}
 }
+
+func TestCallsGoOnlyToMatchingInstances(t *testing.T) {
+	t.Parallel()
+	x, blue, green := newTree(t), serve(t), serve(t)
+	x.put(t, blue, `,"meta":{"version":"1"}`)
+	x.put(t, green, `,"meta":{"version":"2"}`)
+	c := client(t, x, discovery.Matching(map[string]string{"version": "2"}))
+	call(t, c, 20)
+	if n := blue.calls.Load(); n != 0 {
+		t.Errorf("version 1 received %d calls, want none", n)
+	}
+
+	// A call in flight survives when its instance stops matching.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	stream, err := c.Watch(ctx, &grpc_health_v1.HealthCheckRequest{})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.put(t, green, `,"meta":{"version":"3"}`)
+	x.put(t, blue, `,"meta":{"version":"2"}`)
+	callUntil(t, c, func() bool { return blue.calls.Load() > 0 })
+	green.health.SetServingStatus("", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
+	if _, err := stream.Recv(); err != nil {
+		t.Errorf("Recv() from an instance that stopped matching = %v, want a message", err)
+	}
+}
