@@ -31,9 +31,10 @@ type bodyCache struct {
 
 // bodyKey identifies one encoding of a service.
 type bodyKey struct {
-	service string
-	targets bool   // Prometheus targets rather than the listing
-	port    string // the named port of the targets
+	service   string
+	selection string // see viewKey
+	targets   bool   // Prometheus targets rather than the listing
+	port      string // the named port of the targets
 }
 
 type cachedBody struct {
@@ -83,7 +84,7 @@ func (c *bodyCache) account(key bodyKey, b *cachedBody) {
 	if c.byKey[key] != b {
 		return // replaced or evicted while it was being encoded
 	}
-	b.size = bodyOverhead + len(key.service) + len(key.port) + cap(b.text)
+	b.size = bodyOverhead + len(key.service) + len(key.selection) + len(key.port) + cap(b.text)
 	c.bytes += b.size
 	c.recent.MoveToFront(b.use)
 	for c.bytes > maxCachedBytes && c.recent.Len() > 1 {

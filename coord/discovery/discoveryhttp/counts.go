@@ -90,7 +90,7 @@ func (h *Handler) count(ctx context.Context, names []string) []Count {
 }
 
 func (c *Count) read(s *discovery.Set) {
-	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], indexOf(s)
+	c.Instances, c.Rule, c.Index = s.Len(), ruleNames[s.Rule()], view{}.index(s)
 	for i := range s.Ready() {
 		if i.State.TakesCalls() && callable(i) {
 			c.Ready++

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,9 @@ import (
 // Service is the JSON form of a service. It is either a complete snapshot or an incremental update.
 type Service struct {
 	Name string `json:"service"`
+	// Meta repeats the request's selection, to which the other fields are restricted. It is empty if
+	// the request had none, or if the server is too old to apply it.
+	Meta map[string]string `json:"meta,omitempty"`
 	// Index is a hash of the service's state, which a long poll passes back to wait for a change.
 	// Members and agents with the same view agree on it. It is below 2⁵³. Compare it only for
 	// equality.
@@ -56,11 +60,15 @@ var ruleNames = map[discovery.Rule]string{discovery.Live: "live", discovery.Kept
 	discovery.KeptCut: "kept-cut"}
 
 // Tell returns a complete snapshot of the named service in its JSON form.
-func Tell(name string, s *discovery.Set) *Service {
-	t := newServiceHeader(name, s)
-	t.Index = indexOf(s)
-	t.Instances = make([]Instance, 0, s.Len())
-	for i := range s.All() {
+func Tell(name string, s *discovery.Set) *Service { return view{service: name}.snapshot(s) }
+
+// snapshot implements [Tell] for the selected instances.
+func (v view) snapshot(s *discovery.Set) *Service {
+	t := v.header(s)
+	t.Index = v.index(s)
+	selected := slices.Collect(v.instances(s))
+	t.Instances = make([]Instance, 0, len(selected))
+	for _, i := range selected {
 		t.Instances = append(t.Instances, instanceOf(i))
 	}
 	return t
@@ -71,21 +79,29 @@ func Tell(name string, s *discovery.Set) *Service {
 // instances (see [Service.Rule]), because that changes which instances are ready. See
 // [discovery.Watcher.Changes].
 func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Service] {
+	return view{service: name}.follow(ctx, w)
+}
+
+// follow implements [Follow] for the selected instances.
+func (v view) follow(ctx context.Context, w *discovery.Watcher) iter.Seq[*Service] {
 	return func(yield func(*Service) bool) {
 		var last *Service
 		var lastSet *discovery.Set
 		for c := range w.Changes(ctx) {
-			t := newServiceHeader(name, c.Set)
-			switch {
-			case last == nil || last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince):
-				t = Tell(name, c.Set)
-			case len(c.Added)+len(c.Updated)+len(c.Removed) == 0:
-				continue
-			default:
-				t.addChanges(&c)
-				t.Index = updateIndex(last.Index, lastSet, &c)
+			previous := lastSet
+			lastSet = c.Set
+			t := v.header(c.Set)
+			if last == nil || last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince) {
+				t = v.snapshot(c.Set)
+			} else {
+				selected := v.filter(previous, &c)
+				if len(selected.Added)+len(selected.Updated)+len(selected.Removed) == 0 {
+					continue
+				}
+				t.addChanges(selected)
+				t.Index = updateIndex(last.Index, previous, selected)
 			}
-			last, lastSet = t, c.Set
+			last = t
 			if !yield(t) {
 				return
 			}
@@ -93,12 +109,12 @@ func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Se
 	}
 }
 
-// newServiceHeader returns a Service with the fields that snapshots and updates have in common.
-func newServiceHeader(name string, s *discovery.Set) *Service {
-	t := &Service{Name: name, Rule: ruleNames[s.Rule()],
-		RuleSince: s.Since().UTC()}
-	if err := s.Err(); err != nil {
-		t.RuleWhy = err.Error()
+// header returns a Service with the fields that snapshots and updates have in common.
+func (v view) header(s *discovery.Set) *Service {
+	rule := v.rule(s)
+	t := &Service{Name: v.service, Meta: v.selection, Rule: ruleNames[rule]}
+	if rule != discovery.Live {
+		t.RuleSince, t.RuleWhy = s.Since().UTC(), s.Err().Error()
 	}
 	return t
 }

@@ -27,7 +27,8 @@ type Config struct {
 	Node Node
 	// Dir is the parent znode of all services. The default is /services.
 	Dir string
-	// Options are passed to discovery.Follow when the Handler watches a service.
+	// Options are passed to discovery.Follow when the Handler watches a service. Registrations use
+	// these watchers too, so leave out discovery.Matching: each request has its own selection.
 	Options []discovery.Option
 	// MaxWaiting limits concurrent long polls and event streams, each of which occupies a
 	// connection. The default is 512.

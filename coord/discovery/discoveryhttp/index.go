@@ -16,15 +16,15 @@ import (
 // with a different view.
 const replacedWindow = 2 * time.Second
 
-// indexOf returns a service's index: a hash of its instances that long polls use to detect changes.
+// index returns the view's index: a hash of its instances that long polls use to detect changes.
 // Members and agents with the same view of a service compute the same index, so a long poll can
 // continue at any of them. Changing the hash makes different releases disagree during a rolling
 // upgrade.
 //
 // The index is a sum over the instances, so that it can be updated incrementally.
-func indexOf(s *discovery.Set) uint64 {
-	index := hashFields(ruleNames[s.Rule()])
-	for i := range s.All() {
+func (v view) index(s *discovery.Set) uint64 {
+	index := hashFields(ruleNames[v.rule(s)])
+	for i := range v.instances(s) {
 		index += hashInstance(i)
 	}
 	return index & longpoll.IndexMask
@@ -66,11 +66,11 @@ func hashFields(fields ...string) uint64 {
 	return binary.BigEndian.Uint64(sum[:])
 }
 
-// indexCache holds the latest content hash of each service, so that concurrent requests compute it
+// indexCache holds the latest content hash of each view, so that concurrent requests compute it
 // only once. The zero value is ready to use.
 type indexCache struct {
-	mu       sync.Mutex
-	services map[string]*indexEntry // at most maxServices
+	mu    sync.Mutex
+	views map[viewKey]*indexEntry // at most maxServices
 }
 
 type indexEntry struct {
@@ -91,16 +91,17 @@ func (s indexState) justReplaced(index uint64) bool {
 	return index == s.previous && time.Since(s.replacedAt) < replacedWindow
 }
 
-// lookup returns the content hash of a service's instances, from the cache if possible.
-func (c *indexCache) lookup(service string, set *discovery.Set) indexState {
+// lookup returns the content hash of a view's instances, from the cache if possible.
+func (c *indexCache) lookup(v view, set *discovery.Set) indexState {
+	key := v.key()
 	c.mu.Lock()
-	e := c.services[service]
+	e := c.views[key]
 	if e == nil {
-		if c.services == nil || len(c.services) >= maxServices {
-			c.services = make(map[string]*indexEntry)
+		if c.views == nil || len(c.views) >= maxServices {
+			c.views = make(map[viewKey]*indexEntry)
 		}
 		e = new(indexEntry)
-		c.services[service] = e
+		c.views[key] = e
 	}
 	c.mu.Unlock()
 
@@ -108,10 +109,10 @@ func (c *indexCache) lookup(service string, set *discovery.Set) indexState {
 	defer e.mu.Unlock()
 	switch {
 	case set.Number() < e.number: // a slow request must not replace a newer entry
-		return indexState{index: indexOf(set)}
+		return indexState{index: v.index(set)}
 	case set.Number() > e.number:
 		e.number = set.Number()
-		if index := indexOf(set); index != e.state.index {
+		if index := v.index(set); index != e.state.index {
 			e.state = indexState{index: index, previous: e.state.index, replacedAt: time.Now()}
 		}
 	}

@@ -60,6 +60,15 @@ paths:
         contains the complete service, and later events contain the changes.
       operationId: getService
       parameters:
+        - name: meta
+          in: query
+          description: >-
+            Selects the instances whose metadata has this value, as KEY=VALUE. The keys version and
+            zone select by those fields. Repeat the parameter to require several values, with at
+            most 16 keys and 1024 bytes of keys and values. An empty key or value, or a repeated
+            key, gets status 400. The index and the events then cover only the selection.
+          schema: {type: array, maxItems: 16, items: {type: string}}
+          example: [version=2]
         - name: index
           in: query
           description: >-
@@ -347,6 +356,12 @@ components:
       additionalProperties: false
       properties:
         service: {type: string}
+        meta:
+          type: object
+          description: >-
+            The selection that the meta parameters requested. Servers before release 0.11.0 omit it,
+            and return all instances.
+          additionalProperties: {type: string}
         index:
           type: integer
           format: int64

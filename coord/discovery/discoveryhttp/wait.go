@@ -42,6 +42,11 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
+	v, err := parseView(r, at.service)
+	if err != nil {
+		fail(w, err)
+		return
+	}
 	if x.stream || x.Wait > 0 {
 		if err := h.waiting.Acquire(); err != nil {
 			fail(w, err)
@@ -58,32 +63,33 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	defer context.AfterFunc(h.running, cancel)()
 	if x.stream {
-		stream(ctx, w, at.service, watcher)
+		stream(ctx, w, v, watcher)
 		return
 	}
 	set := watcher.Set()
 	if x.Wait > 0 {
-		set = h.poll(ctx, at.service, watcher, x)
+		set = h.poll(ctx, v, watcher, x)
 	}
-	send(w, "application/json", h.bodies.get(bodyKey{service: at.service}, set,
-		func() []byte { return encodeService(Tell(at.service, set)) }))
+	key := bodyKey{service: v.service, selection: v.selection.String()}
+	send(w, "application/json", h.bodies.get(key, set,
+		func() []byte { return encodeService(v.snapshot(set)) }))
 }
 
-// poll serves a long poll. It waits until the service's content hash differs from the one that the
+// poll serves a long poll. It waits until the view's content hash differs from the one that the
 // client sent, or until the timeout, and returns the current instances.
 func (h *Handler) poll(
-	ctx context.Context, service string, watcher *discovery.Watcher, x waitOptions,
+	ctx context.Context, v view, watcher *discovery.Watcher, x waitOptions,
 ) *discovery.Set {
 	ctx, cancel := context.WithTimeout(ctx, x.Wait)
 	defer cancel()
 	await := func(ctx context.Context, same bool) {
 		for change := range watcher.Changes(ctx) {
-			if (h.indexes.lookup(service, change.Set).index == x.Index) == same {
+			if (h.indexes.lookup(v, change.Set).index == x.Index) == same {
 				return
 			}
 		}
 	}
-	switch current := h.indexes.lookup(service, watcher.Set()); {
+	switch current := h.indexes.lookup(v, watcher.Set()); {
 	case x.Index == 0, current.justReplaced(x.Index):
 		return watcher.Set()
 	case x.Index != current.index:
@@ -97,11 +103,9 @@ func (h *Handler) poll(
 	return watcher.Set()
 }
 
-// stream sends a snapshot of the service and then its changes as server-sent events. Each event is
+// stream sends a snapshot of the view and then its changes as server-sent events. Each event is
 // one line of JSON.
-func stream(
-	ctx context.Context, w http.ResponseWriter, service string, watcher *discovery.Watcher,
-) {
+func stream(ctx context.Context, w http.ResponseWriter, v view, watcher *discovery.Watcher) {
 	httpjson.SetHeaders(w, "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // disables response buffering in nginx
 	ctx, cancel := context.WithCancel(ctx)
@@ -111,7 +115,7 @@ func stream(
 	events := make(chan *Service)
 	work.Go(func() {
 		defer close(events)
-		for s := range Follow(ctx, service, watcher) {
+		for s := range v.follow(ctx, watcher) {
 			select {
 			case events <- s:
 			case <-ctx.Done():
