@@ -56,8 +56,8 @@ func (v view) rule(s *discovery.Set) discovery.Rule {
 	if s.Rule() != discovery.KeptLost {
 		return s.Rule()
 	}
-	for i := range s.Ready() {
-		if i.State == discovery.Unreachable && v.selection.Matches(i.Meta) {
+	for i := range v.instances(s) {
+		if i.Retained() || i.State == discovery.Unreachable && i.Ready() {
 			return discovery.KeptLost
 		}
 	}

@@ -2,6 +2,7 @@ package discoveryhttp_test
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -202,6 +204,25 @@ func TestSelectionFiltersLastResortOfWholeService(t *testing.T) {
 		s := f.get(api + "?meta=version=3")
 		if formatService(&s) != "c:1=unreachable" || s.Rule != "kept-lost" || s.RuleWhy == "" {
 			t.Errorf("version 3 = %+v, want c:1 as the last resort", s)
+		}
+	})
+}
+
+func TestSelectionReportsLastResortOfFailedChecks(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		failing := discovery.Confirm(discovery.Check{
+			Every: time.Second, Ask: func(context.Context, string) error { return io.EOF },
+		})
+		f, stop := c.frontend(t, discoveryhttp.Config{Options: []discovery.Option{failing}})
+		defer stop()
+		f.putVersion("a:1", "1")
+		advance(10 * time.Second)
+		for query, want := range map[string]string{
+			"": "kept-lost", "meta=version=1": "kept-lost", "meta=version=2": "live",
+		} {
+			if s := f.get(api + "?" + query); s.Rule != want {
+				t.Errorf("?%s has the rule %s, want %s", query, s.Rule, want)
+			}
 		}
 	})
 }
