@@ -59,8 +59,8 @@ type loadedTLS struct {
 
 // LoadCertificates reads the TLS files. Subsequent handshakes check the files for changes, at most
 // once per second. If changed files cannot be loaded, the error is logged and the previous
-// certificates stay in use. They also stay while only the new certificate is not valid yet, or
-// lacks the extended key usage serverAuth. If log is nil, slog.Default() is used.
+// certificates stay in use. They also stay while only the new certificate has expired, is not valid
+// yet, or lacks the extended key usage serverAuth. If log is nil, slog.Default() is used.
 func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, error) {
 	if log == nil {
 		log = slog.Default()

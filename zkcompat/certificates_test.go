@@ -138,6 +138,7 @@ func (f *certFiles) load() *zkcompat.Certificates {
 
 func TestReloadKeepsCertificateThatClientsAccept(t *testing.T) {
 	onlyClient := certtest.Spec{Usages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	expired := certtest.Spec{Delay: -2 * time.Hour, Lifetime: -time.Hour}
 	for name, tc := range map[string]struct {
 		inUse, next certtest.Spec
 		wantLoaded  bool
@@ -147,6 +148,10 @@ func TestReloadKeepsCertificateThatClientsAccept(t *testing.T) {
 		"never had serverAuth": {inUse: onlyClient, next: onlyClient, wantLoaded: true},
 		"not valid yet":        {next: certtest.Spec{Delay: time.Hour}},
 		"neither is valid yet": {certtest.Spec{Delay: time.Hour}, certtest.Spec{Delay: time.Hour}, true},
+		"expired":              {next: expired},
+		"both have expired":    {inUse: expired, next: expired, wantLoaded: true},
+		"renewed too late":     {inUse: expired, wantLoaded: true},
+		"expires sooner":       {next: certtest.Spec{Lifetime: time.Hour}, wantLoaded: true},
 	} {
 		dir := t.TempDir()
 		certtest.Issue(t, nil, tc.inUse).Install(t, dir)

@@ -71,10 +71,13 @@ func CheckReplacement(file string, inUse, next *tls.Certificate) error {
 		return lacksUsage(file, usage)
 	}
 	now := time.Now()
-	early := func(c *x509.Certificate) bool { return now.Before(c.NotBefore) }
-	valid := func(c *x509.Certificate) bool { return !early(c) && !now.After(c.NotAfter) }
-	if old, c := chainOf(inUse), chainOf(next); len(old) > 0 && len(c) > 0 && valid(old[0]) && early(c[0]) {
+	switch old, c := chainOf(inUse), chainOf(next); {
+	case len(old) == 0 || len(c) == 0 || now.Before(old[0].NotBefore) || now.After(old[0].NotAfter):
+	case now.Before(c[0].NotBefore):
 		return notYetValid(file, c[0])
+	case now.After(c[0].NotAfter):
+		return fmt.Errorf("%w: %s expired on %s: replace it with a valid certificate", ErrFile, file,
+			c[0].NotAfter.Format(time.DateTime))
 	}
 	return nil
 }
