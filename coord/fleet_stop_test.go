@@ -64,6 +64,36 @@ func TestFleetRestartsWithoutInstanceThatStoppedLast(t *testing.T) {
 	}
 }
 
+// The non-voters still know the previous leader, whose address drops packets. Unless they notify
+// its successor of their stop, the last voters wait for them, and then report them as missing.
+func TestFleetStopsPromptlyAfterLeaderHasExited(t *testing.T) {
+	t.Parallel()
+	const size, maxStopTime = 7, 8 * time.Second
+	for _, seed := range longtest.Pick([]uint64{1}, []uint64{2, 3, 4, 5, 6}) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			withFleet(t, seed, size, func(t *testing.T, s *testFleet) {
+				s.withEnv(nil)
+				stop := func(i int) {
+					began := time.Now()
+					err := s.shutdown(i, closeTimeout)
+					if took := time.Since(began); err != nil || took > maxStopTime {
+						t.Errorf("Shutdown of instance %d = %v after %v, want nil within %v", i, err,
+							took, maxStopTime)
+					}
+				}
+				order := s.boot(size)
+				stop(order[0])
+				s.each(order[1:], func(i int) {
+					if s.node(i).member() != nil {
+						<-time.After(time.Second)
+					}
+					stop(i)
+				})
+			})
+		})
+	}
+}
+
 // The leader is among the stopping voters, so its successor must not restart the delay.
 func TestScaleDownToOneVoterEndsAfterDelayOrBeforeDeadline(t *testing.T) {
 	t.Parallel()

@@ -352,8 +352,13 @@ func (e *exchange) report(ctx context.Context) Status {
 		}
 	}
 	// The last known leader gets a head start. The other addresses are tried concurrently, because
-	// after a scale-down most of them may time out.
-	headStart, failed := context.WithTimeout(ctx, retryInterval)
+	// after a scale-down most of them may time out. They get most of the caller's time: the leader
+	// may have exited, and a stopping instance has only one attempt to notify the next one.
+	lead := retryInterval
+	if deadline, ok := ctx.Deadline(); ok {
+		lead = min(lead, time.Until(deadline)/4)
+	}
+	headStart, failed := context.WithTimeout(ctx, lead)
 	var work sync.WaitGroup
 	work.Go(func() {
 		defer failed()
