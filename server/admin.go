@@ -181,7 +181,7 @@ func (s *Server) serveAdmin(h http.Handler) {
 	addr := s.admin.listener.Addr()
 	s.adminAuth.warnIfRestricted(addr, s.log)
 	web := &http.Server{
-		Handler: h, ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,
+		ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,
 		MaxHeaderBytes: 64 << 10,
 		ErrorLog:       slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
@@ -191,6 +191,7 @@ func (s *Server) serveAdmin(h http.Handler) {
 		tlsConfig = s.adminAuth.certs.Config()
 	}
 	l := newAdminListener(s.admin.listener, tlsConfig, &s.admin.monitor, adminConnections(), s.log)
+	web.Handler = l.limitKeepAlive(h)
 	s.admin.accepting.Store(l)
 	s.work.Go(func() {
 		if err := web.Serve(l); !errors.Is(err, http.ErrServerClosed) {

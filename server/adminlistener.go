@@ -7,9 +7,12 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/retry"
@@ -67,6 +70,7 @@ func (a *adminListener) useTurns(node *turns.Node) {
 }
 
 func (a *adminListener) run() {
+	refused, warning := 0, rate.Sometimes{Interval: time.Minute}
 	for a.ctx.Err() == nil {
 		c, err := a.Listener.Accept()
 		if err != nil { // closed, or out of file descriptors
@@ -82,9 +86,28 @@ func (a *adminListener) run() {
 			})
 			a.work.Go(func() { a.detectProtocol(c) })
 		default:
+			refused++
+			warning.Do(func() {
+				a.log.Warn("refused a connection because the admin listener is full: spread the HTTP clients over more members or agents",
+					"client", c.RemoteAddr().String(), "limit", cap(a.slots), "refused_so_far", refused)
+			})
 			c.Close()
 		}
 	}
+}
+
+// limitKeepAlive closes a connection after its response if more than three eighths of the slots
+// were in use when its request arrived. That bounds the idle connections. Long polls and streams
+// take at most half of the slots (see maxWaiting), so an eighth remains for probes and commands.
+//
+// The response announces the close, because closing an idle connection can fail a client's request.
+func (a *adminListener) limitKeepAlive(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if len(a.slots) > cap(a.slots)*3/8 {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, r)
+	})
 }
 
 // detectProtocol determines whether a connection uses TLS and passes it to Accept.

@@ -1,0 +1,89 @@
+package server
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
+)
+
+// dialAdmin returns a connection that stays open until the test ends.
+func dialAdmin(t *testing.T, addr net.Addr) net.Conn {
+	t.Helper()
+	c, err := net.Dial("tcp", addr.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestIdleClientsDoNotFillAdminListener(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0"})
+	limit, kept := adminConnections(), 0
+	for i := range limit + 10 {
+		c := dialAdmin(t, srv.Addrs().Admin)
+		if _, err := io.WriteString(c, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n"); err != nil {
+			t.Fatalf("request of client %d: %v", i, err)
+		}
+		r := bufio.NewReader(c)
+		resp, err := http.ReadResponse(r, nil)
+		if err != nil {
+			t.Fatalf("response to client %d: %v", i, err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			t.Fatalf("status for client %d = %d, want 200", i, resp.StatusCode)
+		}
+		if !resp.Close {
+			kept++
+			continue
+		}
+		if _, err := io.ReadAll(r); err != nil {
+			t.Fatalf("read by client %d after its last response = %v, want EOF", i, err)
+		}
+		c.Close()
+	}
+	// Long polls may take half of the connections, and an eighth must remain.
+	if want := limit - maxWaiting() - limit/8; kept != want {
+		t.Errorf("idle connections = %d, want %d of %d", kept, want, limit)
+	}
+}
+
+func TestFullAdminListenerLogsOneWarning(t *testing.T) {
+	t.Parallel()
+	socket, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log clustertest.LogBuffer
+	l := newAdminListener(socket, nil, new(certs.Monitor), 1, log.Logger())
+	defer l.wait()
+	defer l.Close()
+	dialAdmin(t, l.Addr())
+	admitted, err := l.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer admitted.Close()
+
+	for range 3 {
+		if _, err := io.ReadAll(dialAdmin(t, l.Addr())); err != nil {
+			t.Fatalf("read from a connection above the limit = %v, want EOF", err)
+		}
+	}
+	got := log.String()
+	if strings.Count(got, "admin listener is full") != 1 || !strings.Contains(got, "limit=1 refused_so_far=1") {
+		t.Errorf("log = %q, want one warning with the limit", got)
+	}
+}
