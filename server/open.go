@@ -50,6 +50,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 	}
 	s.completeNodeConfig(&cfg)
 	s.peerPortWarning.Store(peerPortWarning(&cfg))
+	s.member.openErr.Store(nil) // /readyz must not report the error of an earlier attempt
 	node, err := coord.Open(ctx, cfg)
 	if err != nil {
 		s.member.openErr.Store(&err)

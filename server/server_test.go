@@ -22,6 +22,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
@@ -229,4 +230,23 @@ func TestReadinessReportsFailedOpen(t *testing.T) {
 		t.Fatal("OpenNode accepted a regular file as its directory")
 	}
 	await(t, "http://"+srv.Addrs().Admin.String()+"/readyz", "^503.*regular-file")
+
+	cfg = memberConfig(t)
+	cfg.Network = listenHook{peernet.System(), func() {
+		await(t, "http://"+srv.Addrs().Admin.String()+"/readyz", "^503.*"+errStarting.Error())
+	}}
+	if _, err := srv.OpenNode(t.Context(), cfg); err != nil {
+		t.Errorf("second OpenNode = %v, want nil", err)
+	}
+}
+
+// listenHook calls a function while a node is opening.
+type listenHook struct {
+	peernet.Network
+	beforeListen func()
+}
+
+func (h listenHook) Listen(addr string) (net.Listener, error) {
+	h.beforeListen()
+	return h.Network.Listen(addr)
 }

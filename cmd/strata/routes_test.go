@@ -3,6 +3,10 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 func TestRoutesCommandPreviewsAndAppliesChanges(t *testing.T) {
@@ -78,4 +82,35 @@ func TestMovePlanNamesDisabledRules(t *testing.T) {
 	expectCommand(t, "config rule set --format json /other", 0, "")
 	expectCommand(t, "routes set /jobs=eventual --dry-run -o json", 0, `"disabled_rules"`)
 	expectCommand(t, "routes set /jobs=eventual --move --yes", 0, "moved paths:\n  - /jobs/a\n")
+}
+
+func TestMemberRestartsWithOutdatedRouteFlags(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	flags := []string{"--route", "/services=eventual", "--log-level", "warn"}
+	var log clustertest.LogBuffer
+	const warning = "--route differs from the cluster's routes"
+	m := startMemberWithLog(t, &log, "one", dir, flags...)
+	polltest.Until(t, "the routes are stored", 20*time.Millisecond, time.Minute, func() bool {
+		_, out, _ := runStrata("routes", "--admin", m.addrs["admin"])
+		return strings.Contains(out, "since ")
+	})
+	expectCommand(t, "routes set /services/app=strong --move --yes --admin "+m.addrs["admin"], 0,
+		"routes changed")
+	m.stop()
+
+	m = startMemberWithLog(t, &log, "one", dir, flags...)
+	expectCommand(t, "routes --admin "+m.addrs["admin"], 0, "/services/app")
+
+	// A new member is refused, even at its second attempt.
+	joining := append([]string{"serve", "--name", "two", "--data-dir", t.TempDir(), "--bind", "127.0.0.1:0",
+		"--zk-listen", "", "--admin-listen", "", "--join", m.addrs["members"]}, flags...)
+	for range 2 {
+		expectFailureOnLastLine(t, "the configured routes differ from the cluster's", joining...)
+	}
+
+	m.stop()
+	if got := log.String(); strings.Count(got, warning) != 1 || !strings.Contains(got, "/services/app=strong") {
+		t.Errorf("log = %q, want one warning with the cluster's routes", got)
+	}
 }

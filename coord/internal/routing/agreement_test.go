@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/api"
 )
 
 func encodedSettings(t *testing.T, revision uint64, tierOfApp string) []byte {
@@ -28,6 +30,38 @@ func TestAgreementAdoptsOnlyLaterRevisions(t *testing.T) {
 		mustSucceed(t, a.Err())
 		if got := Lookup(a.Current().Routes, "/app").Tier; got != want {
 			t.Errorf("tier of /app after revision %d = %s, want %s", revision, got, want)
+		}
+	}
+}
+
+// noCluster is the Cluster of a member whose Raft state is not loaded yet.
+type noCluster struct{}
+
+func (noCluster) AnnouncedID() string { return "" }
+func (noCluster) HasState() bool      { return false }
+
+func TestConflictingRoutesAreOutdatedOnlyAfterCommittedSettings(t *testing.T) {
+	configured := testSettings(0, Route{Prefix: "/app", Tier: TierEventual})
+	peer := Offers{[]offer{offerOf("peer", "joined", "5", "/app=strong")}}
+	for name, c := range map[string]struct {
+		stored   []byte
+		offers   Offers
+		outdated bool
+	}{
+		"stored the change":        {encodedSettings(t, 5, TierStrong), Offers{}, true},
+		"stopped before a change":  {encodedSettings(t, 1, TierEventual), peer, true},
+		"new member":               {nil, peer, false},
+		"never had committed ones": {encodedSettings(t, 0, TierEventual), peer, false},
+	} {
+		a := newTestAgreement(t, AgreementConfig{
+			Explicit: configured, Initial: configured, Stored: c.stored, Cluster: noCluster{},
+		})
+		err := a.Start(c.offers)
+		if _, refused := errors.AsType[*MismatchError](err); !refused {
+			t.Errorf("%s: Start = %v, want a MismatchError", name, err)
+		}
+		if errors.Is(err, api.ErrOutdatedRoutes) != c.outdated {
+			t.Errorf("%s: Start = %v, want ErrOutdatedRoutes: %v", name, err, c.outdated)
 		}
 	}
 }

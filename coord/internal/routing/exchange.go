@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/peerrpc"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/peernet"
 )
 
@@ -107,6 +108,9 @@ func (a *Agreement) Start(offers Offers) error {
 	}
 	if err == nil {
 		err = a.checkTiers(a.Current().Routes)
+	}
+	if _, differ := errors.AsType[*MismatchError](err); differ && a.Current().Revision > 0 {
+		return fmt.Errorf("coord: member %s: %w: %w", a.self, api.ErrOutdatedRoutes, a.publicError(err))
 	}
 	if err != nil {
 		return fmt.Errorf("coord: member %s: %w", a.self, a.publicError(err))

@@ -149,7 +149,7 @@ func newRouteChange(
 				err = cli.PrintRoutes(cmd.OutOrStdout(), coordRoutes(plan.Routes))
 			}
 			_, more := fmt.Fprintln(cmd.ErrOrStderr(),
-				"routes changed. An unreachable member keeps its old routes until it returns. If a member sets --route by flag or file, update or remove that setting before its next start")
+				"routes changed. An unreachable member keeps its old routes until it returns. If you set --route by flag or file, update or remove that setting before you add or replace a member")
 			return errors.Join(err, more)
 		},
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
@@ -142,7 +143,16 @@ func (p *process) openMember(
 		cfg.AgentByToken = tokens.AgentByToken
 		p.srv.ReportReloadErr(tokens.ReloadErr)
 	}
-	if node, err = p.srv.OpenNode(ctx, cfg); err != nil {
+	node, err = p.srv.OpenNode(ctx, cfg)
+	// A running member follows a change of the routes, so its restart must not fail because of one.
+	// Open normally reports the conflict before it loads any data.
+	if conflict, ok := errors.AsType[*coord.RoutesError](err); ok && errors.Is(err, api.ErrOutdatedRoutes) {
+		p.log.Warn("--route differs from the cluster's routes, which take precedence: update or remove that setting, or change the routes with \"strata routes set\"",
+			"configured", fmt.Sprint(conflict.Told), "cluster", fmt.Sprint(conflict.Cluster))
+		cfg.Routes = nil
+		node, err = p.srv.OpenNode(ctx, cfg)
+	}
+	if err != nil {
 		if errors.Is(err, coord.ErrZooKeeperData) {
 			_ = s.DiscardDefaults() // a leftover marker is harmless
 		}
