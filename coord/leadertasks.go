@@ -83,7 +83,7 @@ func (m *member) cleanServices(ctx context.Context) {
 // cleanDrains drops the drains of instances that have been absent for an hour. It acts only while
 // this member is the leader.
 func (m *member) cleanDrains(ctx context.Context) {
-	c := servicedir.DrainCleaner{Tier: tiers.As(m.tier, tiers.Identity{Scheme: "super"})}
+	c := servicedir.DrainCleaner{Tier: tiers.As(m.tier, tiers.Identity{Scheme: "super"}), Logger: m.log}
 	c.LastResort = func(ctx context.Context, dir string) (ids []string, err error) {
 		w, err := discovery.Follow(ctx, servicedir.WithoutSettings{Tree: c.Tier}, dir)
 		if err != nil {

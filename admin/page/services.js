@@ -194,6 +194,11 @@ function controls() {
   ];
 }
 
+const hasForcedDrain = (i) =>
+  i.state === "draining" &&
+  settings?.service === service.service &&
+  settings.drains.some((d) => d.id === i.id && d.forced);
+
 // unlistedDrains shows the drains that no row of a draining instance represents.
 function unlistedDrains() {
   if (settings?.service !== service.service) return undefined;
@@ -204,7 +209,7 @@ function unlistedDrains() {
       "li",
       {key: d.id, class: "row"},
       h("span", {class: "wide"}, d.id, h("div", {class: "soft"}, d.why, d.by && ` (${d.by})`)),
-      soft(when(d.since)),
+      soft(d.forced ? "forced " : "", when(d.since)),
       mayChange() && button("Undrain", () => drain(d, true)),
     );
   return (
@@ -227,7 +232,7 @@ const instance = (i) =>
       i.why && h("div", {class: "soft"}, i.why, i.by && ` (${i.by})`),
     ),
     soft(
-      [i.address !== i.id && i.address, i.state]
+      [i.address !== i.id && i.address, i.state, hasForcedDrain(i) && "forced"]
         .filter(Boolean)
         .join(" · "),
       " ",

@@ -48,6 +48,7 @@ type cleanerFixture struct {
 	*settingsFixture
 	drains  drainFixture
 	tier    *cleanerTier
+	log     *clustertest.LogBuffer
 	cleaner servicedir.DrainCleaner
 }
 
@@ -55,7 +56,9 @@ func withCleaner(t *testing.T, test func(*testing.T, *cleanerFixture)) {
 	t.Helper()
 	withDrains(t, func(t *testing.T, f *settingsFixture, d drainFixture) {
 		tier := &cleanerTier{Tier: f.operator.Tier()}
-		test(t, &cleanerFixture{f, d, tier, servicedir.DrainCleaner{
+		log := new(clustertest.LogBuffer)
+		test(t, &cleanerFixture{f, d, tier, log, servicedir.DrainCleaner{
+			Logger:     log.Logger(),
 			Tier:       tier,
 			LastResort: func(context.Context, string) ([]string, error) { return nil, nil },
 		}})
@@ -93,6 +96,26 @@ func (f *cleanerFixture) rewriteAsOlderRelease(change func(*releasedSettings)) {
 	data, err := json.Marshal(doc)
 	requireNoError(f.t, err)
 	f.do(0, tiers.Op{Kind: tiers.OpSetData, Path: settingsZnode, Data: data, Version: tiers.AnyVersion})
+}
+
+func TestDrainIsLoggedWhenItExpires(t *testing.T) {
+	withCleaner(t, func(t *testing.T, f *cleanerFixture) {
+		requireNoError(t, f.drains.drain("forced", forced))
+		f.createInstances("absent")
+		requireNoError(t, f.drains.drain("absent", discovery.MarkOptions{By: "ops", Why: "a repair"}))
+		f.remove("absent")
+		f.clean(passesPerHour)
+		if got := f.log.String(); got != "" {
+			t.Errorf("log before the expiry = %q, want none", got)
+		}
+
+		f.clean(2, "absent")
+		got := f.log.String()
+		if strings.Count(got, "\n") != 1 || !strings.Contains(got, "service="+service+" instance=absent") ||
+			!strings.Contains(got, `by=ops reason="a repair"`) {
+			t.Errorf("log = %q, want one record with the service, the instance and the reason", got)
+		}
+	})
 }
 
 func TestOnlyNewUnforcedDrainsOfAbsentInstancesExpire(t *testing.T) {
@@ -226,6 +249,9 @@ func TestLeaderDropsDrainOfReplacedInstance(t *testing.T) {
 		got := log.String()
 		if strings.Count(got, "starts drained") != 1 || !strings.Contains(got, `reason="a deploy" by=ops age=5m`) {
 			t.Errorf("log = %q, want one warning with the reason and the age of the drain", got)
+		}
+		if strings.Count(got, "ended a drain") != 1 || !strings.Contains(got, "service="+service+" instance="+addr) {
+			t.Errorf("log = %q, want one record of the drain's end, with its service and instance", got)
 		}
 	})
 }

@@ -37,6 +37,8 @@ type Drain struct {
 	// Why is the operator's reason for the drain. It holds a warning instead if the drain is not in
 	// effect, because it was ended while there was no quorum to delete this entry.
 	Why string
+	// Forced reports that the drain lasts until it is undone. See [MarkOptions.Force].
+	Forced bool
 }
 
 // GetSettings returns the settings of the service at dir, which need not exist. Without a quorum
@@ -96,7 +98,7 @@ func (s *settings) listDrains(registered []string) []Drain {
 			ids[key] = d.ID
 		}
 		drains = append(drains, Drain{ID: cmp.Or(ids[key], key), Since: d.since(),
-			By: short(d.By, maxBy), Why: short(d.Why, maxWhy)})
+			By: short(d.By, maxBy), Why: short(d.Why, maxWhy), Forced: d.isForced()})
 	}
 	slices.SortFunc(drains, func(a, b Drain) int { return cmp.Compare(a.ID, b.ID) })
 	return drains

@@ -437,6 +437,7 @@ components:
               since: {type: string, format: date-time}
               by: {type: string}
               why: {type: string}
+              forced: {type: boolean, description: "True if the drain lasts until it is lifted."}
     Ports:
       type: object
       description: Additional named ports on the same host.

@@ -24,10 +24,11 @@ type Settings struct {
 
 // Drain is the JSON form of [discovery.Drain].
 type Drain struct {
-	ID    string    `json:"id"`
-	Since time.Time `json:"since"`
-	By    string    `json:"by,omitempty"`
-	Why   string    `json:"why,omitempty"`
+	ID     string    `json:"id"`
+	Since  time.Time `json:"since"`
+	By     string    `json:"by,omitempty"`
+	Why    string    `json:"why,omitempty"`
+	Forced bool      `json:"forced,omitempty"`
 }
 
 // NewSettings converts the settings of the named service to their JSON form.

@@ -41,6 +41,7 @@ func TestDrainSurvivesRenewals(t *testing.T) {
 		advance(time.Second)
 		f.wantResponse(200, `"state":"critical"`, "GET", api+"/a:1", "")
 		f.wantResponse(200, "", "PUT", api+"/b:1/drain?force=true", "")
+		f.wantResponse(200, `"forced":true}]`, "GET", api+"/-/settings", "")
 		f.wantResponse(200, "", "DELETE", api+"/b:1/drain", "")
 		f.wantResponse(404, "", "DELETE", api+"/b:1/drain", "")
 	})

@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"net/url"
 	"slices"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -42,6 +44,8 @@ type DrainCleaner struct {
 	// LastResort returns the IDs of the lost instances that callers would use if the empty service
 	// at dir had no drains. They count as present, so that a drain does not end by reviving one.
 	LastResort func(ctx context.Context, dir string) ([]string, error)
+	// Logger receives a record for each dropped drain. If nil, slog.Default() is used.
+	Logger *slog.Logger
 
 	pass     int
 	last     string                     // the name of the settings that were checked last
@@ -158,10 +162,28 @@ func (c *DrainCleaner) cleanService(ctx context.Context, name string) (cost int,
 	if len(expired) == 0 {
 		return cost, nil
 	}
+	return cost, c.drop(ctx, dir, s, expired)
+}
+
+// drop deletes the expired drains from the settings s of the service at dir, and then logs them.
+func (c *DrainCleaner) drop(
+	ctx context.Context, dir string, s *storedSettings, expired map[string]drainID,
+) error {
+	before := maps.Clone(s.drains)
 	for key := range expired {
 		delete(s.drains, key)
 	}
-	return cost, s.write(ctx, c.Tier)
+	if err := s.write(ctx, c.Tier); err != nil {
+		return err
+	}
+	for key, id := range expired {
+		var d struct{ ID, By, Why string }  // only a world-readable service stores the ID
+		_ = json.Unmarshal(before[key], &d) // a malformed field is logged as empty
+		cmp.Or(c.Logger, slog.Default()).Info("ended a drain because its instance has been unregistered for an hour: to keep the ID out of service, drain it with --force",
+			"service", dir, "instance", clip.Text(cmp.Or(d.ID, key)), "since", id.since,
+			"by", clip.Text(d.By), "reason", clip.Text(d.Why))
+	}
+	return nil
 }
 
 // listInstances returns the IDs of the registered instances of the service at dir.

@@ -94,7 +94,7 @@ func newServicesDrains(c *servicesCommand) *cobra.Command {
 		Short: "List the drains of a service",
 		Long: `List the instance IDs of a service that were drained with "strata services drain". A
 drain outlives its instance's registration, so the list can include instances that are not currently
-registered.
+registered. The column FORCED shows whether a drain was made with --force, so that only --undo ends it.
 
 Every client can read the stored drains, so if the service's ACL restricts reading, a drain stores
 only a hash of the instance ID. The command finds the ID by hashing those of the registered
@@ -118,10 +118,10 @@ instances. If the drained instance is not registered, it lists the hash instead,
 					cli.PrintError(cmd.ErrOrStderr(), fmt.Errorf("%s has no drains", name))
 					return nil
 				}
-				rows := [][]string{{"ID", "SINCE", "BY", "WHY"}}
+				rows := [][]string{{"ID", "SINCE", "FORCED", "BY", "WHY"}}
 				for _, d := range s.Drains {
-					rows = append(rows, []string{d.ID, cli.FormatAge(d.Since, time.Now()), d.By,
-						d.Why})
+					rows = append(rows, []string{d.ID, cli.FormatAge(d.Since, time.Now()),
+						fmt.Sprint(d.Forced), d.By, d.Why})
 				}
 				return cli.PrintTable(cmd.OutOrStdout(), rows)
 			})
