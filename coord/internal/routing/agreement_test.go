@@ -64,6 +64,12 @@ func TestConflictingRoutesAreOutdatedOnlyAfterCommittedSettings(t *testing.T) {
 			t.Errorf("%s: Start = %v, want ErrOutdatedRoutes: %v", name, err, c.outdated)
 		}
 	}
+
+	matching := newTestAgreement(t, AgreementConfig{
+		Explicit: configured, Initial: configured, Stored: encodedSettings(t, 5, TierEventual),
+		Cluster: noCluster{},
+	})
+	mustSucceed(t, matching.Start(Offers{}))
 }
 
 func TestMemberStopsServingIfItCannotApplySettings(t *testing.T) {
