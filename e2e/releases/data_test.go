@@ -33,6 +33,9 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 			w.checkSessions(when, members)
 			w.checkEndedSessions(when, members)
 			w.checkQuorumHistory(when, members)
+			if w.level7 {
+				w.checkStoppedGroup(when, members)
+			}
 			for _, member := range members {
 				w.awaitTree(when, member, want)
 			}
@@ -49,6 +52,11 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 		if w.level4 {
 			w.checkAllowLocks()
 			w.checkRevokedName()
+		}
+		if w.level7 {
+			w.checkReportedSince()
+			w.checkStageSidecars()
+			w.checkExpiringDrains()
 		}
 		if !w.treeOnly {
 			w.checkStoredFeatures()

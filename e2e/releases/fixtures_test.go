@@ -43,6 +43,8 @@ type fixture struct {
 	level5 bool
 	// level6 means that the fixture has the content of level6_test.go.
 	level6 bool
+	// level7 means that the fixture has the content of level7_test.go.
+	level7 bool
 	// hostNames means that the members have saved the host names that their peers advertised.
 	hostNames bool
 	// discard means that the fixture has the content of discard_test.go.
@@ -169,6 +171,28 @@ var fixtures = []*fixture{
 			"routes set /config/late=eventual --move --dry-run",
 		},
 	},
+	{
+		version: "0.10.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
+		level6: true, level7: true, hostNames: true, discard: true, shardLimits: true,
+		rolloutRoutes: true,
+		notInBackup: []string{
+			"services shop", "services drains", "config release status", "config release log",
+		},
+		surfaces: []string{"0.10.0"},
+		probes: []string{
+			"config release resume late-paused", "config release pause late-paused",
+			"services drains shop-late", "services policy primary-late", "acl get /config/app",
+			"locks", "shards", "routes set /app=eventual --move --dry-run",
+			"verify", "ls -r /config/late", "acl get -r /config/late",
+			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
+			"acl inherit", "routes set /services/api=strong --move --dry-run",
+			"backup verify backup.strata", "token " + tokenDir,
+			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
+			"restore backup.strata --path /undone-early --dry-run",
+			"restore backup.strata --path /undone-early",
+			"routes set /config/late=eventual --move --dry-run",
+		},
+	},
 }
 
 // parts names the two uses of each feature: before the snapshot, and in the log after it.
@@ -195,6 +219,7 @@ type expected struct {
 	MigratedAddress string          `json:"migrated_address"`
 	Fleet           storedFleet     `json:"fleet"`
 	Discard         storedDiscard   `json:"discard"`
+	ReportedSince   []int64         `json:"reported_since"` // by member
 }
 
 // ephemerals returns the paths of all ephemeral znodes.

@@ -163,6 +163,11 @@ func (p *prober) probeCluster() {
 	p.until("the leader has measured its round trips", func() bool {
 		return strings.Contains(p.get(leader, "/v1/status"), `"quorum_round_trip_ms"`)
 	})
+	if p.level7 {
+		p.until("the leader exports the metrics of the stopped shard group", func() bool {
+			return strings.Contains(p.get(leader, "/metrics"), "\nstrata_shard_shards{")
+		})
+	}
 
 	routes := slices.Concat(commonRoutes, memberRoutes)
 	for _, name := range adminServerCommands {
@@ -193,6 +198,9 @@ func (p *prober) probeCluster() {
 	}
 	if p.discard {
 		p.probeDiscard()
+	}
+	if p.level7 {
+		p.probeLevel7(leader, agent)
 	}
 	if p.level5 {
 		p.probeLevel5(leader)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -59,13 +58,13 @@ func TestRecordFixture(t *testing.T) {
 		text = breakBefore(text, line)
 	}
 	check(t, os.WriteFile(filepath.Join(folder, "three.json"), append(text, '\n'), 0o644))
-	if out, err := exec.Command("tar", "--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
+	args := []string{
+		"--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
 		"three", "agent", registrarDir, securedDir, autoDir, recoveredDir, reseededDir, migratedDir,
 		previousVoterDir, discardedDir, "backup.strata", version2Backup, "ca", "joe.login",
-	).CombinedOutput(); err != nil {
-		t.Fatalf("tar: %v\n%s", err, out)
 	}
+	check(t, runTool("tar", append(args, r.canaryFiles()...)...))
 }
 
 func breakBefore(text []byte, key string) []byte {
@@ -100,6 +99,7 @@ func (r *recorder) recordCluster() {
 	r.recordVersion2Backup()
 	r.recordHTTPRegistration()
 	r.recordSecuredAgent()
+	r.recordStoppedGroup()
 
 	r.want.Znodes = readMember(r.t, r.members[0])
 	for _, member := range r.members {
@@ -131,6 +131,7 @@ func (r *recorder) recordCluster() {
 	r.stop(agent)
 	r.stop(r.members...)
 	r.requireQuorumHistory()
+	r.want.ReportedSince = r.reportedSince()
 	if got := r.snapshots(); !maps.Equal(got, snapshots) {
 		r.t.Fatalf("snapshots = %v, want %v, so that only the log has the late part", got, snapshots)
 	}
