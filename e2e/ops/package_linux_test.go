@@ -138,6 +138,8 @@ func TestPackageUpgradeKeepsConfigurationFiles(t *testing.T) {
 		{"0.8.0", "rpm", installRPM, false},
 		{"0.9.0", "deb", installDeb, false},
 		{"0.9.0", "rpm", installRPM, false},
+		{"0.10.0", "deb", installDeb, false},
+		{"0.10.0", "rpm", installRPM, false},
 	} {
 		t.Run(c.from+"-"+c.format, func(t *testing.T) {
 			t.Parallel()

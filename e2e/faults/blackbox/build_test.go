@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-const previousRelease = "ebd1f0b2" // 0.9.0
+const previousRelease = "0dad4165" // 0.10.0
 
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }
