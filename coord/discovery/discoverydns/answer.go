@@ -12,7 +12,10 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/catalog"
 )
 
-var errAmbiguous = errors.New("the DNS name matches several names that differ only in case")
+var (
+	errAmbiguous = errors.New("the DNS name matches several names that differ only in case")
+	errUnlisted  = errors.New("the DNS name may belong to another service, and the services cannot be listed")
+)
 
 // newReply starts the response to a query. If the query is invalid or refused, the response is
 // complete, and its Rcode is not RcodeSuccess. The response does not retain q.
@@ -95,12 +98,48 @@ func (s *Server) find(ctx context.Context, labels []string) (target, error) {
 	}
 	l, err := services.List(ctx) // the service may have just been created
 	if err != nil {
-		return target{}, err
+		t, ok := findUnlisted(ctx, services, labels)
+		if !ok {
+			return target{}, err
+		}
+		return t, nil
 	}
 	if t, ok := s.indexFor(l).find(labels); ok {
 		return t, nil
 	}
 	return target{}, catalog.ErrNoService
+}
+
+// findUnlisted looks up a query name while the list of services has never been read. An offline
+// agent can have a service without that list, for example if the list spans two routes.
+//
+// It tries the services that the name can refer to, in their usual order, and skips those that the
+// node cannot read. It finds only lower-case services, which no other spelling can hide. ok is
+// false if the answer is unknown.
+func findUnlisted(ctx context.Context, c *catalog.Catalog, labels []string) (t target, ok bool) {
+	undecided := false
+	x := index{exists: func(name string) bool {
+		if undecided || name == "" || strings.Contains(name, "/") {
+			return false
+		}
+		_, err := c.Service(ctx, name)
+		// A service that is still loading takes precedence over the later candidates.
+		undecided = err != nil && ctx.Err() != nil || errors.Is(err, discovery.ErrTooMany)
+		return err == nil
+	}}
+	t, ok = x.find(labels)
+	t.unlisted = true
+	// Resolvers that minimize their queries request the parent of an SRV name first. Other parents
+	// look like the names of services.
+	return t, ok && (len(t.services) > 0 || isProtocol(labels[0]))
+}
+
+// errMissing returns the error for a target whose service, instance or port does not exist.
+func (t target) errMissing() error {
+	if t.unlisted {
+		return errUnlisted
+	}
+	return catalog.ErrNoService
 }
 
 // indexFor returns the mapping from DNS names to services for the given list of services, and logs
@@ -136,6 +175,9 @@ func (s *Server) findView(ctx context.Context, labels []string) (target, *view, 
 		return t, nil, err
 	}
 	watcher, err := s.services.Load().Service(ctx, name)
+	if errors.Is(err, catalog.ErrNoService) {
+		err = t.errMissing()
+	}
 	if err != nil {
 		return t, nil, err
 	}
@@ -143,7 +185,7 @@ func (s *Server) findView(ctx context.Context, labels []string) (target, *view, 
 		return newView(set, "."+escapeName(lower(name))+"."+s.domain)
 	})
 	if t.host.IsValid() && !v.addrs[t.host] {
-		return t, nil, catalog.ErrNoService
+		return t, nil, t.errMissing()
 	}
 	if t.zone == "" {
 		t.zone = s.cfg.Zone
@@ -153,7 +195,7 @@ func (s *Server) findView(ctx context.Context, labels []string) (target, *view, 
 	// The ports of a service without instances are unknown, so a query for any port name gets an
 	// empty answer rather than NXDOMAIN.
 	if t.port != "" && len(v.ports[t.port]) == 0 && v.set.Len() > 0 {
-		return t, nil, catalog.ErrNoService
+		return t, nil, t.errMissing()
 	}
 	if t.port != "" {
 		t.port, err = v.ports[t.port].choose()

@@ -47,6 +47,17 @@ type index struct {
 	listing  *catalog.Listing
 	services nameTable
 	parents  map[string]bool // for service "com.example.api": "example.api" and "api"
+	// exists replaces the other fields if there is no listing. See findUnlisted.
+	exists func(service string) bool
+}
+
+// lookup returns the services that have the given lower-case name in DNS.
+func (x *index) lookup(name string) (spellings, bool) {
+	if x.exists != nil {
+		return spellings{name}, x.exists(name)
+	}
+	services, ok := x.services[name]
+	return services, ok
 }
 
 func newIndex(l *catalog.Listing) *index {
@@ -69,6 +80,7 @@ type target struct {
 	srv      bool       // the name has a protocol label, and therefore only SRV records
 	port     string     // a port name; empty for the instance's main port
 	host     netip.Addr // valid if the name is that of a single instance
+	unlisted bool       // the name was parsed without the list of services
 }
 
 // find parses the lower-case labels that precede the domain. ok is false for an unknown name.
@@ -91,14 +103,14 @@ func (x *index) findWithoutZone(labels []string) (target, bool) {
 		return target{}, true
 	}
 	name := strings.Join(labels, ".")
-	if services, ok := x.services[name]; ok {
+	if services, ok := x.lookup(name); ok {
 		return target{services: services}, true
 	}
 	if k := slices.IndexFunc(labels, isProtocol); k >= 0 {
 		return x.findSRV(strings.Join(labels[:k], "."), strings.Join(labels[k+1:], "."))
 	}
 	if host := addressOf(labels[0]); host.IsValid() {
-		services, ok := x.services[strings.Join(labels[1:], ".")]
+		services, ok := x.lookup(strings.Join(labels[1:], "."))
 		return target{services: services, host: host}, ok
 	}
 	return target{}, x.parents[name]
@@ -107,7 +119,7 @@ func (x *index) findWithoutZone(labels []string) (target, bool) {
 // findSRV parses the parts of a name before and after its protocol label.
 func (x *index) findSRV(before, after string) (target, bool) {
 	if before == "" {
-		_, ok := x.services[after]
+		_, ok := x.lookup(after)
 		return target{}, ok || after == ""
 	}
 	port, ok := strings.CutPrefix(before, "_")
@@ -115,10 +127,10 @@ func (x *index) findSRV(before, after string) (target, bool) {
 		return target{}, x.parents[before] && after == ""
 	}
 	if after == "" {
-		services, ok := x.services[port]
+		services, ok := x.lookup(port)
 		return target{services: services, srv: true}, ok
 	}
-	services, ok := x.services[after]
+	services, ok := x.lookup(after)
 	return target{services: services, srv: true, port: port}, ok
 }
 
