@@ -145,6 +145,14 @@ func (n *round) useRelease(x *stage.Release) bool {
 	return staged
 }
 
+// InRollout implements stagedread.View.
+func (n *round) InRollout(path string) bool {
+	changesPath := func(c stage.Change) bool { return tiers.AtOrBelow(c.Path, path) }
+	return slices.ContainsFunc(n.plan.Releases, func(x stage.Release) bool {
+		return slices.ContainsFunc(x.Changes, changesPath)
+	})
+}
+
 // TakeStaged implements stagedread.View.
 func (n *round) TakeStaged() []string {
 	n.mu.Lock()

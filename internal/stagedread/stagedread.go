@@ -6,6 +6,8 @@ import "context"
 
 // View is implemented by the tier that config.Reader.Read passes to its callback.
 type View interface {
+	// InRollout reports whether a rollout is changing path or one of its descendants, on any host.
+	InRollout(path string) bool
 	// TakeStaged returns the sorted names of the releases whose staged values have been read since
 	// the previous call.
 	TakeStaged() []string

@@ -20,6 +20,11 @@ type content struct {
 	protected bool   // derived from a value that is not world-readable
 
 	staged []string // the sorted names of the releases from whose staged values it is derived
+
+	// reads and acls are the inputs for replayFiles. reads omits large values, and those that a
+	// rollout is changing.
+	reads map[readKey]readResult
+	acls  map[string]aclState
 }
 
 func (c *content) size() int64 {

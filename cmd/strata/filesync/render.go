@@ -10,13 +10,16 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // render returns the desired content of every file, from one consistent state of the cluster.
-// During Follow it watches everything that it reads, even if rendering fails.
+// During Follow it watches everything that it reads, even if rendering fails. If that state is
+// unavailable, it returns the result of replayFiles, if any, together with the error.
 func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
+	var replayed []content
 	err = s.values.Read(ctx, func(view tiers.Tier) error {
 		s.lastRead = view.(stagedread.View)
 		for {
@@ -25,6 +28,9 @@ func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 				used:         make(map[dependency]struct{}),
 				acls:         make(map[string]aclState)}
 			desired, err = s.renderFiles(r)
+			if retry.Transient(err) {
+				replayed, err = s.replayFiles(r, err)
+			}
 			s.acls = r.acls
 			if s.watches == nil || ctx.Err() != nil {
 				return err
@@ -34,24 +40,34 @@ func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 			}
 		}
 	})
-	return desired, err
+	if err != nil {
+		return replayed, err // desired may mix several states
+	}
+	return desired, nil
 }
 
 func (s *Syncer) renderFiles(r *renderer) (desired []content, err error) {
 	for _, f := range s.files {
-		r.protected = false
-		c, err := r.renderTarget(f.Target, s.cfg.Render)
-		c.protected, c.staged = r.protected, s.lastRead.TakeStaged()
-		s.protected = s.protected || r.protected
-		if err == nil && c.size() == 0 && !s.cfg.AllowEmpty {
-			err = errors.New("the synced file would be empty: use --allow-empty to accept that")
-		}
+		r.reads = make(map[readKey]readResult)
+		c, err := s.renderFile(r, f)
 		if err != nil {
 			return nil, updateError(f.File, err)
 		}
 		desired = append(desired, c)
 	}
 	return desired, nil
+}
+
+func (s *Syncer) renderFile(r *renderer, f *managedFile) (content, error) {
+	r.protected = false
+	c, err := r.renderTarget(f.Target, s.cfg.Render)
+	c.protected, c.staged = r.protected, s.lastRead.TakeStaged()
+	c.reads, c.acls = r.reads, r.acls
+	s.protected = s.protected || r.protected
+	if err == nil && c.size() == 0 && !s.cfg.AllowEmpty {
+		err = errors.New("the synced file would be empty: use --allow-empty to accept that")
+	}
+	return c, err
 }
 
 // renderer computes the content of the files once, and records which znodes it has read so that
@@ -65,6 +81,9 @@ type renderer struct {
 
 	acls, previousACLs map[string]aclState
 	protected          bool // the current target has read a protected value
+
+	reads  map[readKey]readResult // see content.reads; of the current target
+	replay bool                   // values come from reads, instead of being added to it
 }
 
 // aclState caches whether a znode's ACL restricts reading. It is valid while the znode's Stat is
@@ -104,7 +123,19 @@ func (r *renderer) read(path string, want tiers.Want) (tiers.View, error) {
 		return tiers.View{}, fmt.Errorf("%q: want the path of a znode, like /config/limits", path)
 	}
 	r.used[dependency{path, tiers.ScopePersistent}] = struct{}{}
-	return r.view.Read(r.ctx, tiers.Query{Path: path, Want: want, Fresh: true})
+	key, inRollout := readKey{path, want}, r.view.(stagedread.View).InRollout(path)
+	if r.replay {
+		if result, ok := r.reads[key]; ok && !inRollout {
+			return result.view, result.err
+		}
+		return tiers.View{}, tiers.ErrUnavailable
+	}
+
+	v, err := r.view.Read(r.ctx, tiers.Query{Path: path, Want: want, Fresh: true})
+	if _, isLarge := large.Size(path, v.Data); !isLarge && !inRollout {
+		r.reads[key] = readResult{v, err}
+	}
+	return v, err
 }
 
 // readData returns a znode's data, and records whether its ACL restricts reading.
@@ -160,7 +191,13 @@ func (r *renderer) services(path string) ([]*discovery.Instance, error) {
 	r.used[dependency{path, tiers.ScopeRecursive}] = struct{}{}
 	// Also watch the service's settings, which record the instances that an operator is draining.
 	r.used[dependency{tiers.OwnPath + "/services", tiers.ScopeRecursive}] = struct{}{}
-	w, err := discovery.Watch(r.ctx, r.tree, path)
+	ctx := r.ctx
+	if r.replay {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, replayTimeout)
+		defer cancel()
+	}
+	w, err := discovery.Watch(ctx, r.tree, path)
 	if err != nil {
 		return nil, err
 	}

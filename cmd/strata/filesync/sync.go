@@ -160,7 +160,8 @@ func (s *Syncer) Diff(ctx context.Context) (string, error) {
 	return text.String(), err
 }
 
-// Sync reconciles the files once and returns those that it updated.
+// Sync reconciles the files once and returns those that it updated. Without a quorum it fails, but
+// can still update the service instances in the files of an earlier call.
 func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 	// Check whether the service has exited before reloading it, because a supervisor may already
 	// have replaced the process.
@@ -198,6 +199,7 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	s.reloaded = false
 	defer s.unlock()
 	desired, err := s.render(ctx)
+	unavailable := retry.Transient(err)
 	if s.hasUnfinishedUpdate() {
 		if err := s.lock(ctx); err != nil {
 			return nil, err
@@ -220,6 +222,11 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 		if err := s.restoreDeleted(ctx); err != nil {
 			s.cfg.Logger.Warn("file sync failed to recreate files that were deleted locally", "err", err)
 		}
+	}
+	if unavailable {
+		var updateErr error
+		changed, updateErr = s.applyReplayed(ctx, desired)
+		err = errors.Join(err, updateErr)
 	}
 	if !s.reloaded {
 		reloadCtx, cancel := withGrace(ctx, s.grace)
