@@ -94,6 +94,9 @@ type Meta struct {
 	// Promised names the member with which this one has agreed to bootstrap a cluster. It may
 	// bootstrap with no other.
 	Promised string `json:"promised,omitempty"`
+	// Founder is set if the member took part in a bootstrap with a release after 0.10.0. If it
+	// commits the cluster's first settings, even after a restart, they get safe defaults.
+	Founder bool `json:"founder,omitempty"`
 	// Joining is the ID of a cluster that the member found while it was empty. If it is set, the
 	// member never takes part in a bootstrap.
 	Joining string `json:"joining,omitempty"`

@@ -47,6 +47,9 @@ type LeaderConfig struct {
 	// InitCluster, if not nil, must succeed before the cluster's first settings are committed, and
 	// may be called repeatedly. Its argument reports whether the member started with Raft state.
 	InitCluster func(established bool) error
+	// SafeDefaults, if not nil, returns Settings.SafeDefaults for a commit. Its argument reports
+	// whether the commit is the cluster's first.
+	SafeDefaults func(first bool) bool
 }
 
 // Committer writes the cluster-wide settings to the log while this member is the leader.
@@ -61,13 +64,17 @@ type Committer struct {
 	initCluster func(established bool) error // may be nil
 	// updatePlaceholders is Rerouter.updatePlaceholders. NewRerouter sets it.
 	updatePlaceholders func(context.Context, *Settings) error
+	safeDefaults       func(first bool) bool
 }
 
 // NewCommitter returns a Committer. The caller must start Run.
 func NewCommitter(c LeaderConfig) *Committer {
+	if c.SafeDefaults == nil {
+		c.SafeDefaults = func(bool) bool { return false }
+	}
 	return &Committer{
 		log: c.Logger, agreement: c.Agreement, raft: c.Raft, resolve: c.Resolve,
-		changing: make(chan struct{}, 1), initCluster: c.InitCluster,
+		changing: make(chan struct{}, 1), initCluster: c.InitCluster, safeDefaults: c.SafeDefaults,
 	}
 }
 
@@ -138,11 +145,12 @@ func (c *Committer) reconcile(ctx context.Context) error {
 		return nil // a route change is in flight
 	}
 	// Commit the current settings again if a previous leader left paths blocked for a route change,
-	// or committed a delayed revision that no member has adopted.
+	// committed a delayed revision that no member has adopted, or dropped SafeDefaults.
 	now := c.agreement.Current()
 	last, err := decodeSettings(c.raft.Settings())
 	if len(now.Closed) > 0 || err == nil && (last.Revision < now.Revision ||
-		len(differences(last.Routes, now.Routes, sameReads)) > 0) {
+		len(differences(last.Routes, now.Routes, sameReads)) > 0 ||
+		!last.SafeDefaults && c.safeDefaults(false)) {
 		return c.reopen()
 	}
 	if now.Move != nil {
@@ -231,6 +239,7 @@ func (c *Committer) reopen() error {
 
 // Commit writes the cluster-wide settings s to the Raft log. The caller holds the Committer's lock.
 func (c *Committer) Commit(s *Settings) error {
+	s.SafeDefaults = c.safeDefaults(s.Revision == 1)
 	b, err := json.Marshal(s)
 	if err != nil {
 		return fmt.Errorf("encode the cluster's settings: %w", err)

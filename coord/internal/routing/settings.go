@@ -24,6 +24,10 @@ type Settings struct {
 	Move *Move
 	// Migration is the state of a migration from ZooKeeper. coord.Status reports its phase.
 	Migration migration.State
+	// SafeDefaults is set in the first settings of a cluster that empty members of a release after
+	// 0.10.0 have bootstrapped. Such a cluster hides unconfigured client addresses, and suspends the
+	// vote of a spare voter that is down. Read it through DefaultsTracker.
+	SafeDefaults bool
 }
 
 // timeouts are the session settings. The zero value means that they are not configured.
@@ -77,7 +81,8 @@ type settingsJSON struct {
 	Min      duration    `json:"min_session_timeout,omitempty"`
 	Max      duration    `json:"max_session_timeout,omitempty"`
 
-	Migration migration.State `json:"migration,omitzero"`
+	Migration    migration.State `json:"migration,omitzero"`
+	SafeDefaults bool            `json:"safe_defaults,omitempty"`
 }
 
 type routeJSON struct {
@@ -104,7 +109,7 @@ func (s *Settings) toJSON() settingsJSON {
 	t := settingsJSON{
 		Revision: s.Revision, Since: s.Since, Closed: s.Closed, Tick: duration(s.Tick),
 		Min: duration(s.MinSessionTimeout), Max: duration(s.MaxSessionTimeout), Move: s.Move,
-		Migration: s.Migration,
+		Migration: s.Migration, SafeDefaults: s.SafeDefaults,
 	}
 	for _, r := range s.Routes {
 		t.Routes = append(t.Routes, routeJSON{
@@ -119,7 +124,7 @@ func (t *settingsJSON) settings() Settings {
 	s := Settings{
 		Revision: t.Revision, Since: t.Since, Closed: t.Closed, Move: t.Move,
 		Tick: time.Duration(t.Tick), MinSessionTimeout: time.Duration(t.Min),
-		MaxSessionTimeout: time.Duration(t.Max), Migration: t.Migration,
+		MaxSessionTimeout: time.Duration(t.Max), Migration: t.Migration, SafeDefaults: t.SafeDefaults,
 	}
 	for _, r := range t.Routes {
 		s.Routes = append(s.Routes, Route{
