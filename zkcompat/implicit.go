@@ -160,7 +160,11 @@ func (c *conn) awaitsQuorum(s *slot) bool {
 func (c *conn) readImplicit(s *slot, q tiers.Query, respond func(tiers.Receipt, error)) {
 	caller, last := c.out.caller, &c.srv.implicit.lastConfig
 	leased := s.subject.watch && !guardOf(c).deadline().IsZero()
+	if q.Path == configPath && c.srv.cfg.RedactConfig != nil {
+		q.Want = tiers.WantData // exists reports the length of the redacted data
+	}
 	c.followImplicit(s, q, func(r tiers.Receipt, err error) {
+		c.srv.redact(q.Path, &r.View)
 		if err == nil && q.Want == tiers.WantData {
 			last.Store(&configResult{caller, tiers.View{Data: r.View.Data, Stat: r.View.Stat}})
 		}
@@ -179,6 +183,13 @@ func (c *conn) readImplicit(s *slot, q tiers.Query, respond func(tiers.Receipt, 
 		}
 		respond(r, nil)
 	})
+}
+
+// redact applies Config.RedactConfig to the result of a read of path.
+func (s *Server) redact(path string, v *tiers.View) {
+	if path == configPath && s.cfg.RedactConfig != nil {
+		*v = s.cfg.RedactConfig(*v)
+	}
 }
 
 // maySubstitute reports whether the server may answer the failed implicit read in s itself. A

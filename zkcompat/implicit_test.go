@@ -41,6 +41,37 @@ func TestSavedConfigIsReturnedOnlyToSameIdentities(t *testing.T) {
 	}
 }
 
+func TestRedactConfigAppliesToGetDataExistsAndMultiRead(t *testing.T) {
+	t.Parallel()
+	const redacted = "redacted"
+	c := newTestServer(t, func(c *zkcompat.Config) {
+		c.RedactConfig = func(v tiers.View) tiers.View {
+			if v.Data != nil {
+				v.Data, v.Stat.DataLength = []byte(redacted), int32(len(redacted))
+			}
+			return v
+		}
+	}).connect()
+	c.do(create("/other", "unchanged"), jute.CodeOK)
+	for path, want := range map[string]string{"/zookeeper/config": redacted, "/other": "unchanged"} {
+		if got := string(c.do(get(path, false), jute.CodeOK).Buffer()); got != want {
+			t.Errorf("getData(%s) = %q, want %q", path, got, want)
+		}
+		if got := c.do(exists(path, true), jute.CodeOK).stat().DataLength; int(got) != len(want) {
+			t.Errorf("exists(%s) has the length %d, want %d", path, got, len(want))
+		}
+		ops := []jute.NodeOp{get(path, false)}
+		r := c.expectReply(c.send(jute.OpMultiRead, jute.AppendMulti(nil, ops)), jute.CodeOK)
+		var h jute.MultiHeader
+		if err := h.Decode(r.Decoder); err != nil {
+			t.Fatal(err)
+		}
+		if got := string(r.Buffer()); got != want {
+			t.Errorf("multiRead(%s) = %q, want %q", path, got, want)
+		}
+	}
+}
+
 func TestACLInheritanceRevealsOnlyExistenceOfUnreadableZnode(t *testing.T) {
 	t.Parallel()
 	var inherits atomic.Bool

@@ -33,6 +33,7 @@ func (c *conn) multiRead(s *slot, d *jute.Decoder) error {
 	after := c.prepareRead(&q)
 	store := func(i int, v tiers.View, err error) {
 		p := &s.parts[i]
+		c.srv.redact(p.path, &v)
 		p.view.set(&v)
 		p.err = err
 		if err == nil && p.op == jute.OpGetData {

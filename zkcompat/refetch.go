@@ -173,6 +173,7 @@ func (c *conn) readAgain(s *slot) {
 
 	again := &slot{parts: make([]part, len(s.parts))}
 	done := func(r tiers.Receipt, err error) {
+		c.srv.redact(q.Path, &r.View)
 		again.receipt.View.set(&r.View)
 		c.out.restoreData(s, again, err)
 	}
@@ -184,7 +185,10 @@ func (c *conn) readAgain(s *slot) {
 		one := queryOf(&jute.NodeOp{Op: s.parts[i].op, Path: s.parts[i].path})
 		q.Parts = append(q.Parts, tiers.Part{Path: one.Path, Want: one.Want})
 	}
-	store := func(i int, v tiers.View, _ error) { again.parts[i].view.set(&v) }
+	store := func(i int, v tiers.View, _ error) {
+		c.srv.redact(q.Parts[i].Path, &v)
+		again.parts[i].view.set(&v)
+	}
 	tiers.FollowParts(c.srv.readCtx, c.srv.cfg.Tier, q, nil, store).Then(done)
 }
 
