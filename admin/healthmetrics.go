@@ -19,7 +19,7 @@ type healthMetrics struct {
 	memoryData, memoryBudget, memoryExempt *prometheus.Desc
 	diverged, conflict, verified           *prometheus.Desc
 	refusals, recentRefusals               *prometheus.Desc
-	stopDelayed                            *prometheus.Desc
+	stopDelayed, suspended                 *prometheus.Desc
 }
 
 func newHealthMetrics() *healthMetrics {
@@ -29,6 +29,8 @@ func newHealthMetrics() *healthMetrics {
 			"Number of voters that are reachable from this member, able to vote and not quarantined."),
 		wiped: desc("voters_wiped",
 			"Number of voters that run with an empty data directory and cannot vote."),
+		suspended: desc("voters_suspended",
+			"Number of members that are down and have no vote until they return. They do not count as voters. Absent while this member is not ready."),
 		tolerance: desc("failure_tolerance",
 			"Number of additional voters that can fail without losing the quorum."),
 		stopDelayed: desc("stop_delayed",
@@ -70,7 +72,7 @@ func (m *healthMetrics) describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		m.voters, m.available, m.wiped, m.tolerance, m.expiry, m.free, m.reserve, m.fsync,
 		m.memoryData, m.memoryBudget, m.memoryExempt, m.diverged, m.conflict, m.verified,
-		m.refusals, m.recentRefusals, m.stopDelayed, m.clientsExpiring, m.clientExpiry,
+		m.refusals, m.recentRefusals, m.stopDelayed, m.clientsExpiring, m.clientExpiry, m.suspended,
 	} {
 		ch <- d
 	}
@@ -86,6 +88,9 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 		gauge(m.available, float64(q.Available))
 		gauge(m.wiped, float64(q.wiped()))
 		gauge(m.tolerance, float64(q.FailureTolerance))
+	}
+	if s.Quorum != nil && s.Ready {
+		gauge(m.suspended, float64(s.suspendedVoters()))
 	}
 	if s.StopDelay != "" {
 		gauge(m.stopDelayed, 1, strings.ToValidUTF8(s.StopDelay, "?"))

@@ -119,6 +119,7 @@ func (m *member) persistIdentity() (again <-chan time.Time) {
 		return nil // trackCluster calls persistIdentity again once the member is registered
 	}
 	now := m.agreement.Current()
+	now.SafeDefaults = m.defaults.Safe()
 	settings, err := json.Marshal(now)
 	if err == nil {
 		err = m.affiliation.Persist(m.strong.Key(), number, settings)

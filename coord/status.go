@@ -52,7 +52,7 @@ type Status struct {
 	// StopDelay is the reason why a planned stop of this member is waiting, if there is one.
 	StopDelay string `json:"stop_delay,omitempty"`
 	// Demoted names the members that have no vote until they run and have caught up, usually
-	// because of a planned stop.
+	// because of a planned stop, or because an even number of voters included one that was down.
 	Demoted []string `json:"demoted,omitempty"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,

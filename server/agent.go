@@ -66,6 +66,8 @@ func (v *agentBackend) zkConfig(a *agentNode, dir string) zkcompat.Config {
 		Applied:       a.conn.Client.Zxid, ReadOnly: a.conn.Client.Alone,
 		Alone:      func() bool { return a.conn.Client.Member() == "" },
 		LocalPaths: a.localPaths,
+		// Curator would leave the agent and connect to the members.
+		RedactConfig: redactClientAddresses,
 	}
 }
 

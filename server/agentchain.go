@@ -3,7 +3,6 @@ package server
 import (
 	"bytes"
 	"context"
-	"slices"
 
 	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/turns"
@@ -13,7 +12,7 @@ import (
 
 // agentChain returns the tiers that a ZooKeeper client's request crosses on an agent:
 //
-//	offlineGuardTier   rejects writes of offline sessions, and hides the members' addresses
+//	offlineGuardTier   rejects writes of offline sessions
 //	mirror.Tier        the cache
 //	remote.Client      the connection to a member
 //
@@ -24,8 +23,7 @@ func agentChain(a *agentNode, offline *offlineSessions) tiers.Tier {
 }
 
 // offlineGuardTier restricts the ZooKeeper clients of an agent. It rejects writes from clients that
-// connected while no member was reachable, because members do not know their sessions. It also
-// hides the members' client addresses, because Curator would leave the agent and connect to them.
+// connected while no member was reachable, because members do not know their sessions.
 type offlineGuardTier struct {
 	tiers.Tier
 
@@ -48,28 +46,6 @@ func (t offlineGuardTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pend
 	return t.Tier.Submit(ctx, txn)
 }
 
-func (t offlineGuardTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	v, err := t.Tier.Read(ctx, q)
-	redactConfig(q.Path, q.Parts, &v)
-	return v, err
-}
-
-func (t offlineGuardTier) Follow(
-	ctx context.Context, q tiers.Query, after *tiers.Pending,
-) *tiers.Pending {
-	in, path, parts := t.Tier.Follow(ctx, q, after), q.Path, q.Parts
-	isConfig := func(p tiers.Part) bool { return p.Path == configPath }
-	if path != configPath && !slices.ContainsFunc(parts, isConfig) {
-		return in
-	}
-	p := tiers.Relay(in)
-	in.Then(func(r tiers.Receipt, err error) {
-		redactConfig(path, parts, &r.View)
-		p.Complete(r, err)
-	})
-	return p
-}
-
 // Uncopied implements tiers.CacheBypasser.
 func (t offlineGuardTier) Uncopied() tiers.Tier {
 	return offlineGuardTier{tiers.Uncached(t.Tier), t.offline, t.turns}
@@ -77,22 +53,6 @@ func (t offlineGuardTier) Uncopied() tiers.Tier {
 
 // ReadsParts implements tiers.PartsReader.
 func (t offlineGuardTier) ReadsParts() bool { return tiers.ReadsParts(t.Tier) }
-
-// configPath is the znode from which clients learn the member addresses.
-const configPath = "/zookeeper/config"
-
-// redactConfig removes the members' client addresses from v, which is the result of a query with
-// the given path and parts.
-func redactConfig(path string, parts []tiers.Part, v *tiers.View) {
-	if path == configPath {
-		*v = redactClientAddresses(*v)
-	}
-	for i := range min(len(parts), len(v.Parts)) {
-		if p := &v.Parts[i]; parts[i].Path == configPath {
-			p.View = redactClientAddresses(p.View)
-		}
-	}
-}
 
 // redactClientAddresses removes the suffix from lines like
 // server.N=HOST:PORT:PORT:ROLE;CLIENT-ADDRESS.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/apptier"
 	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
@@ -54,8 +55,20 @@ func (v *memberBackend) zkConfig(node *coord.Node) zkcompat.Config {
 	if _, tcp := v.srv.zkListener.(*net.TCPListener); tcp {
 		c.DialMember = dialClientPort
 	}
-	if v.srv.cfg.ZK.Reconfig {
+	member, _ := entryOf(node).Startup.(apptier.Member) // other roles do not use this backend
+	switch {
+	case v.srv.cfg.ZK.Reconfig:
 		c.Reconfig = node.Reconfig
+		member.EnableReconfig()
+	case v.srv.defaultsClientAddress || !member.HasListing():
+		// Curator would replace its connect string with addresses that nobody has configured. They
+		// remain stored, because DialMember needs them. Hiding only some would shrink its list.
+		c.RedactConfig = func(config tiers.View) tiers.View {
+			if !member.SafeDefaults() {
+				return config
+			}
+			return redactClientAddresses(config)
+		}
 	}
 	return c
 }

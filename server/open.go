@@ -80,6 +80,7 @@ func (s *Server) completeNodeConfig(cfg *coord.Config) {
 		cfg.MaxAgents = cmp.Or(cfg.MaxAgents, maxAgentsFor(files))
 	}
 	if l := cmp.Or(s.zkListener, s.zkTLSListener); l != nil && cfg.ServerSpec == "" {
+		s.defaultsClientAddress = cfg.ClientAddress == ""
 		cfg.ClientAddress = cmp.Or(cfg.ClientAddress, l.Addr().String())
 	}
 }

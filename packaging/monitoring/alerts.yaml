@@ -44,7 +44,7 @@ groups:
       # The remaining members report this, so it also fires for a voter that is no longer a target.
       # min ignores a partitioned member, which reaches none of the others.
       - alert: StrataVoterUnavailable
-        expr: min by (job) (strata_voters - strata_voters_available) > 0
+        expr: min by (job) (strata_voters - strata_voters_available) > 0 or min by (job) (strata_voters_suspended) > 0
         for: 2m
         labels: {severity: warning}
         annotations:

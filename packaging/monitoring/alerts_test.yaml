@@ -354,6 +354,21 @@ tests:
               summary: 'strata has 1 unavailable voters'
               description: 'Run "strata status" to list the unavailable voters and the remaining failure tolerance. Start, replace or remove those voters.'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratavoterunavailable'
+  - name: a voter stays unavailable while its vote is suspended
+    interval: 1m
+    input_series:
+      - {series: 'strata_voters{job="strata", instance="one:8080"}', values: '4 4 3x20'}
+      - {series: 'strata_voters_available{job="strata", instance="one:8080"}', values: '4 3x20'}
+      - {series: 'strata_voters_suspended{job="strata", instance="one:8080"}', values: '0 0 1x20'}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: StrataVoterUnavailable
+        exp_alerts:
+          - exp_labels: {job: 'strata', severity: 'warning'}
+            exp_annotations:
+              summary: 'strata has 1 unavailable voters'
+              description: 'Run "strata status" to list the unavailable voters and the remaining failure tolerance. Start, replace or remove those voters.'
+              runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratavoterunavailable'
   - name: a partitioned voter counts once
     interval: 1m
     input_series:

@@ -54,9 +54,14 @@ func (b *Bootstrapper) BlockedBy() string {
 
 // setInitialState sets the feature level of a new cluster, and the rules for retaining previous
 // znode versions. The routes, which normally carry these rules, are committed slightly later, and
-// writes in between must be retained too.
-func (b *Bootstrapper) setInitialState(level strong.Level) {
+// writes in between must be retained too. It also records that this member is a founder.
+func (b *Bootstrapper) setInitialState(level strong.Level) error {
 	b.raft.BeginAt(level, b.settings.History())
+	return b.affiliation.dir.Update(func(m *datadir.Meta) bool {
+		changed := !m.Founder
+		m.Founder = true
+		return changed
+	})
 }
 
 // Run returns when the member is part of a Raft configuration, has nothing to bootstrap, or ctx is
@@ -122,7 +127,9 @@ func (b *Bootstrapper) tryStandalone(ctx context.Context) error {
 	if err := b.affiliation.tryPromise(); err != nil {
 		return err
 	}
-	b.setInitialState(b.greeter.release.Newest)
+	if err := b.setInitialState(b.greeter.release.Newest); err != nil {
+		return err
+	}
 	if err := b.raft.Bootstrap([]strong.Server{b.server()}); err != nil {
 		return err
 	}
@@ -223,7 +230,9 @@ func (b *Bootstrapper) tryBootstrap(ctx context.Context) error {
 
 // bootstrap writes the Raft configuration of a new cluster.
 func (b *Bootstrapper) bootstrap(voters []strong.Server, level strong.Level) error {
-	b.setInitialState(level)
+	if err := b.setInitialState(level); err != nil {
+		return err
+	}
 	if err := b.raft.Bootstrap(voters); err != nil {
 		return err
 	}
@@ -253,7 +262,7 @@ func (b *Bootstrapper) promise(to string) error {
 		case m.Promised != "":
 			refused = fmt.Errorf("this member has already agreed to bootstrap with %s", m.Promised)
 		}
-		m.Promised = to
+		m.Promised, m.Founder = to, true
 		return refused == nil
 	})
 	if err := errors.Join(refused, err); err != nil {

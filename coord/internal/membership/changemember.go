@@ -102,7 +102,7 @@ func (ms *Manager) applyChange(ctx context.Context, call *ChangeRequest) (again 
 	case s.Name == ms.self:
 		return ms.transferLeadership(ctx, voters, call.Force)
 	case call.Change == SuspendVote:
-		return false, ms.suspendVote(ctx, &s)
+		return false, ms.suspendVote(ctx, &s, "demoted a stopping member to non-voter until it returns")
 	}
 	s.wantVote, s.explicit = false, call.Change == DemoteMember
 	if call.Force {

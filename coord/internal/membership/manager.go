@@ -14,17 +14,18 @@ import (
 // Manager changes the cluster's members while the local member is the leader. It adds the members
 // that gossip finds, and executes the changes that operators request or that Role Auto requires.
 type Manager struct {
-	self         string
-	log          *slog.Logger
-	raft         *strong.Tier
-	roster       *Roster
-	greeter      *Greeter
-	affiliation  *Affiliation
-	settings     Settings
-	lock         *ChangeLock
-	onTick       func(now time.Time)
-	voterProblem func(*strong.PeerStatus) string
-	work         sync.WaitGroup // removal notices in flight; Run waits for them
+	self          string
+	log           *slog.Logger
+	raft          *strong.Tier
+	roster        *Roster
+	greeter       *Greeter
+	affiliation   *Affiliation
+	settings      Settings
+	lock          *ChangeLock
+	onTick        func(now time.Time)
+	voterProblem  func(*strong.PeerStatus) string
+	suspendsVotes func() bool
+	work          sync.WaitGroup // removal notices in flight; Run waits for them
 }
 
 // NewManager returns a Manager. The caller must start Run.
@@ -32,7 +33,7 @@ func NewManager(c *Config) *Manager {
 	return &Manager{
 		self: c.Name, log: c.Logger, raft: c.Raft, roster: c.Greeter.roster, greeter: c.Greeter,
 		affiliation: c.Greeter.affiliation, settings: c.Settings, lock: c.Lock, onTick: c.OnTick,
-		voterProblem: c.VoterProblem,
+		voterProblem: c.VoterProblem, suspendsVotes: c.SuspendsVotes,
 	}
 }
 

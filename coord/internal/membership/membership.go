@@ -75,6 +75,12 @@ type Config struct {
 	// VoterProblem returns the reason why a member with the given health report does not count
 	// toward a quorum, or "" if it does.
 	VoterProblem func(*strong.PeerStatus) string
+	// SafeDefaults reports whether any leader of the cluster may suspend a spare voter.
+	SafeDefaults func() bool
+	// SuspendsVotes reports whether this member does so while it leads. It must be false if the
+	// operator has chosen an even number of voters, such as two in each of two regions, so that
+	// every write reaches both.
+	SuspendsVotes func() bool
 	// OnTick is called by Manager.Run on every tick, whether or not the member is the leader.
 	OnTick func(now time.Time)
 	Logger *slog.Logger

@@ -19,8 +19,8 @@ type reconciler struct {
 }
 
 // Run reconciles the membership until ctx is canceled. On the leader, it adds the members that
-// gossip finds, completes changes that a previous leader left unfinished, and publishes the
-// configuration. It never removes a member merely for being down.
+// gossip finds, completes changes that a previous leader left unfinished, suspends a spare
+// voter, and publishes the configuration. It never removes a member merely for being down.
 func (ms *Manager) Run(ctx context.Context) {
 	tick := align.NewTicker(pollInterval)
 	defer tick.Stop()
@@ -51,6 +51,7 @@ func (ms *Manager) Run(ctx context.Context) {
 				ms.admit(turn, &r, registered, m)
 			}
 		}
+		ms.suspendSpareVoter(turn)
 		if turn.Err() == nil {
 			ms.publish(&r.publisher)
 		}

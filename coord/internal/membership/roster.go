@@ -20,6 +20,9 @@ const StateAlive = "alive"
 // stateLeft is the Member.State of a member that has announced its shutdown.
 const stateLeft = "left"
 
+// stateDead is the Member.State of a member that does not respond to gossip.
+const stateDead = "dead"
+
 // Member has the fields of coord.Member, which documents them.
 type Member struct {
 	Name    string

@@ -40,7 +40,8 @@ const (
 //     unless that has no recipient.
 //  3. If no voter is staying for clusterStopDelay, the whole cluster is stopping or has no quorum
 //     to protect. The member then stops, and keeps its vote. While there is a quorum, a first voter
-//     that is down counts as staying, because every scale-down keeps it. So does a recipient.
+//     that is down counts as staying, even if its vote is suspended, because every scale-down
+//     keeps it. So does a recipient.
 //
 // For example, if a and b of three voters stop, b waits until a has returned. These rules never
 // change the Raft configuration, because a demotion leaves fewer replicas of each new write. Two
@@ -106,9 +107,9 @@ func (g *StopGuard) Wait(ctx context.Context, mode StopMode) error {
 		if err := retry.Sleep(ctx, stopPollInterval); err != nil {
 			return fmt.Errorf("%s: %w", reason, err)
 		}
-		peers := g.poll(ctx, start)
-		awaitsFirst := len(peers) > 0 && peers[0].votes && peers[0].state == stateDown &&
-			g.quorumErr() == nil
+		peers := g.poll(ctx, mode, start)
+		awaitsFirst := len(peers) > 0 && (peers[0].votes || g.cfg.SafeDefaults()) &&
+			peers[0].state == stateDown && g.quorumErr() == nil
 		step := planStop(g.cfg.Name, mode, peers)
 		awaitsRecipient := false
 		if err := handover.Err(); err != nil && !errors.Is(err, ErrNoRecipient) {
@@ -160,7 +161,7 @@ func (g *StopGuard) setDelay(reason string) {
 // claim publishes stateReleased, and keeps it if another poll confirms that the member may stop.
 func (g *StopGuard) claim(ctx context.Context, mode StopMode, start time.Time) bool {
 	defer g.count(&g.claims)()
-	if planStop(g.cfg.Name, mode, g.poll(ctx, start)) != (stopStep{}) {
+	if planStop(g.cfg.Name, mode, g.poll(ctx, mode, start)) != (stopStep{}) {
 		return false
 	}
 	g.release()
@@ -204,7 +205,7 @@ func (g *StopGuard) state() stopState {
 }
 
 // poll returns the input of planStop for a stop that was requested at start.
-func (g *StopGuard) poll(ctx context.Context, start time.Time) []stopPeer {
+func (g *StopGuard) poll(ctx context.Context, mode StopMode, start time.Time) []stopPeer {
 	seats, demoted := g.cfg.Greeter.roster.Seats(), g.cfg.Greeter.roster.Demoted()
 	slices.SortFunc(seats, func(a, b Seat) int { return compareOrdinals(a.Name, b.Name) })
 	peers, query := make([]stopPeer, len(seats)), stopQuery{Name: g.cfg.Name, State: g.state()}
@@ -217,10 +218,12 @@ func (g *StopGuard) poll(ctx context.Context, start time.Time) []stopPeer {
 	}
 	calls.Wait()
 	// Ignore the non-voters that the leader will not promote. One that serves is a replica by
-	// choice.
+	// choice. One that is down may have been replaced under another name, unless it is a pod.
+	mayBeReplaced := mode != InferScaleDown && g.cfg.SafeDefaults()
 	var relevant []stopPeer
 	for _, p := range peers {
-		if p.votes || p.state != stateServing && slices.Contains(demoted, p.name) {
+		ignored := p.state == stateServing || p.state == stateDown && mayBeReplaced
+		if p.votes || !ignored && slices.Contains(demoted, p.name) {
 			relevant = append(relevant, p)
 		}
 	}
@@ -298,8 +301,8 @@ func (ms *Manager) isStaying(ctx context.Context, m Peer) bool {
 	return err == nil && state != stateWaiting && state != stateReleased
 }
 
-// suspendVote implements SuspendVote for a member other than the leader.
-func (ms *Manager) suspendVote(ctx context.Context, s *Seat) error {
+// suspendVote implements SuspendVote for a member other than the leader, and logs message.
+func (ms *Manager) suspendVote(ctx context.Context, s *Seat, message string) error {
 	if !s.Votes {
 		return nil
 	}
@@ -309,6 +312,6 @@ func (ms *Manager) suspendVote(ctx context.Context, s *Seat) error {
 	if err := ms.raft.Demote(s.Name); err != nil {
 		return err
 	}
-	ms.log.Warn("demoted a stopping member to non-voter until it returns", "member", s.Name)
+	ms.log.Warn(message, "member", s.Name)
 	return nil
 }
