@@ -20,7 +20,8 @@ var (
 )
 
 // TestIdentityFaults checks linearizability and recovery under overlapping address reuse, address
-// swaps, wiped disks, neighbouring clusters, DNS failures, kills and partitions.
+// swaps, wiped disks, neighbouring clusters, DNS failures, kills and partitions. Every fourth seed adds
+// a fourth voter, and begins its faults while the vote of one is suspended.
 func TestIdentityFaults(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
@@ -37,6 +38,11 @@ func runIdentityFaults(t *testing.T, w *testNetwork, seed uint64) {
 	w.net.SetDistances(nemesis.NewTiming(seed).Link)
 	c := newPodCluster(w, 3+2*int(seed%2), securityModes[seed%3])
 	c.awaitRecovery()
+	hasSpare := seed%4 == 0
+	if hasSpare {
+		c.addVoter()
+		c.awaitRecovery()
+	}
 	rec, n := history.New(), nemesis.New(c, seed)
 	n.Note = rec.Note
 	defer func() {
@@ -59,6 +65,12 @@ func runIdentityFaults(t *testing.T, w *testNetwork, seed uint64) {
 				time.Sleep(time.Second)
 			}
 		})
+	}
+	if hasSpare {
+		down := c.names[n.Rand().IntN(len(c.names))]
+		c.kill(down)
+		c.awaitVoters(c.others(down)...)
+		t.Logf("the leader has suspended spare voter %s", down)
 	}
 	for range 3 {
 		options := nemesis.Options{Longest: 30 * time.Second, Make: nemesis.AnyIdentity}

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
@@ -43,7 +45,7 @@ func TestLockHolders(t *testing.T) {
 		"ZooKeeper grants at members", "ZooKeeper grants at agents", "ZooKeeper grants behind a relay",
 		"resumed ZooKeeper holders", "demotions", "route moves", "restores", "ended sessions",
 		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends, wiretap.Resends,
-		searchcluster.CachedReads, searchcluster.AgentResends)
+		searchcluster.CachedReads, searchcluster.AgentResends, searchcluster.SuspendedVoters)
 	for seed := *holdersSeed; seed < *holdersSeed+*holdersSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { newHolderRun(t, seed, checked).run() })
@@ -64,13 +66,17 @@ type holderRun struct {
 	draining atomic.Bool  // the faults have ended, and the clients start no new lock requests
 }
 
-// newHolderRun starts three or five members, a relay, an agent, and an agent behind the relay.
+// newHolderRun starts three to five members, a relay, an agent, and an agent behind the relay.
 func newHolderRun(t *testing.T, seed uint64, checked *longtest.Coverage) *holderRun {
 	s := sessionorder.Scenario{
-		Seed: seed, Members: []int{5, 3, 3}[seed%3], Relays: 1, Agents: 2, DirectAgents: 1,
+		Seed: seed, Members: []int{5, 3, 4}[seed%3], Relays: 1, Agents: 2, DirectAgents: 1,
 	}
+	// A fourth member joins three founders, so that the leader suspends a voter that is down.
+	oddFounders := coordtest.Configure(func(_ int, cfg *coord.Config) {
+		cfg.BootstrapExpect = s.Members - 1 + s.Members%2
+	})
 	x := &holderRun{
-		t: t, scenario: s, cluster: newNemesisCluster(t, s, checked, nil),
+		t: t, scenario: s, cluster: newNemesisCluster(t, s, checked, nil, oddFounders),
 		ledger: lockholders.NewLedger(), checked: checked, restores: seed%4 < 2,
 	}
 	if seed%2 == 1 {

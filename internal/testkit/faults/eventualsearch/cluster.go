@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/faults/searchcluster"
 	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simnet"
@@ -291,7 +292,7 @@ func (c *cluster) open(n *node) (*process, error) {
 
 	cfg := coord.Config{
 		Name: n.name, Role: n.role, Dir: n.dir, Bind: n.address(), Join: n.join, Network: n.machine,
-		Logger: c.events.logger(n),
+		Logger: searchcluster.CountSuspensions(c.events.logger(n), c.checked),
 	}
 	if n.founder {
 		cfg.BootstrapExpect = c.founders

@@ -15,15 +15,15 @@ import (
 
 // Option returns an option for one call of coordtest.NewCluster. It gives all links and disks the
 // [faults.Timing] of the seed, including those of the nodes and hosts that are added later, and
-// counts the subjects of package wiretap in checked. Cluster.SetLatency adds to those times. Members
-// log to the Log of their machine, which a fault can stall.
+// counts [SuspendedVoters] and the subjects of package wiretap in checked. Cluster.SetLatency adds to
+// those times. Members log to the Log of their machine, which a fault can stall.
 func Option(t testing.TB, seed uint64, checked *longtest.Coverage) coordtest.Option {
 	timing := faults.NewTiming(seed)
 	t.Logf("seed %d simulates %v", seed, timing)
 	return coordtest.Configure(func(i int, cfg *coord.Config) {
 		machine := cfg.Network.(*clustertest.Machine)
 		machine.Fsync = timing.Fsync(machine.IP)
-		cfg.Logger = machine.Log.Logger()
+		cfg.Logger = CountSuspensions(machine.Log.Logger(), checked)
 		if i == 0 {
 			machine.Net.SetDistances(timing.Link)
 			wiretap.New(checked.Add).Attach(t, machine.Net)
