@@ -86,6 +86,8 @@ type Config struct {
 	// ClientAddress is the "host:port" of this member's ZooKeeper listener, or empty if it has
 	// none. The address is published in /zookeeper/config, so it must be reachable by clients. A
 	// wildcard host is replaced by one of this machine's addresses. [NoClientAddress] publishes none.
+	// Without an address here or a ServerSpec, package server hides all members' addresses from this
+	// member's clients, unless it allows reconfig or the cluster was created before release 0.11.0.
 	ClientAddress string
 	// AdminURL is the scheme and bound address of this member's admin listener, if any, such as
 	// "https://0.0.0.0:8080". The member reports it to every client of Bind, so that commands can
@@ -98,10 +100,11 @@ type Config struct {
 	// Join lists addresses of members, and may include this one. One reachable address suffices to
 	// join an existing cluster. A new cluster is bootstrapped only when every address responds.
 	Join []string
-	// BootstrapExpect is the number of voters that must be present to bootstrap a new cluster. It
-	// applies only to the first start. If it is 0 or 1, a member with no other Join addresses
+	// BootstrapExpect is the number of voters that must be present to bootstrap a new cluster, at
+	// the first start. If it is 0 or 1, a member with no other Join addresses
 	// bootstraps a single-member cluster, and a member with Join addresses waits to be added to an
-	// existing cluster.
+	// existing cluster. If it is even and not 0, it also keeps this member, as the leader, from
+	// suspending the vote of a voter that is down; see Status.Demoted.
 	BootstrapExpect int
 	// Role is the node's role. The default is Voter.
 	Role Role

@@ -260,7 +260,8 @@ class Member:
             self.flags[self.flags.index("--zk-listen") + 1] = "127.0.0.1:0"
             self.flags += ["--zk-tls-listen", zk, "--tls-cert", os.path.join(tls_folder(), "server.pem"),
                            "--tls-key", os.path.join(tls_folder(), "server.key")]
-            if not zk.endswith(":0"):  # Curator reconnects to the published address, by default the plaintext one
+            # With reconfig, Curator reconnects to the published address, by default the plaintext one.
+            if "--reconfig-enabled" in flags and not zk.endswith(":0"):
                 self.flags += ["--zk-advertise", zk]
         self.process = self.zk = self.tls = self.admin = None
 

@@ -79,7 +79,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	f.StringVar(&s.advertise, "advertise", "", "`HOST:PORT` at which other members and agents reach --bind, over TCP and UDP, behind NAT or a port mapping (default: --bind)")
 	f.StringSliceVar(&s.join, "join", nil,
 		"`HOST:PORT,...` of the members to join; the list may include this member")
-	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "on first start, form a new cluster once `N` voters are running and all --join addresses respond")
+	f.IntVar(&s.bootstrapExpect, "bootstrap-expect", 1, "on first start, form a new cluster once `N` voters are running and all --join addresses respond; a leader with an even N never suspends the vote of a voter that is down")
 	f.StringVar(&s.role, "role", string(coord.Voter), "member `ROLE`: voter, or replica (a non-voter that replicates the tree and serves clients)")
 
 	f.StringVar(&s.keyFile, "key-file", "", "`FILE` containing the cluster key from \"strata key\", identical on all members; required unless --bind is a loopback address")
@@ -92,7 +92,7 @@ func (s *Member) Register(f *pflag.FlagSet) {
 	s.registerSync(f)
 	s.registerBackups(f)
 	f.StringVar(&s.zkAdvertise, "zk-advertise", "",
-		"client `HOST:PORT` to publish for this member in /zookeeper/config, or none (default: as in --zk-server-spec; otherwise --zk-listen, with a wildcard replaced by an address of this host)")
+		"client `HOST:PORT` to publish for this member in /zookeeper/config, or none; Curator adopts the published addresses (default: as in --zk-server-spec; otherwise --zk-listen, which clients see only with --reconfig-enabled, at a member with its own address, or in a cluster created before 0.11.0)")
 	f.StringVar(&s.zkServerSpec, "zk-server-spec", "",
 		"publish `SPEC` for this member in /zookeeper/config, in the form of a server.N value: HOST:PORT:PORT, optionally followed by ;HOST:PORT for clients (default: the member's line in zoo.cfg)")
 
