@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults"
 	"github.com/strata-coord/strata/internal/testkit/faults/lockholders"
+	"github.com/strata-coord/strata/internal/testkit/faults/savedreads"
 	"github.com/strata-coord/strata/internal/testkit/faults/searchcluster"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
@@ -43,7 +44,8 @@ func TestLockHolders(t *testing.T) {
 		"ZooKeeper grants at members", "ZooKeeper grants at agents", "ZooKeeper grants behind a relay",
 		"resumed ZooKeeper holders", "demotions", "route moves", "restores", "ended sessions",
 		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends, wiretap.Resends,
-		searchcluster.CachedReads, searchcluster.AgentResends)
+		searchcluster.CachedReads, searchcluster.AgentResends,
+		savedreads.Reads, savedreads.Batches, savedreads.Refusals)
 	for seed := *holdersSeed; seed < *holdersSeed+*holdersSeeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { newHolderRun(t, seed, checked).run() })
@@ -114,7 +116,7 @@ func (x *holderRun) injectFaults(ctx context.Context) error {
 	nemesis := faults.New(x.cluster, x.scenario.Seed)
 	nemesis.Note = x.ledger.Note
 	r := nemesis.Rand()
-	for range holderRounds {
+	for round := range holderRounds {
 		err := nemesis.Run(ctx, faults.Generate(r, faults.Options{
 			Length: 30 * time.Second, Gap: 4 * time.Second, Longest: time.Minute, Make: x.newFault,
 		}))
@@ -128,7 +130,11 @@ func (x *holderRun) injectFaults(ctx context.Context) error {
 		x.cluster.restartAgents()
 		x.ledger.Note("end a session without other faults")
 		x.endSession(r, x.randomMember(r))
-		time.Sleep(randomDuration(r, 10*time.Second))
+		if round != int(x.scenario.Seed%holderRounds) {
+			time.Sleep(randomDuration(r, 10*time.Second))
+		} else if err := x.restartWithoutQuorum(ctx, r); err != nil {
+			return err
+		}
 	}
 	if x.restores { // the other faults abort most restores
 		x.ledger.Note("restore without other faults")

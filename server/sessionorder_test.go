@@ -15,6 +15,7 @@ import (
 	"github.com/strata-coord/strata/internal/agentconn"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/faults/savedreads"
 	"github.com/strata-coord/strata/internal/testkit/faults/searchcluster"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
@@ -35,7 +36,8 @@ var (
 func TestSessionOrder(t *testing.T) {
 	checked := longtest.SafetySearch(t, "responses", "watch events",
 		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends,
-		searchcluster.CachedReads, searchcluster.AgentResends, slowValidations)
+		searchcluster.CachedReads, searchcluster.AgentResends, slowValidations,
+		savedreads.Reads, savedreads.Batches, savedreads.Refusals, sessionorder.SavedResponses)
 	orderSearch.Each(t, func(t *testing.T, s sessionorder.Scenario) {
 		// Twelve seeds cover all scenarios. Every second dozen has enough voters for direct rounds.
 		if (s.Seed-1)/12%2 == 1 && s.Members == 3 {
@@ -46,7 +48,8 @@ func TestSessionOrder(t *testing.T) {
 			if s.Seed%13%2 == 1 || *alwaysValidate { // no other choice depends on the seed modulo 13
 				options = append(options, validateSlowly(t, s.Seed, checked))
 			}
-			responses, events := sessionorder.Run(t, s, newSearchSimulation(t, s, checked, nil, options...))
+			nodes := outageSimulation{newSearchSimulation(t, s, checked, nil, options...), t, checked}
+			responses, events := sessionorder.Run(t, s, nodes)
 			checked.Add("responses", responses)
 			checked.Add("watch events", events)
 		})

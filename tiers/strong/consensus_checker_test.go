@@ -24,6 +24,7 @@ const (
 	leaderOnlyAppend   property = "leader-only append"
 	durableCommit      property = "durable commit"
 	acknowledgedWrites property = "acknowledged writes"
+	savedStateReads    property = "reads of a saved state"
 	convergence        property = "convergence"
 	noHalt             property = "no halt"
 	noLeak             property = "no goroutine leak"

@@ -37,6 +37,7 @@ type consensusRun struct {
 	clients  sync.WaitGroup
 	// verifiedWrites is the number of acknowledged writes that checkFinalState has looked up.
 	verifiedWrites int
+	savedReads     map[string]int // by subject of package savedreads
 
 	mu           sync.Mutex
 	writes       int                   // guarded by mu
@@ -111,6 +112,10 @@ func (x *consensusRun) run() {
 	}
 	if x.ctx.Err() == nil {
 		x.checkFinalState()
+	}
+	// An outage costs as much as all rounds. It needs the voters that checkFinalState has restored.
+	if r := x.injector.newRand("outage"); r.IntN(4) == 0 && x.ctx.Err() == nil {
+		x.runOutage(r)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults"
+	"github.com/strata-coord/strata/internal/testkit/faults/savedreads"
 	"github.com/strata-coord/strata/internal/testkit/faults/wiretap"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
@@ -40,7 +41,8 @@ var (
 // Raft's safety properties after every step. See docs/internals/fault-testing.md.
 func TestConsensus(t *testing.T) {
 	checked := longtest.SafetySearch(t, "elections", "committed entries", "acknowledged writes",
-		wiretap.DirectRounds, wiretap.PipelinedAppends, wiretap.SnapshotInstalls, wiretap.Resends)
+		wiretap.DirectRounds, wiretap.PipelinedAppends, wiretap.SnapshotInstalls, wiretap.Resends,
+		savedreads.Reads, savedreads.Batches, savedreads.Refusals)
 	first := *consensusSeed
 	if first == 0 {
 		first = uint64(time.Now().Unix()) * 1000
@@ -103,7 +105,7 @@ type consensusResult struct {
 	elections, committed int // the leaders and log entries that the checker has seen
 	verifiedWrites       int // the acknowledged writes that were compared with the final trees
 
-	mechanisms map[string]int // by subject of package wiretap
+	mechanisms map[string]int // by subject of the packages wiretap and savedreads
 }
 
 // runConsensusSeed simulates one seed. It seeds global random sources, so t must not be parallel.
@@ -147,6 +149,7 @@ func runConsensusSeed(
 			result.steps, result.simulated = o.steps, time.Since(o.start)
 			result.elections, result.committed = len(o.checker.leaders), len(o.checker.committed)-1
 			result.verifiedWrites, result.mechanisms = x.verifiedWrites, o.mechanisms
+			maps.Copy(result.mechanisms, x.savedReads)
 			for _, m := range x.cluster.members {
 				m.disk.Crash(simdisk.TailKept) // cancels the delays of abandoned calls
 			}

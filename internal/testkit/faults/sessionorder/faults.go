@@ -20,7 +20,7 @@ func (n *nemesis) injectAll() {
 	if n.scenario.faults == 0 {
 		n.wait(2, 3)
 	}
-	for range n.scenario.faults {
+	for i := range n.scenario.faults {
 		n.wait(1, 2)
 		members := n.membersLeaderFirst()
 		others := interval(n.scenario.Members, n.scenario.Nodes())
@@ -45,6 +45,9 @@ func (n *nemesis) injectAll() {
 		}
 		if !n.scenario.oneReplica() {
 			faults = append(faults, func() { n.restart(member) }, func() { n.restartAll(members) })
+		}
+		if nodes, ok := n.deployment.(Restartable); ok && n.scenario.hasOutageAt(i) {
+			faults = []func(){func() { n.restartWithoutQuorum(nodes, members[0]) }}
 		}
 		sleep(n.ctx, period-time.Since(n.start)%period+between(n.rng, 0, busyTime))
 		n.mu.Lock()
