@@ -147,7 +147,7 @@ func (c *client) follow(ctx context.Context) {
 	}
 }
 
-// watch sets a recursive watch as soon as the member accepts it, and keeps it until ctx is canceled.
+// watch sets a recursive watch once the member accepts it, and keeps it until ctx is canceled.
 func (c *client) watch(ctx context.Context) {
 	for {
 		w := &watch{client: c}

@@ -235,8 +235,8 @@ func (h *history) checkObservation(o *observation) {
 }
 
 // checkWatch verifies that the events are the commits that follow the watch's read, at least up to
-// the last state that the client has read. A member that installs a snapshot reports all its changes
-// with one zxid.
+// the last state that the client has read. A member that installs a snapshot reports all its
+// changes with one zxid.
 func (h *history) checkWatch(w *watch) {
 	if h.committed == nil {
 		return
@@ -266,7 +266,7 @@ func (h *history) checkWatch(w *watch) {
 	}
 }
 
-// createdBetween returns the sorted names of the znodes created after low, up to and including high.
+// createdBetween returns the sorted names of the znodes with low < czxid <= high.
 func (h *history) createdBetween(low, high tiers.Zxid) (names []string) {
 	for _, c := range h.committed {
 		if low < c.zxid && c.zxid <= high {

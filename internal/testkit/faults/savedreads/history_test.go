@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// validHistory has three writes, at seconds 1, 2 and 3. A member that had applied the first restarts
-// at second 10, serves it at second 20, and later installs a snapshot with the others.
+// validHistory has three writes, at seconds 1, 2 and 3. A member that had applied the first
+// restarts at second 10, serves it at second 20, and later installs a snapshot with the others.
 func validHistory() *history {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	return &history{

@@ -95,7 +95,7 @@ func Run(ctx context.Context, c Cluster, opts Options) (violations []error, err 
 	return o.history.check(), err
 }
 
-// inject takes the quorum from some members, restarts them up to three times, and heals the cluster.
+// inject takes the quorum from some members, restarts them up to three times, and restores it.
 func (o *outage) inject(ctx context.Context) {
 	order := o.Rand.Perm(o.Members)
 	if i := slices.Index(order, o.Leader); i > 0 && o.Rand.IntN(3) == 0 {

@@ -8,8 +8,8 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
-// SavedResponses is the subject that counts the reads of a readonly route that the run's own clients
-// have received from a restarted member without a quorum.
+// SavedResponses is the subject that counts the reads of a readonly route that the run's own
+// clients have received from a restarted member without a quorum.
 const SavedResponses = "responses from a saved state"
 
 // Restartable is a [Deployment] whose members run in this process, and can therefore have the
