@@ -296,11 +296,13 @@ func TestOutageKeepsFileDuringRolloutOfItsInputs(t *testing.T) {
 	for name, c := range map[string]struct {
 		canary, path string
 		unseen       bool // no pass has succeeded since the rollout began
+		withdrawn    bool // the local state shows its end, but no pass has succeeded since
 		want         string
 	}{
 		"canary":        {canary: "web-0", path: "/config/limit", want: "2 a:1; []"},
 		"other host":    {canary: "web-9", path: "/config/limit", want: "1 a:1; []"},
 		"not yet seen":  {canary: "web-0", path: "/config/limit", unseen: true, want: "1 a:1; []"},
+		"withdrawn":     {canary: "web-9", path: "/config/limit", withdrawn: true, want: "1 a:1; []"},
 		"new child":     {canary: "web-9", path: "/config/dir/new", want: "1 a:1; []"},
 		"another value": {canary: "web-0", path: "/config/unrelated", want: "1 b:1; []"},
 	} {
@@ -318,11 +320,21 @@ func TestOutageKeepsFileDuringRolloutOfItsInputs(t *testing.T) {
 				}
 				steerer := rollout.NewSteerer(tree{o.Tier})
 				defer steerer.Forget()
-				for range 10 {
-					if err := steerer.Step(t.Context()); err != nil {
+				steer := func() {
+					for range 60 {
+						if err := steerer.Step(t.Context()); err != nil {
+							t.Fatal(err)
+						}
+						time.Sleep(time.Second)
+					}
+				}
+				steer()
+				if c.withdrawn {
+					o.down.Store(true)
+					if _, err := rollout.Withdraw(t.Context(), tree{o.Tier}, "r", "joe", "test"); err != nil {
 						t.Fatal(err)
 					}
-					time.Sleep(time.Second)
+					steer()
 				}
 				o.loseQuorum()
 				time.Sleep(time.Minute)
