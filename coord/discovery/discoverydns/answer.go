@@ -119,7 +119,7 @@ func (s *Server) find(ctx context.Context, labels []string) (target, error) {
 func findUnlisted(ctx context.Context, c *catalog.Catalog, labels []string) (t target, ok bool) {
 	undecided := false
 	x := index{exists: func(name string) bool {
-		if undecided || name == "" || strings.Contains(name, "/") {
+		if undecided || strings.Contains(name, "/") {
 			return false
 		}
 		_, err := c.Service(ctx, name)

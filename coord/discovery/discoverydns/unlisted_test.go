@@ -78,6 +78,7 @@ func TestCachedServicesResolveWithoutListOfServices(t *testing.T) {
 		{"private", dns.TypeA, "SERVFAIL"},
 		{"none", dns.TypeA, "SERVFAIL"},
 		{"none.b.zone", dns.TypeA, "SERVFAIL"},
+		{"_tcp.none", dns.TypeA, "SERVFAIL"},
 		{"zone", dns.TypeA, "SERVFAIL"},
 		{"example.api", dns.TypeA, "SERVFAIL"},
 		{"10-0-0-9.db", dns.TypeA, "SERVFAIL"},
