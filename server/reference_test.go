@@ -165,7 +165,7 @@ func renderMetrics(t *testing.T) string {
 	defer value.Close()
 
 	common := metricRows(t, statusCollector(t, admin.Status{Role: admin.RoleAgent}, nil))
-	member := allMetricRows(t, statusCollector(t, admin.Status{Quorum: admin.NewQuorum(3, nil),
+	member := allMetricRows(t, statusCollector(t, admin.Status{Quorum: admin.NewQuorum(3, nil), Ready: true,
 		StopDelay:    "member one is unavailable",
 		MemoryBudget: &admin.MemoryBudget{Budget: 1},
 		Refusals:     []admin.Refusal{{Directory: "/services/app", Operation: "lock"}},
