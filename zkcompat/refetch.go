@@ -173,7 +173,6 @@ func (c *conn) readAgain(s *slot) {
 
 	again := &slot{parts: make([]part, len(s.parts))}
 	done := func(r tiers.Receipt, err error) {
-		c.srv.redact(q.Path, &r.View)
 		again.receipt.View.set(&r.View)
 		c.out.restoreData(s, again, err)
 	}

@@ -253,6 +253,30 @@ func TestUnexpectedlyLargeRepliesAreFetchedAgain(t *testing.T) {
 	})
 }
 
+func TestMultiReadThatIsFetchedAgainStaysRedacted(t *testing.T) {
+	t.Parallel()
+	enlarge := func(c *zkcompat.Config) {
+		c.RedactConfig = func(v tiers.View) tiers.View {
+			v.Data = bytes.Repeat([]byte("r"), flowValueSize)
+			return v
+		}
+	}
+	q := request{jute.OpMultiRead, jute.AppendMulti(nil, []jute.NodeOp{get("/zookeeper/config", false)})}
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		const n = 60
+		c := connect()
+		want := c.recordOf(q)
+		c.pipelineSmallReads()
+		before, first := a.link.reads.Load(), c.xid+1
+		c.write(c.frames(n, q))
+		time.Sleep(time.Second)
+		c.expectRecords(first, n, want)
+		if got := a.link.reads.Load() - before; got <= n {
+			t.Errorf("%d reads for %d requests, want some of them repeated", got, n)
+		}
+	}, enlarge)
+}
+
 // startLargeReads makes the server start n reads of /value together, followed by the given
 // requests. It returns the first xid and the expected record.
 func (c *rawClient) startLargeReads(n int, then ...request) (first int32, want []byte) {
