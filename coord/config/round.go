@@ -149,7 +149,7 @@ func (n *round) useRelease(x *stage.Release) bool {
 func (n *round) InRollout(path string) bool {
 	changesPath := func(c stage.Change) bool { return tiers.AtOrBelow(c.Path, path) }
 	return slices.ContainsFunc(n.plan.Releases, func(x stage.Release) bool {
-		return slices.ContainsFunc(x.Changes, changesPath)
+		return x.State == stage.Staged && slices.ContainsFunc(x.Changes, changesPath)
 	})
 }
 

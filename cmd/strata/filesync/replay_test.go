@@ -295,14 +295,18 @@ func TestNewSyncerWaitsForQuorum(t *testing.T) {
 func TestOutageKeepsFileDuringRolloutOfItsInputs(t *testing.T) {
 	for name, c := range map[string]struct {
 		canary, path string
-		unseen       bool // no pass has succeeded since the rollout began
-		withdrawn    bool // the local state shows its end, but no pass has succeeded since
-		want         string
+		// The outage starts before the rollout begins, before it is withdrawn, or else last.
+		unseen, endUnseen bool
+		withdrawn         bool
+		want              string
 	}{
-		"canary":        {canary: "web-0", path: "/config/limit", want: "2 a:1; []"},
-		"other host":    {canary: "web-9", path: "/config/limit", want: "1 a:1; []"},
-		"not yet seen":  {canary: "web-0", path: "/config/limit", unseen: true, want: "1 a:1; []"},
-		"withdrawn":     {canary: "web-9", path: "/config/limit", withdrawn: true, want: "1 a:1; []"},
+		"canary":       {canary: "web-0", path: "/config/limit", want: "2 a:1; []"},
+		"other host":   {canary: "web-9", path: "/config/limit", want: "1 a:1; []"},
+		"not yet seen": {canary: "web-0", path: "/config/limit", unseen: true, want: "1 a:1; []"},
+		"withdrawn":    {canary: "web-0", path: "/config/limit", withdrawn: true, want: "1 b:1; []"},
+		"end not yet seen": {
+			canary: "web-9", path: "/config/limit", withdrawn: true, endUnseen: true, want: "1 a:1; []",
+		},
 		"new child":     {canary: "web-9", path: "/config/dir/new", want: "1 a:1; []"},
 		"another value": {canary: "web-0", path: "/config/unrelated", want: "1 b:1; []"},
 	} {
@@ -321,7 +325,7 @@ func TestOutageKeepsFileDuringRolloutOfItsInputs(t *testing.T) {
 				steerer := rollout.NewSteerer(tree{o.Tier})
 				defer steerer.Forget()
 				steer := func() {
-					for range 60 {
+					for range 10 {
 						if err := steerer.Step(t.Context()); err != nil {
 							t.Fatal(err)
 						}
@@ -330,7 +334,7 @@ func TestOutageKeepsFileDuringRolloutOfItsInputs(t *testing.T) {
 				}
 				steer()
 				if c.withdrawn {
-					o.down.Store(true)
+					o.down.Store(c.endUnseen)
 					if _, err := rollout.Withdraw(t.Context(), tree{o.Tier}, "r", "joe", "test"); err != nil {
 						t.Fatal(err)
 					}
