@@ -194,7 +194,7 @@ func TestBindWithoutQuorumUsesDefaultUntilRecovery(t *testing.T) {
 		wantValue(t, v, "default", tiers.ErrStale)
 		c.Restart(0)
 		c.Restart(1)
-		for v.Load().Checkout != "a" {
+		for v.Load().Checkout != "a" || v.Err() != nil { // the saved value can arrive first
 			<-v.Changed()
 		}
 		wantValue(t, v, "a", nil)

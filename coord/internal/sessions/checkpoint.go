@@ -9,9 +9,9 @@ import (
 )
 
 // Checkpoint persists which sessions own ephemeral znodes in the replicated tree. A member that
-// restarts without a quorum may lack its latest log entries, and needs the checkpoint to distinguish
-// possible lock holders, which must not continue without a quorum, from clients that own nothing in
-// that tree.
+// restarts without a quorum may lack its latest log entries, and needs the checkpoint to
+// distinguish possible lock holders, which must not continue without a quorum, from clients that own
+// nothing in that tree.
 type Checkpoint struct {
 	path string
 	log  Replicated
