@@ -13,7 +13,6 @@ import (
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/restorewait"
-	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
 	"github.com/strata-coord/strata/tiers/strong"
@@ -95,16 +94,14 @@ func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo,
 	return info, nil
 }
 
-// checkLogReplayed fails if a restarted member has yet to apply the log entries that it had applied
-// before, or has no record of them.
+// checkLogReplayed fails if the member has restarted without a quorum, and cannot tell whether its
+// last log entries are committed. They may hold acknowledged writes, which the tree then lacks.
 func checkLogReplayed(t *strong.Tier) error {
 	s := t.Status()
-	_, phase := t.SavedState()
-	_, _, registered := t.Number()
-	if registered && phase != savedstate.Replaying || s.Applied >= s.LastIndex {
+	if _, caughtUp := t.CaughtUp(); caughtUp || s.Applied >= s.LastIndex {
 		return nil
 	}
-	return fmt.Errorf("%w: this member has not applied %d log entries since its restart: retry, restore the quorum, or stop the member and copy its data directory", tiers.ErrUnavailable,
+	return fmt.Errorf("%w: this member has not applied %d log entries since its restart: restore the quorum, or stop the member and copy its data directory", tiers.ErrUnavailable,
 		s.LastIndex-s.Applied)
 }
 

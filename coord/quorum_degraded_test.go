@@ -12,9 +12,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// A member without a quorum can back up its local state, unless it has restarted and has not yet
-// applied its log.
-func TestStaleBackupRequiresReplayedLog(t *testing.T) {
+// A member without a quorum can back up its local state, even after a restart.
+func TestStaleBackupIncludesReplayedLog(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, 3, nil)
@@ -23,16 +22,19 @@ func TestStaleBackupRequiresReplayedLog(t *testing.T) {
 		c.Stop("m2")
 		c.Stop("m3")
 		c.starts.Wait()
-		if _, err := c.members[0].current().Backup(t.Context(), io.Discard, true); err != nil {
+		before, err := c.members[0].current().Backup(t.Context(), io.Discard, true)
+		if err != nil {
 			t.Errorf("stale backup of a running member: %v", err)
 		}
 		c.Kill("m1", 0)
 		failOnError(t, c.Start("m1"))
 		c.starts.Wait()
+		<-time.After(time.Second)
+		// An election during the stop can leave an uncommitted entry, which makes the backup fail.
 		info, err := c.members[0].current().Backup(t.Context(), io.Discard, true)
-		if !errors.Is(err, tiers.ErrUnavailable) {
-			t.Errorf("stale backup after a restart without a quorum = %+v, %v, want ErrUnavailable",
-				info, err)
+		if !errors.Is(err, tiers.ErrUnavailable) && (err != nil || info.Zxid != before.Zxid) {
+			t.Errorf("stale backup after a restart without a quorum = %+v, %v, want zxid %v",
+				info, err, before.Zxid)
 		}
 	})
 }

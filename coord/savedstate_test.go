@@ -21,6 +21,7 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
@@ -115,6 +116,23 @@ func TestRestartedMemberServesSavedConfiguration(t *testing.T) {
 
 		c.Heal()
 		polltest.Until(t, "the new value arrives", time.Second, time.Minute, func() bool { return v.Load() == 2 && v.Err() == nil })
+	})
+}
+
+func TestStaleBackupFailsIfSavedStateLacksLogEntries(t *testing.T) {
+	runSavedCluster(t, func(t *testing.T, c savedCluster) {
+		// A member records its applied index every half second, so the crash comes first.
+		<-time.After(time.Second + align.Until(time.Second) + time.Millisecond)
+		if _, err := c.Node(0).Put(t.Context(), "/config/limit", []byte("2")); err != nil {
+			t.Fatal(err)
+		}
+		c.Isolate(0)
+		c.Crash(0)
+		c.Restart(0)
+		<-time.After(outageDeadline)
+		if info, err := c.Node(0).Backup(t.Context(), io.Discard, true); !errors.Is(err, tiers.ErrUnavailable) {
+			t.Errorf("stale Backup() = %+v, %v, want ErrUnavailable", info, err)
+		}
 	})
 }
 

@@ -162,8 +162,8 @@ func TestOfflineStartServesDiskCacheAndResumes(t *testing.T) {
 		}
 		<-time.After(3 * time.Second)
 		if got := w.take(); !slices.Equal(got, []string{"NodeDataChanged /a/x 2"}) ||
-			up.sent.Load() != 4 { // /a, two below it, and /b
-			t.Errorf("events = %q, znodes sent = %d; want one change of /a/x and 4",
+			up.sent.Load() != 3 { // /a and two below it; the offline miss has not cached /b
+			t.Errorf("events = %q, znodes sent = %d; want one change of /a/x and 3",
 				got, up.sent.Load())
 		}
 		stop()

@@ -88,6 +88,9 @@ func (t *Tier) use(path string) *Copy {
 // recordMiss handles a read that the cache could not serve. A subtree starts being cached on its
 // second recent miss, or on the first if the read sets a watch. With a disk cache, it is always
 // cached on the first miss, because the process may need it after a restart.
+//
+// While no member is reachable, a read without a watch only loads a subtree from disk. Any other
+// subtree could not be loaded, and reads of arbitrary paths would displace the saved ones.
 func (t *Tier) recordMiss(path string, watches bool) {
 	if c := t.mirror.Find(path); c != nil {
 		t.noteWanted(c, path)
@@ -96,6 +99,11 @@ func (t *Tier) recordMiss(path string, watches bool) {
 	tops := t.candidateRoots(path)
 	if len(tops) == 0 {
 		return
+	}
+	if !watches && t.disk != nil && t.up.Cut() {
+		if _, onDisk := t.stored(path); !onDisk {
+			return
+		}
 	}
 	if !watches && t.disk == nil {
 		now := time.Now()

@@ -181,13 +181,26 @@ func TestInstanceChangeStartsPassLateInOutage(t *testing.T) {
 			`{{ if eq .Addr "b:1" }}{{ len (services "/services/db") }}{{ end }}{{ end }}`))
 		defer o.follow()()
 		o.down.Store(true)
-		time.Sleep(5 * time.Minute) // retries are now a minute apart
+		time.Sleep(5 * time.Minute)
 		o.loseQuorum()
-		time.Sleep(5 * time.Second)
+		time.Sleep(3 * time.Second)
 		o.expectFile("x", "1 b:1;0")
 		o.put("/services/db/c:1", "")
 		time.Sleep(3 * time.Second)
 		o.expectFile("x", "1 b:1;1")
+	})
+}
+
+func TestPassFollowsSoonAfterLongOutage(t *testing.T) {
+	withOutageSite(t, func(_ *testing.T, o *outageSite) {
+		o.open(filesync.Config{}, o.template("x", limitAndAPI))
+		defer o.follow()()
+		o.down.Store(true)
+		o.put("/config/limit", "2")
+		time.Sleep(5*time.Minute + 10*time.Second)
+		o.down.Store(false)
+		time.Sleep(6 * time.Second)
+		o.expectFile("x", "2 a:1;")
 	})
 }
 

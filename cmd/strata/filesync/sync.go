@@ -75,6 +75,9 @@ const (
 	resyncInterval = 30 * time.Second // maximum time between passes, to detect local edits
 	minRetryDelay  = 2 * time.Second
 	maxRetryDelay  = time.Minute
+	// maxOutageDelay replaces maxRetryDelay while the cluster is unavailable. No event reports the
+	// end of an outage, during which a fail-closed service has no instances.
+	maxOutageDelay = 5 * time.Second
 	probeInterval  = 250 * time.Millisecond // how often to check that the service is running
 )
 
@@ -305,19 +308,22 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 	stages := notify.NewSignal()
 	s.values = config.NewReader(s.cfg.Tree, stages)
 	defer s.values.Close()
+	healthy, unavailable := false, false
 	loop := notify.Loop{
 		Backoff: retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay, Jitter: retry.NoJitter},
 		Wait: func(ctx context.Context, retryAfter time.Duration) {
+			if unavailable {
+				retryAfter = min(retryAfter, maxOutageDelay)
+			}
 			s.waitForChange(ctx, cmp.Or(retryAfter, resyncInterval), stages)
 		},
 	}
-	healthy := false
 	_ = loop.Run(ctx, func() (bool, error) { // returns only when ctx is canceled
 		changed, err := s.Sync(ctx)
 		if ctx.Err() == nil && (!healthy || err != nil || len(changed) > 0) {
 			report(changed, err)
 		}
-		healthy = err == nil
+		healthy, unavailable = err == nil, errors.Is(err, tiers.ErrUnavailable)
 		return false, err
 	})
 }
