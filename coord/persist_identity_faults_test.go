@@ -20,8 +20,8 @@ var (
 )
 
 // TestIdentityFaults checks linearizability and recovery under overlapping address reuse, address
-// swaps, wiped disks, neighbouring clusters, DNS failures, kills and partitions. Every fourth seed adds
-// a fourth voter, and begins its faults while the vote of one is suspended.
+// swaps, wiped disks, neighbouring clusters, DNS failures, kills and partitions. Every fourth seed
+// adds a fourth voter, and begins its faults while the vote of one is suspended.
 func TestIdentityFaults(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()

@@ -15,8 +15,8 @@ import (
 
 // Option returns an option for one call of coordtest.NewCluster. It gives all links and disks the
 // [faults.Timing] of the seed, including those of the nodes and hosts that are added later, and
-// counts [SuspendedVoters] and the subjects of package wiretap in checked. Cluster.SetLatency adds to
-// those times. Members log to the Log of their machine, which a fault can stall.
+// counts [SuspendedVoters] and the subjects of package wiretap in checked. Cluster.SetLatency adds
+// to those times. Members log to the Log of their machine, which a fault can stall.
 func Option(t testing.TB, seed uint64, checked *longtest.Coverage) coordtest.Option {
 	timing := faults.NewTiming(seed)
 	t.Logf("seed %d simulates %v", seed, timing)
