@@ -88,6 +88,8 @@ func (x *holderRun) contend(
 	ctx context.Context, node int, c *lockholders.Contender,
 	recipes func(...lock.Option) []lockholders.Recipe,
 ) {
+	x.unfinished.Store(c.Name, true)
+	defer x.unfinished.Delete(c.Name)
 	for ctx.Err() == nil && !x.draining.Load() {
 		policy := lock.YieldAtExpiry()
 		if c.Rand.IntN(6) == 0 {
@@ -121,6 +123,7 @@ func (x *holderRun) newZooKeeperClient(i int) *lockholders.ZooKeeperContender {
 	members, agents := all[:x.scenario.Members], all[x.scenario.Members:]
 	r := rand.New(rand.NewPCG(x.scenario.Seed, uint64(100+i)))
 	name := fmt.Sprint("zk", i)
+	x.unfinished.Store(name, true)
 	return &lockholders.ZooKeeperContender{
 		Name: name, Dial: x.cluster.net.Host(zooKeeperHost(i)).Dial, Ledger: x.ledger, Rand: r,
 		Servers: [][]string{members, agents, {randomChoice(r, agents...)}, all}[i%4],
@@ -132,7 +135,8 @@ func (x *holderRun) newZooKeeperClient(i int) *lockholders.ZooKeeperContender {
 		Locks: sharedLocks, Registration: holderServicePath + "/" + name,
 		Reads: []string{holderServicePath, holderConfigPath},
 
-		Draining: x.draining.Load,
+		Draining:  x.draining.Load,
+		OnDrained: func() { x.unfinished.Delete(name) },
 		OnHold: func(server string, resumed bool) {
 			if resumed {
 				x.checked.Add("resumed ZooKeeper holders", 1)

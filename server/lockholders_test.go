@@ -66,6 +66,8 @@ type holderRun struct {
 	restores bool
 	backup   bytes.Buffer // taken before the first fault
 	draining atomic.Bool  // the faults have ended, and the clients start no new lock requests
+	// unfinished has the names of the clients that have not yet seen draining between two requests.
+	unfinished sync.Map
 }
 
 // newHolderRun starts three to five members, a relay, an agent, and an agent behind the relay.
@@ -97,6 +99,7 @@ func (x *holderRun) run() {
 	var clients sync.WaitGroup
 	defer clients.Wait()
 	defer stop()
+	load := startExtraLoad(x.t, x.scenario, x.cluster.simulation, x.checked)
 	x.startGoClients()
 	for i := range zooKeeperHolders {
 		client := x.newZooKeeperClient(i)
@@ -110,6 +113,13 @@ func (x *holderRun) run() {
 		longtest.Livenessf(x.t, "seed %d: %v", x.scenario.Seed, err)
 	} else if err := x.drain(ctx); err != nil {
 		longtest.Livenessf(x.t, "seed %d: %v", x.scenario.Seed, err)
+	} else if load != nil {
+		if err := awaitRecovery(x.checkFinished); err != nil {
+			longtest.Livenessf(x.t, "seed %d: %v", x.scenario.Seed, err)
+		}
+		stop()
+		clients.Wait()
+		load.checkCalm()
 	}
 	if err := x.ledger.Check(); err != nil {
 		x.t.Errorf("seed %d violates %v", x.scenario.Seed, err)
@@ -166,6 +176,14 @@ func (x *holderRun) drain(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+// checkFinished returns an error if a client is stuck, even one without a znode.
+func (x *holderRun) checkFinished() error {
+	for name := range x.unfinished.Range {
+		return fmt.Errorf("client %s has not finished", name)
+	}
+	return nil
 }
 
 // awaitRecovery polls until check succeeds. It returns the last error after holderRecoveryLimit.

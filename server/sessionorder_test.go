@@ -49,7 +49,13 @@ func TestSessionOrder(t *testing.T) {
 				options = append(options, validateSlowly(t, s.Seed, checked))
 			}
 			nodes := outageSimulation{newSearchSimulation(t, s, checked, nil, options...), t, checked}
-			responses, events := sessionorder.Run(t, s, nodes)
+			var deployment sessionorder.Deployment = nodes
+			load := startExtraLoad(t, s, nodes.simulation, checked)
+			if load != nil {
+				s.Stress, deployment = load.stress(), loadedSimulation{nodes, load}
+			}
+			responses, events := sessionorder.Run(t, s, deployment)
+			load.checkCalm()
 			checked.Add("responses", responses)
 			checked.Add("watch events", events)
 		})
@@ -86,6 +92,7 @@ type simulation struct {
 	*coordtest.Cluster
 	net     *simnet.Net
 	running *sync.Map // the latest sessionOpener of each node
+	servers *sync.Map // the latest Server of each node
 }
 
 const simulatedPeerPort, simulatedClientPort = ":7400", ":2181"
@@ -131,7 +138,7 @@ func simulate(
 			}
 		})
 	}
-	running := new(sync.Map)
+	running, servers := new(sync.Map), new(sync.Map)
 	for i := range s.Nodes() {
 		network, addr := c.Network(i), c.Host(i)+simulatedClientPort
 		c.Go(i, func(ctx context.Context) {
@@ -142,17 +149,22 @@ func simulate(
 				node = c.Agent(i)
 			}
 			running.Store(i, node)
-			if err := serveSimulated(ctx, node, network, addr); err != nil && ctx.Err() == nil {
+			started := func(server *Server) { servers.Store(i, server) }
+			err := serveSimulated(ctx, node, network, addr, scaledZKConfig(s.Seed, i >= s.Members), started)
+			if err != nil && ctx.Err() == nil {
 				t.Errorf("serve node %d: %v", i, err)
 			}
 		})
 	}
-	return simulation{c, c.Network(0).(*clustertest.Machine).Net, running}
+	return simulation{c, c.Network(0).(*clustertest.Machine).Net, running, servers}
 }
 
 // serveSimulated serves ZooKeeper clients until ctx is canceled.
-func serveSimulated(ctx context.Context, node Node, network coordtest.Network, addr string) error {
-	s, err := Listen(Config{Logger: network.(*clustertest.Machine).Log.Logger()})
+func serveSimulated(
+	ctx context.Context, node Node, network coordtest.Network, addr string, zk ZKConfig,
+	started func(*Server),
+) error {
+	s, err := Listen(Config{Logger: network.(*clustertest.Machine).Log.Logger(), ZK: zk})
 	if err != nil {
 		return err
 	}
@@ -163,6 +175,7 @@ func serveSimulated(ctx context.Context, node Node, network coordtest.Network, a
 	if err := s.adopt(node); err != nil {
 		return err
 	}
+	started(s)
 	<-ctx.Done()
 	return nil
 }

@@ -30,7 +30,8 @@ func Replaying() bool { return *replaying }
 // A cluster that does nothing passes every safety check. The search therefore names the subjects of
 // its checks, such as "grants", and counts them in the returned Coverage. With -search.safety, the
 // test fails if all its seeds together have not checked each subject at least once. .ci/replay
-// runs each seed in its own process, and makes that check itself.
+// runs each seed in its own process, and makes that check itself. It omits -search.safety for the
+// searches that shrink the product's limits, so their liveness failures count.
 func SafetySearch(t testing.TB, subject string, more ...string) *Coverage {
 	t.Helper()
 	if !*safetyOnly {

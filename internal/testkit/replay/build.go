@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -49,41 +50,75 @@ func newBuilder(ctx context.Context, checkout, dir, userOverlay string) (*builde
 	}
 	files, err := overlay.Generate(b.goroot, checkout)
 	if err == nil {
-		if err := b.writeOverlay(files, userOverlay); err != nil {
+		if err := b.addUserOverlay(files, userOverlay); err != nil {
 			return nil, err
 		}
-		err = b.goCommand(ctx, "build", "testing", "math/rand/v2", "crypto/internal/sysrand")
+		if err := b.writeOverlay(files); err != nil {
+			return nil, err
+		}
+		_, err = b.goCommand(ctx, "build", "testing", "math/rand/v2", "crypto/internal/sysrand")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot make %s in %s deterministic: use Go 1.26, or adapt internal/testkit/replay/overlay:\n%w", version, installed, err)
 	}
-	return b, nil
+	return b, b.shrinkLimits(ctx, files)
 }
 
 func (b *builder) overlayPath() string { return filepath.Join(b.dir, "overlay.json") }
 
-func (b *builder) writeOverlay(files overlay.Files, userOverlay string) error {
-	var user struct{ Replace map[string]string }
-	if userOverlay != "" {
-		text, err := os.ReadFile(userOverlay)
-		if err == nil {
-			err = json.Unmarshal(text, &user)
-		}
-		if err != nil {
-			return fmt.Errorf("read the overlay %s: %w", userOverlay, err)
-		}
+// addUserOverlay adds the replacements in a user's overlay file to files.
+func (b *builder) addUserOverlay(files overlay.Files, userOverlay string) error {
+	if userOverlay == "" {
+		return nil
 	}
-	replace := make(map[string]string)
+	var user struct{ Replace map[string]string }
+	text, err := os.ReadFile(userOverlay)
+	if err == nil {
+		err = json.Unmarshal(text, &user)
+	}
+	if err != nil {
+		return fmt.Errorf("read the overlay %s: %w", userOverlay, err)
+	}
 	for path, replacement := range user.Replace {
 		if !filepath.IsAbs(path) {
 			path = filepath.Join(b.checkout, path)
 		}
-		replace[path] = replacement
-	}
-	for path, text := range files {
-		if _, conflict := replace[path]; conflict {
+		if _, conflict := files[path]; conflict {
 			return fmt.Errorf("the overlay %s replaces %s, which a replay edits too: change that file in the checkout instead", userOverlay, path)
 		}
+		if replacement == "" { // the file is deleted
+			files[path] = []byte("//go:build ignore\n\npackage ignored\n")
+		} else if files[path], err = os.ReadFile(replacement); err != nil {
+			return fmt.Errorf("read the overlay %s: %w", userOverlay, err)
+		}
+	}
+	return nil
+}
+
+// shrinkLimits adds the edits that let a seed shrink the product's limits to files, and writes the
+// overlay again. They apply on top of the user's replacements.
+func (b *builder) shrinkLimits(ctx context.Context, files overlay.Files) error {
+	output, err := b.goCommand(ctx, "list", "-deps", "-json=ImportPath,Dir,GoFiles", "./server")
+	if err != nil {
+		return err
+	}
+	var packages []overlay.Package
+	for d := json.NewDecoder(bytes.NewReader(output)); d.More(); {
+		var p overlay.Package
+		if err := d.Decode(&p); err != nil {
+			return fmt.Errorf("decode the output of go list: %w", err)
+		}
+		packages = append(packages, p)
+	}
+	if err := files.Shrink(packages); err != nil {
+		return fmt.Errorf("shrink the limits:\n%w", err)
+	}
+	return b.writeOverlay(files)
+}
+
+func (b *builder) writeOverlay(files overlay.Files) error {
+	replace := make(map[string]string)
+	for path, text := range files {
 		replace[path] = filepath.Join(b.dir, fmt.Sprint(len(replace), "-", filepath.Base(path)))
 		if err := os.WriteFile(replace[path], text, 0o600); err != nil {
 			return err
@@ -100,7 +135,7 @@ func (b *builder) writeOverlay(files overlay.Files, userOverlay string) error {
 func (b *builder) testBinary(ctx context.Context, pkg string) (string, error) {
 	if b.binaries[pkg] == "" {
 		path := filepath.Join(b.dir, fmt.Sprint(len(b.binaries), ".test"))
-		if err := b.goCommand(ctx, "test", "-c", "-vet=off", "-ldflags=-w", "-o", path, pkg); err != nil {
+		if _, err := b.goCommand(ctx, "test", "-c", "-vet=off", "-ldflags=-w", "-o", path, pkg); err != nil {
 			return "", fmt.Errorf("build the tests of %s: %w", pkg, err)
 		}
 		b.binaries[pkg] = path
@@ -110,14 +145,17 @@ func (b *builder) testBinary(ctx context.Context, pkg string) (string, error) {
 
 // goCommand runs a go subcommand with the overlay. It ignores the user's build flags, because a tag
 // or -race would change the runs.
-func (b *builder) goCommand(ctx context.Context, subcommand string, args ...string) error {
+func (b *builder) goCommand(ctx context.Context, subcommand string, args ...string) ([]byte, error) {
 	args = append([]string{subcommand, "-overlay", b.overlayPath()}, args...)
 	cmd := exec.CommandContext(ctx, filepath.Join(b.goroot, "bin", "go"), args...)
 	cmd.Dir = b.checkout
 	cmd.Env = append(cmd.Environ(), "GOROOT="+b.goroot, "GOTOOLCHAIN=local", "CGO_ENABLED=0",
 		"GOFLAGS=-trimpath -buildvcs=false")
-	if output, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("go %s: %w\n%s", subcommand, err, output)
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	output, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go %s: %w\n%s%s", subcommand, err, output, &stderr)
 	}
-	return nil
+	return output, nil
 }

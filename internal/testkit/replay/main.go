@@ -16,6 +16,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/replay/overlay"
 )
 
 func main() {
@@ -67,7 +69,7 @@ func replay(args []string, out io.Writer) error {
 		c := campaign{options: o, search: s, out: out, execute: func(seed uint64) (result, error) {
 			return run{
 				binary: b.binaries[s.pkg], search: s, seed: seed,
-				maxPause: o.maxPause, trace: o.trace, testFlags: o.testFlags,
+				maxPause: o.maxPause, trace: o.trace, testFlags: o.testFlags, limits: o.limits(s, seed),
 			}.execute(ctx)
 		}}
 		if err := c.run(); err != nil {
@@ -90,13 +92,15 @@ type campaign struct {
 
 	seeds    uint64 // finished so far
 	cpu      time.Duration
-	checked  map[string]int // summed over the seeds
+	checked  map[string]int  // summed over the seeds
+	crossed  map[string]bool // the limits that any seed has crossed
 	failures []string
 }
 
 // run continues after a seed has failed. It returns an error only if a seed cannot be run.
 func (c *campaign) run() error {
 	c.checked = make(map[string]int)
+	c.crossed = make(map[string]bool)
 	start := time.Now()
 	for ; c.continues(start); c.seeds++ {
 		if err := c.runSeed(c.options.seed + c.seeds); err != nil {
@@ -114,7 +118,21 @@ func (c *campaign) run() error {
 				fmt.Sprintf("%d seeds checked no %s, want at least one", c.seeds, subject))
 		}
 	}
+	if c.search.reachesLimits() {
+		c.reportLimits()
+	}
 	return nil
+}
+
+// reportLimits lists the limits that no seed has crossed.
+func (c *campaign) reportLimits() {
+	all := overlay.Limits()
+	fmt.Fprintf(c.out, "%s: the seeds crossed %d of %d limits\n", c.search.name, len(c.crossed), len(all))
+	for _, name := range all {
+		if !c.crossed[name] {
+			fmt.Fprintln(c.out, "not crossed:", name)
+		}
+	}
 }
 
 func (c *campaign) continues(start time.Time) bool {
@@ -159,6 +177,9 @@ func (c *campaign) runSeed(seed uint64) error {
 func (c *campaign) record(res result, command string) {
 	for subject, n := range res.checked {
 		c.checked[subject] += n
+	}
+	for _, name := range res.crossed {
+		c.crossed[name] = true
 	}
 	if res.failure != nil {
 		c.failures = append(c.failures, fmt.Sprintf("%s: %v", command, res.failure))

@@ -9,13 +9,16 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/replay/overlay"
 )
 
 const usage = `Usage: .ci/replay [FLAG...] [SEARCH...] [-- TEST-FLAG...]
 
 Runs the searches of the stage "safety" on a deterministic Go runtime, one seed per process. A seed
 also yields and pauses goroutines at locks, and repeats its run exactly. The first call compiles the
-standard library and all dependencies again. See docs/internals/fault-testing.md.
+standard library and all dependencies again. In the searches "order" and "holders", a seed also
+shrinks the product's limits. See docs/internals/fault-testing.md.
 
   .ci/replay                             all searches, on the seeds of the stage "safety"
   .ci/replay -seed 500 -time 10m order   new seeds of one search, for ten minutes
@@ -32,6 +35,10 @@ type search struct {
 	seeds uint64 // how many seeds the stage "safety" runs
 	tests []string
 }
+
+// reachesLimits reports whether the seeds of a search shrink the product's limits. Such a search
+// also adds load, and its liveness failures count.
+func (s search) reachesLimits() bool { return s.name == "order" || s.name == "holders" }
 
 // parseSearches parses the output of .ci/safety --list.
 func parseSearches(table string) ([]search, error) {
@@ -60,6 +67,7 @@ type options struct {
 	maxPause    time.Duration
 	trace       bool
 	userOverlay string
+	realLimits  []string // the groups of limits that no seed shrinks
 	testFlags   []string
 }
 
@@ -76,6 +84,16 @@ func parseOptions(args []string, all []search, help io.Writer) (options, error) 
 	flags.DurationVar(&o.maxPause, "pause", defaultMaxPause, "the longest pause; 0 leaves only the yields")
 	flags.BoolVar(&o.trace, "trace", false, "print the tests' output, the nodes' logs and the pauses")
 	flags.StringVar(&o.userOverlay, "overlay", "", "a `file` for go build -overlay, such as one with a deliberate bug")
+	flags.Func("real", "keep the real values of these `groups` of limits, separated by commas: "+
+		strings.Join(overlay.Groups(), ", "), func(list string) error {
+		for name := range strings.SplitSeq(list, ",") {
+			if !slices.Contains(overlay.Groups(), name) {
+				return fmt.Errorf("unknown group %q", name)
+			}
+			o.realLimits = append(o.realLimits, name)
+		}
+		return nil
+	})
 
 	var known, names []string
 	for _, s := range all {
@@ -130,6 +148,18 @@ func parseOptions(args []string, all []search, help io.Writer) (options, error) 
 	return o, nil
 }
 
+// limits returns the value of limits.Variable for one run.
+func (o options) limits(s search, seed uint64) string {
+	if !s.reachesLimits() {
+		return ""
+	}
+	var words []string
+	for _, scale := range overlay.Scales(seed, o.realLimits) {
+		words = append(words, scale.String())
+	}
+	return strings.Join(words, " ")
+}
+
 // repeatCommand returns the shell command that repeats one run.
 func (o options) repeatCommand(s search, seed uint64) string {
 	words := []string{".ci/replay", "-seed", fmt.Sprint(seed)}
@@ -138,6 +168,9 @@ func (o options) repeatCommand(s search, seed uint64) string {
 	}
 	if o.userOverlay != "" {
 		words = append(words, "-overlay", o.userOverlay)
+	}
+	if len(o.realLimits) > 0 {
+		words = append(words, "-real", strings.Join(o.realLimits, ","))
 	}
 	words = append(words, s.name)
 	if len(o.testFlags) > 0 {
@@ -151,4 +184,4 @@ func (o options) repeatCommand(s search, seed uint64) string {
 	return strings.Join(words, " ")
 }
 
-const safeInShell = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./="
+const safeInShell = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_./=,"

@@ -5,12 +5,15 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/limits"
+	"github.com/strata-coord/strata/internal/testkit/replay/overlay"
 )
 
 var testSearches = []search{
@@ -81,6 +84,7 @@ func TestFlagsSelectSeeds(t *testing.T) {
 func TestInvalidCommandLineIsRefused(t *testing.T) {
 	for _, args := range []string{
 		"third", "-seed 0", "-seed x", "-seeds 0", "-time 0s", "-runs 0", "-seeds 1 -time 1s", "-pause -1s",
+		"-real sizes,unknown",
 	} {
 		if _, err := parseOptions(strings.Fields(args), testSearches, io.Discard); err == nil {
 			t.Errorf("parse %q succeeded, want an error", args)
@@ -99,8 +103,8 @@ func TestHelpListsSearches(t *testing.T) {
 }
 
 func TestRepeatCommandKeepsFlagsThatChangeRun(t *testing.T) {
-	o := mustParse(t, "-time 1m -trace -pause 5ms -overlay it's.json second -- -second.x=1")
-	want := `.ci/replay -seed 9 -pause 5ms -overlay 'it'\''s.json' second -- -second.x=1`
+	o := mustParse(t, "-time 1m -trace -pause 5ms -overlay it's.json -real sizes,feeds second -- -second.x=1")
+	want := `.ci/replay -seed 9 -pause 5ms -overlay 'it'\''s.json' -real sizes,feeds second -- -second.x=1`
 	if got := o.repeatCommand(o.searches[0], 9); got != want {
 		t.Errorf("command = %s, want %s", got, want)
 	}
@@ -176,6 +180,36 @@ func TestFailurePrintsReportAndOnlyTracePrintsLogs(t *testing.T) {
 		}
 		if got := strings.Contains(out, "a log record"); got != wantLogs {
 			t.Errorf("%s: the output has logs: %t, want %t", args, got, wantLogs)
+		}
+	}
+}
+
+func TestOnlySomeSearchesShrinkLimitsAndFailOnLiveness(t *testing.T) {
+	for name, want := range map[string]bool{"order": true, "holders": true, "consensus": false} {
+		r := run{search: search{name: name}}
+		if got := mustParse(t, "").limits(r.search, 1); (got != "") != want {
+			t.Errorf("limits of %s = %q, want some: %t", name, got, want)
+		}
+		if got := r.arguments(); !slices.Contains(got, fmt.Sprint("-search.safety=", !want)) {
+			t.Errorf("arguments of %s = %q, want -search.safety=%t", name, got, !want)
+		}
+	}
+}
+
+func TestReportListsLimitsThatNoSeedHasCrossed(t *testing.T) {
+	var out strings.Builder
+	all := overlay.Limits()
+	c := &campaign{options: mustParse(t, "-seeds 2"), search: search{name: "order"}, out: &out}
+	c.execute = func(seed uint64) (result, error) {
+		return parseOutput(limits.CrossedPrefix+all[seed]+"\n"+passingOutput(seed, 1), nil, nil), nil
+	}
+	if err := c.run(); err != nil {
+		t.Fatal(err)
+	}
+	for i, name := range all {
+		want := i != 1 && i != 2
+		if got := strings.Contains(out.String(), "not crossed: "+name+"\n"); got != want {
+			t.Errorf("the report lists %s: %t, want %t", name, got, want)
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/strata-coord/strata/internal/testkit/limits"
 	"github.com/strata-coord/strata/internal/testkit/ramdisk"
 )
 
@@ -37,6 +38,7 @@ type run struct {
 	maxPause  time.Duration
 	trace     bool // print the pauses
 	testFlags []string
+	limits    string // the value of limits.Variable; empty unless the search reaches the limits
 }
 
 // execute runs the process. It returns an error only if that yields no result.
@@ -79,7 +81,7 @@ func (r run) execute(ctx context.Context) (result, error) {
 func (r run) arguments() []string {
 	return append([]string{
 		"-test.v", "-test.parallel=1", "-test.run=^(" + strings.Join(r.search.tests, "|") + ")$",
-		"-search.safety", "-search.replay",
+		fmt.Sprint("-search.safety=", !r.search.reachesLimits()), "-search.replay",
 		fmt.Sprintf("-%s.seed=%d", r.search.name, r.seed), fmt.Sprintf("-%s.seeds=1", r.search.name),
 	}, r.testFlags...)
 }
@@ -105,6 +107,7 @@ func (r run) environment(dir string) []string {
 		fmt.Sprint("REPLAY_MAX_PAUSE=", r.maxPause.Nanoseconds()),
 		fmt.Sprint("REPLAY_MAX_HEAP=", int64(maxHeap)),
 		fmt.Sprint("REPLAY_TRACE=", r.trace),
+		limits.Variable + "=" + r.limits,
 	}
 }
 
@@ -115,6 +118,7 @@ type result struct {
 	output  string
 	checked map[string]int // by test and subject; see longtest.Coverage
 	misses  []string       // the liveness failures, which do not fail a run
+	crossed []string       // the limits that the run has crossed
 	cpu     time.Duration
 }
 
@@ -137,6 +141,9 @@ func parseOutput(output string, tests []string, exitErr error) result {
 	var schedule string
 	reported := make(map[string]bool)
 	for line := range strings.Lines(output) {
+		if _, name, ok := strings.Cut(line, limits.CrossedPrefix); ok {
+			res.crossed = append(res.crossed, strings.TrimSpace(name))
+		}
 		if isTrace(line) && !strings.HasPrefix(line, "replay: digest") {
 			continue
 		}
@@ -172,5 +179,5 @@ func parseOutput(output string, tests []string, exitErr error) result {
 // isTrace reports whether a line of output is a node's log record, or part of the runtime's trace.
 func isTrace(line string) bool {
 	return strings.HasPrefix(line, "time=") || strings.HasPrefix(line, "replay: at ") ||
-		strings.HasPrefix(line, "replay: digest ")
+		strings.HasPrefix(line, "replay: digest ") || strings.HasPrefix(line, limits.CrossedPrefix)
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// window is the maximum number of unread bytes in one direction. As with TCP, writers block when it
-// is full.
+// window is the default limit on the unread bytes in one direction. As with TCP, writers block when
+// it is full.
 const window = 1 << 20
 
 // pipe is one direction of a stream.
@@ -23,6 +23,7 @@ type pipe struct {
 
 	mu      sync.Mutex
 	chunks  []chunk       // unread data, including data in transit; guarded by mu
+	window  int           // the limit on size; guarded by mu
 	size    int           // guarded by mu
 	err     error         // set by a reset, and returned at both ends; guarded by mu
 	eof     bool          // guarded by mu; the writer has closed
@@ -36,7 +37,7 @@ type chunk struct {
 }
 
 func newPipe(n *Net, from, to string) *pipe {
-	return &pipe{n: n, from: from, to: to, changed: make(chan struct{})}
+	return &pipe{n: n, from: from, to: to, window: window, changed: make(chan struct{})}
 }
 
 // update calls f with the pipe's lock held, and then wakes all blocked readers and writers.
@@ -73,7 +74,7 @@ func (p *pipe) write(b []byte, d *deadline) (n int, err error) {
 			p.mu.Unlock()
 			return n, err
 		}
-		if room := window - p.size; room > 0 && len(b) > 0 {
+		if room := p.window - p.size; room > 0 && len(b) > 0 {
 			k := min(room, len(b))
 			at := time.Now().Add(p.n.send(p.from, p.to, k) + extra)
 			if last := len(p.chunks) - 1; last >= 0 && p.chunks[last].arrives.After(at) {
@@ -203,6 +204,12 @@ func (c *conn) Close() error {
 		c.rd.stop()
 		c.wd.stop()
 	})
+	return nil
+}
+
+// SetReadBuffer limits the bytes that the peer can write before this end reads them.
+func (c *conn) SetReadBuffer(bytes int) error {
+	c.in.update(func() { c.in.window = bytes })
 	return nil
 }
 

@@ -38,6 +38,8 @@ type ZooKeeperContender struct {
 
 	// Draining makes it finish its current lock request, and start no other.
 	Draining func() bool
+	// OnDrained is called when it is connected, and Draining keeps it from starting a request.
+	OnDrained func()
 	// OnHold is called when it starts or resumes acting as a holder, with the server's address.
 	OnHold func(server string, resumed bool)
 
@@ -109,6 +111,7 @@ func (z *ZooKeeperContender) useConnection(ctx context.Context, conn *zkConn) {
 
 func (z *ZooKeeperContender) beginRequest() {
 	if z.Draining() {
+		z.OnDrained()
 		return
 	}
 	z.requests++

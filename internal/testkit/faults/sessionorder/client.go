@@ -38,6 +38,7 @@ type client struct {
 	// The run's lock guards these fields.
 	session zkclient.Session
 	watches watchSet
+	served  time.Duration // when the latest successful request was sent
 }
 
 // link is an open connection and its record. The run's lock guards its mutable fields.
@@ -167,6 +168,9 @@ func (c *client) work(ctx context.Context, l *link) {
 			now-l.dialed > lifetime && !l.mustClose && (busy || l.inFlight == 0)
 		if busy {
 			size += c.rng.IntN(6)
+			if deep := c.scenario.Stress.Pipeline; deep > 0 && c.rng.IntN(16) == 0 {
+				size += c.rng.IntN(deep)
+			}
 		}
 		requests := c.burst(size)
 		if l.mustClose || l.readOnly { // find out when the node has a quorum
@@ -253,6 +257,9 @@ func (c *client) complete(l *link, r *request, reply zkclient.Reply) {
 func (c *client) receive(l *link, m message) {
 	m.source = c.sourceOf(l.node)
 	l.received = append(l.received, m)
+	if m.request != nil {
+		c.recordProgress(m.request)
+	}
 	if l.atAgent {
 		upstream := c.upstreamOf(l.node)
 		if upstream == 0 || upstream != l.upstream {

@@ -46,7 +46,7 @@ func (r *run) aclOf(znode string) (list []jute.ACL) {
 }
 
 func (r *run) nodeOp(s step, id int) jute.NodeOp {
-	op := jute.NodeOp{Op: s.op, Path: s.path, Data: []byte(value(id)), Version: -1}
+	op := jute.NodeOp{Op: s.op, Path: s.path, Data: r.scenario.Stress.padded(id), Version: -1}
 	if s.op != jute.OpCreate {
 		return op
 	}
@@ -156,11 +156,11 @@ func (r *request) observe(s step, code jute.Code, d *jute.Decoder) {
 	case code != jute.CodeOK:
 		return
 	case s.op == jute.OpGetData:
-		o.aspect, o.text = data, string(d.Buffer())
+		o.aspect, o.text = data, unpadded(d.Buffer())
 		_ = stat.Decode(d) // d keeps the error
 	case s.op == jute.OpExists:
 		_ = stat.Decode(d)
-		o.aspect, o.text = length, strconv.Itoa(int(stat.DataLength))
+		o.aspect, o.text = length, strconv.Itoa(unpaddedLength(stat.DataLength))
 	case slices.Contains([]jute.Opcode{jute.OpGetChildren, jute.OpGetChildren2}, s.op):
 		o.aspect, o.text = children, formatNames(d.Strings())
 	default:

@@ -46,6 +46,9 @@ func (n *nemesis) injectAll() {
 		if !n.scenario.oneReplica() {
 			faults = append(faults, func() { n.restart(member) }, func() { n.restartAll(members) })
 		}
+		if n.scenario.Stress.Compact != nil && len(members) > 1 && n.rng.IntN(3) == 0 {
+			faults = []func(){func() { n.lag(members) }}
+		}
 		if nodes, ok := n.deployment.(Restartable); ok && n.scenario.hasOutageAt(i) {
 			faults = []func(){func() { n.restartWithoutQuorum(nodes, members[0]) }}
 		}
@@ -72,10 +75,12 @@ func (n *nemesis) block(from, to []int) {
 	n.drop(links(from, to))
 }
 
-func (n *nemesis) drop(blocked [][2]int) {
+func (n *nemesis) drop(blocked [][2]int) { n.dropDuring(blocked, func() { n.wait(1, 13) }) }
+
+func (n *nemesis) dropDuring(blocked [][2]int, wait func()) {
 	heal := n.deployment.Block(blocked)
 	n.recordPartition(blocked)
-	n.wait(1, 13)
+	wait()
 	n.mu.Lock()
 	n.healed = n.now()
 	n.mu.Unlock()

@@ -164,6 +164,7 @@ func (c *goClient) await(ctx context.Context, sent []*goRequest) bool {
 		q.answered = c.now()
 		q.conn.received = append(q.conn.received,
 			message{at: q.answered, request: q.request, source: c.sourceOf(c.node)})
+		c.recordProgress(q.request)
 		c.mu.Unlock()
 	}
 	if slices.ContainsFunc(sent, c.endsConnection) {
@@ -200,9 +201,9 @@ func (q *goRequest) observeView(s step, v *tiers.View, err error) {
 	case code != jute.CodeOK || q.writes() || s.op == jute.OpSync:
 		return
 	case s.op == jute.OpGetData:
-		o.aspect, o.text = data, string(v.Data)
+		o.aspect, o.text = data, unpadded(v.Data)
 	case s.op == jute.OpExists:
-		o.aspect, o.text = length, strconv.Itoa(int(v.Stat.DataLength))
+		o.aspect, o.text = length, strconv.Itoa(unpaddedLength(v.Stat.DataLength))
 	default:
 		o.aspect, o.text = children, formatNames(slices.Clone(v.Children))
 	}

@@ -155,7 +155,11 @@ func formatTime(d time.Duration) string { return fmt.Sprintf("%.4fs", d.Seconds(
 
 // value returns the data that a write stores. Its length also depends on the ID, so that a Stat
 // distinguishes the write from its neighbors.
-func value(id int) string { return fmt.Sprintf("%-*s", 10+id%100, fmt.Sprint("#", id)) }
+func value(id int) string {
+	return fmt.Sprintf("%-*s", minValueLength+id%valueLengths, fmt.Sprint("#", id))
+}
+
+const minValueLength, valueLengths = 10, 100
 
 type aspect int
 

@@ -106,14 +106,17 @@ func (r *run) drive(ctx context.Context) {
 	defer cancel()
 	rng := rand.New(rand.NewPCG(r.scenario.Seed, 0))
 	r.start = time.Now()
+	var all []*client
 	for range clients {
 		c := &client{run: r, rng: fork(rng), created: map[string]string{}}
+		all = append(all, c)
 		r.workers.Go(func() { c.loop(ctx) })
 	}
 	if nodes, ok := r.deployment.(Embedded); ok {
 		for range goClients {
 			c := &goClient{nodes: nodes}
 			c.client = client{run: r, rng: fork(rng), created: map[string]string{}}
+			all = append(all, &c.client)
 			r.workers.Go(func() { c.loop(ctx) })
 		}
 	}
@@ -122,6 +125,9 @@ func (r *run) drive(ctx context.Context) {
 	// Let the clients observe the recovery, and the servers close the connections that they must.
 	deadline := time.Now().Add(2 * streakDuration)
 	for sleep(ctx, 2*time.Second) && r.hasSuspects() && time.Now().Before(deadline) {
+	}
+	if r.scenario.Stress.Progress {
+		r.awaitProgress(ctx, all)
 	}
 }
 

@@ -18,6 +18,7 @@ type Scenario struct {
 	DirectAgents            int
 	// Mirror lists subtrees that agents may cache permanently, so that caches outlive failovers.
 	Mirror []string
+	Stress Stress
 
 	routes []string
 	faults int // the number of faults

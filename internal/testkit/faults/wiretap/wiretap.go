@@ -5,6 +5,7 @@ package wiretap
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -106,7 +107,8 @@ func (s *Stream) Observe(data []byte, reply bool) (messages []*RaftMessage, err 
 	s.counter.mu.Lock()
 	defer s.counter.mu.Unlock()
 	if s.protocol == 0 && len(data) > 0 {
-		s.protocol, data = peernet.Protocol(data[0]), data[1:]
+		// A ZooKeeper client starts with a zero.
+		s.protocol, data = cmp.Or(peernet.Protocol(data[0]), ignored), data[1:]
 	}
 	buffer := &s.requests
 	if reply {

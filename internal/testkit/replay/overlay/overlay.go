@@ -24,6 +24,8 @@
 //
 // The runtime prints a digest of the source file and the fake time of every point, after each
 // bubble and when the process crashes.
+//
+// The overlay also lets a seed shrink the product's limits; see [Files.Shrink].
 package overlay
 
 import (
@@ -58,6 +60,14 @@ func Generate(goroot, checkout string) (Files, error) {
 		files[filepath.Join(src, dir, "strata_replay.go")] = []byte(text)
 	}
 	return files, nil
+}
+
+// read returns the contents of a file, from f if that replaces it.
+func (f Files) read(path string) ([]byte, error) {
+	if text, ok := f[path]; ok {
+		return text, nil
+	}
+	return os.ReadFile(path)
 }
 
 // apply makes the edits to the source tree at root, and reports all those that fail.
@@ -99,11 +109,9 @@ func (f Files) find(dir, name string) (function, error) {
 			continue
 		}
 		path := filepath.Join(dir, entry.Name())
-		text, edited := f[path]
-		if !edited {
-			if text, err = os.ReadFile(path); err != nil {
-				return function{}, err
-			}
+		text, err := f.read(path)
+		if err != nil {
+			return function{}, err
 		}
 		if !bytes.Contains(text, identifier) {
 			continue
@@ -176,14 +184,17 @@ func (fn function) edited(e edit) ([]byte, error) {
 	if strings.Contains(first+last, "replayPoint") { // it needs this function's frame
 		splices = append(splices, splice{fn.Pos(), fn.Pos(), "//go:noinline\n"})
 	}
+	return spliced(fn.file, fn.text, splices), nil
+}
 
+// spliced returns the text of a file with the splices applied.
+func spliced(file *token.File, text []byte, splices []splice) []byte {
 	// Later splices come first, so that the offsets of the others remain valid.
 	slices.SortStableFunc(splices, func(a, b splice) int { return cmp.Compare(b.from, a.from) })
-	text := fn.text
 	for _, s := range splices {
-		text = slices.Concat(text[:fn.file.Offset(s.from)], []byte(s.text), text[fn.file.Offset(s.to):])
+		text = slices.Concat(text[:file.Offset(s.from)], []byte(s.text), text[file.Offset(s.to):])
 	}
-	return text, nil
+	return text
 }
 
 // placeholders replaces $0 with the name of the receiver, and $1 to $9 with those of the
