@@ -3,6 +3,7 @@ package server
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"sync"
 	"testing/synctest"
 	"time"
@@ -25,7 +26,7 @@ const (
 //
 //  1. The requests in flight complete or fail.
 //  2. Each of the load's clients completes another burst without an error.
-//  3. No agent reconnects repeatedly meanwhile.
+//  3. No agent reconnects meanwhile, except to return to its relay.
 //  4. All queues and budgets then return to zero, while the load's clients stay connected.
 func (l *extraLoad) checkCalm() {
 	if l == nil {
@@ -40,6 +41,16 @@ func (l *extraLoad) checkCalm() {
 	}
 	time.Sleep(settleTime)
 
+	watching := -1 // the node that loads watches
+	if l.scenario.Agents > 0 && l.chosen("watches", 0.4) {
+		watching = l.scenario.Members + rand.IntN(l.scenario.Nodes()-l.scenario.Members)
+		if err := l.write(l.ctx, 0, watchedBulk, watchedBulk.values); err != nil {
+			l.failf("fill %s: %v", watchedBulk.path, err)
+			return
+		}
+		l.nodes.SetLatency(5*time.Millisecond, 20*time.Millisecond) // an instant link has no queue
+	}
+
 	before := make(map[int]int64)
 	var bursts sync.WaitGroup
 	for _, r := range l.readers {
@@ -49,7 +60,7 @@ func (l *extraLoad) checkCalm() {
 			continue
 		}
 		bursts.Go(func() { l.wantServed(r.at, "Go", l.readConcurrently) })
-		if l.chosen("watches", 0.4) {
+		if r.at == watching {
 			bursts.Go(func() { l.wantServed(r.at, "watching", l.loadWatches) })
 		}
 	}
@@ -57,9 +68,12 @@ func (l *extraLoad) checkCalm() {
 		l.checkDrained()
 	}
 	for _, r := range l.readers {
-		// An agent that has bypassed its relay returns to it, which takes one reconnect.
-		if n := l.reconnects(r.at) - before[r.at]; n > 1 {
-			l.failf("node %d has reconnected %d times, want at most once", r.at, n)
+		var allowed int64
+		if l.scenario.Upstream(r.at)[0] >= l.scenario.Members {
+			allowed = 1 // an agent that has bypassed its relay returns to it
+		}
+		if n := l.reconnects(r.at) - before[r.at]; n > allowed {
+			l.failf("node %d has reconnected %d times, want at most %d", r.at, n, allowed)
 		}
 	}
 	l.checked.Add("calm periods", 1)

@@ -8,11 +8,11 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
 	"github.com/strata-coord/strata/internal/testkit/limits"
@@ -31,6 +31,8 @@ var (
 	strongBulk  = bulkDir{"/bulk/strong", 200}
 	subtreeBulk = bulkDir{"/bulk/subtree", 3}
 	cachedBulk  = bulkDir{"/config/bulk", 12}
+	// watchedBulk is created after the faults, because a large tree makes snapshots rare.
+	watchedBulk = bulkDir{"/bulk/watched", 400}
 )
 
 func (d bulkDir) znode(i int) string { return fmt.Sprint(d.path, "/", i) }
@@ -134,8 +136,8 @@ func (l *extraLoad) stress() sessionorder.Stress {
 	if l.chosen("pipelines", 0.5) {
 		s.Pipeline = 100
 	}
-	if l.chosen("compactions", 0.7) {
-		s.Compact = l.compact
+	if l.chosen("snapshots", 0.8) {
+		s.Outrun = l.outrun
 	}
 	return s
 }
@@ -193,14 +195,25 @@ func (l *extraLoad) write(ctx context.Context, node int, dir bulkDir, n int) err
 	})
 }
 
-// compact writes enough for several snapshots, because a member retains the log since the previous
-// one. It has no effect unless the seed has shrunk the snapshots' threshold.
-func (l *extraLoad) compact(ctx context.Context, member int) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+// outrun writes enough for several snapshots, because a member retains the log since the previous
+// one. Small operations are the fastest way to raise the cost of replaying the log. It has no effect
+// unless the seed has shrunk the snapshots' threshold.
+func (l *extraLoad) outrun(ctx context.Context, leader, follower int) {
+	// Otherwise the connection would deliver the entries once the partition has healed.
+	defer l.nodes.net.Reset(l.nodes.Host(leader), l.nodes.Host(follower))
+	// After two seconds without a quorum, the follower disconnects its clients.
+	ctx, cancel := context.WithTimeout(ctx, time.Second+rand.N(time.Second))
 	defer cancel()
+	check := tiers.Op{Kind: tiers.OpCheck, Path: "/bulk", Version: tiers.AnyVersion}
 	for range 3 {
-		_ = l.write(ctx, member, strongBulk, strongBulk.values) // the member may have lost its quorum
-		time.Sleep(rand.N(500 * time.Millisecond))
+		// The leader may have lost its quorum.
+		_ = concurrently(ctx, 40, func(ctx context.Context, _ int) error {
+			ops := append(slices.Repeat([]tiers.Op{check}, 100),
+				tiers.Op{Kind: tiers.OpSetData, Path: "/bulk", Version: tiers.AnyVersion})
+			_, err := l.node(leader).Tier().Submit(ctx, tiers.Txn{Ops: ops}).Wait(ctx)
+			return err
+		})
+		time.Sleep(220 * time.Millisecond) // the leader checks five times per second whether one is due
 	}
 }
 
@@ -241,17 +254,17 @@ func (l *extraLoad) readConcurrently(node int) error {
 
 // loadWatches starts a recursive watch on each value, so that the feeds exceed the link's queue.
 func (l *extraLoad) loadWatches(node int) error {
-	a := l.node(node).(*agent.Agent)
-	return concurrently(l.ctx, strongBulk.values, func(ctx context.Context, i int) error {
+	a := l.node(node)
+	return concurrently(l.ctx, watchedBulk.values, func(ctx context.Context, i int) error {
 		var last error
-		for event, err := range data.Watch(ctx, a, strongBulk.znode(i), data.Recursive()) {
+		for event, err := range data.Watch(ctx, a, watchedBulk.znode(i), data.Recursive()) {
 			if err == nil {
-				l.checkValue(node, strongBulk, i, event.Value)
+				l.checkValue(node, watchedBulk, i, event.Value)
 				return nil
 			}
 			last = err
 		}
-		return fmt.Errorf("watch %s: %w", strongBulk.znode(i), errors.Join(last, ctx.Err()))
+		return fmt.Errorf("watch %s: %w", watchedBulk.znode(i), errors.Join(last, ctx.Err()))
 	})
 }
 

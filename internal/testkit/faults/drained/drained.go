@@ -100,6 +100,9 @@ func (c Census) walkStruct(v reflect.Value) {
 		return
 	}
 
+	if c.counters[name] != nil && hasFailed(v) {
+		return
+	}
 	if c.counters[name] != nil {
 		c.Found[name]++
 	}
@@ -111,6 +114,13 @@ func (c Census) walkStruct(v reflect.Value) {
 	for i := range v.NumField() {
 		c.walk(v.Field(i))
 	}
+}
+
+// hasFailed reports whether a struct has an error in a field named err, as a closed link does. Its
+// counters then no longer limit anything.
+func hasFailed(v reflect.Value) bool {
+	err := v.FieldByName("err")
+	return err.Kind() == reflect.Interface && !err.IsNil()
 }
 
 // amount returns the value of an integer, which may be atomic, or else a length.

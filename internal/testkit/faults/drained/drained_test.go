@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"io"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -16,6 +17,7 @@ type queue struct {
 	items []string
 	bytes atomic.Int64
 	limit int
+	err   error
 
 	peers  map[string]any
 	latest atomic.Pointer[queue]
@@ -24,7 +26,7 @@ type queue struct {
 func TestCensusFindsCountersBehindMapsAndAtomicPointers(t *testing.T) {
 	const name = "internal/testkit/faults/drained.queue"
 	root, peer, last := &queue{limit: 1}, &queue{items: []string{"a", "b"}}, new(queue)
-	root.peers = map[string]any{"peer": peer, "self": root}
+	root.peers = map[string]any{"peer": peer, "self": root, "closed": &queue{items: []string{"c"}, err: io.EOF}}
 	peer.latest.Store(last)
 	last.bytes.Store(-7)
 

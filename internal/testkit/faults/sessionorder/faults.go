@@ -46,7 +46,7 @@ func (n *nemesis) injectAll() {
 		if !n.scenario.oneReplica() {
 			faults = append(faults, func() { n.restart(member) }, func() { n.restartAll(members) })
 		}
-		if n.scenario.Stress.Compact != nil && len(members) > 1 && n.rng.IntN(3) == 0 {
+		if n.scenario.Stress.Outrun != nil && len(members) > 1 && n.rng.IntN(3) == 0 {
 			faults = []func(){func() { n.lag(members) }}
 		}
 		if nodes, ok := n.deployment.(Restartable); ok && n.scenario.hasOutageAt(i) {

@@ -98,7 +98,11 @@ func (s *sequence) begin(c *connection) {
 		s.restored = previous
 	} else if r := c.requests[0]; r.op == jute.OpSetWatches2 {
 		for _, w := range r.watches {
-			if !w.oneShot() || !s.t.contains(w.path) {
+			if !s.t.contains(w.path) {
+				continue
+			}
+			if !w.oneShot() { // a long list is restored in batches, which precede the response
+				s.pending[w] = true
 				continue
 			}
 			s.restored[w] = span{0, math.MaxInt}

@@ -16,9 +16,9 @@ type Stress struct {
 	Padding int
 	// Pipeline is the maximum number of requests that a client adds to some of its bursts.
 	Pipeline int
-	// Compact makes a member compact its log, by writing to other znodes. If it is set, some faults
-	// make another member catch up from a snapshot.
-	Compact func(ctx context.Context, member int)
+	// Outrun makes a leader discard the log entries that a partitioned follower lacks, by writing to
+	// other znodes. If it is set, some faults make a follower catch up from a snapshot.
+	Outrun func(ctx context.Context, leader, follower int)
 	// Progress requires that every client is served after the faults.
 	Progress bool
 }
@@ -49,13 +49,13 @@ func unpaddedLength(stored int32) int {
 	return minValueLength + (int(stored)-minValueLength)%padBlock
 }
 
-// lag partitions a follower from the other members, but only until the leader has compacted its
-// log. Its clients can therefore stay connected while it installs a snapshot.
+// lag partitions a follower from the leader, but only until that has compacted its log. The
+// follower's clients can therefore stay connected while it installs a snapshot.
 func (n *nemesis) lag(membersLeaderFirst []int) {
-	leader, follower := membersLeaderFirst[0], []int{pick(n.rng, membersLeaderFirst[1:]...)}
-	n.logf("partition %v until %d has compacted its log", follower, leader)
-	blocked := slices.Concat(links(follower, membersLeaderFirst), links(membersLeaderFirst, follower))
-	n.dropDuring(blocked, func() { n.scenario.Stress.Compact(n.ctx, leader) })
+	leader, follower := membersLeaderFirst[0], pick(n.rng, membersLeaderFirst[1:]...)
+	n.logf("partition %d from %d until that has compacted its log", follower, leader)
+	n.dropDuring([][2]int{{leader, follower}, {follower, leader}},
+		func() { n.scenario.Stress.Outrun(n.ctx, leader, follower) })
 }
 
 // recordProgress notes a request of the client that has succeeded. The caller holds the run's lock.
