@@ -26,8 +26,22 @@ var errEvicted = errors.New("too much newer work is waiting")
 // Pool has a fixed number of slots for one kind of work. It gives a free slot to its queues
 // round-robin, so the length of one queue does not delay another. It is safe for concurrent use.
 //
-// A queue is ready if it has waiters and is neither paused nor held. No queue is ready while a slot
-// is free.
+// A queue is in the first of these states whose condition holds:
+//
+//	State   Condition                     New work                 Ends with
+//	Paused  SetPaused(true) was called    Waits                    SetPaused(false)
+//	Held    It is serial, and has begun   Waits                    Any call of SetPaused, or maxHold
+//	        a turn                                                 after the end of that turn
+//	Ready   It has waiters                Waits for a slot         A turn for its last waiter, or
+//	                                                               that waiter's withdrawal
+//	Idle    Otherwise                     Takes a slot if one is   Work that has to wait
+//	                                      free, and else waits
+//
+// Pool.ready lists exactly the ready queues, and is empty while a slot is free. Every change to a
+// queue that can affect that list ends with update, which restores both invariants.
+//
+// For example, a pool has one slot, and queue A has three waiters when B gets its first. The next
+// turns go to A, B, A and A.
 type Pool struct {
 	rests bool // see longTurn; immutable
 

@@ -33,7 +33,7 @@ type Flusher struct {
 
 // Send is like l.Send, but delays m briefly so that it shares a write with other messages.
 func (f *Flusher) Send(l *Link, m Message) {
-	if !l.enqueue(m, writeSoon) {
+	if !l.enqueue(m, l.claimFlush) {
 		return
 	}
 	f.mu.Lock()

@@ -36,30 +36,16 @@ var (
 // Messages arrive in the order in which they are queued. On a paced link, an urgent message
 // overtakes all others, however long their transfer takes: long frames are sent in parts, and a
 // [window] keeps the rest in the queue.
+//
+// The embedded structs group the fields by their owner. All goroutines share the remaining ones.
 type Link struct {
-	conn   net.Conn
-	opened time.Time // the origin of the clock in receipts
-	Addr   string    // the dialed address; empty for an accepted connection
-	// Instance is the peer's Welcome.Instance. Only clients set it, during the handshake.
-	Instance uint64
-	// Unlimited exempts the send queue from maxQueued. Only clients set it, during the handshake.
-	// They retain their requests anyway, and would queue them all again on the next connection.
-	Unlimited bool
-	in        *reader // owned by the reading goroutine
-	// Borrow lets Read return a body that is valid only until the next Read. It is owned by the
-	// reading goroutine.
-	Borrow  bool
-	MaxBody int // longest body that Read returns; owned by the reading goroutine
-	// ReturnConfirms makes Read return KindConfirm frames, which the caller must answer with
-	// SendReceipt. It is owned by the reading goroutine.
-	ReturnConfirms bool
-	// ReportProgress makes Read send receipts while a long frame arrives, which shows the peer that
-	// this process is alive. It is owned by the reading goroutine.
-	ReportProgress     bool
-	assembly           assembly      // owned by the reading goroutine
-	arrivals, progress atomic.Uint64 // see the methods of the same names
-	// RoundTrip is the duration of the handshake or of the latest ping. Only clients set it.
-	RoundTrip atomic.Int64
+	dialInfo
+	readState
+	writeState
+	sendQueue
+
+	conn   net.Conn  // immutable
+	opened time.Time // the origin of the clock in receipts; immutable
 
 	paced  atomic.Bool // see Pace
 	window window
@@ -70,24 +56,60 @@ type Link struct {
 	retained atomic.Int64
 	drained  notify.Signal // see Drained
 
-	writing       sync.WaitGroup // counts running calls of write
-	writeDeadline time.Time      // owned by write
-	lastWrite     time.Time      // when the previous write began; owned by write
+	arrivals, progress atomic.Uint64 // see the methods of the same names
+}
 
-	mu           sync.Mutex
-	queue        *batch        // nil if no message is queued; guarded by mu
-	urgent       *batch        // likewise, for the messages that overtake the queue
-	writerActive bool          // guarded by mu
-	flushPending bool          // writeDelayed is scheduled; guarded by mu
-	err          error         // guarded by mu
-	done         chan struct{} // closed by Fail
+// dialInfo is set by the client that has dialed a link. It is zero for an accepted connection. Only
+// RoundTrip changes after the handshake.
+type dialInfo struct {
+	Addr      string       // the dialed address
+	Instance  uint64       // the peer's Welcome.Instance
+	RoundTrip atomic.Int64 // the duration of the handshake or of the latest ping
+	// Unlimited exempts the send queue from maxQueued. A client retains its requests anyway, and
+	// would queue them all again on the next connection.
+	Unlimited bool
+}
+
+// readState is owned by the goroutine that calls Read.
+type readState struct {
+	MaxBody int  // the longest body that Read returns
+	Borrow  bool // Read may return a body that is valid only until the next Read
+	// ReturnConfirms makes Read return KindConfirm frames, which the caller must answer with
+	// SendReceipt.
+	ReturnConfirms bool
+	// ReportProgress makes Read send receipts while a long frame arrives, which shows the peer that
+	// this process is alive.
+	ReportProgress bool
+
+	in       *reader
+	assembly assembly
+}
+
+// writeState is owned by the writer, which is the goroutine that claimWriter has selected.
+type writeState struct {
+	writeDeadline time.Time
+	lastWrite     time.Time // when the previous write began
+}
+
+// sendQueue passes messages from the senders to the writer.
+type sendQueue struct {
+	writing sync.WaitGroup // counts running calls of write
+	done    chan struct{}  // closed by Fail
+
+	mu           sync.Mutex // guards the remaining fields
+	queue        *batch     // nil if no message is queued
+	urgent       *batch     // likewise, for the messages that overtake the queue
+	writerActive bool       // see claimWriter
+	flushPending bool       // see claimFlush
+	err          error      // see Fail
 }
 
 // NewLink returns a link over c whose idle read buffer has the given size.
 func NewLink(c net.Conn, buffer int) *Link {
 	return &Link{
-		conn: c, in: newReader(c, buffer), MaxBody: MaxFrame, done: make(chan struct{}),
-		wake: notify.NewSignal(), drained: notify.NewSignal(), opened: time.Now(),
+		readState: readState{in: newReader(c, buffer), MaxBody: MaxFrame},
+		sendQueue: sendQueue{done: make(chan struct{})},
+		conn:      c, opened: time.Now(), wake: notify.NewSignal(), drained: notify.NewSignal(),
 	}
 }
 
@@ -117,33 +139,25 @@ func (l *Link) Drained() <-chan struct{} { return l.drained }
 
 // Send queues m without blocking. It does nothing once the link has failed.
 func (l *Link) Send(m Message) {
-	if l.enqueue(m, writeNow) {
+	if l.enqueue(m, l.claimWriter) {
 		go l.write()
 	}
 }
 
 // SendWithNext queues m until another message is written.
-func (l *Link) SendWithNext(m Message) { l.enqueue(m, writeWithNext) }
+func (l *Link) SendWithNext(m Message) { l.enqueue(m, func() bool { return false }) }
 
 // SendInline is like Send, but writes on the calling goroutine if no writer is active. This saves a
 // goroutine wakeup, and may block until the peer reads.
 func (l *Link) SendInline(m Message) {
-	if l.enqueue(m, writeNow) {
+	if l.enqueue(m, l.claimWriter) {
 		l.write()
 	}
 }
 
-// urgency specifies when a queued message is written.
-type urgency uint8
-
-const (
-	writeNow urgency = iota
-	writeSoon
-	writeWithNext
-)
-
-// enqueue queues m and reports whether the caller must call write, or writeDelayed for writeSoon.
-func (l *Link) enqueue(m Message, when urgency) (writes bool) {
+// enqueue queues m, calls claim with mu held, and returns its result. If the link has failed, it
+// does neither, and returns false.
+func (l *Link) enqueue(m Message, claim func() bool) bool {
 	l.mu.Lock()
 	if l.err != nil {
 		l.mu.Unlock()
@@ -163,16 +177,12 @@ func (l *Link) enqueue(m Message, when urgency) (writes bool) {
 		l.retained.Add(int64(added))
 	}
 	slow := b.owned > maxQueued && !l.Unlimited
-	if when == writeNow {
-		writes = l.claimWriter()
-	} else if when == writeSoon && !l.writerActive && !l.flushPending {
-		l.flushPending, writes = true, true
-	}
+	claimed := claim()
 	l.mu.Unlock()
 	if slow {
 		l.Fail(errSlow)
 	}
-	return writes
+	return claimed
 }
 
 // claimWriter reports whether the caller has become the writer and must call write. Callers hold
@@ -183,6 +193,16 @@ func (l *Link) claimWriter() bool {
 	}
 	l.writerActive = true
 	l.writing.Add(1)
+	return true
+}
+
+// claimFlush reports whether the caller must call writeDelayed, because nothing else is about to
+// write the queue. Callers hold mu.
+func (l *Link) claimFlush() bool {
+	if l.writerActive || l.flushPending {
+		return false
+	}
+	l.flushPending = true
 	return true
 }
 
