@@ -16,6 +16,9 @@ const module = "github.com/strata-coord/strata/"
 // requests, by the package's directory and the struct's name.
 var counters = map[string][]string{
 	"zkcompat.memory":                             {"used", "unanswered"},
+	"zkcompat.Server":                             {"copied"},
+	"zkcompat.replyFlow":                          {"due", "copied"},
+	"tiers/remote/internal/server.agentConn":      {"heldResponses", "heldCopies"},
 	"zkcompat.output":                             {"slots", "cost"},
 	"tiers/remote/internal/protocol.Link":         {"retained"},
 	"tiers/remote/internal/client.receiptQueue":   {"delayed", "suspended"},

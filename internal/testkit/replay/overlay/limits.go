@@ -32,15 +32,17 @@ const (
 var groups = []group{
 	{name: limits.Sizes, divisors: []int64{1, 256, 256, 256, 1024, 1024}, floor: 512,
 		constants: map[string]string{
-			"zkcompat": "maxCost maxEventBytes batchBytes freeBytes largeReply largeFrame writeChunk",
+			"zkcompat": `maxCost maxEventBytes batchBytes freeBytes largeReply minLargeReply largeFrame
+				writeChunk`,
 			linkDir: `maxQueued fullSize minWindow burstWindow maxWindow maxPart maxMonitoredPart
 				minSharedValue FeedWindow`,
 			clientDir: "maxUndelivered minCountedResponse",
-			serverDir: "maxBacklog maxRequestBytes maxUnsentSubtrees maxSmallSubtree defaultResponseLimit",
-			feedDir:   "batchBytes keptBytes maxHistoryBytes",
-			treeDir:   "pieceBytes maxListedNames",
-			orderDir:  "minWindow initialWindow quantum MaxBatchBytes maxQueuedBytes",
-			raftDir:   "largeMessage chunkBytes",
+			serverDir: `maxBacklog maxRequestBytes maxUnsentSubtrees maxSmallSubtree defaultResponseLimit
+				maxHeldCopies`,
+			feedDir:  "batchBytes keptBytes maxHistoryBytes",
+			treeDir:  "pieceBytes maxListedNames",
+			orderDir: "minWindow initialWindow quantum MaxBatchBytes maxQueuedBytes",
+			raftDir:  "largeMessage chunkBytes",
 
 			"tiers/strong":           "largeBatch urgentBytes",
 			"tiers/mirror":           "defaultRoom",
@@ -48,11 +50,14 @@ var groups = []group{
 			"coord/internal/routing": "graftBytes",
 			"internal/peernet":       "maxUnsent maxOneWayBacklog",
 		}},
+	// With the last divisor, each response waits until the client has accepted the previous one.
+	{name: "window", within: limits.Sizes, divisors: []int64{1, 8, 1 << 20}, floor: 4,
+		constants: map[string]string{clientDir: "sessionWindow"}},
 	{name: "requests", divisors: []int64{1, 1, 16, 64, 256}, floor: 2,
 		constants: map[string]string{
-			"zkcompat": "maxSlots sharedSlots minShare rearmBatch",
+			"zkcompat": "maxSlots slotsWithoutWindow sharedSlots minShare rearmBatch",
 			clientDir:  "maxReattaching maxMoved",
-			serverDir:  "maxRequests maxSubtreeReads maxWaitingSubtrees",
+			serverDir:  "maxRequests maxSubtreeReads maxWaitingSubtrees maxHeldResponses",
 		}},
 	{name: "feeds", divisors: []int64{1, 64, 1024, 8192}, floor: 1,
 		constants: map[string]string{
@@ -78,14 +83,15 @@ var groups = []group{
 }
 
 // A limit counts as crossed once the product compares it with a value that has reached it, with an
-// operator, min or max. conditions has the exceptions: for each, an expression in the limit's
-// package, or its negation, that is true when the limit takes effect.
+// operator, min or max. conditions has the exceptions: for each, an expression or its negation
+// that is true when the limit takes effect. It is in the limit's package, unless another precedes it.
 var conditions = map[string]string{
 	"zkcompat.maxSlots":                 "len(o.slots) >= maxSlots",
 	"zkcompat.sharedSlots":              "c.srv.shares.each.Load() != maxSlots",
 	linkDir + ".minWindow":              "w.requested-w.confirmed >= uint64(max(size, floor))",
 	linkDir + ".burstWindow":            "w.requested-w.confirmed >= uint64(max(size, floor))",
 	clientDir + ".maxUndelivered":       "!(due <= q.delivered.Load())",
+	clientDir + ".sessionWindow":        serverDir + ": !(w.unconfirmed < w.size+w.size/windowParts)",
 	serverDir + ".maxBacklog":           "!(b.size < b.limit)",
 	serverDir + ".defaultResponseLimit": "b.total >= cmp.Or(b.limit, defaultResponseLimit)",
 	serverDir + ".maxWaitingSubtrees":   "s.large >= maxLarge",
@@ -100,7 +106,7 @@ var conditions = map[string]string{
 // unshrunk lists the constants that are derived from a limit, but can keep their real values. Any
 // other such constant must be in a group, because it would silently lose its ratio.
 var unshrunk = []string{
-	"zkcompat.minCopy", linkDir + ".maxPooledOutput",
+	linkDir + ".maxPooledOutput",
 	"tiers/eventual.maxCompressed",
 }
 

@@ -212,11 +212,15 @@ func (s *fileShrinker) typeAt(expr ast.Expr, parents []ast.Node) string {
 // probeCondition reports the limits whose condition is expr.
 func (s *fileShrinker) probeCondition(expr *ast.BinaryExpr) {
 	for _, l := range s.listed {
-		if l.dir != s.dir || l.condition == "" {
+		dir, condition, elsewhere := strings.Cut(l.condition, ": ")
+		if !elsewhere {
+			dir, condition = l.dir, l.condition
+		}
+		if dir != s.dir || condition == "" {
 			continue
 		}
 		text := strings.ReplaceAll(types.ExprString(expr), " ", "")
-		want := strings.ReplaceAll(l.condition, " ", "")
+		want := strings.ReplaceAll(condition, " ", "")
 		if want == text || want == "!("+text+")" {
 			s.wrap(expr, "shrunk.Test(", fmt.Sprintf(", %q, %t)", l, want == text))
 			s.probed[l] = true
@@ -245,13 +249,16 @@ func (s *fileShrinker) checkDerived(decl *ast.GenDecl) {
 			if slices.Contains(unshrunk, name) {
 				continue
 			}
+			var groups []string // of the limits that it is derived from
 			for node := range ast.Preorder(value) {
 				identifier, _ := node.(*ast.Ident)
-				base, ok := s.limits[s.info.Uses[identifier]]
-				follows := func(l limit) bool { return l.String() == name && l.group == base.group }
-				if ok && !slices.ContainsFunc(s.listed, follows) {
-					s.failf("%s is derived from %v, but is not in the group %q", name, base, base.group)
+				if base, ok := s.limits[s.info.Uses[identifier]]; ok {
+					groups = append(groups, base.group)
 				}
+			}
+			follows := func(l limit) bool { return l.String() == name && slices.Contains(groups, l.group) }
+			if len(groups) > 0 && !slices.ContainsFunc(s.listed, follows) {
+				s.failf("%s is derived from limits in %q, but is in none of those groups", name, groups)
 			}
 		}
 	}
