@@ -126,10 +126,11 @@ func (l *Link) Send(m Message) {
 func (l *Link) SendWithNext(m Message) { l.enqueue(m, writeWithNext) }
 
 // SendInline is like Send, but writes on the calling goroutine if no writer is active. This saves a
-// goroutine wakeup, and may block until the peer reads.
+// goroutine wakeup, and may block until the peer reads. It leaves later messages to a new writer,
+// because a busy link would otherwise detain the caller indefinitely.
 func (l *Link) SendInline(m Message) {
 	if l.enqueue(m, writeNow) {
-		l.write()
+		l.writeQueued(true)
 	}
 }
 

@@ -106,15 +106,25 @@ func (d *Departure) postpone(at time.Time) {
 }
 
 // write drains the queues and returns, so that an idle link has no writer goroutine.
-func (l *Link) write() {
+func (l *Link) write() { l.writeQueued(false) }
+
+// writeQueued implements write. If once is set, it writes one batch, and starts another writer for
+// any messages that have been queued meanwhile.
+func (l *Link) writeQueued(once bool) {
 	defer l.writing.Done()
 	if time.Since(l.lastWrite) < busyInterval {
 		// A new goroutine runs before those that are already waiting. Let them add their messages,
 		// or each would need its own system call.
 		runtime.Gosched()
 	}
-	for {
+	for wrote := false; ; wrote = true {
 		l.mu.Lock()
+		if once && wrote && (l.queue != nil || l.urgent != nil) {
+			l.mu.Unlock()
+			l.writing.Add(1)
+			go l.write()
+			return
+		}
 		l.shareUrgentWrite()
 		b, active := l.queue, l.queue != nil || l.urgent != nil
 		l.queue, l.writerActive = nil, active

@@ -24,6 +24,8 @@ type feedTable struct {
 	origin time.Time              // origin of the clock reported to the agent; guarded by mu
 	open   map[uint64]*feedSender // by request number; guarded by mu
 
+	loads, updates batchQueue // initialized with open
+
 	eventSent     atomic.Bool // an event was sent after the last KindUnchanged
 	nextUnchanged time.Time   // the earliest time for another one; owned by the handler
 }
@@ -62,6 +64,8 @@ func (s *feedTable) add(number uint64, f *feedSender) bool {
 	}
 	if s.open == nil {
 		s.open = make(map[uint64]*feedSender)
+		s.loads.turn = make(chan struct{}, 1)
+		s.updates.turn = make(chan struct{}, 1)
 	}
 	s.open[number] = f
 	return true
@@ -174,7 +178,8 @@ func (ac *agentConn) openFeed(q *protocol.FeedQuery) (tiers.Feed, error) {
 func (ac *agentConn) streamFeed(
 	ctx context.Context, number uint64, x *feedSender, source tiers.Feed,
 ) error {
-	for begun := false; ; begun = true {
+	complete := false // the previous batch completed an update
+	for {
 		if err := x.wait(ctx); err != nil {
 			return err
 		}
@@ -182,14 +187,20 @@ func (ac *agentConn) streamFeed(
 		if err != nil {
 			return err
 		}
-		body := b.Encoded(protocol.EncodeBatch)
-		if body == nil {
-			return protocol.ErrFrame
+
+		queue := &ac.feeds.loads
+		if complete && b.Complete {
+			queue = &ac.feeds.updates
+		}
+		body, err := queue.admit(ctx, b)
+		if err != nil {
+			return err
 		}
 		x.sent(len(body))
 		m := protocol.Message{
 			Kind: protocol.KindBatch, Number: number, Size: len(body), Encoded: body,
 			Body: func() []any {
+				queue.release(len(body))
 				if !b.Complete {
 					return nil
 				}
@@ -197,11 +208,12 @@ func (ac *agentConn) streamFeed(
 			},
 		}
 		// idle feeds send keepalives together, so batch them into one write
-		if begun && protocol.IsQuiet(b) && !x.reportDue.Swap(false) {
+		if complete && protocol.IsQuiet(b) && !x.reportDue.Swap(false) {
 			ac.server.flusher.Send(ac.link, m)
 		} else {
 			ac.link.SendInline(m)
 		}
+		complete = b.Complete
 	}
 }
 
@@ -280,5 +292,52 @@ func (x *feedSender) wait(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctxerr.Of(ctx)
 		}
+	}
+}
+
+// maxQueuedBatches is the size at which a batchQueue is full. It must keep the link's writer busy,
+// and be far below the size at which the link is full.
+const maxQueuedBatches = 4 << 20
+
+// batchQueue limits the feed batches that wait for a link's writer. It is safe for concurrent use.
+//
+// Each feed has its own window, so hundreds of loading feeds would together exceed the link's hard
+// limit, and would do so again on the next connection. They therefore take turns in the order of
+// their arrival, and wait while the queue is full. They do not wait for the link's [pause] instead:
+// requests can keep the link full indefinitely, and would starve them. With a share of their own,
+// feeds and requests both progress.
+//
+// A connection has a second queue for the updates that fit in one batch, so that a loaded cache
+// does not wait for a turn of every loading feed. A feed waits with one batch at a time, which
+// keeps its order. The batch keeps its own Fresh time, so the agent counts the wait as staleness.
+type batchQueue struct {
+	// turn has capacity 1. It holds a value while a feed adds a batch, or the queue is full.
+	turn chan struct{}
+	size atomic.Int64 // of the admitted batches that have not been released
+}
+
+// admit waits for capacity, and returns the encoding of b, whose size the caller must release. It
+// encodes b last, so that a waiting feed has no copy of the tree's values.
+func (q *batchQueue) admit(ctx context.Context, b *tiers.Batch) ([]byte, error) {
+	select {
+	case q.turn <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctxerr.Of(ctx)
+	}
+	body := b.Encoded(protocol.EncodeBatch)
+	if q.size.Add(int64(len(body))) < maxQueuedBatches {
+		<-q.turn
+	}
+	if body == nil {
+		return nil, protocol.ErrFrame
+	}
+	return body, nil
+}
+
+// release removes a batch that the link's writer has reached. It does not block.
+func (q *batchQueue) release(size int) {
+	left := q.size.Add(-int64(size))
+	if left < maxQueuedBatches && left+int64(size) >= maxQueuedBatches {
+		<-q.turn
 	}
 }
