@@ -18,9 +18,9 @@ var ErrCorrupt = errors.New("snapshot is corrupt")
 
 // Restore replaces the tree's state with the snapshot in r, which must contain nothing else. It
 // streams the snapshot into a new state, so the old state is unchanged on error. On success, it
-// fires the watches on znodes that differ and reports the sessions that ended or moved. It returns
-// ErrCorrupt, which also wraps ErrChecksum after a checksum mismatch, ErrVersion, or an error from
-// r.
+// notifies the watchers through watch.Hub.FireSnapshot, and reports the sessions that ended or
+// moved. It returns ErrCorrupt, which also wraps ErrChecksum after a checksum mismatch, ErrVersion,
+// or an error from r.
 func (t *Tree) Restore(r io.Reader) error {
 	b := bufio.NewReaderSize(r, chunkBytes)
 	l := newLoader()
@@ -35,7 +35,7 @@ func (t *Tree) Restore(r io.Reader) error {
 	t.staging.drop()
 	now := &l.content
 	t.changes.bugs.corruptRestore(&t.content, now)
-	t.replaceContent(now)
+	t.replaceContent(now, t.hub.FireSnapshot)
 	return nil
 }
 

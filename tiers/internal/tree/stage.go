@@ -95,7 +95,7 @@ func (t *Tree) StartTerm() { t.staging.drop() }
 
 // Stage applies one log entry of a backup restore, at the leader's timestamp. Each entry loads part
 // of the backup. The last one replaces the tree's state in a single commit (see changes.supersede),
-// and fires watches and session callbacks as Restore does.
+// and fires the watches and session callbacks for the differences.
 //
 // On error, the tree is unchanged and the parts loaded for that restore are discarded. Stage
 // returns ErrNotStaged, ErrVersion, or ErrCorrupt, which also wraps ErrChecksum after a checksum
@@ -107,7 +107,9 @@ func (t *Tree) Stage(at int64, s *Stage) error {
 	}
 	fresh := changes{content: staged}
 	fresh.supersede(&t.content, at, s.ID) // no lock needed: only this goroutine writes t.content
-	t.replaceContent(staged)
+
+	// A restore is one commit, so its events are exact.
+	t.replaceContent(staged, t.hub.Fire)
 	return nil
 }
 

@@ -12,8 +12,8 @@ import (
 // replaceContent replaces the tree's state, and then fires the watch events and session callbacks
 // for the differences. It computes most differences before taking the lock, which is safe because
 // only the apply goroutine writes the old state. Readers are blocked only while the events fire and
-// the most recently added watches are compared.
-func (t *Tree) replaceContent(now *content) {
+// the most recently added watches are compared. fire delivers the events.
+func (t *Tree) replaceContent(now *content, fire func(...tiers.Event)) {
 	old := t.content
 	d := stateDiff{old: &old, now: now}
 	d.compareArea(t.hub.Survey())
@@ -32,7 +32,7 @@ func (t *Tree) replaceContent(now *content) {
 	t.losses.recordMissed(&old, &t.content)
 	d.compareArea(t.hub.Surveyed(true))
 	if t.Quarantined() == nil && !t.changes.bugs.dropRestoreEvents() {
-		t.hub.Fire(d.events()...)
+		fire(d.events()...)
 	}
 	t.mu.Unlock()
 	t.changes.callbacks.flush()

@@ -38,6 +38,7 @@ type Hub struct {
 	late   map[*watch]scopes
 
 	caughtUp func() bool // see AwaitCatchUp; may be nil
+	inexact  error       // set during FireSnapshot; owned by the caller of Fire
 }
 
 // maxSpare is the largest capacity of a watcher slice that is reused between events.
@@ -179,9 +180,12 @@ func (h *Hub) active(x *watch) scopes {
 
 func (h *Hub) deliver(ev tiers.Event, prepare func(tiers.Watcher)) {
 	to := h.match(ev)
-	replayed := len(to) > 0 && h.caughtUp != nil && !h.caughtUp()
+	inexact := h.inexact
+	if len(to) > 0 && h.caughtUp != nil && !h.caughtUp() {
+		inexact = errReplaying
+	}
 	for _, w := range to {
-		if replayed && h.dismiss(w) {
+		if inexact != nil && h.dismiss(w, inexact) {
 			continue
 		}
 		if prepare != nil {

@@ -418,7 +418,7 @@ func (ws *watchTable) sendAttempts(
 	for _, k := range all {
 		s := k.s
 		q := protocol.Query{Path: s.path, Caller: protocol.EncodeIdentities(s.caller)}
-		spec := protocol.WatchSpec{Number: k.number, Scope: uint8(s.scope)}
+		spec := protocol.WatchSpec{Number: k.number, Scope: uint8(s.scope), Loose: !s.session}
 		if k.arm {
 			add := q
 			add.Watch = spec

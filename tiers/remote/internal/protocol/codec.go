@@ -31,13 +31,14 @@ func (q *Query) Code(c *wire.Codec) {
 
 // Code implements wire.Record.
 func (w *WatchSpec) Code(c *wire.Codec) {
-	defer c.End(c.Begin(6))
+	defer c.End(c.Begin(7))
 	wire.Uint(c, &w.Number)
 	wire.Uint(c, &w.Scope)
 	c.Bool(&w.Rearm)
 	wire.Int(c, &w.Since)
 	c.Bool(&w.ExpectMissing)
 	wire.Uint(c, &w.Replaces)
+	c.Bool(&w.Loose)
 }
 
 // Code implements wire.Record.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/strata-coord/strata/internal/wire"
@@ -14,6 +15,7 @@ type agentWatch struct {
 	conn   *agentConn
 	number uint64
 	once   bool // the watch fires only once
+	loose  bool // see protocol.WatchSpec.Loose
 	live   bool // the agent was sent a confirmation; guarded by agentConn.mu
 }
 
@@ -45,12 +47,14 @@ func (w *agentWatch) Notify(ev tiers.Event) {
 var _ watch.Forwarder = (*agentWatch)(nil)
 
 // RejectReplay disconnects the agent, which then treats a persistent watch as after any failover. A
-// one-shot watch starts from the state that its read returned, so its events are exact.
+// one-shot watch starts from the state that its read returned, so its event reports a real change.
+// The events of a snapshot have no order, but a failover would not restore that either.
 func (w *agentWatch) RejectReplay(cause error) bool {
-	if !w.once {
-		w.conn.link.Fail(cause)
+	if w.once || w.loose && errors.Is(cause, watch.ErrSnapshot) {
+		return false
 	}
-	return !w.once
+	w.conn.link.Fail(cause)
+	return true
 }
 
 // registerWatch records the watch of a request, or returns nil if it has none. It returns
@@ -64,7 +68,8 @@ func (ac *agentConn) registerWatch(s *protocol.WatchSpec) (*agentWatch, error) {
 	}
 	scope := tiers.Scope(s.Scope)
 	w := &agentWatch{
-		conn: ac, number: s.Number, once: scope == tiers.ScopeData || scope == tiers.ScopeChildren,
+		conn: ac, number: s.Number, loose: s.Loose,
+		once: scope == tiers.ScopeData || scope == tiers.ScopeChildren,
 	}
 	ac.mu.Lock()
 	defer ac.mu.Unlock()
