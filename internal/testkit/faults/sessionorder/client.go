@@ -252,6 +252,7 @@ func (c *client) complete(l *link, r *request, reply zkclient.Reply) {
 // receive records a message. The caller holds the run's lock.
 func (c *client) receive(l *link, m message) {
 	m.source = c.sourceOf(l.node)
+	m.snapshot = c.latestSnapshot(m)
 	l.received = append(l.received, m)
 	if l.atAgent {
 		upstream := c.upstreamOf(l.node)

@@ -24,6 +24,9 @@ type Embedded interface {
 	Source(node int) Source
 	// Offline reports whether an agent has found no member. It may be called concurrently.
 	Offline(agent int) bool
+	// MemberTier returns the tier of the member that a Source names, or nil if it has not started.
+	// It may be called concurrently.
+	MemberTier(name string) tiers.Tier
 }
 
 const (

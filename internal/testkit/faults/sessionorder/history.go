@@ -80,6 +80,8 @@ type message struct {
 	request *request // nil for an event
 	event   event
 	source  Source // of the connection's node when the message arrived
+	// snapshot is a time by which the member of that source had installed its latest snapshot, or 0.
+	snapshot time.Duration
 }
 
 func (m message) String() string {

@@ -23,7 +23,7 @@ type removal struct {
 // executed at the current cursors, and no later than at the position limit.
 func (s *sequence) removeWatches(m message, limit int) {
 	path := m.request.watches[0].path
-	s.assumeFailover(func(w watch) bool { return w.path == path && w.oneShot() })
+	s.assumeUnordered(func(w watch) bool { return w.path == path && w.oneShot() })
 	for w, since := range s.restored {
 		if w.path == path {
 			s.removed[w] = removal{last: limit, restored: true, since: since}

@@ -55,6 +55,7 @@ type run struct {
 	healed      time.Duration     // when that partition ended, or 0
 	latestName  map[string]string // by directory, the znode that was most recently named
 	suspects    map[*link]bool    // the connections in use that the server must close
+	probes      snapshotProbes
 }
 
 // Run drives a new deployment with the scenario's clients and faults. It fails the test with the
@@ -63,7 +64,7 @@ type run struct {
 func Run(t *testing.T, s Scenario, d Deployment) (responses, events int) {
 	r := &run{
 		t: t, scenario: s, deployment: d, shared: new(group),
-		latestName: map[string]string{}, suspects: map[*link]bool{},
+		latestName: map[string]string{}, suspects: map[*link]bool{}, probes: snapshotProbes{},
 	}
 	t.Log(s)
 	if err := r.setUp(t.Context()); err != nil {
@@ -71,6 +72,7 @@ func Run(t *testing.T, s Scenario, d Deployment) (responses, events int) {
 		return 0, 0
 	}
 	r.drive(t.Context())
+	r.removeProbes()
 	journal, err := r.listJournal(t.Context())
 	if err != nil {
 		longtest.Livenessf(t, "list the journal: %v", err)

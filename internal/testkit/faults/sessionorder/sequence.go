@@ -182,8 +182,9 @@ func (s *sequence) ceilings() map[*request]int {
 
 // reachable returns the cursors that the server can reach without sending a message.
 func (s *sequence) reachable(limit int) []cursor {
-	all, visited := slices.Clone(s.cursors), 0
-	for _, c := range s.cursors {
+	starts := s.withSnapshots(limit)
+	all, visited := slices.Clone(starts), 0
+	for _, c := range starts {
 		if c.position < visited {
 			continue
 		}
@@ -351,7 +352,7 @@ func (s *sequence) checkEvent(m message) {
 			s.streamed = s.cursors[0].position
 		}
 		s.watches.update(m)
-	case !restored && s.watches[e.oneShotWatch()] && s.assumeFailover(watch.oneShot):
+	case !restored && s.watches[e.oneShotWatch()] && s.assumeUnordered(watch.oneShot):
 		s.checkEvent(m)
 	case s.consumeRenewal(e):
 		if restored { // the event has consumed a newer watch, which the agent may still have
