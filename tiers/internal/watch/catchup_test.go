@@ -61,3 +61,13 @@ func TestSnapshotDismissesOnlyAffectedSessionWatchers(t *testing.T) {
 		})
 	}
 }
+
+func TestReplayDismissesSessionWatcher(t *testing.T) {
+	h, session := New(), new(sessionRecorder)
+	h.AwaitCatchUp(func() bool { return false })
+	h.Add("/a", tiers.ScopeData, session)
+	h.Fire(tiers.Event{Type: tiers.NodeDataChanged, Path: "/a"})
+	if !errors.Is(session.lost, errReplaying) {
+		t.Errorf("the session's loss = %v, want %v", session.lost, errReplaying)
+	}
+}
