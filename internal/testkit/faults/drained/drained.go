@@ -19,6 +19,7 @@ var counters = map[string][]string{
 	"zkcompat.Server":                             {"copied"},
 	"zkcompat.replyFlow":                          {"due", "copied"},
 	"tiers/remote/internal/server.agentConn":      {"heldResponses", "heldCopies"},
+	"tiers/remote/internal/server.batchQueue":     {"size"},
 	"zkcompat.output":                             {"slots", "cost"},
 	"tiers/remote/internal/protocol.Link":         {"retained"},
 	"tiers/remote/internal/client.receiptQueue":   {"delayed", "suspended"},

@@ -38,7 +38,7 @@ var groups = []group{
 				minSharedValue FeedWindow`,
 			clientDir: "maxUndelivered minCountedResponse",
 			serverDir: `maxBacklog maxRequestBytes maxUnsentSubtrees maxSmallSubtree defaultResponseLimit
-				maxHeldCopies`,
+				maxHeldCopies maxQueuedBatches`,
 			feedDir:  "batchBytes keptBytes maxHistoryBytes",
 			treeDir:  "pieceBytes maxListedNames",
 			orderDir: "minWindow initialWindow quantum MaxBatchBytes maxQueuedBytes",
