@@ -60,7 +60,7 @@ func (r *bulkReader) connect() error {
 }
 
 // burst sends reads and a few writes, and waits for all responses. If faulty is set, the client
-// sometimes pauses or disconnects after one of them.
+// sometimes pauses or disconnects after one of them, or requests more listings than a member holds.
 func (r *bulkReader) burst(faulty bool) error {
 	if err := r.connect(); err != nil {
 		return err
@@ -68,17 +68,18 @@ func (r *bulkReader) burst(faulty bool) error {
 	dir, n := []bulkDir{strongBulk, strongBulk, cachedBulk}[rand.IntN(3)], 1+rand.IntN(150)
 	replies := make(chan zkclient.Reply, n)
 	ops, indexes, pauseAt, leaveAt := make([]jute.NodeOp, n), make([]int, n), -1, -1
+	lists := faulty && rand.IntN(4) == 0
 	if faulty {
 		pauseAt, leaveAt = rand.IntN(4*n), rand.IntN(8*n)
 	}
 	for k := range ops {
 		indexes[k] = rand.IntN(dir.values)
 		ops[k] = jute.NodeOp{Op: jute.OpGetData, Path: dir.znode(indexes[k]), Watch: rand.IntN(8) == 0}
-		switch rand.IntN(40) {
-		case 0:
+		switch {
+		case rand.IntN(40) == 0:
 			ops[k] = jute.NodeOp{Op: jute.OpSetData, Path: dir.path, Version: -1}
-		case 1:
-			ops[k] = jute.NodeOp{Op: jute.OpGetChildren, Path: subtreeBulk.path}
+		case lists && k%2 == 0:
+			ops[k] = jute.NodeOp{Op: jute.OpGetChildren, Path: strongBulk.path}
 		}
 		r.conn.Send(ops[k].Op, ops[k].Append(nil), func(reply zkclient.Reply) {
 			replies <- reply

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,6 +55,8 @@ type extraLoad struct {
 	nodes    simulation
 	checked  *longtest.Coverage
 	readers  []*bulkReader
+
+	sawWrongValue atomic.Bool // only the first one is reported
 
 	ctx     context.Context // canceled by stop
 	cancel  func()
@@ -227,7 +230,7 @@ func (l *extraLoad) resetLink() {
 }
 
 func (l *extraLoad) checkValue(node int, dir bulkDir, i int, got []byte) {
-	if want := bulkValue(i); !bytes.Equal(got, want) {
+	if want := bulkValue(i); !bytes.Equal(got, want) && !l.sawWrongValue.Swap(true) {
 		l.t.Errorf("seed %d: %s at node %d = %.20q with %d bytes, want %.20q with %d",
 			l.scenario.Seed, dir.znode(i), node, got, len(got), want, len(want))
 	}

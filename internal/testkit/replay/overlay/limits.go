@@ -57,8 +57,11 @@ var groups = []group{
 		constants: map[string]string{
 			"zkcompat": "maxSlots slotsWithoutWindow sharedSlots minShare rearmBatch",
 			clientDir:  "maxReattaching maxMoved",
-			serverDir:  "maxRequests maxSubtreeReads maxWaitingSubtrees maxHeldResponses",
+			serverDir:  "maxRequests maxSubtreeReads maxWaitingSubtrees",
 		}},
+	// A few clients can then reach the limit together, but still not one alone.
+	{name: "held", within: "requests", divisors: []int64{1, 16}, floor: 8,
+		constants: map[string]string{serverDir: "maxHeldResponses"}},
 	{name: "feeds", divisors: []int64{1, 64, 1024, 8192}, floor: 1,
 		constants: map[string]string{
 			feedDir: "maxHistoryEntries chunkZnodes maxSyncZnodes maxHeldZnodes keptSteps",
