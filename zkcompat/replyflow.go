@@ -65,34 +65,45 @@ func (r *connClient) AfterReplies(receipt func()) {
 	if ready < 0 {
 		ready = len(o.slots)
 	}
-	o.schedule(afterWrite{seq: o.sent + uint64(ready), receipt: receipt})
-	if !o.claimed {
-		o.finishWrite()
+	if ready == 0 && !o.claimed {
+		receipt()
+	} else {
+		o.schedule(afterWrite{seq: o.sent + uint64(ready), receipt: receipt})
 	}
+}
+
+// flow returns the connection's replyFlow, or nil if it has none. Callers hold mu.
+func (o *output) flow() *replyFlow {
+	if o.conn == nil || o.conn.lease.Load() == nil {
+		return nil
+	}
+	return o.conn.lease.Load().flow
 }
 
 // schedule adds x to the connection's replyFlow, which it creates if necessary. Callers hold mu.
 func (o *output) schedule(x afterWrite) {
-	if o.flow == nil {
-		o.flow = new(replyFlow)
+	a := o.conn.lease.Load()
+	if a.flow == nil {
+		a.flow = new(replyFlow)
 	}
-	o.flow.due = append(o.flow.due, x)
+	a.flow.due = append(a.flow.due, x)
 	o.countCopies(x.copied)
 }
 
 // countCopies adds n bytes to the copies of the connection and of the server. Callers hold mu.
 func (o *output) countCopies(n int) {
-	o.flow.copied += n
+	o.flow().copied += n
 	o.conn.srv.copied.Add(int64(n))
 }
 
 // finishWrite does what was waiting for the replies that the sender has taken. Callers hold mu, and
 // no write is in progress.
 func (o *output) finishWrite() {
-	if o.flow == nil || o.dead != nil {
+	f := o.flow()
+	if f == nil || o.dead != nil {
 		return
 	}
-	o.flow.due = slices.DeleteFunc(o.flow.due, func(x afterWrite) bool {
+	f.due = slices.DeleteFunc(f.due, func(x afterWrite) bool {
 		if x.seq > o.sent {
 			return false
 		}
@@ -116,8 +127,8 @@ func (o *output) trackReply(s *slot) {
 		x.copied = s.size()
 	}
 	o.schedule(x)
-	if !o.flow.checking {
-		o.flow.checking = true
+	if f := o.flow(); !f.checking {
+		f.checking = true
 		time.AfterFunc(progressInterval, o.checkProgress)
 	}
 }
@@ -128,7 +139,7 @@ func (o *output) trackReply(s *slot) {
 func (o *output) checkProgress() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	c, f := o.conn, o.flow
+	c, f := o.conn, o.flow()
 	if o.dead != nil || !o.claimed && len(o.slots) == 0 {
 		f.checking = false
 		return
