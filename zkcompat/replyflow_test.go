@@ -376,6 +376,46 @@ func TestPipelineCompletesBesideOlderMember(t *testing.T) {
 	})
 }
 
+// The C client closes its socket without waiting for the reply to closeSession. Without that
+// request, the client may resume its session, so its waiting writes are dropped.
+func TestResetRunsWaitingRequestsOnlyBeforeCloseSession(t *testing.T) {
+	t.Parallel()
+	test := func(t *testing.T, a *agentServer, c *rawClient, socket net.Conn, closes bool) {
+		const n, limit = 150, 32  // n is more than the socket buffers hold
+		a.link.cached.Store(true) // the client must not be closed as stalled
+		q := c.createLargeReplies()["getData"]
+		a.receiver().SetWindowed(false)
+		b := slices.Concat(c.frames(n, q), c.frames(1, requestOf(create("/a", ""))),
+			c.frames(n, q), c.frames(1, requestOf(create("/a/b", ""))))
+		if closes {
+			b = append(b, c.frames(1, request{op: jute.OpCloseSession})...)
+		}
+		c.write(b)
+		a.waitFor("replies are unread", func() bool { return a.link.reads.Load() > limit+2 })
+		socket.Close() // a reset
+		a.waitFor("the connection is closed", func() bool { return a.server.Stats().Connections == 0 })
+
+		if got := a.link.reads.Load(); got >= n {
+			t.Errorf("%d reads have started, want fewer than %d", got, n)
+		}
+		if closed := a.sessions.SafeUntil(tiers.SessionID(c.SessionID)).IsZero(); closed != closes {
+			t.Errorf("session closed = %t, want %t", closed, closes)
+		}
+		if other := a.connect(); closes {
+			other.do(exists("/a/b", false), jute.CodeOK)
+		} else {
+			other.do(exists("/a", false), jute.CodeNoNode)
+		}
+	}
+	for name, closes := range map[string]bool{"closeSession": true, "crash": false} {
+		t.Run(name, func(t *testing.T) {
+			forEachTransport(t, func(t *testing.T, a *agentServer, c *rawClient, socket net.Conn) {
+				test(t, a, c, socket, closes)
+			})
+		})
+	}
+}
+
 // The server has started all reads, and the client sends nothing while it receives their replies.
 func TestReceivingRepliesKeepsSession(t *testing.T) {
 	t.Parallel()
