@@ -193,9 +193,11 @@ func TestManyFeedsLoadWithoutReconnect(t *testing.T) {
 			t.Cleanup(f.Close)
 			return f
 		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
 		await := func(f tiers.Feed) {
 			for changed := false; ; {
-				b, err := f.Next(t.Context())
+				b, err := f.Next(ctx)
 				if err != nil {
 					t.Errorf("read a feed: %v", err)
 					return
@@ -220,7 +222,7 @@ func TestManyFeedsLoadWithoutReconnect(t *testing.T) {
 		for loaded.Load() == 0 {
 			<-time.After(time.Millisecond)
 		}
-		if _, err := c.Node(0).Put(t.Context(), "/small", []byte("new")); err != nil {
+		if _, err := c.Node(0).Put(ctx, "/small", []byte("new")); err != nil {
 			t.Fatal(err)
 		}
 		await(small)
