@@ -28,7 +28,7 @@ type Package struct {
 // which needs the type that the untyped constant has there. No line moves:
 //
 //	if o.bytes > maxBytes {
-//	if shrunk.Compare(o.bytes, "p.maxBytes", "sizes", maxBytes) > shrunk.Shrink[int32]("sizes", maxBytes) {
+//	if shrunk.Compare(o.bytes, "p.maxBytes", ...) > shrunk.Shrink[int32]("sizes", int64(maxBytes)) {
 func (f Files) Shrink(packages []Package) error { return f.shrink(packages, listedLimits()) }
 
 func (f Files) shrink(packages []Package, listed []limit) error {
