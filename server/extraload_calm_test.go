@@ -105,8 +105,12 @@ func (l *extraLoad) reconnects(node int) int64 {
 func (l *extraLoad) wantServed(node int, client string, burst func(node int) error) {
 	before := l.reconnects(node)
 	err := burst(node)
-	if err != nil && l.reconnects(node) != before {
-		err = burst(node)
+	if err != nil {
+		l.t.Logf("the first burst of the %s client at node %d: %v", client, node, err)
+		time.Sleep(5 * time.Second) // the agent counts a reconnect only once it has succeeded
+		if l.reconnects(node) != before {
+			err = burst(node)
+		}
 	}
 	if err != nil {
 		l.failf("the %s client at node %d: %v", client, node, err)
