@@ -53,7 +53,8 @@ func testPausedClient(t *testing.T, relays int) {
 	for xid := int32(1); xid <= reads; xid++ {
 		h, record, err := zkclient.ReadMessage(conn)
 		if err != nil || h.Xid != xid || len(record) < size {
-			t.Fatalf("message = xid %d, %d bytes, %v; want xid %d with the old value", h.Xid, len(record), err, xid)
+			t.Fatalf("message = xid %d, %d bytes, %v; want xid %d with the old value",
+				h.Xid, len(record), err, xid)
 		}
 	}
 	if h, _, err := zkclient.ReadMessage(conn); err != nil || h.Xid != -1 {

@@ -194,7 +194,8 @@ func TestDisconnectCompletesHeldReadsWithoutDataAndWritesWithResults(t *testing.
 	for name, closes := range map[string]bool{"detach": false, "close": true} {
 		t.Run(name, func(t *testing.T) {
 			runWindowTest(t, memtier.Options{}, func(t *testing.T, h *testCluster, c *Client) {
-				p, watch := openPaused(t, c), &tiers.WatchSpec{Watcher: new(eventCounter), Scope: tiers.ScopeData}
+				p := openPaused(t, c)
+				watch := &tiers.WatchSpec{Watcher: new(eventCounter), Scope: tiers.ScopeData}
 				reads := append(p.read(manyValues, "/large", nil), p.read(1, "/large", watch)...)
 				write := p.write(create("/ephemeral", tiers.Ephemeral))
 				if closes {
@@ -238,7 +239,8 @@ func TestClientWithMostHeldResponsesIsDisconnected(t *testing.T) {
 		wantResults(t, len(dropped), tiers.ErrSessionMoved, dropped...)
 		other.resume()
 		wantResults(t, len(kept), nil, kept...)
-		if _, err := c.Sessions().Attach(t.Context(), most.ID, most.Password[:], longTimeout, func(error) {}); err != nil {
+		_, err := c.Sessions().Attach(t.Context(), most.ID, most.Password[:], longTimeout, func(error) {})
+		if err != nil {
 			t.Errorf("resume the session: %v", err)
 		}
 		wantResults(t, manyValues, nil, most.read(manyValues, "/large", nil)...)

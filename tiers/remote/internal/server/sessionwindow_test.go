@@ -1,6 +1,7 @@
 package server
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,7 +84,10 @@ func TestWindowWithMostCopiesEnds(t *testing.T) {
 
 		x.follow(other, 1, "/changing listing")
 		x.wantEnded(most, true)
-		x.wantAnswered(true, last)
+		x.wantAnswered(true, last, x.follow(most, 1, "/value"))
+		if _, err := x.response(last); !errors.Is(err, tiers.ErrSessionMoved) {
+			x.t.Errorf("held read = %v, want ErrSessionMoved without data", err)
+		}
 		x.wantHeld(readsToClose + few + 1)
 	})
 }
@@ -95,10 +99,11 @@ func TestEachReceiptReleasesItsPartOfWindow(t *testing.T) {
 				const held, sent = 3, 2
 				x.resume()
 				a := x.openWindow(largeValue * 3 / 2)
+				receipt := protocol.Message{Kind: protocol.KindSessionReceipt, Number: x.last}
 				x.follow(a, sent+held, path)
 				for i := range 2 * (sent + held) { // the surplus receipts are ignored
 					x.wantHeld(max(held-i, 0))
-					x.link.Send(protocol.Message{Kind: protocol.KindSessionReceipt, Number: a.window.holder.number})
+					x.link.Send(receipt)
 					synctest.Wait()
 				}
 				x.send(protocol.KindSessionReceipt) // of an unknown attachment
