@@ -157,10 +157,7 @@ func TestLaggingMemberIsReported(t *testing.T) {
 func TestSuspendedVotersAreExportedAndAdvisedForRemoval(t *testing.T) {
 	status := leaderStatus()
 	status.Quorum, status.Demoted = admin.NewQuorum(3, nil), []string{"crashed", "stopped", "joining"}
-	status.Members = []admin.Member{
-		{Name: "crashed", State: "dead"}, {Name: "stopped", State: "left"},
-		{Name: "joining", State: "alive"}, {Name: "replica", State: "dead"},
-	}
+	status.Suspended = []string{"crashed", "stopped"}
 	ready := serve(t, admin.Config{Status: func() admin.Status { return status }})
 	if _, metrics := get(t, ready, "/metrics"); !strings.Contains(metrics, "\nstrata_voters_suspended 2\n") {
 		t.Error("strata_voters_suspended is not 2")
@@ -171,7 +168,7 @@ func TestSuspendedVotersAreExportedAndAdvisedForRemoval(t *testing.T) {
 
 	// A zero would silence the alert, which takes the minimum over all members.
 	starting := status
-	starting.Ready, starting.Demoted = false, nil
+	starting.Ready, starting.Suspended = false, nil
 	_, metrics := get(t, serve(t, admin.Config{Status: func() admin.Status { return starting }}), "/metrics")
 	if strings.Contains(metrics, "strata_voters_suspended") {
 		t.Error("strata_voters_suspended is exported by a member that is not ready")

@@ -90,7 +90,7 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 		gauge(m.tolerance, float64(q.FailureTolerance))
 	}
 	if s.Quorum != nil && s.Ready {
-		gauge(m.suspended, float64(s.suspendedVoters()))
+		gauge(m.suspended, float64(len(s.Suspended)))
 	}
 	if s.StopDelay != "" {
 		gauge(m.stopDelayed, 1, strings.ToValidUTF8(s.StopDelay, "?"))

@@ -3,7 +3,6 @@ package admin
 import (
 	"fmt"
 	"net/http"
-	"slices"
 
 	"github.com/strata-coord/strata/internal/plannedstop"
 )
@@ -15,16 +14,6 @@ func (h handler) prepareStop(r *http.Request) error {
 		ctx = plannedstop.WithDemotion(ctx)
 	}
 	return h.cfg.PrepareStop(ctx)
-}
-
-// suspendedVoters returns the number of demoted members that are down.
-func (s *Status) suspendedVoters() (n int) {
-	for _, m := range s.Members {
-		if m.State != "alive" && slices.Contains(s.Demoted, m.Name) {
-			n++
-		}
-	}
-	return n
 }
 
 // stopWarnings returns the entries of Status.Warnings for planned stops.

@@ -67,6 +67,7 @@ type adminFrontend struct {
 	accepting atomic.Pointer[adminListener] // likewise
 	handler   atomic.Pointer[http.Handler]  // nil before startAdmin and after close
 	mounted   atomic.Bool                   // AdminHandler was called
+	waiting   longpoll.Limit                // long polls and streams; set before handler
 	monitor   certs.Monitor                 // the TLS connections of the listener
 	metrics   trackingRegisterer
 }
@@ -133,6 +134,7 @@ func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) 
 func (s *Server) adminConfig() admin.Config {
 	api := &s.api
 	waiting := make(longpoll.Limit, maxWaiting())
+	s.admin.waiting = waiting
 	c := admin.Config{
 		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
@@ -191,7 +193,7 @@ func (s *Server) serveAdmin(h http.Handler) {
 		tlsConfig = s.adminAuth.certs.Config()
 	}
 	l := newAdminListener(s.admin.listener, tlsConfig, &s.admin.monitor, adminConnections(), s.log)
-	web.Handler = l.limitKeepAlive(h)
+	web.Handler = l.limitKeepAlive(h, s.admin.waiting)
 	s.admin.accepting.Store(l)
 	s.work.Go(func() {
 		if err := web.Serve(l); !errors.Is(err, http.ErrServerClosed) {

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/turns"
@@ -97,13 +98,14 @@ func (a *adminListener) run() {
 }
 
 // limitKeepAlive closes a connection after its response if more than three eighths of the slots
-// were in use when its request arrived. That bounds the idle connections. Long polls and streams
-// take at most half of the slots (see maxWaiting), so an eighth remains for probes and commands.
+// were in use when its request arrived, apart from the waiting long polls and streams. That bounds
+// the idle connections. Waiting requests take at most half of the slots (see maxWaiting), so an
+// eighth remains for probes and commands.
 //
 // The response announces the close, because closing an idle connection can fail a client's request.
-func (a *adminListener) limitKeepAlive(next http.Handler) http.Handler {
+func (a *adminListener) limitKeepAlive(next http.Handler, waiting longpoll.Limit) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if len(a.slots) > cap(a.slots)*3/8 {
+		if len(a.slots)-len(waiting) > cap(a.slots)*3/8 {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)

@@ -60,6 +60,32 @@ func TestIdleClientsDoNotFillAdminListener(t *testing.T) {
 	}
 }
 
+func TestStreamsDoNotDisableKeepAlive(t *testing.T) {
+	t.Parallel()
+	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0"})
+	send := func(request string) *http.Response {
+		c := dialAdmin(t, srv.Addrs().Admin)
+		if _, err := io.WriteString(c, request+"Host: localhost\r\n\r\n"); err != nil {
+			t.Fatal(err)
+		}
+		resp, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("response to %q = %+v, %v, want status 200", request, resp, err)
+		}
+		t.Cleanup(func() {
+			c.Close() // first, because closing the body reads the whole stream
+			resp.Body.Close()
+		})
+		return resp
+	}
+	for range maxWaiting() {
+		send("GET /v1/services/api HTTP/1.1\r\nAccept: text/event-stream\r\n")
+	}
+	if send("GET /healthz HTTP/1.1\r\n").Close {
+		t.Error("the response closes its connection, although none is idle")
+	}
+}
+
 func TestFullAdminListenerLogsOneWarning(t *testing.T) {
 	t.Parallel()
 	socket, err := net.Listen("tcp", "127.0.0.1:0")

@@ -165,6 +165,7 @@ func (v *memberBackend) status() admin.Status {
 
 	s.RefusalsTotal = n.RefusalsTotal
 	s.StopDelay, s.Demoted, s.Unfinished = n.StopDelay, n.Demoted, n.Unfinished
+	s.Suspended = suspendedVoters(node, &n)
 	for _, r := range n.Refusals {
 		s.Refusals = append(s.Refusals, admin.Refusal(r))
 	}
@@ -172,6 +173,19 @@ func (v *memberBackend) status() admin.Status {
 		s.EventualKept = append(s.EventualKept, admin.Kept(k))
 	}
 	return s
+}
+
+// suspendedVoters implements admin.Status.Suspended.
+func suspendedVoters(node *coord.Node, n *coord.Status) (names []string) {
+	if member, ok := entryOf(node).Startup.(apptier.Member); !ok || !member.SafeDefaults() {
+		return nil
+	}
+	for _, m := range n.Members {
+		if m.State != "alive" && slices.Contains(n.Demoted, m.Name) {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 // hangs lists the member's stalled operations.

@@ -13,8 +13,8 @@ import (
 // Without this rule, a cluster of three voters that replaces a host under a new name has four
 // voters, of which one is down, and the next replacement loses the quorum.
 //
-// Every majority of 2n voters contains a majority of any 2n-1 of them, so the demotion never costs a
-// quorum, whichever members fail or return later. Both configurations also tolerate the loss of n-1
+// Every majority of 2n voters contains a majority of any 2n-1 of them, so the demotion costs no
+// quorum until the next change of the voters. Both configurations also tolerate the loss of n-1
 // voters and their disks. The rule therefore needs no delay, during which the next host could stop.
 // However, a write needs only n replicas instead of n+1; see Config.SuspendsVotes.
 func (ms *Manager) suspendSpareVoter(ctx context.Context) {

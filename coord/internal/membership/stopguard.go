@@ -210,16 +210,21 @@ func (g *StopGuard) poll(ctx context.Context, mode StopMode, start time.Time) []
 	slices.SortFunc(seats, func(a, b Seat) int { return compareOrdinals(a.Name, b.Name) })
 	peers, query := make([]stopPeer, len(seats)), stopQuery{Name: g.cfg.Name, State: g.state()}
 	var calls sync.WaitGroup
+	voters := 0
 	for i, s := range seats {
 		peers[i] = stopPeer{name: s.Name, votes: s.Votes, state: stateWaiting}
+		if s.Votes {
+			voters++
+		}
 		if s.Name != g.cfg.Name {
 			calls.Go(func() { peers[i].state = g.stateOf(ctx, &s, &query, start) })
 		}
 	}
 	calls.Wait()
 	// Ignore the non-voters that the leader will not promote. One that serves is a replica by
-	// choice. One that is down may have been replaced under another name, unless it is a pod.
-	mayBeReplaced := mode != InferScaleDown && g.cfg.SafeDefaults()
+	// choice. One that is down may have been replaced under another name, unless it is a pod. Two
+	// voters still wait for it, because neither can stop without it.
+	mayBeReplaced := mode != InferScaleDown && g.cfg.SafeDefaults() && voters > 2
 	var relevant []stopPeer
 	for _, p := range peers {
 		ignored := p.state == stateServing || p.state == stateDown && mayBeReplaced
