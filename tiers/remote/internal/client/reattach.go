@@ -117,7 +117,7 @@ func (h *heldSession) reattachment() protocol.Attach {
 	return protocol.Attach{
 		Session: int64(h.lease.ID), Password: h.lease.Password[:], Timeout: int64(h.lease.Timeout),
 		Connection: h.connection.ID, ConnectedAt: int64(h.connection.AsOf),
-		Client: protocol.ClaimOf(h.client), Window: windowOf(h.client),
+		Client: protocol.ClaimOf(h.client),
 	}
 }
 
@@ -141,7 +141,6 @@ func (t *sessionTable) reattach(l *protocol.Link, h *heldSession, then func(erro
 		if err == nil {
 			t.recordClaim(h, &q.Client)
 			t.recordAttachment(l, h, x.number)
-			t.reportWindow(h)
 			t.applyReport(h.lease.ID, x.sent, a.Safe)
 		}
 		then(err)

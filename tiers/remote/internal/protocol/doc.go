@@ -14,8 +14,7 @@
 //
 // If both ends support it, heartbeats and probes overtake other frames, so that a slow transfer
 // delays neither; see [Link]. Likewise, an agent delays its receipts while it is behind with the
-// responses, and the member then pauses its requests; see [Hello.DelaysReceipts]. The responses of
-// a single session can wait too, while all other frames overtake them; see [Attach.Window].
+// responses, and the member then pauses its requests; see [Hello.DelaysReceipts].
 //
 // The first request is a [Hello]. Its response includes the contracts of all routes, and the
 // member sends them again when they change. If paths may then show other znodes, the agent
