@@ -8,7 +8,6 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faults/savedreads"
 	"github.com/strata-coord/strata/internal/testkit/simdisk"
-	"github.com/strata-coord/strata/tiers/readonly"
 )
 
 // runOutage restarts members without a quorum, and checks the final state again. All members must
@@ -91,7 +90,7 @@ func (o consensusOutage) Process(member int) (savedreads.Process, bool) {
 	for start := time.Now(); time.Since(start) < recoveryLimit; {
 		if tier := o.cluster.members[member].currentTier(); tier != nil {
 			return savedreads.Process{
-				Readonly: readonly.New(tier, tier, readonly.Options{}), Strong: tier,
+				Readonly: savedreads.ReadonlyOver(tier), Strong: tier,
 			}, true
 		}
 		if !pause(o.ctx, 10*ms) {
