@@ -135,7 +135,6 @@ func TestUnknownCommandsAndArgumentsGetSuggestions(t *testing.T) {
 		`strata set PATH`:   {"put", "/x", "1"}, `"strata serve"`: {"start"}, "SIGTERM": {"stop"},
 		"--help": {"frobnicate"}, `"strata status"`: {"staus"},
 		"strata backup FILE": {"backup"}, `unexpected argument "b"`: {"backup", "a", "b"},
-		"--join has no value":           {"serve", "--join", "--bootstrap-expect", "3"},
 		"--config":                      {"serve", "zoo.cfg"},
 		"demote, list, promote, remove": {"members", "delete", "x"},
 	} {

@@ -3,6 +3,11 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
 // The commands must fail before they connect, so the tests start no member.
@@ -18,7 +23,14 @@ func TestUnsetVariableIsRefused(t *testing.T) {
 			[]string{"migrate", "finalize", "--config", "", "--key-file", "", "--yes"}, "--config is empty"},
 		"finalize with one flag": {
 			[]string{"migrate", "finalize", "--key-file=", "--yes"}, "--key-file is empty"},
-		"limit": {[]string{"limit", "--client", "", "--op", "write", "--rate", "1"}, "client selector is empty"},
+		"limit":    {[]string{"limit", "--client", "", "--op", "write", "--rate", "1"}, "client selector is empty"},
+		"limit rm": {[]string{"limit", "rm", "--client", "", "--op", "write"}, "client selector is empty"},
+		"flag with a value": {
+			[]string{"restore", "missing", "--name", "--data-dir=new", "--yes"}, "would consume --data-dir:"},
+		"consumed inherited flag": {[]string{"limit", "rm", "--tag", "--admin=:a"}, "would consume --admin:"},
+		"consumed shorthand":      {[]string{"rm", "/a", "--timeout", "-r"}, "would consume -r:"},
+		"consumed shorthands":     {[]string{"rm", "/a", "--timeout", "-rojson"}, "would consume -rojson:"},
+		"consumed help":           {[]string{"config", "set", "/a", "1", "-m", "--help"}, "would consume --help:"},
 		"shorthand": {
 			[]string{"config", "release", "apply", "missing", "-m", "--dry-run"}, "--message" + consumed},
 		"combined shorthands": {[]string{"rm", "/a", "-ro", "--dry-run"}, "--output" + consumed},
@@ -42,13 +54,19 @@ func TestUnsetVariableIsRefused(t *testing.T) {
 	}
 }
 
-func TestDryRunIsAcceptedAsExplicitValue(t *testing.T) {
+func TestValueThatResemblesFlagIsAccepted(t *testing.T) {
 	t.Parallel()
 	for _, args := range [][]string{
 		{"config", "set", "--members=invalid", "/a", "1", "-m=--dry-run"},
 		{"config", "set", "--members=invalid", "/a", "1", "--message=--dry-run"},
 		{"config", "set", "--members=invalid", "/a", "-m", "", "--", "--dry-run"},
 		{"config", "set", "--members=invalid", "--", "-m", "--dry-run"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "--members was wrong"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-only a test"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "--no-such-flag"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-hx"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-1"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-"},
 		{"rm", "--members=invalid", "/a", "-r", "--dry-run"},
 		{"config", "release", "apply", "--members=invalid", "-", "-m", "", "--dry-run"},
 	} {
@@ -56,5 +74,41 @@ func TestDryRunIsAcceptedAsExplicitValue(t *testing.T) {
 		if out, _ := runCombined(args...); !strings.Contains(out, want) {
 			t.Errorf("strata %q = %q, want an error about %s", args, out, want)
 		}
+	}
+}
+
+func TestNoFlagConsumesAnother(t *testing.T) {
+	t.Parallel()
+	root := newRoot()
+	var visit func(*cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+		var all []*pflag.Flag
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) { all = append(all, f) })
+		cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) { all = append(all, f) })
+		server := cmd.Name() == "serve" || cmd.Name() == "agent"
+		for i, f := range all {
+			next := "--" + all[(i+1)%len(all)].Name
+			for _, next := range []string{next, next + "=a b"} {
+				args := append(strings.Fields(cmd.CommandPath())[1:], "--"+f.Name, next)
+				var stderr strings.Builder
+				err := cli.CheckFlagValues(root, args, &stderr)
+				consumes := f.NoOptDefVal == ""
+				if want := consumes && !server; (err != nil) != want {
+					t.Errorf("CheckFlagValues(%q) = %v, want refused = %v", args, err, want)
+				}
+				if want := consumes && server; (stderr.Len() > 0) != want {
+					t.Errorf("CheckFlagValues(%q) printed %q, want warned = %v", args, &stderr, want)
+				}
+			}
+		}
+	}
+	visit(root)
+
+	args := []string{"serve", "--name", "--dry-run"}
+	if err := cli.CheckFlagValues(root, args, t.Output()); err == nil {
+		t.Errorf("CheckFlagValues(%q) = nil, want an error", args)
 	}
 }

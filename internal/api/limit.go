@@ -56,12 +56,12 @@ func ParseLimit(q url.Values, now time.Time) (l Limit, err error) {
 	return l, nil
 }
 
-// CheckLimitSelectors returns an error if the parameters of a new limit have an empty selector,
-// which would match all requests.
+// CheckLimitSelectors returns an error if the parameters of a limit have an empty selector, with
+// which a request would set or remove a broader limit.
 func CheckLimitSelectors(q url.Values) error {
 	for _, name := range []string{"client", "session", "identity", "tag", "path", "op"} {
 		if q.Has(name) && q.Get(name) == "" {
-			return fmt.Errorf("%w: the rate limit's %s selector is empty: check for an empty shell variable, or omit the selector to match any %[2]s", tiers.ErrBadArguments, name)
+			return fmt.Errorf("%w: the rate limit's %s selector is empty: check for an empty shell variable, or omit the selector for a limit that matches any %[2]s", tiers.ErrBadArguments, name)
 		}
 	}
 	return nil

@@ -142,10 +142,10 @@ func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
 	if l, err = parseLimit(r.URL.Query()); err != nil {
 		return l, err
 	}
+	if err := api.CheckLimitSelectors(r.URL.Query()); err != nil {
+		return l, err
+	}
 	if r.Method == http.MethodPut {
-		if err := api.CheckLimitSelectors(r.URL.Query()); err != nil {
-			return l, err
-		}
 		if err := l.Complete(); err != nil {
 			return l, fmt.Errorf("%w: %w", tiers.ErrBadArguments, err)
 		}

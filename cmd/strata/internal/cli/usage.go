@@ -21,9 +21,6 @@ func Args(minArgs, maxArgs int) cobra.PositionalArgs {
 				cmd.CommandPath()+" --help")
 		case len(args) <= maxArgs:
 			return nil
-		case flagWithoutValue(cmd) != "":
-			return fmt.Errorf(
-				"--%s has no value: check for an empty shell variable", flagWithoutValue(cmd))
 		case cmd.Name() == "serve":
 			return fmt.Errorf("unexpected argument %q: use --config for a configuration file, and flags for other settings: see %q", args[maxArgs], cmd.CommandPath()+" --help")
 		case cmd.HasSubCommands() && (maxArgs == 0 || SuggestSubcommand(cmd, args[0]) != ""):
@@ -81,16 +78,6 @@ func UnknownSubcommand(cmd *cobra.Command, word string) error {
 	}
 	return fmt.Errorf("unknown command %q for %q: want one of %s", word, cmd.CommandPath(),
 		strings.Join(names, ", "))
-}
-
-// flagWithoutValue returns the name of a flag that consumed the next flag as its value, or "".
-func flagWithoutValue(cmd *cobra.Command) (name string) {
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if strings.HasPrefix(strings.TrimPrefix(f.Value.String(), "["), "--") {
-			name = f.Name
-		}
-	})
-	return name
 }
 
 // FlagError adds a remedy to a flag parsing error.

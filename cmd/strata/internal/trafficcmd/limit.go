@@ -245,6 +245,9 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 			}
 			var l gate.Limit
 			q := c.query()
+			if err := api.CheckLimitSelectors(q); err != nil { // a server of 0.10.0 would accept it
+				return err
+			}
 			err := c.request(cmd.Context(), http.MethodDelete, "/v1/limits", q, &l)
 			// The HTTP API and releases up to 0.4.0 store an identity as it was written.
 			written := c.flags.Lookup("identity").Value.String()
