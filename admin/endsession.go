@@ -2,10 +2,10 @@ package admin
 
 import (
 	"net/http"
-	"slices"
 
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -25,7 +25,6 @@ type SessionEnd struct {
 // because 404 is the response of a release that lacks the endpoint.
 func (h handler) endSession(w http.ResponseWriter, r *http.Request) {
 	id, err := api.ParseSessionID(r.PathValue("id"))
-	wait := r.URL.Query().Get("wait")
 	switch {
 	case h.cfg.EndSession == nil:
 		h.notImplemented(w, "ending sessions is not supported by this server")
@@ -33,13 +32,10 @@ func (h handler) endSession(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		httpjson.Text(w, http.StatusBadRequest, err.Error())
 		return
-	case !slices.Contains([]string{"", "true", "false"}, wait):
-		httpjson.Text(w, http.StatusBadRequest, "invalid parameter wait: want true or false")
-		return
 	case !confirmed(w, r, "end-session", "the session's client loses its locks and registrations"):
 		return
 	}
-	end, err := h.cfg.EndSession(r.Context(), id, wait == "true")
+	end, err := h.cfg.EndSession(r.Context(), id, httpwrite.Bool(r, "wait"))
 	if err != nil {
 		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrSessionExpired, Status: http.StatusGone})
 		return

@@ -34,6 +34,7 @@ func TestEndSessionValidatesRequestAndMapsErrors(t *testing.T) {
 		call                   string
 	}{
 		{"0x1F?wait=true", "a", "end-session", 200, "0x1f true"},
+		{"0x1f?wait=True", "a", "end-session", 200, "0x1f true"},
 		{"1f", "a", "end-session", 200, "0x1f false"},
 		{"31", "a", "end-session", 200, "0x1f false"},
 		{"-1", "a", "end-session", 200, "0xffffffffffffffff false"},

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
@@ -17,6 +18,10 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 		httpjson.Text(w, http.StatusForbidden,
 			"cross-origin request rejected: it was sent by a page of another site")
 		return
+	}
+	// The method does not suffice, because AdminServer commands read or write with any method.
+	if role == Changes || role != Reads && r.Method != http.MethodGet && r.Method != http.MethodHead {
+		next = httpwrite.Guard(next)
 	}
 	who, no := h.admit(r, role)
 	if (role == Changes || role == Registers) && who.name != "" {

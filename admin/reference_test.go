@@ -30,6 +30,10 @@ Members and agents serve these endpoints on the admin listener ('--admin-listen'
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See
   [rate limiting](../traffic.md#rate-limits).
+- **Writes** honor or refuse the parameters 'dry', 'dry-run' and 'seen', and the header 'If-Match'. An endpoint that does not
+  list one responds with 400 and changes nothing, unless the parameter is empty or a false boolean. A write's booleans
+  also accept 'True', '1' and the other forms of Go's 'strconv.ParseBool'. Empty is false, and other text gets 400.
+  The restores check their parameters more strictly.
 - **Errors** have one line of plain text as their body. Status 501 means that the process does not provide the endpoint, for
   example because it is an agent. Status 503 means that the cluster is unavailable or the outcome of a write is unknown.
 - **JSON responses** may gain fields in later releases. Existing fields keep their names and meanings.
@@ -84,7 +88,7 @@ var endpoints = [][2]string{
 	{"GET /v1/limits", "Lists the rate limits and the requests that they throttled at this process."},
 	{"GET /v1/limits/cluster", "Returns 'limits' and 'coverage'. The field 'cluster' of each limit has its statistics at all members."},
 	{"PUT /v1/limits", "Sets a rate limit. The selectors are 'client', 'session', 'identity', 'tag', 'path' and 'op'. The maximums are 'rate', 'bytes', 'concurrent', 'watches' and 'sessions'. 'for=1h' makes the limit expire."},
-	{"DELETE /v1/limits", "Removes the rate limit that has the given selectors."},
+	{"DELETE /v1/limits", "Removes the rate limit that has the given selectors. As with PUT, an empty selector is refused."},
 	{"GET /v1/limits/trial", "Reports the clients that a limit would throttle at this process, without enforcing it. It takes the parameters of PUT, and observes traffic for 'during' (default 10s, up to 10m)."},
 	{"GET /v1/limits/cluster/trial", "Like '/v1/limits/trial', for all members. Each client has the field 'member', and 'coverage' names the members that did not respond."},
 

@@ -2,10 +2,10 @@ package admin
 
 import (
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpwrite"
 )
 
 // RoutesAnswer is the response of /v1/routes. Fields may be added.
@@ -93,10 +93,9 @@ func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 // request with dry=true only reports the effects, and needs no confirmation.
 func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	dry, _ := strconv.ParseBool(q.Get("dry")) // Python clients send "True"
-	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: q.Get("hide") == "true",
-		Move: q.Get("move") == "true", Dry: dry,
-		DiscardHidden: q.Get("discard-hidden") == "true"}
+	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: httpwrite.Bool(r, "hide"),
+		Move: httpwrite.Bool(r, "move"), Dry: httpwrite.Bool(r, "dry"),
+		DiscardHidden: httpwrite.Bool(r, "discard-hidden")}
 	switch {
 	case h.cfg.ChangeRoutes == nil:
 		h.notImplemented(w, "route changes are not supported by this server")

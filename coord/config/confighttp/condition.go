@@ -7,7 +7,6 @@ import (
 	"math"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/internal/api/etag"
@@ -37,9 +36,6 @@ func parseCondition(r *http.Request) (c condition, err error) {
 				tiers.ErrBadArguments, text)
 		}
 		c.seen = &seen
-	} else if strings.Contains("&"+r.URL.RawQuery, "&seen=") { // Query omits malformed parameters
-		return c, fmt.Errorf("%w: the parameter seen is malformed: want a version number, or -1 for none",
-			tiers.ErrBadArguments)
 	}
 	c.headers, err = etag.Parse(r)
 	return c, err
@@ -54,11 +50,9 @@ func refuseUnsupported(r *http.Request) error {
 		{"version", useSeen},
 		{"cas", useSeen},
 		{"ttl", "a configuration value does not expire, so omit the parameter"},
-		{"dry", `to validate a value without writing it, run "strata config rule test"`},
 	} {
 		for _, text := range query[p.name] {
-			dry, err := strconv.ParseBool(text)
-			if off := p.name == "dry" && err == nil && !dry; text != "" && !off {
+			if text != "" {
 				return fmt.Errorf("%w: PUT /v1/config/value does not support %s=%.100q: %s",
 					tiers.ErrBadArguments, p.name, text, p.remedy)
 			}

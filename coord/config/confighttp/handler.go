@@ -16,6 +16,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -25,6 +26,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -71,6 +73,9 @@ func New(cfg Config) *Handler {
 		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
 	}
 	for pattern, answer := range h.routes() {
+		if !strings.HasPrefix(pattern, "GET ") {
+			answer = httpwrite.Guard(answer)
+		}
 		h.mux.HandleFunc(pattern, answer)
 	}
 	return h

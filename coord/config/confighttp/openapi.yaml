@@ -6,7 +6,8 @@ info:
     serves this API on its admin listener. Error responses contain one line of plain text. Status 429
     means that the client exceeded a rate limit, and Retry-After gives the delay in seconds.
     Configuration data can be secret, so GET requests require an admin user with the role `app`,
-    `backup` or `change`. PUT requests require the `change` role.
+    `backup` or `change`. PUT requests require the `change` role. A write that does not list
+    `dry`, `dry-run`, `seen` or If-Match refuses it with status 400.
   version: "1"
 paths:
   /v1/config/log:
@@ -83,8 +84,8 @@ paths:
     put:
       summary: Create or update a value
       description: >-
-        A request with a nonempty `version`, `cas` or `ttl` parameter, or with `dry=true`, is refused
-        with status 400, because this endpoint cannot honor them.
+        A request with a nonempty `version`, `cas` or `ttl` parameter is refused with status 400,
+        because this endpoint cannot honor them.
       operationId: putValue
       parameters:
         - {$ref: "#/components/parameters/message"}

@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,8 +31,7 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	query := r.URL.Query()
-	opts := discovery.MarkOptions{Why: query.Get("why"), Force: query.Get("force") == "true"}
+	opts := discovery.MarkOptions{Why: r.URL.Query().Get("why"), Force: httpwrite.Bool(r, "force")}
 	if h.caller != nil {
 		opts.By = h.caller(r)
 	}

@@ -6,7 +6,7 @@ info:
     admin listener. Error responses contain one line of plain text. Status 429 means that the client
     exceeded a rate limit, and Retry-After gives the delay in seconds. Removing a service, setting
     its policy, and draining an instance or lifting its drain require an admin user with the
-    `change` role.
+    `change` role. Writes refuse `dry`, `dry-run`, `seen` and If-Match with status 400.
   version: "1"
 paths:
   /v1/services:

@@ -11,6 +11,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api/etag"
 	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -42,7 +43,6 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 
 	version, err := strconv.ParseInt(q.Get("version"), 10, 32)
 	d.version = int32(version)
-	dry, _ := strconv.ParseBool(q.Get("dry"))
 	switch {
 	case !tiers.ValidPath(d.path) || d.path == "/":
 		err = fmt.Errorf("path=%q: %s: %w", d.path, pathcheck.Advice(d.path, "/config/limits"),
@@ -53,9 +53,6 @@ func parseDeletion(r *http.Request) (d deletion, err error) {
 	case err != nil:
 		err = fmt.Errorf("version=%q: want the znode's current version, as GET /v1/tree returns it: %w",
 			q.Get("version"), tiers.ErrBadArguments)
-	case dry:
-		err = fmt.Errorf("DELETE /v1/tree has no dry run: list the znode with GET /v1/tree instead: %w",
-			tiers.ErrBadArguments)
 	case d.headers.RequiresUnknown():
 		err = httpjson.WithStatus(http.StatusPreconditionFailed, fmt.Errorf(
 			"delete %s: If-Match does not hold, because the version was unknown when the value was read: read the value again while a quorum is reachable",
@@ -77,12 +74,12 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 		return nil, err
 	}
 
-	q, path := r.URL.Query(), d.path
+	path, below := d.path, httpwrite.Bool(r, "below")
 	names, err := data.Children(r.Context(), t, path)
 	if err != nil {
 		return nil, err
 	}
-	if len(names) > 0 && q.Get("below") != "true" {
+	if len(names) > 0 && !below {
 		return nil, fmt.Errorf("%s has %d children: add below=true to delete them too: %w", path,
 			len(names), tiers.ErrNotEmpty)
 	}
@@ -93,7 +90,7 @@ func (z *Tree) remove(r *http.Request, t data.Tree) (any, error) {
 	}
 	as := attributedTree{attributedTier{t.Tier(), callerOf(r)}}
 	conditions, err := deleteIfUnchanged(r.Context(), as, path, &stat)
-	if errors.Is(err, tiers.ErrNotEmpty) && q.Get("below") == "true" {
+	if errors.Is(err, tiers.ErrNotEmpty) && below {
 		if err = checkNoRouteBelow(r.Context(), t.Tier(), path); err == nil {
 			err = data.Delete(r.Context(), as, path, append(conditions, data.Recursive())...)
 		}

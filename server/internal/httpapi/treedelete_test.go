@@ -61,12 +61,20 @@ func TestTreeDeleteIgnoresRouteWhoseParentIsMissing(t *testing.T) {
 	wantSubtreeDelete(t, router, "path=/apps", http.StatusOK)
 }
 
-func TestTreeDeleteRefusesDryRun(t *testing.T) {
+func TestTreeDeleteAcceptsPythonBoolean(t *testing.T) {
 	t.Parallel()
 	router := routerWithMount(t, "/services")
 	putEmptyZnodes(t, router, "/apps/a")
-	wantSubtreeDelete(t, router, "path=/apps&dry=true", http.StatusBadRequest)
-	wantSubtreeDelete(t, router, "path=/apps&dry=false", http.StatusOK)
+	var z Tree
+	z.Start(treeNode{router})
+	w := httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodDelete,
+		"/v1/tree?below=True&version=0&path=/apps", nil)
+	r.Header.Set("Strata-Confirm", "delete")
+	z.ServeHTTP(w, r)
+	if w.Code != http.StatusOK {
+		t.Errorf("DELETE with below=True = %d %s, want 200", w.Code, w.Body)
+	}
 }
 
 func TestTreeDeleteAtOrAboveRouteRootChangesNothing(t *testing.T) {
