@@ -51,7 +51,7 @@ func TestSettingLimitFailsBeforeStart(t *testing.T) {
 	}
 }
 
-func TestEmptySelectorIsRefusedOnlyWhenSettingLimit(t *testing.T) {
+func TestEmptySelectorIsRefusedWhenChangingLimit(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	var limits Limits
 	limits.Init(NewTraffic(0, log), 32, log)
@@ -66,8 +66,9 @@ func TestEmptySelectorIsRefusedOnlyWhenSettingLimit(t *testing.T) {
 	const accepted = http.StatusServiceUnavailable // there is no cluster
 	for _, selector := range []string{"client", "session", "identity", "tag", "path"} {
 		expect(http.MethodPut, "op=write&"+selector+"=", http.StatusBadRequest)
+		expect(http.MethodDelete, "op=write&"+selector+"=", http.StatusBadRequest)
 	}
 	expect(http.MethodPut, "tag=x&op=", http.StatusBadRequest)
 	expect(http.MethodPut, "tag=x&for=&bytes=", accepted)
-	expect(http.MethodDelete, "op=write&client=", accepted)
+	expect(http.MethodDelete, "op=write", accepted) // how 0.9.0 stored "op=write&client="
 }
