@@ -139,10 +139,14 @@ var errNoCluster = fmt.Errorf("%w: not connected to the cluster yet: see /readyz
 	tiers.ErrUnavailable)
 
 func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
-	if l, err = parseLimit(r.URL.Query()); err != nil {
+	query, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil { // dropping a malformed selector would select a broader limit
+		return l, fmt.Errorf("%w: invalid query: %w: escape its values", tiers.ErrBadArguments, err)
+	}
+	if l, err = parseLimit(query); err != nil {
 		return l, err
 	}
-	if err := api.CheckLimitSelectors(r.URL.Query()); err != nil {
+	if err := api.CheckLimitSelectors(query); err != nil {
 		return l, err
 	}
 	if r.Method == http.MethodPut {
