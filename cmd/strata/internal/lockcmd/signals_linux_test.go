@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -55,30 +54,6 @@ func (s *terminalScript) awaitCommand() (locker, command int) {
 	return locker, command
 }
 
-// awaitWitness waits until the process that detects Ctrl-C is in the command's group and ignores
-// SIGUSR2, and returns its ID.
-func (s *terminalScript) awaitWitness(command int) (pid int) {
-	s.Helper()
-	polltest.Until(s.T, "the witness to start", 10*time.Millisecond, testTimeout, func() bool {
-		files, _ := filepath.Glob("/proc/[0-9]*/status")
-		for _, file := range files {
-			fmt.Sscanf(file, "/proc/%d", &pid)
-			if group, _ := unix.Getpgid(pid); group != command || pid == command {
-				continue
-			}
-			status, _ := os.ReadFile(file)
-			_, mask, _ := strings.Cut(string(status), "SigIgn:")
-			var ignored uint64
-			fmt.Sscanf(mask, "%x", &ignored)
-			if ignored&(1<<(unix.SIGUSR2-1)) != 0 {
-				return true
-			}
-		}
-		return false
-	})
-	return pid
-}
-
 func (s *terminalScript) pressCtrlC() {
 	_, err := s.terminal.WriteString("\x03")
 	s.must(err)
@@ -101,16 +76,15 @@ const (
 	sleeper = `sh -c 'echo ready $PPID $$; exec sleep 600'`
 )
 
-func TestOnlyCtrlCThatKillsCommandStopsCallingScript(t *testing.T) {
+func TestUnforwardedSIGINTThatKillsCommandStopsCallingScript(t *testing.T) {
 	for name, tc := range map[string]struct {
-		step       string
-		background bool        // the command does not get the terminal
-		signal     unix.Signal // sent to "strata lock"; if 0, Ctrl-C is pressed
-		toCommand  bool        // signal is sent to the command instead
-		code       string
+		step      string
+		signal    unix.Signal // sent to "strata lock"; if 0, Ctrl-C is pressed
+		toCommand bool        // signal is sent to the command instead
+		code      string
 	}{
 		"command has the terminal": {step: locked + sleeper},
-		"script has the terminal":  {step: locked + sleeper + " </dev/null", background: true},
+		"script has the terminal":  {step: locked + sleeper + " </dev/null"},
 		"command gets the terminal later": {
 			step: locked + `sh -c 'stty sane </dev/tty; echo ready $PPID $$; exec sleep 600' </dev/null`},
 		"nested locks": {step: `"$0" lock /locks/outer -- ` + locked + sleeper},
@@ -118,16 +92,15 @@ func TestOnlyCtrlCThatKillsCommandStopsCallingScript(t *testing.T) {
 			step: locked + `sh -c 'trap "exit 130" INT; echo ready $PPID $$; while :; do sleep 0.1; done'`},
 		"SIGINT from another process": {step: locked + sleeper, signal: unix.SIGINT, code: "130"},
 		"SIGINT while the script has the terminal": {step: locked + sleeper + " </dev/null",
-			background: true, signal: unix.SIGINT, code: "130"},
-		"SIGINT to the command": {step: locked + sleeper, signal: unix.SIGINT, toCommand: true, code: "130"},
-		"SIGTERM":               {step: locked + sleeper, signal: unix.SIGTERM, code: "143"},
+			signal: unix.SIGINT, code: "130"},
+		"SIGINT to the command": {step: locked + sleeper, signal: unix.SIGINT, toCommand: true},
+		"SIGINT to a command without the terminal": {step: locked + sleeper + " </dev/null",
+			signal: unix.SIGINT, toCommand: true, code: "130"},
+		"SIGTERM": {step: locked + sleeper, signal: unix.SIGTERM, code: "143"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startTerminalScript(newFixture(t), tc.step)
 			locker, command := s.awaitCommand()
-			if !tc.background && tc.code == "" {
-				s.awaitWitness(command)
-			}
 			switch {
 			case tc.signal == 0:
 				s.pressCtrlC()
@@ -144,21 +117,10 @@ func TestOnlyCtrlCThatKillsCommandStopsCallingScript(t *testing.T) {
 	}
 }
 
-func TestCommandThatInterruptsItselfDoesNotStopCallingScript(t *testing.T) {
-	startTerminalScript(newFixture(t), locked+`sh -c 'kill -INT $$'`).expectNextStep("130")
-}
-
-func TestCtrlCIsDetectedAfterOtherSignals(t *testing.T) {
-	s := startTerminalScript(newFixture(t),
-		locked+`sh -c 'trap "" HUP QUIT TERM USR1 USR2; echo ready $PPID $$; exec sleep 600'`)
-	_, command := s.awaitCommand()
-	witness := s.awaitWitness(command)
-	for _, sig := range []unix.Signal{unix.SIGHUP, unix.SIGQUIT, unix.SIGTERM, unix.SIGUSR1, unix.SIGUSR2} {
-		s.must(unix.Kill(-command, sig))
-	}
-	s.must(unix.Kill(witness, unix.SIGSTOP))
-	s.pressCtrlC()
-	s.expectNextStep("")
+func TestCommandThatInterruptsItselfStopsCallingScriptOnlyWithTerminal(t *testing.T) {
+	const step = locked + `sh -c 'kill -INT $$'`
+	startTerminalScript(newFixture(t), step).expectNextStep("")
+	startTerminalScript(newFixture(t), step+" </dev/null").expectNextStep("130")
 }
 
 func TestCtrlCWhileWaitingStopsCallingScript(t *testing.T) {
