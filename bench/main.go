@@ -14,13 +14,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/strata-coord/strata/bench/agents"
 	"github.com/strata-coord/strata/bench/availability"
 	"github.com/strata-coord/strata/bench/config"
 	"github.com/strata-coord/strata/bench/discovery"
 	"github.com/strata-coord/strata/bench/discovery/driver/burst"
 	"github.com/strata-coord/strata/bench/discovery/driver/service"
-	"github.com/strata-coord/strata/bench/fair"
 	"github.com/strata-coord/strata/bench/index"
 	"github.com/strata-coord/strata/bench/member"
 	"github.com/strata-coord/strata/bench/overload"
@@ -36,8 +34,8 @@ const usage = `Usage:
   bench/run compare COMMIT [flags]   compare the working tree with COMMIT (about 6 minutes)
   bench/run report FILE              regenerate the page, the chart and the README's table
   bench/run build                    only build the binaries
-  bench/run SCENARIO [-quick]        measure one feature: agents, config, discovery, fair, index,
-                                     library, overload, shards or watchers
+  bench/run SCENARIO [-quick]        measure one feature: config, discovery, index, library,
+                                     overload, shards or watchers
   bench/run availability [flags]     apply faults to each system (about 15 minutes per system)
 
 The first two commands write their results to bench/, or to $STRATA_BENCH_OUT. The other commands,
@@ -62,8 +60,8 @@ Environment:
 
 // scenarios are the subcommands that measure one feature. Each parses its own flags.
 var scenarios = map[string]func(ctx context.Context, args []string, w io.Writer) error{
-	"agents": agents.Run, "config": config.Run, "discovery": discovery.Run, "fair": fair.Run,
-	"index": index.Run, "library": overload.RunLibrary, "overload": overload.Run, "shards": shards.Run,
+	"config": config.Run, "discovery": discovery.Run, "index": index.Run,
+	"library": overload.RunLibrary, "overload": overload.Run, "shards": shards.Run,
 	"watchers": func(ctx context.Context, args []string, w io.Writer) error {
 		return watchers.Run(ctx, args, describeMachine(), w)
 	},

@@ -26,7 +26,7 @@ func TestQuickScenariosPrintEveryResult(t *testing.T) {
 	}
 	t.Setenv(process.BinaryEnv, binary)
 	for name, wantLines := range map[string]int{
-		"agents": 6, "config": 22, "fair": 9, "overload": 36, "shards": 11,
+		"config": 22, "overload": 36, "shards": 11,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
