@@ -77,7 +77,6 @@ type Conn struct {
 	Disk   *disk.Disk   // nil without Config.Dir; its methods accept a nil receiver
 
 	certs       *certs.Source
-	renewer     *peernet.Renewer
 	dir         string
 	hasDiskData bool // a previous run has left routes in Disk
 	log         *slog.Logger
@@ -103,16 +102,12 @@ func Open(cfg Config) (*Conn, error) {
 	}
 	contracts := c.Disk.Contracts()
 	c.hasDiskData = len(contracts) > 0
-	c.renewer = peernet.NewRenewer(cfg.Network, cfg.Certificates, cfg.Logger)
-	cfg.Dial = c.renewer.Track(peernet.Agents, cfg.Dial)
-	cfg.DialRelay = c.renewer.Track(peernet.Feeds, cfg.DialRelay)
 	c.Client, err = remote.Open(remote.Config{
 		Members: cfg.Members, Find: cfg.Find, Release: cfg.Release, Timeout: cfg.Timeout,
 		Dial: cfg.Dial, DialRelay: cfg.DialRelay, CutOff: peernet.ErrNoWayUp,
 		LookupHost: peernet.LookupHostOf(cfg.Network), Contracts: contracts, Pins: pins, Logger: cfg.Logger,
 	})
 	if err != nil {
-		c.renewer.Close()
 		return nil, errors.Join(err, c.Disk.Close())
 	}
 	c.Tier = mirror.Over(c.Client, mirror.Options{
@@ -188,7 +183,6 @@ func (c *Conn) AddStats(s *tally.Stats) {
 // Close closes the connection and flushes the disk cache.
 func (c *Conn) Close() error {
 	err := c.Client.Close() // first, because it unblocks the cache's pending requests
-	c.renewer.Close()
 	return errors.Join(err, c.Tier.Close())
 }
 

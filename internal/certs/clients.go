@@ -57,7 +57,6 @@ type client struct {
 
 	// Monitor.mu guards the fields below.
 	logAt time.Time      // when to call logClient next
-	id    string         // see Monitor.AllowRenewal
 	roots *x509.CertPool // the last that Monitor.reverifyChains has tried
 }
 

@@ -17,13 +17,13 @@ const recheckInterval = time.Second
 // certificates that expire. The zero value is ready to use, and its methods may be called
 // concurrently.
 type Monitor struct {
-	// Own, if not nil, provides the CAs that have verified the clients. It must be set before Run.
+	// Own, if not nil, provides the CAs that have verified the clients. Renew needs it. It
+	// must be set before Run.
 	Own *Source
 
 	mu         sync.Mutex // guards the fields below
 	checks     map[net.Conn]func() error
 	clients    map[net.Conn]*client
-	renewable  map[string]net.Conn  // keys of clients, by the ID of AllowRenewal
 	logged     map[string]time.Time // when a certificate was logged as expiring, by its signature
 	summarized time.Time            // when the log last reported that maxLogged was reached
 }
@@ -44,9 +44,6 @@ func (m *Monitor) Remove(c net.Conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.checks, c)
-	if client := m.clients[c]; client != nil {
-		delete(m.renewable, client.id)
-	}
 	delete(m.clients, c)
 }
 

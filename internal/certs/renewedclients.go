@@ -2,10 +2,14 @@ package certs
 
 import (
 	"bytes"
+	"crypto/rsa"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -13,49 +17,80 @@ import (
 // predicts that the client cannot reconnect, so it ends only once the listener has verified a chain
 // that lasts longer. Nothing else about the connection changes: its identity, and the certificate
 // whose revocation closes it, remain those of its own handshake.
+//
+// The client sends its new chain on the open connection, and does not prove that it has the key. It
+// could thus hide its own expiry with another client's certificate for the same subject, but would
+// gain no access.
 
-var (
-	// ErrUnknownConnection indicates that a Monitor has no connection with the given ID.
-	ErrUnknownConnection = errors.New("the connection is closed, or belongs to another listener")
-	// ErrOtherSubject indicates a certificate for another identity than that of the connection.
-	ErrOtherSubject = errors.New("the new certificate has another subject than the connection's")
-)
+// maxRSABits is the size of the largest RSA key that package tls accepts. Verifying a signature of
+// a larger one could take seconds.
+const maxRSABits = 8192
 
-// AllowRenewal lets Renew find c, which AddClient has added, by an ID that only its two ends know.
-func (m *Monitor) AllowRenewal(c net.Conn, id string) {
+// ErrOtherSubject indicates a certificate for another identity than that of the connection.
+var ErrOtherSubject = errors.New("the new certificate has another subject than the connection's")
+
+// Renew verifies a chain in DER as a handshake would, and then monitors it instead of the chain of
+// c, which AddClient has added. It returns ErrOtherSubject, or another reason for a rejection.
+func (m *Monitor) Renew(c net.Conn, chain [][]byte, log *slog.Logger) error {
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.clients[c] == nil {
-		return
-	}
-	if m.renewable == nil {
-		m.renewable = make(map[string]net.Conn)
-	}
-	m.clients[c].id, m.renewable[id] = id, c
-}
-
-// Renew monitors chains, which another handshake has verified, instead of the chains of the
-// connection with the given ID. It returns ErrUnknownConnection or ErrOtherSubject.
-func (m *Monitor) Renew(id string, chains [][]*x509.Certificate, log *slog.Logger) error {
-	m.mu.Lock()
-	conn := m.renewable[id]
-	old := m.clients[conn]
+	old := m.clients[c]
+	m.mu.Unlock()
 	if old == nil {
-		m.mu.Unlock()
-		return ErrUnknownConnection
+		return fmt.Errorf("%w: the connection has no certificate to renew", ErrRefused)
+	}
+
+	chains, err := m.Own.verifyPresented(chain)
+	if err != nil {
+		return Explain(err)
 	}
 	renewed := newClient(old.address, chains)
 	if !sameIdentity(old.chain[0], renewed.chain[0]) {
-		m.mu.Unlock()
 		return ErrOtherSubject
 	}
-	renewed.id, m.clients[conn] = id, renewed
-	m.mu.Unlock()
 
+	m.mu.Lock()
+	if m.clients[c] != nil { // c may have closed in the meantime
+		m.clients[c] = renewed
+	}
+	m.mu.Unlock()
 	log.Debug("verified the renewed certificate of a connected client",
 		"subject", shortSubject(renewed.chain[0]), "address", renewed.address,
 		"expires", renewed.chain[0].NotAfter)
 	return nil
+}
+
+// verifyPresented checks the trust, validity, usage and revocation of a client's chain in DER, and
+// returns the verified chains.
+func (s *Source) verifyPresented(chain [][]byte) ([][]*x509.Certificate, error) {
+	parsed, err := x509.ParseCertificates(slices.Concat(chain...))
+	if err != nil || len(parsed) == 0 {
+		return nil, fmt.Errorf("%w: the chain is empty or malformed", ErrRefused)
+	}
+	for _, c := range parsed {
+		if key, ok := c.PublicKey.(*rsa.PublicKey); ok && key.N.BitLen() > maxRSABits {
+			return nil, fmt.Errorf("%w: the RSA key of %q has more than %d bits", ErrRefused,
+				shortSubject(c), maxRSABits)
+		}
+	}
+	chains, err := verifyClient(parsed[0], parsed[1:], s.get().CA)
+	if err != nil {
+		return nil, err
+	}
+	return chains, s.Verify(tls.ConnectionState{VerifiedChains: chains})
+}
+
+// verifyClient returns the chains through which leaf is currently valid for a client.
+func verifyClient(
+	leaf *x509.Certificate, intermediates []*x509.Certificate, roots *x509.CertPool,
+) ([][]*x509.Certificate, error) {
+	between := x509.NewCertPool()
+	for _, x := range intermediates {
+		between.AddCert(x)
+	}
+	return leaf.Verify(x509.VerifyOptions{
+		Roots: roots, Intermediates: between,
+		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
 }
 
 // sameIdentity reports whether ACLs give two certificates the same name. Tools encode the same
@@ -81,21 +116,14 @@ func (m *Monitor) reverifyChains(roots *x509.CertPool) {
 
 	for conn, c := range due {
 		// The last certificate came from the previous roots, so the client need not present it.
-		between := x509.NewCertPool()
-		for _, x := range c.chain[1 : len(c.chain)-1] {
-			between.AddCert(x)
-		}
-		chains, err := c.chain[0].Verify(x509.VerifyOptions{
-			Roots: roots, Intermediates: between,
-			KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
-		})
+		chains, err := verifyClient(c.chain[0], c.chain[1:len(c.chain)-1], roots)
 		if err != nil {
 			continue
 		}
 		verified := newClient(c.address, chains)
 		m.mu.Lock()
 		if m.clients[conn] == c {
-			verified.id, verified.roots, m.clients[conn] = c.id, roots, verified
+			verified.roots, m.clients[conn] = roots, verified
 		}
 		m.mu.Unlock()
 	}

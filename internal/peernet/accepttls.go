@@ -41,9 +41,7 @@ func newAcceptor(node *turns.Node, own *certs.Source) *turns.Acceptor {
 		node = turns.NewNode()
 	}
 	return node.NewAcceptor(&tls.Config{
-		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			return negotiateRenewal(own.Server(), hello), nil
-		},
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return own.Server(), nil },
 	})
 }
 

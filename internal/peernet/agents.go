@@ -218,30 +218,19 @@ func refuse(c net.Conn, answer []byte) {
 // or, if host is empty, be a member certificate. secure returns ErrNoTLS, ErrNoWayUp,
 // ErrNoHandshake, ErrCertificate or an I/O error.
 func secure(c net.Conn, own *certs.Source, host string, priority bool) (net.Conn, error) {
-	protocols := []string{renewableProtocol}
-	if priority {
-		protocols = append(protocols, turns.PriorityProtocol)
-	}
-	t, err := handshakeTLS(c, own, host, protocols...)
-	if err != nil {
+	if err := own.Expired(); err != nil {
 		return nil, err
 	}
-	return t, nil
-}
-
-// handshakeTLS is like secure, and offers the given application protocols.
-func handshakeTLS(c net.Conn, own *certs.Source, host string, protocols ...string) (secured, error) {
-	if err := own.Expired(); err != nil {
-		return secured{}, err
-	}
 	config, _ := own.Client()
-	config.NextProtos = protocols
 	if host != "" {
 		config.ServerName = host
 	}
-	t := secured{Conn: tls.Client(c, config)}
+	if priority {
+		config.NextProtos = []string{turns.PriorityProtocol}
+	}
+	t := secured{Conn: tls.Client(c, config), own: own}
 	if len(config.Certificates) > 0 {
-		t.own = &config.Certificates[0]
+		t.presented = &config.Certificates[0]
 	}
 	err := t.Handshake()
 	var alert *net.OpError
@@ -249,11 +238,11 @@ func handshakeTLS(c net.Conn, own *certs.Source, host string, protocols ...strin
 	case err == nil:
 		return t, nil
 	case errors.As(err, &alert) && alert.Err.Error() == unrecognizedName.Error():
-		return secured{}, ErrNoTLS
+		return nil, ErrNoTLS
 	case errors.As(err, &alert) && alert.Err.Error() == certificateUnobtainable.Error():
-		return secured{}, ErrNoWayUp
+		return nil, ErrNoWayUp
 	case errors.Is(err, io.EOF), errno.Is(err, syscall.ECONNRESET, syscall.EPIPE):
-		return secured{}, fmt.Errorf("%w: %w", ErrNoHandshake, err)
+		return nil, fmt.Errorf("%w: %w", ErrNoHandshake, err)
 	}
-	return secured{}, certs.Explain(err)
+	return nil, certs.Explain(err)
 }

@@ -146,9 +146,6 @@ func (p *Port) hello(c net.Conn) (_ net.Conn, _ Protocol, err error) {
 		if failure != nil {
 			return nil, 0, failure
 		}
-		if t.isRenewal() {
-			return nil, 0, t.answerRenewal(&p.monitor, p.log)
-		}
 		stream = t.monitored(&p.monitor, p.opts.Certificates)
 		defer func() {
 			if err != nil {

@@ -36,9 +36,12 @@ type secured struct {
 	*tls.Conn
 	monitor *certs.Monitor // nil if the peer's credentials are not rechecked
 
-	own     *tls.Certificate // the dialer's certificate; nil on an accepted stream or with a token
-	renewer *Renewer         // nil unless a Renewer tracks the stream
+	// These fields are set only on a dialed stream.
+	own       *certs.Source
+	presented *tls.Certificate // that of own in the handshake; nil with a token
 }
+
+var _ map[secured]struct{} // servers use their streams as map keys
 
 // monitored registers the TLS stream with the monitor m, which closes it if the peer's certificate
 // is revoked. The caller must close the returned stream.
@@ -56,9 +59,6 @@ func (s secured) monitorExpiry(log *slog.Logger) {
 		address = "via relay " + address
 	}
 	s.monitor.AddClient(s.NetConn(), address, s.ConnectionState().VerifiedChains, log)
-	if id := s.renewalID(); id != "" {
-		s.monitor.AllowRenewal(s.NetConn(), id)
-	}
 }
 
 // ExpiringAgents returns the expiring certificates of the connected agents, including those that
@@ -75,9 +75,6 @@ func (r *Relay) ExpiringAgents() certs.Expiring { return r.monitor.Expiring() }
 func (s secured) Close() error {
 	if s.monitor != nil {
 		s.monitor.Remove(s.NetConn())
-	}
-	if s.renewer != nil {
-		s.renewer.forget(s.NetConn())
 	}
 	return s.NetConn().Close()
 }

@@ -84,9 +84,6 @@ type Relay struct {
 	stop  context.CancelFunc
 	work  sync.WaitGroup
 
-	network   Network
-	upstreams upstreams
-
 	tls     *turns.Acceptor // nil without RelayOptions.Certificates
 	monitor certs.Monitor   // checks feed streams; members check the forwarded streams
 }
@@ -101,7 +98,7 @@ func OpenRelay(n Network, addr string, o RelayOptions) (*Relay, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	r := &Relay{
-		opts: o, network: n, l: l, slots: make(chan struct{}, maxForwarded),
+		opts: o, l: l, slots: make(chan struct{}, maxForwarded),
 		tls: newAcceptor(o.Turns, o.Certificates),
 		feeds: &listener{addr: l.Addr(), streams: make(chan net.Conn, backlog),
 			done: make(chan struct{})},
@@ -156,10 +153,9 @@ func (r *Relay) accept() {
 			continue
 		}
 		r.work.Go(func() {
-			if err := r.serve(c); err != nil && !errors.Is(err, errAnswered) {
+			if err := r.serve(c); err != nil {
 				r.opts.Logger.Debug("a relayed agent connection was closed",
-					"from", c.RemoteAddr(), "err",
-					err)
+					"from", c.RemoteAddr(), "err", err)
 			}
 		})
 	}
@@ -206,13 +202,7 @@ func (r *Relay) serve(c net.Conn) error {
 	default:
 		return fmt.Errorf("the relay has reached its limit of %d forwarded agent connections", maxForwarded)
 	}
-	opening := []byte{byte(first)}
-	if first == tlsHandshake {
-		if opening, err = readClientHello(c); err != nil {
-			return err
-		}
-	}
-	up, err := r.dialUpstream(way, opening)
+	up, err := r.dialUpstream(way, first)
 	if err != nil {
 		if first == tlsHandshake {
 			refuse(c, noUpstreamAlert)
@@ -222,9 +212,6 @@ func (r *Relay) serve(c net.Conn) error {
 		return err
 	}
 	defer up.Close()
-	if first == tlsHandshake && !offersRenewal(opening) {
-		defer r.upstreams.add(up.RemoteAddr().String())()
-	}
 	stopUp := context.AfterFunc(r.ctx, func() { up.Close() })
 	defer stopUp()
 
@@ -236,8 +223,8 @@ func (r *Relay) serve(c net.Conn) error {
 }
 
 // dialUpstream connects to the next relay or member. It sends the IDs of the relays that the stream
-// has passed, for loop detection, followed by the opening bytes of the stream.
-func (r *Relay) dialUpstream(way, opening []byte) (net.Conn, error) {
+// has passed, for loop detection, followed by the stream's first byte.
+func (r *Relay) dialUpstream(way []byte, first Protocol) (net.Conn, error) {
 	for id := range slices.Chunk(way, idSize) {
 		if string(id) == string(r.id[:]) {
 			return nil, errRelayLoop
@@ -248,32 +235,19 @@ func (r *Relay) dialUpstream(way, opening []byte) (net.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, upstreamTimeout)
 	defer cancel()
-	up, err := r.connect(ctx, opening)
+	up, err := r.opts.Up(ctx)
 	if err != nil {
 		return nil, err
 	}
 	head := append([]byte{byte(forwarded), byte(len(way) / idSize)}, way...)
 	err = up.SetDeadline(time.Now().Add(helloTimeout))
 	if err == nil {
-		_, err = up.Write(append(head, opening...))
+		_, err = up.Write(append(head, byte(first)))
 	}
 	if err != nil {
 		return nil, errors.Join(err, up.Close())
 	}
 	return up, nil
-}
-
-// connect opens a connection to the relay's current upstream or, for a renewal, to any that has
-// forwarded streams.
-func (r *Relay) connect(ctx context.Context, opening []byte) (net.Conn, error) {
-	if offersRenewal(opening) {
-		if addr := r.upstreams.pick(); addr != "" {
-			if up, err := r.network.Dial(ctx, addr); err == nil {
-				return up, nil
-			}
-		}
-	}
-	return r.opts.Up(ctx)
 }
 
 // readHops reads the rest of a relay preamble, and returns the concatenated IDs of the relays that
@@ -299,9 +273,6 @@ func (r *Relay) admit(c net.Conn) error {
 		t, err := acceptTLS(r.tls, c)
 		if err != nil {
 			return err
-		}
-		if t.isRenewal() {
-			return t.answerRenewal(&r.monitor, r.opts.Logger)
 		}
 		if PeerCertificate(t) == nil {
 			refuse(t, encodeText(msgNeedsAuth))

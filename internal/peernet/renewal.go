@@ -1,106 +1,104 @@
 package peernet
 
 import (
-	"crypto/tls"
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
+	"net"
 	"slices"
+	"time"
 
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/sys/align"
 )
 
 // A listener reports an agent's expiring certificate for as long as the agent's stream is open, and
 // TLS cannot change the certificate of a stream. An agent that has loaded a new certificate
-// therefore presents it in a separate handshake, a renewal, and names the stream:
-//
-//	dialer    TLS handshake that negotiates renewalProtocol, then the stream's ID (32)
-//	listener  renewalResult (1)
-//
-// The listener verifies that handshake like any other, so a renewal proves that the agent could
-// reconnect. Both ends derive the ID from the keys of the stream, so no other agent can name it. A
-// relay answers the renewal of a [Feeds] stream, and forwards that of an [Agents] stream; see
-// [upstreams].
-//
-// A stream is renewable if its handshake has negotiated renewableProtocol. Releases up to 0.9.0
-// negotiate neither protocol, so they receive no renewals.
+// therefore sends its chain, a renewal, in a request of the protocol that each stream carries. It
+// thus reaches the stream's listener through any relay or load balancer. A renewal changes only the
+// report; see [certs.Monitor.Renew].
 const (
-	renewableProtocol = "strata-renewable"
-	renewalProtocol   = "strata-renewal"
-
-	streamIDLabel = "EXPORTER-strata-renewal"
-	streamIDSize  = 32
+	// renewalInterval is how often PresentRenewals checks for a new certificate.
+	renewalInterval = 2 * time.Second
+	// maxRenewalDelay limits the backoff between the failed renewals of one stream.
+	maxRenewalDelay = time.Minute
 )
 
-// renewalResult is a listener's response to a renewal.
-type renewalResult byte
-
-const (
-	renewalAccepted renewalResult = iota
-	renewalUnknownStream
-	renewalOtherSubject
-	renewalNoCertificate
-)
-
-// err returns the dialer's error for r.
-func (r renewalResult) err() error {
-	switch r {
-	case renewalAccepted:
-		return nil
-	case renewalUnknownStream:
-		return certs.ErrUnknownConnection
-	case renewalOtherSubject:
-		return certs.ErrOtherSubject
-	case renewalNoCertificate: // package tls withholds a certificate from a CA that is not listed
-		return fmt.Errorf("%w: the peer does not trust the CA of this certificate", ErrCertificate)
+// AcceptRenewal verifies the chain that an agent has sent on the accepted stream c, and reports its
+// expiry from then on. It returns certs.ErrOtherSubject, or another reason for a rejection.
+func AcceptRenewal(c net.Conn, chain [][]byte, log *slog.Logger) error {
+	s, ok := c.(secured)
+	if !ok {
+		return fmt.Errorf("%w: the connection has no certificate to renew", ErrCertificate)
 	}
-	return fmt.Errorf("%w: unknown response %d to a renewal", ErrFrame, r)
+	return s.monitor.Renew(s.NetConn(), chain, log)
 }
 
-// negotiateRenewal lets a listener's config select the renewal protocol that the dialer offers. It
-// must not list one otherwise, because a dialer that offers only other protocols would be rejected.
-func negotiateRenewal(config *tls.Config, hello *tls.ClientHelloInfo) *tls.Config {
-	for _, protocol := range []string{renewalProtocol, renewableProtocol} {
-		if slices.Contains(hello.SupportedProtos, protocol) {
-			config.NextProtos = append(config.NextProtos, protocol)
+// PresentRenewals calls send with each chain that the agent loads after it has dialed c, until ctx
+// is done. It returns immediately if the agent has presented no certificate on c.
+//
+// send returns a *Refusal or certs.ErrOtherSubject if the listener rejects the chain. Every failure
+// but the latter is retried, because the listener may load another CA file.
+func PresentRenewals(
+	ctx context.Context, c net.Conn, log *slog.Logger, send func(chain [][]byte) error,
+) {
+	s, ok := c.(secured)
+	if !ok || s.presented == nil {
+		return
+	}
+	tick := align.NewTicker(renewalInterval)
+	defer tick.Stop()
+	r := renewal{chain: s.presented.Certificate, finished: true}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if chain := s.own.Chain(); !slices.EqualFunc(r.chain, chain, bytes.Equal) {
+			r = renewal{chain: chain, backoff: retry.Backoff{
+				Min: renewalInterval, Max: maxRenewalDelay, Jitter: retry.NoJitter,
+			}}
+		}
+		if r.finished || time.Now().Before(r.retryAt) {
+			continue
+		}
+		if err := send(r.chain); ctx.Err() == nil {
+			r.recordResult(err, log)
 		}
 	}
-	return config
 }
 
-// renewalID returns the ID by which a renewal names s, or "" if s is not renewable.
-func (s secured) renewalID() string {
-	state := s.ConnectionState()
-	if state.NegotiatedProtocol != renewableProtocol {
-		return ""
-	}
-	id, _ := state.ExportKeyingMaterial(streamIDLabel, nil, streamIDSize) // cannot fail in TLS 1.3
-	return string(id)
+// renewal is the state of the latest chain on one stream.
+type renewal struct {
+	chain    [][]byte
+	finished bool // chain need not be sent again
+	warned   bool // a failure has been logged
+	retryAt  time.Time
+	backoff  retry.Backoff
 }
 
-func (s secured) isRenewal() bool { return s.ConnectionState().NegotiatedProtocol == renewalProtocol }
-
-// answerRenewal serves a renewal for one of the streams in m. It returns errAnswered or an I/O
-// error.
-func (s secured) answerRenewal(m *certs.Monitor, log *slog.Logger) error {
-	var id [streamIDSize]byte
-	if _, err := io.ReadFull(s, id[:]); err != nil {
-		return fmt.Errorf("read a certificate renewal: %w", err)
-	}
-	result := renewalNoCertificate
-	if chains := s.ConnectionState().VerifiedChains; len(chains) > 0 {
-		switch err := m.Renew(string(id[:]), chains, log); {
-		case err == nil:
-			result = renewalAccepted
-		case errors.Is(err, certs.ErrOtherSubject):
-			result = renewalOtherSubject
-		default:
-			result = renewalUnknownStream
+// recordResult logs the result of sending the chain, and schedules a retry if that can help.
+func (r *renewal) recordResult(err error, log *slog.Logger) {
+	switch {
+	case err == nil:
+		r.finished = true
+		log.Info("the peer has verified this agent's new certificate")
+	case errors.Is(err, certs.ErrOtherSubject):
+		r.finished = true
+		log.Warn("this agent's new certificate has another subject: restart the agent to use that identity")
+	default:
+		delay := r.backoff.Next()
+		r.retryAt = time.Now().Add(delay)
+		// Other failures than a rejection are usually transient, so log them only once they persist.
+		_, rejected := errors.AsType[*Refusal](err)
+		if !r.warned && (rejected || delay == maxRenewalDelay) {
+			r.warned = true
+			log.Warn("the peer has not verified this agent's new certificate, so reconnecting may fail; retrying",
+				"err", err)
 		}
 	}
-	if _, err := s.Write([]byte{byte(result)}); err != nil {
-		return fmt.Errorf("respond to a certificate renewal: %w", err)
-	}
-	return errAnswered
 }

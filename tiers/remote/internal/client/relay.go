@@ -115,7 +115,10 @@ func (cn *connector) serveRelay(ctx context.Context, d *dialResult) error {
 	defer cn.c.rpc.detachRelay(s)
 	var work sync.WaitGroup
 	defer work.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	work.Go(func() { s.syncClock(cn.c, d.link) })
+	work.Go(func() { cn.c.presentRenewals(ctx, d.link, d.welcome) })
 	err := cn.receiveFromRelay(s)
 	d.link.Fail(err)
 	return err

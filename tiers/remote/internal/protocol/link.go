@@ -97,6 +97,9 @@ func (l *Link) Pace() { l.paced.Store(true) }
 // Paced reports whether Pace has been called. The peer then confirms the data that it reads.
 func (l *Link) Paced() bool { return l.paced.Load() }
 
+// Conn returns the link's connection. The caller must not read, write or close it.
+func (l *Link) Conn() net.Conn { return l.conn }
+
 // Done returns a channel that is closed when the link fails.
 func (l *Link) Done() <-chan struct{} { return l.done }
 
