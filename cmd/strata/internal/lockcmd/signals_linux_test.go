@@ -119,8 +119,9 @@ func TestUnforwardedSIGINTThatKillsCommandStopsCallingScript(t *testing.T) {
 
 func TestCommandThatInterruptsItselfStopsCallingScriptOnlyWithTerminal(t *testing.T) {
 	const step = locked + `sh -c 'kill -INT $$'`
-	startTerminalScript(newFixture(t), step).expectNextStep("")
-	startTerminalScript(newFixture(t), step+" </dev/null").expectNextStep("130")
+	f := newFixture(t)
+	startTerminalScript(f, step).expectNextStep("")
+	startTerminalScript(f, step+" </dev/null").expectNextStep("130")
 }
 
 func TestCtrlCWhileWaitingStopsCallingScript(t *testing.T) {
