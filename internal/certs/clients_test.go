@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -155,15 +156,12 @@ func TestRunLogsCertificateThatStartsToExpire(t *testing.T) {
 	})
 }
 
-func TestMonitorForgetsRenewedConnectionThatCloses(t *testing.T) {
+func TestRenewalOfClosedConnectionIsRejected(t *testing.T) {
 	var f clientsFixture
 	c := f.connect("10.0.0.1:1", []*x509.Certificate{validFor("web", oneDay)})
-	f.AllowRenewal(c, "id")
-	if err := f.Renew("id", [][]*x509.Certificate{{validFor("web", Year)}}, f.log()); err != nil {
-		t.Fatal(err)
-	}
 	f.Remove(c)
-	if n := len(f.renewable); n != 0 {
-		t.Errorf("the monitor retains %d closed connections, want 0", n)
+	err := f.Renew(c, nil, f.log())
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no certificate to renew") {
+		t.Errorf("Renew = %v, want ErrRefused for a connection without a certificate", err)
 	}
 }
