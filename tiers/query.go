@@ -44,6 +44,7 @@ const (
 	// [MaxReadBytes], and with [ErrContract] if another tree is mounted below the path. A tier that
 	// does not support it returns no parts, or an error. With Query.Local, an agent may serve it
 	// from one cached subtree of a readonly route. It then omits the znodes that it may not read.
+	// If Query.Fresh is set too, the agent first confirms with a member that its cache is current.
 	WantSubtree
 )
 

@@ -1,11 +1,13 @@
 package mirror
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -71,6 +73,72 @@ func TestOfflineSubtreeComesFromOneCachedSubtree(t *testing.T) {
 				}
 				if !slices.Equal(got, c.want) {
 					t.Errorf("paths = %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+// delayingUpstream is a member whose feeds deliver each change after a delay.
+type delayingUpstream struct {
+	*flakyUpstream
+	delay time.Duration
+}
+
+func (u delayingUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {
+	f, err := u.flakyUpstream.Feed(q)
+	return delayingFeed{f, u.delay}, err
+}
+
+type delayingFeed struct {
+	tiers.Feed
+	delay time.Duration
+}
+
+func (f delayingFeed) Next(ctx context.Context) (*tiers.Batch, error) {
+	b, err := f.Feed.Next(ctx)
+	if err == nil && len(b.Changes) > 0 {
+		err = retry.Sleep(ctx, f.delay)
+	}
+	return b, err
+}
+
+func TestFreshSubtreeWaitsBrieflyForCache(t *testing.T) {
+	for _, c := range []struct {
+		name, path string
+		delay      time.Duration
+		reads      int64 // at the member
+	}{
+		{"cache catches up", "/a", minCatchUp / 2, 1},
+		{"cache lags", "/a", 5 * time.Second, 2},
+		{"not cached", "/b", 0, 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				up := newFlakyUpstream(t, "one")
+				up.do(t, create("/a"), create("/b"))
+				tier := Over(delayingUpstream{up, c.delay}, Options{Keep: []string{"/a"}})
+				defer tier.Close()
+				<-time.After(c.delay + time.Second)
+				up.do(t, create(c.path+"/new"))
+				up.reads.Store(0)
+
+				began := time.Now()
+				q := tiers.Query{Path: c.path, Want: tiers.WantSubtree, Fresh: true, Local: true}
+				v, err := tier.Read(t.Context(), q)
+				if err != nil || !slices.Contains(v.Children, c.path+"/new") || v.Staleness != 0 {
+					t.Errorf("Read = %+v, %v, want the new znode without staleness", v, err)
+				}
+				if took := time.Since(began); took > minCatchUp {
+					t.Errorf("Read took %v, want at most %v", took, minCatchUp)
+				}
+				if got := up.reads.Load(); got != c.reads {
+					t.Errorf("the member served %d reads, want %d", got, c.reads)
+				}
+
+				up.disconnected.Store(true)
+				if _, err := tier.Read(t.Context(), q); !errors.Is(err, tiers.ErrUnavailable) {
+					t.Errorf("Read without a member = %v, want ErrUnavailable", err)
 				}
 			})
 		})

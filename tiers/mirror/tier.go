@@ -195,6 +195,9 @@ func (t *Tier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 	t.chunks.invalidateOnFreshRead(&q)
 	c := t.up.Contract(q.Path)
 	if !bypassesCache(&q, &c) {
+		if q.Want == tiers.WantSubtree && q.Fresh && q.Local {
+			return t.readFreshSubtree(ctx, q, c)
+		}
 		return t.readThrough(ctx, q, c)
 	}
 	v, err := t.up.Read(ctx, q)

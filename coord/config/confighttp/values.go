@@ -105,6 +105,10 @@ func (h *Handler) readListing(ctx context.Context, prefix string) (listing, erro
 	node, q := h.cfg.Node, tiers.Query{Path: prefix, Want: tiers.WantSubtree}
 	var view tiers.View
 	err := withQuorum(ctx, node, prefix, func(ctx context.Context) (err error) {
+		// MergedEvents marks a path that an agent may cache. Local lets it use that cache, once a
+		// member has confirmed that it is current.
+		c := node.Tier().Contract(prefix)
+		q.Local = c.MergedEvents && !c.Linearizable
 		view, err = versions.ReadLatest(ctx, node, q)
 		return err
 	})
