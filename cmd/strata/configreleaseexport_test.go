@@ -2,6 +2,8 @@ package main
 
 import (
 	"maps"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -87,5 +89,82 @@ func TestRecursiveDraftExportsPersistentValues(t *testing.T) {
 		if code != 0 && text != "" {
 			t.Errorf("draft %s printed %q despite its failure", args, text)
 		}
+	}
+}
+
+// writeRelease writes a release file, and returns the command that applies it.
+func writeRelease(t *testing.T, text string) string {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), "release.yaml")
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return "config release apply " + file
+}
+
+func TestExportWithoutNameIsAppliedRepeatedly(t *testing.T) {
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	expectCommand(t, "set /config/shop/color red", 0, "")
+	const draft = "config release draft -r /config/shop"
+	expectCommand(t, draft, 0, "name: ")
+	expectCommand(t, draft+" --no-versions --name shop", 0, "name: shop\n")
+	text := expectCommand(t, draft+" --no-versions", 0, "red")
+	if strings.Contains(text, "name") {
+		t.Errorf("export = %q, want no name", text)
+	}
+	edited := func(color string) string { return writeRelease(t, strings.Replace(text, "red", color, 1)) }
+
+	expectCommand(t, edited("blue")+" --name=", 1, "--name is empty")
+	for _, color := range []string{"blue", "red", "blue"} {
+		expectCommand(t, edited(color)+" --dry-run", 0, "+"+color)
+		expectCommand(t, edited(color), 0, "applied ")
+	}
+
+	const staged = " --stage 10% --detach"
+	start := func(color string) (name string) {
+		_, name, _ = strings.Cut(expectCommand(t, edited(color)+staged, 0, "rolling out "), "rolling out ")
+		return strings.Fields(name)[0]
+	}
+	expectCommand(t, writeRelease(t, "values: {/config/other: 1}")+staged, 0, "rolling out ")
+	first := start("green")
+	if again := start("green"); again != first {
+		t.Errorf("the repeated command follows %s, want %s", again, first)
+	}
+	expectCommand(t, edited("green")+staged+" --dry-run", 0, "+green")
+	expectCommand(t, edited("black")+staged, 4, "blocked by an unfinished staged release: "+first)
+	expectCommand(t, "config release rollback "+first, 0, "rolled back")
+	if next := start("green"); next == first {
+		t.Errorf("the rollout after a rollback is named %s, want a new name", next)
+	}
+}
+
+func TestDryRunReportsTakenNameLikeApply(t *testing.T) {
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	const staged, taken = " --stage 10% --detach", "already exists"
+	apply := func(name, value string) string {
+		return writeRelease(t, "name: "+name+"\nvalues: {/config/"+name+": "+value+"}")
+	}
+	expectCommand(t, apply("plain", "1"), 0, "applied")
+	expectCommand(t, apply("running", "1")+staged, 0, "started")
+	expectCommand(t, apply("withdrawn", "1")+staged, 0, "started")
+	expectCommand(t, "config release rollback withdrawn", 0, "rolled back")
+
+	for _, c := range []struct {
+		command string
+		code    int
+		want    string
+	}{
+		{apply("plain", "1"), 0, "no changes"},
+		{apply("plain", "1") + staged, 0, "no changes"},
+		{apply("plain", "2"), 1, taken},
+		{apply("plain", "2") + staged, 1, taken},
+		{apply("running", "1") + staged, 0, ""},
+		{apply("running", "2") + staged, 1, taken},
+		{apply("running", "1") + staged + " --for 1h", 1, taken},
+		{apply("withdrawn", "1") + staged, 4, taken},
+		{apply("withdrawn", "1"), 0, ""},
+	} {
+		expectCommand(t, c.command+" --dry-run", c.code, c.want)
+		expectCommand(t, c.command, c.code, c.want)
 	}
 }

@@ -19,6 +19,37 @@ import (
 // its staged value, which nobody can read at first.
 const readersWait = 5 * time.Second
 
+// Find returns the unfinished rollout that the same release and How have started, or [ErrNoRollout]
+// if there is none. It writes nothing.
+//
+// If the release has a name, Find considers only the rollout of that name, and fails like [Begin]
+// with release.ErrNameTaken or release.ErrNothing. Otherwise it considers all unfinished rollouts.
+func Find(ctx context.Context, t Tree, r release.Release, how How) (Record, error) {
+	if err := how.check(); err != nil {
+		return Record{}, err
+	}
+	named, candidates := r.Name != "", []Record{{Name: r.Name}}
+	if !named {
+		all, err := List(ctx, t)
+		if err != nil {
+			return Record{}, err
+		}
+		candidates = slices.DeleteFunc(all, func(x Record) bool { return x.State.Ended() })
+	}
+
+	for i := range candidates {
+		r.Name = candidates[i].Name
+		found, err := findRepeated(ctx, t, r, &how)
+		if found != nil {
+			return *found, nil
+		}
+		if err != nil && (named || !errors.Is(err, release.ErrNameTaken)) {
+			return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
+		}
+	}
+	return Record{}, ErrNoRollout
+}
+
 // findRepeated returns the unfinished rollout that the same release and How have started. It
 // returns nil if no rollout has the release's name, release.ErrNothing if the same rollout has
 // completed, and release.ErrNameTaken for any other rollout of that name.

@@ -1,7 +1,9 @@
 package configcmd
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -56,8 +58,8 @@ func newReleaseApply() *cobra.Command {
 		Use:   "apply FILE",
 		Short: "Preview and apply a release",
 		Long: `Print the changes in a release file and apply them atomically. With --dry-run, only
-print them and check them against the validation rules. A release that changes nothing is not
-recorded.
+print them, and check the name and the validation rules. A release that changes nothing is not
+recorded. If neither the file nor --name has a name, the command chooses an unused one.
 
 With --stage, the release first goes to a subset of the hosts, the canaries. If they stay healthy,
 the remaining hosts receive it. If they become unhealthy, the release is rolled back. The cluster
@@ -89,6 +91,9 @@ rollout was rolled back or paused.`,
 			if name != "" {
 				r.Name = name
 			}
+			if r.Name == "" && cmd.Flags().Changed("name") {
+				return errors.New("--name is empty: check for an empty shell variable, or omit the flag to get an unused name")
+			}
 			if message != "" {
 				r.Message = message
 			}
@@ -102,6 +107,7 @@ rollout was rolled back or paused.`,
 			if how.For != 0 {
 				fmt.Fprintln(cmd.ErrOrStderr(), `strata: warning: --for, or "for" in the release file, has no effect without a stage, so all hosts receive the release together: add --stage to start with canaries`)
 			}
+			r.Name = cmp.Or(r.Name, newReleaseName())
 			p, err := release.Prepare(ctx, t, r)
 			return c.apply(ctx, cmd, p, err, dry)
 		}),
@@ -113,6 +119,12 @@ rollout was rolled back or paused.`,
 	f.BoolVar(&dry, "dry-run", false, "print and validate the changes without applying them")
 	s.register(f)
 	return cmd
+}
+
+// newReleaseName returns an unused name. Its random part keeps concurrent commands apart. A digest
+// of the values is no alternative, because every client could test guesses of a secret against it.
+func newReleaseName() string {
+	return time.Now().UTC().Format("2006-01-02-1504-") + strings.ToLower(rand.Text()[:8])
 }
 
 // readRelease reads a release file. Relative file names in it are resolved against its directory.
@@ -199,7 +211,7 @@ func (c *configCommand) apply(
 	return nil
 }
 
-// checkPlan validates the new values against the cluster's rules.
+// checkPlan checks that the new values satisfy the cluster's rules, and that the name is unused.
 func checkPlan(ctx context.Context, p *release.Plan) error {
 	known, err := rules.Load(ctx, p)
 	if err != nil {
@@ -214,7 +226,13 @@ func checkPlan(ctx context.Context, p *release.Plan) error {
 			return fmt.Errorf("release %s: %s: %w", p.Name, s.Path, err)
 		}
 	}
-	return nil
+
+	if _, err = release.Get(ctx, p, p.Name); err == nil {
+		return fmt.Errorf("release %s: %w", p.Name, release.ErrNameTaken)
+	} else if errors.Is(err, release.ErrNoRelease) {
+		return nil
+	}
+	return err
 }
 
 // planText formats the changes of a plan.

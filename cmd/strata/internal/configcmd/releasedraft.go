@@ -3,6 +3,7 @@ package configcmd
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -39,8 +40,9 @@ children. The command fails if a znode is unreadable, or if the values exceed on
 values, of which those under 1 MiB may total 4 MiB.
 
 With --no-versions, the release overwrites any version, so you can keep the file in Git and apply it
-to another cluster. A release file has no ACLs. With either flag, the command therefore warns about
-values that are not world-readable.`,
+to another cluster. The file then has no name, unless you pass --name. A release file has no ACLs.
+With --recursive or --no-versions, the command therefore warns about values that are not
+world-readable.`,
 		Example: `  strata config release draft /config/limits /config/features --name sale > sale.yaml
   vi sale.yaml
   strata config release apply sale.yaml
@@ -63,8 +65,9 @@ values that are not world-readable.`,
 				return err
 			}
 			if noVersions {
-				for i := range r.Changes {
-					r.Changes[i].Base = nil
+				omitVersions(&r)
+				if !cmd.Flags().Changed("name") {
+					r.Name = "" // the file is applied repeatedly, and each release needs a new name
 				}
 			}
 
@@ -79,13 +82,20 @@ values that are not world-readable.`,
 		}),
 	})
 	cmd.Flags().StringVar(&name, "name", time.Now().Format("2006-01-02-1504"),
-		"`NAME` of the release (default: the current date and time)")
+		"`NAME` of the release (default: the current date and time, or none with --no-versions)")
 	cmd.Flags().Lookup("name").DefValue = "" // keeps the help independent of the clock
 	cmd.Flags().BoolVarP(&recursive, "recursive", "r", false,
 		"include the values of all descendants")
 	cmd.Flags().BoolVar(&noVersions, "no-versions", false,
 		"omit the versions, so that the file can be applied to another cluster")
 	return cmd
+}
+
+// omitVersions makes r apply to any version of its values.
+func omitVersions(r *release.Release) {
+	for i := range r.Changes {
+		r.Changes[i].Base = nil
+	}
 }
 
 // draftRelease returns a configuration release that contains the current values of the given paths,
@@ -135,7 +145,7 @@ func formatDraft(r *release.Release) ([]byte, error) {
 func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
 	text, err := yaml.YAMLToJSON(draft)
 	if err != nil || verifyDraft(r, text) != nil {
-		return nil, fmt.Errorf("draft release %s: JSON cannot represent the values: omit -o json", r.Name)
+		return nil, errors.New("draft release: JSON cannot represent the values: omit -o json")
 	}
 	return text, nil
 }
@@ -144,7 +154,7 @@ func draftAsJSON(r *release.Release, draft []byte) ([]byte, error) {
 func verifyDraft(r *release.Release, text []byte) error {
 	parsed, err := release.Parse(text, nil) // A draft references no files.
 	if err != nil {
-		return fmt.Errorf("draft %s: %w: %s", r.Name, err, draftHint)
+		return fmt.Errorf("draft release: %w: %s", err, draftHint)
 	}
 	values := make(map[string][]byte, len(parsed.Changes))
 	for _, c := range parsed.Changes {

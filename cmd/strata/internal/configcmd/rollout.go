@@ -1,6 +1,7 @@
 package configcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,25 +76,43 @@ func (c *configCommand) applyInStages(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r release.Release, how rollout.How,
 	dry, detach bool,
 ) error {
-	unapplied := releaseRecord{Name: r.Name, Message: r.Message, Changes: []release.Changed{}}
-	earlier, err := rollout.Get(ctx, t, r.Name)
-	// A repetition has no preview: the rollout itself may have changed the versions that it expects.
-	if dry || errors.Is(err, rollout.ErrNoRollout) {
-		var p *release.Plan
-		if p, err = rollout.Prepare(ctx, t, r); err == nil && c.Output == "text" {
-			err = cli.PrintText(cmd.OutOrStdout(), planText(p))
-		} else if err == nil && dry {
-			unapplied.Changes = p.Changed()
-			err = cli.PrintJSONLine(cmd.OutOrStdout(), unapplied)
-		}
+	unnamed := r.Name == ""
+	var p *release.Plan
+	earlier, err := rollout.Find(ctx, t, r, how)
+	repeated := err == nil
+	switch {
+	case errors.Is(err, rollout.ErrNoRollout):
+		r.Name = cmp.Or(r.Name, newReleaseName())
+		p, err = rollout.Prepare(ctx, t, r)
+	case repeated && dry:
+		r.Name = earlier.Name
+		omitVersions(&r) // Find has checked them, and the rollout itself may have added some
+		p, err = release.Prepare(ctx, t, r)
+	case repeated:
+		r.Name = earlier.Name
 	}
-	if err == nil && !dry {
+
+	unapplied := releaseRecord{Name: r.Name, Message: r.Message, Changes: []release.Changed{}}
+	if p != nil && c.Output == "text" {
+		err = cli.PrintText(cmd.OutOrStdout(), planText(p))
+	} else if p != nil && dry {
+		unapplied.Changes = p.Changed()
+		err = cli.PrintJSONLine(cmd.OutOrStdout(), unapplied)
+	}
+	if err == nil && !dry && !repeated {
 		_, err = rollout.Begin(ctx, t, r, how)
 	}
+	if err == nil && !dry && unnamed && c.Output == "text" {
+		err = cli.PrintText(cmd.OutOrStdout(), "rolling out "+oneLine(r.Name)+"\n")
+	}
+
 	if errors.Is(err, release.ErrNothing) {
 		return cli.PrintAs(cmd.OutOrStdout(), c.Output, unapplied, "no changes\n")
 	}
-	rolledBack := earlier.State == rollout.Back && errors.Is(err, release.ErrNameTaken)
+	if errors.Is(err, release.ErrNameTaken) {
+		earlier, _ = rollout.Get(ctx, t, r.Name) // only selects the exit code
+	}
+	rolledBack := earlier.State == rollout.Back
 	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) || rolledBack ||
 		errors.Is(err, tiers.ErrBadValue) || errors.Is(err, rollout.ErrBusy) {
 		cli.PrintError(cmd.ErrOrStderr(), err)
