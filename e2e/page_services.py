@@ -235,6 +235,26 @@ def unserved_shards_are_reported():
         page.shows("health", "healthy")
 
 
+def missing_secondaries_are_reported():
+    member = single(*user_flags())[0]
+    with connect(member) as client, Browser(1280, 1000) as page:
+        for group, secondaries, served in (("/a-fine", 0, "01"), ("/b-short", 1, "01"), ("/c-failed", 0, "0")):
+            spec = {"shards": 2, "secondaries": secondaries, "hash": "fnv1a64-xor32"}
+            client.create(f"{group}/shards", json.dumps(spec).encode(), makepath=True)
+            for lock in [f"shards/{shard}" for shard in served] + ["shard-coordinator"]:
+                client.create(f"{group}/{lock}/x__lock__", b'{"id":"a","name":"a"}',
+                              ephemeral=True, sequence=True, makepath=True)
+        visit(page, member, "shards", "read")
+        page.shows("shards", "2 shards lack a secondary")
+        page.shows("shard-group", "/c-failed")
+        text = page.text("shards")
+        assert text.index("/c-failed") < text.index("/b-short") < text.index("/a-fine"), text
+        assert text.count("a secondary") == 1, text
+        page.click("shards", "/b-short")
+        page.shows("shard-group", "2 of 2 shards served", "2 shards lack a secondary")
+        check_rendering(page)
+
+
 def rates_stay_under_their_heading():
     member = single(*user_flags())[0]
     agent = Agent([member], user_flags()).start().ready()
@@ -258,6 +278,7 @@ if __name__ == "__main__":
         the_dialog_never_ends_the_next_holder,
         no_list_ends_silently,
         unserved_shards_are_reported,
+        missing_secondaries_are_reported,
         rates_stay_under_their_heading,
     ]
     sys.exit(harness.run(cases, sys.argv[1:]))

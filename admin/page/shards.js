@@ -8,6 +8,7 @@ import {count, number} from "./text.js";
 export const title = "Shards";
 
 const maxRows = 100;
+const maxListedShards = 10;
 const kinds = {
   active: "good",
   draining: "warn",
@@ -18,7 +19,7 @@ const kinds = {
   stalled: "bad",
 };
 
-let groups; // the paths from /v1/shards
+let groups; // the paths from /v1/shards, with the failing groups first
 let omitted = {}; // its fields "hidden" and "note"
 let stopped = []; // the groups that have no running instance
 let health = []; // the counts of the first groups' shards
@@ -28,9 +29,17 @@ let filter = "";
 
 const selected = (place) => (place.rest ? "/" + place.rest : groups?.[0]);
 
+const healthOf = (path) => health.find((g) => g.path === path);
+
+function severity(path) {
+  if (stopped.includes(path) || healthOf(path)?.failed) return 2;
+  return healthOf(path)?.underreplicated ? 1 : 0;
+}
+
 async function readGroups() {
   try {
     ({groups, stopped = [], health = [], ...omitted} = await ask("/v1/shards?health=true"));
+    groups?.sort((a, b) => severity(b) - severity(a));
   } catch (error) {
     health = []; // a warning must not outlast its evidence
     throw error;
@@ -92,7 +101,23 @@ const move = (m) =>
     soft(`${m.step} · ${m.reason}`),
   );
 
-const shortage = (s) => row(`Shard ${s.shard}`, soft(s.reason + (s.from ? ` of ${s.from}` : "")));
+// byCause groups the shards of shortages, because a group that lacks capacity can have thousands.
+function byCause(shortages) {
+  const causes = new Map();
+  for (const s of shortages) {
+    const cause = s.reason + (s.from ? ` of ${s.from}` : "");
+    if (!causes.has(cause)) causes.set(cause, []);
+    causes.get(cause).push(s.shard);
+  }
+  return [...causes.keys()].sort().map((cause) => ({cause, shards: causes.get(cause)}));
+}
+
+function shortage({cause, shards}) {
+  const more = shards.length - maxListedShards;
+  const listed = shards.slice(0, maxListedShards).join(", ");
+  const rest = more > 0 ? ` and ${number(more)} more` : "";
+  return row(`${shards.length === 1 ? "Shard" : "Shards"} ${listed}${rest}`, soft(cause));
+}
 
 const failure = (e) => row(`Shard ${e.shard}: ${e.message}`, soft(`${e.instance} · ${e.callback}`));
 
@@ -118,11 +143,17 @@ const servedCount = ({served, shards, failed}) =>
     `${number(served)} of ${count(shards, "shard")} served`,
   );
 
+function missingSecondaries(path) {
+  const n = healthOf(path)?.underreplicated;
+  return n > 0 && state("warn", `${count(n, "shard lacks", "shards lack")} a secondary`);
+}
+
 function groupRow(path) {
-  const counted = health.find((g) => g.path === path);
+  const counted = healthOf(path);
   return row(
     h("a", {href: link("shards", path)}, path),
     stopped.includes(path) && state("bad", "no running instance"),
+    missingSecondaries(path),
     counted && servedCount(counted),
   );
 }
@@ -132,11 +163,17 @@ function group({path, status}) {
   const isServed = (r) => r.token > 0 && !starting.has(r.shard);
   const served = status.routes.filter(isServed),
     unserved = status.routes.filter((r) => !isServed(r)),
-    failed = health.find((g) => g.path === path)?.failed;
+    failed = healthOf(path)?.failed;
   return panel(
     "shard-group",
     path,
-    h("p", {}, servedCount({served: served.length, shards: status.routes.length, failed})),
+    h(
+      "p",
+      {},
+      servedCount({served: served.length, shards: status.routes.length, failed}),
+      " ",
+      missingSecondaries(path),
+    ),
     stopped.includes(path) &&
       nothing(
         'This group has no running instance. Start one. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".',
@@ -144,7 +181,7 @@ function group({path, status}) {
     list("Instances", status.instances, instance),
     status.errors && list("Errors", status.errors, failure),
     status.errors && nothing("Each instance reports only its recent errors."),
-    status.shortages && list("Blocked by MaxCopies", status.shortages, shortage),
+    status.shortages && list("Blocked by MaxCopies", byCause(status.shortages), shortage),
     list("Pending moves", status.moves, move),
     list("Owners", [...unserved, ...served].filter(matches), (r) => route(r, isServed(r))),
   );

@@ -63,4 +63,6 @@ type ShardHealth struct {
 	Served int    `json:"served"` // the shards that have a ready primary
 	// Failed counts the other shards, except those that an ordinary move explains.
 	Failed int `json:"failed"`
+	// Underreplicated counts the shards that lack a secondary, except during an ordinary move.
+	Underreplicated int `json:"underreplicated,omitempty"`
 }

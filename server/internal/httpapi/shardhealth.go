@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +27,9 @@ const (
 //   - It is unserved in two consecutive samples, and is not waiting for the target of a rebalance
 //     or a drain to become ready. A target that fails or misses its deadline ends that exemption.
 //
+// Likewise, a shard counts as underreplicated only if it lacks a secondary in two consecutive
+// samples, and no rebalance or drain is moving it without errors.
+//
 // Samples are taken on demand, so they cost nothing while no console is open.
 type shardHealth struct {
 	mu      sync.Mutex // guards the fields below
@@ -39,6 +41,7 @@ type shardHealth struct {
 type groupSample struct {
 	api.ShardHealth
 	suspect map[int]bool // the shards that have failed if the next sample agrees
+	short   map[int]bool // the shards that are underreplicated if the next sample agrees
 }
 
 // summarize returns the summaries of the groups at the given paths, which are among groups. It
@@ -70,14 +73,14 @@ func (h *shardHealth) sample(ctx context.Context, t tiers.Tier, groups []shardGr
 	h.samples = make(map[string]groupSample)
 	for _, g := range groups {
 		if status, err := shard.Inspect(ctx, &bareTree{t}, g.path); err == nil {
-			h.samples[g.path] = sampleGroup(g, status, previous[g.path].suspect)
+			h.samples[g.path] = sampleGroup(g, status, previous[g.path])
 		}
 	}
 	h.until = time.Now().Add(max(minSampleTTL, surveyShare*time.Since(start)))
 }
 
-// sampleGroup summarizes a status. wasSuspect comes from the group's previous sample.
-func sampleGroup(g shardGroup, s *shard.Status, wasSuspect map[int]bool) groupSample {
+// sampleGroup summarizes a status, given the group's previous sample.
+func sampleGroup(g shardGroup, s *shard.Status, previous groupSample) groupSample {
 	lacksCapacity := make(map[int]bool)
 	for _, x := range s.Shortages {
 		if x.Reason == "unserved" {
@@ -88,6 +91,7 @@ func sampleGroup(g shardGroup, s *shard.Status, wasSuspect map[int]bool) groupSa
 	sample := groupSample{
 		ShardHealth: api.ShardHealth{Path: g.path, Shards: s.Spec.Shards},
 		suspect:     make(map[int]bool),
+		short:       shortShards(s),
 	}
 	starting, moving := startingShards(s), movingShards(s)
 	for i := range s.Routes {
@@ -96,13 +100,40 @@ func sampleGroup(g shardGroup, s *shard.Status, wasSuspect map[int]bool) groupSa
 			sample.Served++
 		case !moving[n]:
 			sample.suspect[n] = true
-			if g.stopped || lacksCapacity[n] || wasSuspect[n] {
+			if g.stopped || lacksCapacity[n] || previous.suspect[n] {
 				sample.Failed++
 			}
 		}
 	}
+	for n := range sample.short {
+		if previous.short[n] {
+			sample.Underreplicated++
+		}
+	}
 	return sample
 }
+
+// shortShards returns the shards that lack a secondary, except those that an ordinary move explains.
+func shortShards(s *shard.Status) map[int]bool {
+	moving := make(map[int]bool)
+	for _, m := range s.Moves {
+		moving[m.Shard] = moving[m.Shard] || isOrdinary(&m)
+	}
+	for _, e := range s.Errors {
+		delete(moving, e.Shard)
+	}
+
+	short := make(map[int]bool)
+	for i := range s.Routes {
+		if r := &s.Routes[i]; len(r.Secondaries) < s.Spec.Secondaries && !moving[r.Shard] {
+			short[r.Shard] = true
+		}
+	}
+	return short
+}
+
+// isOrdinary reports whether m is planned, as opposed to a response to a fault.
+func isOrdinary(m *shard.Move) bool { return m.Reason == "rebalance" || m.Reason == "drain" }
 
 // startingShards returns the shards whose primary is not ready yet.
 func startingShards(s *shard.Status) map[int]bool {
@@ -120,7 +151,7 @@ func startingShards(s *shard.Status) map[int]bool {
 func movingShards(s *shard.Status) map[int]bool {
 	moving := make(map[int]bool)
 	for _, m := range s.Moves {
-		if m.Step == "starting" && slices.Contains([]string{"rebalance", "drain"}, m.Reason) {
+		if m.Step == "starting" && isOrdinary(&m) {
 			moving[m.Shard] = true
 		}
 	}

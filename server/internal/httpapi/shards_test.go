@@ -240,7 +240,7 @@ func TestOrdinaryMovesAreNotFailures(t *testing.T) {
 			c.status.Routes = []shard.Route{{Token: c.token}}
 			var sample groupSample
 			for i, want := range c.failed {
-				sample = sampleGroup(shardGroup{stopped: c.stopped}, &c.status, sample.suspect)
+				sample = sampleGroup(shardGroup{stopped: c.stopped}, &c.status, sample)
 				if sample.Failed != want {
 					t.Errorf("sample %d has %d failed shards, want %d", i, sample.Failed, want)
 				}
@@ -316,4 +316,39 @@ func TestStaleRouteDoesNotHideOtherGroups(t *testing.T) {
 			t.Error("the list omits a stale route without a note")
 		}
 	})
+}
+
+func TestShardIsUnderreplicatedOnlyWithoutOrdinaryMove(t *testing.T) {
+	for name, c := range map[string]struct {
+		secondaries int
+		reason      string // of a pending move
+		errors      []shard.CallbackError
+		want        int
+	}{
+		"complete":       {secondaries: 2},
+		"one lost":       {secondaries: 1, want: 1},
+		"all lost":       {want: 1},
+		"being replaced": {reason: "replicate", want: 1},
+		"rebalance":      {reason: "rebalance"},
+		"drain":          {reason: "drain"},
+		"failing drain":  {reason: "drain", errors: []shard.CallbackError{{Callback: "Replica"}}, want: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			status := &shard.Status{
+				Spec:   shard.Spec{Shards: 1, Secondaries: 2},
+				Routes: []shard.Route{{Token: 1, Secondaries: make([]shard.Endpoint, c.secondaries)}},
+				Errors: c.errors,
+			}
+			if c.reason != "" {
+				status.Moves = []shard.Move{{Step: "preparing", Reason: c.reason}}
+			}
+			var sample groupSample
+			for i, want := range []int{0, c.want} {
+				sample = sampleGroup(shardGroup{}, status, sample)
+				if sample.Underreplicated != want {
+					t.Errorf("sample %d has %d underreplicated shards, want %d", i, sample.Underreplicated, want)
+				}
+			}
+		})
+	}
 }
