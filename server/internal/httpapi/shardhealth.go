@@ -95,7 +95,8 @@ func sampleGroup(g shardGroup, s *shard.Status, previous groupSample) groupSampl
 	}
 	starting, moving := startingShards(s), movingShards(s)
 	for i := range s.Routes {
-		switch n := s.Routes[i].Shard; {
+		n := s.Routes[i].Shard
+		switch {
 		case s.Routes[i].Token != 0 && !starting[n]:
 			sample.Served++
 		case !moving[n]:
@@ -104,9 +105,7 @@ func sampleGroup(g shardGroup, s *shard.Status, previous groupSample) groupSampl
 				sample.Failed++
 			}
 		}
-	}
-	for n := range sample.short {
-		if previous.short[n] {
+		if sample.short[n] && previous.short[n] {
 			sample.Underreplicated++
 		}
 	}

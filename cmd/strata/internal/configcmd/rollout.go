@@ -80,16 +80,12 @@ func (c *configCommand) applyInStages(
 	var p *release.Plan
 	earlier, err := rollout.Find(ctx, t, r, how)
 	repeated := err == nil
-	switch {
-	case errors.Is(err, rollout.ErrNoRollout):
-		r.Name = cmp.Or(r.Name, newReleaseName())
+	r.Name = cmp.Or(r.Name, earlier.Name, newReleaseName())
+	if errors.Is(err, rollout.ErrNoRollout) {
 		p, err = rollout.Prepare(ctx, t, r)
-	case repeated && dry:
-		r.Name = earlier.Name
+	} else if repeated && dry {
 		omitVersions(&r) // Find has checked them, and the rollout itself may have added some
 		p, err = release.Prepare(ctx, t, r)
-	case repeated:
-		r.Name = earlier.Name
 	}
 
 	unapplied := releaseRecord{Name: r.Name, Message: r.Message, Changes: []release.Changed{}}
