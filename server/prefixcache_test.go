@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -104,6 +105,16 @@ func TestAgentServesCurrentPrefixFromCacheDuringUnrelatedWrites(t *testing.T) {
 					}
 					if poll := c.readPrefix("/config/shop", "&wait=50ms&index=", r.Index); poll.Index != r.Index {
 						t.Fatalf("poll = %.300s, want the index %d", poll.body, r.Index)
+					}
+				}
+
+				// A write elsewhere advances the member's zxid, but causes no update of the cache.
+				cancel()
+				writers.Wait()
+				for range 10 {
+					c.set(strongValue, "after")
+					if r := c.readPrefix("/config/shop"); r.status != http.StatusOK {
+						t.Fatalf("GET = %.300s, want status 200", r.body)
 					}
 				}
 				if n := received.Load(); n >= size {
