@@ -138,7 +138,7 @@ func TestReleaseCommandsStartAndWithdrawStagedRelease(t *testing.T) {
 		{"apply|" + file + "|--stage|10%|--dry-run", 0, "+500", ""},
 		{"apply|" + file + "|--stage|10%|--stage|zone=b|--detach", 0, "  started by ", ""},
 		{"apply|" + file + "|--stage|10%|--stage|zone=b|--detach", 0, "  started by ", ""},
-		{"apply|" + file + "|--stage|10%|--detach", 1, "", "has other stages"},
+		{"apply|" + file + "|--stage|10%|--detach", 1, "", "another message: a release with this name already exists: choose another name with --name"},
 		{"apply|" + file + "|--stage|10%|--name|other", 4, "",
 			"blocked by an unfinished staged release: sale"},
 		{"status", 0, "sale  gathering  more\n  10%, zone=b, then all hosts; each stage lasts 5m0s\n  /config/limits\n", ""},
@@ -152,7 +152,7 @@ func TestReleaseCommandsStartAndWithdrawStagedRelease(t *testing.T) {
 		{"status|sale|-o|json", 0, `"stages":["10%","zone=b"]`, ""},
 		{"rollback|sale|--dry-run", 0, "would be rolled back", ""},
 		{"rollback|sale", 0, "rolled back staged release sale\n", ""},
-		{"apply|" + file + "|--stage|10%|--stage|zone=b", 4, "", "that rollout was rolled back"},
+		{"apply|" + file + "|--stage|10%|--stage|zone=b", 4, "", "its rollout was rolled back"},
 		{"rollback|sale", 4, "", "in state \"back\" (withdrawn by "},
 		{"status|sale", 0, "  withdrawn by ", ""},
 	} {

@@ -66,9 +66,9 @@ func findRepeated(ctx context.Context, t Tree, r release.Release, how *How) (*Re
 		case err != nil:
 			return nil, err
 		case record.State == Back:
-			return nil, fmt.Errorf("%w: that rollout was rolled back: %s", release.ErrNameTaken, record.Why)
+			return nil, fmt.Errorf("its rollout was rolled back: %s: %w", record.Why, release.ErrNameTaken)
 		case record.Message != r.Message || !record.How.equal(how):
-			return nil, fmt.Errorf("%w: that rollout has other stages, conditions or another message", release.ErrNameTaken)
+			return nil, fmt.Errorf("its rollout has other stages, conditions or another message: %w", release.ErrNameTaken)
 		}
 		same, err := record.hasChanges(ctx, t, r)
 		switch {
@@ -85,7 +85,7 @@ func findRepeated(ctx context.Context, t Tree, r release.Release, how *How) (*Re
 		if err != nil {
 			return nil, fmt.Errorf("compare it with the rollout of the same name: %w", err)
 		}
-		return nil, fmt.Errorf("%w: that rollout has other changes", release.ErrNameTaken)
+		return nil, fmt.Errorf("its rollout has other changes: %w", release.ErrNameTaken)
 	}
 }
 
