@@ -51,7 +51,7 @@ func (t *Tier) readFreshSubtree(
 	cached.Fresh, cached.Local = false, true
 	need := requirement{Need: Need{Zxid: latest.Zxid}, ignoresBarriers: true}
 	v, ok, err := t.mirror.read(&cached, &need, false)
-	if !ok || !t.position(&cached, &c, &seen, &v, err) {
+	if !ok || lacksChildren(&v) || !t.position(&cached, &c, &seen, &v, err) {
 		return t.readThrough(ctx, q, c)
 	}
 	v.Staleness = 0
@@ -59,6 +59,16 @@ func (t *Tier) readFreshSubtree(
 		v.Parts[i].View.Staleness = 0
 	}
 	return v, err
+}
+
+// lacksChildren reports whether ACLs have hidden a znode of the subtree v from the cache. The
+// member may still show it, because the caller can have identities that a relay does not know.
+func lacksChildren(v *tiers.View) bool {
+	want := 1 // the root
+	for i := range v.Parts {
+		want += int(v.Parts[i].View.Stat.NumChildren)
+	}
+	return len(v.Parts) > 0 && len(v.Parts) < want
 }
 
 // awaitZxid reports whether c reaches zxid within the timeout. Unlike a barrier, it does not keep

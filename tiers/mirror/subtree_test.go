@@ -144,3 +144,22 @@ func TestFreshSubtreeWaitsBrieflyForCache(t *testing.T) {
 		})
 	}
 }
+
+// A relay can hide a znode from the cache that the member shows to the caller.
+func TestFreshSubtreeIncludesZnodesHiddenFromCache(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		host := tiers.Identity{Scheme: "ip", ID: "10.0.0.1"}
+		up := newFlakyUpstream(t, "one")
+		up.do(t, create("/a"), create("/a/x"), createFor("/a/x/hidden", host))
+		tier := Over(identifiedUpstream{up}, Options{Keep: []string{"/a"}, Own: true})
+		defer tier.Close()
+		<-time.After(time.Second)
+
+		v, err := tier.Read(t.Context(), tiers.Query{
+			Path: "/a", Want: tiers.WantSubtree, Fresh: true, Local: true, Caller: []tiers.Identity{host},
+		})
+		if want := []string{"/a", "/a/x", "/a/x/hidden"}; err != nil || !slices.Equal(v.Children, want) {
+			t.Errorf("Read = %q, %v, want %q", v.Children, err, want)
+		}
+	})
+}
