@@ -29,7 +29,7 @@ func TestUnsetVariableIsRefused(t *testing.T) {
 			[]string{"restore", "missing", "--name", "--data-dir=new", "--yes"}, "would consume --data-dir:"},
 		"consumed inherited flag": {[]string{"limit", "rm", "--tag", "--admin=:a"}, "would consume --admin:"},
 		"consumed shorthand":      {[]string{"rm", "/a", "--timeout", "-r"}, "would consume -r:"},
-		"consumed shorthands":     {[]string{"rm", "/a", "--timeout", "-rojson"}, "would consume -rojson:"},
+		"consumed shorthands":     {[]string{"rm", "/a", "--timeout", "-ro=json"}, "would consume -ro:"},
 		"consumed help":           {[]string{"config", "set", "/a", "1", "-m", "--help"}, "would consume --help:"},
 		"shorthand": {
 			[]string{"config", "release", "apply", "missing", "-m", "--dry-run"}, "--message" + consumed},
@@ -65,6 +65,8 @@ func TestValueThatResemblesFlagIsAccepted(t *testing.T) {
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-only a test"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "--no-such-flag"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-hx"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-hotfix"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-offline"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-1"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-"},
 		{"rm", "--members=invalid", "/a", "-r", "--dry-run"},
