@@ -86,7 +86,8 @@ func (s *sequence) consumeRenewal(e event) bool {
 // no quorum, and has failed to restore w. It can then show later changes of other znodes.
 func (s *sequence) mayBeUnrestored(w watch) bool {
 	first, m := s.conn.requests[0], s.messages[s.index]
-	cached := !m.request.writes() && atOrBelow(w.path, readonlyRoute)
+	isStrong := func(o observation) bool { return atOrBelow(o.path, strongRoute) }
+	cached := !m.request.writes() && !s.t.eventual && !slices.ContainsFunc(m.request.shown, isStrong)
 	return cached && s.conn.beganWithoutQuorum() && s.failedOverSince(m.at) &&
 		first.op == jute.OpSetWatches2 && slices.Contains(first.watches, w)
 }

@@ -1,6 +1,7 @@
 package sessionorder
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -134,6 +135,26 @@ func TestOnlyOtherZnodesCanPassUnrestoredWatchDuringOutage(t *testing.T) {
 		}
 		if got := check(&c.history); (len(got) == 0) != tc.want {
 			t.Errorf("%s: violations = %v, want none: %t", name, got, tc.want)
+		}
+	}
+}
+
+func TestOnlyCachedZnodesCanPassUnrestoredStrongWatch(t *testing.T) {
+	const watched, other = strongRoute + firstValue, strongRoute + secondValue
+	for path, want := range map[string]bool{cachedA: true, other: false, watched: false} {
+		s := newScript()
+		s.groups[0] = &group{
+			dirs:  []string{strongRoute, readonlyRoute},
+			setup: slices.Concat(setupSteps(strongRoute), setupSteps(readonlyRoute)),
+		}
+		c := s.connect(1)
+		c.getAndWatch(watched, nil)
+		write := c.change(jute.OpSetData, cachedA, watched, other)
+		c = c.reconnect(watch{dataWatch, watched})
+		c.failovers = append(c.failovers, c.dialed)
+		c.failovers = append(c.failovers, c.get(path, write).answered)
+		if got := check(&c.history); (len(got) == 0) != want {
+			t.Errorf("read of %s: violations = %v, want none: %t", path, got, want)
 		}
 	}
 }
