@@ -458,6 +458,9 @@ func releaseCalls(f *fixture) calls {
 		"rollout.Get": func(ctx context.Context) error {
 			return errOf(rollout.Get(ctx, f.app, staged.Name))
 		},
+		"rollout.Find": func(ctx context.Context) error {
+			return errOf(rollout.Find(ctx, f.app, named("c"), how))
+		},
 		"rollout.List": func(ctx context.Context) error {
 			return errOf(rollout.List(ctx, f.app))
 		},
