@@ -30,8 +30,8 @@ Members and agents serve these endpoints on the admin listener ('--admin-listen'
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See
   [rate limiting](../traffic.md#rate-limits).
-- **Writes** honor or refuse the parameters 'dry', 'dry-run' and 'seen', and the header 'If-Match'. An endpoint that does not
-  list one responds with 400 and changes nothing, unless the parameter is empty or a false boolean. A write's booleans
+- **Writes** honor or refuse the query parameters 'dry', 'dry-run' and 'seen', and the header 'If-Match'. An endpoint that does
+  not list one responds with 400 and changes nothing, unless the parameter is empty or a false boolean. A write's booleans
   also accept 'True', '1' and the other forms of Go's 'strconv.ParseBool'. Empty is false, and other text gets 400.
   The restores check their parameters more strictly.
 - **Errors** have one line of plain text as their body. Status 501 means that the process does not provide the endpoint, for
