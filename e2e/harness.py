@@ -322,12 +322,12 @@ def single(*flags):
     return [members[0].ready()]
 
 
-def three(*flags):
-    """Their clients find them again after a restart."""
+def three(*flags, advertise: bool = False):
+    """Their clients find them again after a restart. With advertise, /zookeeper/config lists their addresses."""
     ports = ["127.0.0.1:%d" % p for p in free_ports(6)]
     binds, clients = ports[:3], ports[3:]
     common = ["--join", ",".join(binds), "--bootstrap-expect", "3", *flags]
-    members[:] = [Member(n, b, common, zk=c).start()
+    members[:] = [Member(n, b, common + (["--zk-advertise", c] if advertise else []), zk=c).start()
                   for n, b, c in zip(("one", "two", "three"), binds, clients)]
     return [m.ready() for m in members]
 

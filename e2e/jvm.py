@@ -193,7 +193,7 @@ def recipes_on_one():
 
 
 def recipes_on_three_while_the_leader_is_killed():
-    recipes(three(*REAPING), kill=True)
+    recipes(three(*REAPING, advertise=True), kill=True)
 
 
 def recipes_below_services():
