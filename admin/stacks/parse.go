@@ -16,7 +16,7 @@ type goroutine struct {
 type call struct {
 	function string // qualified by its import path
 	// object is the first argument in hexadecimal, which is the receiver for a method. It is empty
-	// for an inlined call.
+	// if the runtime omits it, as for an inlined call or one with large arguments.
 	object string
 }
 
@@ -93,11 +93,14 @@ func (g *goroutine) awaitedMutex() (w mutexKey, ok bool) {
 	return mutexKey{owner: c.function}, true
 }
 
-// mayHold reports whether the goroutine is in a method of the object that owns the mutex.
+// mayHold reports whether the goroutine is in a method of the object that owns the mutex, and is
+// not waiting for that mutex itself.
 func (g *goroutine) mayHold(w mutexKey) bool {
+	if awaited, ok := g.awaitedMutex(); ok && awaited.mayEqual(w) {
+		return false
+	}
 	for _, c := range g.calls {
-		if owner, is := ownerOf(c.function); is && owner == w.owner &&
-			(c.object == w.object || c.object == "" || w.object == "") {
+		if owner, is := ownerOf(c.function); is && w.mayEqual(mutexKey{owner, c.object}) {
 			return true
 		}
 	}

@@ -144,6 +144,12 @@ func (l *Lock) String() string {
 // mutexKey identifies a mutex by the object that owns it, which is all that a stack trace reveals.
 type mutexKey struct{ owner, object string }
 
+// mayEqual reports whether two keys can identify the same mutex. An unknown object matches any.
+func (k mutexKey) mayEqual(other mutexKey) bool {
+	return k.owner == other.owner &&
+		(k.object == other.object || k.object == "" || other.object == "")
+}
+
 func locksOf(all []goroutine) []Lock {
 	waiting := make(map[mutexKey][]*goroutine)
 	for i := range all {
@@ -162,7 +168,7 @@ func locksOf(all []goroutine) []Lock {
 			}
 		}
 		for i := range all {
-			if g := &all[i]; len(l.Holders) < maxNamed && !slices.Contains(gs, g) && g.mayHold(w) {
+			if g := &all[i]; len(l.Holders) < maxNamed && g.mayHold(w) {
 				l.Holders = append(l.Holders, g.who())
 			}
 		}

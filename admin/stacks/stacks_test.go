@@ -103,6 +103,27 @@ a line in an unknown format
 	}
 }
 
+// The runtime prints "_" for a receiver that it cannot locate, as in a method with large arguments.
+func TestWaiterWithUnknownReceiverIsNotListedAsHolder(t *testing.T) {
+	p := read(`goroutine 1 [sync.RWMutex.RLock]:
+example.com/x/tree.(*Tree).Read(_, {{0x1, 0x2}})
+
+goroutine 2 [sync.RWMutex.RLock]:
+example.com/x/tree.(*Tree).Zxid(0xc000)
+
+goroutine 3 [chan receive]:
+example.com/x/tree.(*Tree).Apply(0xc000)
+`)
+	if len(p.Locks) == 0 {
+		t.Fatal("read() found no lock")
+	}
+	for _, l := range p.Locks {
+		if len(l.Holders) != 1 || l.Holders[0].ID != 3 {
+			t.Errorf("lock = %s, want goroutine 3 as the only possible holder", l.String())
+		}
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	f.Add("goroutine 1 [running]:\nmain.main()\n\t/x.go:1 +0x1\n\ngoroutine [")
 	f.Add("goroutine 1 [sync.Mutex.Lock]:\na.(*b(")
