@@ -48,6 +48,19 @@ func TestManualLinks(t *testing.T) {
 	}
 }
 
+// TestReleasedLinksResolve checks the links that installed binaries and alert rules still show.
+func TestReleasedLinksResolve(t *testing.T) {
+	for line := range strings.Lines(readText(t, "internal/lint/testdata/released-links.txt")) {
+		if strings.HasPrefix(line, "#") {
+			continue
+		}
+		page, anchor, _ := strings.Cut(strings.TrimSpace(line), "#")
+		if text := prose(t, page); anchor != "" && !hasAnchor(text, anchor) {
+			t.Errorf("a release links to the missing heading %s#%s", page, anchor)
+		}
+	}
+}
+
 func checkLinks(t *testing.T, page string) {
 	for _, m := range sourceLink.FindAllStringSubmatch(prose(t, page), -1) {
 		if _, err := os.Stat(m[1]); err != nil {
