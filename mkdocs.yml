@@ -135,5 +135,6 @@ nav:
       - Decision records: docs/adr/README.md
   - Project:
       - CONTRIBUTING.md
+      - RELEASING.md
       - SECURITY.md
       - Source code: https://github.com/strata-coord/strata
