@@ -63,6 +63,15 @@ type Value[T any] struct {
 //
 // Bind fails if the path or an option is invalid, or if the initial read fails. It returns a
 // [*DecodeError] if the current data is invalid and no default is set.
+//
+// The Value keeps its last value if the znode is deleted, but returns to its default if the
+// rollback of a release deleted it. If the znode is created and deleted repeatedly while a Value is
+// disconnected, that Value can differ from a new or a connected one until the znode is written
+// again:
+//
+//   - If it saw an ordinary deletion, and then missed a release that created the znode and was
+//     rolled back, it keeps its last value.
+//   - If it missed a rollback, a recreation and an ordinary deletion, it returns to its default.
 func Bind[T any](
 	ctx context.Context, node Node, path string, codec Codec, opts ...Option[T],
 ) (*Value[T], error) {

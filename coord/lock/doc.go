@@ -31,8 +31,15 @@
 // resource.
 //
 // [Held.Context] is canceled before the lock can be granted to another contender. Do all work under
-// this context, and stop when it is done. The one exception is an operator who deletes the lock's
-// znode manually; the context is then canceled as soon as the holder learns of the deletion.
+// this context, and stop when it is done. The cancellation can come too late in these cases:
+//
+//   - The holder's process or machine is paused or asleep.
+//   - An operator or another client deletes the holder's znode. The context is then canceled as
+//     soon as the holder learns of the deletion.
+//   - A backup is restored without waiting for the leases of lock holders.
+//   - A new cluster replaces the holder's, as after a recovery, and grants the lock again.
+//
+// The section "Leases" of docs/guarantees.md has the complete list.
 //
 // [Held.Token] is a fencing token that increases with every grant of the lock. Send it with each
 // write to the guarded resource, and make the resource reject tokens lower than the highest that it
