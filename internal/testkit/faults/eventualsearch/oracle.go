@@ -54,7 +54,8 @@ type key struct {
 	child  *key    // the only child of a container
 	writes []write // the state at the last check, and the writes since then
 	// forgettable means that a member may have deleted the znode, and discarded its count of child
-	// list changes after the retention. Its Cversion and Pzxid may then differ between members.
+	// list changes after the retention. Its Cversion and Pzxid may then differ between members;
+	// see "Versions on eventual routes" in docs/reference/zookeeper-protocol.md.
 	forgettable bool
 
 	// The next check resets the following fields.

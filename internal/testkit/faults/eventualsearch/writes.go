@@ -148,7 +148,8 @@ func (s *search) prepare(k *key, n *node) (shown state, conflict, ok bool) {
 	case !conflict && z.state != missing:
 		ok = true
 	case k.owner != nil:
-		// A recreated ephemeral znode can lose to a concurrent delete at another member.
+		// A recreated ephemeral znode can lose to a concurrent delete at another member; see
+		// "Conflicts on eventual routes" in docs/guarantees.md.
 		ok = !conflict && (k.settled() && ordered || sameMember)
 	case !conflict, k.ttl > 0:
 		ok = ordered

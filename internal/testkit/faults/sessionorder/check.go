@@ -207,7 +207,8 @@ func canFail(r *request) bool {
 // checkClosed verifies that a session neither resumes nor writes after its close was acknowledged.
 // It allows reads on an older connection, which a lagging ZooKeeper server also serves, and a
 // connection to a server that cannot know of the close: one that is read-only, or a member that has
-// been partitioned from a quorum since before the close.
+// been partitioned from a quorum since before the close. See "Closed and expired sessions" in
+// docs/reference/zookeeper-protocol.md.
 func (k *checker) checkClosed(session []*connection) {
 	var closed *request
 	for _, c := range session {

@@ -1,6 +1,7 @@
 package sessionorder
 
-// removal describes the events that a removed watch may still deliver.
+// removal describes the events that a removed watch may still deliver; see "Ordering details"
+// in docs/reference/zookeeper-protocol.md.
 //
 // A server matches a change against the watches under a lock, and notifies the watchers without it.
 // If removeWatches runs in between, its response precedes the event. Changes are delivered one at a

@@ -87,7 +87,9 @@ func (s *sequence) begin(c *connection) {
 			previous[w] = span{0, since.high}
 		}
 		if c.beganWithoutQuorum() {
-			s.floor = 0 // a server without a quorum may lag; see "Offline agents" in the guarantees
+			// A server without a quorum may lag; see "Offline agents" in docs/guarantees.md, and
+			// "Zxids and timestamps" in docs/reference/zookeeper-protocol.md.
+			s.floor = 0
 		}
 	}
 

@@ -13,6 +13,8 @@ import (
 //
 //   - An exists watch can miss a znode that was created and deleted again; see withSnapshots.
 //   - At an agent, one-shot watches fire in any order; see assumeUnordered.
+//
+// "Ordering details" in docs/reference/zookeeper-protocol.md states both.
 
 // snapshotProbePath is a path on a strong route that no client writes.
 const snapshotProbePath = "/snapshot-probe"
