@@ -36,7 +36,7 @@ how old its data is. Data that is more than a minute older than the instance's l
 --allow-outdated. Instances without a vote join the recovered one by themselves.
 
 Writes that reached only the lost members are lost, and all sessions expire. Fencing tokens, zxids
-and sequence numbers skip ahead so that none is reused.
+and sequence numbers skip ahead to avoid reuse. See docs/backup.md for the exceptions.
 
 If one log entry stops every member, first try more memory or a fixed binary, as
 docs/troubleshooting.md describes. As a last resort, --before-index discards that entry and all later

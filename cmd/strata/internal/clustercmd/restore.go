@@ -70,8 +70,8 @@ Start that member with "strata serve" and the same --name, or open the directory
 Other members must join with empty data directories, never with those of the old cluster. If the
 command is interrupted, repeat it with the same backup, --name and --bind.
 
-No restore reuses fencing tokens, zxids, session IDs or sequence numbers. They continue above those
-in the backup and, assuming correct clocks, above all that were issued after it.`,
+Fencing tokens, zxids, session IDs and sequence numbers continue above those in the backup and,
+assuming correct clocks, above all that were issued after it. See docs/backup.md for the exceptions.`,
 		Example: `  strata restore monday.strata --path /app/config --dry-run
   strata restore monday.strata --path /app/config
   strata restore monday.strata --yes
