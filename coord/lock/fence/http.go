@@ -30,9 +30,10 @@ const (
 // If a canceled handler is still running after a second, its reads of the body and its writes of
 // the response fail, so that a paused holder cannot block the next one. That needs the deadlines of
 // [http.ResponseController], so an outer handler that wraps the ResponseWriter must give it an
-// Unwrap method. With HTTP/2, also set [http.HTTP2Config.WriteByteTimeout], because a deadline
-// cannot end a write to a connection whose buffers are full. A handler that hijacks its connection
-// must close it when the context is canceled.
+// Unwrap method. If it cannot, set the server's ReadTimeout and WriteTimeout. With HTTP/2, also set
+// [http.HTTP2Config.WriteByteTimeout], because a deadline cannot end a write to a connection whose
+// buffers are full. A handler that hijacks its connection must close it when the context is
+// canceled.
 func Middleware(c *Checker, resource func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Method {
