@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/internal/sessioninfo"
@@ -33,6 +34,7 @@ import (
 type servedCluster struct {
 	t       *testing.T
 	net     *simnet.Net
+	configs []coord.Config
 	servers []*Server
 	nodes   []*coord.Node
 }
@@ -50,17 +52,24 @@ func newServedCluster(t *testing.T, size int, configure func(*coord.Config)) *se
 			BootstrapExpect: size,
 		}
 		configure(&cfg)
-		srv := c.listen()
-		node, err := srv.OpenNode(t.Context(), cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c.configs = append(c.configs, cfg)
+		srv, node := c.open(i)
 		c.servers, c.nodes = append(c.servers, srv), append(c.nodes, node)
 	}
 	for _, node := range c.nodes {
 		polltest.UntilNoError(t, node.Name(), 100*time.Millisecond, time.Minute, node.ReadyErr)
 	}
 	return c
+}
+
+// open starts a server for node i, with the data that the node has stored so far.
+func (c *servedCluster) open(i int) (*Server, *coord.Node) {
+	srv := c.listen()
+	node, err := srv.OpenNode(c.t.Context(), c.configs[i])
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return srv, node
 }
 
 func (c *servedCluster) listen() *Server {
@@ -336,5 +345,31 @@ func TestTrafficReportNamesMembersThatCountLess(t *testing.T) {
 		}
 		srv.Close()
 		wantNoServer()
+	})
+}
+
+func TestRestartedServerLoadsLimitsWithoutBackoff(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c := newServedCluster(t, 3, func(*coord.Config) {})
+		if err := limits.Set(t.Context(), c.nodes[0], limits.Limit{Tag: "x", Rate: 1}); err != nil {
+			t.Fatal(err)
+		}
+
+		srv := c.servers[0]
+		for range 5 { // a backoff has jitter, so one restart could pass by chance
+			if err := srv.Close(); err != nil {
+				t.Fatal(err)
+			}
+			c.net.Partition([]string{"10.0.0.1"}, []string{"10.0.0.2", "10.0.0.3"})
+			var node *coord.Node
+			srv, node = c.open(0)
+			<-time.After(2 * time.Second) // too short for the member to serve its saved state
+			c.net.Heal()
+			if err := node.Ready(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			polltest.Until(t, "the server loads its limits", time.Millisecond, 50*time.Millisecond,
+				func() bool { return len(srv.api.limits.Gate.Counts(time.Now())) == 1 })
+		}
 	})
 }

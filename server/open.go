@@ -186,6 +186,7 @@ func (s *Server) attachNode(node *coord.Node) error {
 	s.watchNode(node.Done())
 	own := ownNode{node, &s.member.ownWatches}
 	s.api.locks.Start(httpapi.MemberContenders(node))
+	s.api.limits.Start(waitingNode{own})
 	err := s.attach(attachment{
 		tree: node, own: own, dir: cmp.Or(s.cfg.Dir, node.Disk().Dir),
 		zk: s.member.zkConfig(node),
@@ -204,6 +205,7 @@ func (s *Server) attachAgent(owner agentOwner) error {
 	s.watchNode(a.Done())
 	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))
 	s.api.limits.Gate.Behind(a.conn.From)
+	s.api.limits.Start(owner)
 	zk := s.agent.zkConfig(a, dir)
 	zk.Server = s.serverInfo
 	if s.zkListener != nil || s.zkTLSListener != nil {
@@ -234,7 +236,6 @@ func (s *Server) attach(a attachment) error {
 	if s.member != nil {
 		s.work.Go(func() { s.api.shards.Remember(s.running, a.dir, s.log) })
 	}
-	s.api.limits.Start(a.own)
 	var storage discoveryhttp.Storage
 	if a.dir != "" {
 		storage = discoveryhttp.Storage{Dir: filepath.Join(a.dir, "registrations"), Logger: s.log}

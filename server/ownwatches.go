@@ -41,6 +41,12 @@ func (n ownNode) Tier() tiers.Tier {
 	return ownTier{apptier.Below(tally.Below(n.Node.Tier())), n.own}
 }
 
+// waitingNode is an ownNode whose reads wait until the member has started. If they failed instead,
+// the backoff of a watch could last for up to a second after the member has become ready.
+type waitingNode struct{ ownNode }
+
+func (n waitingNode) Tier() tiers.Tier { return entryOf(n.Node).Over(n.ownNode.Tier()) }
+
 type ownTier struct {
 	tiers.Tier
 	own *ownWatches

@@ -231,6 +231,7 @@ func (w *workspace) checkCounters(when string, next int) {
 // cluster.
 func (w *workspace) checkStoredFeatures() {
 	t, c := w.t, zktest.Connect(w.t, w.target.ZK)
+	w.awaitLimits(w.target)
 	for _, part := range parts {
 		dir := "/config/" + part
 

@@ -159,6 +159,9 @@ func (p *prober) probeCluster() {
 		p.until(s.String()+" reports its traffic", func() bool {
 			return strings.Contains(p.get(s, "/metrics"), "\nstrata_traffic_path_requests_per_second{")
 		})
+		if !p.treeOnly {
+			p.awaitLimits(s)
+		}
 	}
 	p.until("the leader has measured its round trips", func() bool {
 		return strings.Contains(p.get(leader, "/v1/status"), `"quorum_round_trip_ms"`)

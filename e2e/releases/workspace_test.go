@@ -157,6 +157,14 @@ func (w *workspace) awaitReady(s *launch.Server) *launch.Server {
 	return s
 }
 
+// awaitLimits waits until s has loaded the fixture's rate limits, which readiness does not include.
+func (w *workspace) awaitLimits(s *launch.Server) {
+	w.t.Helper()
+	w.until(s.String()+" has loaded the rate limits", func() bool {
+		return strings.Contains(w.get(s, "/v1/limits"), "slow-late")
+	})
+}
+
 // startCluster starts the fixture's members on new addresses.
 func (w *workspace) startCluster(flags ...string) []*launch.Server {
 	w.t.Helper()
