@@ -360,3 +360,34 @@ func TestOutageKeepsFileDuringRolloutOfItsInputs(t *testing.T) {
 		})
 	}
 }
+
+// quorumReporter is a tree that reports the outage of its site, as a member does.
+type quorumReporter struct {
+	tree
+	site *outageSite
+}
+
+func (r quorumReporter) Alone() bool { return r.site.down.Load() }
+
+func TestFirstPassRunsAsSoonAsQuorumReturns(t *testing.T) {
+	withOutageSite(t, func(t *testing.T, o *outageSite) {
+		o.down.Store(true)
+		var err error
+		o.syncer, err = filesync.New(filesync.Config{
+			Tree:    quorumReporter{tree{o}, o},
+			Targets: []filesync.Target{o.template("limit", `{{ value "/config/limit" }}`)},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer o.follow()()
+		time.Sleep(11 * time.Second) // the backoff has reached its maximum
+		if _, err := os.Stat(o.file("limit")); !errors.Is(err, os.ErrNotExist) {
+			t.Fatalf("Stat(limit) during the outage = %v, want ErrNotExist", err)
+		}
+
+		o.down.Store(false)
+		time.Sleep(500 * time.Millisecond)
+		o.expectFile("limit", "1")
+	})
+}

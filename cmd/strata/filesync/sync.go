@@ -78,7 +78,7 @@ const (
 	// maxOutageDelay replaces maxRetryDelay while the cluster is unavailable. No event reports the
 	// end of an outage, during which a fail-closed service has no instances.
 	maxOutageDelay = 5 * time.Second
-	probeInterval  = 250 * time.Millisecond // how often to check that the service is running
+	probeInterval  = 250 * time.Millisecond // how often to check the service and the quorum
 )
 
 // Syncer reconciles one set of files. It is not safe for concurrent use.
@@ -329,17 +329,18 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 }
 
 // waitForChange blocks until a dependency changes, for at least minInterval and at most timeout.
-// It also returns when the service exits.
+// It also returns when the service exits, or the node regains its quorum.
 func (s *Syncer) waitForChange(ctx context.Context, timeout time.Duration, stages notify.Signal) {
 	latest, earliest := time.After(timeout), time.After(minInterval)
+	quorumLost := tiers.Alone(s.cfg.Tree)
 	var probe <-chan time.Time
-	if s.servicePID != 0 {
+	if s.servicePID != 0 || quorumLost {
 		probe = time.Tick(probeInterval)
 	}
 	for changed := false; !changed; {
 		select {
 		case <-probe:
-			if s.serviceExited() {
+			if s.serviceExited() || quorumLost && !tiers.Alone(s.cfg.Tree) {
 				return
 			}
 		case <-stages:
