@@ -67,6 +67,8 @@ func TestValueThatResemblesFlagIsAccepted(t *testing.T) {
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-hx"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-hotfix"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-offline"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-offset=5"},
+		{"config", "set", "--members=invalid", "/a", "1", "-m", "-hotfix=1"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-1"},
 		{"config", "set", "--members=invalid", "/a", "1", "-m", "-"},
 		{"rm", "--members=invalid", "/a", "-r", "--dry-run"},

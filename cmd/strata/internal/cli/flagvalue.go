@@ -48,9 +48,9 @@ func CheckFlagValues(root *cobra.Command, args []string, stderr io.Writer) error
 // parseArgument reports whether arg consists of known flags, and returns the flag that takes the
 // next argument as its value, if any. It sets no flag.
 func parseArgument(flags *pflag.FlagSet, arg string) (isFlag bool, consumer *pflag.Flag) {
-	err := flags.ParseAll([]string{arg}, func(f *pflag.Flag, _ string) error {
-		// "-offline" is more likely a word than -o with an attached value.
-		isFlag = f.NoOptDefVal != "" || strings.Contains(arg, "=")
+	err := flags.ParseAll([]string{arg}, func(f *pflag.Flag, value string) error {
+		// "-offline" and "-offset=5" are more likely text than -o with an attached value.
+		isFlag = f.NoOptDefVal != "" || strings.HasSuffix(arg, "="+value)
 		return nil
 	})
 	if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
