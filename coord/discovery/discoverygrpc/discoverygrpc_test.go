@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
@@ -87,6 +88,12 @@ func client(
 	t *testing.T, x tree, opts ...discovery.Option,
 ) grpc_health_v1.HealthClient {
 	t.Helper()
+	return grpc_health_v1.NewHealthClient(openChannel(t, x, opts...))
+}
+
+// openChannel returns a gRPC channel that balances over the service.
+func openChannel(t *testing.T, x tree, opts ...discovery.Option) *grpc.ClientConn {
+	t.Helper()
 	conn, err := grpc.NewClient("strata://"+dir,
 		grpc.WithResolvers(&discoverygrpc.Builder{Node: x, Options: opts}),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -98,7 +105,7 @@ func client(
 			t.Error(err)
 		}
 	})
-	return grpc_health_v1.NewHealthClient(conn)
+	return conn
 }
 
 // call makes n calls, none of which may fail.
@@ -223,7 +230,8 @@ func TestCallsGoOnlyToMatchingInstances(t *testing.T) {
 	x, blue, green := newTree(t), serve(t), serve(t)
 	x.put(t, blue, `,"meta":{"version":"1"}`)
 	x.put(t, green, `,"meta":{"version":"2"}`)
-	c := client(t, x, discovery.Matching(map[string]string{"version": "2"}))
+	conn := openChannel(t, x, discovery.Matching(map[string]string{"version": "2"}))
+	c := grpc_health_v1.NewHealthClient(conn)
 	call(t, c, 20)
 	if n := blue.calls.Load(); n != 0 {
 		t.Errorf("version 1 received %d calls, want none", n)
@@ -240,6 +248,11 @@ func TestCallsGoOnlyToMatchingInstances(t *testing.T) {
 		t.Fatal(err)
 	}
 	x.put(t, green, `,"meta":{"version":"3"}`)
+	// Send no call until the channel has dropped the instance. In gRPC 1.85, a call that picks a
+	// connection just before its shutdown blocks until the streams of that connection have ended.
+	if !conn.WaitForStateChange(ctx, connectivity.Ready) {
+		t.Fatal("the channel is still ready, although no instance matches")
+	}
 	x.put(t, blue, `,"meta":{"version":"2"}`)
 	callUntil(t, c, func() bool { return blue.calls.Load() > 0 })
 	green.health.SetServingStatus("", grpc_health_v1.HealthCheckResponse_NOT_SERVING)
