@@ -166,6 +166,11 @@ func (p *prober) probeCluster() {
 	p.until("the leader has measured its round trips", func() bool {
 		return strings.Contains(p.get(leader, "/v1/status"), `"quorum_round_trip_ms"`)
 	})
+	if p.level3 {
+		p.until("the leader has verified its checksum", func() bool {
+			return strings.Contains(p.get(leader, "/metrics"), "\nstrata_checksum_verified_index")
+		})
+	}
 	if p.level7 {
 		p.until("the leader exports the metrics of the stopped shard group", func() bool {
 			return strings.Contains(p.get(leader, "/metrics"), "\nstrata_shard_shards{")
