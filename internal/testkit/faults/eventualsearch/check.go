@@ -42,6 +42,8 @@ type violations map[string][]string
 // The guarantees set no time limit for convergence. A remaining violation is therefore a failure of
 // liveness if the members still do not exchange writes, and otherwise one of safety.
 func (s *search) check() bool {
+	s.awaitClients()
+
 	var trees []tree
 	var found violations
 	var err error

@@ -79,6 +79,16 @@ func (s *search) driveClients(restless bool) {
 	}
 }
 
+// awaitClients waits up to a minute for the clients that are not connected. The znodes of a client
+// that has hung up may be missing until it returns, and a check must not settle on that state.
+func (s *search) awaitClients() {
+	deadline := time.Now().Add(time.Minute)
+	absent := func(c *client) bool { return !c.ended && !c.connected() }
+	for slices.ContainsFunc(s.clients, absent) && time.Now().Before(deadline) {
+		s.step(false)
+	}
+}
+
 // maybeDisconnect occasionally moves a connected client, or lets it end its session.
 func (s *search) maybeDisconnect(c *client) {
 	table, quorumLost := c.process.sessions, c.process.quorumLost()
