@@ -199,6 +199,19 @@ func TestUnfitMemberServesNoSavedState(t *testing.T) {
 	}
 }
 
+// The member has not caught up in the run that learns of the removal, so it has written no time.
+func TestRemovalErasesTimeThatEarlierRunSaved(t *testing.T) {
+	runWithValue(t, func(t *testing.T, c *cluster, _, m *member) {
+		c.restartIsolated(m, nil)
+		m.tier.SetRemoved(true)
+		<-time.After(time.Second)
+
+		c.restartIsolated(m, nil)
+		<-time.After(3 * servedAfter)
+		m.wantPhase(t, savedstate.Withheld)
+	})
+}
+
 func TestMemberStopsServingSavedStateWhenRemovedOrHalted(t *testing.T) {
 	runWithValue(t, func(t *testing.T, c *cluster, _, m *member) {
 		c.restartIsolated(m, nil)
