@@ -391,3 +391,21 @@ func TestFirstPassRunsAsSoonAsQuorumReturns(t *testing.T) {
 		o.expectFile("limit", "1")
 	})
 }
+
+// A reload can restart the service, so an outage must not make a failed one repeat more often.
+func TestFailedReloadKeepsItsBackoffWithoutQuorum(t *testing.T) {
+	withOutageSite(t, func(t *testing.T, o *outageSite) {
+		failures := filepath.Join(o.templates, "failures")
+		rejectB := `! grep -q b:1 "$STRATA_FILES" || { echo >>'` + failures + `'; false; }`
+		o.open(filesync.Config{Exec: rejectB}, o.template("x", limitAndAPI))
+		stop := o.follow()
+		o.loseQuorum()
+		time.Sleep(5 * time.Minute)
+		stop()
+
+		o.expectFile("x", "1 a:1;")
+		if got, _ := os.ReadFile(failures); len(got) < 5 || len(got) > 12 {
+			t.Errorf("failed reloads in five minutes = %d, want 5 to 12", len(got))
+		}
+	})
+}

@@ -76,7 +76,8 @@ const (
 	minRetryDelay  = 2 * time.Second
 	maxRetryDelay  = time.Minute
 	// maxOutageDelay replaces maxRetryDelay while the cluster is unavailable. No event reports the
-	// end of an outage, during which a fail-closed service has no instances.
+	// end of an outage, during which a fail-closed service has no instances. A failed update keeps
+	// the longer delay, because each attempt can restart the service.
 	maxOutageDelay = 5 * time.Second
 	probeInterval  = 250 * time.Millisecond // how often to check the service and the quorum
 )
@@ -98,6 +99,7 @@ type Syncer struct {
 	reverted  bool                // no pass has succeeded since revertStage restored the files
 	reloaded  bool                // the current pass has attempted a reload
 	locked    bool                // the current pass has locked the files
+	updateErr error               // the failure of the last pass's replay or pending reload
 	// unsignaled is the state of the PID file when the reload signal last could not be sent because
 	// the service was not running. It is nil if no signal remains to be sent.
 	unsignaled *pidState
@@ -200,6 +202,7 @@ func (s *Syncer) Sync(ctx context.Context) (changed []string, err error) {
 func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 	s.removeAbandonedTrees()
 	s.reloaded = false
+	s.updateErr = nil
 	defer s.unlock()
 	desired, err := s.render(ctx)
 	unavailable := retry.Transient(err)
@@ -227,16 +230,14 @@ func (s *Syncer) reconcile(ctx context.Context) (changed []string, err error) {
 		}
 	}
 	if unavailable {
-		var updateErr error
-		changed, updateErr = s.applyReplayed(ctx, desired)
-		err = errors.Join(err, updateErr)
+		changed, s.updateErr = s.applyReplayed(ctx, desired)
 	}
 	if !s.reloaded {
 		reloadCtx, cancel := withGrace(ctx, s.grace)
 		defer cancel()
-		err = errors.Join(err, s.reload(reloadCtx, nil))
+		s.updateErr = errors.Join(s.updateErr, s.reload(reloadCtx, nil))
 	}
-	return changed, err
+	return changed, errors.Join(err, s.updateErr)
 }
 
 // converge updates the files that differ from their desired content.
@@ -312,7 +313,7 @@ func (s *Syncer) Follow(ctx context.Context, report func(changed []string, err e
 	loop := notify.Loop{
 		Backoff: retry.Backoff{Min: minRetryDelay, Max: maxRetryDelay, Jitter: retry.NoJitter},
 		Wait: func(ctx context.Context, retryAfter time.Duration) {
-			if unavailable {
+			if unavailable && s.updateErr == nil {
 				retryAfter = min(retryAfter, maxOutageDelay)
 			}
 			s.waitForChange(ctx, cmp.Or(retryAfter, resyncInterval), stages)
