@@ -407,5 +407,13 @@ func TestFailedReloadKeepsItsBackoffWithoutQuorum(t *testing.T) {
 		if got, _ := os.ReadFile(failures); len(got) < 5 || len(got) > 12 {
 			t.Errorf("failed reloads in five minutes = %d, want 5 to 12", len(got))
 		}
+
+		o.down.Store(false)
+		o.register(3, "c:1")
+		o.submit(2, tiers.Op{Kind: tiers.OpCloseSession})
+		if _, err := o.syncer.Sync(t.Context()); err != nil {
+			t.Errorf("Sync() after the outage = %v, want nil", err)
+		}
+		o.expectFile("x", "1 c:1;")
 	})
 }
