@@ -110,3 +110,19 @@ func TestAddedMembersKeepQuorumAndWipedMemberRejoins(t *testing.T) {
 		}
 	})
 }
+
+func TestCrashDoesNotRepeatFailedHandoverOfEarlierClose(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := seeded.NewCluster(t, 3,
+			coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.Role = coord.Auto }))
+		c.Isolate(0)
+		if err := c.Node(0).Close(); !errors.Is(err, coord.ErrHandoverFailed) {
+			t.Fatalf("Close of an isolated voter = %v, want ErrHandoverFailed", err)
+		}
+
+		c.Crash(0)
+		c.Heal()
+		c.Restart(0)
+		c.WaitReady()
+	})
+}

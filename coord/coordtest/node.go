@@ -2,6 +2,7 @@ package coordtest
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -132,7 +133,8 @@ func (c *Cluster) stop(n *node) {
 	if member, ok := p.client.(*coord.Node); ok {
 		stop = member.Abort
 	}
-	if err := stop(); err != nil {
+	// Abort attempts no handover, but repeats the result of a Close that the test has called.
+	if err := stop(); err != nil && !errors.Is(err, coord.ErrHandoverFailed) {
 		c.t.Errorf("coordtest: stop node %d: %v", n.index, err)
 	}
 	returned := make(chan struct{})
