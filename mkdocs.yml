@@ -93,18 +93,7 @@ nav:
       - docs/monitoring.md
       - docs/troubleshooting.md
       - docs/backup.md
-      - Upgrades:
-          - Procedure: docs/upgrades.md
-          - docs/upgrading/from-0.10.0.md
-          - docs/upgrading/from-0.9.0.md
-          - docs/upgrading/from-0.8.0.md
-          - docs/upgrading/from-0.7.0.md
-          - docs/upgrading/from-0.6.0.md
-          - docs/upgrading/from-0.5.0.md
-          - docs/upgrading/from-0.4.0.md
-          - docs/upgrading/from-0.3.0.md
-          - docs/upgrading/from-0.2.0.md
-          - docs/upgrading/from-0.1.0.md
+      - docs/upgrades.md
       - docs/migration.md
       - docs/traffic.md
   - Reference:
