@@ -18,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/go-zookeeper/zk"
+
+	"github.com/strata-coord/strata/tiers/strong"
 )
 
 // variation is an ensemble that differs from the tutorial's.
@@ -248,8 +250,9 @@ func TestFinalizeSucceedsWithoutAdminAPI(t *testing.T) {
 	e.awaitAll(t)
 	e.migrate(t, "", "cutover")
 	before := e.migrate(t, "", "status")
-	if out := e.migrate(t, "", "finalize", "--yes"); !strings.Contains(out, "raised the feature level from 2 to") {
-		t.Errorf("finalize printed %q, want the raised feature level", out)
+	want := fmt.Sprintf("the feature level is %d\n", strong.NewestLevel)
+	if out := e.migrate(t, "", "finalize", "--yes"); !strings.Contains(out, want) {
+		t.Errorf("finalize printed %q, want %q in it", out, want)
 	}
 	if after := e.migrate(t, "", "status"); !strings.Contains(before, "reversible") ||
 		!strings.Contains(after, "finalized") {

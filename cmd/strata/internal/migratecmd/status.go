@@ -45,18 +45,12 @@ func printStatus(cmd *cobra.Command, c *cutover.Coordinator) error {
 
 // describeState returns what was observed on a server, and the failures among the observations.
 func describeState(r *cutover.Response) (state string, failures []string) {
-	state = "not observed" // by release 0.3.0
-	startError := r.StartError
-	if o := r.Observed; o != nil {
-		state, startError = string(o.State), cmp.Or(startError, o.StartError)
-		if !o.Serves() && startError == "" {
-			failures = append(failures, state+": "+o.Detail)
-		}
-	} else if !r.Record.Stopped.IsZero() {
-		failures = append(failures, "stopped for a switch")
-	}
-	if startError != "" {
+	o := r.Observed
+	state = string(o.State)
+	if startError := cmp.Or(r.StartError, o.StartError); startError != "" {
 		state, failures = state+", failed to start", append(failures, "failed to start: "+startError)
+	} else if !o.Serves() {
+		failures = append(failures, state+": "+o.Detail)
 	}
 	if r.StopError != "" {
 		state, failures = state+", failed to stop", append(failures, "failed to stop: "+r.StopError)
@@ -67,7 +61,7 @@ func describeState(r *cutover.Response) (state string, failures []string) {
 // describeProgress returns the stage of the migration on a server.
 func describeProgress(r *cutover.Response) string {
 	switch {
-	case r.Record.Tentative && r.Record.Promised == 0 && (r.Observed == nil || !r.Observed.Serves()):
+	case r.Record.Tentative && r.Record.Promised == 0 && !r.Observed.Serves():
 		return "switch in progress, waiting for " + string(r.Record.Plan.System) + " to serve"
 	case r.Record.Accepted != nil:
 		return "switch in progress, ready to start " + string(r.Record.Accepted.System)
@@ -75,13 +69,13 @@ func describeProgress(r *cutover.Response) string {
 		return "switch in progress"
 	case isFinalized(r):
 		return "finalized"
-	case r.Observed != nil && r.Observed.Phase != "":
+	case r.Observed.Phase != "":
 		return r.Observed.Phase
 	}
 	return "-"
 }
 
 func isFinalized(r *cutover.Response) bool {
-	return r.Record.Plan.System == cutover.Strata && r.Observed != nil && r.Observed.Serves() &&
+	return r.Record.Plan.System == cutover.Strata && r.Observed.Serves() &&
 		r.Observed.Phase == string(migration.None)
 }

@@ -31,15 +31,13 @@ func TestStatusFailsAndNamesSwitchWhileNeitherSystemServes(t *testing.T) {
 		want     string
 	}{
 		"stopped": {
-			cutover.Response{Version: 2, Record: stopped, Observed: down},
+			cutover.Response{Record: stopped, Observed: down},
 			"from zookeeper to strata is unfinished: if its command was interrupted, the servers finish",
 		},
 		"committed": {
-			cutover.Response{Version: 2, Record: cutover.Record{Plan: strata, Tentative: true}, Observed: down},
+			cutover.Response{Record: cutover.Record{Plan: strata, Tentative: true}, Observed: down},
 			"the switch to strata is unfinished",
 		},
-		"release 0.6.0": {cutover.Response{Version: 1, Record: stopped, Observed: down}, "repeat it"},
-		"release 0.3.0": {cutover.Response{Record: stopped}, "stopped for a switch"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var out strings.Builder

@@ -19,7 +19,6 @@ type interruption struct {
 	host   string // the command's host, if that is lost too
 	reboot bool   // the host returns immediately
 	pause  bool   // the command resumes after the servers have ended the switch
-	isOld  bool   // the command is of release 0.6.0
 }
 
 // The command is lost at each event of a cutover and a rollback, and of the fallback from a system
@@ -30,7 +29,6 @@ func TestServersEndSwitchThatIsInterruptedAtAnyStep(t *testing.T) {
 		for _, fault := range longtest.Pick([]string{"", "Start"}, []string{"", "Start", "Observe"}) {
 			for _, x := range []interruption{
 				{name: "command killed"},
-				{name: "old command killed", isOld: true},
 				{name: "command paused", pause: true},
 				{name: "first host lost", host: "a"},
 				{name: "source host lost", host: "b"},
@@ -52,7 +50,6 @@ func TestServersEndSwitchThatIsInterruptedAtAnyStep(t *testing.T) {
 func (x interruption) check(t *testing.T, w *liveEnsemble, to System, fault string, at int) bool {
 	w.inject(fault, to, "a", "b", "c")
 	command := w.newProcess("")
-	command.isOld = x.isOld
 	var events atomic.Int32
 	resume, interrupted := func() {}, make(chan struct{})
 	w.onEvent = func(from *process, server string, step Step) {

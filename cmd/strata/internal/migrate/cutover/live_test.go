@@ -31,8 +31,7 @@ type liveEnsemble struct {
 	work    sync.WaitGroup
 	servers map[string]*process // guarded by fakeEnsemble.mu
 	// The following fields must be set before start.
-	delays     map[string]time.Duration // the durations of Host methods, by "Method server"
-	oldServers []string                 // the servers that behave like release 0.6.0
+	delays map[string]time.Duration // the durations of Host methods, by "Method server"
 	// onEvent, if not nil, is called when a request arrives, when it has been executed, and when a
 	// download begins, which has no step.
 	onEvent func(from *process, to string, step Step)
@@ -46,7 +45,6 @@ type process struct {
 	kill   context.CancelFunc
 	agent  *Agent
 	opened sync.Map      // the servers to which the process has connected
-	isOld  bool          // the process behaves like release 0.6.0
 	resume chan struct{} // if not nil, the process is paused until it is closed; guarded by w.mu
 	link   link          // guarded by w.mu
 }
@@ -90,7 +88,7 @@ func withLiveEnsemble(t *testing.T, to System, test func(*testing.T, *liveEnsemb
 }
 
 func (w *liveEnsemble) newProcess(name string) *process {
-	p := &process{w: w, name: name, isOld: slices.Contains(w.oldServers, name)}
+	p := &process{w: w, name: name}
 	p.ctx, p.kill = context.WithCancel(w.t.Context())
 	return p
 }
@@ -265,12 +263,6 @@ func (p *process) exchange(ctx context.Context, to string, step Step, handle fun
 
 func (p *process) Call(ctx context.Context, to string, request *Request) (*Response, error) {
 	q := *request
-	if p.isOld && p.name != "" && q.Heartbeat {
-		return nil, errDown // an old server takes nothing over
-	}
-	if p.isOld || slices.Contains(p.w.oldServers, to) {
-		q.Version, q.Heartbeat, q.KeepRunning = 0, false, false
-	}
 	var r *Response
 	var failed error
 	err := p.exchange(ctx, to, q.Step, func(server *process) {
@@ -279,9 +271,7 @@ func (p *process) Call(ctx context.Context, to string, request *Request) (*Respo
 		if q.Step == StepReady {
 			defer context.AfterFunc(ctx, cancel)()
 		}
-		if r, failed = server.agent.Handle(stepCtx, &q); r != nil && server.isOld {
-			r.Version, r.Abandoned = 1, 0
-		}
+		r, failed = server.agent.Handle(stepCtx, &q)
 	})
 	if err != nil {
 		return nil, err

@@ -27,26 +27,23 @@ func (w *liveEnsemble) wantRecovery(t *testing.T, want System, limit time.Durati
 
 func TestServersAbortUndecidedSwitchAndFinishDecidedOne(t *testing.T) {
 	for last, decided := range map[Step]bool{StepPrepare: false, StepAccept: true} {
-		for _, old := range [][]string{nil, {"a", "b"}} {
-			t.Run(fmt.Sprintf("after %s/old servers %v", last, old), func(t *testing.T) {
-				forBothDirections(t, func(t *testing.T, w *liveEnsemble, to System) {
-					w.oldServers = old
-					w.start()
-					w.abandonAfter(last, to)
-					c, want := Coordinator{Peers: peers}, "to "+string(to)+" is unfinished"
-					if got := c.DescribeUnfinished(w.status()); !strings.Contains(got, want) {
-						t.Errorf("status = %q, want %q in it", got, want)
-					}
-					if !decided {
-						to = to.other()
-					}
-					w.wantRecovery(t, to, silenceLimit+2*syncInterval)
-					if got := c.DescribeUnfinished(w.status()); got != "" {
-						t.Errorf("status after the takeover = %q, want nothing unfinished", got)
-					}
-				})
+		t.Run("after "+string(last), func(t *testing.T) {
+			forBothDirections(t, func(t *testing.T, w *liveEnsemble, to System) {
+				w.start()
+				w.abandonAfter(last, to)
+				c, want := Coordinator{Peers: peers}, "to "+string(to)+" is unfinished"
+				if got := c.DescribeUnfinished(w.status()); !strings.Contains(got, want) {
+					t.Errorf("status = %q, want %q in it", got, want)
+				}
+				if !decided {
+					to = to.other()
+				}
+				w.wantRecovery(t, to, silenceLimit+2*syncInterval)
+				if got := c.DescribeUnfinished(w.status()); got != "" {
+					t.Errorf("status after the takeover = %q, want nothing unfinished", got)
+				}
 			})
-		}
+		})
 	}
 }
 
@@ -67,21 +64,15 @@ func TestServersFallBackFromSystemThatNeverServes(t *testing.T) {
 
 func TestSlowSwitchIsNotAborted(t *testing.T) {
 	for _, tc := range []struct {
-		name       string
-		oldCommand bool
-		oldServers []string
-		lost       string
+		name string
+		lost string
 	}{
-		{name: "current release"},
-		{name: "old servers", oldServers: []string{"b", "c"}},
-		{name: "old command", oldCommand: true},
-		{name: "old command and servers", oldCommand: true, oldServers: []string{"b", "c"}},
-		{name: "old command waits for a lost server", oldCommand: true, lost: "c"},
+		{name: "all servers respond"},
+		{name: "a server is lost", lost: "c"},
 	} {
 		for _, method := range []string{"Fence", "Send", "Start"} {
 			t.Run(tc.name+"/"+method, func(t *testing.T) {
 				withLiveEnsemble(t, Strata, func(t *testing.T, w *liveEnsemble) {
-					w.oldServers = tc.oldServers
 					w.delays[method+" b"], w.delays[method+" c"] = 40*time.Second, 40*time.Second
 					w.onEvent = func(from *process, _ string, s Step) {
 						if from.name != "" && s == StepPrepare {
@@ -90,7 +81,6 @@ func TestSlowSwitchIsNotAborted(t *testing.T) {
 					}
 					w.start()
 					p := w.newProcess("")
-					p.isOld = tc.oldCommand
 					c := p.coordinator()
 					c.Progress = func(s Step) {
 						if s == StepPreflight && tc.lost != "" {
