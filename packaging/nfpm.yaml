@@ -24,7 +24,7 @@ contents:
   - {src: packaging/systemd/strata-backup.timer, dst: /usr/lib/systemd/system/strata-backup.timer}
   - {src: packaging/systemd/sysusers.conf, dst: /usr/lib/sysusers.d/strata.conf}
   # The configuration files are not conffiles: postinstall copies them once, and an upgrade neither
-  # replaces them nor prompts. Without the ghosts, rpm would remove the files of earlier releases.
+  # replaces them nor prompts. The ghosts let rpm own them, so that it deletes them with the package.
   - {src: packaging/etc/strata.yaml, dst: /usr/share/strata/strata.yaml}
   - {src: packaging/etc/agent.yaml, dst: /usr/share/strata/agent.yaml}
   - {dst: /etc/strata, type: dir}

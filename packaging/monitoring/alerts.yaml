@@ -39,7 +39,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the replica of {{ $labels.instance }} differs from another voter, and no majority agrees"
-          description: 'Clients may read different data from different members. Start or upgrade the missing voters, and run "strata verify".'
+          description: 'Clients may read different data from different members. Start the missing voters, and run "strata verify".'
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratachecksumconflict
       # The remaining members report this, so it also fires for a voter that is no longer a target.
       # min ignores a partitioned member, which reaches none of the others.
@@ -274,8 +274,8 @@ groups:
           description: The last ready instances lost their sessions, or the cluster is unreachable. Check whether the instances are still running.
           runbook_url: https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#strataservicekept
       # A scrape target's own label "group" is replaced, or removed for the protected groups, which have no
-      # path. A long rebalance always has some moving shards, so they do not trigger the alert. Members of 0.9.0
-      # do not count them. The delay exceeds the default PrepareTimeout, within which a failover completes.
+      # path. A long rebalance always has some moving shards, so they do not trigger the alert.
+      # The delay exceeds the default PrepareTimeout, within which a failover completes.
       - alert: StrataShardsUnavailable
         expr: >-
           max by (job, group) (label_replace(

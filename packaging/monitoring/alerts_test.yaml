@@ -55,7 +55,7 @@ tests:
           - exp_labels: {job: 'strata', instance: 'one:8080', severity: 'critical'}
             exp_annotations:
               summary: 'the replica of one:8080 differs from another voter, and no majority agrees'
-              description: 'Clients may read different data from different members. Start or upgrade the missing voters, and run "strata verify".'
+              description: 'Clients may read different data from different members. Start the missing voters, and run "strata verify".'
               runbook_url: 'https://github.com/strata-coord/strata/blob/main/docs/troubleshooting.md#stratachecksumconflict'
   - name: a quarantine is not reported as a lost quorum
     interval: 1m

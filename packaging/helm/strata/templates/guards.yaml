@@ -1,7 +1,6 @@
 {{- /*
-Creates no object. It fails an upgrade that could lose the quorum of members that have no preStop
-hook yet, and a takeover that would silently reset the settings of a workload. "helm template"
-cannot see the running objects.
+Creates no object. It fails a takeover that would silently reset the settings of a workload.
+"helm template" cannot see the running objects.
 */}}
 {{- $name := include "strata.name" . }}
 {{- $workloads := dict "members.yaml" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
@@ -15,17 +14,7 @@ cannot see the running objects.
   {{- $new := include (printf "%s/%s" $.Template.BasePath $file) $ | splitList "\n---\n" | last | fromYaml }}
   {{- $from := int $live.spec.replicas }}
   {{- $to := int $new.spec.replicas }}
-  {{- if dig "annotations" "meta.helm.sh/release-name" "" $live.metadata }}
-    {{- if and (eq $file "members.yaml") (not (first $live.spec.template.spec.containers).lifecycle) }}
-      {{- if lt $to $from }}
-        {{- fail (printf "members.replicas is %d, but %s has %d members of an earlier chart: dropping them can lose the quorum. Upgrade with members.replicas=%d, and scale down after the rollout" $to $name $from $from) }}
-      {{- end }}
-      {{- $ready := int (dig "status" "readyReplicas" 0 $live) }}
-      {{- if and $ready (lt $ready $from) }}
-        {{- fail (printf "only %d of the %d members of %s are ready, and the pods of an earlier chart stop regardless of the quorum: repair the other members before this upgrade" $ready $from $name) }}
-      {{- end }}
-    {{- end }}
-  {{- else }}
+  {{- if not (dig "annotations" "meta.helm.sh/release-name" "" $live.metadata) }}
     {{- if ne $from $to }}
       {{- $resets = append $resets (printf "%d replicas (members.replicas)" $from) }}
     {{- end }}
