@@ -123,9 +123,8 @@ func (l *lifecycle) restoreEmptied() {
 
 func (l *lifecycle) upgrade() {
 	upgrades, next := guide.Read(l.t, "../docs/upgrades.md"), buildNext(l.t)
-	steps := guide.Read(l.t, "../docs/upgrading/from-0.3.0.md")
 	for i, h := range l.members {
-		h.run(steps.Block(l.t, "strata backup one.strata --stale"))
+		h.shell("strata backup own.strata --stale")
 		l.servers[i].stop()
 		l.admin.await("strata status && echo failed over", "failed over")
 		h.shell(fmt.Sprintf("mount --bind %q /usr/bin/strata", next))

@@ -7,16 +7,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-// A 0.1.0 cluster with a shared key gets this build and certificates in one rolling restart, and
-// requires TLS after a second. Clients keep their sessions and locks.
+// A cluster of the previous release with a shared key gets this build and certificates in one
+// rolling restart, and requires TLS after a second. Clients keep their sessions and locks.
 func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
-	old := buildRelease(t, "0.1.0")
+	old := buildPrevious(t)
 	dir := filepath.Join(t.TempDir(), "tls")
 	key, err := run(binary, "key")
 	if err != nil {
@@ -41,7 +40,7 @@ func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
 	for _, m := range c {
 		m.waitReady(t)
 	}
-	w := startWorkload(t, c, false)
+	w := startWorkload(t, c)
 	w.check(t, "before", c)
 	status := func(t *testing.T, m *member, want string) {
 		t.Helper()
@@ -72,13 +71,13 @@ func TestRollingRestartsEnableTLSWithoutLosingSessions(t *testing.T) {
 	late := newMember(t, "late", "--bind", freePort(t), "--join", binds[0], "--key-file", keyFile)
 	late.Program = old
 	late.StartForTest(t)
-	until(t, "a member logs its reason for rejecting 0.1.0", func() error {
-		if log := c[0].Log(); !strings.Contains(log, "the member presented no certificate") {
+	until(t, "a member without a certificate logs that it is rejected", func() error {
+		if log := late.Log(); !strings.Contains(log, "the peer requires TLS") {
 			return errors.New(process.Tail(log, 5))
 		}
 		return nil
 	})
-	late.signal(t, syscall.SIGTERM)
+	late.Kill()
 	w.stop()
 	w.done.Wait()
 }

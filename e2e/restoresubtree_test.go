@@ -8,31 +8,39 @@ import (
 	"testing"
 )
 
-// Release 0.5.0 ignores the parameters of POST /v1/restore, and would replace the whole tree.
-func TestRelease050RefusesSubtreeRestore(t *testing.T) {
-	old := newMember(t, "old", "--bind", "127.0.0.1:0")
-	old.Program = buildRelease(t, "0.5.0")
-	old.StartForTest(t)
-	old.waitReady(t)
-	must := func(args ...string) string {
-		t.Helper()
-		out, err := run(binary, args...)
-		if err != nil {
-			t.Fatalf("strata %v: %v\n%s", args, err, out)
-		}
-		return out
-	}
-	file := filepath.Join(t.TempDir(), "backup")
-	must("set", "/app/value", "saved", "--members", old.Bind)
-	must("backup", file, "--admin", old.Admin)
-	must("set", "/later", "kept", "--members", old.Bind)
-	for _, flag := range []string{"--dry-run", "--overwrite", "--yes"} {
-		out, err := run(binary, "restore", file, "--path", "/app", flag, "--admin", old.Admin)
-		if err == nil || !strings.Contains(out, "nothing was restored") {
-			t.Errorf("restore --path %s = %v, %q; want a refusal", flag, err, out)
-		}
-		if got := must("get", "/later", "--members", old.Bind); !strings.Contains(got, "kept") {
-			t.Errorf("/later after restore --path %s = %q, want kept", flag, got)
-		}
+// A server that ignored the parameters of a subtree restore would replace the whole tree.
+func TestCommandRestoresSubtreeAtServerOfAdjacentRelease(t *testing.T) {
+	previous := buildPrevious(t)
+	for _, c := range []struct{ name, command, server string }{
+		{"previous server", binary, previous},
+		{"previous command", previous, binary},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			m := newMember(t, "one", "--bind", "127.0.0.1:0")
+			m.Program = c.server
+			m.StartForTest(t)
+			m.waitReady(t)
+			mustRun := func(args ...string) string {
+				t.Helper()
+				out, err := run(c.command, args...)
+				if err != nil {
+					t.Fatalf("strata %v: %v\n%s", args, err, out)
+				}
+				return out
+			}
+
+			file := filepath.Join(t.TempDir(), "backup")
+			mustRun("set", "/app/value", "saved", "--members", m.Bind)
+			mustRun("backup", file, "--admin", m.Admin)
+			mustRun("rm", "/app/value", "--members", m.Bind)
+			mustRun("set", "/later", "kept", "--members", m.Bind)
+			mustRun("restore", file, "--path", "/app", "--admin", m.Admin)
+
+			for path, want := range map[string]string{"/app/value": "saved", "/later": "kept"} {
+				if got := mustRun("get", path, "--members", m.Bind); !strings.Contains(got, want) {
+					t.Errorf("%s after restore --path /app = %q, want %q", path, got, want)
+				}
+			}
+		})
 	}
 }

@@ -21,10 +21,13 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
 
-// buildRelease builds a release in .ci/releases from the repository's history.
-func buildRelease(t *testing.T, version string) string {
+// tooOld is part of the error of a binary that does not support the cluster's feature level.
+const tooOld = "too old for the cluster"
+
+// buildPrevious builds the previous release from the repository's history.
+func buildPrevious(t *testing.T) string {
 	t.Helper()
-	return build(t, `../.ci/extract "$0" "$1"`, version)
+	return build(t, `../.ci/extract "$0" "$1"`, "previous")
 }
 
 // buildNext builds a simulated next release, which adds a feature level and a field to every
@@ -61,7 +64,7 @@ type workload struct {
 	holder  *client // holds the lock and a service registration throughout
 	lock    string
 	czxid   int64
-	held    []*client // 4 s sessions that own an ephemeral, and optionally idle sessions
+	held    []*client // 4 s sessions that own an ephemeral, and idle sessions that own no znode
 	written atomic.Int64
 	pause   sync.RWMutex // read-locked during each write
 	stop    func()
@@ -69,9 +72,7 @@ type workload struct {
 	done    sync.WaitGroup
 }
 
-// startWorkload starts the load. If idle is set, it adds sessions that own no znode, which 0.1.0
-// can lose in a rolling restart.
-func startWorkload(t *testing.T, c cluster, idle bool) *workload {
+func startWorkload(t *testing.T, c cluster) *workload {
 	t.Helper()
 	stop := make(chan struct{})
 	w := &workload{holder: connect(t, 4*time.Second, c...),
@@ -98,9 +99,7 @@ func startWorkload(t *testing.T, c cluster, idle bool) *workload {
 		t.Fatal(err)
 	}
 	for i := range c {
-		if idle {
-			w.held = append(w.held, connect(t, 10*time.Second, append(c[i:len(c):len(c)], c[:i]...)...))
-		}
+		w.held = append(w.held, connect(t, 10*time.Second, append(c[i:len(c):len(c)], c[:i]...)...))
 		x := connect(t, 4*time.Second, append(c[i:len(c):len(c)], c[:i]...)...)
 		if _, err := x.Create(fmt.Sprintf("/held-%d", i), nil, zk.FlagEphemeral, openACL); err != nil {
 			t.Fatal(err)
@@ -226,41 +225,6 @@ func run(program string, args ...string) (string, error) {
 	return string(b), err
 }
 
-// Members of 0.1.0 are upgraded to this build and downgraded again, one at a time, under load and
-// with a lock and sessions held. After the feature level is raised, 0.1.0 must be rejected.
-func TestRollingUpgrade(t *testing.T) {
-	old := buildRelease(t, "0.1.0")
-	testRollingUpgrade(t, old, binary, "version 0.1.0", func(t *testing.T, c cluster) {
-		expectOldBinaryRejected(t, c[2], old, "was it written by a newer one?")
-		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].Bind)
-		fresh.Program = old
-		fresh.StartForTest(t)
-		leader := c.leader(t)
-		until(t, "the leader logs its reason for rejecting 0.1.0", func() error {
-			if log := leader.Log(); !strings.Contains(log,
-				"0.1.0, which supports feature levels up to 0") {
-				return errors.New(process.Tail(log, 5))
-			}
-			return nil
-		})
-		fresh.signal(t, syscall.SIGTERM)
-	})
-}
-
-// This is TestRollingUpgrade from this build to a simulated next release.
-func TestRollingUpgradeToTheNextRelease(t *testing.T) {
-	testRollingUpgrade(t, binary, buildNext(t), "runs version", func(t *testing.T, c cluster) {
-		expectOldBinaryRejected(t, c[2], binary, "too old for the cluster")
-		fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].Bind)
-		fresh.StartForTest(t)
-		if code := fresh.wait(t); code != 1 ||
-			!strings.Contains(fresh.Log(), "too old for the cluster") {
-			t.Errorf("exit code of an outdated new member = %d, want 1 and a version error:\n%s",
-				code, fresh.Log())
-		}
-	})
-}
-
 // startRelease starts three members of the given binary, on ports that survive a restart.
 func startRelease(t *testing.T, program string, args ...string) cluster {
 	t.Helper()
@@ -280,13 +244,13 @@ func startRelease(t *testing.T, program string, args ...string) cluster {
 	return c
 }
 
-// testRollingUpgrade upgrades a cluster from one binary to another, downgrades it, upgrades it
-// again and raises the feature level. While one old member remains, raising the level must fail
-// with an error that contains refusal. roll calls afterRaise once the level is raised.
-func testRollingUpgrade(t *testing.T, from, to, refusal string, afterRaise func(*testing.T, cluster)) {
-	t.Helper()
+// Members move from this build to a simulated next release, back, and forward again, one at a time,
+// under load and with a lock and sessions held. The feature level can be raised only after the last
+// member is upgraded, and then excludes this build.
+func TestRollingUpgradeToTheNextRelease(t *testing.T) {
+	from, to := binary, buildNext(t)
 	c := startRelease(t, from)
-	w := startWorkload(t, c, from == binary)
+	w := startWorkload(t, c)
 	w.check(t, "before", c)
 	steps := []struct{ name, program string }{
 		{"upgrade", to}, {"downgrade", from}, {"second upgrade", to},
@@ -294,7 +258,7 @@ func testRollingUpgrade(t *testing.T, from, to, refusal string, afterRaise func(
 	for _, step := range steps {
 		for i, m := range c {
 			if step.name == "second upgrade" && i == len(c)-1 {
-				expectUpgradeRefused(t, to, c[0], refusal)
+				expectUpgradeRefused(t, to, c[0], "runs version")
 			}
 			restartWith(t, m, step.program)
 			w.check(t, step.name+", "+m.Name, c)
@@ -312,7 +276,14 @@ func testRollingUpgrade(t *testing.T, from, to, refusal string, afterRaise func(
 		!strings.Contains(out, ", the highest that the members support") {
 		t.Errorf("strata status = %v, %s; want the highest feature level", err, out)
 	}
-	afterRaise(t, c)
+
+	expectOldBinaryRejected(t, c[2], from)
+	fresh := newMember(t, "fresh", "--bind", freePort(t), "--join", c[0].Bind)
+	fresh.StartForTest(t)
+	if code := fresh.wait(t); code != 1 || !strings.Contains(fresh.Log(), tooOld) {
+		t.Errorf("exit code of an outdated new member = %d, want 1 and a version error:\n%s",
+			code, fresh.Log())
+	}
 	w.check(t, "at the end", c)
 	w.stop()
 	w.done.Wait()
@@ -329,7 +300,7 @@ func expectUpgradeRefused(t *testing.T, program string, m *member, reason string
 
 // expectOldBinaryRejected checks that a binary that is too old for m's data directory fails to
 // start and leaves strata.json unchanged. It then restarts m with its current binary.
-func expectOldBinaryRejected(t *testing.T, m *member, old, reason string) {
+func expectOldBinaryRejected(t *testing.T, m *member, old string) {
 	t.Helper()
 	current := m.Program
 	if code := m.signal(t, syscall.SIGTERM); code != 0 {
@@ -341,8 +312,8 @@ func expectOldBinaryRejected(t *testing.T, m *member, old, reason string) {
 	}
 	m.Program = old
 	m.StartForTest(t)
-	if code := m.wait(t); code != 1 || !strings.Contains(m.Log(), reason) {
-		t.Errorf("exit code of the old binary = %d, want 1 and %q in:\n%s", code, reason, m.Log())
+	if code := m.wait(t); code != 1 || !strings.Contains(m.Log(), tooOld) {
+		t.Errorf("exit code of the old binary = %d, want 1 and %q in:\n%s", code, tooOld, m.Log())
 	}
 	if after, err := os.ReadFile(filepath.Join(m.dir, "strata.json")); err != nil ||
 		string(after) != string(before) {

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -19,33 +18,25 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// Members, a relay and agents move between an earlier release and this build one process at a time,
-// under load. The upgrade and the downgrade use the same order, so old agents run with new members
-// and new agents with old members. Finally, "strata upgrade" raises the feature level, which must
-// exclude the earlier release. If that release already has the highest level, the command must
-// instead succeed beside its members, and leave a downgrade possible.
+// Members, a relay and agents move between the previous release and this build one process at a
+// time, under load, starting with either the members or the agents. Finally, "strata upgrade"
+// raises the feature level, which must exclude the previous release. If that release already has
+// the highest level, the command must instead succeed beside its members, and leave a downgrade
+// possible.
 func TestRollingUpgradeWithAgents(t *testing.T) {
-	for line := range strings.Lines(readText(t, "../.ci/releases")) {
-		version, _, _ := strings.Cut(line, " ")
-		if version == "0.1.0" {
-			continue // it has no agents
-		}
-		t.Run(version, func(t *testing.T) {
-			old := buildRelease(t, version) // before Parallel, so that no build slows down a cluster
+	old := buildPrevious(t)
+	for name, agentsFirst := range map[string]bool{"members first": false, "agents first": true} {
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			rollWithAgents(t, old, version)
+			rollWithAgents(t, old, agentsFirst)
 		})
 	}
 }
 
-// rollWithAgents upgrades a deployment of the binary old, which has the given version, downgrades
-// it and upgrades it again.
-func rollWithAgents(t *testing.T, old, version string) {
-	// These agents can lose watches and acknowledge unapplied writes after a failover, so neither is
-	// checked.
-	lossyAgents := version == "0.2.0"
-	canVerify := version != "0.2.0" && version != "0.3.0"
-
+// rollWithAgents upgrades a deployment of the binary old, downgrades it and upgrades it again. Each
+// pass restarts the members, the relay and the other agents in that order, or in the reverse order
+// if agentsFirst is set.
+func rollWithAgents(t *testing.T, old string, agentsFirst bool) {
 	dir := t.TempDir()
 	mustRun := func(program string, args ...string) {
 		t.Helper()
@@ -73,14 +64,12 @@ func rollWithAgents(t *testing.T, old, version string) {
 	backup := []string{"backup", filepath.Join(dir, "nightly"), "--admin", members[0].Admin}
 	mustRun(old, backup...)
 
-	load := startWorkload(t, members, true)
+	load := startWorkload(t, members)
 	parents := newLargeParents(t, members[0])
 	var probes []*agentProbe
 	for _, a := range agents {
 		probes = append(probes, newAgentProbe(t, a))
-		if !lossyAgents {
-			load.startWriter(t, "/written-"+a.Name, a)
-		}
+		load.startWriter(t, "/written-"+a.Name, a)
 	}
 	runStep := func(step string, action func()) {
 		t.Helper()
@@ -90,20 +79,25 @@ func rollWithAgents(t *testing.T, old, version string) {
 		action()
 		parents.change(t, members[0])
 		load.check(t, step, members)
-		if canVerify {
-			expectVerified(t, step, members[0])
-		}
+		expectVerified(t, step, members[0])
 		for _, p := range probes {
-			p.check(t, step, !lossyAgents || p.agent.Program == binary)
+			p.check(t, step)
 		}
 	}
-	oldLevel, last := featureLevel(t, members[0]), members[len(members)-1]
+
+	order := slices.Concat(members, agents)
+	last := members[len(members)-1]
+	if agentsFirst {
+		slices.Reverse(order)
+		last = members[0]
+	}
+	oldLevel := featureLevel(t, members[0])
 	raises := oldLevel < int(strong.NewestLevel)
 	for _, program := range []string{binary, old, binary} {
-		for _, m := range slices.Concat(members, agents) {
+		for _, m := range order {
 			if program == binary && m == last { // the only old member
 				if raises {
-					expectUpgradeRefused(t, binary, members[0], last.Name+" runs version")
+					expectUpgradeRefused(t, binary, members[1], last.Name+" runs version")
 				} else {
 					raiseToNewestLevel(t, members)
 				}
@@ -118,7 +112,7 @@ func rollWithAgents(t *testing.T, old, version string) {
 	runStep("after strata upgrade", func() { raiseToNewestLevel(t, members) })
 	if raises {
 		runStep("after the old binary was rejected",
-			func() { expectOldBinaryRejected(t, last, old, "too old for the cluster") })
+			func() { expectOldBinaryRejected(t, last, old) })
 	} else {
 		runStep("after a downgrade at the same level", func() { restartWith(t, last, old) })
 	}
@@ -196,22 +190,20 @@ func (p *agentProbe) watch(t *testing.T) {
 	})
 }
 
-// check verifies that the session, its znodes and optionally its watch survived the step.
-func (p *agentProbe) check(t *testing.T, step string, checkWatch bool) {
+// check verifies that the session, its znodes and its watch survived the step.
+func (p *agentProbe) check(t *testing.T, step string) {
 	t.Helper()
 	until(t, step+": write "+p.value, func() error {
 		_, err := p.Set(p.value, []byte(step), -1)
 		return err
 	})
-	if checkWatch {
-		select {
-		case e := <-p.event:
-			if e.Type != zk.EventNodeDataChanged {
-				t.Fatalf("%s: the watch on %s fired with %v", step, p.value, e)
-			}
-		case <-time.After(waitTimeout):
-			t.Fatalf("%s: the watch on %s did not fire", step, p.value)
+	select {
+	case e := <-p.event:
+		if e.Type != zk.EventNodeDataChanged {
+			t.Fatalf("%s: the watch on %s fired with %v", step, p.value, e)
 		}
+	case <-time.After(waitTimeout):
+		t.Fatalf("%s: the watch on %s did not fire", step, p.value)
 	}
 	for _, path := range p.ephemerals {
 		until(t, step+": "+path+" exists", p.checkExists(path, true))

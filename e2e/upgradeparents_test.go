@@ -14,8 +14,8 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// largeParents are znodes with large data, a large ACL or both. Releases store them differently in
-// memory, but must compute the same stats, snapshots and checksums when their children change.
+// largeParents are znodes with large data, a large ACL or both. Releases may store them differently
+// in memory, but must compute the same stats, snapshots and checksums when their children change.
 type largeParents struct {
 	znodes []zk.CreateRequest
 	round  int

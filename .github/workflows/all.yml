@@ -19,6 +19,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the compatibility checks build earlier releases
+          fetch-depth: 0 # the compatibility checks build the previous release
       - uses: ./.github/actions/setup
       - run: .ci/run all

@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the mixed-version tests build earlier releases
+          fetch-depth: 0 # the mixed-version tests build the previous release
       - uses: ./.github/actions/setup
       - if: matrix.part == 'processes'
         run: .ci/run install

@@ -153,7 +153,7 @@ func (t *trial) crashFollower(ctx context.Context) ([]string, error) {
 
 // upgradeMembers replaces the members of the previous release one by one. Most clients are of that
 // release too, and more of them call agent.Open during each restart. A member gets its low quota
-// with its upgrade, because release 0.7.0 would not survive the herd under it.
+// with its upgrade, so that the result depends only on how this build handles the herd.
 func (t *trial) upgradeMembers(ctx context.Context) ([]string, error) {
 	previousClients := func(n int) *group {
 		g := t.newGroup(burst.Session, n)

@@ -26,7 +26,7 @@ const Usage = `Flags of overload, which needs root except with -only writes:
                    Strata also upgrade, herd, busy-members and busy-clients
   -quota CORES     each member's CPU quota during a burst, from 0.01 to 1 (default 0.1)
   -check           fail if one of Strata's bursts costs a lock or the quorum, or does not end
-  -previous DIR    for upgrade: an earlier release's strata, and bench/overload/goclient/driver
+  -previous DIR    for upgrade: the previous release's strata, and bench/overload/goclient/driver
                    built against that release
 `
 

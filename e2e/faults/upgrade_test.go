@@ -22,11 +22,11 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// Release 0.9.0 is the last one that exchanges whole version vectors, and that does not report the
-// tombstones that it discards after a day.
+// Members of the previous release are upgraded under partitions, crashes and replaced disks. No
+// eventual znode that has reached a second member may be lost, and no deleted one may return.
 func TestRollingUpgradeKeepsEventualZnodes(t *testing.T) {
 	const initialZnodes = 30_000
-	previous := buildRelease(t, "0.9.0")
+	previous := buildPrevious(t)
 	c := newStoppedCluster(t, 3, nil)
 	for _, m := range c.members {
 		m.Program = previous
@@ -58,20 +58,20 @@ func TestRollingUpgradeKeepsEventualZnodes(t *testing.T) {
 		return nil
 	})
 	l.replaceDisk(c, c.members[0], c.members[1], c.members[2])
-	l.awaitAgreement(c, "at the new feature level")
+	l.awaitAgreement(c, "after strata upgrade")
 	l.checkData(c)
 }
 
-// buildRelease builds a release from the repository's history.
-func buildRelease(t *testing.T, version string) string {
+// buildPrevious builds the previous release from the repository's history.
+func buildPrevious(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if out, err := exec.Command("../../.ci/extract", version, dir).CombinedOutput(); err != nil {
-		t.Fatalf("extract release %s, which requires the Git history: %v\n%s", version, err, out)
+	if out, err := exec.Command("../../.ci/extract", "previous", dir).CombinedOutput(); err != nil {
+		t.Fatalf("extract the previous release, which requires the Git history: %v\n%s", err, out)
 	}
-	program, err := process.Build(dir, filepath.Join(dir, "strata-"+version))
+	program, err := process.Build(dir, filepath.Join(dir, "strata-previous"))
 	if err != nil {
-		t.Fatalf("build release %s: %v", version, err)
+		t.Fatalf("build the previous release: %v", err)
 	}
 	return program
 }

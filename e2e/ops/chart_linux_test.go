@@ -60,13 +60,12 @@ func TestChartValidatesValues(t *testing.T) {
 	}
 }
 
-// testManifests upgrades an installation of an earlier release, whose Secrets stay as they are.
-func testManifests(t *testing.T, g *guide.Page, from string) {
+// testManifests upgrades an installation of the previous release, whose Secrets stay as they are.
+func testManifests(t *testing.T, g *guide.Page) {
 	k := bootKubernetes(t)
-	old := releaseDir(from)
-	k.run(old + "strata_linux_*/strata ca --member strata=strata --agent node")
+	k.run(previousDist + "strata_linux_*/strata ca --member strata=strata --agent node")
 	k.apply(g.Block(t, "secret generic strata-agent"))
-	k.apply("kubectl apply -f " + old + "kubernetes")
+	k.apply("kubectl apply -f " + previousDist + "kubernetes")
 	const objects = "kubectl get service,pdb,statefulset,daemonset,networkpolicy -o custom-columns=:.metadata.uid,:.metadata.labels,:.spec.selector"
 	before := k.run(objects)
 	members := []string{"strata-0", "strata-1", "strata-2"}

@@ -31,15 +31,7 @@ func TestDeploymentGuide(t *testing.T) {
 func TestKubernetesGuide(t *testing.T) {
 	t.Parallel()
 	guide.Read(t, "../../docs/kubernetes.md").Check(t, scenarios{
-		"chart": testChart, "cert-manager": testCertManager,
-		"manifests-0.3.0":  func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.3.0") },
-		"manifests-0.4.0":  func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.4.0") },
-		"manifests-0.5.0":  func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.5.0") },
-		"manifests-0.6.0":  func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.6.0") },
-		"manifests-0.7.0":  func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.7.0") },
-		"manifests-0.8.0":  func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.8.0") },
-		"manifests-0.9.0":  func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.9.0") },
-		"manifests-0.10.0": func(t *testing.T, g *guide.Page) { testManifests(t, g, "0.10.0") },
+		"chart": testChart, "cert-manager": testCertManager, "manifests": testManifests,
 	}, map[string]string{
 		"kubectl delete pvc":    "requires a kubelet",
 		"port-forward":          "e2e/kubechart.py signs in",

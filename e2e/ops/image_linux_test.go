@@ -60,7 +60,7 @@ func testImage(t *testing.T, g *guide.Page) {
 	documented := strings.TrimPrefix(g.Block(t, "docker run -v"), "docker run ")
 	const defaults = "-v strata:/data strata"
 
-	// The second volume has the layout that the default command of release 0.2.0 created.
+	// The second volume has its data directly in /data, as the image of release 0.2.0 stored it.
 	for _, first := range []string{documented, defaults + " serve --data-dir /data"} {
 		m.run("podman rm --force --ignore member; podman volume prune --force")
 		start(first)

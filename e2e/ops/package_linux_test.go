@@ -5,7 +5,6 @@ package ops
 import (
 	"os/exec"
 	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/e2e/internal/guide"
@@ -16,10 +15,10 @@ const (
 	installDeb = "dpkg -i dist/*.deb"
 	// The machine has no rpm database that could provide /bin/sh.
 	installRPM = "rpm -U --nodeps dist/*.rpm"
-)
 
-// releaseDir returns the directory in which .ci/packaging has built an earlier release.
-func releaseDir(version string) string { return "/mnt/tools/dist-" + version + "/" }
+	// previousDist is the directory in which .ci/packaging has built the previous release.
+	previousDist = "/mnt/tools/dist-previous/"
+)
 
 func testPackagedCluster(t *testing.T, g *guide.Page) {
 	machines := bootNetwork(t, "one", "two", "three", "web")
@@ -116,47 +115,31 @@ func testBackupTimer(t *testing.T, g *guide.Page) {
 	m.run("test ! -e /etc/strata/strata.yaml; ls /var/lib/strata/strata.json /var/lib/strata-backup/*")
 }
 
-// An upgrade keeps both an edited and an unedited configuration file, and with them the trust in
-// local clients that existing scripts rely on.
+// An upgrade from the previous release keeps the data, and both an edited and an unedited
+// configuration file. So does the way back.
 func TestPackageUpgradeKeepsConfigurationFiles(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct {
-		from, format, install string
-		trustsLoopback        bool
-	}{
-		{"0.3.0", "deb", installDeb, true},
-		{"0.3.0", "rpm", installRPM, true},
-		{"0.4.0", "deb", installDeb, false},
-		{"0.4.0", "rpm", installRPM, false},
-		{"0.5.0", "deb", installDeb, false},
-		{"0.5.0", "rpm", installRPM, false},
-		{"0.6.0", "deb", installDeb, false},
-		{"0.6.0", "rpm", installRPM, false},
-		{"0.7.0", "deb", installDeb, false},
-		{"0.7.0", "rpm", installRPM, false},
-		{"0.8.0", "deb", installDeb, false},
-		{"0.8.0", "rpm", installRPM, false},
-		{"0.9.0", "deb", installDeb, false},
-		{"0.9.0", "rpm", installRPM, false},
-		{"0.10.0", "deb", installDeb, false},
-		{"0.10.0", "rpm", installRPM, false},
+	for _, c := range []struct{ format, install, installPrevious string }{
+		{"deb", installDeb, "dpkg -i " + previousDist + "*.deb"},
+		{"rpm", installRPM, "rpm -U --nodeps --oldpackage " + previousDist + "*.rpm"},
 	} {
-		t.Run(c.from+"-"+c.format, func(t *testing.T) {
+		t.Run(c.format, func(t *testing.T) {
 			t.Parallel()
 			m := boot(t, "one")
-			m.run(strings.Replace(c.install, "dist/", releaseDir(c.from), 1))
+			m.run(c.installPrevious)
 			m.run("echo 'log-format: json' >> /etc/strata/strata.yaml; cp -a /etc/strata before")
 			m.run("systemctl enable --now strata")
 			m.await("strata set /kept yes", "")
 
-			m.run(c.install)
-			m.run("diff -r before /etc/strata; systemctl is-enabled strata")
-			m.run("cmp /proc/$(systemctl show -P MainPID strata)/exe dist/strata_linux_*/strata")
-			m.await("strata get /kept", "yes")
-			if backup := asNobody + "strata backup /tmp/backup"; c.trustsLoopback {
-				m.run(backup)
-			} else {
-				m.expectFailure(backup, "token")
+			for _, step := range []struct{ install, dist string }{
+				{c.install, "dist/"}, {c.installPrevious, previousDist}, {c.install, "dist/"},
+			} {
+				m.run(step.install)
+				m.run("diff -r before /etc/strata; systemctl is-enabled strata")
+				m.run("cmp /proc/$(systemctl show -P MainPID strata)/exe " + step.dist +
+					"strata_linux_*/strata")
+				m.await("strata get /kept", "yes")
+				m.expectFailure(asNobody+"strata backup /tmp/backup", "token")
 			}
 			m.expect("systemctl start strata-backup; ls /var/lib/strata-backup", ".strata")
 

@@ -1,5 +1,5 @@
 // Package goclient implements the overload scenario's client with Strata's Go API. It must also
-// compile against release 0.7.0, whose clients take part in the rolling upgrade.
+// compile against the previous release, whose clients take part in the rolling upgrade.
 package goclient
 
 import (

@@ -31,7 +31,7 @@ var (
 	binaryFlag = flag.String("blackbox.binary", "",
 		"server binary under test (default: built from -blackbox.source)")
 	previousFlag = flag.String("blackbox.previous", "",
-		"checkout of the previous release, for the mixed topology (default: 0.10.0, from git)")
+		"checkout of the previous release, for mixed deployments (default: see .ci/releases)")
 	buildsFlag = flag.String("blackbox.builds", "", "directory for reusable builds")
 	logsFlag   = flag.String("blackbox.logs", os.TempDir(), "directory for the runs' data and logs")
 )

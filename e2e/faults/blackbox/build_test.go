@@ -12,8 +12,6 @@ import (
 	"testing"
 )
 
-const previousRelease = "0dad4165" // 0.10.0
-
 // release is the server and the Go driver of one checkout.
 type release struct{ strata, goDriver string }
 
@@ -25,22 +23,28 @@ type programs struct {
 func buildPrograms(t *testing.T, needPrevious bool) *programs {
 	dir := absolute(t, cmp.Or(*buildsFlag, t.TempDir()))
 	p := &programs{
-		current: buildRelease(t, *sourceFlag, *binaryFlag, filepath.Join(dir, "current")),
+		current: buildCurrent(t, dir),
 		kazoo:   []string{"/usr/bin/python3", absolute(t, "drivers/kazoo_driver.py")},
 		curator: buildCurator(t, dir),
 	}
 	mustRun(t, "", p.kazoo[0], "-c", "import kazoo")
 	if needPrevious {
-		source := *previousFlag
-		if source == "" {
-			source = filepath.Join(dir, previousRelease)
-			mustRun(t, "../../..", "git", "archive", "--prefix", previousRelease+"/",
-				"-o", source+".tar", previousRelease)
-			mustRun(t, dir, "tar", "-xf", source+".tar")
-		}
-		p.previous = buildRelease(t, source, "", filepath.Join(dir, "previous"))
+		p.previous = buildPrevious(t, dir)
 	}
 	return p
+}
+
+func buildCurrent(t *testing.T, dir string) release {
+	return buildRelease(t, *sourceFlag, *binaryFlag, filepath.Join(dir, "current"))
+}
+
+func buildPrevious(t *testing.T, dir string) release {
+	source := *previousFlag
+	if source == "" {
+		source = t.TempDir()
+		mustRun(t, "", "../../../.ci/extract", "previous", source)
+	}
+	return buildRelease(t, source, "", filepath.Join(dir, "previous"))
 }
 
 // buildRelease compiles this checkout's Go driver against source, which it leaves unmodified. It
@@ -52,10 +56,6 @@ func buildRelease(t *testing.T, source, binary, out string) release {
 	replace := make(map[string]string)
 	for _, file := range files {
 		replace[filepath.Join(source, driverPackage, filepath.Base(file))] = absolute(t, file)
-	}
-	if !hasShards(source) {
-		replace[filepath.Join(source, driverPackage, "shards.go")] =
-			absolute(t, "drivers/noshards.go.txt")
 	}
 	text, _ := json.Marshal(map[string]any{"Replace": replace})
 	overlay := filepath.Join(t.TempDir(), "overlay.json")
@@ -70,12 +70,6 @@ func buildRelease(t *testing.T, source, binary, out string) release {
 	}
 	mustRun(t, source, argv...)
 	return release{strata: absolute(t, binary), goDriver: filepath.Join(out, "goclient")}
-}
-
-// hasShards reports whether a checkout has package shard, which 0.2.0 lacks.
-func hasShards(source string) bool {
-	_, err := os.Stat(filepath.Join(source, "coord", "shard"))
-	return err == nil
 }
 
 func buildCurator(t *testing.T, dir string) []string {

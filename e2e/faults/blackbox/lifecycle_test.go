@@ -262,5 +262,5 @@ func (x *nemesis) rebuildCluster(backup string) {
 	op.Return = x.now()
 	x.history.add(op)
 	restart()
-	x.require(x.createRoots(x.ctx)) // Backups of earlier releases omit the eventual tier.
+	x.require(x.createRoots(x.ctx)) // A member that is catching up omits eventual znodes.
 }

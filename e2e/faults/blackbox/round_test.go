@@ -89,7 +89,7 @@ func (r *round) startWorkloads(ctx context.Context, rng *rand.Rand) (stop func()
 	}
 	for _, n := range without(r.clients, r.idle...) {
 		spawn(func(rng *rand.Rand) { r.runSharedLock(ctx, rng, n) })
-		if n.targets == nil && hasShards(*sourceFlag) {
+		if n.targets == nil {
 			r.usedShards = true
 			spawn(func(rng *rand.Rand) { r.runShards(ctx, rng, n) })
 		}

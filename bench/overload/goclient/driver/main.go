@@ -1,5 +1,5 @@
 // Driver runs the overload scenario's Go clients. Unlike the benchmark's own binary, it can be built
-// against an earlier release of the library.
+// against the previous release of the library.
 package main
 
 import (

@@ -10,8 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/shard"
 )
 
-// executeShards implements the requests that need package shard. For earlier releases, the suite
-// replaces this file with drivers/noshards.go.txt.
+// executeShards implements the requests for a shard group, which it joins on the first request.
 func (d *driver) executeShards(ctx context.Context, op, path string, args []string) ([]string, error) {
 	entry, joined := d.groups.Load(path)
 	if !joined {
