@@ -25,8 +25,8 @@ const (
 	aliveInterval = 5 * time.Second
 )
 
-// LastAlive returns when the instance last ran. It returns the zero time if that is unknown, as
-// under releases up to 0.6.0.
+// LastAlive returns when the instance last ran. It returns the zero time if that is unknown, as in
+// a directory that a release up to 0.6.0 last used.
 func (d *Dir) LastAlive() time.Time {
 	info, err := os.Stat(filepath.Join(d.path, aliveFile))
 	if err != nil {

@@ -92,7 +92,7 @@ func (d *Dir) FinishRecovery() error {
 func (r *recovery) apply(s *State) (changed bool) {
 	// Under release 0.2.0, a previous voter had the ID only in the identity, which is cleared now.
 	if s.Cluster != r.Cluster && (s.Cluster != "" || s.Votes) {
-		return false // s is updated already, or an earlier release has run since
+		return false // s is updated already, or the instance has run in another cluster since
 	}
 	s.Lineage = datadir.Lineage{Time: r.Time}.Replacing(r.Cluster, s.Lineage)
 	s.Cluster, s.Members, s.Founders, s.Votes = "", nil, nil, true

@@ -93,7 +93,7 @@ func (e *exchange) absentVoters(responded []Status) []ListedVoter {
 	if len(voters) == 0 {
 		voters = slices.Clone(e.knownVoters().Voters)
 	}
-	if len(voters) == 0 { // releases up to 0.6.0 send and store only addresses
+	if len(voters) == 0 { // aliveFile is missing, so only the addresses are known
 		for _, addr := range e.instance.dir.State().Members {
 			voters = append(voters, ListedVoter{Address: addr})
 		}
