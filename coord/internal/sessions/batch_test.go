@@ -103,10 +103,6 @@ func TestBatchAppliesEachRequestToItsSession(t *testing.T) {
 		from.create(pending.ID, "/locks/b")
 		ownerHere := open(to, 37)
 		to.mustCreate(ownerHere.ID, "/services/a")
-		if g.old {
-			_, stop := from.serveOnlyHandovers(false)
-			defer stop()
-		}
 		entries := []*batchEntry{
 			{name: "reattach", lease: open(from, 11), seen: 100, connection: reattaching(11), local: true},
 			{name: "outdated", lease: open(from, 13), seen: 99, connection: reattaching(13),
@@ -255,10 +251,6 @@ func TestBatchWithoutQuorumDecidesEachSessionSeparately(t *testing.T) {
 			{name: "second registration", lease: open("/services/c"), seen: 100},
 		}
 		synctest.Wait()
-		if g.old {
-			_, stop := from.serveOnlyHandovers(false)
-			defer stop()
-		}
 		from.strong.setReadOnly(true)
 		to.strong.setReadOnly(true)
 		to.attachEntries(g, entries)
@@ -280,10 +272,6 @@ func TestBatchWaitsForSilentMemberOnlyWhereItMatters(t *testing.T) {
 			{name: "superseded", lease: open(from), connection: reattaching(7), want: writeorder.ErrSuperseded},
 			{name: "already here", lease: open(to), local: true},
 		}
-		if g.old {
-			_, stop := from.serveOnlyHandovers(false)
-			defer stop()
-		}
 		c.net.Partition([]string{"10.0.0.1", "10.0.0.2"}, []string{"10.0.0.3"})
 		to.attachEntries(g, entries)
 		for i, x := range entries {
@@ -298,10 +286,6 @@ func TestBatchWaitsForSilentMemberOnlyWhereItMatters(t *testing.T) {
 func TestLateHandoverKeepsEachSessionForItsClient(t *testing.T) {
 	forEachGrouping(t, func(t *testing.T, c *cluster, g grouping) {
 		to, from := c.members[0], c.members[1]
-		if g.old {
-			_, stop := from.serveOnlyHandovers(false)
-			defer stop()
-		}
 		var entries []*batchEntry
 		for i := range 4 {
 			id := uint64(10 * (i + 1))
@@ -314,10 +298,7 @@ func TestLateHandoverKeepsEachSessionForItsClient(t *testing.T) {
 		superseded.connection = reattaching(7)
 		warm, _ := from.open(maxTimeout)
 		to.mustAttach(warm) // connects the members
-		c.net.SetDelay(300*time.Millisecond, 300*time.Millisecond)
-		if !g.old { // otherwise the fallback takes a second round trip
-			c.net.SetDelay(600*time.Millisecond, 600*time.Millisecond)
-		}
+		c.net.SetDelay(600*time.Millisecond, 600*time.Millisecond)
 		to.attachEntries(g, entries)
 		advance(time.Second)
 		for _, x := range entries {

@@ -22,7 +22,6 @@ func (stubReplicated) Route(string) (string, tiers.Tier)  { return "/", stubRepl
 func (stubReplicated) Owns(tiers.SessionID) bool          { return false }
 func (stubReplicated) Zxid() tiers.Zxid                   { return 1 }
 func (stubReplicated) Renewed(tiers.SessionID) time.Time  { return time.Time{} }
-func (stubReplicated) RefusesLate() bool                  { return true }
 func (stubReplicated) ReadOnly() bool                     { return false }
 func (stubReplicated) ReadOnlyChanged() <-chan struct{}   { return nil }
 func (stubReplicated) OnSessionEnd(func(tiers.SessionID)) {}

@@ -2,7 +2,6 @@ package sessions
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -92,8 +91,7 @@ type closedReport struct {
 	Session  tiers.SessionID
 }
 
-// ReportClosed implements Peers. Members of release 0.3.0 and earlier reject the call, which counts
-// as a response.
+// ReportClosed implements Peers.
 func (n *Network) ReportClosed(id tiers.SessionID, done func(majority bool)) {
 	members, quorum := n.recipients()
 	needed := int32(quorum)
@@ -110,8 +108,7 @@ func (n *Network) ReportClosed(id tiers.SessionID, done func(majority bool)) {
 	timeout := time.AfterFunc(closeTimeout, finish)
 	for _, x := range members {
 		n.client(x).Go(methodReportClosed, body, func(_ []byte, err error) {
-			var rejected *peernet.RemoteError
-			enough := (err == nil || errors.As(err, &rejected)) && responses.Add(1) == needed
+			enough := err == nil && responses.Add(1) == needed
 			if last := int(finished.Add(1)) == len(members); enough || last {
 				timeout.Stop()
 				finish()

@@ -51,44 +51,37 @@ func (m *member) replacePeerServer() net.Listener {
 }
 
 // serveOnlyHandovers replaces the member's peer server, and returns the count of its calls.
-func (m *member) serveOnlyHandovers(batches bool) (calls *atomic.Int64, stop func() error) {
+func (m *member) serveOnlyHandovers() (calls *atomic.Int64, stop func() error) {
 	calls = new(atomic.Int64)
-	s := sessions.ServeHandoversForTest(m.replacePeerServer(), m.Manager, batches, calls)
+	s := sessions.ServeHandoversForTest(m.replacePeerServer(), m.Manager, calls)
 	return calls, s.Close
 }
 
 func TestBatchSharesCatchUpAndQueries(t *testing.T) {
 	const count = 1100 // more than an agent's connection buffers
-	for name, x := range map[string]struct {
-		batches bool
-		queries int64
-	}{"current release": {true, 1}, "release 0.6.0": {false, count}} {
-		t.Run(name, func(t *testing.T) {
-			runCluster(t, 2, func(t *testing.T, c *cluster) {
-				from, to := c.members[0], c.members[1]
-				queries, stop := from.serveOnlyHandovers(x.batches)
-				defer stop()
-				leases := make([]tiers.Lease, count)
-				for i := range leases {
-					leases[i], _ = from.open(10 * time.Second)
-				}
-				for i, r := range to.attachAll(leases...) {
-					if r.Err != nil || r.Lease.ID != leases[i].ID {
-						t.Fatalf("result %d = %+v, want session %v", i, r, leases[i].ID)
-					}
-				}
-				if left, _ := from.Stats(); left != 0 {
-					t.Errorf("the previous host has %d sessions, want 0", left)
-				}
-				if n := to.strong.catchUps.Load(); n != 1 {
-					t.Errorf("the new host caught up %d times, want 1", n)
-				}
-				if n := queries.Load(); n != x.queries {
-					t.Errorf("the previous host handled %d queries, want %d", n, x.queries)
-				}
-			})
-		})
-	}
+	runCluster(t, 2, func(t *testing.T, c *cluster) {
+		from, to := c.members[0], c.members[1]
+		queries, stop := from.serveOnlyHandovers()
+		defer stop()
+		leases := make([]tiers.Lease, count)
+		for i := range leases {
+			leases[i], _ = from.open(10 * time.Second)
+		}
+		for i, r := range to.attachAll(leases...) {
+			if r.Err != nil || r.Lease.ID != leases[i].ID {
+				t.Fatalf("result %d = %+v, want session %v", i, r, leases[i].ID)
+			}
+		}
+		if left, _ := from.Stats(); left != 0 {
+			t.Errorf("the previous host has %d sessions, want 0", left)
+		}
+		if n := to.strong.catchUps.Load(); n != 1 {
+			t.Errorf("the new host caught up %d times, want 1", n)
+		}
+		if n := queries.Load(); n != 1 {
+			t.Errorf("the previous host handled %d queries, want 1", n)
+		}
+	})
 }
 
 func TestBatchDecidesEachSessionSeparately(t *testing.T) {

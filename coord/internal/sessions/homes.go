@@ -101,7 +101,7 @@ func (n *Network) reportToHomes(guests []tiers.SessionID) <-chan struct{} {
 }
 
 // sendReport reports to member x that this member hosts the sessions in ids. It calls done when the
-// call completes or fails. Members of release 0.1.0 reject the call.
+// call completes or fails.
 func (n *Network) sendReport(x Member, ids []tiers.SessionID, done func()) {
 	body, err := wire.Marshal(&hostedReport{Keeper: n.self, Sessions: ids})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // methodLookup is a method of the peernet.Sessions protocol. The request is a session ID, and the
-// response a State. Release 0.5.0 rejects it.
+// response a State.
 const methodLookup byte = 16
 
 // Exists reports whether a session that the replicated tree does not contain may be alive. That is

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	methodTake          byte = 1 // the request is a takeRequest, and the response an Answer
+	methodTake          byte = 1 // the request is a takeRequest; only release 0.11.0 sends it
 	methodReportHosted  byte = 2 // the request is a hostedReport, and the response is empty
 	methodReportClosed  byte = 3 // the request is a closedReport, and the response is empty
 	methodReportClients byte = 4 // the request is a clientReport, and the response is empty

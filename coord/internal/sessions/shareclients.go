@@ -117,9 +117,8 @@ func (n *Network) awaitRetry(ctx context.Context, to endpoint) {
 	}
 }
 
-// sendClients sends a report, and returns an error if it must be sent again. A rejection is final:
-// it comes from a member of release 0.5.0 or older, which requests all descriptions once it has
-// been upgraded.
+// sendClients sends a report, and returns an error if it must be sent again. A rejection is final,
+// because the member would reject the same report again.
 func sendClients(ctx context.Context, client *peernet.Client, r *clientReport) error {
 	body, err := wire.Marshal(r)
 	if err != nil {

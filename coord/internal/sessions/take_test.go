@@ -19,7 +19,6 @@ import (
 // A grouping is a way to send requests, which must not affect their results.
 type grouping struct {
 	split func(indexes []int) [][]int // returns the batches
-	old   bool                        // the previous host runs release 0.6.0
 }
 
 func oneBatch(all []int) [][]int { return [][]int{all} }
@@ -48,8 +47,6 @@ func forEachGrouping(t *testing.T, f func(*testing.T, *cluster, grouping)) {
 			slices.Reverse(all)
 			return oneBatch(all)
 		}},
-		"release 0.6.0":          {split: oneBatch, old: true},
-		"pairs at release 0.6.0": {split: batchesOf(2), old: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runClusterOnce(t, 3, false, func(t *testing.T, c *cluster) { f(t, c, g) })
@@ -103,10 +100,6 @@ func TestTakeReturnsTheAnswerForEachSession(t *testing.T) {
 		host.Close(t.Context(), closed).Wait(t.Context())
 		host.Give(moved.ID, third.name, 0)
 		host.Detach(detached)
-		if g.old {
-			_, stop := host.serveOnlyHandovers(false)
-			defer stop()
-		}
 		type request = sessions.Handover
 		held := func(seconds time.Duration) *sessions.Answer {
 			return &sessions.Answer{Held: true, Timeout: seconds * time.Second}
@@ -127,8 +120,7 @@ func TestTakeReturnsTheAnswerForEachSession(t *testing.T) {
 			{"closed", request{Session: closed.ID}, &sessions.Answer{Ended: true}, false},
 			{"handshake", request{Session: open(14).ID, Connection: 7}, held(14), false},
 			{"moved", request{Session: moved.ID}, &sessions.Answer{MovedTo: third.name}, false},
-			{"before the restart", request{Session: restarted.ID},
-				&sessions.Answer{Away: 3 * time.Second}, false},
+			{"before the restart", request{Session: restarted.ID}, &sessions.Answer{}, false},
 			{"outdated, but detached", request{Session: detached.ID, AsOf: 99}, held(15), false},
 		}
 		for _, batch := range g.batches(len(cases)) {
@@ -158,7 +150,7 @@ func TestTakeReturnsTheAnswerForEachSession(t *testing.T) {
 	})
 }
 
-// The encoding of release 0.7.0, in which each record is an array.
+// The encoding of release 0.11.0, in which each record is an array.
 const (
 	wireTake    = 1
 	wireTakeAll = 5
@@ -224,6 +216,48 @@ func TestBatchedHandoverKeepsItsEncoding(t *testing.T) {
 	})
 }
 
+// A member of release 0.11.0 requests a single session with a method of its own.
+func TestMemberAnswersRequestForSingleSession(t *testing.T) {
+	runClusterOnce(t, 2, false, func(t *testing.T, c *cluster) {
+		asker, host := c.members[0], c.members[1]
+		client := peernet.NewClient(func(ctx context.Context) (net.Conn, error) {
+			return asker.port.Dial(ctx, peernet.Sessions, host.port.Addr().String())
+		})
+		defer client.Close()
+		for _, x := range []struct {
+			name             string
+			asOf, connection int64
+			want             sessions.Answer
+			err              bool
+		}{
+			{"current", 100, 5, sessions.Answer{Held: true, Timeout: 10 * time.Second}, false},
+			{"another connection", 100, 7, sessions.Answer{Superseded: true}, false},
+			{"outdated", 99, 5, sessions.Answer{}, true},
+		} {
+			id := host.reconnected(10*time.Second, 5, 100).ID
+			body, err := wire.Marshal([]any{int64(id), asker.name}, []any{x.asOf, x.connection, int64(5)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			var want []byte
+			if !x.err {
+				want, err = wire.Marshal(&x.want, []any{x.want.Superseded})
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			got, err := client.Call(t.Context(), wireTake, body)
+			if (err != nil) != x.err || !slices.Equal(got, want) {
+				t.Errorf("%s: response = %x, %v; want %x, or an error: %t", x.name, got, err, want, x.err)
+			}
+			if _, stays := host.Hosted(id); stays == x.want.Held {
+				t.Errorf("%s: the host has the session = %t, want %t", x.name, stays, !stays)
+			}
+		}
+	})
+}
+
 // An empty answer would state that the member does not hold the session.
 func TestTakeIgnoresUnusableResponses(t *testing.T) {
 	held := wireAnswer(false, false, sessions.Answer{Held: true, Timeout: time.Minute})
@@ -243,7 +277,6 @@ func TestTakeIgnoresUnusableResponses(t *testing.T) {
 			runClusterOnce(t, 2, false, func(t *testing.T, c *cluster) {
 				defer c.members[1].serveStub(map[byte]func([]byte) (any, error){
 					wireTakeAll: func([]byte) (any, error) { return x.response, x.err },
-					wireTake:    func([]byte) (any, error) { return nil, tiers.ErrClosed },
 				})()
 				start := time.Now()
 				for i, got := range c.members[0].take(sessions.Handover{Session: 1}, sessions.Handover{Session: 2}) {
@@ -263,10 +296,6 @@ func TestTakeIgnoresUnusableResponses(t *testing.T) {
 func TestTakeRetriesAfterLostResponse(t *testing.T) {
 	forEachGrouping(t, func(t *testing.T, c *cluster, g grouping) {
 		asker, host := c.members[0], c.members[1]
-		if g.old {
-			_, stop := host.serveOnlyHandovers(false)
-			defer stop()
-		}
 		for _, batch := range g.batches(3) {
 			var requests []sessions.Handover
 			for _, i := range batch {
@@ -275,10 +304,7 @@ func TestTakeRetriesAfterLostResponse(t *testing.T) {
 			}
 			asker.take(sessions.Handover{Session: 1}) // connects the members
 			c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
-			handedOver := 10 * time.Millisecond
-			if g.old && len(batch) > 1 {
-				handedOver += 20 * time.Millisecond // the batch is rejected first
-			}
+			const handedOver = 10 * time.Millisecond
 			time.AfterFunc(handedOver+5*time.Millisecond, func() { c.net.Reset("10.0.0.1", "10.0.0.2") })
 			for j, got := range asker.take(requests...) {
 				want := sessions.Answer{Held: true, Timeout: time.Duration(10+batch[j]) * time.Second}
