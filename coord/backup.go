@@ -142,9 +142,7 @@ var (
 //
 //   - Sessions that own an ephemeral znode on a strong or readonly route end. So that lock holders
 //     stop first, Restore waits for the longest timeout of [Node.LockHolders], and the leader logs
-//     those sessions. Writes may stall during the wait, which [Node.RestoreNow] skips. Below
-//     feature level 4, every session ends that has owned an ephemeral znode on any route, or has
-//     written after a reconnect.
+//     those sessions. Writes may stall during the wait, which [Node.RestoreNow] skips.
 //   - Zxids, and therefore fencing tokens, as well as versions and sequence numbers, continue above
 //     the highest values in either tree. Watches fire for the znodes that differ.
 //   - The membership, the member numbers and the cluster's secret do not change.
@@ -197,7 +195,7 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 
 // RestoreNow is like [Node.Restore], but does not wait for lock holders. Until its session timeout
 // has passed, a holder may keep using a lock that another client has acquired. RestoreNow replaces
-// a restore that is still waiting. Members of release 0.5.0 or earlier wait up to a minute anyway.
+// a restore that is still waiting.
 func (n *Node) RestoreNow(ctx context.Context, r io.Reader) (Restored, error) {
 	return n.Restore(restorewait.With(ctx, restorewait.None), r)
 }

@@ -31,14 +31,14 @@ const (
 // eventualBackup is the part of a backup that covers eventual routes.
 //
 // It is stored as the backup's attachment: a list of savedZnode records and then a backupScope,
-// compressed with DEFLATE. Release 0.4.0 writes only the znodes that an ACL protects and no scope,
-// and ignores the scope of a newer backup. Earlier releases write no attachment.
+// compressed with DEFLATE. A backup of release 0.4.0 has only the znodes that an ACL protects, and
+// no scope. Earlier backups have no attachment.
 type eventualBackup struct {
 	znodes []eventual.Imported // parents first
 	scope  backupScope
 }
 
-// backupScope records what a backup covers. It is zero for release 0.4.0 and earlier.
+// backupScope records what a backup covers. It is zero in backups of release 0.4.0 and earlier.
 type backupScope struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Routes   []savedRoute

@@ -7,11 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 )
 
 const orderAgentHost, orderRelayHost = "10.0.1.1", "10.0.1.2"
@@ -30,21 +28,12 @@ type endpoint struct {
 
 func (m *testMember) endpoint() endpoint { return endpoint{m.current().Tier(), m.current().Sessions()} }
 
-// withOrderFixture runs f as a subtest on fake time. If level is below the newest one, one member
-// supports no higher level.
-func withOrderFixture(
-	t *testing.T, name string, level strong.Level, f func(*testing.T, *orderFixture),
-) {
-	t.Run(fmt.Sprintf("%s/level %d", name, level), func(t *testing.T) {
+// withOrderFixture runs f as a subtest on fake time.
+func withOrderFixture(t *testing.T, name string, f func(*testing.T, *orderFixture)) {
+	t.Run(name, func(t *testing.T) {
 		t.Parallel()
 		faketime.Test(t, func(t *testing.T) {
-			old := membership.CurrentRelease()
-			old.Newest = level
-			c := &orderFixture{testCluster: newTestCluster(t, 1, 3, func(cfg *Config) {
-				if cfg.Name == "m3" {
-					cfg.releaseOverride = &old
-				}
-			})}
+			c := &orderFixture{testCluster: newTestCluster(t, 1, 3, nil)}
 			t.Cleanup(c.close)
 			putValue(t, c.members[0].current(), "/x", "initial")
 			c.leader = c.member(c.Leader())
@@ -52,9 +41,6 @@ func withOrderFixture(
 				func(m *testMember) bool { return m == c.leader })
 			c.follower, c.other = rest[0], rest[1]
 			time.Sleep(3 * time.Second) // let the members commit their settings
-			if got := c.leader.current().member().strong.Level(); got != level {
-				t.Fatalf("feature level = %d, want %d", got, level)
-			}
 			f(t, c)
 		})
 	})
@@ -167,7 +153,7 @@ func TestPipelinedWritesAreAppliedWithoutGapsAcrossPartition(t *testing.T) {
 					continue
 				}
 				name := fmt.Sprintf("%s/strict %v/%v", kind, strict, outage)
-				withOrderFixture(t, name, strong.Level(2+i), func(t *testing.T, c *orderFixture) {
+				withOrderFixture(t, name, func(t *testing.T, c *orderFixture) {
 					testPrefix(t, c, c.open(c.entry(kind)), strict, outage)
 				})
 			}
@@ -207,7 +193,7 @@ func testPrefix(t *testing.T, c *orderFixture, h *holder, strict bool, outage ti
 func TestEventualWriteSucceedsAfterStrongWriteFailsWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
-		withOrderFixture(t, kind, 3, func(t *testing.T, c *orderFixture) {
+		withOrderFixture(t, kind, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry(kind))
 			c.isolate(c.follower.host)
 			time.Sleep(8 * time.Second)
@@ -222,7 +208,7 @@ func TestEventualWriteSucceedsAfterStrongWriteFailsWithoutQuorum(t *testing.T) {
 func TestRejectedWriteDoesNotStopPipeline(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
-		withOrderFixture(t, kind, 3, func(t *testing.T, c *orderFixture) {
+		withOrderFixture(t, kind, func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry(kind))
 			rejected := h.submit(createOp("/x", ""))
 			failOnError(t, h.do(setOp("/x", "second")))
@@ -235,32 +221,27 @@ func TestRejectedWriteDoesNotStopPipeline(t *testing.T) {
 
 func TestDelayedWriteOfOldConnectionDoesNotOverwriteNewerWrite(t *testing.T) {
 	t.Parallel()
-	for _, level := range []strong.Level{2, 3} {
-		for _, resumed := range []bool{false, true} {
-			if longtest.Level1() && resumed != (level == 2) {
-				continue
+	for _, resumed := range []bool{false, true} {
+		name := fmt.Sprint("resumed ", resumed)
+		withOrderFixture(t, name, func(t *testing.T, c *orderFixture) {
+			h := c.open(c.follower.endpoint())
+			if resumed { // its delayed write is then preceded by a registration
+				h = h.resume(c.follower.endpoint())
 			}
-			name := fmt.Sprint("resumed ", resumed)
-			withOrderFixture(t, name, level, func(t *testing.T, c *orderFixture) {
-				h := c.open(c.follower.endpoint())
-				if resumed { // its delayed write is then preceded by a registration
-					h = h.resume(c.follower.endpoint())
-				}
-				c.isolate(c.follower.host)
-				h.submit(setOp("/x", "old"))
-				failOnError(t, h.resume(c.leader.endpoint()).do(setOp("/x", "new")))
-				c.net.Heal()
-				time.Sleep(10 * time.Second)
-				c.expectValue(c.follower, "new")
-			})
-		}
+			c.isolate(c.follower.host)
+			h.submit(setOp("/x", "old"))
+			failOnError(t, h.resume(c.leader.endpoint()).do(setOp("/x", "new")))
+			c.net.Heal()
+			time.Sleep(10 * time.Second)
+			c.expectValue(c.follower, "new")
+		})
 	}
 }
 
 func TestOldConnectionCannotWriteAfterSessionResumesAtSameServer(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"member", "agent"} {
-		withOrderFixture(t, kind, 2, func(t *testing.T, c *orderFixture) {
+		withOrderFixture(t, kind, func(t *testing.T, c *orderFixture) {
 			old := c.open(c.entry(kind))
 			failOnError(t, old.resume(old.at).do(setOp("/x", "new")))
 			for _, op := range []tiers.Op{setOp("/x", "old"), createOp("/services/a", "")} {
@@ -276,7 +257,7 @@ func TestOldConnectionCannotWriteAfterSessionResumesAtSameServer(t *testing.T) {
 func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
 	t.Parallel()
 	for _, next := range []string{"same member", "other member", "member that dies"} {
-		withOrderFixture(t, next, 3, func(t *testing.T, c *orderFixture) {
+		withOrderFixture(t, next, func(t *testing.T, c *orderFixture) {
 			old := c.open(c.entry("agent"))
 			c.isolate(orderAgentHost)
 			c.net.Reset(orderAgentHost, c.follower.host)
@@ -306,7 +287,7 @@ func TestReturningAgentDoesNotReplayWrite(t *testing.T) {
 // The agent's pending write must be dropped after healing.
 func TestReconnectingAgentDoesNotReclaimMovedSession(t *testing.T) {
 	t.Parallel()
-	withOrderFixture(t, "agent", 2, func(t *testing.T, c *orderFixture) {
+	withOrderFixture(t, "agent", func(t *testing.T, c *orderFixture) {
 		old := c.open(c.entry("agent"))
 		c.isolate(orderAgentHost)
 		c.net.Reset(orderAgentHost, c.follower.host)
@@ -321,7 +302,7 @@ func TestReconnectingAgentDoesNotReclaimMovedSession(t *testing.T) {
 
 func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
 	t.Parallel()
-	withOrderFixture(t, "agent", 2, func(t *testing.T, c *orderFixture) {
+	withOrderFixture(t, "agent", func(t *testing.T, c *orderFixture) {
 		old := c.open(c.entry("agent"))
 		c.isolate(orderAgentHost)
 		c.net.Reset(orderAgentHost, c.follower.host)
@@ -337,7 +318,7 @@ func TestAgentDropsWritesOfDetachedClient(t *testing.T) {
 
 func TestConnectingReadingAndClosingNeedNoLogEntry(t *testing.T) {
 	t.Parallel()
-	withOrderFixture(t, "member", 3, func(t *testing.T, c *orderFixture) {
+	withOrderFixture(t, "member", func(t *testing.T, c *orderFixture) {
 		before := c.read(c.leader, tiers.WantStat).Zxid
 		c.open(c.follower.endpoint()).close()
 		h := c.open(c.follower.endpoint()).resume(c.other.endpoint())
@@ -393,11 +374,11 @@ func TestClosedSessionCannotBeResumed(t *testing.T) {
 		},
 	}
 	for name, scenario := range scenarios {
-		for i, kind := range []string{"agent", "member"} {
+		for _, kind := range []string{"agent", "member"} {
 			if longtest.Level1() && (kind == "agent") != (name == "closed without a quorum") {
 				continue
 			}
-			withOrderFixture(t, name+"/"+kind, strong.Level(2+i),
+			withOrderFixture(t, name+"/"+kind,
 				func(t *testing.T, c *orderFixture) {
 					h := c.open(c.entry(kind))
 					scenario(c, h)
@@ -421,7 +402,7 @@ func TestSessionCloseIsConfirmedOnlyWithQuorum(t *testing.T) {
 			if longtest.Level1() && outage == 4*time.Second {
 				continue
 			}
-			withOrderFixture(t, fmt.Sprint(kind, "/", outage), 3,
+			withOrderFixture(t, fmt.Sprint(kind, "/", outage),
 				func(t *testing.T, c *orderFixture) {
 					entry := c.entry(kind)
 					unregistered, registered := c.open(entry), c.open(entry)
@@ -444,7 +425,7 @@ func TestSessionCloseIsConfirmedOnlyWithQuorum(t *testing.T) {
 func TestPipelinedEventualWriteFailsIfAgentLosesPreviousWrite(t *testing.T) {
 	t.Parallel()
 	for _, strict := range []bool{true, false} {
-		withOrderFixture(t, fmt.Sprint("strict ", strict), 3, func(t *testing.T, c *orderFixture) {
+		withOrderFixture(t, fmt.Sprint("strict ", strict), func(t *testing.T, c *orderFixture) {
 			h := c.open(c.entry("agent"))
 			if !strict {
 				h.Pipeline = nil
@@ -475,7 +456,7 @@ func TestPipelinedEventualWriteFailsIfAgentLosesPreviousWrite(t *testing.T) {
 // before the replay and one after it. The second must not be applied without the first.
 func TestPipelinedWritesAreAppliedWithoutGapsAcrossLogReplay(t *testing.T) {
 	t.Parallel()
-	withOrderFixture(t, "member", 3, func(t *testing.T, c *orderFixture) {
+	withOrderFixture(t, "member", func(t *testing.T, c *orderFixture) {
 		h := c.open(c.follower.endpoint()).resume(c.other.endpoint())
 		failOnError(t, h.do(setOp("/x", "registers the session")))
 		for _, m := range c.members {
@@ -483,9 +464,6 @@ func TestPipelinedWritesAreAppliedWithoutGapsAcrossLogReplay(t *testing.T) {
 		}
 		failOnError(t, c.Start(c.follower.name))
 		time.Sleep(3 * time.Second)
-		if got := c.follower.current().member().strong.Level(); got != 3 {
-			t.Errorf("feature level before the replay = %d, want 3", got)
-		}
 		h = h.resume(c.follower.endpoint())
 		h.submit(createOp("/x/0", ""))
 		failOnError(t, c.Start(c.leader.name))

@@ -85,9 +85,9 @@ type Config struct {
 	Advertise string
 	// ClientAddress is the "host:port" of this member's ZooKeeper listener, or empty if it has
 	// none. The address is published in /zookeeper/config, so it must be reachable by clients. A
-	// wildcard host is replaced by one of this machine's addresses. [NoClientAddress] publishes none.
-	// Without an address here or a ServerSpec, package server hides all members' addresses from this
-	// member's clients, unless it allows reconfig or the cluster was created before release 0.11.0.
+	// wildcard host is replaced by one of this machine's addresses. [NoClientAddress] publishes
+	// none. Without an address here or a ServerSpec, package server hides all members' addresses
+	// from this member's clients, unless it allows reconfig.
 	ClientAddress string
 	// AdminURL is the scheme and bound address of this member's admin listener, if any, such as
 	// "https://0.0.0.0:8080". The member reports it to every client of Bind, so that commands can

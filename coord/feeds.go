@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	// errNoFeeds matches tiers.ErrUnavailable, as in earlier releases, because the routes can change.
+	// errNoFeeds matches tiers.ErrUnavailable, because the routes can change.
 	errNoFeeds = fmt.Errorf("%w: change feeds are %w, or another route begins below the path",
 		tiers.ErrUnavailable, tiers.ErrContract)
 	errFeedRerouted = fmt.Errorf("%w: a route change has switched the subtree to another tier",

@@ -19,9 +19,7 @@ import (
 type fleetEnv struct {
 	records sync.Map     // host name to []string; a nil slice makes lookups hang
 	rate    atomic.Int64 // bytes per second and outgoing stream; 0 is unlimited
-	// legacyStatus hides the status fields that release 0.2.0 lacks. Set it before the first start.
-	legacyStatus bool
-	// hidesCopying hides the status fields that release 0.9.0 lacks. Set it before the first start.
+	// hidesCopying hides fleet.Status.Copying from the leader. Set it before the first start.
 	hidesCopying bool
 }
 
@@ -114,19 +112,12 @@ func (c *fleetConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// filter implements legacyStatus and hidesCopying by renaming JSON keys, which preserves frame
-// lengths.
+// filter implements hidesCopying by renaming a JSON key, which preserves frame lengths.
 func (e *fleetEnv) filter(b []byte) []byte {
-	if e.hidesCopying {
-		b = bytes.ReplaceAll(b, []byte(`"copying":`), []byte(`"_opying":`))
-		b = bytes.ReplaceAll(b, []byte(`"copies_checked":`), []byte(`"_opies_checked":`))
+	if !e.hidesCopying {
+		return b
 	}
-	if e.legacyStatus {
-		for _, key := range []string{"remaining", "waited", "released", "peers", "missing"} {
-			b = bytes.ReplaceAll(b, []byte(`"`+key+`":`), []byte(`"_`+key[1:]+`":`))
-		}
-	}
-	return b
+	return bytes.ReplaceAll(b, []byte(`"copying":`), []byte(`"_opying":`))
 }
 
 // shutdown stops an instance gracefully and takes its host off the network.

@@ -132,15 +132,6 @@ func (s *testFleet) bootLoaded(size, voters int, large bool) (l *eventualLoad, o
 	return l, order
 }
 
-// withPreviousRelease makes the instances report their status as release 0.9.0 does.
-func (s *testFleet) withPreviousRelease(voters int) {
-	release := membership.CurrentRelease()
-	release.Newest = 6
-	s.withEnv(func(c *Config) {
-		c.Voters, c.Routes, c.releaseOverride = voters, handoverRoutes, &release
-	}).hidesCopying = true
-}
-
 // awaitCopies waits until the given number of voters have all znodes.
 func (s *testFleet) awaitCopies(l *eventualLoad, voters int) {
 	s.t.Helper()
@@ -278,24 +269,10 @@ func TestDeployErrWaitsForCopyOfEventualZnodes(t *testing.T) {
 	})
 }
 
-func TestDeployErrWaitsForCopyEvenIfLeaderDoesNotKnowOfIt(t *testing.T) {
-	longtest.Slow(t)
-	t.Parallel()
-	withFleet(t, 1, 4, func(t *testing.T, s *testFleet) {
-		s.withPreviousRelease(3)
-		l, order := s.bootLoaded(4, 3, false)
-		l.setCopyTime(15 * time.Second)
-		s.stop(order[1])
-		s.start(4)
-		until(t, "the new instance passes DeployErr", func() bool { return s.node(4).DeployErr() == nil })
-		l.expectAt("when DeployErr passes", s.node(order[3]))
-	})
-}
-
 func TestRemovedVoterWaitsForCopyEvenIfLeaderDoesNotKnowOfIt(t *testing.T) {
 	t.Parallel()
 	withFleet(t, 1, 2, func(t *testing.T, s *testFleet) {
-		s.withPreviousRelease(1)
+		s.withEnv(func(c *Config) { c.Voters, c.Routes = 1, handoverRoutes }).hidesCopying = true
 		l, order := s.bootLoaded(2, 1, false)
 		l.setCopyTime(8 * time.Second)
 		s.stopStaggered(order[:1], 0)

@@ -110,11 +110,6 @@ func second[T any](_ T, err error) error { return err }
 // awaitSettings waits until the cluster has committed its settings.
 func awaitSettings(t *testing.T, n *Node) {
 	t.Helper()
-	if n.member().strong.Level() == 0 {
-		if err := n.member().strong.RaiseLevel(1); err != nil {
-			t.Fatal(err)
-		}
-	}
 	until(t, "the settings are committed", func() bool { return n.Settings().Revision > 0 })
 }
 

@@ -44,7 +44,7 @@ func TestClustersNeverMerge(t *testing.T) {
 				if err := end(); err != nil {
 					t.Fatal(err)
 				}
-				if seed%3 == 0 { // older releases did not write this file
+				if seed%3 == 0 { // a directory of release 0.1.0 lacks this file
 					if err := os.Remove(filepath.Join(dir, datadir.ClusterFile)); err != nil {
 						t.Fatal(err)
 					}

@@ -19,14 +19,12 @@ import (
 	configrelease "github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/config/rules"
-	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/stage"
 	recipesteps "github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
-	"github.com/strata-coord/strata/tiers/strong"
 	"github.com/strata-coord/strata/zkcompat"
 )
 
@@ -64,32 +62,18 @@ type aclFixture struct {
 	creds *credentials
 }
 
-// withACLFixture runs f at feature levels 1 and 2.
+// withACLFixture runs f on fake time.
 func withACLFixture(t *testing.T, f func(*testing.T, *aclFixture)) {
-	for _, level := range []strong.Level{1, 2} {
-		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
-			faketime.Test(t, func(t *testing.T) {
-				c := &aclFixture{creds: &credentials{t, newCA(t)}}
-				secure, binary := c.creds.members(), membership.CurrentRelease()
-				binary.Newest = level
-				c.testCluster = newTestCluster(t, 1, 1, func(cfg *Config) {
-					secure(cfg)
-					cfg.releaseOverride = &binary
-				})
-				t.Cleanup(c.close)
-				c.node = c.members[0].current()
-				for c.node.Settings().Revision == 0 {
-					time.Sleep(10 * time.Millisecond)
-				}
-				if got := c.node.member().strong.Level(); got != level {
-					t.Fatalf("feature level = %d, want %d", got, level)
-				}
-				c.seed(createOp("/config", ""), tiers.Op{Kind: tiers.OpSetACL, Path: "/",
-					ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}})
-				f(t, c)
-			})
-		})
-	}
+	faketime.Test(t, func(t *testing.T) {
+		c := &aclFixture{creds: &credentials{t, newCA(t)}}
+		c.testCluster = newTestCluster(t, 1, 1, c.creds.members())
+		t.Cleanup(c.close)
+		c.node = c.members[0].current()
+		awaitSettings(t, c.node)
+		c.seed(createOp("/config", ""), tiers.Op{Kind: tiers.OpSetACL, Path: "/",
+			ACL: []tiers.ACL{{Perms: tiers.PermRead, Who: tiers.Anyone}}})
+		f(t, c)
+	})
 }
 
 func (c *aclFixture) must(err error) {
@@ -251,7 +235,7 @@ func permissionRows(name, path string) []permissionRow {
 }
 
 // The test checks the table in docs/security.md with raw transactions, so that client-side checks
-// play no part. All control-plane znodes have open ACLs, as in release 0.2.0.
+// play no part. All control-plane znodes have open ACLs, as in data that release 0.2.0 stored.
 func TestMembersEnforceDocumentedPermissions(t *testing.T) {
 	t.Parallel()
 	withACLFixture(t, func(t *testing.T, c *aclFixture) {
@@ -281,10 +265,6 @@ func TestMembersEnforceDocumentedPermissions(t *testing.T) {
 					var want error
 					if effective < row.minUser {
 						want = tiers.ErrNoAuth
-					}
-					if strings.HasSuffix(row.operation, "service settings") &&
-						c.node.member().strong.Level() < 2 {
-						continue // see TestServiceSettingsRequireFeatureLevel2
 					}
 					err := via.submit(row.ops...)
 					if !errors.Is(err, want) {

@@ -38,8 +38,9 @@ func assertNoQuorum(t *testing.T, c *podCluster, at string, disrupt func()) {
 	}
 }
 
-// acceptsLegacyStream reports whether a Raft stream without the identity handshake stays open.
-func acceptsLegacyStream(t *testing.T, from, to *Node) bool {
+// acceptsUnidentifiedStream reports whether a Raft stream without the identity handshake stays
+// open.
+func acceptsUnidentifiedStream(t *testing.T, from, to *Node) bool {
 	t.Helper()
 	c, err := from.member().port.Dial(t.Context(), peernet.Raft, to.Addr().String())
 	if err != nil {
@@ -67,13 +68,13 @@ func TestMemberAtReusedAddressCountsOnceTowardQuorum(t *testing.T) {
 				c.Move(f[0], c.NewHost())
 				c.start(f[1])
 				time.Sleep(15 * time.Second)
-				if acceptsLegacyStream(t, c.node(leader), c.node(f[1])) {
-					t.Error("a leader of an older release could count the member twice")
+				if acceptsUnidentifiedStream(t, c.node(leader), c.node(f[1])) {
+					t.Error("the member accepts a Raft stream without the handshake, so it could count twice")
 				}
 				assertNoQuorum(t, c, leader, func() { c.kill(f[2], f[3]) })
 				c.awaitRecovery()
-				if !acceptsLegacyStream(t, c.node(leader), c.node(f[1])) {
-					t.Error("older releases are rejected although the address is unambiguous")
+				if acceptsUnidentifiedStream(t, c.node(leader), c.node(f[1])) {
+					t.Error("the member accepts a Raft stream without the handshake after the recovery")
 				}
 			})
 		})

@@ -131,8 +131,8 @@ type Remains struct {
 	PreviousVoter bool
 	// AsOf is the leader's timestamp of the last log entry. The directory lacks all later writes.
 	AsOf time.Time
-	// Stopped is when the instance last ran. It is zero if that is unknown, because the instance ran
-	// a release up to 0.6.0.
+	// Stopped is when the instance last ran. It is zero if that is unknown, as in a directory that
+	// a release up to 0.6.0 last used.
 	Stopped time.Time
 	// Outdated is set if AsOf is more than a minute before Stopped or, if that is unknown, before now.
 	Outdated bool

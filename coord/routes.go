@@ -36,16 +36,15 @@ type Route struct {
 	// warning.
 	MaxStaleness time.Duration
 	// History is the number of previous versions to keep for each znode, up to MostHistory; see
-	// tiers.Revision. It applies to strong and readonly routes, from feature level 1. If it is 0,
-	// no versions are kept. In a RouteChange, 0 keeps the current setting, and a negative value
-	// disables the history and deletes the stored versions.
+	// tiers.Revision. It applies to strong and readonly routes. If it is 0, no versions are kept.
+	// In a RouteChange, 0 keeps the current setting, and a negative value disables the history and
+	// deletes the stored versions.
 	History int
 	// HistoryAge is how long a version is kept after it was replaced. If it is 0, there is no age
 	// limit.
 	HistoryAge time.Duration
 	// AllowLocks makes an eventual route accept the znodes of well-known lock, election and
-	// semaphore recipes, although such a lock can have several holders. A RouteChange can set it
-	// once no member runs release 0.4.0 or earlier.
+	// semaphore recipes, although such a lock can have several holders.
 	AllowLocks bool `json:",omitempty"`
 }
 

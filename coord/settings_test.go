@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
-	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -96,11 +95,8 @@ func testRestartWithConflictingRoutesIsRejected(t *testing.T, w *testNetwork) {
 	}
 }
 
-// A cluster without committed settings, such as one created by release 0.1.0, keeps the routes in
-// its data directory.
-func TestRestartAtFeatureLevel0KeepsStoredRoutes(t *testing.T) {
-	cfg := Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Routes: eventualLockRoutes,
-		releaseOverride: &membership.Release{Version: "0.1.1"}}
+func TestRestartKeepsStoredRoutes(t *testing.T) {
+	cfg := Config{Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:0", Routes: eventualLockRoutes}
 	n := openNode(t, cfg)
 	ready(t, n)
 	until(t, "the routes are stored", func() bool {

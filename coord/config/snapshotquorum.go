@@ -90,7 +90,8 @@ func (v *quorumVerifier) readBatch(
 	defer cancel()
 	view, err := t.Read(ctx, q)
 
-	// A router reports the failure of a request in its parts, and an old member returns no parts.
+	// A router reports the failure of a request in its parts, and a custom tier may return no
+	// parts.
 	if err != nil || len(view.Parts) != len(batch) || slices.ContainsFunc(view.Parts, hasFailed) {
 		v.batching = false
 		return nil

@@ -47,9 +47,8 @@ func Sequential() CreateOption { return func(c *options) { c.sequential = true }
 //   - On an eventual route, a member that has missed a renewal deletes the znode, which is restored
 //     when the members exchange both changes.
 //
-// To keep a TTL znode alive, call [Put] with this option: it renews the znode and replaces its
-// TTL, or recreates it if it has expired. Put adds no TTL to an existing znode that has none. Below
-// feature level 6, it also keeps the previous TTL.
+// To keep a TTL znode alive, call [Put] with this option: it renews the znode and replaces its TTL,
+// or recreates it if it has expired. Put adds no TTL to an existing znode that has none.
 func TTL(ttl time.Duration) CreateOption {
 	return func(c *options) { c.expires, c.ttl = true, ttl }
 }

@@ -24,7 +24,7 @@
 //	strata.ErrBadVersion      IfMzxid or IfVersion: another client modified the znode
 //	strata.ErrNotEmpty        Delete without Recursive: the znode has children
 //	strata.ErrNoAuth          the znode's ACL denies the operation
-//	strata.ErrContract        the path's tier or the feature level does not support the operation
+//	strata.ErrContract        the path's tier does not support the operation
 //	strata.ErrUnavailable     there has been no quorum for several seconds; nothing was written
 //	strata.ErrUnknownOutcome  ctx was done during a write, which is applied once or not at all
 package data

@@ -25,7 +25,7 @@ type options struct {
 	listing
 	missingOK bool
 	recursive bool
-	onFresh   *func(time.Time) // a pointer keeps the type comparable, as in earlier releases
+	onFresh   *func(time.Time) // a pointer keeps the type comparable
 }
 
 // Recursive applies the operation to all descendants of the path.

@@ -43,7 +43,7 @@ type Subtree struct {
 //
 // On strong and readonly routes, it returns the latest committed state, and so needs a quorum. On
 // an eventual route, it returns one state of a member's replica. It fails with strata.ErrContract
-// if the subtree spans both, or if the tier or a member of release 0.3.0 does not support it.
+// if the subtree spans both, or if the tier does not support it.
 //
 // Descendants that the caller may not read are skipped with their subtrees; see Subtree.Hidden. If
 // path itself is unreadable, GetSubtree fails with strata.ErrNoAuth.
@@ -79,7 +79,7 @@ func readSubtree(ctx context.Context, t tiers.Tier, path string) (s Subtree, err
 		err == nil && (len(v.Parts) == 0 || len(v.Parts) != len(v.Children)) {
 		err = &tiers.ContractError{
 			Tier: contract.Tier, Path: path, What: "reading a subtree",
-			Hint: "upgrade members of release 0.3.0, or route the path to a built-in tier",
+			Hint: "route the path to a built-in tier",
 		}
 	}
 	if err != nil {

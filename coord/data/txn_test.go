@@ -122,7 +122,7 @@ func TestTxnRetriesPutAfterConcurrentCreate(t *testing.T) {
 			if submits++; submits == 2 {
 				tr.put("/t/a", "other")
 			}
-			for i := range txn.Ops { // as below feature level 4
+			for i := range txn.Ops { // as a custom tier may do
 				txn.Ops[i].AutoCreate = tiers.AutoCreate{}
 			}
 			return tr.Submit(ctx, txn)

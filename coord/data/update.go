@@ -16,8 +16,8 @@ import (
 
 // ErrRecreated indicates that [Update] wrote its value to a znode that another client had deleted
 // and created again since the value was read. The write was applied and replaced that client's
-// value. It occurs only where zxids cannot be compared: below feature level 3, and in custom tiers
-// without tiers.Contract.ExtendedOps.
+// value. It occurs only in custom tiers without tiers.Contract.ExtendedOps, which cannot compare
+// zxids.
 var ErrRecreated = ctxerr.NewResult("another client recreated the znode during the update, and the write replaced its value")
 
 // Update replaces the value of the znode at path with the result of modify, without overwriting
@@ -37,8 +37,8 @@ var ErrRecreated = ctxerr.NewResult("another client recreated the znode during t
 // An agent cannot look up outcomes, and has no ID if it lost the member's response. To make a retry
 // safe in every case, store a unique request ID in the value, and let modify check for it.
 //
-// Update fails with strata.ErrContract on eventual routes, which cannot compare versions. In a
-// cluster below feature level 3, see [ErrRecreated].
+// Update fails with strata.ErrContract on eventual routes, which cannot compare versions. For
+// custom tiers, see [ErrRecreated].
 func Update(
 	ctx context.Context, t Tree, path string,
 	modify func(value []byte, exists bool) ([]byte, error),

@@ -284,11 +284,9 @@ func TestWatchFollowsRouteChanges(t *testing.T) {
 			{route(strongDir, coord.TierEventual), false},
 			{route(strongDir, coord.TierReadonly), true},
 		} {
-			// A new cluster accepts changes only after it has raised its feature level.
-			polltest.UntilNoError(t, "ChangeRoutes", time.Second, time.Minute, func() error {
-				_, err := writer.ChangeRoutes(t.Context(), step.change)
-				return err
-			})
+			if _, err := writer.ChangeRoutes(t.Context(), step.change); err != nil {
+				t.Fatalf("ChangeRoutes(%+v) = %v, want nil", step.change, err)
+			}
 			<-time.After(5 * time.Second)
 			for name, x := range indexes {
 				t.Logf("check the %s after %+v", name, step.change)

@@ -55,7 +55,7 @@ type Check struct {
 	Passes int
 	// Mark keeps an unhealthy instance registered instead of removing it. Its state is [Starting]
 	// before the first success and [Critical] afterwards. Clients that ignore states, such as
-	// release 0.1.0 and ZooKeeper clients, will still send it requests.
+	// ZooKeeper clients, will still send it requests.
 	//
 	// If [Instance.Data] is set, the state is not stored, so an unhealthy instance stays ready for
 	// all clients. Do not combine the two.

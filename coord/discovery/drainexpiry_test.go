@@ -86,7 +86,7 @@ func (f *cleanerFixture) clean(n int, dropped ...string) {
 	}, dropped...)
 }
 
-// rewriteAsOlderRelease updates the settings as a client of an earlier release does.
+// rewriteAsOlderRelease stores the settings in the format of release 0.6.0.
 func (f *cleanerFixture) rewriteAsOlderRelease(change func(*releasedSettings)) {
 	stored, err := f.settingsData()
 	requireNoError(f.t, err)

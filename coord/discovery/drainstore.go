@@ -38,9 +38,9 @@ func (st settingsStore) addDrain(
 // fitDrain shrinks s to maxSettingsBytes after the drain with the key added has been put into it.
 // If it fails, s must not be stored.
 //
-// The drains of replaced instances stay for an hour, and those of releases up to 0.9.0
-// indefinitely; see servicedir.DrainKind. Nothing distinguishes such an instance from one that is
-// restarting, so fitDrain drops as few drains as possible, and the oldest first. It keeps:
+// The drains of replaced instances stay for an hour, and those that releases up to 0.9.0 stored
+// stay indefinitely; see servicedir.DrainKind. Nothing distinguishes such an instance from one that
+// is restarting, so fitDrain drops as few drains as possible, and the oldest first. It keeps:
 //
 //   - Forced drains, which are meant for unregistered instances.
 //   - The drains of instances that callers would otherwise use: see [instanceListing].

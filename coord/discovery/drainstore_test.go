@@ -21,7 +21,7 @@ import (
 
 const settingsLimit = 256 << 10
 
-// releasedSettings is the settings document as release 0.6.0 decodes and encodes it.
+// releasedSettings is the settings document as release 0.6.0 stored it.
 type releasedSettings struct {
 	FailClosed bool                     `json:"fail_closed,omitempty"`
 	Drains     map[string]releasedDrain `json:"drains,omitempty"`
@@ -87,8 +87,8 @@ func (d drainFixture) wantStored(id string, opts discovery.MarkOptions, dropped 
 	}
 }
 
-// fill rewrites the existing settings as a client of release 0.6.0 does, and fills them. It adds
-// the drains old-0, old-1 and so on, a second apart, and then one of the registered instance "pad".
+// fill rewrites the existing settings in the format of release 0.6.0, and fills them. It adds the
+// drains old-0, old-1 and so on, a second apart, and then one of the registered instance "pad".
 // That one leaves exactly the space for the policy.
 func (d drainFixture) fill(count int) {
 	d.t.Helper()

@@ -20,8 +20,7 @@ import (
 type Form uint8
 
 const (
-	// FormStrata is the JSON format described in the package documentation. Release 0.1.0 can read
-	// it.
+	// FormStrata is the JSON format described in the package documentation.
 	FormStrata Form = iota
 	// FormServerSet is the Twitter ServerSet format that Finagle and Aurora use. These clients
 	// recognize only znode names like member_0000000001, so the default ID is a hash of the address
@@ -44,8 +43,8 @@ func (f Form) String() string {
 	return "unknown"
 }
 
-// record is the JSON form of an instance in FormStrata. The fields after Meta are unknown to
-// release 0.1.0, and are omitted when empty.
+// record is the JSON form of an instance in FormStrata. The fields after Meta are omitted when
+// empty.
 type record struct {
 	Addr  string            `json:"addr"`
 	ID    string            `json:"id,omitempty"`

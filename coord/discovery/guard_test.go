@@ -74,7 +74,7 @@ func (c *cluster) submit(id tiers.SessionID, op tiers.Op) {
 	}
 }
 
-// lossUnawareTier does not track losses, like a member of release 0.2.0.
+// lossUnawareTier does not track losses, like a custom tier.
 type lossUnawareTier struct{ tiers.Tier }
 
 func (l lossUnawareTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {

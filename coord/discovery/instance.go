@@ -110,7 +110,7 @@ func (i *Instance) AddrOf(port string) string {
 	return net.JoinHostPort(host, strconv.Itoa(n))
 }
 
-// These Meta keys mirror fields of Instance, for release 0.1.0 and for clients in other languages.
+// These Meta keys mirror fields of Instance, for clients in other languages.
 const (
 	metaZone    = "zone"
 	metaVersion = "version"

@@ -84,8 +84,8 @@ type MarkOptions struct {
 // MarkResult describes a successful [MarkWith].
 type MarkResult struct {
 	// NotDurable is nil if a drain, or its removal, was stored in the service's settings. Otherwise
-	// it is the reason why only the instance's znode was changed, such as a missing quorum or a
-	// feature level below 2. The operator should then repeat the call later.
+	// it is the reason why only the instance's znode was changed, such as a missing quorum. The
+	// operator should then repeat the call later.
 	NotDurable error
 	// Forced reports that the stored drain lasts until it is undone, because this call or an
 	// earlier one had [MarkOptions.Force].

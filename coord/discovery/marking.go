@@ -87,7 +87,7 @@ func (m *marking) write(
 	ctx context.Context, t tiers.Tier, path string, i *Instance, v *tiers.View,
 ) error {
 	if i.Form == FormOther {
-		return fmt.Errorf("drain or undrain instance %s: its data is in an unknown format that cannot hold a state, so it supports only drains recorded at feature level 2: %w", path,
+		return fmt.Errorf("drain or undrain instance %s: its data is in an unknown format that cannot hold a state, so it supports only drains that are stored in the service's settings: %w", path,
 			tiers.ErrBadArguments)
 	}
 	data, err := m.encodeMark(i, v.Data)

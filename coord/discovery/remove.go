@@ -73,8 +73,7 @@ func removeService(ctx context.Context, t tiers.Tier, dir string, dead bool) err
 }
 
 // removeInstance briefly registers a dead instance as draining and then deletes it. Members and
-// watchers, including those of release 0.2.0, then treat its removal as intentional and stop using
-// it.
+// watchers then treat its removal as intentional and stop using it.
 func removeInstance(ctx context.Context, t tiers.Tier, dir, id string, dead bool) error {
 	path := dir + "/" + id
 	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})

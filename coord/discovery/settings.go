@@ -82,8 +82,7 @@ func (s *settings) apply(i *Instance) *Instance {
 }
 
 // overriddenBy reports whether an operator has ended this drain by writing a later state to the
-// instance's znode. Operators do that when there is no quorum to update the settings, or when they
-// use release 0.2.0.
+// instance's znode. Operators do that when there is no quorum to update the settings.
 func (d *drainRecord) overriddenBy(i *Instance) bool {
 	// Decode the znode's data again to get the state as it was stored. In i, the watcher may have
 	// filled in missing fields, such as Since.

@@ -108,7 +108,8 @@ func (s *settings) listDrains(registered []string) []Drain {
 // requires a quorum and retries until ctx ends.
 //
 // It fails with strata.ErrNoAuth without write permission on dir or, if that is missing, on its
-// nearest ancestor, and with strata.ErrContract below feature level 2.
+// nearest ancestor, and with strata.ErrContract if the tier of tiers.OwnPath lacks conditional
+// writes or transactions.
 func SetFailClosed(ctx context.Context, node Reader, dir string, failClosed bool) error {
 	err := steps.CheckPath(dir)
 	if err == nil {

@@ -20,8 +20,8 @@ import (
 // waits for permits. TryAcquire must wait in the first case, and fail in the second.
 //
 // A head that wants one permit waits only while none is free, which any client can see. A head that
-// waits for several rewrites its znode, so that its version is not 0. A head that has crashed, or
-// runs release 0.4.0, does not; it counts as waiting after maxTurnChecks checks.
+// waits for several rewrites its znode, so that its version is not 0. A head that has crashed does
+// not; it counts as waiting after maxTurnChecks checks.
 const (
 	turnCheckInterval = 250 * time.Millisecond
 	maxTurnChecks     = 8

@@ -10,8 +10,8 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// plainTier behaves like a member of release 0.4.0 at feature level 2 behind an agent: it neither
-// creates missing znodes nor lists queues, and rejects the reads that its contract offers.
+// plainTier behaves like a minimal custom tier: it neither creates missing znodes nor lists queues,
+// and rejects the reads that its contract offers.
 type plainTier struct{ tiers.Tier }
 
 func (p plainTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {

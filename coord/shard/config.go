@@ -65,8 +65,7 @@ type Config struct {
 	// instance has any, shards stay unserved or lack secondaries, and drains wait; see [Shortage].
 	//
 	// The limit never unloads a copy, cancels a move or prevents a promotion. An instance that
-	// rejoins or restarts gets its copies back, even above the limit. A coordinator of release
-	// 0.7.0 or older ignores the limit, so it holds only once all instances are upgraded.
+	// rejoins or restarts gets its copies back, even above the limit.
 	MaxCopies int
 
 	// Replica runs in its own goroutine for as long as the instance is the primary or a secondary

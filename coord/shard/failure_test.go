@@ -120,7 +120,6 @@ func TestUnhealthyInstanceServesNoShardsButKeepsCopies(t *testing.T) {
 	})
 }
 
-// Release 0.3.0 did not require unique names.
 func TestRunningInstancesMayShareName(t *testing.T) {
 	withGroup(t, shard.Spec{Shards: 6}, func(t *testing.T, g *group) {
 		for range 3 {

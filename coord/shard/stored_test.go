@@ -1,10 +1,13 @@
 package shard_test
 
 import (
+	"testing"
+
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/shard"
 )
 
-// store writes znodes as release 0.3.0 does.
+// store writes znodes below the group's path.
 func (g *group) store(znodes map[string]string) {
 	g.t.Helper()
 	for below, value := range znodes {
@@ -14,4 +17,27 @@ func (g *group) store(znodes map[string]string) {
 	}
 }
 
-const oldSpec = `{"shards":2,"secondaries":0,"hash":"fnv1a64-xor32"}`
+// Release 0.3.0 stored assignments without a seat.
+func TestInstanceTakesOverStoredAssignmentsWithoutSeat(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 2}, func(t *testing.T, g *group) {
+		g.store(map[string]string{
+			"/shards":                 `{"shards":2,"secondaries":0,"hash":"fnv1a64-xor32"}`,
+			"/assignments/DEPARTED/0": `{"role":"primary"}`,
+		})
+		var log copyLog
+		g.join("a", shard.Config{Replica: log.replica("a")})
+		g.expect(g.router(), "a:2")
+	})
+}
+
+// An instance of release 0.11.0 stops waiting for its seat if that znode stays empty.
+func TestCoordinatorAnnouncesSeats(t *testing.T) {
+	withGroup(t, shard.Spec{Shards: 2}, func(t *testing.T, g *group) {
+		g.join("a", shard.Config{})
+		g.expect(g.router(), "a:2")
+		got, _, err := data.Get(t.Context(), g.node("operator"), path+"/assignments")
+		if want := `{"seats":true}`; err != nil || string(got) != want {
+			t.Errorf("the parent of the assignments = %q, %v; want %q", got, err, want)
+		}
+	})
+}

@@ -130,7 +130,7 @@ func (h *Handler) readListing(ctx context.Context, prefix string) (listing, erro
 	if len(view.Parts) == 0 || len(view.Parts) != len(view.Children) {
 		return l, &tiers.ContractError{
 			Tier: node.Tier().Contract(prefix).Tier, Path: prefix, What: "reading a subtree",
-			Hint: "upgrade members of release 0.3.0, or route the path to a built-in tier",
+			Hint: "route the path to a built-in tier",
 		}
 	}
 	err = l.collect(node.Tier(), &view)

@@ -138,8 +138,7 @@ func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err er
 			s.Before = log.History[0]
 			return s, checkDeletionVisible(ctx, t, path, &s.Before)
 		}
-		// A member of release 0.5.0 lists the readable versions of an unreadable znode, so the first
-		// entry is the current version only if the znode itself is readable.
+		// The history lists no data, so the current value needs a read of its own.
 		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData, Fresh: true})
 		switch missing := errors.Is(err, tiers.ErrNoNode); {
 		case missing && s.Forgets:

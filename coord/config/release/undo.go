@@ -146,7 +146,7 @@ func (r *Record) invert(
 
 // verify checks that this release really wrote the version that its Record names. The version
 // number alone is no proof: numbering restarts when a history expires, a backup may come from
-// another cluster, and any client can edit records below feature level 2.
+// another cluster, and a record that was stored below feature level 2 may be forged.
 func (r *Record) verify(ctx context.Context, t tiers.Tier, c *Changed, current *Step) error {
 	written := current.Before
 	if written.Number != c.After {

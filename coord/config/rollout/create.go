@@ -20,7 +20,7 @@ import (
 // the ACL of the staged value tells it what the author would have requested:
 //
 //   - The open ACL requests a derived ACL. Begin uses it if every client may use the nearest
-//     ancestor. Release 0.5.0 uses it below any ancestor.
+//     ancestor. A rollout that release 0.5.0 stored has it below any ancestor.
 //   - An ACL that starts with a nobodyPrefix entry requests a derived ACL too. Its other entries
 //     with PermCreate name the author, who gains aclinherit.UsePerms. Those with PermRead are the
 //     readers of the derived ACL, which the controller keeps current.
@@ -35,7 +35,7 @@ func isProtectedCreation(
 ) (bool, error) {
 	switch supported := stage.CreationsAuthorized(t, s.Path); {
 	case !open && !supported:
-		return true, fmt.Errorf(`%w: staging a new protected znode requires feature level 3: run "strata upgrade", or apply the release without stages`, ErrProtected)
+		return true, fmt.Errorf("%w: the tier cannot authorize the staging of a new protected znode: apply the release without stages", ErrProtected)
 	case !open || !supported || s.ACL != nil:
 		return !open, nil
 	}

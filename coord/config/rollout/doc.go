@@ -22,7 +22,7 @@
 //
 // Staging, pausing, resuming and withdrawing a release require permission to change all of its
 // paths. A staged value has the same readers as the current one. A new znode gets the same ACL as
-// in a release without stages. Staged releases require feature level 1.
+// in a release without stages.
 //
 // A percentage is computed from the hosts that are known when its stage starts, and selects at
 // least one host for each value. A host that appears later can also become a canary of that stage.

@@ -15,7 +15,7 @@ import (
 )
 
 // A rollout must not let a client change a value that an ACL protects from it. Members authorize
-// changes to the rollout's znodes, but those written before feature level 2 may be forged, and ACLs
+// changes to the rollout's znodes, but those stored below feature level 2 may be forged, and ACLs
 // can change during a rollout. The controller and the hosts therefore require separate proof: the
 // commit that stages a protected value also rewrites the current value, which needs write
 // permission. The proof holds while that commit is the path's latest. A staged value is unreadable

@@ -70,10 +70,13 @@ func TestRollbackReasonsDoNotLeakProtectedValues(t *testing.T) {
 		{"other template input", "/config/a", "max: 2", "withheld", func(f *fleet) {
 			f.render(owner, path, "/config/a")
 		}},
-		{"legacy report", path, "max: 3", "web: ", func(f *fleet) {
+		{"unredacted report", path, "max: 3", "web: ", func(f *fleet) {
 			f.overwrite(stage.ReportPath("r", "web", stage.Uses), "{}")
 			f.until("r", at(0))
-			f.overwrite(stage.ReportPath("r", "web", stage.DoesBad), secret)
+			report := stage.ReportPath("r", "web", stage.DoesBad)
+			f.overwrite(report, secret)
+			f.until("r", ended)
+			f.overwrite(report, "") // the controller must not have copied the text
 		}},
 		{"history message", path, "max: 3", "values have changed", func(f *fleet) {
 			f.must(config.Put(f.Context(), tree{tiers.As(f.tier, owner)}, path, []byte("x"), secret))

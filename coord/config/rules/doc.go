@@ -9,9 +9,9 @@
 //	bad, err := rules.Set(ctx, node, "/config/limits", limits)
 //
 // A rule applies to the znode at its path and to all descendants. Rules require a strong or
-// readonly route and feature level 1. If several rules cover a znode, its value must satisfy all of
-// them. The same rule can check JSON, YAML and TOML documents. A znode may be created empty, as
-// parent znodes are, but an empty value cannot replace an existing one.
+// readonly route. If several rules cover a znode, its value must satisfy all of them. The same rule
+// can check JSON, YAML and TOML documents. A znode may be created empty, as parent znodes are, but
+// an empty value cannot replace an existing one.
 //
 // Applications that only read and write configuration need not import this package. A rejected
 // write returns a *tiers.ValueError with the offending line and key.

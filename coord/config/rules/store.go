@@ -73,10 +73,9 @@ const propagationDelay = 500 * time.Millisecond
 // A new or changed rule is invalid if its schema refers to a file, or if compiling it would take
 // too much work.
 //
-// Set also fails if the rule is invalid, with strata.ErrContract on eventual routes and at feature
-// level 0, with strata.ErrNoAuth unless the caller has admin permission on prefix and on every
-// descendant that has children, and with the errors of data.Put. After strata.ErrUnknownOutcome,
-// call Set again.
+// Set also fails if the rule is invalid, with strata.ErrContract on eventual routes, with
+// strata.ErrNoAuth unless the caller has admin permission on prefix and on every descendant that
+// has children, and with the errors of data.Put. After strata.ErrUnknownOutcome, call Set again.
 func Set(
 	ctx context.Context, t Tree, prefix string, r Rule, opts ...Option,
 ) (bad []BadValue, err error) {

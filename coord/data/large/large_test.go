@@ -19,8 +19,8 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// tree is an in-memory tree that supports large values (feature level 1). It serves both the
-// clients and the leader's collector.
+// tree is an in-memory tree that supports large values. It serves both the clients and the leader's
+// collector.
 type tree struct {
 	*memtier.Tier
 	t       *testing.T
@@ -194,10 +194,6 @@ func TestPutChecksConditionsBeforeUpload(t *testing.T) {
 		huge := Write{Path: "/config/a", Value: make([]byte, Most+1), Version: anyVersion}
 		if _, err := Put(t.Context(), x, huge); !errors.Is(err, tiers.ErrTooLarge) {
 			t.Errorf("Put above the size limit = %v", err)
-		}
-		if _, err := Put(t.Context(), x.Tier, Write{Path: "/config/a", Value: value}); !errors.Is(err,
-			tiers.ErrTooLarge) || !strings.Contains(err.Error(), "level 1") {
-			t.Errorf("Put at feature level 0 = %v, want ErrTooLarge that mentions level 1", err)
 		}
 	})
 }

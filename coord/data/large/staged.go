@@ -13,7 +13,7 @@ import (
 // minutes. Missing parents are created unless w.SkipParents is set. Errors are the same as for
 // [Put].
 func Stage(ctx context.Context, t tiers.Tier, w Write) (data []byte, err error) {
-	if err := w.checkSupported(ctx, t); err != nil {
+	if err := w.checkSupported(t); err != nil {
 		return nil, opError(w.Path, err)
 	}
 	p := &put{Write: w, tier: tiers.As(t, w.Caller...), skipParents: w.SkipParents}

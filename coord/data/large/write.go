@@ -52,7 +52,7 @@ type Write struct {
 // exceeds [Most]. After tiers.ErrUnknownOutcome, the value may or may not have been written. If Put
 // fails otherwise, the old value remains, and the uploaded chunks are deleted after ten minutes.
 func Put(ctx context.Context, t tiers.Tier, w Write) (tiers.Stat, error) {
-	if err := w.checkSupported(ctx, t); err != nil {
+	if err := w.checkSupported(t); err != nil {
 		return tiers.Stat{}, opError(w.Path, err)
 	}
 	p := &put{Write: w, tier: tiers.As(t, w.Caller...)}

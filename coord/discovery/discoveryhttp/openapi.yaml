@@ -322,8 +322,8 @@ components:
       content: {text/plain: {schema: {type: string}}}
     Unsupported:
       description: >-
-        The cluster cannot store drains and failure policies, because it is below feature level 2.
-        `strata upgrade` raises the level.
+        The tier of /zookeeper/strata cannot store drains and failure policies, because it lacks
+        conditional writes or transactions.
       content: {text/plain: {schema: {type: string}}}
     SettingsFull:
       description: >-
@@ -358,9 +358,7 @@ components:
         service: {type: string}
         meta:
           type: object
-          description: >-
-            The selection that the meta parameters requested. Servers before release 0.11.0 omit it,
-            and return all instances.
+          description: The selection that the meta parameters requested.
           additionalProperties: {type: string}
         index:
           type: integer

@@ -462,7 +462,7 @@ func (g *registrar) deleteElsewhere(ctx context.Context, at instanceKey, held bo
 	}
 	other.Data = nil
 	if discovery.CheckAddr(other.Addr) != nil {
-		other.Addr = "" // accepted by an earlier release; Register would reject it
+		other.Addr = "" // another client stored it, and Register would reject it
 	}
 	r, err := discovery.Register(ctx, g, dir, *other)
 	if err != nil {

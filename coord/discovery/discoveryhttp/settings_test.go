@@ -151,6 +151,6 @@ func TestPolicyAndDurableDrainRequireControlPlane(t *testing.T) {
 		defer stop()
 		f.wantResponse(201, "", "PUT", api+"/a:1", "")
 		f.wantResponse(200, "not durable", "PUT", api+"/a:1/drain", "")
-		f.wantResponse(409, "feature level 2", "PUT", api+"/-/policy?policy=fail-closed", "")
+		f.wantResponse(409, "strong or readonly route", "PUT", api+"/-/policy?policy=fail-closed", "")
 	})
 }

@@ -21,6 +21,5 @@
 // The tenth leaves 40 MiB free, so four old versions stay, and five are deleted ten minutes later.
 //
 // The request names no versions. Raising the budget within the grace period therefore saves them.
-// The budget is that of the voters, so a non-voter with a lower limit costs no history. A leader of
-// release 0.6.0 or earlier ignores the request.
+// The budget is that of the voters, so a non-voter with a lower limit costs no history.
 package chunkgc

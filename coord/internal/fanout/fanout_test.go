@@ -84,7 +84,7 @@ func TestBroadcastGivesReasonForEachMissingReply(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		p := newPeers(t)
 		p.add("healthy", "10.0.0.2", replying().Handle)
-		p.add("old", "10.0.0.3", nil)
+		p.add("rejecting", "10.0.0.3", nil)
 		p.add("embedded", "10.0.0.4", new(Responder).Handle)
 		p.add("stopped", "10.0.0.5", nil).Close()
 		p.add("partitioned", "10.0.0.6", replying().Handle)
@@ -94,7 +94,7 @@ func TestBroadcastGivesReasonForEachMissingReply(t *testing.T) {
 		p.add("large", "10.0.0.8", func(context.Context, net.Addr, []byte) ([]byte, error) {
 			return append(slices.Repeat([]byte(" "), maxResponse), "{}"...), nil
 		})
-		p.wantReasons(nil, peerrpc.Timeout, "self:", "healthy:", "old:unsupported",
+		p.wantReasons(nil, peerrpc.Timeout, "self:", "healthy:", "rejecting:failed",
 			"embedded:no-server", "stopped:down", "partitioned:timeout", "dead:down", "large:failed")
 		p.wantReasons([]string{"healthy", "unknown"}, time.Second, "healthy:")
 	})

@@ -11,13 +11,12 @@ import (
 // Change is a requested change of routes, which is sent to the leader as JSON. It has the fields of
 // coord.RouteChange, which documents them.
 type Change struct {
-	Set    []Route  `json:"set,omitempty"`
-	Remove []string `json:"remove,omitempty"`
-	Hide   bool     `json:"hide,omitempty"`
-	Move   bool     `json:"move,omitempty"`
-	Dry    bool     `json:"dry,omitempty"`
-	// DiscardHidden is ignored by a leader that runs release 0.5.0 or earlier.
-	DiscardHidden bool `json:"discard_hidden,omitempty"`
+	Set           []Route  `json:"set,omitempty"`
+	Remove        []string `json:"remove,omitempty"`
+	Hide          bool     `json:"hide,omitempty"`
+	Move          bool     `json:"move,omitempty"`
+	Dry           bool     `json:"dry,omitempty"`
+	DiscardHidden bool     `json:"discard_hidden,omitempty"`
 	// Finalize requests the finalization of a migration from ZooKeeper instead of a route change.
 	Finalize bool `json:"finalize,omitempty"`
 }

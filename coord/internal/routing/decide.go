@@ -30,7 +30,8 @@ type offer struct {
 // they are:
 //
 //   - the committed settings with the highest revision;
-//   - those that the cluster's members use, if none are committed, as under release 0.1.0;
+//   - those that the cluster's members use, if none are committed, as in data that release 0.1.0
+//     stored;
 //   - during a bootstrap, the explicit or else the default settings of the first member by name.
 //
 // It returns a *MismatchError if this member's routes expose different znodes, and a *ConflictError

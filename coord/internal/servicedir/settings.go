@@ -20,10 +20,9 @@ func DrainKey(id string) string {
 
 // DrainKind determines how a drain ends, unless an operator undoes it.
 //
-// The settings store it as an offset from the drain's time, which has whole milliseconds. It is not
-// a field of its own, because clients of earlier releases discard unknown fields whenever they
-// update the settings, whereas they preserve the time. A drain without an offset was stored without
-// force by a release up to 0.9.0. It never expires, but can be dropped to free space.
+// The settings store it as an offset from the drain's time, which has whole milliseconds. A drain
+// without an offset was stored without force by a release up to 0.9.0. It never expires, but can be
+// dropped to free space.
 type DrainKind time.Duration
 
 const (

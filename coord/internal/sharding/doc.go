@@ -2,8 +2,7 @@
 //
 // A [Member] registers in a session, follows its assignments and runs the application's callbacks.
 // It also campaigns to become the coordinator, whose planner decides the assignments. A [Layout]
-// stores them: [Lists] for lock.Shards, in the format of release 0.2.0, and [Records] for package
-// shard.
+// stores them: [Lists] for lock.Shards, and [Records] for package shard.
 //
 // In the [Records] layout, a roster derives the instances from the registrations, so that an
 // instance outlives its sessions. The roster and the planner are pure functions of their inputs.

@@ -88,7 +88,7 @@ func (h *history) recordRuns(s *State, now time.Time, l *lineup) (running map[st
 	for id, in := range l.participants {
 		record := s.Instances[id]
 		if record.Process == "" {
-			continue // it is absent, or runs release 0.3.0
+			continue // it is absent
 		}
 		if h.runs[record.Process] == nil {
 			h.runs[record.Process] = &run{name: record.Name, started: now,

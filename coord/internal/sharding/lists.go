@@ -12,14 +12,14 @@ import (
 	"github.com/strata-coord/strata/session"
 )
 
-// Lists is the layout of lock.Shards, which members of release 0.2.0 share. The coordinator writes
-// each member's shards as a list into that member's znode:
+// Lists is the layout of lock.Shards. The coordinator writes each member's shards as a list into
+// that member's znode:
 //
 //	members/ID  ephemeral; a member's weight and assigned shards
 //	leader      the election of the coordinator
 //	shards/N    the lock of shard N
 //	kept        assignments that are reserved for absent members
-//	count       the number of shards, with an ephemeral child for each member; 0.2.0 ignores it
+//	count       the number of shards, with an ephemeral child for each member
 type Lists struct {
 	Path  string
 	Count int
@@ -30,8 +30,7 @@ type Lists struct {
 func (l *Lists) membersPath() string  { return l.Path + "/members" }
 func (l *Lists) electionPath() string { return l.Path + "/leader" }
 
-// rewritable reports false, because the coordinator also writes a member's znode, and one of
-// release 0.2.0 notices new members but not new weights.
+// rewritable reports false, because the coordinator also writes a member's znode.
 func (l *Lists) rewritable() bool { return false }
 
 func (l *Lists) depart(*session.Session, string) {}
@@ -53,7 +52,7 @@ func (l *Lists) follow(ctx context.Context, w *worker) error {
 		}
 		roles := make(map[int]Role, len(to.Shards))
 		for _, shard := range to.Shards {
-			if shard >= l.Count { // a 0.2.0 coordinator has a larger count
+			if shard >= l.Count { // the assignment was made for a larger count
 				return l.mismatch(fmt.Sprint("at least ", shard+1))
 			}
 			roles[shard] = Primary

@@ -19,7 +19,7 @@ import (
 //
 // It cannot share the loop of [coordinator], which follows a change feed and stores each step of a
 // move. lock.Shards must also work on tiers without a feed, and its workers report no progress.
-// Those of releases 0.2.0 and 0.3.0 expect their final shards in their own znodes.
+// They expect their final shards in their own znodes.
 type listCoordinator struct {
 	*Lists
 	term         term

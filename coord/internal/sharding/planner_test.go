@@ -224,7 +224,7 @@ func TestCrashLoopCountsAsOneInstance(t *testing.T) {
 	})
 }
 
-// The simulated instances report no failures, so this also covers instances of release 0.3.0.
+// The simulated instances report no failures, so the planner must detect them.
 func TestFailingInstanceIsReplaced(t *testing.T) {
 	forSeeds(t, 30, func(s *simulation) {
 		s.maxCopies = len(s.shards) % 2 * len(s.shards)

@@ -103,8 +103,7 @@ func (t *Table) holder(shard int) string {
 	return holder.ID
 }
 
-// Serving reports whether the holder of a shard's lock has called ready. Instances of release 0.3.0
-// do not publish that.
+// Serving reports whether the holder of a shard's lock has called ready.
 func (t *Table) Serving(shard int) bool {
 	_, token := t.Primary(shard)
 	return token != 0 && t.served[shard].Token == token

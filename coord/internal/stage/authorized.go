@@ -8,8 +8,8 @@ import (
 )
 
 // CreationsAuthorized reports whether a rollout that creates the znode at path needs no further
-// proof of its author's permission. That is so from feature level 3, which the extended operations
-// indicate: every member then checks the permission when the rollout begins, and derives ACLs.
+// proof of its author's permission. That is so in the replicated tree, which the extended
+// operations indicate: it checks the permission when the rollout begins, and derives ACLs.
 func CreationsAuthorized(t tiers.Tier, path string) bool { return t.Contract(path).ExtendedOps }
 
 // WriteAuthorized reports whether the new value that a rollout holds for the change c came from a

@@ -47,8 +47,7 @@ func (m Mark) Left() Mark { return Mark(leftPrefix + strings.TrimPrefix(string(m
 func (m Mark) IsLeft() bool { return strings.HasPrefix(string(m), leftPrefix) }
 
 // ReportExit declares the planned exit of the reporter on host whose heartbeat has the suffix live.
-// It retries until ctx is done, and succeeds if the release no longer exists. A controller of
-// release 0.5.0 ignores the report, and so treats the exit as a crash.
+// It retries until ctx is done, and succeeds if the release no longer exists.
 func ReportExit(ctx context.Context, t tiers.Tier, release, host string, live Mark) error {
 	op := tiers.Op{Kind: tiers.OpCreate, Path: ReportPath(release, host, live.Left()),
 		Mode: tiers.Persistent, ACL: tiers.OpenACL}

@@ -12,8 +12,7 @@ import (
 
 const (
 	// Redacted is appended to a host's reason for rejecting a rollout, to indicate that the reason
-	// quotes no configuration value. Applications built with 0.2.0 do not redact, and never send
-	// it.
+	// quotes no configuration value.
 	Redacted = " (protected content withheld)"
 	// Rejected is the generic reason that a host reports for a failed rollout when the real error
 	// could reveal a secret value.
