@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/remote"
 )
@@ -227,11 +228,10 @@ func TestWatchesFireDespiteTooManyDigestIdentities(t *testing.T) {
 				t.Fatalf("got %v, want ErrNoNode", err)
 			}
 		}
-		digest := func(n int) tiers.Identity {
-			return tiers.Identity{Scheme: "digest", ID: fmt.Sprint(n, ":hash")}
-		}
+		digest := func(n int) tiers.Identity { return identity.Login(fmt.Sprint(n, ":secret")) }
 		var watchers [2]eventCounter // armed before and after the overflow
 		arm := func(i int) {
+			a.Login(digest(i), "secret")
 			read(tiers.Query{
 				Path: fmt.Sprint("/", i), Caller: []tiers.Identity{digest(i)},
 				Watch: &tiers.WatchSpec{Watcher: &watchers[i], Scope: tiers.ScopeData},
@@ -240,10 +240,16 @@ func TestWatchesFireDespiteTooManyDigestIdentities(t *testing.T) {
 		arm(0)
 		for batch := 1; batch <= 67; batch++ {
 			q := tiers.Query{Path: "/missing"}
+			var logouts []func()
 			for i := range 1000 {
-				q.Caller = append(q.Caller, digest(1000*batch+i))
+				who := digest(1000*batch + i)
+				q.Caller = append(q.Caller, who)
+				logouts = append(logouts, a.Login(who, "secret"))
 			}
 			read(q)
+			for _, logout := range logouts {
+				logout()
+			}
 		}
 		arm(1)
 		for i := range watchers {

@@ -83,6 +83,7 @@ func (a *Agent) serve(node *turns.Node) error {
 	if err != nil {
 		return fmt.Errorf("agent: Config.Listen: %w", err)
 	}
+	// Agents send a relay no passwords, so it accepts no digest identities from untrusted ones.
 	a.relay = &relay{port, remote.Serve(port.Feeds(), remote.Host{
 		Member: "relay", FeedsOnly: true, Feeder: cacheFeeder{a.conn.Tier}, Tier: client,
 		Upstream: client,
@@ -93,8 +94,6 @@ func (a *Agent) serve(node *turns.Node) error {
 		Routes: client.Prefixes, Changed: client.Rerouted, Alone: client.Alone,
 		Ready: func() error { return nil }, Who: authenticateAgent, Most: maxRelayedAgents,
 		Logger: a.cfg.Logger,
-		// Agents send a relay no passwords, so it accepts no digest identities.
-		RequirePasswords: true,
 		Piece: func(ctx context.Context, path string) (tiers.View, error) {
 			return a.conn.Tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantData})
 		},

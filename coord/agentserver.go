@@ -35,8 +35,8 @@ func serveAgents(m *member) *remote.Server {
 		Leads: m.strong.Leads, Quarantined: m.quarantinedMembers,
 		Most: cmp.Or(m.cfg.MaxAgents, defaultMaxAgents), MaxTxn: m.cfg.MaxTxn,
 		TierFor: m.tierForAgent, Logger: m.log.With("for", "agents"),
-		RequirePasswords: m.cfg.RequirePasswords, SyncedThrough: m.syncedThrough,
-		QuorumDown: func() bool { return strong.QuorumDown(m.strong) },
+		SyncedThrough: m.syncedThrough,
+		QuorumDown:    func() bool { return strong.QuorumDown(m.strong) },
 	}
 	return remote.Serve(m.port.Listener(peernet.Agents), h)
 }

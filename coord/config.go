@@ -66,8 +66,7 @@ const (
 //     ContainerCheckInterval.
 //   - Limits and validation: MemoryLimit, DiskReserve, MaxTxn, MaxAgents, EnforceQuota, Limits and
 //     CheckValues.
-//   - Access: SuperUsers, InitialACLInherit, RequirePasswords, AgentByToken, Standalone and
-//     InsecureMembers.
+//   - Access: SuperUsers, InitialACLInherit, AgentByToken, Standalone and InsecureMembers.
 //   - Operations: Tag, Traffic, Tracer, AuditWrites and AutoUpgrade.
 type Config struct {
 	// Name identifies the member. It must be unique in the cluster and must not change between
@@ -239,9 +238,8 @@ type Config struct {
 	// SuperUsers lists the agents that bypass all ACLs, by identities such as x509:CN=admin. Use
 	// the same list on all members.
 	SuperUsers []tiers.Identity
-	// RequirePasswords makes agents prove each digest identity with its password; see [Node.Login].
-	// Otherwise the hash in an ACL suffices, which is all that agents up to release 0.3.0 send. Set
-	// it on all members. It does not restrict agents that are trusted like members.
+	// RequirePasswords has no effect: agents must always prove a digest identity with its password,
+	// unless they are trusted like members. See [Node.Login].
 	RequirePasswords bool
 	// AgentByToken, if not nil, authenticates agents that present a token instead of a certificate.
 	// It returns the agent's name, or false if the token is invalid. In ACLs, the agent has the

@@ -11,28 +11,73 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/tiers"
 )
 
-func TestNewInstallationRequiresPasswordsFromAgents(t *testing.T) {
+func expectLoginAdvice(t *testing.T, operation string, err error) {
+	t.Helper()
+	if !errors.Is(err, tiers.ErrNoAuth) || !strings.Contains(err.Error(), "Login method") {
+		t.Errorf("%s with only the hash = %v, want an ErrNoAuth that names Login", operation, err)
+	}
+}
+
+func TestTrustingLoginHashesIsRefused(t *testing.T) {
+	const want = "--trust-login-hashes=true is not supported"
+	expectFailure(t, []string{want, "remove the setting"},
+		"serve", "--data-dir", t.TempDir(), "--trust-login-hashes")
+	if code, _, stderr := runCheck(t, "trust-login-hashes: true\n"); code != 1 ||
+		!strings.Contains(stderr, want) {
+		t.Errorf("--check with true: exit %d, %q, want 1 and %q", code, stderr, want)
+	}
+	if code, _, stderr := runCheck(t, "trust-login-hashes: false\n"); code != 0 || stderr != "" {
+		t.Errorf("--check with false: exit %d, %q, want 0 and no warning", code, stderr)
+	}
+}
+
+func TestInstanceWithRoleAutoProvesLogin(t *testing.T) {
+	t.Parallel()
+	ca := t.TempDir()
+	expectCommand(t, "ca --dir "+ca+" --member one=127.0.0.1", 0, "")
+	node, err := coord.Open(t.Context(), coord.Config{
+		Role: coord.Auto, Dir: t.TempDir(), Bind: "127.0.0.1:0", KeyFile: ca + "/one/strata.key",
+		TLS: coord.TLS{Cert: ca + "/one/cert.pem", Key: ca + "/one/key.pem", CA: ca + "/one/ca.pem"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	if err := node.Ready(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+
+	bob := config.Digest("bob", "secret")
+	create := tiers.Txn{Caller: []tiers.Identity{bob}, Ops: []tiers.Op{
+		{Kind: tiers.OpCreate, Path: "/mine", ACL: []tiers.ACL{{Perms: tiers.PermAll, Who: bob}}},
+	}}
+	_, err = tiers.Do(t.Context(), node.Tier(), create)
+	expectLoginAdvice(t, "create", err)
+	defer node.Login(bob, "secret")()
+	if _, err := tiers.Do(t.Context(), node.Tier(), create); err != nil {
+		t.Errorf("create after Login: %v", err)
+	}
+}
+
+func TestMemberRequiresPasswordsFromAgents(t *testing.T) {
 	t.Parallel()
 	ca := t.TempDir()
 	expectCommand(t, "ca --dir "+ca+" --member one=127.0.0.1 --agent web", 0, "")
-	for flags, trustsHashes := range map[string]bool{
-		"--tls-dir CA/one":                                               false,
-		"--tls-dir CA/one --trust-login-hashes":                          true,
-		"--key-file CA/one/strata.key --member-tls-cert CA/one/cert.pem": true,
+	for _, flags := range []string{
+		"--tls-dir CA/one",
+		"--tls-dir CA/one --trust-login-hashes=false",
+		"--key-file CA/one/strata.key --member-tls-cert CA/one/cert.pem",
 	} {
 		dir := t.TempDir()
 		m := startMember(t, "one", dir, splitCommand(strings.ReplaceAll(flags, "CA", ca))...)
 		web := " --members " + m.addrs["members"] + " --member-tls-cert " + ca + "/web/cert.pem"
 		expectCommand(t, "set /mine 7"+web+loginArgs(t, "bob"), 0, "")
 		expectCommand(t, "get /mine"+web+loginArgs(t, "bob"), 0, "7")
-		status := expectCommand(t, "status --admin "+m.addrs["admin"], 0, "")
-		if got := strings.Contains(status, "--trust-login-hashes=false"); got != trustsHashes {
-			t.Errorf("%s: status = %q, want a warning: %v", flags, status, trustsHashes)
-		}
 
 		a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]},
 			TLS: agent.TLS{Cert: ca + "/web/cert.pem", Key: ca + "/web/key.pem", CA: ca + "/web/ca.pem"}})
@@ -41,9 +86,10 @@ func TestNewInstallationRequiresPasswordsFromAgents(t *testing.T) {
 		}
 		bob := config.Digest("bob", "secret")
 		q := tiers.Query{Path: "/mine", Want: tiers.WantData, Caller: []tiers.Identity{bob}}
-		if _, err := a.Tier().Read(t.Context(), q); errors.Is(err, tiers.ErrNoAuth) == trustsHashes {
-			t.Errorf("%s: read with only the hash = %v, want success: %v", flags, err, trustsHashes)
-		}
+		_, err = a.Tier().Read(t.Context(), q)
+		expectLoginAdvice(t, flags+": read", err)
+		_, err = config.Bind(t.Context(), a, "/mine", config.JSON, config.WithIdentity[int](bob))
+		expectLoginAdvice(t, flags+": Bind", err)
 		a.Login(bob, "secret")
 		if _, err := a.Tier().Read(t.Context(), q); err != nil {
 			t.Errorf("%s: read after Login: %v", flags, err)
@@ -83,8 +129,7 @@ func TestPermissionErrorAfterLoginSuggestsCheckingPassword(t *testing.T) {
 	}
 }
 
-// An agent of release 0.3.0 sends only a login's hash. Its ZooKeeper clients receive a bare NoAuth,
-// so the member must log the cause.
+// The operator of a cluster does not see the errors of an application that omits Login.
 func TestMemberWarnsOncePerConnectionAboutLoginWithoutPassword(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -51,9 +51,6 @@ type Host struct {
 	Ready func() error
 	// Who authenticates the peer of a connection. An error refuses the connection.
 	Who func(net.Conn) (Agent, error)
-	// RequirePasswords rejects the digest identities of an untrusted agent, unless it has supplied
-	// their passwords with [Client.Login].
-	RequirePasswords bool
 	// Members returns the addresses at which members serve agents.
 	Members func() []string
 	// Alone reports whether the member has no quorum. AloneChanged returns a channel that is closed
@@ -94,9 +91,9 @@ type Agent struct {
 	Identities []tiers.Identity
 	// Trusted lets the agent assert any identity and use any session, like a member.
 	//
-	// An untrusted agent may assert only digest identities; see Host.RequirePasswords. It receives
-	// events only for znodes that it or those identities may read, and may use only the sessions
-	// that it has attached.
+	// An untrusted agent may assert only the digest identities whose passwords it has supplied with
+	// [Client.Login]. It receives events only for znodes that it or those identities may read, and
+	// may use only the sessions that it has attached.
 	Trusted bool
 	// Relayed is set if the connection passes through a relay.
 	Relayed bool
@@ -114,7 +111,7 @@ func (h *Host) config() server.Config {
 		FeedsOnly: h.FeedsOnly, Piece: h.Piece, Routes: h.Routes, Changed: h.Changed,
 		Outcome: h.Outcome, Proves: h.Proves, Ready: h.Ready, Members: h.Members, Alone: h.Alone,
 		AloneChanged: h.AloneChanged, Leads: h.Leads, Most: h.Most, MaxTxn: h.MaxTxn,
-		Quarantined: h.Quarantined, Logger: h.Logger, RequirePasswords: h.RequirePasswords,
+		Quarantined: h.Quarantined, Logger: h.Logger,
 		QuorumDown: h.QuorumDown, SyncedThrough: h.SyncedThrough,
 		Who: func(c net.Conn) (server.Agent, error) {
 			a, err := h.Who(c)

@@ -13,7 +13,7 @@ func TestEveryHostFieldReachesTheServer(t *testing.T) {
 	defer tree.Close()
 	full := Host{
 		Member: "m1", Tier: tree, Sessions: new(memtier.Sessions), Feeder: tree, FeedsOnly: true,
-		Most: 1, MaxTxn: 2, RequirePasswords: true,
+		Most: 1, MaxTxn: 2,
 	}
 	for field := range reflect.TypeFor[Host]().Fields() {
 		value := reflect.ValueOf(full).FieldByIndex(field.Index)

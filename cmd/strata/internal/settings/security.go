@@ -21,7 +21,7 @@ type securitySettings struct {
 	trustLoopback bool
 	superUsers    []string // members only
 	tlsDir        string   // members only
-	trustHashes   bool     // members only
+	trustHashes   bool     // members only; accepted only if false, which packages and charts set
 	aclInherit    bool     // members only
 
 	// trustsByDefault is set for an installation that trusts loopback without having chosen to.
@@ -42,9 +42,9 @@ func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
 
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {
 	f.StringVar(&s.tlsDir, "tls-dir", "",
-		"this member's `DIR` from \"strata ca\": the default for the cluster key and the TLS files of all listeners; implies --trust-loopback=false, and by default --trust-login-hashes=false")
-	f.BoolVar(&s.trustHashes, "trust-login-hashes", true,
-		"let agents and commands log in with the hash of a digest password, as those of release 0.3.0 do. If false, they must send the password")
+		"this member's `DIR` from \"strata ca\": the default for the cluster key and the TLS files of all listeners; implies --trust-loopback=false")
+	f.BoolVar(&s.trustHashes, "trust-login-hashes", false,
+		"must be false: agents and commands always prove a digest login with its password")
 	f.BoolVar(&s.aclInherit, "initial-acl-inherit", false,
 		"turn on ACL inheritance when forming a new cluster; existing clusters ignore this flag (see \"strata acl inherit\")")
 	f.StringArrayVar(&s.superUsers, "super-user", nil,
@@ -87,6 +87,8 @@ func (s *Common) WarnIfLoopbackTrusted(log *slog.Logger) {
 // completeSecurity applies --super-user, --tls-dir and --trust-loopback.
 func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	var errs confparse.Errors
+	errs.AddIf(s.security.trustHashes,
+		"--trust-login-hashes=true is not supported, because a hash in an ACL would serve as a password: remove the setting, and make Go programs that use config.Digest through an agent call Login")
 	for _, text := range s.security.superUsers {
 		scheme, id, _ := strings.Cut(text, ":")
 		s.listeners.SuperUsers = append(s.listeners.SuperUsers,
@@ -94,9 +96,6 @@ func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	}
 	if s.security.tlsDir != "" {
 		s.useTLSDir()
-		if !cli.FlagGiven(flags.Lookup("trust-login-hashes")) {
-			s.security.trustHashes = false
-		}
 	}
 	if s.security.tlsDir != "" || len(s.security.superUsers) > 0 {
 		errs.AddIf(s.security.trustLoopback && cli.FlagGiven(flags.Lookup("trust-loopback")),

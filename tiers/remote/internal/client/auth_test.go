@@ -18,6 +18,7 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
 		a, b := h.client(), h.client()
+		ann := logIn("ann", a)
 		do := func(c *Client, s tiers.SessionID, identity []tiers.Identity, op tiers.Op) error {
 			_, err := tiers.Do(t.Context(), c,
 				tiers.Txn{Session: s, Caller: identity, Ops: []tiers.Op{op}})
@@ -30,7 +31,7 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 			return op
 		}
 		for _, op := range []tiers.Op{
-			createFor("/x509", "x509", "CN=web"), createFor("/digest", "digest", "ann:hash"),
+			createFor("/x509", "x509", "CN=web"), createFor("/digest", "digest", ann.ID),
 			createFor("/ip", "ip", "10.9.9.9"), createFor("/other", "x509", "CN=db"),
 		} {
 			if err := do(a, 0, nil, op); err != nil {
@@ -38,7 +39,7 @@ func TestUntrustedAgentCannotImpersonate(t *testing.T) {
 			}
 		}
 		claims := []tiers.Identity{
-			{Scheme: "super"}, {Scheme: "digest", ID: "ann:hash"}, {Scheme: "ip", ID: "10.9.9.9"},
+			{Scheme: "super"}, ann, {Scheme: "ip", ID: "10.9.9.9"},
 			{Scheme: "x509", ID: "CN=db"},
 		}
 		for path, allowed := range map[string]bool{
@@ -109,9 +110,8 @@ func TestEventsAreFilteredByACL(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		h := newTestCluster(t, 1, memtier.Options{})
 		h.identity = server.Agent{Identities: []tiers.Identity{{Scheme: "x509", ID: "CN=web"}}}
-		ann, bob := tiers.Identity{Scheme: "digest", ID: "ann:hash"},
-			tiers.Identity{Scheme: "digest", ID: "bob:hash"}
 		writer, agent := h.client(), h.client()
+		ann, bob := logIn("ann", writer, agent), logIn("bob", writer)
 		watcher := &credentialWatcher{[]tiers.Identity{ann}, make(chan tiers.Event, 100)}
 		if err := agent.AddWatch("/", tiers.ScopeRecursive, watcher); err != nil {
 			t.Fatal(err)

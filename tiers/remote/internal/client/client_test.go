@@ -32,8 +32,6 @@ type testCluster struct {
 	addrs    []string
 	cluster  string       // cluster ID
 	identity server.Agent // identity of the clients that connect next
-	// requirePasswords applies to members that start later.
-	requirePasswords bool
 	// outcomeDelay is the duration of an outcome query. Set it before any write.
 	outcomeDelay time.Duration
 	password     []byte // of all sessions that have ended
@@ -129,7 +127,7 @@ func (h *testCluster) start(i int) {
 		},
 		Changed: h.rerouted, Ready: func() error { return nil },
 		Who:     func(net.Conn) (server.Agent, error) { return h.identity, nil },
-		Members: func() []string { return h.addrs }, RequirePasswords: h.requirePasswords,
+		Members: func() []string { return h.addrs },
 		Cluster: func() string { return h.cluster },
 		Proves: func(_ tiers.SessionID, password []byte) error {
 			if !bytes.Equal(password, h.password) {

@@ -14,14 +14,20 @@ import (
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
 
-// newPasswordCluster returns a member that requires passwords, with the znode /ann for only ann.
+// logIn proves a user's password at each client, and returns the user's identity.
+func logIn(user string, clients ...*Client) tiers.Identity {
+	who := identity.Login(user + ":secret")
+	for _, c := range clients {
+		c.Login(who, "secret")
+	}
+	return who
+}
+
+// newPasswordCluster returns a member that does not trust its agents, with /ann for only ann.
 func newPasswordCluster(t *testing.T) (h *testCluster, ann tiers.Identity) {
 	t.Helper()
 	h, ann = newTestCluster(t, 1, memtier.Options{}), identity.Login("ann:secret")
 	h.identity = server.Agent{Identities: []tiers.Identity{identity.Subject("CN=web")}}
-	h.requirePasswords = true
-	h.kill(0)
-	h.start(0)
 	op := create("/ann", tiers.Persistent)
 	op.ACL = []tiers.ACL{{Perms: tiers.PermAll, Who: ann}}
 	if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {

@@ -127,7 +127,7 @@ func (r *authorizer) expandAuthACLs(ops []tiers.Op, all, clients []tiers.Identit
 
 // visibleACL filters a watch event's ACL for an agent. It returns the entries that let the agent's
 // clients read the znode, nil if all clients may read it, or false if none may. Digests that the
-// agent has not presented must stay secret, because a digest can suffice to assert it.
+// agent has not presented must stay secret, because a hash lets its reader guess the password.
 func (r *authorizer) visibleACL(list []tiers.ACL) ([]tiers.ACL, bool) {
 	if r.agent.Trusted || len(list) == 0 || tiers.IsSuper(r.agent.Identities) {
 		return list, true

@@ -38,9 +38,8 @@ type Config struct {
 	MaxTxn       int
 	Logger       *slog.Logger
 
-	RequirePasswords bool
-	QuorumDown       func() bool
-	SyncedThrough    func() tiers.Zxid
+	QuorumDown    func() bool
+	SyncedThrough func() tiers.Zxid
 }
 
 // Upstream is the client through which a relay reaches its cluster.
