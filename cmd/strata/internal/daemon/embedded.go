@@ -23,9 +23,6 @@ func StartMember(
 	}
 	p.log = p.srv.Logger()
 	s.WarnIfLoopbackTrusted(p.log)
-	if err := s.RecordDefaults(); err != nil {
-		return nil, nil, errors.Join(err, p.close())
-	}
 	if node, err = p.openMember(ctx, s, routes); err != nil {
 		return nil, nil, errors.Join(err, p.close())
 	}

@@ -70,9 +70,6 @@ func runProcess(
 	s.WarnIfLoopbackTrusted(p.log)
 	p.systemd = sdnotify.New(p.log)
 	defer func() { err = errors.Join(err, p.close()) }()
-	if err := s.RecordDefaults(); err != nil {
-		return err
-	}
 	if err := p.files.open(s.Sync, s.SyncFile, s.SyncAgain, p.log); err != nil {
 		return err
 	}

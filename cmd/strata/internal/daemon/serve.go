@@ -153,11 +153,9 @@ func (p *process) openMember(
 		node, err = p.srv.OpenNode(ctx, cfg)
 	}
 	if err != nil {
-		if errors.Is(err, coord.ErrZooKeeperData) {
-			_ = s.DiscardDefaults() // a leftover marker is harmless
-		}
 		return nil, settings.ExplainMemberError(err, s)
 	}
+	s.RecordDefaults(p.log)
 	return node, nil
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/agent"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/tiers/mirror/disk"
 )
 
@@ -60,7 +61,7 @@ func expectTrust(t *testing.T, what string, s *Common, wantToken bool, wantWarni
 	}
 }
 
-func TestOnlyNewInstallationsDistrustLocalUsersByDefault(t *testing.T) {
+func TestLocalUsersAreDistrustedWhateverTheDirectorysAge(t *testing.T) {
 	for name, x := range map[string]struct {
 		read  func(t *testing.T, dir string, flags ...string) *Common
 		store func(t *testing.T, dir string)
@@ -83,29 +84,36 @@ func TestOnlyNewInstallationsDistrustLocalUsersByDefault(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "new")
+			expectTrust(t, "new directory", x.read(t, dir), true, "")
+
+			x.store(t, mkdir(t, dir))
 			s := x.read(t, dir)
-			expectTrust(t, "first start", s, true, "")
-			if err := s.RecordDefaults(); err != nil {
-				t.Fatal(err)
-			}
-			x.store(t, dir)
-			expectTrust(t, "restart", x.read(t, dir), true, "")
+			expectTrust(t, "directory with data", s, true, "")
 			expectTrust(t, "--trust-loopback", x.read(t, dir, "--trust-loopback"), false, "")
 
-			old := t.TempDir()
-			x.store(t, old)
-			for range 2 {
-				s = x.read(t, old)
-				expectTrust(t, "earlier release", s, false, "set trust-loopback to false")
-				if err := s.RecordDefaults(); err != nil {
-					t.Fatal(err)
-				}
+			s.RecordDefaults(s.Logger(t.Output()))
+			if !localtoken.IsRequired(dir) {
+				t.Error("RecordDefaults did not mark the directory")
 			}
+			expectTrust(t, "marked directory", x.read(t, dir), true, "")
 		})
 	}
 }
 
-func TestFailedStartLeavesAgentDirectoryNew(t *testing.T) {
+func TestMarkedDirectoryDistrustsLocalUsersWithAnySettings(t *testing.T) {
+	dir := t.TempDir()
+	if err := localtoken.Require(dir); err != nil {
+		t.Fatal(err)
+	}
+	expectTrust(t, "agent", readAgent(t, "--dir", dir), true, "")
+	s, _, err := parse(t, "name: one\n", "--data-dir", dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	expectTrust(t, "member", &s.Common, true, "")
+}
+
+func TestFailedStartStoresNoAgentData(t *testing.T) {
 	dir := t.TempDir()
 	member := httptest.NewServer(http.NotFoundHandler()) // fails the handshake
 	defer member.Close()
@@ -115,7 +123,9 @@ func TestFailedStartLeavesAgentDirectoryNew(t *testing.T) {
 	if err == nil {
 		t.Fatalf("Open succeeded without a member; Close = %v", a.Close())
 	}
-	expectTrust(t, "second start", readAgent(t, "--tls-dir", "web", "--dir", dir), true, "")
+	if hasAgentData(dir) {
+		t.Error("hasAgentData after a failed start = true, want false")
+	}
 }
 
 func TestAgentWithoutDirOrCredentialsTrustsLocalUsers(t *testing.T) {

@@ -7,20 +7,18 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/migration"
 )
 
 // applyMigratedDefaults changes the defaults of a member that replaces a ZooKeeper server, where
-// local users cannot bypass ACLs. Members that releases up to 0.4.0 migrated keep their defaults.
+// local users cannot bypass ACLs.
 func (s *Member) applyMigratedDefaults(flags *pflag.FlagSet) {
-	isNew := coord.StoredName(s.DataDir) == ""
 	if s.zoo != nil || s.Migrating || localtoken.IsRequired(s.DataDir) {
-		s.distrustLoopbackByDefault(flags, s.DataDir, isNew)
+		s.distrustLoopbackByDefault(flags, s.DataDir)
 	}
 	_, err := os.Stat(filepath.Join(s.DataDir, migration.MarkerFile))
-	if awaitsCutover := s.Migrating && isNew; err != nil && !awaitsCutover {
+	if err != nil && !s.Migrating {
 		return
 	}
 	if !cli.FlagGiven(flags.Lookup("trust-loopback")) {

@@ -21,7 +21,7 @@ func TestMigratedMemberHasAdminAPIThatNeedsToken(t *testing.T) {
 		"no AdminServer":      {true, disabled, nil, "127.0.0.1:0", true},
 		"disabled by flag":    {true, disabled, []string{"--admin-listen="}, "", false},
 		"trust, but disabled": {true, disabled, []string{"--trust-loopback"}, "", false},
-		"earlier release":     {false, "", nil, "127.0.0.1:8080", false},
+		"only a zoo.cfg":      {false, "", nil, "127.0.0.1:8080", true},
 	} {
 		dir := t.TempDir()
 		storeMember(t, dir)

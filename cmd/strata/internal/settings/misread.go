@@ -2,6 +2,10 @@ package settings
 
 import (
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
 
 	"github.com/spf13/pflag"
 
@@ -81,3 +85,16 @@ func (s *Common) checkUnapplied(hasData bool) error {
 }
 
 func hasMemberData(dir string) bool { return coord.StoredName(dir) != "" }
+
+// An agent creates this subdirectory of --dir, and this file in it, before it connects.
+const (
+	agentCacheFolder = "mirror"
+	agentCacheLock   = "lock"
+)
+
+// hasAgentData reports whether an agent has stored data from a cluster in dir. A start that failed,
+// for example for lack of credentials, stores none.
+func hasAgentData(dir string) bool {
+	entries, _ := os.ReadDir(filepath.Join(dir, agentCacheFolder)) // the agent reports a failure
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != agentCacheLock })
+}

@@ -248,7 +248,7 @@ func TestPrintedSettingsHaveSameEffect(t *testing.T) {
 		"no four-letter words":   {"serve", "", []string{"--four-letter-words="}},
 		"member's buffers":       {"serve", "", []string{"--client-memory=200MiB"}},
 		"agent's buffers":        {"agent", "", []string{"--client-memory=200MiB", "--mirror-bytes=99MiB"}},
-		"zoo.cfg, old member":    {"serve", zooCfg, []string{"--data-dir=old"}},
+		"zoo.cfg, with data":     {"serve", zooCfg, []string{"--data-dir=old", "--insecure-members"}},
 		"zoo.cfg, marked member": {"serve", zooCfg, []string{"--data-dir=marked"}},
 		"zoo.cfg, migrated":      {"serve", zooCfg + "admin.enableServer=false", []string{"--data-dir=migrated"}},
 	} {

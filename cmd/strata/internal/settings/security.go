@@ -26,10 +26,10 @@ type securitySettings struct {
 
 	// trustsByDefault is set for an installation that trusts loopback without having chosen to.
 	trustsByDefault bool
-	// adminOnly is set if trustLoopback is false only because the installation is new. That default
-	// does not close the peer port, which would lock out agents and joining members.
+	// adminOnly is set if trustLoopback is false only because of distrustLoopbackByDefault. That
+	// default does not close the peer port, which would lock out agents and joining members.
 	adminOnly bool
-	// dirToMark is the new directory in which RecordDefaults must store the default, if any.
+	// dirToMark is the directory in which RecordDefaults must store the default, if any.
 	dirToMark string
 	// needsDir is set for an agent that has credentials, but no directory for a local admin token.
 	needsDir bool
@@ -37,7 +37,7 @@ type securitySettings struct {
 
 func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
 	f.BoolVar(&s.trustLoopback, "trust-loopback", true,
-		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically. The default is false for a migrated member, and with --tls-dir or a zoo.cfg if the data directory was new")
+		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically. The default is false for a migrated member, and for a data directory that is or was used with --tls-dir or a zoo.cfg")
 }
 
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {
