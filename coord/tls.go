@@ -68,15 +68,8 @@ func (c *Config) memberCertificates(log *slog.Logger) (*certs.Source, error) {
 }
 
 // CheckTLS validates a member's TLS files without starting a node. It returns [ErrCertificateFile]
-// if [Open] would, and also for a certificate without the extended key usage serverAuth, for which
-// Open only logs a warning.
+// if [Open] would.
 func CheckTLS(t TLS) error {
-	source, err := t.open(certs.Member, slog.New(slog.DiscardHandler))
-	if source == nil {
-		return err
-	}
-	if err := source.ServerErr(); err != nil {
-		return fmt.Errorf("coord: Config.TLS: %w", err)
-	}
-	return nil
+	_, err := t.open(certs.Member, slog.New(slog.DiscardHandler))
+	return err
 }

@@ -19,7 +19,7 @@ func memberFiles(t *testing.T, dir string, usages ...x509.ExtKeyUsage) TLS {
 	return TLS{Cert: dir + "/cert.pem", Key: dir + "/key.pem", CA: dir + "/ca.pem"}
 }
 
-func TestCheckTLSRefusesCertificateWithoutServerAuth(t *testing.T) {
+func TestMemberRefusesCertificateWithoutServerAuth(t *testing.T) {
 	if err := CheckTLS(memberFiles(t, t.TempDir())); err != nil {
 		t.Errorf("CheckTLS without extended usages = %v, want nil", err)
 	}
@@ -27,12 +27,13 @@ func TestCheckTLSRefusesCertificateWithoutServerAuth(t *testing.T) {
 	if err := CheckTLS(cfg.TLS); !errors.Is(err, ErrCertificateFile) {
 		t.Errorf("CheckTLS without serverAuth = %v, want ErrCertificateFile", err)
 	}
-	if _, err := cfg.memberCertificates(slog.New(slog.DiscardHandler)); err != nil {
-		t.Errorf("a member without serverAuth cannot start: %v", err)
+	_, err := cfg.memberCertificates(slog.New(slog.DiscardHandler))
+	if !errors.Is(err, ErrCertificateFile) {
+		t.Errorf("start without serverAuth = %v, want ErrCertificateFile", err)
 	}
 }
 
-// A member that read the files itself would accept, as at any start, what a reload has refused.
+// A member that read the files itself would fail to start after a change that a reload has refused.
 func TestAutoNodeSharesCertificatesWithItsMember(t *testing.T) {
 	n := openNode(t, Config{Role: Auto, Dir: t.TempDir(), Bind: "127.0.0.1:0", TLS: memberFiles(t, t.TempDir())})
 	ready(t, n)

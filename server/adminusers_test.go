@@ -73,7 +73,7 @@ func TestRemovingLastAdminUserKeepsListenerClosed(t *testing.T) {
 	}
 }
 
-func TestAdminUserWithUnsupportedTagIsIgnored(t *testing.T) {
+func TestAdminUserWithUnsupportedTagIsReportedAndLeftOut(t *testing.T) {
 	users, err := parseAdminUsers([]byte("a: {role: &r read, token: !!str 1234567890123456}\n" +
 		"b: {role: *r, certificate: !ENV SUBJECT}\n"))
 	if len(users) != 1 || users[0].Token != "1234567890123456" {

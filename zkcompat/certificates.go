@@ -61,6 +61,9 @@ type loadedTLS struct {
 // once per second. If changed files cannot be loaded, the error is logged and the previous
 // certificates stay in use. They also stay while only the new certificate has expired, is not valid
 // yet, or lacks the extended key usage serverAuth. If log is nil, slog.Default() is used.
+//
+// A part of the CA file that has no effect, such as a truncated CRL, is an error. In a changed
+// file, it causes a warning, and the earlier revocations stay in effect.
 func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, error) {
 	if log == nil {
 		log = slog.Default()
@@ -152,7 +155,9 @@ func (f *CertificateFiles) load(
 	if err != nil {
 		return nil, fmt.Errorf("client CA file %s: %w", f.CA, err)
 	}
-	guard.Apply(&revoked, log, f.CA)
+	if err := guard.Apply(&revoked, log, f.CA); err != nil {
+		return nil, fmt.Errorf("client CA file %s: %w", f.CA, err)
+	}
 	_, config.caExpiry = certs.Expiry(nil, pem)
 	config.VerifyConnection = revoked.Verify
 	config.ClientAuth = tls.RequireAndVerifyClientCert

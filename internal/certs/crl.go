@@ -9,9 +9,11 @@ import (
 	"crypto/x509/pkix"
 	"encoding/asn1"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 )
 
 // crl is a certificate revocation list. Its signature is checked when it is used, because the
@@ -163,29 +165,41 @@ func (r *Revocations) report(format string, args ...any) {
 	r.problems = append(r.problems, fmt.Sprintf(format, args...))
 }
 
-// RevocationGuard keeps the reload of a faulty CA file, such as a partial download, from
-// readmitting revoked certificates. Rejecting such a file instead would also block the renewal of
+// Check returns an error if a part of the file has no effect, so that certificates which it was
+// meant to revoke might be accepted.
+func (r *Revocations) Check() error {
+	if len(r.problems) == 0 {
+		return nil
+	}
+	return errors.New(strings.Join(r.problems, "; "))
+}
+
+// RevocationGuard handles CA files that fail [Revocations.Check], such as a partial download. It
+// rejects such a file at the first load. At a reload, it only keeps the file from readmitting
+// revoked certificates, because a rejection would also block new revocations and the renewal of
 // certificates. The zero value is ready for the first load. It is not safe for concurrent use.
 type RevocationGuard struct {
-	// intact holds the revocations of the last version of the file with the fewest faults. Requiring
-	// none would leave a file unprotected that always has a harmless one, such as an unknown block.
-	intact []*pem.Block
-	faults int
+	intact []*pem.Block // the revocations of the last version of the file that had no fault
 	loaded bool
 }
 
-// Apply completes r, the revocations that were just loaded from path. It logs a warning if part of
-// the file has no effect. If the file has gained a fault, Apply adds the earlier revocations.
-func (g *RevocationGuard) Apply(r *Revocations, log *slog.Logger, path string) {
-	for _, problem := range r.problems {
-		log.Warn("part of a CA file is ignored, so revoked certificates may be accepted",
-			"file", path, "problem", problem)
+// Apply checks r, the revocations that were just loaded from path. If a reloaded file has a fault,
+// Apply logs a warning and adds the earlier revocations to r. Only the first load can fail.
+func (g *RevocationGuard) Apply(r *Revocations, log *slog.Logger, path string) error {
+	switch err := r.Check(); {
+	case err == nil:
+		g.intact, g.loaded = r.blocks, true
+		return nil
+	case !g.loaded:
+		return err
 	}
-	if !g.loaded || len(r.problems) <= g.faults {
-		g.intact, g.faults, g.loaded = r.blocks, len(r.problems), true
-		return
+
+	for _, problem := range r.problems {
+		log.Warn("part of a CA file is ignored, so revoked certificates may be accepted: fix it, or the next start will fail",
+			"file", path, "problem", problem)
 	}
 	for _, block := range g.intact {
 		_ = r.add(block) // cannot fail, because the block has been parsed before
 	}
+	return nil
 }

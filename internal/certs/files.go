@@ -43,12 +43,11 @@ type Pair struct {
 	Token   string
 
 	certExpiry, caExpiry time.Time // see Expiry
-	serverErr            error     // see Source.ServerErr
 }
 
 const howToMake = `create the certificate files with "strata ca"`
 
-// Read loads the files, and verifies that members would accept a connection with the credentials.
+// Read loads the files, and verifies that peers would accept the credentials in the given role.
 // Its errors wrap ErrFile, and name the file and a remedy. Their text does not depend on the time
 // of the call, so that a retry does not look like a new cause.
 func (f Files) Read(role Role) (*Pair, error) {
@@ -69,9 +68,10 @@ func (f Files) Read(role Role) (*Pair, error) {
 	}
 	if f.Token != "" {
 		_, p.caExpiry = Expiry(nil, ca)
-		p.Token, err = readToken(f.Token)
-		p.serverErr = p.checkServer(f, role)
-		return p, err
+		if p.Token, err = readToken(f.Token); err != nil {
+			return nil, err
+		}
+		return p, p.checkServer(f, role)
 	}
 	cert, err := os.ReadFile(f.Cert)
 	if err != nil {
@@ -87,8 +87,10 @@ func (f Files) Read(role Role) (*Pair, error) {
 		return wrong("%s and %s are not a matching certificate and key: %w", f.Cert, f.Key, err)
 	}
 	p.certExpiry, p.caExpiry = Expiry(p.Own.Certificate, ca)
-	p.serverErr = p.checkServer(f, role)
-	return p, p.check(f, role)
+	if err := p.check(f, role); err != nil {
+		return nil, err
+	}
+	return p, p.checkServer(f, role)
 }
 
 // readPrivate reads a file that must not be accessible to other users. Group read access is
@@ -190,31 +192,17 @@ type Source struct {
 }
 
 // Follow loads the files and returns a Source that reloads them when they change. It checks for
-// changes at most once per second.
-//
-// A reload never replaces a certificate that is valid for a server with one that is not, and a
-// relay does not start without one. A member starts and reloads with a warning instead, because a
-// single member may work without one, and must still receive the revocations in the CA file.
+// changes at most once per second. Files that [Files.Read] rejects never replace those in use.
 func Follow(f Files, role Role, log *slog.Logger) (*Source, error) {
-	var (
-		guard RevocationGuard
-		inUse *Pair // nil before the first load
-	)
+	var guard RevocationGuard
 	v, err := reload.New(f.names(), func() (*Pair, error) {
 		p, err := f.Read(role)
 		if err != nil {
 			return nil, err
 		}
-		switch {
-		case p.serverErr == nil:
-		case inUse != nil && inUse.serverErr == nil, role&Relay != 0:
-			return nil, p.serverErr
-		case inUse == nil || !inUse.Own.Leaf.Equal(p.Own.Leaf):
-			log.Warn("members and agents cannot connect to this member, because its certificate is not valid for a server",
-				"err", p.serverErr)
+		if err := guard.Apply(&p.Revoked, log, f.CA); err != nil {
+			return nil, fmt.Errorf("%w: %s: %w", ErrFile, f.CA, err)
 		}
-		inUse = p
-		guard.Apply(&p.Revoked, log, f.CA)
 		return p, nil
 	}, log)
 	if err != nil {

@@ -57,9 +57,9 @@ func TestContentWithoutEffectIsReported(t *testing.T) {
 	}
 }
 
-func TestGuardProtectsFileThatAlwaysHasFault(t *testing.T) {
+func TestOnlyIntactFileWithdrawsRevocation(t *testing.T) {
 	ca := newRevocationFolder(t).open().CA
-	base := slices.Concat(encode("CERTIFICATE", ca.Cert.Raw), encode("PKCS7", []byte("x")))
+	base := encode("CERTIFICATE", ca.Cert.Raw)
 	list := encode(crlBlock, newCRL(t, ca, 0, 1))
 	var guard RevocationGuard
 	for _, step := range []struct {
@@ -69,13 +69,16 @@ func TestGuardProtectsFileThatAlwaysHasFault(t *testing.T) {
 	}{
 		{"PEM list", list, true},
 		{"list in UTF-16", widen(list, "", "\x00"), true},
+		{"unknown block", encode("PKCS7", []byte("x")), true},
 		{"no list", nil, false},
 	} {
 		r, err := ParseRevocations(slices.Concat(base, step.appended))
 		if err != nil {
 			t.Fatal(err)
 		}
-		guard.Apply(&r, slog.New(slog.DiscardHandler), "ca.pem")
+		if err := guard.Apply(&r, slog.New(slog.DiscardHandler), "ca.pem"); err != nil {
+			t.Errorf("%s: Apply = %v, want nil", step.name, err)
+		}
 		if got := len(r.serials["1"]) > 0; got != step.revoked {
 			t.Errorf("%s: revoked = %v, want %v", step.name, got, step.revoked)
 		}

@@ -30,7 +30,7 @@ type Revocations struct {
 	subjects map[subjectKey]time.Time // the latest revoked NotBefore
 	serials  map[string][]*crl        // the CRLs that list a serial number, which is in decimal
 	crls     []*crl
-	problems []string // see RevocationGuard
+	problems []string // see Check
 }
 
 // revokedSubject is the ASN.1 content of a subjectBlock.
@@ -47,8 +47,8 @@ func subjectKeyOf(c *x509.Certificate) subjectKey {
 }
 
 // ParseRevocations returns the revocations in a PEM file, which may also contain CRLs in DER. It
-// fails on a malformed PEM revocation. Other faults are left to a [RevocationGuard], because
-// earlier releases started with such files.
+// fails on a malformed PEM revocation. [Revocations.Check] reports other faults, which a reload
+// tolerates.
 func ParseRevocations(file []byte) (r Revocations, err error) {
 	// Fail on a malformed block. pem.Decode skips those, which would silently drop a revocation.
 	remaining := make(map[string]int)

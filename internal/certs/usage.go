@@ -34,9 +34,6 @@ func (p *Pair) checkServer(f Files, role Role) error {
 	return nil
 }
 
-// ServerErr returns an ErrFile if peers would reject the certificate in use when they connect.
-func (s *Source) ServerErr() error { return s.get().serverErr }
-
 // checkRelay verifies that own is a server certificate with a host name that agents can verify.
 func checkRelay(own *tls.Certificate) error {
 	switch c := own.Leaf; {

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -105,7 +106,7 @@ func TestCertificateIsLoadedOnceItIsValid(t *testing.T) {
 	}
 }
 
-func TestReloadKeepsUsagesThatRoleNeeds(t *testing.T) {
+func TestStartAndReloadRequireUsagesThatRoleNeeds(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		role    Role
@@ -141,8 +142,8 @@ func TestReloadKeepsUsagesThatRoleNeeds(t *testing.T) {
 				if tc.role&Member == 0 {
 					own, err := tls.LoadX509KeyPair(h.files.Cert, h.files.Key)
 					checks["CheckAgent"] = errors.Join(err, CheckAgent(h.files.Cert, &own, tc.role))
-					_, checks["Follow"] = Follow(h.files, tc.role, slog.New(slog.DiscardHandler))
 				}
+				_, checks["Follow"] = Follow(h.files, tc.role, slog.New(slog.DiscardHandler))
 				for name, err := range checks {
 					if (err == nil) != (tc.refusal == "") || err != nil && !strings.Contains(err.Error(), tc.refusal) {
 						t.Errorf("%s() = %v, want the refusal %q", name, err, tc.refusal)
@@ -153,35 +154,29 @@ func TestReloadKeepsUsagesThatRoleNeeds(t *testing.T) {
 	}
 }
 
-func TestMemberThatCannotServeWarnsAndLoadsRevocations(t *testing.T) {
+func TestFaultyCAFileFailsStartButReloadAppliesItsRevocations(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		h, onlyClient := newHost(t), certtest.Spec{Usages: usages{clientAuth}}
-		h.install(onlyClient, nil)
-		s := h.follow(Member)
-		if err := s.ServerErr(); !errors.Is(err, ErrFile) {
-			t.Errorf("ServerErr() = %v, want ErrFile", err)
-		}
-		h.wantWarnings(1)
-
-		stolen := certtest.Issue(t, h.ca, certtest.Spec{Name: "web"})
+		h := newHost(t)
+		h.install(certtest.Spec{}, nil)
+		first := certtest.Issue(t, h.ca, certtest.Spec{Name: "web"})
+		second := certtest.Issue(t, h.ca, certtest.Spec{Name: "db"})
 		certtest.Write(t, h.files.CA,
-			append(certtest.PEM(h.ca), encode(revokedBlock, stolen.RawSubjectPublicKeyInfo)...))
+			append(certtest.PEM(h.ca), encode(revokedBlock, first.RawSubjectPublicKeyInfo)...))
+		s := h.follow(Member)
+
+		certtest.Write(t, h.files.CA, slices.Concat(certtest.PEM(h.ca),
+			encode(revokedBlock, second.RawSubjectPublicKeyInfo), encode("PKCS7", []byte("x"))))
 		poll(s, time.Second)
-		if !s.get().Revoked.contains(stolen.Certificate, h.ca.Certificate) {
-			t.Error("the revocation was not loaded")
+		for _, c := range []*certtest.Cert{first, second} {
+			if !s.get().Revoked.contains(c.Certificate, h.ca.Certificate) {
+				t.Errorf("%s is not revoked after the reload", c.Subject)
+			}
 		}
 		h.wantWarnings(1)
 
-		if c := h.install(onlyClient, nil); !poll(s, time.Second).Equal(c.Certificate) {
-			t.Errorf("an equivalent certificate was refused: %v", s.ReloadErr())
-		}
-		h.wantWarnings(2)
-
-		usable := h.install(certtest.Spec{}, nil)
-		poll(s, time.Second)
-		h.install(onlyClient, nil)
-		if !poll(s, time.Second).Equal(usable.Certificate) {
-			t.Error("a usable certificate was replaced")
+		_, err := Follow(h.files, Member, slog.New(slog.DiscardHandler))
+		if !errors.Is(err, ErrFile) || !strings.Contains(err.Error(), "PKCS7") {
+			t.Errorf("Follow() = %v, want an ErrFile about the block", err)
 		}
 	})
 }

@@ -20,7 +20,7 @@ var ErrNoUsers = errors.New("no users")
 
 // Ignored describes the entries of a credentials file that were left out, because they cannot be
 // read as their author intended. As an error, it accompanies the file's other entries, which are
-// valid. Earlier releases started with such files, so they are not rejected.
+// valid. See [Loader].
 type Ignored []string
 
 func (e Ignored) Error() string { return strings.Join(e, "; ") }
@@ -38,20 +38,35 @@ func (e Ignored) Err() error {
 	return e
 }
 
-// LogIgnored logs the Ignored in err, if there is one. It returns nil if that is the only error.
-func LogIgnored(err error, path string, log *slog.Logger) error {
-	var ignored Ignored
-	if !errors.As(err, &ignored) {
-		return err
+// Loader returns a function that loads the credentials file at path. Its calls must not be
+// concurrent.
+//
+// The first load fails if read returns an [Ignored]. A reload logs it and applies the file's other
+// entries, because keeping the previous contents would also keep the users that were removed.
+func Loader[T any](path string, read func(string) (T, error), log *slog.Logger) func() (T, error) {
+	first := true
+	return func() (T, error) {
+		strict := first
+		first = false
+
+		users, err := read(path)
+		ignored, ok := errors.AsType[Ignored](err)
+		switch {
+		case !ok:
+			return users, err
+		case strict:
+			return users, fmt.Errorf("%s: %w", path, ignored)
+		}
+
+		for _, problem := range ignored {
+			log.Warn("an entry of the credentials file is ignored, so it authenticates no client: fix it, or the next start will fail",
+				"file", path, "problem", problem)
+		}
+		if errors.Is(err, ErrNoUsers) {
+			return users, err
+		}
+		return users, nil
 	}
-	for _, problem := range ignored {
-		log.Warn("an entry of the credentials file is ignored, so it authenticates no client",
-			"file", path, "problem", problem)
-	}
-	if errors.Is(err, ErrNoUsers) {
-		return err
-	}
-	return nil
 }
 
 // Normalize removes a byte-order mark from a credentials file, and converts UTF-16 with such a mark
@@ -68,9 +83,9 @@ func Normalize(src []byte) []byte {
 func Follow[T any](
 	path string, read func(string) (T, error), none T, log *slog.Logger,
 ) (*reload.Value[T], error) {
+	load := Loader(path, read, log)
 	return reload.New([]string{path}, func() (T, error) {
-		users, err := read(path)
-		err = LogIgnored(err, path, log)
+		users, err := load()
 		if errors.Is(err, ErrNoUsers) {
 			log.Warn("the credentials file has no users, so it authenticates no client", "file", path)
 			return none, nil

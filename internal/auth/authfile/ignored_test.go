@@ -1,6 +1,7 @@
 package authfile
 
 import (
+	"fmt"
 	"log/slog"
 	"maps"
 	"os"
@@ -9,7 +10,30 @@ import (
 	"testing"
 )
 
-func TestEntryIsReadAsIntendedOrIgnoredWithWarning(t *testing.T) {
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestReloadOfUnparsableFileKeepsUsers(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "users.yaml")
+	writeFile(t, path, "bob: x\n")
+	v, err := Follow(path, ReadUsers, nil, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	writeFile(t, path, "bob: \"x")
+	if err := v.Reload(); err == nil {
+		t.Error("Reload = nil, want an error")
+	}
+	if want := map[string]string{"bob": "x"}; !maps.Equal(v.Get(), want) {
+		t.Errorf("users = %q, want %q", v.Get(), want)
+	}
+}
+
+func TestFaultyEntryFailsStartAndIsIgnoredByReload(t *testing.T) {
 	type users = map[string]string
 	for text, want := range map[string]struct {
 		users   users
@@ -26,14 +50,23 @@ func TestEntryIsReadAsIntendedOrIgnoredWithWarning(t *testing.T) {
 		"ann: x\nbob: hunter2-Z\xfcrich\n": {users{"ann": "x"}, "line 2: the entry is not valid UTF-8"},
 	} {
 		path := filepath.Join(t.TempDir(), "users.yaml")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		writeFile(t, path, "removed: x\n")
+		var log strings.Builder
+		v, err := Follow(path, ReadUsers, nil, slog.New(slog.NewTextHandler(&log,
+			&slog.HandlerOptions{Level: slog.LevelWarn})))
+		if err != nil {
 			t.Fatal(err)
 		}
-		var log strings.Builder
-		v, err := Follow(path, ReadUsers, nil, slog.New(slog.NewTextHandler(&log, nil)))
-		if err != nil {
-			t.Errorf("%q: Follow = %v, want nil", text, err)
-			continue
+
+		writeFile(t, path, text)
+		_, err = Follow(path, ReadUsers, nil, slog.New(slog.DiscardHandler))
+		if got := fmt.Sprint(err); (err == nil) != (want.warning == "") ||
+			!strings.Contains(got, want.warning) || strings.Contains(got, "hunter2") {
+			t.Errorf("%q: Follow = %v, want %q and no password", text, err, want.warning)
+		}
+
+		if err := v.Reload(); err != nil {
+			t.Errorf("%q: Reload = %v, want nil", text, err)
 		}
 		if !maps.Equal(v.Get(), want.users) {
 			t.Errorf("%q: users = %q, want %q", text, v.Get(), want.users)

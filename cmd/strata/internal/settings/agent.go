@@ -66,7 +66,7 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 			return err
 		}
 		s.keepMisreadDir(flags, "dir", &s.Dir, hasAgentData)
-		if err := s.checkUnapplied(s.Dir != "" && hasAgentData(s.Dir)); err != nil {
+		if err := s.checkUnapplied(); err != nil {
 			return err
 		}
 		s.followSync(s.config, flags, func() fileReader { return new(Agent) })
@@ -123,9 +123,8 @@ func (s *Agent) Check(flags *pflag.FlagSet, stdout, stderr io.Writer) error {
 	cfg, err := s.Cluster.Config()
 	errs.Add(err)
 	if len(errs) == 0 {
-		log := warningLogger(stderr)
-		errs.Add(s.checkListenerFiles(log))
-		errs.Add(checkAgentCredentials(cfg, s.Listen != "", log))
+		errs.Add(s.checkListenerFiles(warningLogger(stderr)))
+		errs.Add(checkAgentCredentials(cfg, s.Listen != ""))
 		info, err := os.Stat(s.Dir)
 		errs.AddIf(err == nil && !info.IsDir(), "--dir %s: not a directory", s.Dir)
 		errs.AddIf(s.Listen != "" && cfg.TLS.Cert == "" && isPublicIP(s.Listen),
@@ -153,7 +152,7 @@ func isPublicIP(addr string) bool {
 
 // checkAgentCredentials verifies that the agent's certificate, token and CA files can be loaded,
 // and that the certificate has the usages that an agent or a relay needs.
-func checkAgentCredentials(cfg agent.Config, relay bool, log *slog.Logger) error {
+func checkAgentCredentials(cfg agent.Config, relay bool) error {
 	t := cfg.TLS
 	var errs confparse.Errors
 	if t.Cert != "" {
@@ -171,6 +170,6 @@ func checkAgentCredentials(cfg agent.Config, relay bool, log *slog.Logger) error
 		_, err := os.ReadFile(t.Token)
 		errs.AddIf(err != nil, "--member-token-file: %w", err)
 	}
-	errs.Add(checkRevocations(t.CA, log))
+	errs.Add(checkAgentCA(t.CA))
 	return errs.Err()
 }

@@ -51,10 +51,7 @@ func FollowAgentTokens(path string, log *slog.Logger) (*AgentTokenFile, error) {
 	if path == "" {
 		return nil, nil
 	}
-	v, err := reload.New([]string{path}, func() (agentTokens, error) {
-		tokens, err := ReadAgentTokens(path)
-		return tokens, authfile.LogIgnored(err, path, log)
-	}, log)
+	v, err := reload.New([]string{path}, authfile.Loader(path, ReadAgentTokens, log), log)
 	if err != nil {
 		return nil, fmt.Errorf("--agent-tokens: %w", err)
 	}

@@ -35,7 +35,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 	s.keepMisreadDir(flags, "data-dir", &s.DataDir, hasMemberData)
 	errs.Add(s.adoptExistingData(flags))
 	s.keepMisreadName(flags)
-	if err := s.checkUnapplied(hasMemberData(s.DataDir)); err != nil {
+	if err := s.checkUnapplied(); err != nil {
 		errs.Add(err)
 		return nil, errs
 	}
@@ -52,8 +52,8 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 	return routes, errs.Err()
 }
 
-// checkListenerFiles verifies that the files of the listeners can be loaded, and logs the parts of
-// them that have no effect.
+// checkListenerFiles verifies that the files of the listeners can be loaded. It logs the warnings
+// that a start would log.
 func (s *Common) checkListenerFiles(log *slog.Logger) error {
 	c := s.ServerConfig()
 	c.Logger = log
@@ -75,7 +75,7 @@ func warningLogger(stderr io.Writer) *slog.Logger {
 // checkFiles verifies that the files named by the settings can be loaded.
 func (s *Member) checkFiles() error { return s.loadFiles(slog.New(slog.DiscardHandler)) }
 
-// loadFiles is like checkFiles, and logs the parts of the files that have no effect.
+// loadFiles is like checkFiles, and logs the warnings that a start would log.
 func (s *Member) loadFiles(log *slog.Logger) error {
 	var errs confparse.Errors
 	errs.Add(s.checkListenerFiles(log))
@@ -86,15 +86,12 @@ func (s *Member) loadFiles(log *slog.Logger) error {
 	errs.Add(err)
 	if err := coord.CheckTLS(s.memberTLS); err != nil {
 		errs.Add(ExplainMemberError(err, s))
-	} else {
-		errs.Add(checkRevocations(s.memberTLS.CA, log))
 	}
 	return errs.Err()
 }
 
-// checkRevocations validates the revocations in --member-tls-ca, which may be empty, and logs the
-// parts of the file that have no effect.
-func checkRevocations(path string, log *slog.Logger) error {
+// checkAgentCA validates an agent's --member-tls-ca, which may be empty.
+func checkAgentCA(path string) error {
 	if path == "" {
 		return nil
 	}
@@ -106,10 +103,12 @@ func checkRevocations(path string, log *slog.Logger) error {
 		return fmt.Errorf("--member-tls-ca %s: no PEM certificate found", path)
 	}
 	revoked, err := certs.ParseRevocations(text)
+	if err == nil {
+		err = revoked.Check()
+	}
 	if err != nil {
 		return fmt.Errorf("--member-tls-ca %s: %w", path, err)
 	}
-	new(certs.RevocationGuard).Apply(&revoked, log, path)
 	return nil
 }
 

@@ -14,18 +14,15 @@ import (
 )
 
 // Releases up to 0.6.0 misread YAML values with a tag, an anchor or an alias; see
-// confparse.YAMLEntry. This file lets the members and agents that they created start again:
-//
-//   - A misread directory or name stays in use if data is stored under it.
-//   - A value that cannot be applied is an error only for a process that has no data yet. Others
-//     keep the misread value. Using the default instead could turn off a protection.
-//
-// Both cases cause a warning.
+// confparse.YAMLEntry. Members and agents have stored data under such misread directories and
+// names. These stay in use, with a warning, because the process would otherwise start empty. Any
+// other value that cannot be applied is an error.
 
 // yamlFile is a configuration file that has been applied to the flags.
 type yamlFile struct {
 	path    string
 	entries []confparse.YAMLEntry
+	kept    []string // the keys whose misread values stay in use
 }
 
 // entry returns the entry with the given key, which is zero if there is none.
@@ -52,6 +49,7 @@ func (s *Common) keepMisreadDir(
 ) {
 	if old := s.file.misread(flags, name); old != "" && hasData(old) {
 		*dir = old
+		s.file.kept = append(s.file.kept, name)
 		s.Notes = append(s.Notes, fmt.Sprintf(
 			"%s: using the directory %q in the working directory, because an earlier release misread the YAML value and stored data there: stop the process, move that directory to the intended path, and write the path as a plain value",
 			name, old))
@@ -62,22 +60,19 @@ func (s *Common) keepMisreadDir(
 func (s *Member) keepMisreadName(flags *pflag.FlagSet) {
 	if old := s.file.misread(flags, "name"); old != "" && old == coord.StoredName(s.DataDir) {
 		s.Name = old
+		s.file.kept = append(s.file.kept, "name")
 		s.Notes = append(s.Notes, fmt.Sprintf(
 			"name: using the name %q, because an earlier release misread the YAML value and stored that name: write name: %[1]q, or replace the member", old))
 	}
 }
 
-// checkUnapplied reports the entries that could not be applied: as Notes if the process already has
-// data, and as an error otherwise.
-func (s *Common) checkUnapplied(hasData bool) error {
+// checkUnapplied returns an error for each entry that could not be applied, unless stored data
+// needs its misread value.
+func (s *Common) checkUnapplied() error {
 	var errs confparse.Errors
 	for _, e := range s.file.entries {
-		switch key := e.Key.GetToken().Value; {
-		case e.Err == nil:
-		case hasData:
-			s.Notes = append(s.Notes,
-				fmt.Sprintf("line %d: %s does not have the intended value: %v", e.Line, key, e.Err))
-		default:
+		key := e.Key.GetToken().Value
+		if e.Err != nil && !slices.Contains(s.file.kept, key) {
 			errs.Add(fmt.Errorf("%s:%d: %s: %w", s.file.path, e.Line, key, e.Err))
 		}
 	}

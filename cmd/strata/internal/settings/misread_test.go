@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
@@ -48,27 +50,46 @@ func TestMisreadDataDirIsKeptOnlyIfItHasData(t *testing.T) {
 	}
 }
 
-func TestUnsupportedTagStopsOnlyNewMember(t *testing.T) {
-	for file, dir := range map[string]string{
-		"data-dir: !ENV data":                     "!ENV",
-		"data-dir: data\nadmin-hosts: !ENV HOSTS": "data",
-		"data-dir: data\nadmin-hosts: !hosts":     "data",
-		"data-dir: data\nadmin-hosts: *hosts":     "data",
-	} {
+func TestUnsupportedTagStopsMemberAndAgent(t *testing.T) {
+	for _, hosts := range []string{"!ENV HOSTS", "!hosts", "*hosts"} {
 		t.Chdir(t.TempDir())
-		if _, _, err := parse(t, file); err == nil || !strings.Contains(err.Error(), "the YAML") {
-			t.Errorf("%q: Read for a new member = %v, want an error about the YAML", file, err)
+		expectErrors := func(age string) {
+			t.Helper()
+			const want = ":2: admin-hosts: the YAML"
+			_, _, err := parse(t, "data-dir: data\nadmin-hosts: "+hosts)
+			if err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: Read for a member %s = %v, want %q", hosts, age, err, want)
+			}
+			s, flags := new(Agent), pflag.NewFlagSet("agent", pflag.ContinueOnError)
+			s.Register(flags)
+			s.config = tempFile(t, "dir: data\nadmin-hosts: "+hosts)
+			if err := s.Read(flags); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: Read for an agent %s = %v, want %q", hosts, age, err, want)
+			}
 		}
-		storeMember(t, mkdir(t, dir))
-		s, _, err := parse(t, file)
-		if err != nil || s.DataDir != dir {
-			t.Fatalf("%q: data directory = %q, %v; want %q", file, s.DataDir, err, dir)
-		}
-		expectNote(t, file, s.Notes, "does not have the intended value")
+		expectErrors("without data")
+		storeMember(t, mkdir(t, "data"))
+		storeCache(t, "data")
+		expectErrors("with data")
 	}
 }
 
-// Release 0.6.0 rejected this file too. The default would trust all local users.
+// An error would make the operator correct the value, and the member would then start empty.
+func TestUnsupportedTagOfDataDirIsKeptOnlyIfItHasData(t *testing.T) {
+	const file = "data-dir: !ENV data"
+	t.Chdir(t.TempDir())
+	if _, _, err := parse(t, file); err == nil || !strings.Contains(err.Error(), "the YAML") {
+		t.Errorf("Read for a new member = %v, want an error about the YAML", err)
+	}
+	storeMember(t, mkdir(t, "!ENV"))
+	s, _, err := parse(t, file)
+	if err != nil || s.DataDir != "!ENV" {
+		t.Fatalf("data directory = %q, %v; want !ENV", s.DataDir, err)
+	}
+	expectNote(t, file, s.Notes, "move that directory")
+}
+
+// The default would trust all local users.
 func TestUnsupportedTagNeverSelectsDefault(t *testing.T) {
 	t.Chdir(t.TempDir())
 	storeMember(t, mkdir(t, "data"))
