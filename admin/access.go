@@ -4,8 +4,6 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/asn1"
 	"fmt"
 	"net"
 	"net/http"
@@ -260,14 +258,10 @@ func identify(r *http.Request, users []User) (u User, found bool) {
 		return u, found
 	}
 	if c := certificate(r); c != nil {
-		// Files that were written for earlier releases have the subject in Go's format.
-		for _, name := range []string{goSubject(c), subject(c)} {
-			i := slices.IndexFunc(users, func(u User) bool { return u.Subject == name })
-			if i >= 0 && name != "" {
-				u = users[i]
-				u.Subject = subject(c)
-				return u, true
-			}
+		name := subject(c)
+		i := slices.IndexFunc(users, func(u User) bool { return u.Subject == name })
+		if i >= 0 && name != "" {
+			return users[i], true
 		}
 	}
 	return User{}, false
@@ -285,16 +279,6 @@ func certificate(r *http.Request) *x509.Certificate {
 func subject(c *x509.Certificate) string {
 	id, _ := identity.Certificate(c)
 	return id.ID
-}
-
-// goSubject formats the certificate's subject as package pkix does, preserving its attribute order.
-// The result differs from that of subject for some attributes, such as DC.
-func goSubject(c *x509.Certificate) string {
-	var parts pkix.RDNSequence
-	if _, err := asn1.Unmarshal(c.RawSubject, &parts); err != nil {
-		return c.Subject.String()
-	}
-	return parts.String()
 }
 
 // isLocal reports whether a request arrived over loopback or a Unix socket.

@@ -279,3 +279,21 @@ func TestRolesAuthorizeEndpoints(t *testing.T) {
 		t.Errorf("a token is in the log: %s", log)
 	}
 }
+
+func TestCertificateMatchesOnlySubjectAsACLsNameIt(t *testing.T) {
+	name := pkix.RDNSequence{
+		{{Type: asn1.ObjectIdentifier{0, 9, 2342, 19200300, 100, 1, 25}, Value: "org"}},
+		{{Type: asn1.ObjectIdentifier{2, 5, 4, 3}, Value: "ops"}},
+	}
+	der, err := asn1.Marshal(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := httptest.NewRequest(http.MethodGet, "/v1/status", nil)
+	r.TLS = &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{RawSubject: der}}}}
+	for subject, want := range map[string]bool{"CN=ops,DC=org": true, name.String(): false} {
+		if _, found := identify(r, []User{{Name: "ops", Subject: subject}}); found != want {
+			t.Errorf("user with the subject %q is found = %v, want %v", subject, found, want)
+		}
+	}
+}
