@@ -22,7 +22,7 @@ type SessionEnd struct {
 }
 
 // endSession serves DELETE /v1/sessions/{id}. A session that does not exist yields status 410,
-// because 404 is the response of a release that lacks the endpoint.
+// because 404 is the response of a server that lacks the endpoint.
 func (h handler) endSession(w http.ResponseWriter, r *http.Request) {
 	id, err := api.ParseSessionID(r.PathValue("id"))
 	switch {

@@ -67,7 +67,7 @@ var endpoints = [][2]string{
 	{"POST /v1/members/{name}", "Changes a member with 'change=remove', 'promote' or 'demote'. 'force=true' permits removing a live member or risking the quorum. Requires the header 'Strata-Confirm: members'."},
 	{"POST /v1/prepare-stop", "Responds once this member can stop without losing the quorum. With 'demote=true', the member first gives up its vote until it runs again. Requires 'Strata-Confirm: prepare-stop'."},
 	{"POST /v1/leave", "Permanently removes this member from the cluster and stops it. 'force=true' skips the check that a quorum remains, and the wait until another member has its eventual znodes. Requires the header 'Strata-Confirm: leave NAME' with the member's own name."},
-	{"DELETE /v1/sessions/{id}", "Ends a session, whose ephemeral znodes are deleted once its lease has run out ('admin.SessionEnd'). 'wait=true' delays the response until then. The status is 410 if the session does not exist or has expired, and 409 below feature level 5. Requires the header 'Strata-Confirm: end-session'."},
+	{"DELETE /v1/sessions/{id}", "Ends a session, whose ephemeral znodes are deleted once its lease has run out ('admin.SessionEnd'). 'wait=true' delays the response until then. The status is 410 if the session does not exist or has expired. Requires the header 'Strata-Confirm: end-session'."},
 	{"POST /v1/finalize", "Finalizes a migration from ZooKeeper. Requires the header `Strata-Confirm: finalize`."},
 	{"GET /v1/upgrade", "Returns the cluster's feature level, and the members that block raising it ('admin.Upgrade')."},
 	{"POST /v1/upgrade", "Raises the cluster's feature level. Requires the header 'Strata-Confirm: upgrade'."},
@@ -76,7 +76,7 @@ var endpoints = [][2]string{
 	{"GET /v1/backup", "Streams a backup of the replicated tree and the persistent znodes of eventual routes. 'stale=true' uses the local replica without contacting a quorum."},
 	{"POST /v1/backup/stored", "Records that the caller has verified and stored a backup, in the metric 'strata_last_backup_timestamp_seconds'."},
 	{"GET /v1/restore", "Returns the number of lock holders that a restore would wait for, and the 1,000 with the longest session timeouts."},
-	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body, after waiting for the leases of lock holders. Pass 'wait=all', as the CLI does, or 'wait=none' to skip that wait. Without 'wait', it waits only for sessions with a timeout of up to a minute. Requires the header 'Strata-Confirm: restore'. It rejects the parameters of a subtree restore."},
+	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body, after waiting for the leases of all lock holders ('wait=all', the default). The response can therefore take as long as the longest session timeout of a holder. 'wait=none' skips that wait. Requires the header 'Strata-Confirm: restore'. It rejects the parameters of a subtree restore."},
 	{"POST /v1/restore/subtree", "Restores the subtree at 'path' from the backup in the request body, and reports the znodes and ACLs. 'overwrite=true' also replaces existing znodes that differ. Check the field 'failed', which counts the znodes that the cluster has rejected. Requires the header 'Strata-Confirm: restore-subtree', unless 'dry-run=true' requests only a preview."},
 	{"GET /v1/outcome", "Reports whether a write was applied. Identify it with 'write=ID', or with 'session=0x...' and 'xid=N'. 'within=10m' states how recently it was sent."},
 	{"POST /v1/outcome", "Reports the outcome like GET, and also guarantees that a write that has not been applied never will be."},
@@ -105,7 +105,7 @@ var endpoints = [][2]string{
 	{"GET /commands", "Lists the AdminServer commands."},
 	{"GET /commands/", "Lists the commands, like '/commands'."},
 	{"GET /commands/{name}", "Runs an AdminServer command. Some commands need a higher role, as listed below."},
-	{"POST /commands/restore", "Restores the backup in the request body. Requires the header 'Content-Type: application/octet-stream'."},
+	{"POST /commands/restore", "Restores the backup in the request body, and waits for lock holders as 'POST /v1/restore' does. Requires the header 'Content-Type: application/octet-stream'."},
 }
 
 // referenceWriter renders the reference, and tracks which routes it has covered.

@@ -13,8 +13,8 @@ import (
 	"github.com/strata-coord/strata/internal/logqueue"
 )
 
-// restoreSubtree serves POST /v1/restore/subtree. It has its own path and confirmation, because
-// release 0.5.0 ignores the parameters of POST /v1/restore, and would replace the whole tree.
+// restoreSubtree serves POST /v1/restore/subtree. It has its own path and confirmation, so that
+// a lost parameter cannot turn the request into a restore of the whole tree.
 func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request) {
 	if h.cfg.RestoreSubtree == nil {
 		h.notImplemented(w, "this member does not allow restores through the admin API")
@@ -75,7 +75,7 @@ func parseSubtreeOptions(rawQuery string) (options api.SubtreeOptions, err error
 }
 
 // rejectSubtreeOptions returns ErrBadRequest if the query of a full restore has a parameter that
-// suggests a subtree or a dry run. Other unknown parameters are ignored, as in earlier releases.
+// suggests a subtree or a dry run. Other unknown parameters are ignored.
 func rejectSubtreeOptions(rawQuery string) error {
 	query, err := url.ParseQuery(rawQuery)
 	if err != nil { // the malformed parameter may be one of them

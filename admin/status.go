@@ -56,8 +56,7 @@ type Status struct {
 	// Demoted names the members that have no vote until they run and have caught up, usually
 	// because of a planned stop, or because an even number of voters included one that was down.
 	Demoted []string `json:"demoted,omitempty"`
-	// Suspended names the demoted members that are down. It is empty in a cluster that was created
-	// before release 0.11.0, because its leader suspends no vote.
+	// Suspended names the demoted members that are down.
 	Suspended []string `json:"suspended,omitempty"`
 	// Migration is "reversible" while a migration from ZooKeeper can be rolled back, "finalizing"
 	// while sessions receive new passwords, and otherwise empty. ZooKeeper's session passwords,

@@ -121,7 +121,7 @@ func (v *memberBackend) memberList(
 	if len(list) == 0 {
 		return nil, nil, noVoterError(node, errors.New("retry later"))
 	}
-	o, _ := v.askOverview(ctx) // voters up to release 0.6.0 send none, and the list is still useful
+	o, _ := v.askOverview(ctx) // a voter without a server sends none, and the list is still useful
 	return list, o.Quarantined, nil
 }
 

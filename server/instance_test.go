@@ -125,7 +125,7 @@ func TestInstanceWithoutVoteServesSameAdminRequestsAsVoter(t *testing.T) {
 			t.Errorf("LocateAdmin = %+v, %v; want the name %s", at, err, other.Name())
 		}
 
-		// Voters without a server cannot search, like those of release 0.6.0.
+		// Voters without a server cannot search.
 		for _, x := range all[:3] {
 			mustDo(t, "close a server", x.srv.Close())
 		}

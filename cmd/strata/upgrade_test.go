@@ -32,23 +32,23 @@ func TestUpgradeCommandChecksMembersAndNeedsConfirmation(t *testing.T) {
 			args...)
 	}
 
-	status = admin.Status{Member: "one", Version: "0.1.0"}
-	expectFailure(t, []string{"one", "0.1.0", "predates feature levels"}, upgrade("--yes")...)
-	status.Upgrade = &admin.Upgrade{Newest: 1, Waits: []string{"two runs version 0.1.0"}}
-	expectFailure(t, []string{"two runs version 0.1.0", "cannot raise"}, upgrade("--yes")...)
+	status = admin.Status{Member: "one"}
+	expectFailure(t, []string{"feature level is unknown", "retry"}, upgrade("--yes")...)
+	status.Upgrade = &admin.Upgrade{Level: 7, Newest: 8, Waits: []string{"two runs version 0.11.0"}}
+	expectFailure(t, []string{"two runs version 0.11.0", "cannot raise"}, upgrade("--yes")...)
 	status.Upgrade.Waits = nil
 	expectFailure(t, []string{"prevents downgrades", "--yes"}, upgrade()...)
 	if raised != 0 {
 		t.Fatal("the feature level was raised without --yes")
 	}
 	if code, stdout, stderr := runStrata(upgrade("--yes")...); code != 0 || raised != 1 ||
-		!strings.Contains(stdout, "raised to level 1\n") {
+		!strings.Contains(stdout, "raised to level 8\n") {
 		t.Errorf("upgrade --yes: exit %d after %d requests, want 0 after 1: %s%s",
 			code, raised, stdout, stderr)
 	}
-	status.Upgrade.Level = 1
+	status.Upgrade.Level = 8
 	if code, stdout, stderr := runStrata(upgrade("--yes")...); code != 0 || raised != 1 ||
-		!strings.Contains(stdout, "level 1, the highest") {
+		!strings.Contains(stdout, "level 8, the highest") {
 		t.Errorf("upgrade at the highest level: exit %d after %d requests, want 0 after 1: %s%s",
 			code, raised, stdout, stderr)
 	}

@@ -116,8 +116,8 @@ func omitItems(list any, omit ...any) ([]any, error) {
 	return rest, nil
 }
 
-// formatNumbers is fmt.Sprintf, except that float verbs accept integers. Templates written for
-// 0.2.0, where every JSON number was a float, print integers with "%.0f".
+// formatNumbers is fmt.Sprintf, except that float verbs accept integers. Users' stored templates
+// print integers with "%.0f", because JSON numbers are floats in most template engines.
 func formatNumbers(format string, args ...any) string {
 	verbs, probes := make([]verbRecorder, len(args)), make([]any, len(args))
 	for i := range probes {

@@ -297,7 +297,7 @@ func TestFollowSurvivesMemberCrashesAndQuorumLoss(t *testing.T) {
 	})
 }
 
-// largeValueTier has the contract of a cluster at feature level 1, which supports large values.
+// largeValueTier has the contract of a tier that supports large values.
 type largeValueTier struct{ tiers.Tier }
 
 func (g largeValueTier) Contract(path string) tiers.Contract {

@@ -42,7 +42,7 @@ func (r *renderer) execute(name, text string, local bool) ([]byte, error) {
 
 // newLibrary returns the template functions that depend only on their arguments. A random result
 // would make every pass rewrite the file and reload the service. The deprecated randInt remains
-// because released templates may use it.
+// because users' templates may use it.
 func newLibrary() template.FuncMap {
 	f := sprig.HermeticTxtFuncMap()
 	for name := range f {

@@ -27,8 +27,8 @@ const Header = "Strata-Token-File"
 const (
 	// A token has the form "strata-local/ADDRESS/SECRET".
 	prefix = "strata-local/"
-	// peerFilePrefix starts the file name of a peer port's token. Earlier releases accept only
-	// names that start with "admin-".
+	// peerFilePrefix starts the file name of a peer port's token. Like those of other tokens, it
+	// starts with "admin-".
 	peerFilePrefix = "admin-peer-"
 	// maxSize is the maximum size of a token file in bytes.
 	maxSize = 256

@@ -14,8 +14,8 @@ import (
 
 // Only a member can list the ephemeral znodes of all sessions, and the server of an instance with
 // Role Auto uses an agent connection. It therefore asks a voter to search for locks, with the ACL
-// identities that the caller would have at a member. If no voter can, as under releases up to 0.6.0,
-// it searches as an agent does, and says so in the list's note.
+// identities that the caller would have at a member. If no voter can, for example because none runs
+// a server, it searches as an agent does, and reports that in the list's note.
 
 const kindLocks clusterquery.Kind[lockQuery, lockReply] = "locks"
 

@@ -118,7 +118,7 @@ func listReadableGroups(
 }
 
 // listAtAgent finds the running groups through their coordinators' locks. It also serves an
-// instance with Role Auto whose voters run release 0.9.0 or earlier.
+// instance with Role Auto if no voter responds.
 func (s *Shards) listAtAgent(r *http.Request, q shardQuery) (api.ShardGroups, error) {
 	all, err := s.Locks.search(r, lockQuery{Like: coordinatorSuffix, Limit: math.MaxInt32})
 	if err != nil {

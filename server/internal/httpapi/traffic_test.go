@@ -71,5 +71,5 @@ func TestEmptySelectorIsRefusedWhenChangingLimit(t *testing.T) {
 	expect(http.MethodPut, "tag=x&op=", http.StatusBadRequest)
 	expect(http.MethodDelete, "op=write&tag=50%", http.StatusBadRequest)
 	expect(http.MethodPut, "tag=x&for=&bytes=", accepted)
-	expect(http.MethodDelete, "op=write", accepted) // how 0.9.0 stored "op=write&client="
+	expect(http.MethodDelete, "op=write", accepted)
 }

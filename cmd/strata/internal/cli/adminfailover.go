@@ -154,17 +154,15 @@ func (c *AdminClient) probe(ctx context.Context, addr string) (u *url.URL, healt
 		return nil, false, err
 	}
 	// Behind a port mapping, the same port number can belong to another process.
-	if name != "" && cmp.Or(s.Instance, s.Member) != name || name == "" && !samePort(s.Address, addr) {
+	if cmp.Or(s.Instance, s.Member) != name {
 		return nil, false, fmt.Errorf("the admin API at %s belongs to another process: pass the member's with --admin", u.Host)
 	}
 	return u, s.Ready && !s.ReadOnly && s.Instance == "", nil // a fleet's voters are preferred
 }
 
-func samePort(a, b string) bool { return (&url.URL{Host: a}).Port() == (&url.URL{Host: b}).Port() }
-
-// locate returns the admin URL and the name of the member at addr. The name is empty for an older
-// release. The member's response is not authenticated, so it can neither disable TLS to another
-// host, nor select another host unless the user's CA verifies that.
+// locate returns the admin URL and the name of the member at addr. The member's response is not
+// authenticated, so it can neither disable TLS to another host, nor select another host unless the
+// user's CA verifies that.
 func (c *AdminClient) locate(ctx context.Context, addr string) (_ *url.URL, name string, _ error) {
 	ctx, cancel := resolver.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -176,10 +174,7 @@ func (c *AdminClient) locate(ctx context.Context, addr string) (_ *url.URL, name
 
 	host, hasCA := (&url.URL{Host: addr}).Hostname(), c.tlsFiles().CA != ""
 	at, err := peernet.LocateAdmin(ctx, conn)
-	switch {
-	case errors.Is(err, peernet.ErrNoAdminLocation) && hasCA:
-		return &url.URL{Scheme: "https", Host: net.JoinHostPort(host, defaultAdminPort)}, "", nil
-	case err != nil:
+	if err != nil {
 		return nil, "", fmt.Errorf("%w: pass a member's --bind address, or use --admin", err)
 	}
 	reported, err := url.Parse(at.URL)

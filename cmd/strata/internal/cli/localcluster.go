@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"net/url"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -95,6 +96,8 @@ func resolvesToAny(ctx context.Context, addr string, known []string) bool {
 		})
 	})
 }
+
+func samePort(a, b string) bool { return (&url.URL{Host: a}).Port() == (&url.URL{Host: b}).Port() }
 
 // hostIPs returns the IP addresses of the host in addr, or nil if they are unknown. A wildcard
 // stands for the addresses of this machine.

@@ -90,7 +90,7 @@ func TestReadsUseLocalProcessOnlyIfItBelongsToListedCluster(t *testing.T) {
 		"relay on a wildcard":       {agent("[::]:" + port), true},
 		"agent of another cluster":  {agent(other), false},
 		"same port at another host": {agent("127.0.0.2:" + port), false},
-		"agent of release 0.6.0":    {admin.Status{Role: admin.RoleAgent}, false},
+		"agent without addresses":   {admin.Status{Role: admin.RoleAgent}, false},
 		"peer of the listed member": {member(admin.Member{Address: down, Role: "voter"}), true},
 		"previous peer":             {member(admin.Member{Address: down}), false},
 		"member of another cluster": {member(admin.Member{Address: other, Role: "voter"}), false},

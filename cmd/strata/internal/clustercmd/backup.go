@@ -175,7 +175,7 @@ func (b *backupCommand) destination(cmd *cobra.Command, target string) (saveFunc
 const reportTimeout = 10 * time.Second
 
 // reportStored updates the member's backup metric. A failure is ignored, because the backup is
-// valid, older members lack the endpoint, and a missing update can only raise an alert.
+// valid, and a missing update can only raise an alert.
 func (b *backupCommand) reportStored(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()

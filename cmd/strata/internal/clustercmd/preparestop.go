@@ -90,8 +90,7 @@ func prepareStop(cmd *cobra.Command, client *cli.AdminClient, demote bool) error
 }
 
 // stopReporter prints the progress of a planned stop. It derives demotions from the roles in the
-// status, so it also reports those that another stopping member requests, and those of older
-// releases.
+// status, so it also reports those that another stopping member requests.
 type stopReporter struct {
 	client         *cli.AdminClient
 	stdout, stderr io.Writer

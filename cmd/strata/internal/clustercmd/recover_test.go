@@ -19,7 +19,7 @@ func TestRecoverDescribesAgeOfPreviousVotersData(t *testing.T) {
 		{"leader's clock ahead", coord.Remains{Stopped: asOf.Add(-time.Second)}, "0s older than its last stop"},
 		{"outdated", coord.Remains{Stopped: asOf.Add(time.Hour), Outdated: true},
 			"1h0m0s older than its last stop: recovery requires --allow-outdated"},
-		{"earlier release", coord.Remains{Outdated: true},
+		{"stop not recorded", coord.Remains{Outdated: true},
 			"its last stop is unknown: recovery requires --allow-outdated"},
 	} {
 		c.found.AsOf = asOf

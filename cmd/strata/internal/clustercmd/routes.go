@@ -124,7 +124,6 @@ func newRouteChange(
 			case err != nil:
 				return err
 			case plan.Move != nil && plan.Move.Discarded > 0 && !discardHidden:
-				// Members up to release 0.5.0 would delete them.
 				return fmt.Errorf("no routes were changed: the move would delete %d hidden znodes: reveal them with --hide instead of --move, or pass --discard-hidden",
 					plan.Move.Discarded)
 			case !yes && plan.Move != nil && len(plan.Move.Obstacles) > 0:

@@ -132,8 +132,8 @@ func (c *statusCommand) queryAndPrint(ctx context.Context, out io.Writer) error 
 	return err
 }
 
-// querySecurity returns the security warnings. It returns nil if they are unavailable, as in
-// release 0.3.0, because the status is useful without them.
+// querySecurity returns the security warnings. It returns nil if they are unavailable, because the
+// status is useful without them.
 func (c *statusCommand) querySecurity(ctx context.Context) *admin.Security {
 	var s admin.Security
 	if c.admin.Get(ctx, "/v1/security", &s) != nil {

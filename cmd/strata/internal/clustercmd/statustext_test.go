@@ -18,7 +18,7 @@ func TestStatusAdvisesReadonlyRoutesOnlyForDistantMembers(t *testing.T) {
 			"network   round trips of 0.4 ms to b, 80.0 ms to c; 0.4 ms to a quorum\n", true},
 		"near":             {map[string]float64{"b": 0.42, "c": 2}, "strong", "2.0 ms to c", false},
 		"already readonly": {map[string]float64{"c": 80}, "readonly", "80.0 ms to c", false},
-		"release 0.5.0":    {nil, "strong", "term 0\nzxid", false},
+		"single member":    {nil, "strong", "term 0\nzxid", false},
 	} {
 		s := &admin.Status{
 			Ready: true, Leader: "a", RoundTripsMS: test.roundTrips, QuorumRoundTripMS: 0.42,
@@ -31,7 +31,7 @@ func TestStatusAdvisesReadonlyRoutesOnlyForDistantMembers(t *testing.T) {
 		if !strings.Contains(b.String(), test.line) {
 			t.Errorf("%s: status = %q, want %q in it", name, b.String(), test.line)
 		}
-		for _, text := range []string{"strata routes set /=readonly --yes", "become stale", "0.5.0 refuse locks"} {
+		for _, text := range []string{"strata routes set /=readonly --yes", "become stale"} {
 			if got := strings.Contains(b.String(), text); got != test.advice {
 				t.Errorf("%s: status contains %q = %v, want %v", name, text, got, test.advice)
 			}

@@ -83,7 +83,7 @@ func describeLevel(u *admin.Upgrade) string {
 		"%d; all members support level %d: run \"strata upgrade\"", u.Level, u.Newest)
 }
 
-// levelLine formats the feature level for "strata status". Older members report none.
+// levelLine formats the feature level for "strata status", if the server reports one.
 func levelLine(s *admin.Status) string {
 	if s.Upgrade == nil {
 		return ""

@@ -31,7 +31,7 @@ or "stat". Paths are listed in that order and regardless of their ACLs, so the c
 same role as a backup.
 
 The exit code is 0 if all members are identical, and 3 if any differ or are quarantined. Otherwise
-it is 1 if a member could not be compared, for example because it is down or runs release 0.3.0.`,
+it is 1 if a member could not be compared, for example because it is down.`,
 		Example: `  strata verify
   strata verify --limit 10000 -o json > differences.json`,
 		Args: cli.Args(0, 0),
@@ -164,8 +164,8 @@ func pathRows(paths []divergence.Path) [][]string {
 	return rows
 }
 
-// checksumLine formats the result of the continuous comparison for "strata status". Agents and
-// older members report none.
+// checksumLine formats the result of the continuous comparison for "strata status". Agents report
+// none.
 func checksumLine(c *divergence.Status) string {
 	if c == nil {
 		return ""

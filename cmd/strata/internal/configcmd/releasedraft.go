@@ -54,7 +54,7 @@ world-readable.`,
 			var r release.Release
 			var err error
 			if recursive {
-				r, err = draftSubtrees(ctx, t, name, args, cmd.ErrOrStderr())
+				r, err = draftSubtrees(ctx, t, name, args)
 			} else {
 				r, err = draftRelease(ctx, t, name, args, nil)
 			}

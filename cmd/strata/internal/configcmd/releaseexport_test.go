@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 
@@ -57,7 +56,7 @@ func TestRecursiveDraftShowsOneState(t *testing.T) {
 			t.Fatal(err)
 		}
 	}}}
-	r, err := draftSubtrees(t.Context(), racing, "r", []string{"/app"}, io.Discard)
+	r, err := draftSubtrees(t.Context(), racing, "r", []string{"/app"})
 	if err != nil || len(r.Changes) != len(paths) {
 		t.Fatalf("draft = %+v, %v, want %d values", r, err, len(paths))
 	}
@@ -69,17 +68,6 @@ func TestRecursiveDraftShowsOneState(t *testing.T) {
 	_, err = release.Prepare(t.Context(), m, r)
 	if changed, ok := errors.AsType[*release.ChangedError](err); !ok || len(changed.Changes) != 2 {
 		t.Errorf("Prepare = %v, want a conflict for the two changed values", err)
-	}
-}
-
-func TestRecursiveDraftWarnsIfTTLsAreUnknown(t *testing.T) {
-	m := newTree(t)
-	put(t, m, "/app", "1")
-	old := tree{subtreeHook{m.tier, func(v *tiers.View) { v.MarksTTLs = false }}}
-	var stderr strings.Builder
-	_, err := draftSubtrees(t.Context(), old, "r", []string{"/app"}, &stderr)
-	if want := "does not identify TTL znodes"; err != nil || !strings.Contains(stderr.String(), want) {
-		t.Errorf("draft printed %q, %v, want %q", &stderr, err, want)
 	}
 }
 
@@ -99,7 +87,7 @@ func TestRecursiveDraftIsLimitedToOneRelease(t *testing.T) {
 			for i := range c.count {
 				put(t, m, fmt.Sprintf("/app%d/%d", i%2, i), strings.Repeat("x", c.size))
 			}
-			_, err := draftSubtrees(t.Context(), m, "r", []string{"/app0", "/app1"}, io.Discard)
+			_, err := draftSubtrees(t.Context(), m, "r", []string{"/app0", "/app1"})
 			if !strings.Contains(fmt.Sprint(err), c.want) {
 				t.Errorf("draft = %v, want %q", err, c.want)
 			}

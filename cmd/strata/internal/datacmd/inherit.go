@@ -23,7 +23,7 @@ func newInherit() *cobra.Command {
 ACL, which is the default of ZooKeeper clients, derives its ACL from its parent. While it is off,
 such a znode is open to every client, as in ZooKeeper. Existing znodes keep their ACLs.
 
-A change requires a super user and feature level 4.`,
+A change requires a super user.`,
 		Example: "  strata acl inherit on",
 		Args:    cli.Args(0, 1),
 		RunE:    c.Run(c.inherit),

@@ -34,13 +34,11 @@ A service stores about 1,500 drains. If a new one does not fit, the command drop
 of unregistered instances, except those made with --force. It fails if that frees too little space.
 
 The command records a drain in two places: in a durable record that is replicated through Raft, and
-as a flag in the instance's znode. Clients that use Curator, Finagle's ServerSet format or Strata
-0.2.0 see only the flag, which is lost when the instance rewrites its znode.
+as a flag in the instance's znode. Clients that use Curator or Finagle's ServerSet format see only
+the flag, which is lost when the instance rewrites its znode.
 
-The durable record of a drain requires a quorum and feature level 2. Without them, the command only
-sets the flag in the instance's znode, and warns that the change is not durable. The feature level
-is a cluster-wide number that enables the features of newer Strata versions; "strata upgrade" shows
-and raises it.
+The durable record of a drain requires a quorum. Without one, the command only sets the flag in the
+instance's znode, and warns that the change is not durable.
 
 Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 		Example: `  strata services drain api 10.0.0.5:9090 --force --why "disk replacement"

@@ -25,9 +25,7 @@ the cluster is unreachable.
 
 You can set the fail-open or fail-closed policy before the service exists, and it stays set while
 the service has no instances. Setting it requires a quorum, and write permission on the service's
-znode or its nearest existing ancestor. It also requires feature level 2. The feature level is a
-cluster-wide number that enables the features of newer Strata versions; "strata upgrade" shows and
-raises it.`,
+znode or its nearest existing ancestor.`,
 		Example: `  strata services policy db-primary fail-closed
   strata services policy db-primary`,
 		Args: cli.Args(1, 2),

@@ -31,7 +31,7 @@ func TestEndReportsZnodesAndWaits(t *testing.T) {
 		"ended meanwhile": {"-otext", 200, 410, plan + "session 0x1f has ended\n", ""},
 		"lost quorum":     {"-otext", 200, 503, plan, "will end when its lease has run out"},
 		"unknown":         {"-otext", 410, 200, "", "responded"},
-		"old release":     {"-otext", 404, 200, "", "older version"},
+		"no endpoint":     {"-otext", 404, 200, "", "has no endpoint"},
 		"JSON": {"-ojson", 200, 200,
 			`{"session":"0x1f","ended":true,"remaining_ms":0,"ephemerals":["/a\u001b"],"ephemeral_count":3}` + "\n", ""},
 	} {

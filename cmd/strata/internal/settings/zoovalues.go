@@ -21,8 +21,7 @@ func boolean(text string) (string, error) {
 	return strings.ToLower(text), nil
 }
 
-// javaBoolean reads every word but true as false, as Java does. It is for keys whose value earlier
-// releases did not check.
+// javaBoolean reads every word but true as false, as Java does.
 func javaBoolean(text string) (string, error) {
 	return strconv.FormatBool(strings.EqualFold(text, "true")), nil
 }

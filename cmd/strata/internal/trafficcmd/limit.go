@@ -126,7 +126,7 @@ func (c *limitCommand) set(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	q := c.query()
-	if err := api.CheckLimitSelectors(q); err != nil { // a server of 0.9.0 would accept it
+	if err := api.CheckLimitSelectors(q); err != nil {
 		return err
 	}
 	parsed, err := api.ParseLimit(q, time.Now())
@@ -245,11 +245,11 @@ func newLimitRemove(admin *cli.AdminClient) *cobra.Command {
 			}
 			var l gate.Limit
 			q := c.query()
-			if err := api.CheckLimitSelectors(q); err != nil { // a server of 0.10.0 would accept it
+			if err := api.CheckLimitSelectors(q); err != nil {
 				return err
 			}
 			err := c.request(cmd.Context(), http.MethodDelete, "/v1/limits", q, &l)
-			// The HTTP API and releases up to 0.4.0 store an identity as it was written.
+			// A stored limit can have the identity as it was written, as the HTTP API keeps it.
 			written := c.flags.Lookup("identity").Value.String()
 			if err != nil && written != q.Get("identity") {
 				q.Set("identity", written)

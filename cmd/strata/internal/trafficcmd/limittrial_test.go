@@ -42,8 +42,7 @@ func TestDryRunAtMembersNamesCommandForAgents(t *testing.T) {
 	}
 	wantOutput(t, responses, line, "0 of 0 matching clients This count may omit clients of agents", command)
 	wantOutput(t, responses, line+" -o json", command)
-	wantOutput(t, releasedResponses(), line, command)
-	wantOutput(t, releasedResponses(), line+" --local", command)
+	wantOutput(t, localResponses(), line+" --local", command)
 
 	responses["/v1/status"] = `{"role":"agent"}`
 	responses["/v1/limits/cluster/trial"] = `{"clients":[],"coverage":{"scope":"local"}}`
@@ -54,9 +53,9 @@ func TestDryRunAtMembersNamesCommandForAgents(t *testing.T) {
 
 func TestDryRunForIdentityWarnsThatAgentsClientsAreNotThrottled(t *testing.T) {
 	const line = "limit --identity x509:CN=web --rate 1 --dry-run"
-	wantOutput(t, currentResponses(), line, identityNote)
+	wantOutput(t, clusterResponses(), line, identityNote)
 	direct := map[string]string{"/v1/limits/cluster/trial": `{"clients":[{"client":"10.0.0.5"}]}`}
-	for line, responses := range map[string]map[string]string{line: direct, dryRun: currentResponses()} {
+	for line, responses := range map[string]map[string]string{line: direct, dryRun: clusterResponses()} {
 		if out, err := runAgainst(t, responses, line); err != nil || strings.Contains(out, identityNote) {
 			t.Errorf("%s = %q, %v, want no note on identities", line, out, err)
 		}

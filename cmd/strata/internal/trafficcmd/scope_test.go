@@ -32,8 +32,8 @@ func runAgainst(t *testing.T, responses map[string]string, line string) (string,
 	return out.String(), err
 }
 
-// releasedResponses returns the routes of a member of release 0.5.0.
-func releasedResponses() map[string]string {
+// localResponses returns the routes that describe only the responding member.
+func localResponses() map[string]string {
 	return map[string]string{
 		"/v1/status":           `{"member":"one","role":"voter"}`,
 		"/v1/traffic":          `{"total":{"requests":1},"advice":[]}`,
@@ -43,11 +43,11 @@ func releasedResponses() map[string]string {
 	}
 }
 
-// currentResponses returns the routes of a member of a cluster in which member three is down.
-func currentResponses() map[string]string {
+// clusterResponses returns the routes of a member of a cluster in which member three is down.
+func clusterResponses() map[string]string {
 	const coverage = `"coverage":{"scope":"cluster","members":["one","two"],
 		"missing":[{"member":"three","reason":"down","detail":"refused"}]}`
-	all := releasedResponses()
+	all := localResponses()
 	all["/v1/traffic/cluster"] = `{"members":[{"name":"two"},{"name":"one"}],
 		"paths":[{"name":"/a","via":{"members":["two"],"agents":["web\u001b"],"more_agents":true}}],
 		"advice":[{"what":"it polls","member":"two"}],` + coverage + `}`
@@ -82,20 +82,19 @@ func TestReportsNameMembersAndThoseThatDidNotRespond(t *testing.T) {
 		dryRun:       {"1 of 1 matching clients", "9 12 10.0.0.5 0x1 two, one web"},
 		"limit list": {"(now 4 watches at the busiest member) 7 0s two: 5, one: 2"},
 	} {
-		wantOutput(t, currentResponses(), line, append(want,
+		wantOutput(t, clusterResponses(), line, append(want,
 			"Covers 2 of 3 members: one, two. Member three did not respond (down): refused")...)
-		wantOutput(t, currentResponses(), line+" -o json", `"member": "three", "reason": "down"`)
+		wantOutput(t, clusterResponses(), line+" -o json", `"member": "three", "reason": "down"`)
 	}
-	wantOutput(t, currentResponses(), "limit list -o json", `[ { "tag": "x", "watches": 9, "held": 2,`)
+	wantOutput(t, clusterResponses(), "limit list -o json", `[ { "tag": "x", "watches": 9, "held": 2,`)
 }
 
 func TestReportsOfOneServerSaySo(t *testing.T) {
 	for _, line := range []string{"top", dryRun, "limit list"} {
-		wantOutput(t, releasedResponses(), line, "Covers only member one, whose release (0.5.0")
-		wantOutput(t, currentResponses(), line+" --local", "Covers only member one.")
+		wantOutput(t, clusterResponses(), line+" --local", "Covers only member one.")
 	}
-	wantOutput(t, releasedResponses(), "top -o json", `"scope": "local"`)
-	out, _ := runAgainst(t, currentResponses(), "traffic") // fails at the end of the stream
+	wantOutput(t, localResponses(), "top --local -o json", `"scope": "local"`)
+	out, _ := runAgainst(t, clusterResponses(), "traffic") // fails at the end of the stream
 	for _, want := range []string{"streaming only the requests of member one", "through agent at 10.0.0.5"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the output of traffic lacks %q:\n%s", want, out)
@@ -104,7 +103,7 @@ func TestReportsOfOneServerSaySo(t *testing.T) {
 }
 
 func TestLimitRejectsLocalWithoutDryRun(t *testing.T) {
-	_, err := runAgainst(t, currentResponses(), "limit --tag x --rate 1 --local")
+	_, err := runAgainst(t, clusterResponses(), "limit --tag x --rate 1 --local")
 	if err == nil || !strings.Contains(err.Error(), "--local requires --dry-run") {
 		t.Errorf("limit --local = %v, want an error that names --dry-run", err)
 	}
