@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/asn1"
+	"errors"
 	"log/slog"
 	"math/big"
 	"os"
@@ -120,18 +121,16 @@ func TestPSSListIsHonoredWithAnySaltLength(t *testing.T) {
 	}
 }
 
-func TestTruncatedDERListIsLoggedAndDoesNotPreventStartup(t *testing.T) {
+func TestTruncatedDERListPreventsStartup(t *testing.T) {
 	r := newRevocationFolder(t)
 	der := newCRL(t, r.open().CA, 0, 1)
 	r.check(os.WriteFile(r.memberCA(), append(r.open().caFile(), der[:100]...), 0o600))
-	var log strings.Builder
 	dir := filepath.Dir(r.memberCA())
 	_, err := Follow(Files{
 		Cert: filepath.Join(dir, CertName), Key: filepath.Join(dir, KeyName), CA: r.memberCA(),
-	}, Member, slog.New(slog.NewTextHandler(&log, nil)))
-	r.check(err)
-	if !strings.Contains(log.String(), "truncated") {
-		t.Errorf("log = %q, want a warning about the truncated list", log.String())
+	}, Member, slog.New(slog.DiscardHandler))
+	if !errors.Is(err, ErrFile) || !strings.Contains(err.Error(), "truncated") {
+		t.Errorf("Follow() = %v, want an ErrFile about the truncated list", err)
 	}
 }
 

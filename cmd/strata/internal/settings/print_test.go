@@ -342,19 +342,15 @@ func TestCheckPrintsNoSecret(t *testing.T) {
 	}
 }
 
-// A process that has data starts despite a YAML tag that cannot be applied.
-func TestUnappliedValueInSyncEntryIsPrintedAsItWasRead(t *testing.T) {
+func TestUnappliedValueInSyncEntryIsRefused(t *testing.T) {
 	platform.SkipOnWindows(t, platform.NoFileSync)
 	t.Chdir(t.TempDir())
 	storeMember(t, mkdir(t, "old"))
 	const file = "data-dir: old\nsync:\n  - files: [/a=b]\n    template: true\n    exec: "
-	_, printed := check(t, "serve", file+"!ENV RELOAD")
-	want := "sync:\n  - files:\n      - /a=b\n    template: true\n    exec: \"!ENV\"\n"
-	if !strings.Contains(printed, want) {
-		t.Errorf("the output lacks %q:\n%s", want, printed)
-	}
-	if _, _, err := parse(t, file+"*reload"); err == nil {
-		t.Error("a command that is an alias without an anchor was accepted")
+	for _, command := range []string{"!ENV RELOAD", "*reload"} {
+		if _, _, err := parse(t, file+command); err == nil || !strings.Contains(err.Error(), "sync: the YAML") {
+			t.Errorf("Read with the command %s = %v, want an error about the YAML", command, err)
+		}
 	}
 }
 
