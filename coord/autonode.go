@@ -97,7 +97,13 @@ func (a *autoNode) member() *member {
 func (a *autoNode) addr() net.Addr { return a.host.boundAddr() }
 
 func (a *autoNode) ready(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(a.instance.Valid(), cancel)()
 	err := a.agentNode.ready(ctx)
+	if refusal := context.Cause(a.instance.Valid()); refusal != nil {
+		return refusal
+	}
 	if err == nil {
 		return nil
 	}
@@ -108,6 +114,9 @@ func (a *autoNode) ready(ctx context.Context) error {
 }
 
 func (a *autoNode) readyErr() error {
+	if refusal := context.Cause(a.instance.Valid()); refusal != nil {
+		return refusal
+	}
 	err := a.agentNode.readyErr()
 	if err == nil {
 		return nil

@@ -51,6 +51,8 @@ type engine struct {
 	diverged func() error
 	// restoring reports whether a restore is staged, which a change of the leader would discard.
 	restoring func() bool
+	// level implements Tier.Level.
+	level func() Level
 
 	paused     atomic.Pointer[chan struct{}] // set during a leadership transfer; see pauseAppends
 	lastAppend atomic.Pointer[time.Time]     // when appendEntry last proposed an entry
@@ -69,6 +71,7 @@ func newEngine(cfg Config) *engine {
 		detector: newDetector(cfg.Heartbeat, cfg.MaxHeartbeat, time.Now()),
 		started:  make(chan struct{}), ended: make(chan struct{}),
 		diverged: func() error { return nil }, restoring: func() bool { return false },
+		level: func() Level { return OldestLevel },
 	}
 	e.disk = disk.New(cfg.DiskDeadline, cfg.Logger, e.isReplaceableLeader)
 	e.disk.Files = cfg.Files
@@ -156,6 +159,11 @@ func (e *engine) voters() (others []string, self bool) {
 // commit appends x to the Raft log and waits until this member has applied it. It must be called on
 // the leader.
 func (e *engine) commit(x *tree.Entry) error {
+	if x.TermStart == nil {
+		if err := e.awaitOldestLevel(); err != nil {
+			return err
+		}
+	}
 	x.At = e.cfg.Clock().UnixMilli()
 	b, err := encode(x, 0)
 	if err != nil {

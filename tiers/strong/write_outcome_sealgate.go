@@ -34,6 +34,9 @@ type sealGate struct {
 // it is applied. It must be called on the leader.
 func (g *sealGate) commit(s tree.Sealing) error {
 	e := g.engine
+	if err := e.awaitOldestLevel(); err != nil {
+		return err
+	}
 	b, err := encode(&tree.Entry{At: e.cfg.Clock().UnixMilli(), Seal: []tree.Sealing{s}}, 0)
 	if err != nil {
 		return err

@@ -46,6 +46,9 @@ type Instance struct {
 	awaitsSpace atomic.Bool
 	wasMissing  atomic.Bool // problem has last found a file missing
 
+	valid      context.Context // see Valid
+	invalidate context.CancelCauseFunc
+
 	running     context.Context // canceled by Stop
 	stop        context.CancelFunc
 	work        sync.WaitGroup
@@ -80,6 +83,7 @@ func NewInstance(c Config) *Instance {
 		seeds: newSeedResolver(&c), assignments: make(chan assignment, 1),
 	}
 	i.running, i.stop = context.WithCancel(context.Background())
+	i.valid, i.invalidate = context.WithCancelCause(context.Background())
 	i.peers = newExchange(i)
 	return i
 }
@@ -90,6 +94,9 @@ func NewInstance(c Config) *Instance {
 // keeps its vote and its data meanwhile, because the cluster may still need them.
 func (i *Instance) Open(ctx context.Context) error {
 	if !i.dir.State().Votes {
+		if err := i.checkSavedMembers(ctx); err != nil {
+			return err
+		}
 		return i.listen()
 	}
 	err := i.restartMember(ctx)
@@ -219,6 +226,8 @@ func (i *Instance) problem() string {
 	switch {
 	case v != nil:
 		return v.member.Problem()
+	case i.valid.Err() != nil:
+		return membership.ErrOldCluster.Error()
 	case last != "" && time.Since(stopped) < problemMemory:
 		return last
 	}
@@ -271,7 +280,7 @@ func (i *Instance) startMember(ctx context.Context, t assignment) error {
 	c := &MemberConfig{
 		Dir: i.dir.memberPath(), Join: slices.Clone(t.join), Founders: t.founders,
 		Methods: i.methods(), UpgradeWaits: i.upgradeWaits, Stopping: i.handover.stopping,
-		HandoverPending: i.HandoverPending, Files: &i.dir.files,
+		HandoverPending: i.HandoverPending, Files: &i.dir.files, Refuse: i.refuse,
 	}
 	for _, f := range t.founders {
 		c.Join = append(c.Join, f.Address)

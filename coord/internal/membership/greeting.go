@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/strata-coord/strata/coord/internal/peerrpc"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 )
@@ -26,7 +25,7 @@ type Greeting struct {
 
 	release Release // encoded as a separate value after the greeting
 	// objection is the reason why the member refuses to bootstrap a cluster, if any. In a response,
-	// it is encoded after the release field. Versions up to 0.2.0 neither send nor read it.
+	// it is encoded after the release field.
 	objection string
 }
 
@@ -73,17 +72,14 @@ func checkName(me Greeting, heard map[string]Greeting) error {
 func Probe(
 	ctx context.Context, dialer *peernet.Port, self, addr string,
 ) (name string, inCluster bool, err error) {
-	me := Greeting{Name: self, Fresh: true, release: CurrentRelease()}
-	body, err := wire.Marshal(&me, &me.release)
-	if err == nil {
-		body, err = peerrpc.Call(ctx, dialer, peerrpc.MethodHello, addr, body)
-	}
-	if err != nil {
-		return "", false, err
-	}
-	x, err := decodeGreeting(body)
+	x, err := greet(ctx, dialer, addr, outsider(self))
 	if err != nil {
 		return "", false, err
 	}
 	return x.Name, x.inCluster(), nil
+}
+
+// outsider returns the greeting of a process that runs no member.
+func outsider(name string) *Greeting {
+	return &Greeting{Name: name, Fresh: true, release: CurrentRelease()}
 }

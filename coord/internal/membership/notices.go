@@ -24,8 +24,7 @@ const (
 	// retried every few seconds.
 	NoticeTTL = time.Minute
 	// minCloses is how many consecutive connections a peer must close before that suggests a problem
-	// with the cluster key. A peer also closes them while it stops and, up to release 0.7.0, for as
-	// long as two seconds while it starts.
+	// with the cluster key. A peer also closes them while it stops.
 	minCloses = 4
 )
 

@@ -5,7 +5,6 @@ import (
 	"testing"
 )
 
-// Release 0.1.0 enforces the metadata limit.
 func TestLongVersionIsTruncatedToFitMetadata(t *testing.T) {
 	long := &gossipMeta{Role: Replica, Cluster: "0123456789abcdef", Client: strings.Repeat("x",
 		MaxClientAddress)}

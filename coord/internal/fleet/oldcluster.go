@@ -1,0 +1,66 @@
+package fleet
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/strata-coord/strata/coord/internal/membership"
+)
+
+// openCheckTimeout limits how long Open waits for the saved members. During an outage they may not
+// respond, and the instance must still start.
+const openCheckTimeout = time.Second
+
+// checkSavedMembers returns membership.ErrOldCluster if the members that the directory lists must
+// be upgraded first. It writes nothing.
+func (i *Instance) checkSavedMembers(ctx context.Context) error {
+	state := i.dir.State()
+	if state.LevelChecked {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, openCheckTimeout)
+	defer cancel()
+	_, err := membership.CheckMembers(ctx, i.dialer, i.name, state.Cluster, state.Members)
+	if err != nil {
+		return fmt.Errorf("coord: %w; %s was not modified", err, i.dir.path)
+	}
+	return nil
+}
+
+// checkLeader covers the instances that checkSavedMembers cannot: new ones, and those that reached
+// no member. Until the leader that has sent reply passes the check, a deployment must wait.
+func (e *exchange) checkLeader(ctx context.Context, reply *Status) {
+	i, state := e.instance, e.instance.dir.State()
+	leadsItself := reply.Name == ""
+	if reply.Again == 0 || leadsItself || state.LevelChecked {
+		return
+	}
+	e.mu.Lock()
+	leader := []string{e.leader}
+	e.mu.Unlock()
+	switch responded, err := membership.CheckMembers(ctx, i.dialer, i.name, state.Cluster, leader); {
+	case err != nil:
+		i.refuse(fmt.Errorf("coord: %w", err))
+		reply.Unsettled = err.Error()
+	case !responded:
+		reply.Unsettled = "the leader has not reported its feature level yet"
+	default:
+		_ = i.dir.remember(func(s *State) bool { // a later write retries after a failure
+			s.LevelChecked = true
+			return true
+		})
+	}
+}
+
+// refuse cancels Valid.
+func (i *Instance) refuse(cause error) {
+	if i.valid.Err() == nil {
+		i.log.Error("this instance cannot join its fleet", "instance", i.name, "err", cause)
+	}
+	i.invalidate(cause)
+}
+
+// Valid returns a context that is canceled, with the cause, when the instance finds that it must
+// not join its fleet; see membership.ErrOldCluster.
+func (i *Instance) Valid() context.Context { return i.valid }
