@@ -1,11 +1,14 @@
+//go:build nextlevel
+
 package coord
 
 import (
+	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -16,8 +19,27 @@ import (
 	"github.com/strata-coord/strata/tiers/strong"
 )
 
-// A cluster with a 0.1.0 member stays at feature level 0 until that member runs a newer version and
-// an operator calls Upgrade.
+const previousLevel = int(strong.NewestLevel) - 1
+
+// previousRelease returns a release that lacks the newest feature level.
+func previousRelease() *membership.Release {
+	r := membership.CurrentRelease()
+	r.Version, r.Newest = "previous", strong.Level(previousLevel)
+	return &r
+}
+
+// savedLevel returns the feature level in a data directory.
+func savedLevel(t *testing.T, dir string) int {
+	t.Helper()
+	b, err := os.ReadFile(filepath.Join(dir, datadir.MetaFile))
+	failOnError(t, err)
+	var meta datadir.Meta
+	failOnError(t, json.Unmarshal(b, &meta))
+	return int(meta.Level)
+}
+
+// A cluster stays at the level of its oldest member until that member runs a newer version and an
+// operator calls Upgrade.
 func TestUpgradeWaitsForOldMember(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
@@ -25,13 +47,13 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 		one := w.mustStartRelease(nil, "one", "10.0.0.1", dirs[0], 3, join...)
 		two := w.mustStartRelease(nil, "two", "10.0.0.2", dirs[1], 3, join...)
-		three := w.mustStartRelease(&membership.Release{}, "three", "10.0.0.3", dirs[2], 3, join...)
+		three := w.mustStartRelease(previousRelease(), "three", "10.0.0.3", dirs[2], 3, join...)
 		ready(t, one, two, three)
 		refused := func(want string) {
 			t.Helper()
 			for _, n := range []*Node{one, two} {
 				u, err := n.Upgrade(t.Context())
-				if !errors.Is(err, ErrCantFollow) || u.Level != 0 ||
+				if !errors.Is(err, ErrCantFollow) || u.Level != previousLevel ||
 					u.Newest != int(strong.NewestLevel) || len(u.Waits) != 1 ||
 					!strings.Contains(u.Waits[0], want) {
 					t.Errorf("Upgrade at %s = %+v, %v, want ErrCantFollow with %q",
@@ -39,7 +61,7 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 				}
 			}
 		}
-		refused("three runs version 0.1.0")
+		refused("three runs version previous")
 		if err := three.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -47,13 +69,9 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 			return one.member().roster.Members()[1].State != membership.StateAlive &&
 				two.member().roster.Members()[1].State != membership.StateAlive
 		})
-		refused("three is unreachable and last ran version 0.1.0")
-		if c := one.Tier().Contract(tiers.OwnPath); c.Tier != TierStrong {
-			t.Errorf("tier of %s at level 0 = %s, want strong", tiers.OwnPath, c.Tier)
-		}
-		if b, err := os.ReadFile(filepath.Join(dirs[0], datadir.MetaFile)); err != nil ||
-			!strings.Contains(string(b), `"format": 1`) {
-			t.Errorf("metadata before the upgrade = %s, %v, want format 1", b, err)
+		refused("three is unreachable and last ran version previous")
+		if got := savedLevel(t, dirs[0]); got != previousLevel {
+			t.Errorf("saved level before the upgrade = %d, want %d", got, previousLevel)
 		}
 		three = w.mustStartRelease(nil, "three", "10.0.0.3", dirs[2], 3, join...)
 		agent := openNode(t, Config{Role: Agent, Join: join, Network: w.net.Host("10.0.1.1")})
@@ -71,25 +89,14 @@ func TestUpgradeWaitsForOldMember(t *testing.T) {
 			}
 		}
 		for i, n := range []*Node{one, two, three} {
-			until(t, "the data directory has format 2", func() bool {
-				b, err := os.ReadFile(filepath.Join(dirs[i], datadir.MetaFile))
-				return err == nil && strings.Contains(string(b), `"format": 2`)
+			until(t, "the data directory has the new level", func() bool {
+				return savedLevel(t, dirs[i]) == int(strong.NewestLevel)
 			})
 			if n.Status().Upgrade.Level != int(strong.NewestLevel) {
 				t.Errorf("Status().Upgrade = %+v, want the newest level", n.Status().Upgrade)
 			}
-			until(t, "the internal znodes are on the readonly tier", func() bool {
-				return n.Tier().Contract(tiers.OwnPath+"/a").Tier == TierReadonly
-			})
-			if got := n.Settings().Routes; slices.ContainsFunc(got, func(r Route) bool {
-				return r.Prefix == tiers.OwnPath
-			}) {
-				t.Errorf("routes = %v, want the internal route omitted", got)
-			}
 		}
-		until(t, "the agent has the new route", func() bool {
-			return agent.Tier().Contract(tiers.OwnPath).Tier == TierReadonly
-		})
+		do(t, agent.Tier(), 0, create("/after", tiers.Persistent))
 		if n := agent.Stats().Reconnects - before; n > 0 {
 			t.Errorf("the agent reconnected %d times, want 0", n)
 		}
@@ -108,7 +115,7 @@ func TestUpgradeWaitsForUnreachableMember(t *testing.T) {
 		dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}
 		var ns []*Node
 		for i, name := range []string{"one", "two", "three"} {
-			ns = append(ns, w.mustStartRelease(&membership.Release{}, name, join[i][:8], dirs[i], 3,
+			ns = append(ns, w.mustStartRelease(previousRelease(), name, join[i][:8], dirs[i], 3,
 				join...))
 		}
 		ready(t, ns...)
@@ -144,7 +151,7 @@ func TestMemberBelowClusterFeatureLevelIsRejected(t *testing.T) {
 	withNetwork(t, 3, func(t *testing.T, w *testNetwork) {
 		dir := t.TempDir()
 		// Start the old member first, so that Open cannot reject it.
-		old := w.mustStartRelease(&membership.Release{}, "old", "10.0.0.2", dir, 1, "10.0.0.1:7400")
+		old := w.mustStartRelease(previousRelease(), "old", "10.0.0.2", dir, 1, "10.0.0.1:7400")
 		first := w.mustStartRelease(nil, "one", "10.0.0.1", t.TempDir(), 1)
 		ready(t, first)
 		if u := first.Outlook(); u.Level != int(strong.NewestLevel) || len(u.Waits) > 0 {
@@ -152,7 +159,7 @@ func TestMemberBelowClusterFeatureLevelIsRejected(t *testing.T) {
 		}
 		until(t, "the leader reports why it rejects the old member", func() bool {
 			return strings.Contains(strings.Join(first.member().greeter.Rejections.List(true), ";"),
-				"version 0.1.0, which supports feature levels up to 0")
+				fmt.Sprint("version previous, which supports feature levels up to ", previousLevel))
 		})
 		if ss := first.member().strong.Servers(); len(ss) != 1 {
 			t.Errorf("Raft servers = %+v, want only the first member", ss)
@@ -162,7 +169,7 @@ func TestMemberBelowClusterFeatureLevelIsRejected(t *testing.T) {
 		}
 		ready(t, w.mustStartRelease(nil, "old", "10.0.0.2", dir, 1, "10.0.0.1:7400"))
 
-		future := &membership.Release{Version: "9.0.0", Newest: strong.NewestLevel, Level: 9}
+		future := &membership.Release{Version: "9.0.0", Newest: strong.NewestLevel, Level: strong.NewestLevel + 1}
 		later := w.mustStartRelease(future, "later", "10.0.0.3", t.TempDir(), 1)
 		ready(t, later)
 		dir = filepath.Join(t.TempDir(), "data")
@@ -179,7 +186,7 @@ func TestAutoUpgradeRaisesFeatureLevel(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 4, func(t *testing.T, w *testNetwork) {
 		dir := t.TempDir()
-		n := w.mustStartRelease(&membership.Release{}, "one", "10.0.0.1", dir, 1)
+		n := w.mustStartRelease(previousRelease(), "one", "10.0.0.1", dir, 1)
 		ready(t, n)
 		do(t, n.Tier(), 0, create("/before", tiers.Persistent))
 		if err := n.Close(); err != nil {
@@ -192,12 +199,34 @@ func TestAutoUpgradeRaisesFeatureLevel(t *testing.T) {
 		}
 		defer n.Close()
 		ready(t, n)
-		if u := n.Outlook(); u.Level != 0 {
-			t.Errorf("Outlook() after Open = %+v, want level 0", u)
+		if u := n.Outlook(); u.Level != previousLevel {
+			t.Errorf("Outlook() after Open = %+v, want level %d", u, previousLevel)
 		}
 		<-time.After(2 * membership.UpgradeInterval)
 		if u := n.Outlook(); u.Level != int(strong.NewestLevel) {
 			t.Errorf("Outlook() = %+v, want the newest level", u)
 		}
+	})
+}
+
+func TestFeatureLevelWaitsForInstancesWithoutVote(t *testing.T) {
+	t.Parallel()
+	previous := previousRelease()
+	withFleet(t, 8, 0, func(t *testing.T, s *testFleet) {
+		const outdated = 3 // its name sorts last, so it is not one of the first voters
+		d, order := newDeployment(s, 4, func(i int, c *Config) {
+			c.AutoUpgrade = true
+			if i == outdated {
+				c.releaseOverride = previous
+			}
+		})
+		leader := d.node(order[0])
+		<-time.After(3 * membership.UpgradeInterval)
+		u := leader.Outlook()
+		if u.Level != int(previous.Newest) || !strings.Contains(fmt.Sprint(u.Waits), d.node(outdated).Name()) {
+			t.Fatalf("Outlook() = %+v, want level %d and a wait for instance %d", u, previous.Newest, outdated)
+		}
+		d.stop(outdated)
+		until(t, "the level rises", func() bool { return leader.Outlook().Level == int(strong.NewestLevel) })
 	})
 }

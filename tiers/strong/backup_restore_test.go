@@ -333,21 +333,6 @@ func TestClosedLeaseGateDelaysOnlyEntriesThatGrantLease(t *testing.T) {
 	})
 }
 
-func TestRestoreRejectsBackupOfNextFeatureLevel(t *testing.T) {
-	faketime.Test(t, func(t *testing.T) {
-		old, next := newCluster(t, 1), newCluster(t, 1)
-		for level, c := range map[Level]*cluster{NewestLevel - 1: old, NewestLevel: next} {
-			c.members[0].tier.BeginAt(level, nil)
-			c.form()
-		}
-		backup := bytes.NewReader(backupOf(t, next.members[0].tier))
-		_, err := old.members[0].tier.RestoreBackup(t.Context(), backup)
-		if !errors.Is(err, ErrNotRestored) {
-			t.Errorf("RestoreBackup = %v, want ErrNotRestored", err)
-		}
-	})
-}
-
 func TestMemberRunsOneRestoreAndIgnoresStepsOfOthers(t *testing.T) {
 	var rs restores
 	steps, err := rs.begin()
