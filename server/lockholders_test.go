@@ -45,6 +45,7 @@ func TestLockHolders(t *testing.T) {
 		"Go grants at members", "Go grants at agents", "Go grants behind a relay", "lost Go locks",
 		"ZooKeeper grants at members", "ZooKeeper grants at agents", "ZooKeeper grants behind a relay",
 		"resumed ZooKeeper holders", "demotions", "route moves", "restores", "ended sessions",
+		flappingExpiries,
 		wiretap.DirectRounds, wiretap.OverlappingRounds, wiretap.PipelinedAppends, wiretap.Resends,
 		searchcluster.CachedReads, searchcluster.AgentResends, searchcluster.SuspendedVoters,
 		savedreads.Reads, savedreads.Batches, savedreads.Refusals)
@@ -149,6 +150,11 @@ func (x *holderRun) injectFaults(ctx context.Context) error {
 		if round != int(x.scenario.Seed%holderRounds) {
 			time.Sleep(randomDuration(r, 10*time.Second))
 		} else if err := x.restartWithoutQuorum(ctx, r); err != nil {
+			return err
+		}
+	}
+	if x.scenario.Members == 4 {
+		if err := x.flapSpareVoter(ctx, r); err != nil {
 			return err
 		}
 	}

@@ -108,7 +108,7 @@ func (f flaw) change(t *Tier) {
 			return p
 		}
 	case flawOldVoters:
-		t.configured = func(raft.Configuration) {}
+		t.configured = func(uint64, raft.Configuration) {}
 	case flawUnwritten:
 		t.members.confirm = func(raft.Server) error { return nil }
 	case flawSendCorruptSnapshot:

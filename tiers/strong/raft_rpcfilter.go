@@ -17,9 +17,9 @@ type rpcFilter struct {
 	raftLog    *disk.Log
 	snapshots  raft.SnapshotStore
 	applied    *watermark
-	transport  *transport.Transport     // set before Raft starts
-	votes      *voteStore               // set before Raft starts
-	configured func(raft.Configuration) // called with the configuration of a snapshot
+	transport  *transport.Transport             // set before Raft starts
+	votes      *voteStore                       // set before Raft starts
+	configured func(uint64, raft.Configuration) // see sessionTimes.configured
 }
 
 // filter protects the entries that this member has applied, which are committed and therefore
@@ -71,7 +71,7 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 		}
 		if m.LastLogIndex > applied && !in.hasEntry(m.LastLogIndex, m.LastLogTerm) ||
 			m.LastLogIndex == applied && in.conflicts(m.LastLogIndex, m.LastLogTerm) {
-			in.configured(raft.DecodeConfiguration(m.Configuration))
+			in.configured(0, raft.DecodeConfiguration(m.Configuration))
 			return false
 		}
 		in.log.Info("skipping a snapshot from the leader: this member already has its entries",

@@ -87,7 +87,7 @@ func TestExpiryIsAbandonedAfterChangeDuringQuery(t *testing.T) {
 			x.times.ticked = x.times.since
 		},
 		"the voters change": func(_ *testing.T, _ *member, x *expiry) {
-			x.times.configured(x.configuration())
+			x.times.configured(1, x.configuration())
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -27,8 +27,8 @@ import (
 //     includes at least one voter that recorded the heartbeat before it entered the later term.
 //   - Quorums of two configurations need not intersect if more than one membership change
 //     separates them. A renewal is therefore counted against the leader's configuration, and a
-//     member that learns of a new set of voters treats all sessions as seen at that moment (see
-//     sessionTimes.configured).
+//     member that learns of a new set of voters treats all sessions as seen at that moment.
+//     sessionTimes.configured explains why a return to the previous set is exempt.
 //   - The leader of the same term rejects the heartbeat if the session has ended or if it has
 //     decided to expire it. This matters because an expiry entry can take long to commit and to
 //     reach the host. Expiry entries of earlier leaders are committed or discarded by the time that

@@ -37,7 +37,7 @@ func TestOnlyInstalledSnapshotsUpdateSessionVoters(t *testing.T) {
 
 		// Simulate a configuration entry that is not committed yet.
 		m.currentTier().heartbeats.times.configured(
-			raft.Configuration{Servers: []raft.Server{{ID: "m1"}, {ID: "m2"}}},
+			1, raft.Configuration{Servers: []raft.Server{{ID: "m1"}, {ID: "m2"}}},
 		)
 		_, before := known()
 		<-time.After(time.Second)

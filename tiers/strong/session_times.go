@@ -30,14 +30,17 @@ type sessionTimes struct {
 	// terminating holds the live sessions that an administrator has ended; see
 	// session_terminate.go.
 	terminating map[tiers.SessionID]bool
-	// since is when this member started or last learned of a change of voters. It may have missed
-	// earlier heartbeats, so every session counts as seen at that time.
+	// since is when this member started or last learned of a new set of voters; see configured. It
+	// may have missed earlier heartbeats, so every session counts as seen at that time.
 	since time.Time
 	// ticked is the last time at which this process was known to be running, or zero before the
 	// first check; see excludePause.
 	ticked time.Time
 	// voterSet is the hash of the latest known set of voters, or 0 if none is known.
 	voterSet uint64
+	// previousSet is the value of voterSet before its last change, and changeTerm the term of the
+	// log entry that made that change.
+	previousSet, changeTerm uint64
 	// suspended makes the leader reject all renewals; see leaseGate.
 	suspended bool
 }
@@ -194,19 +197,42 @@ func (s *sessionTimes) start(c raft.Configuration) {
 	}
 }
 
-// configured must be called with every Raft configuration, in log order, before Raft uses it. If
-// the voters changed, it restarts the timeout of every session.
+// configured must be called with every Raft configuration and the term of its log entry, in log
+// order, before Raft uses it. The term is 0 for the configuration of a snapshot. If the voters
+// changed, it restarts the timeout of every session.
 //
 // This prevents early expiry. After two membership changes, a quorum may contain no voter that
 // recorded a session's last renewal. Its leader has, however, seen the second change, which
 // happened after that renewal.
-func (s *sessionTimes) configured(c raft.Configuration) {
-	e := voterSetHash(votersOf(c))
+//
+// A change that only undoes the previous one restarts nothing, or no session could expire while a
+// spare voter keeps restarting. All renewals since the last restart were then counted against two
+// sets that differ by one voter, whose quorums intersect. That holds only if this member has seen
+// every set in use, so there are two exceptions:
+//
+//   - The two changes have different terms. A leader between them may have renewed sessions under
+//     an uncommitted configuration that never reached this member.
+//   - A snapshot can hide any number of changes, so it always restarts the timeouts.
+func (s *sessionTimes) configured(term uint64, c raft.Configuration) {
+	set, inSnapshot := voterSetHash(votersOf(c)), term == 0
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e != s.voterSet {
-		s.voterSet, s.since = e, time.Now()
+	if set == s.voterSet && !inSnapshot {
+		return
 	}
+	undoes := set == s.previousSet && term == s.changeTerm && !inSnapshot
+	if !undoes {
+		s.since = time.Now()
+	}
+	s.previousSet, s.voterSet, s.changeTerm = s.voterSet, set, term
+}
+
+// truncated must be called when Raft discards uncommitted entries. They may include the latest
+// configuration, so the next one counts as a change.
+func (s *sessionTimes) truncated() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.voterSet, s.previousSet = 0, 0
 }
 
 // forget deletes all records of a session that has ended.

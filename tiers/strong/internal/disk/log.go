@@ -64,11 +64,14 @@ type LogConfig struct {
 	// bytes that compaction may keep for them.
 	Retain func() (needed []uint64, budget uint64)
 
-	Leads      func() bool              // reports whether this member is the Raft leader
-	Ahead      func([]*raft.Log)        // receives entries before the leader stores them
-	Configured func(raft.Configuration) // receives each configuration before Raft uses it
-	Stored     func(last uint64)        // receives the last index after each successful write
-	Took       func(time.Duration)      // receives the duration of each write
+	// Configured receives each configuration and the term of its entry, before Raft uses it.
+	Configured func(term uint64, c raft.Configuration)
+
+	Leads     func() bool         // reports whether this member is the Raft leader
+	Ahead     func([]*raft.Log)   // receives entries before the leader stores them
+	Truncated func()              // is called before uncommitted entries are deleted
+	Stored    func(last uint64)   // receives the last index after each successful write
+	Took      func(time.Duration) // receives the duration of each write
 }
 
 // NewLog returns a Log that wraps c.Store. It fails if the store's last index cannot be read.
@@ -86,7 +89,10 @@ func NewLog(c LogConfig) (*Log, error) {
 		c.Ahead = func([]*raft.Log) {}
 	}
 	if c.Configured == nil {
-		c.Configured = func(raft.Configuration) {}
+		c.Configured = func(uint64, raft.Configuration) {}
+	}
+	if c.Truncated == nil {
+		c.Truncated = func() {}
 	}
 	if c.Stored == nil {
 		c.Stored = func(uint64) {}
@@ -263,7 +269,7 @@ func (l *Log) StoreLogs(xs []*raft.Log) error {
 	// Report configurations even after an error, because a leader uses one that it failed to store.
 	for _, x := range xs {
 		if x.Type == raft.LogConfiguration {
-			l.c.Configured(raft.DecodeConfiguration(x.Data))
+			l.c.Configured(x.Term, raft.DecodeConfiguration(x.Data))
 		}
 	}
 
@@ -292,6 +298,9 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	}
 	if err := l.checkReplaceable(from, to); err != nil {
 		return err
+	}
+	if from > l.c.Committed() {
+		l.c.Truncated()
 	}
 	l.cache.reset()
 	err := l.write(0, false, func(s raft.LogStore) error { return l.deleteRange(s, from, to) })
