@@ -102,8 +102,10 @@ type Config struct {
 	// BootstrapExpect is the number of voters that must be present to bootstrap a new cluster, at
 	// the first start. If it is 0 or 1, a member with no other Join addresses bootstraps a
 	// single-member cluster, and a member with Join addresses waits to be added to an existing
-	// cluster. If it is even and not 0, it also keeps this member, as the leader, from suspending
-	// the vote of a voter that is down; see Status.Demoted.
+	// cluster.
+	//
+	// A leader with a value above 1 also stores in the cluster whether it is even. If so, no leader
+	// suspends the vote of a voter that is down; see Status.Demoted.
 	BootstrapExpect int
 	// Role is the node's role. The default is Voter.
 	Role Role
