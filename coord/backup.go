@@ -175,6 +175,9 @@ func (n *Node) Restore(ctx context.Context, r io.Reader) (_ Restored, err error)
 		if saved, err = decodeEventualBackup(attachment); err != nil {
 			return err
 		}
+		if err := checkReversibleBackup(m.agreement.Migration(), f, saved); err != nil {
+			return err
+		}
 		return eventual.NewImporter(m.eventual).CheckRestore(saved.znodes)
 	})
 	if err != nil {
