@@ -18,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/migration"
 )
 
@@ -140,6 +141,11 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 	server, err := s.load(cmd)
 	if err != nil {
 		return err
+	}
+
+	if server.Has(aclinherit.Path) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "import: warning: %s: to turn it off, run \"strata acl inherit off\"\n",
+			importsInheritance)
 	}
 
 	fmt.Fprintf(cmd.ErrOrStderr(), "import: converting %d znodes\n", server.Znodes())

@@ -13,6 +13,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/zkdata"
 	"github.com/strata-coord/strata/coord"
+	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/retry"
 )
@@ -80,6 +81,9 @@ func (h *host) checkCluster(r *cutover.Report) {
 	}
 	r.Znodes, r.Sessions = s.Tree.Znodes, s.Tree.Sessions
 	r.Problems = append(r.Problems, h.rollbackProblems(migration.Phase(s.Migration), voters)...)
+	if node.InheritsACLs() {
+		r.Warnings = append(r.Warnings, "ACL inheritance is on, but ZooKeeper lacks it: after a rollback, new znodes get the ACL that their client sends, which is usually open")
+	}
 	if s.Agents > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("%d Strata agents are connected, and cannot use ZooKeeper after a rollback", s.Agents))
 	}
@@ -107,6 +111,9 @@ func (h *host) loadLive(ctx context.Context, r *cutover.Report) error {
 		r.ShortestTimeout = slices.Min(slices.Collect(maps.Values(s.Sessions)))
 	}
 	h.checkSchemes(r, s.Schemes())
+	if s.Has(aclinherit.Path) {
+		r.Problems = append(r.Problems, importsInheritance+`: delete it; to use inheritance, run "strata acl inherit on" after the cutover`)
+	}
 	return nil
 }
 

@@ -73,8 +73,8 @@ func initialTree() *Tree {
 // Znodes returns the number of znodes.
 func (t *Tree) Znodes() int { return len(t.nodes) }
 
-// Digest returns a checksum of the znodes outside /zookeeper, without their ACLs.
-func (t *Tree) Digest() uint64 { return t.digest }
+// Has reports whether the znode at path exists.
+func (t *Tree) Has(path string) bool { return t.nodes[path] != nil }
 
 // Verified reports whether ZooKeeper recorded a digest for the last transaction, and it matches.
 func (t *Tree) Verified() bool { return t.verified }
