@@ -53,6 +53,10 @@ type PinStore = client.PinStore
 // example because its cluster is still forming.
 var ErrNotServing = client.ErrNotServing
 
+// ErrOldRelease matches the error of a connection attempt to a member or relay of release 0.10.0 or
+// earlier, which is not supported.
+var ErrOldRelease = client.ErrOldRelease
+
 // Client is a [tiers.Tier] backed by a member. It connects in the background and fails over by
 // itself. It is safe for concurrent use.
 type Client client.Client

@@ -41,7 +41,7 @@ func TestClientAdoptsNewClusterOnlyWithMajorityEvidence(t *testing.T) {
 		"stray relay":             {"abc", "r", round{relay("", "a")}, false},
 		"stray relay, one member": {"a", "r", round{relay("", "x")}, false},
 		"relay has adopted":       {"abc", "r", round{relay("old", "x")}, true},
-		"relay of 0.2.0":          {"abc", "r", round{relay("", "a", "b")}, true},
+		"relay without history":   {"abc", "r", round{relay("", "a", "b")}, true},
 	} {
 		members, seeds := strings.Split(tc.members, ""), strings.Split(tc.seeds, "")
 		w := findSuccessor(tc.round, "old", members, seeds)

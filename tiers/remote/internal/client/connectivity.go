@@ -109,7 +109,7 @@ func (c *Client) pollQuorum(l *protocol.Link) (stop func()) {
 			if ctx.Err() != nil || l.Err() != nil {
 				return
 			}
-			c.rpc.recordQuorum(!c.Alone() && (err != nil || !down)) // 0.4.0 rejects the request
+			c.rpc.recordQuorum(!c.Alone() && (err != nil || !down))
 		}
 	})
 	return func() {

@@ -108,9 +108,9 @@ func (t *sessionTable) flush(describe bool) {
 		return
 	}
 
-	// On a paced link, the response has overtaken others anyway. It bypasses the inbox too, so that
-	// no lease ends behind a burst of responses, or behind a callback that waits for the member.
-	x := &call{kind: protocol.KindTouch, record: ids, link: l, urgent: l.Paced()}
+	// The response has overtaken others anyway. It bypasses the inbox too, so that no lease ends
+	// behind a burst of responses, or behind a callback that waits for the member.
+	x := &call{kind: protocol.KindTouch, record: ids, link: l, urgent: true}
 	if describe {
 		if updates := t.clientUpdates(ids); len(updates) > 0 {
 			x.extension = updates

@@ -43,15 +43,13 @@ func TestOnlyConclusiveReportsClearLeaseDeadline(t *testing.T) {
 			protocol.LeaseReport{Certainty: protocol.CertaintyKnown})
 		report("stale member", time.Now(),
 			protocol.LeaseReport{Certainty: protocol.CertaintyUnknown})
-		report("stale 0.2.0 member", time.Now(), protocol.LeaseReport{})
+		report("empty report", time.Now(), protocol.LeaseReport{})
 		unlock := tiers.Op{Kind: tiers.OpDelete, Path: "/lock", Version: tiers.AnyVersion}
 		if _, err := tiers.Do(t.Context(), h.Tier, tiers.Txn{Ops: []tiers.Op{unlock}}); err != nil {
 			t.Fatal(err)
 		}
-		h.staleUntil = time.Now().Add(time.Second / 2)
-		report("0.2.0 member without a quorum", time.Now(), protocol.LeaseReport{})
 		want = time.Time{}
-		report("0.2.0 member with a quorum", time.Now(), protocol.LeaseReport{})
+		report("current member", time.Now(), protocol.LeaseReport{Certainty: protocol.CertaintyKnown})
 	})
 }
 

@@ -2,12 +2,12 @@ package client
 
 import "github.com/strata-coord/strata/tiers"
 
-// ReadsParts implements tiers.PartsReader. It is false after connecting to a member of release
-// 0.3.0 or earlier.
+// ReadsParts implements tiers.PartsReader. It is false after connecting to a member whose tier does
+// not.
 func (c *Client) ReadsParts() bool { return !c.noParts.Load() }
 
 // checkPartsSize returns a *tiers.TooLargeError if the parts of q exceed the request size that the
-// member accepts. Members up to release 0.8.0 would close the connection instead of responding.
+// member accepts.
 func (c *Client) checkPartsSize(q *tiers.Query) error {
 	size := 0
 	for _, p := range q.Parts {

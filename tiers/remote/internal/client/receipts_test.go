@@ -234,7 +234,7 @@ func TestCancellationsPassWindowThatPauseHasClosed(t *testing.T) {
 	})
 }
 
-// A member of release 0.9.0 would close the connection sooner if its receipts were delayed.
+// A server that does not pause would close the connection sooner if its receipts were delayed.
 func TestReceiptsAreDelayedOnlyIfMemberPauses(t *testing.T) {
 	for _, pauses := range []bool{false, true} {
 		faketime.Test(t, func(t *testing.T) {
@@ -244,7 +244,7 @@ func TestReceiptsAreDelayedOnlyIfMemberPauses(t *testing.T) {
 				Dial: func(context.Context, string) (net.Conn, error) {
 					here, there := net.Pipe()
 					member.Store(protocol.NewLink(there, protocol.ServerBuffer))
-					go greet(t, member.Load(), &protocol.Welcome{Member: "m1", Paced: true, Pauses: pauses})
+					go greet(t, member.Load(), &protocol.Welcome{Member: "m1", Renews: true, Pauses: pauses})
 					return here, nil
 				},
 			})
@@ -278,10 +278,9 @@ func TestReceiptsAreDelayedOnlyIfMemberPauses(t *testing.T) {
 func greet(t *testing.T, l *protocol.Link, w *protocol.Welcome) {
 	var h protocol.Hello
 	f, err := l.Read()
-	if err := errors.Join(err, wire.Unmarshal(f.Body, &h)); err != nil || !h.DelaysReceipts {
-		t.Errorf("Hello = %+v, %v; want DelaysReceipts", h, err)
+	if err := errors.Join(err, wire.Unmarshal(f.Body, &h)); err != nil || !h.DelaysReceipts || !h.Paced {
+		t.Errorf("Hello = %+v, %v; want DelaysReceipts and Paced", h, err)
 	}
-	l.Pace()
 	l.Send(protocol.Message{Kind: protocol.KindResponse, Body: func() []any { return []any{w} }})
 	for err == nil {
 		_, err = l.Read()

@@ -55,7 +55,7 @@ func (ws scriptedTable) change(zxid int, numbers ...uint64) {
 	}
 }
 
-// Members of release 0.3.0 give changes on eventual routes no position.
+// A tier may give its changes no position.
 func TestRearmedWatchFiresAtSameZxid(t *testing.T) {
 	ws, w := newScriptedTable(t, tiers.Contract{Tier: "eventual"}), new(eventCounter)
 	change := func(numbers ...uint64) {

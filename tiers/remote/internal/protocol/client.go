@@ -6,8 +6,7 @@ import (
 	"github.com/strata-coord/strata/internal/sessioninfo"
 )
 
-// ClientClaim is an agent's description of the client of a session. Release 0.5.0 neither sends nor
-// reads it.
+// ClientClaim is an agent's description of the client of a session.
 type ClientClaim struct {
 	_msgpack        struct{} `msgpack:",as_array"`
 	Own             bool     // the client is the agent's own process, so Address is empty

@@ -9,8 +9,7 @@ import (
 	"github.com/strata-coord/strata/internal/wire"
 )
 
-// These types have no Code method, so package wire handles them and their fields by reflection, as
-// release 0.3.0 does.
+// These types have no Code method, so package wire handles them and their fields by reflection.
 type (
 	reflectedQuery     Query
 	reflectedTxn       Txn

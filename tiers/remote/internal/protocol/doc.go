@@ -12,9 +12,9 @@
 // in any order. The member also sends watch events and session losses. An event precedes the
 // response to anything that happened after it.
 //
-// If both ends support it, heartbeats and probes overtake other frames, so that a slow transfer
-// delays neither; see [Link]. Likewise, an agent delays its receipts while it is behind with the
-// responses, and the member then pauses its requests; see [Hello.DelaysReceipts].
+// Heartbeats and probes overtake other frames, so that a slow transfer delays neither; see [Link].
+// Likewise, an agent delays its receipts while it is behind with the responses, and the member then
+// pauses its requests; see [Welcome.Pauses].
 //
 // The first request is a [Hello]. Its response includes the contracts of all routes, and the
 // member sends them again when they change. If paths may then show other znodes, the agent

@@ -47,9 +47,9 @@ var sentinels = []error{
 	27: sessioninfo.ErrNoIDs,
 }
 
-// wireTexts holds the messages that release 0.2.0 used for sentinel errors that have since been
-// reworded. Peers recognize an unwrapped sentinel by its message, so these texts are part of the
-// wire format.
+// wireTexts holds the messages that are sent for some unwrapped sentinel errors. They differ from
+// the errors' own messages, and stay because release 0.11.0 sends them and recognizes those errors
+// by them.
 var wireTexts = map[error]string{
 	tiers.ErrNodeExists:     "znode exists already",
 	tiers.ErrNoAuth:         "caller lacks the permission",

@@ -39,8 +39,7 @@ type Batch struct {
 	Sum      uint64
 	Whole    bool
 
-	// Zxid and Seq are the member's position. A relay adds that member's Welcome.Instance. Release
-	// 0.4.0 sends none of them.
+	// Zxid and Seq are the member's position. A relay adds that member's Welcome.Instance.
 	Zxid     int64
 	Seq      uint64
 	Instance uint64

@@ -33,9 +33,9 @@ var (
 // Link is a framed connection with a send queue. Its methods are safe for concurrent use, except
 // for Read and Flush.
 //
-// Messages arrive in the order in which they are queued. On a paced link, an urgent message
-// overtakes all others, however long their transfer takes: long frames are sent in parts, and a
-// [window] keeps the rest in the queue.
+// Messages arrive in the order in which they are queued. An urgent message overtakes all others,
+// however long their transfer takes: long frames are sent in parts, and a [window] keeps the rest
+// in the queue.
 //
 // The embedded structs group the fields by their owner. All goroutines share the remaining ones.
 type Link struct {
@@ -47,7 +47,6 @@ type Link struct {
 	conn   net.Conn  // immutable
 	opened time.Time // the origin of the clock in receipts; immutable
 
-	paced  atomic.Bool // see Pace
 	window window
 	wake   notify.Signal // wakes a writer that awaits the window
 
@@ -113,12 +112,6 @@ func NewLink(c net.Conn, buffer int) *Link {
 	}
 }
 
-// Pace lets urgent messages overtake others. The peer must have announced that it supports that.
-func (l *Link) Pace() { l.paced.Store(true) }
-
-// Paced reports whether Pace has been called. The peer then confirms the data that it reads.
-func (l *Link) Paced() bool { return l.paced.Load() }
-
 // Conn returns the link's connection. The caller must not read, write or close it.
 func (l *Link) Conn() net.Conn { return l.conn }
 
@@ -168,7 +161,7 @@ func (l *Link) enqueue(m Message, claim func() bool) bool {
 		return false
 	}
 	queue := &l.queue
-	if m.Urgent && l.paced.Load() {
+	if m.Urgent {
 		queue = &l.urgent
 		l.wake.Set()
 	}

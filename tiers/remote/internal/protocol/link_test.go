@@ -27,6 +27,7 @@ func TestLinksDeliverMessagesInOrder(t *testing.T) {
 		a, b := net.Pipe()
 		from, to := NewLink(a, ClientBuffer), NewLink(b, ServerBuffer)
 		to.Borrow = link%2 == 0
+		links.Go(func() { _, _ = from.Read() }) // processes the receipts
 		links.Go(func() {
 			for n := range uint64(messages) {
 				from.Send(Message{Kind: KindEvent, Number: n, Record: &Event{Data: dataOf(link, n)}})
@@ -125,7 +126,6 @@ func TestLinkRetainsMessageUntilItIsWritten(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				from, to := slowPair(t)
-				from.Pace()
 				written := make(chan struct{})
 				tc.first.Encoded, tc.first.Written, tc.second.Encoded = body, written, body
 				from.SendWithNext(tc.first)

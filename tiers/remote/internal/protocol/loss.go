@@ -7,7 +7,6 @@ import (
 )
 
 // LossList is the wire form of tiers.View.Losses, the ephemeral znodes that recently expired.
-// Release 0.2.0 does not send it, which leaves Known false.
 type LossList struct {
 	_msgpack struct{} `msgpack:",as_array"`
 	Known    bool

@@ -20,7 +20,7 @@ type PartResult struct {
 	Data     []byte
 	Children []string
 	Stat     Stat
-	HasTTL   bool // not sent by 0.9.0
+	HasTTL   bool
 }
 
 func encodeParts(parts []tiers.Part) (to []Part) {

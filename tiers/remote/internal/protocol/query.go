@@ -133,8 +133,8 @@ type Query struct {
 	Revision  int64
 	Trace     string // see tiers.WithTrace
 	Waits     bool
-	Parts     []Part // not understood by 0.3.0
-	Contender string // ignored by 0.4.0
+	Parts     []Part
+	Contender string
 }
 
 // View is the wire form of tiers.View.
@@ -150,9 +150,9 @@ type View struct {
 	Armed     bool
 	History   []Revision
 	Losses    LossList
-	Seq       uint64       // not sent by 0.3.0
-	Parts     []PartResult // not sent by 0.3.0
-	MarksTTLs bool         // not sent by 0.9.0
+	Seq       uint64
+	Parts     []PartResult
+	MarksTTLs bool
 }
 
 // Revision is the wire form of tiers.Revision.

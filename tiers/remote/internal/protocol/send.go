@@ -17,9 +17,6 @@ const (
 	// writeTimeout is how long the peer may accept no data. At least half of it remains when a
 	// write starts.
 	writeTimeout = 20 * time.Second
-	// unpacedWrite is the size of a write on a link without a window. Each write has its own
-	// deadline, so that only a stalled transfer times out.
-	unpacedWrite = 64 << 10
 	// maxSharedWrite limits the bytes that bypass the window in the write of an urgent message.
 	maxSharedWrite = 1 << 10
 	// minSharedValue is the size from which a Message.Shared is worth a map entry.
@@ -202,18 +199,15 @@ func (l *Link) writeBatch(b *batch) error {
 			last.Departure.postpone(now)
 			// The values in a response are immutable. Copying them all at once would cost a member up
 			// to 32 MiB for each connection that reads a subtree.
-			gather := last.Size >= maxPart && last.Kind == KindResponse && l.paced.Load()
+			gather := last.Size >= maxPart && last.Kind == KindResponse
 			if b.out, err = appendMessage(b.out, last, &b.codec, gather); err != nil {
 				return err
 			}
 			omitted = b.codec.Omitted()
 		}
-		switch {
-		case !l.paced.Load():
-			err = l.Flush(b.out)
-		case len(b.out)-begin > part || omitted != nil:
+		if len(b.out)-begin > part || omitted != nil {
 			err = l.writeInParts(b.out[:begin], insertOmitted(b.out, begin, omitted), last)
-		default:
+		} else {
 			b.out = l.requestReceipt(b.out, 0, part, now)
 			err = l.Flush(b.out)
 		}
@@ -309,9 +303,6 @@ func appendPrefix(b []byte, k Kind, number uint64, size int) []byte {
 // awaitWindow writes urgent messages until the window, which is at least floor, has capacity. It
 // returns the size of the next write, and the current time.
 func (l *Link) awaitWindow(floor int) (part int, now time.Time, err error) {
-	if !l.paced.Load() {
-		return unpacedWrite, time.Now(), nil
-	}
 	var stalled <-chan time.Time
 	var progress uint64 // the value of l.progress when stalled was set
 	for {
@@ -335,27 +326,20 @@ func (l *Link) awaitWindow(floor int) (part int, now time.Time, err error) {
 	}
 }
 
-// Flush writes b directly. Outside this package, use it only while no message is queued.
+// Flush writes b directly, and bypasses the window. Outside this package, use it only for the
+// handshake, while no message is queued.
 func (l *Link) Flush(b []byte) error {
-	limit := len(b)
-	if !l.paced.Load() {
-		limit = 2 * unpacedWrite // a batch of short messages exceeds unpacedWrite slightly
+	if len(b) == 0 {
+		return nil
 	}
-	for len(b) > 0 {
-		// Setting a deadline costs about as much as encoding a response, so extend it only
-		// occasionally.
-		l.lastWrite = time.Now()
-		if l.writeDeadline.Sub(l.lastWrite) < writeTimeout/2 {
-			l.writeDeadline = l.lastWrite.Add(writeTimeout)
-			if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {
-				return err
-			}
-		}
-		n, err := l.conn.Write(b[:min(len(b), limit)])
-		if err != nil {
+	// Setting a deadline costs about as much as encoding a response, so extend it only occasionally.
+	l.lastWrite = time.Now()
+	if l.writeDeadline.Sub(l.lastWrite) < writeTimeout/2 {
+		l.writeDeadline = l.lastWrite.Add(writeTimeout)
+		if err := l.conn.SetWriteDeadline(l.writeDeadline); err != nil {
 			return err
 		}
-		b = b[n:]
 	}
-	return nil
+	_, err := l.conn.Write(b)
+	return err
 }

@@ -70,7 +70,7 @@ type Txn struct {
 	Lines    bool // the member may queue it if throttled: neither Waits nor Waited is set
 	// Attachment, if not 0, is the attachment of Session whose holder submitted the write. Restart
 	// is set if the holder has received the results of all its earlier writes, and continues even
-	// if one was dropped. Release 0.3.0 neither sends nor reads them.
+	// if one was dropped.
 	Attachment uint64
 	Restart    bool
 }
@@ -85,10 +85,10 @@ type Op struct {
 	TTL      int64 // nanoseconds
 	ACL      []ACL
 	Version  int32
-	Inherit  uint8 // release 0.3.0 neither sends nor reads it
-	AsOf     int64 // used only by op kinds that release 0.3.0 rejects
+	Inherit  uint8
+	AsOf     int64
 
-	// The fields of tiers.AutoCreate, which release 0.4.0 neither sends nor reads.
+	// The fields of tiers.AutoCreate.
 	AutoLevels   uint32
 	AutoInherit  uint8
 	AutoImplicit bool
@@ -114,5 +114,5 @@ type Outcome struct {
 	Path     string
 	Op       int32
 	Why      Failure // the cause, for tiers.FateFailed
-	Version  int32   // see tiers.Outcome.Version; not sent by 0.2.0
+	Version  int32   // see tiers.Outcome.Version
 }

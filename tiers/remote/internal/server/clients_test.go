@@ -15,8 +15,8 @@ func TestClaimsCannotReplaceWhatMemberObserved(t *testing.T) {
 		claim protocol.ClientClaim
 		want  sessioninfo.Description
 	}{
-		"release 0.5.0": {},
-		"own session":   {protocol.ClientClaim{Own: true}, sessioninfo.Description{Client: peer, Identity: own}},
+		"no claim":    {},
+		"own session": {protocol.ClientClaim{Own: true}, sessioninfo.Description{Client: peer, Identity: own}},
 		"client": {protocol.ClientClaim{Address: "10.9.9.9:1", Identity: "x509:CN=admin"},
 			sessioninfo.Description{Client: "10.9.9.9:1", Identity: "x509:CN=admin"}},
 	} {

@@ -85,7 +85,7 @@ func TestHeartbeatResponseWaitsForEveryLease(t *testing.T) {
 						wantSecond = leaseTimeout
 						time.AfterFunc(late, func() { renew(2) })
 					case "ended":
-						wantSecond = lease.Unknown().Sub(start)
+						wantSecond = 0
 						time.AfterFunc(late, func() { table.until.Store(tiers.SessionID(2), lease.Unknown()) })
 					}
 
@@ -102,6 +102,9 @@ func TestHeartbeatResponseWaitsForEveryLease(t *testing.T) {
 					}
 					if got.Safe[0].For != int64(leaseTimeout) || got.Safe[1].For != int64(wantSecond) {
 						t.Errorf("reports = %+v, want leases of %v and %v", got.Safe, leaseTimeout, wantSecond)
+					}
+					if unknown := got.Safe[1].Certainty == protocol.CertaintyUnknown; unknown != (c.second == "ended") {
+						t.Errorf("second report = %+v, want it unknown only if the session has ended", got.Safe[1])
 					}
 					s.work.Wait()
 				}

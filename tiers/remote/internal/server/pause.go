@@ -31,9 +31,9 @@ import (
 // and old versions, the listings of a changing parent and a relay's chunks are copies that the
 // started requests would multiply.
 //
-// Both ends announce their part in the handshake, and neither works alone. Without the delay, a
-// busy agent would have to buffer the whole burst. Without the pause, the delay would only make the
-// member reach its hard limit sooner. For an agent of release 0.9.0 or older, nothing is borrowed.
+// Neither the delay nor the pause works alone. Without the delay, a busy agent would have to buffer
+// the whole burst. Without the pause, the delay would only make the member reach its hard limit
+// sooner. A relay does not pause its connections for feeds, and borrows nothing.
 //
 // The reader must never wait for a paused worker, because it would then read no receipts. If the
 // backlog is full, the worker therefore continues despite the pause. The requests that it starts

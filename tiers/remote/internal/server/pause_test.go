@@ -35,6 +35,7 @@ type pauseTest struct {
 	last    uint64
 	values  []byte // the values overlap, so that they are distinct but need little memory
 	names   []string
+	bypass  func(protocol.Message) // if not nil, it replaces link.Send; see ignoreWindow
 
 	mu          sync.Mutex // guards the remaining fields
 	started     []string   // the paths of the requests that have reached the tier
@@ -59,7 +60,7 @@ func (l *oneConnListener) Accept() (c net.Conn, err error) {
 
 func (l *oneConnListener) Close() error { return nil }
 
-func runPauseTest(t *testing.T, announce, relay bool, test func(*testing.T, *pauseTest)) {
+func runPauseTest(t *testing.T, relay bool, test func(*testing.T, *pauseTest)) {
 	faketime.Test(t, func(t *testing.T) {
 		tree := memtier.New(memtier.Options{})
 		t.Cleanup(tree.Close)
@@ -78,7 +79,7 @@ func runPauseTest(t *testing.T, announce, relay bool, test func(*testing.T, *pau
 		})
 		t.Cleanup(func() { s.Close() })
 
-		x.send(protocol.KindHello, &protocol.Hello{Paced: true, DelaysReceipts: announce})
+		x.send(protocol.KindHello, &protocol.Hello{Paced: true, DelaysReceipts: true})
 		f, err := x.link.Read()
 		if err := errors.Join(err, wire.Unmarshal(f.Body, &x.welcome)); err != nil {
 			t.Fatal(err)
@@ -162,7 +163,11 @@ func (x *pauseTest) Submit(_ context.Context, txn tiers.Txn) *tiers.Pending {
 // send sends a frame, waits until the member is idle, and returns the frame's number.
 func (x *pauseTest) send(kind protocol.Kind, body ...any) uint64 {
 	x.last++
-	x.link.Send(protocol.Message{
+	send := x.link.Send
+	if x.bypass != nil {
+		send = x.bypass
+	}
+	send(protocol.Message{
 		Kind: kind, Number: x.last, Urgent: kind.Urgent(), Body: func() []any { return body },
 	})
 	synctest.Wait()
@@ -236,7 +241,7 @@ func (x *pauseTest) wantOpen(want bool) {
 }
 
 func TestOnlyLivenessRequestsOvertakePause(t *testing.T) {
-	runPauseTest(t, true, false, func(_ *testing.T, x *pauseTest) {
+	runPauseTest(t, false, func(_ *testing.T, x *pauseTest) {
 		x.burst(readsToPause, "/value")
 		queued := []uint64{
 			x.write("/1", 0), x.read(protocol.KindFollow, "/2"), x.write("/3", 0),
@@ -259,7 +264,7 @@ func TestOnlyLivenessRequestsOvertakePause(t *testing.T) {
 }
 
 func TestPauseStartsNoRequestAboveTheLimit(t *testing.T) {
-	runPauseTest(t, true, false, func(t *testing.T, x *pauseTest) {
+	runPauseTest(t, false, func(t *testing.T, x *pauseTest) {
 		for range readsToClose {
 			x.read(protocol.KindFollow, "/value")
 		}
@@ -276,20 +281,19 @@ func TestPauseStartsNoRequestAboveTheLimit(t *testing.T) {
 
 func TestHardLimitAppliesToWhatAPauseCannotBound(t *testing.T) {
 	for name, c := range map[string]struct {
-		path           string
-		announce, open bool
+		path string
+		open bool
 	}{
-		"values":                 {"/value", true, true},
-		"values in parts":        {"/parts", true, true},
-		"one listing":            {"/listing", true, true},
-		"changing listing":       {"/changing listing", true, false},
-		"old versions":           {"/old version", true, false},
-		"agent of release 0.9.0": {"/value", false, false},
+		"values":           {"/value", true},
+		"values in parts":  {"/parts", true},
+		"one listing":      {"/listing", true},
+		"changing listing": {"/changing listing", false},
+		"old versions":     {"/old version", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			runPauseTest(t, c.announce, false, func(t *testing.T, x *pauseTest) {
-				if x.welcome.Pauses != c.announce {
-					t.Errorf("Welcome.Pauses = %v, want %v", x.welcome.Pauses, c.announce)
+			runPauseTest(t, false, func(t *testing.T, x *pauseTest) {
+				if !x.welcome.Pauses {
+					t.Error("Welcome.Pauses = false, want true")
 				}
 				x.burst(readsToClose, c.path)
 				x.wantOpen(c.open)
@@ -299,7 +303,7 @@ func TestHardLimitAppliesToWhatAPauseCannotBound(t *testing.T) {
 }
 
 func TestEventsClosePausedConnectionAtTheHardLimit(t *testing.T) {
-	runPauseTest(t, true, false, func(_ *testing.T, x *pauseTest) {
+	runPauseTest(t, false, func(_ *testing.T, x *pauseTest) {
 		x.burst(readsToClose, "/value")
 		w := &agentWatch{conn: x.ac}
 		for i := range readsToClose {
@@ -312,17 +316,8 @@ func TestEventsClosePausedConnectionAtTheHardLimit(t *testing.T) {
 	})
 }
 
-func TestAgentThatDoesNotDelayReceiptsIsNotPaused(t *testing.T) {
-	runPauseTest(t, false, false, func(_ *testing.T, x *pauseTest) {
-		x.burst(readsToPause, "/value")
-		x.write("/1", 0)
-		x.wantStarted("/1")
-		x.wantOpen(true)
-	})
-}
-
 func TestRelayDoesNotPause(t *testing.T) {
-	runPauseTest(t, true, true, func(t *testing.T, x *pauseTest) {
+	runPauseTest(t, true, func(t *testing.T, x *pauseTest) {
 		if x.welcome.Pauses {
 			t.Error("a relay has announced that it pauses")
 		}
@@ -330,7 +325,7 @@ func TestRelayDoesNotPause(t *testing.T) {
 }
 
 func TestCancellationsEndPause(t *testing.T) {
-	runPauseTest(t, true, false, func(t *testing.T, x *pauseTest) {
+	runPauseTest(t, false, func(t *testing.T, x *pauseTest) {
 		x.burst(readsToClose, "/value")
 		x.read(protocol.KindRead, "/canceled")
 		x.read(protocol.KindFollow, "/ordered") // later requests can be ordered after it
@@ -351,7 +346,7 @@ func TestCancellationsEndPause(t *testing.T) {
 }
 
 func TestPausedConnectionIsClosedOnlyWithoutProgress(t *testing.T) {
-	runPauseTest(t, true, false, func(_ *testing.T, x *pauseTest) {
+	runPauseTest(t, false, func(_ *testing.T, x *pauseTest) {
 		x.burst(readsToClose, "/value")
 		x.write("/discarded", 0)
 		for range 10 {
@@ -369,11 +364,11 @@ func TestPausedConnectionIsClosedOnlyWithoutProgress(t *testing.T) {
 	})
 }
 
-// The agent has no window here, as if it ignored it.
 func TestFullBacklogOverridesPauseButNotTheHardLimit(t *testing.T) {
-	runPauseTest(t, true, false, func(_ *testing.T, x *pauseTest) {
+	runPauseTest(t, false, func(_ *testing.T, x *pauseTest) {
 		const size, fit = 10_000, 3
 		x.ac.backlog.limit = (fit + 1) * size
+		x.bypass = ignoreWindow(x.t, x.link)
 		x.burst(readsToPause, "/value")
 		for i := range fit + 2 {
 			x.write("/"+strconv.Itoa(i), size)
@@ -389,7 +384,7 @@ func TestFullBacklogOverridesPauseButNotTheHardLimit(t *testing.T) {
 }
 
 func TestLastFramesOfPausedConnectionAreHandled(t *testing.T) {
-	runPauseTest(t, true, false, func(_ *testing.T, x *pauseTest) {
+	runPauseTest(t, false, func(_ *testing.T, x *pauseTest) {
 		x.burst(readsToPause, "/value")
 		x.write("/last", 0)
 		x.link.Fail(net.ErrClosed)

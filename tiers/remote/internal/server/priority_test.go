@@ -88,7 +88,8 @@ func TestAgentHasPriorityOnlyWhileALeaseRuns(t *testing.T) {
 			}
 			defer conn.Close()
 			l := protocol.NewLink(conn, protocol.ClientBuffer)
-			l.Send(protocol.Message{Kind: protocol.KindHello, Body: func() []any { return []any{&protocol.Hello{}} }})
+			hello := &protocol.Hello{DelaysReceipts: true}
+			l.Send(protocol.Message{Kind: protocol.KindHello, Body: func() []any { return []any{hello} }})
 			others = append(others, l)
 			time.Sleep(10 * time.Millisecond)
 		}

@@ -58,10 +58,10 @@ func (r *Redirect) serve(c net.Conn) {
 	w := &protocol.Welcome{
 		Err: protocol.EncodeError(errRedirect), Members: r.members(), Now: time.Now().UnixMilli(),
 	}
-	b, err := protocol.AppendMessage(nil, &protocol.Message{
+	response := &protocol.Message{
 		Kind: protocol.KindResponse, Number: f.Number, Body: func() []any { return []any{w} },
-	})
-	if err == nil && l.Flush(b) == nil {
+	}
+	if writeUnpaced(l, response) == nil {
 		_, _ = l.Read() // wait for the agent to read the response and disconnect
 	}
 }

@@ -74,7 +74,6 @@ func (f *budgetFixture) setSize(size int) {
 // reader connects an agent that requests a large subtree, and is paused until expect is called.
 func (f *budgetFixture) reader() *manualAgent {
 	a := connectAgent(f.t, f.server)
-	a.ac.link.Pace()
 	a.request(1, "/large")
 	return a
 }
@@ -148,21 +147,17 @@ func TestPausedReadersDelayOnlyLargeReadsAndOnlyBriefly(t *testing.T) {
 func TestReaderIsClosedOnlyIfSilentWhileAReadWaits(t *testing.T) {
 	const long = stallTimeout + 2*time.Second
 	for name, c := range map[string]struct {
-		pause                               time.Duration
-		unpaced, heartbeats, cancel, closed bool
+		pause                      time.Duration
+		heartbeats, cancel, closed bool
 	}{
 		"long pause":        {pause: long, closed: true},
 		"short pause":       {pause: stallTimeout - time.Millisecond},
 		"no waiting read":   {pause: long, cancel: true},
 		"heartbeats arrive": {pause: long, heartbeats: true},
-		"release 0.5.0":     {pause: long, unpaced: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			testBudget(t, 1, func(t *testing.T, f *budgetFixture) {
 				first := connectAgent(t, f.server)
-				if !c.unpaced {
-					first.ac.link.Pace()
-				}
 				first.request(1, "/large")
 				second := f.reader()
 				if c.cancel {
@@ -232,7 +227,6 @@ func TestSlowReaderKeepsItsConnectionWhileAReadWaits(t *testing.T) {
 					}
 				}()
 				slow := connectAgentOver(t, f.server, in, out)
-				slow.ac.link.Pace()
 				slow.request(1, "/large")
 				other := f.reader()
 				f.expectWaiting(1)

@@ -242,8 +242,7 @@ func (ac *agentConn) awaitGrant(ctx context.Context, r *reservation) error {
 // closes a stalled connection while other reads wait.
 func (ac *agentConn) awaitWritten(written <-chan struct{}) {
 	_ = ac.measureSilence(ac.ctx, written, func(d time.Duration) {
-		// Agents up to release 0.5.0 send no receipts, so only the link's write timeout applies.
-		if d >= stallTimeout && ac.link.Paced() && ac.server.responses.contended() {
+		if d >= stallTimeout && ac.server.responses.contended() {
 			// Closing a TLS connection can block, which must not delay the reservation's release.
 			ac.work.Go(func() { ac.link.Fail(errSubtreeStalled) })
 		}

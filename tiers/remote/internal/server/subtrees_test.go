@@ -147,7 +147,6 @@ func TestSubtreeReadsWaitWhileTheirAgentDoesNotRead(t *testing.T) {
 func TestSubtreeReadsThatCompleteTogetherKeepTheConnection(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		a := connectAgent(t, &Server{ctx: t.Context(), turns: turns.NewNode()})
-		a.ac.link.Pace()
 		v := &tiers.View{Data: make([]byte, tiers.MaxReadBytes)}
 		for range 16 {
 			(&request{conn: a.ac, subtreeWeight: 1}).respondView(v, nil)
