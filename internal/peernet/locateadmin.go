@@ -24,7 +24,7 @@ type AdminLocation struct {
 
 var (
 	// ErrNoAdminLocation indicates that the peer does not support LocateAdmin.
-	ErrNoAdminLocation = errors.New("the address belongs to a relay, another service or a member of release 0.4.0 or earlier")
+	ErrNoAdminLocation = errors.New("the address belongs to a relay or another service")
 	// errAnswered indicates that a connection's only request was served during the handshake.
 	errAnswered = errors.New("request answered")
 )

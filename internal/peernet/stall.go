@@ -11,7 +11,7 @@ const progressInterval = time.Second
 
 // progressReporter reads a server's connection. While one request arrives in several reads, it
 // sends replies that belong to no call, from which the client can tell a slow upload from a stalled
-// one. Clients of all releases ignore such replies. Only the connection's reader uses it.
+// one. Clients ignore such replies. Only the connection's reader uses it.
 type progressReporter struct {
 	from io.Reader
 	out  *writer
