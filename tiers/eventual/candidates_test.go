@@ -179,7 +179,7 @@ func TestDeleteRemovesAllCandidates(t *testing.T) {
 // tombstone expiry.
 func TestStatsConvergeAndNeverDecrease(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3, withDataDirs(t), func(c *Config) { c.TombstoneAge = time.Minute })
+		c := newCluster(t, 3, withDataDirs(t), keepTombstones, func(c *Config) { c.TombstoneAge = time.Minute })
 		paths := []string{"/services", "/services/p", "/services/p/0", "/services/p/1", "/services/p/2"}
 		last := make(map[string]tiers.Stat)
 		check := func(phase string, grows bool) {

@@ -24,7 +24,8 @@ const (
 	changesName = ".changes"
 )
 
-// markStripped sets the cause of a stripped record, which releases up to 0.9.0 omit.
+// markStripped sets the cause of a stripped record, which the records stored by releases up to
+// 0.9.0 lack.
 func markStripped(r *crdt.Record) {
 	if r.Cause == 0 && r.ListChange > 0 && isStripped(r) {
 		r.Cause = crdt.Stripped
@@ -80,7 +81,7 @@ func (v *view) listChanged(path string, z *znode, r *crdt.Record) {
 // earlier one has replaced. That happens if their writer has lost its records, and has counted from
 // zero again. Pzxid must not decrease, and the members that received the higher count first have
 // ignored the other, so only a later change makes them agree. No change can follow a clock that is
-// beyond the limit, and the clocks of release 0.1.0 belong to no count.
+// beyond the limit, and the clocks in stored records of release 0.1.0 belong to no count.
 func (v *view) showsReplacedClock(m *znodeExtra, now crdt.Changes) bool {
 	return m.listClock > now.Clock && m.uncounted == 0 &&
 		(v.clocks == nil || m.listClock <= v.clocks.limit())

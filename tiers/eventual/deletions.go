@@ -88,8 +88,7 @@ func (w *writer) copyDeletion(loser, winner *crdt.Record, now time.Time) *crdt.R
 	x.Ended, x.Created, x.Changed = loser.Ended, max(loser.Created, winner.Created), deleted
 	// The tombstone supersedes only winner, and not the writes that have followed it elsewhere.
 	x.Epoch, x.Clock = winner.Epoch, max(winner.Clock+1, deleted)
-	// A cause makes Changed the horizon. With Reaped, members up to release 0.7.0 restore a later
-	// change too, but they would report an ephemeral znode as lost.
+	// A cause makes Changed the horizon. Reaped would report an ephemeral znode as lost.
 	x.Cause = crdt.Reaped
 	if loser.Ended != 0 && loser.Cause != crdt.Reaped {
 		x.Cause = crdt.Closed

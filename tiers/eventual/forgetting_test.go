@@ -18,7 +18,10 @@ import (
 // shortAge replaces the day for which tombstones are retained.
 const shortAge = 40 * time.Second
 
-func withShortAge(cfg *Config) { cfg.TombstoneAge = shortAge }
+func withShortAge(cfg *Config) {
+	cfg.TombstoneAge = shortAge
+	keepTombstones(cfg)
+}
 
 // strippedCopy returns what release 0.9.0 keeps of r for its count of child list changes.
 func strippedCopy(r crdt.Record) *crdt.Record {

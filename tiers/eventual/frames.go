@@ -18,9 +18,7 @@ const (
 	frameHead = 12
 )
 
-// The kinds of journal frames. A frame stores its kind in place of the cluster label, which older
-// releases ignore in the journal. They merge the records of every frame, and merging a record a
-// second time changes nothing.
+// The kinds of journal frames. A frame stores its kind in place of the cluster label.
 const (
 	// frameUnlabeled has records that a release up to 0.9.0 has merged.
 	frameUnlabeled = ""

@@ -62,8 +62,7 @@ type wireMeta struct {
 	Identity    [16]byte
 	Incarnation uint64
 	User        []byte
-	// hostName is the member's advertised NAME:PORT, if it has one. It travels as a second value,
-	// which releases up to 0.7.0 ignore.
+	// hostName is the member's advertised NAME:PORT, if it has one. It travels as a second value.
 	hostName string
 }
 

@@ -12,7 +12,7 @@ import (
 
 // hostNamesFile complements membersFile with a JSON object that maps member names to advertised
 // NAME:PORT addresses. With it, members find each other even if all have moved while they were
-// stopped. Releases up to 0.7.0 ignore the file, so it can be outdated.
+// stopped. The file can be outdated.
 const hostNamesFile = "hostnames.json"
 
 // loadHostNames reads hostNamesFile into savedHostNames. The names are only hints, so an unreadable

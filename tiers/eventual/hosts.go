@@ -145,8 +145,8 @@ func (h *membership) absentFor(host crdt.Origin, now time.Time) time.Duration {
 // their session is attached, is unreachable.
 //
 // If a quorum tracks sessions (Config.Register), the znodes stay visible until it ends their
-// session. The quorum may not know a session, because the host had no quorum or runs release 0.1.0.
-// It is asked to track such a session once the host has been absent for the session timeout.
+// session. The quorum may not know a session, because the host had no quorum. It is asked to track
+// such a session once the host has been absent for the session timeout.
 //
 // Without a Register, a member that can reach a majority hides the znodes after that timeout, until
 // the host returns.

@@ -38,7 +38,7 @@ func TestLongAbsenceDoesNotResurrectDeletedZnodes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			disks := withDataDirs(t)
 			faketime.Test(t, func(t *testing.T) {
-				c := newCluster(t, 4, disks, func(c *Config) { c.TombstoneAge = age })
+				c := newCluster(t, 4, disks, keepTombstones, func(c *Config) { c.TombstoneAge = age })
 				a, writer, absent := c.members[0], c.members[1], c.members[3]
 				for i := range 20 {
 					writer.do(t, 0, create(fmt.Sprint("/services/old", i), tiers.Persistent))
@@ -118,7 +118,7 @@ func TestRestartDoesNotRestoreEphemeralsOfDeadMember(t *testing.T) {
 func TestRecordsFromFutureClockAreTolerated(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		var logged bytes.Buffer
-		c := newCluster(t, 2, func(c *Config) { c.TombstoneAge = 10 * time.Minute })
+		c := newCluster(t, 2, keepTombstones, func(c *Config) { c.TombstoneAge = 10 * time.Minute })
 		a, b := c.members[0], c.members[1]
 		a.tier.log = slog.New(slog.NewTextHandler(&logged, nil))
 		advanceClock := millisToClock(time.Now().AddDate(5, 0, 0).UnixMilli())

@@ -108,7 +108,6 @@ func TestDeletedParentsCountTowardMemoryBudget(t *testing.T) {
 		budget := membudget.New("m1", 0)
 		c := newCluster(t, 1, disks, func(cfg *Config) {
 			cfg.Memory, cfg.TombstoneAge = budget, age
-			cfg.DropTombstones = func() bool { return true }
 		})
 		m := c.members[0]
 		try := func(op tiers.Op) error {

@@ -36,7 +36,8 @@ type syncAge struct {
 }
 
 // loadSyncAge determines the age of the saved records. If the time of the last sync is missing or
-// corrupt, it uses the time of the journal's last write. Releases up to 0.5.0 save only the latter.
+// corrupt, it uses the time of the journal's last write. A directory of a release up to 0.5.0 has
+// only the latter.
 func (t *Tier) loadSyncAge() {
 	now := t.clocks.wall(time.Now())
 	last := now

@@ -120,7 +120,7 @@ func TestInterruptedPullResumesAfterItsLastPage(t *testing.T) {
 
 // The peer's next run has lost the update in a crash, and has the superseded record again.
 func TestInterruptedPullStartsOverIfPeerMayHaveRestarted(t *testing.T) {
-	for name, runs := range map[string][2]uint64{"another run": {1, 2}, "release 0.9.0": {0, 0}} {
+	for name, runs := range map[string][2]uint64{"another run": {1, 2}, "unknown run": {0, 0}} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1)
@@ -180,7 +180,6 @@ func TestSyncResponseIdentifiesRun(t *testing.T) {
 	})
 }
 
-// Releases up to 0.9.0 adopt the vector of every push.
 func TestOnlyLastPageOfPushHasVersionVector(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)

@@ -38,7 +38,6 @@ var errScopeUnchanged = errors.New("a member's anti-entropy response asks only f
 // Anything unusual discards the baseline, so that whole vectors are exchanged:
 //
 //   - The connection is new. A revision is valid only for one run of a member.
-//   - The peer runs release 0.9.0 or earlier, and sends no revision.
 //   - Either member must reconcile, or the peer lacks more records than fit in one message.
 //   - A summary of old runs has changed, which affects origins that are not listed.
 //

@@ -44,7 +44,6 @@ func TestExpectedMembersRejoinAfterTheyAreForgotten(t *testing.T) {
 		const age, path = 5 * time.Minute, "/services/a"
 		c := newCluster(t, 2, func(cfg *Config) {
 			cfg.Seeds, cfg.TombstoneAge = nil, age
-			cfg.DropTombstones = func() bool { return true }
 			cfg.Expected = func() map[string]string {
 				return map[string]string{"m1": "10.0.0.1:7400", "m2": "10.0.0.2:7400"}
 			}

@@ -38,8 +38,6 @@ type replicaSet struct {
 
 type replica struct {
 	member
-	// merge replaces replicator.mergeAndLearn, to stand for another release.
-	merge  func(*Tier, []*crdt.Record, crdt.Vector)
 	pushed int // the number of outbox records that collect has taken
 }
 
@@ -166,11 +164,7 @@ func (s *replicaSet) collect(m *replica) {
 func (s *replicaSet) receive(m *replica, rs []*crdt.Record, learn crdt.Vector) {
 	s.t.Helper()
 	s.now = s.now.Add(time.Second)
-	if m.merge != nil {
-		m.merge(m.tier, rs, learn)
-	} else {
-		m.tier.replicator.mergeAndLearn(rs, learn)
-	}
+	m.tier.replicator.mergeAndLearn(rs, learn)
 	s.collect(m)
 }
 

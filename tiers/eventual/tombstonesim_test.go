@@ -34,7 +34,6 @@ type tombstoneSim struct {
 	dir        string          // the episode's parent znode
 	exists     map[string]bool // the model
 	sessions   tiers.SessionID
-	disabled   atomic.Bool
 	muted      atomic.Pointer[member] // exchanges gossip packets, but no records
 	fast       atomic.Pointer[member] // its clock is an hour ahead
 }
@@ -45,7 +44,6 @@ func TestDroppedTombstonesChangeNoZnode(t *testing.T) {
 	longtest.Search(t)
 	episodes := map[string]func(*tombstoneSim){
 		"churn":            (*tombstoneSim).churn,
-		"disabled":         (*tombstoneSim).churnWhileDisabled,
 		"stalled":          (*tombstoneSim).stalledMember,
 		"partition":        (*tombstoneSim).partitionWithNewMember,
 		"removed":          (*tombstoneSim).removedMemberReturns,
@@ -78,7 +76,6 @@ func newTombstoneSim(t *testing.T, seed uint64, disks func(*Config)) *tombstoneS
 		register: &fakeRegister{lives: make(map[tiers.SessionID]Life)}}
 	s.cluster = newCluster(t, 4, disks, func(c *Config) {
 		c.Register, c.Expire = s.register, false
-		c.DropTombstones = func() bool { return !s.disabled.Load() }
 		c.Clock = func() time.Time {
 			if m := s.fast.Load(); m != nil && m.name == c.Name {
 				return time.Now().Add(time.Hour)
@@ -231,15 +228,6 @@ func (s *tombstoneSim) churn() {
 	if after := s.x.tier.known().known; !maps.Equal(before, after) {
 		s.t.Fatalf("version vector of an idle cluster = %v, want %v", after, before)
 	}
-}
-
-func (s *tombstoneSim) churnWhileDisabled() {
-	s.disabled.Store(true)
-	defer s.disabled.Store(false)
-	paths := s.populate(s.a, 0)
-	s.delete(s.b, paths...)
-	<-time.After(dropTime)
-	s.wantTombstones(true, paths, s.members...)
 }
 
 // stalledMember keeps x alive in gossip, but lets it exchange no records.

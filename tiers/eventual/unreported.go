@@ -6,13 +6,14 @@ import (
 	"time"
 )
 
-// This file finds the deletions that no dropped vector reports. Members up to release 0.9.0 discard
-// a tombstone after TombstoneAge without adding it to that vector. A member that has been out of
-// contact for so long therefore reconciles in any case.
+// This file finds the deletions that no dropped vector reports. Releases up to 0.9.0 discarded a
+// tombstone after TombstoneAge without adding it to that vector. A member that has been out of
+// contact for so long can have stored the deleted znode, and therefore reconciles in any case.
 //
 // That is unnecessary once all members report every tombstone (Config.ReportsAllTombstones). It
 // continues until they have done so for TombstoneAge, and for any absence that began before they
-// did.
+// did. The first start of this release is no such proof: until a leader has raised the feature
+// level, an operator can return to the previous one.
 
 // reportedSinceFile holds the time at which this member first saw Config.ReportsAllTombstones hold,
 // in Unix milliseconds.

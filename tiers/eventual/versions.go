@@ -3,11 +3,10 @@ package eventual
 import "math"
 
 // wrapVersion reduces a znode's data or ACL version modulo 2³¹, so that 0 follows math.MaxInt32.
-// ZooKeeper continues with negative versions instead, but releases up to 0.6.0 reject every message
-// and journal that contains one.
+// ZooKeeper continues with negative versions instead.
 //
-// Those releases nevertheless write negative versions. Reducing such a version gives the one that
-// this release would have written, so all members repair a record in the same way.
+// The journals of releases up to 0.6.0 can contain negative versions. Reducing such a version gives
+// the one that this release would have written, so all members repair a record in the same way.
 func wrapVersion(v int32) int32 { return v & math.MaxInt32 }
 
 // nextVersion returns the version that follows v.

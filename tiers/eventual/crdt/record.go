@@ -20,10 +20,10 @@ func (o Origin) Compare(p Origin) int {
 	return cmp.Or(strings.Compare(o.Name, p.Name), cmp.Compare(o.Incarnation, p.Incarnation))
 }
 
-// Cause refines why a tombstone was written. Only [Stripped] affects merging, and members of
-// release 0.2.0 drop the cause. Without one, a tombstone with a Session stands for an expiry, and
-// one without for a client's delete. A member that repeats a client's delete gives its tombstone a
-// cause too: Closed for an ephemeral znode, and Reaped for any other.
+// Cause refines why a tombstone was written. Only [Stripped] affects merging, and the records
+// stored by release 0.2.0 have no cause. Without one, a tombstone with a Session stands for an
+// expiry, and one without for a client's delete. A member that repeats a client's delete gives its
+// tombstone a cause too: Closed for an ephemeral znode, and Reaped for any other.
 type Cause uint8
 
 const (
@@ -33,7 +33,7 @@ const (
 
 // Stripped is the Cause of a record that has the form of a tombstone, but deletes nothing. It is
 // the remainder of an obsolete record, whose ID it keeps, and only carries its writer's count of
-// child list changes. Members up to release 0.9.0 merge it as a tombstone.
+// child list changes.
 const Stripped Cause = math.MaxUint8
 
 // Record is the state of one path for one owner: either a znode or a tombstone. The owner of an
@@ -49,9 +49,9 @@ type Record struct {
 	Seq    uint64 // sequence number among the origin's records
 
 	// Deleted marks a tombstone. Whole means that all fields are valid. It is false if the record
-	// passed through a member of release 0.1.0, which drops Container, Aversion, ListChange and the
-	// fields from Ended onward. The small fields are adjacent to minimize padding, because there
-	// are many records.
+	// was stored by release 0.1.0, which dropped Container, Aversion, ListChange and the fields
+	// from Ended onward. The small fields are adjacent to minimize padding, because there are many
+	// records.
 	Deleted, Whole bool
 	// Container marks a container znode. Like a znode with a TTL, it is deleted automatically when
 	// it has no children.
@@ -140,7 +140,7 @@ func (r *Record) steps() uint64 {
 }
 
 // same reports whether r and s are copies of the same write. One copy may lack fields, if it was
-// reduced by Record.stripped or passed through a member of release 0.1.0.
+// reduced by Record.stripped or stored by release 0.1.0.
 func (r *Record) same(s *Record) bool { return r.Seq == s.Seq && r.Origin == s.Origin }
 
 // clearsPath reports whether r is a client's delete written by release 0.1.0. Such a delete removes

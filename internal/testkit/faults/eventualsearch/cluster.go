@@ -314,8 +314,7 @@ func openStandalone(n *node, adjust func(*eventual.Config)) (*process, error) {
 	number := n.number
 	cfg := eventual.Config{
 		Name: n.name, Port: port, Seeds: n.join, Mounts: []string{root}, Dir: n.eventualDir(),
-		Number:         func() (uint32, bool) { return number, true },
-		DropTombstones: func() bool { return true },
+		Number: func() (uint32, bool) { return number, true },
 		// At the default intervals, idle syncs and probes would take most of the CPU time.
 		SyncInterval: 4 * time.Second, ProbeInterval: time.Second,
 	}
