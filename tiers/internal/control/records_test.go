@@ -231,11 +231,10 @@ func TestReportBelongsToItsSender(t *testing.T) {
 		"update twice": {
 			given: byWeb, caller: ids{web}, ops: slices.Concat(update, update), want: errDenied, at: 1,
 		},
-		"claim and mark":                          {caller: ids{web}, ops: ops{create(host, ""), mark[0]}},
-		"mark by a member":                        {given: byWeb, ops: mark},
-		"mark without subject":                    {given: byWeb, caller: ids{here}, ops: mark, want: errDenied},
-		"mark without claim":                      {caller: ids{web}, ops: mark, want: tiers.ErrUnavailable},
-		"mark before a claim reaches the replica": {level: 1, caller: ids{web}, ops: mark},
+		"claim and mark":       {caller: ids{web}, ops: ops{create(host, ""), mark[0]}},
+		"mark by a member":     {given: byWeb, ops: mark},
+		"mark without subject": {given: byWeb, caller: ids{here}, ops: mark, want: errDenied},
+		"mark without claim":   {caller: ids{web}, ops: mark, want: tiers.ErrUnavailable},
 		"mark under a claim without heartbeats": {
 			given: reportOf(host, "{}", web), caller: ids{db}, ops: mark, want: errDenied,
 		},
@@ -260,7 +259,6 @@ func TestReportRequiresReadPermission(t *testing.T) {
 	decisions := map[string]decision{
 		"one readable value":    {given: mixed, ops: report(`{"uses":[1]}`)},
 		"no readable value":     {given: rollout("/team"), ops: report(""), want: errDenied},
-		"below feature level 2": {given: rollout("/team"), level: 1, ops: report("")},
 		"no rollout":            {given: mixed[1:], ops: report(""), want: errDenied},
 		"readable ancestor":     {given: rollout("/locked/new"), ops: report("")},
 		"readable staged value": {given: staged("/team/new", readOnly), ops: report("")},

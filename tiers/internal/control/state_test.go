@@ -83,7 +83,6 @@ func (s *fakeState) Lookup(path string) (Znode, bool) {
 }
 
 func (s *fakeState) Children(path string) iter.Seq[string] { return slices.Values(s.children[path]) }
-func (s *fakeState) Ordered() bool                         { return s.level >= 2 }
 func (s *fakeState) GuardsCreations() bool                 { return s.level >= 5 }
 
 func create(path, data string) tiers.Op {

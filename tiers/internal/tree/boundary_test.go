@@ -146,6 +146,7 @@ func TestRestoreKeepsChildrenWhenNegativeCounterReachesZero(t *testing.T) {
 	b.Put("/a/x", &migration.Znode{ACL: tiers.OpenACL, Czxid: 1})
 	d := newDriver(t)
 	imported := b.Tree(&migration.Cluster{Key: []byte("k"), Zxid: 1, Time: time.UnixMilli(1)}, nil, nil)
+	imported.level = Level2 // as releases up to 0.11.0 stored an import
 	if err := d.Restore(bytes.NewReader(snapshotOf(t, imported))); err != nil {
 		t.Fatal(err)
 	}

@@ -54,8 +54,9 @@ func TestQuotaChangesRequireAdminOnTheirPath(t *testing.T) {
 			d.must(0, setACL("/apps", readOnly), setACL("/capped", readOnly), setACL("/", readOnly))
 			d.Raise(level)
 			err := d.submitAs(row.caller, row.ops...)
-			if row.allowed && err != nil || !row.allowed && !errors.Is(err, tiers.ErrNoAuth) {
-				t.Errorf("level %d: %s: err = %v, want allowed = %v", level, row.name, err, row.allowed)
+			allowed := row.allowed || level < Level3 // members authorized those entries before the log
+			if allowed && err != nil || !allowed && !errors.Is(err, tiers.ErrNoAuth) {
+				t.Errorf("level %d: %s: err = %v, want allowed = %v", level, row.name, err, allowed)
 			}
 		}
 	}
