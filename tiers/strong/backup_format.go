@@ -26,7 +26,7 @@ import (
 //	SHA-256 of all preceding bytes (32 bytes)
 //
 // The two format versions differ only in the limit on the header's size. Version 2 is written only
-// for a header that needs it, because release 0.3.0 cannot read it.
+// for a header that needs it.
 const (
 	backupMagic     = "stratab\x01"
 	maxBackupHeader = 1 << 16

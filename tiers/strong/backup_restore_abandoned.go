@@ -34,7 +34,7 @@ const (
 //
 //   - It is committing a step. That includes the last step's wait for leases.
 //   - It has received a keepalive for the restore. The sender sends them however slowly it reads
-//     the backup, until its caller cancels or its disk fails. Release 0.6.0 sends none.
+//     the backup, until its caller cancels or its disk fails.
 //
 // The leader counts its checks instead of reading a clock, so that its own pause is not mistaken
 // for the sender's silence. Safety does not depend on the timeout: the log orders the discard with
@@ -60,7 +60,7 @@ func (w *senderWatch) alive() bool {
 	return w.heard.Swap(false) || committing
 }
 
-// discardEntry returns the log entry that discards the given restore, and no other. Every release
+// discardEntry returns the log entry that discards the given restore, and no other. The tree
 // discards a restore when one of its steps is out of order, and ignores the steps of a restore that
 // is not staged. Step 0 would instead replace whichever restore is staged.
 func discardEntry(id [16]byte) *tree.Entry {

@@ -85,8 +85,8 @@ func (f *restoreFixture) stallAfter(m *member, steps int) *stalledRestore {
 	return s
 }
 
-// sendAsOldRelease sends one step as release 0.6.0 does, which sends no keepalives.
-func (f *restoreFixture) sendAsOldRelease(s *tree.Stage) {
+// sendWithoutKeepalives sends one step for a sender whose keepalives do not arrive.
+func (f *restoreFixture) sendWithoutKeepalives(s *tree.Stage) {
 	f.t.Helper()
 	if err := f.follower.tier.restores.sendStep(f.t.Context(), s); err != nil {
 		f.t.Fatalf("send step %d = %v, want success", s.Step, err)
@@ -216,13 +216,13 @@ func TestRestoreInterruptedInLeaseWaitEnds(t *testing.T) {
 	}
 }
 
-func TestRestoreOfSilentOldSenderIsDiscarded(t *testing.T) {
+func TestRestoreOfSilentSenderIsDiscarded(t *testing.T) {
 	t.Parallel()
 	for steps := 1; steps <= stagedPieces; steps++ {
 		t.Run(fmt.Sprintf("after %d steps", steps), func(t *testing.T) {
 			runRestoreFixture(t, func(_ *testing.T, f *restoreFixture) {
 				for i, piece := range f.pieces[:steps] {
-					f.sendAsOldRelease(&tree.Stage{ID: [16]byte{1}, Step: uint64(i), Data: piece})
+					f.sendWithoutKeepalives(&tree.Stage{ID: [16]byte{1}, Step: uint64(i), Data: piece})
 				}
 				time.Sleep(discardedWithin)
 				f.expectServing(nil)
@@ -233,20 +233,20 @@ func TestRestoreOfSilentOldSenderIsDiscarded(t *testing.T) {
 	}
 }
 
-func TestRestoreOfSlowOldSenderSurvivesLeaseWait(t *testing.T) {
+func TestRestoreOfSenderWithoutKeepalivesSurvivesLeaseWait(t *testing.T) {
 	t.Parallel()
 	runRestoreFixture(t, func(t *testing.T, f *restoreFixture) {
 		s := tree.Stage{ID: [16]byte{1}}
 		for _, piece := range f.pieces {
 			s.Data = piece
-			f.sendAsOldRelease(&s)
+			f.sendWithoutKeepalives(&s)
 			s.Step++
 			time.Sleep(19 * time.Second)
 		}
 		f.leading.hostSession(t, 1, 2*discardedWithin)
 		f.leading.do(t, 1, create("/lock", "", tiers.Ephemeral))
 		s.Data, s.Last = nil, true
-		f.sendAsOldRelease(&s)
+		f.sendWithoutKeepalives(&s)
 		f.expectRestored(true)
 	})
 }
@@ -312,7 +312,7 @@ func TestAbortedRestoreDoesNotDiscardItsReplacement(t *testing.T) {
 		if err := <-first.result; !errors.Is(err, ErrNotRestored) {
 			t.Errorf("replaced RestoreBackup = %v, want ErrNotRestored", err)
 		}
-		f.sendAsOldRelease(&tree.Stage{ID: [16]byte{1}, Drop: true})
+		f.sendWithoutKeepalives(&tree.Stage{ID: [16]byte{1}, Drop: true})
 		second.resume()
 		if err := <-second.result; err != nil {
 			t.Errorf("repeated RestoreBackup = %v, want success", err)
@@ -348,7 +348,7 @@ func TestOnlyHealthySenderOfStagedRestoreKeepsItAlive(t *testing.T) {
 			until(f.t, "the disk counts as stalled", time.Minute, func() bool { return d.Trouble() != nil })
 		},
 		"a silent sender has replaced it": func(f *restoreFixture) {
-			f.sendAsOldRelease(&tree.Stage{ID: [16]byte{1}, Data: f.pieces[0]})
+			f.sendWithoutKeepalives(&tree.Stage{ID: [16]byte{1}, Data: f.pieces[0]})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

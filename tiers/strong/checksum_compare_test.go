@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/api/divergence"
+	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/tree"
@@ -74,13 +75,21 @@ func TestCompareListsPathsOfQuarantinedMember(t *testing.T) {
 	})
 }
 
-func TestCompareReportsOldAndUnreachableMembers(t *testing.T) {
+func TestCompareReportsFailingAndUnreachableMembers(t *testing.T) {
 	runChecksumCluster(t, 3, func(t *testing.T, c *cluster, _ *member) {
-		c.members[1].disableChecksums(t)
+		failing := c.members[1].tier
+		methods := failing.methods()
+		methods[methodListing] = peernet.Method{
+			Handle: ackHandler(func([]byte) error { return errors.New("injected failure") }),
+		}
+		if err := failing.server.Close(); err != nil {
+			t.Fatal(err)
+		}
+		failing.server = peernet.Serve(failing.cfg.Port.Listener(peernet.Strong), methods, failing.log)
 		<-time.After(time.Second) // that has closed its connections, which the others must replace
 		c.stop(c.members[2])
 		report := compareAt(t, c.members[0], 1)
-		for i, want := range []string{"", "0.3.0", "unreachable"} {
+		for i, want := range []string{"", "injected failure", "unreachable"} {
 			if got := report.Members[i]; !strings.Contains(got.Error, want) ||
 				(got.Checksum == "") == (want == "") {
 				t.Errorf("member = %+v, want error %q", got, want)

@@ -16,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/strata-coord/strata/internal/api/divergence"
-	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
@@ -366,18 +365,6 @@ func TestDivergedSnapshotIsDetectedPromptly(t *testing.T) {
 			})
 		})
 	}
-}
-
-// disableChecksums makes m reject the checksum RPCs as unknown, like release 0.3.0.
-func (m *member) disableChecksums(t *testing.T) {
-	t.Helper()
-	methods := m.tier.methods()
-	delete(methods, methodChecksum)
-	delete(methods, methodListing)
-	if err := m.tier.server.Close(); err != nil {
-		t.Fatal(err)
-	}
-	m.tier.server = peernet.Serve(m.tier.cfg.Port.Listener(peernet.Strong), methods, m.tier.log)
 }
 
 // startWriter overwrites and creates znodes through m until the returned function is called.

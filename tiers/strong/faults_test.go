@@ -229,7 +229,7 @@ func runSeed(t *testing.T, seed uint64, checked *longtest.Coverage) outcome {
 	if seed%3 == 1 {
 		x.faults = withRetuning(x.faults)
 	}
-	if seed%3 == 2 { // a rolling upgrade from release 0.1.0
+	if seed%3 == 2 { // a rolling upgrade from the previous release
 		x.faults = withUpgrades(size, x.faults)
 		x.prepare = func(c *faultCluster) { c.releases.begin(c.Members()) }
 	}

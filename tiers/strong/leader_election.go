@@ -64,8 +64,7 @@ type preVote struct {
 	Unfit     bool // the voter's disk is unhealthy, so it must not lead
 	LastTerm  uint64
 	LastIndex uint64
-	// Voting is set while the voter takes part in an election. It travels as a second value, which
-	// release 0.4.0 omits.
+	// Voting is set while the voter takes part in an election. It travels as a second value.
 	Voting bool `msgpack:"-"`
 	// Writing is set while the voter writes to its log. It travels as a third value.
 	Writing bool `msgpack:"-"`
@@ -139,7 +138,7 @@ func (el *elections) run(ctx context.Context) {
 			el.connectToVoters(e.leader)
 		}
 		// Raft would keep a silent leader until its own timer fires. Until then, writes would be
-		// forwarded and have an unknown outcome, and older releases would get no vote.
+		// forwarded and have an unknown outcome.
 		silent := now.Sub(el.raft.LastContact()) > el.cfg.MaxHeartbeat &&
 			!el.detector.repliedSince(now.Add(-el.cfg.MaxHeartbeat))
 		if silent && !forgetting.Swap(true) {

@@ -40,8 +40,7 @@ const (
 // nearerPeriod:
 //
 //   - It is nearer, as the constants above define it.
-//   - Its own survey reports that it is healthy and not about to stop. Members up to release 0.5.0
-//     send no survey, and are therefore never chosen.
+//   - Its own survey reports that it is healthy and not about to stop.
 //   - It reaches every member that reaches the leader, and no survey of such a member lacks it.
 //     Otherwise relays would move leadership back.
 //

@@ -20,8 +20,7 @@ const slowThreshold = 500 * time.Millisecond
 var errCannotCommit = errors.New("this member could not commit entries while it was the leader")
 
 // followerReport is what a follower's probe says about its speed. It lets the leader distinguish
-// its own failure from slowness that would affect any leader. Release 0.4.0 sends none, and so
-// counts as fast and busy.
+// its own failure from slowness that would affect any leader.
 type followerReport struct {
 	_msgpack     struct{} `msgpack:",as_array"`
 	SlowestWrite time.Duration

@@ -156,7 +156,7 @@ func (r *registration) handle(body []byte) error {
 
 // assignNumber commits a member's registration on the leader. The tree gives a new member the next
 // number, so assignNumber first registers a nameless placeholder for each number that must be
-// skipped; see package membernum. Members of all releases apply those alike.
+// skipped; see package membernum.
 func (r *registration) assignNumber(name string, identity [16]byte) error {
 	r.assigning <- struct{}{}
 	defer func() { <-r.assigning }()

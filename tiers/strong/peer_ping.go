@@ -14,7 +14,7 @@ const (
 )
 
 // link holds the results of this member's pings to a peer, for placement and the status. A voter
-// pings all members, and a non-voter pings the voters. All releases answer these pings.
+// pings all members, and a non-voter pings the voters.
 type link struct {
 	sent      time.Time       // when the ping in flight was sent, or zero if there is none
 	connected bool            // the previous ping succeeded, so the next one needs no dial

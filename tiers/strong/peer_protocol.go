@@ -45,14 +45,13 @@ type PeerStatus struct {
 	Applied   uint64
 	Disk      string // disk problem that should keep the member from leading, or empty
 	// CertificateExpired is set if the member's certificate or CA has expired. Its open connections
-	// still work, but it cannot take part in an election that needs new ones.
-	// It travels as a second value, because release 0.1.0 rejects a longer record.
+	// still work, but it cannot take part in an election that needs new ones. It travels as a
+	// second value.
 	CertificateExpired bool `msgpack:"-"`
 	// Diverged is set if the member is quarantined; see Tier.DivergenceErr. It travels as a third
-	// value. Disk is then set too, so that no release transfers leadership to the member.
+	// value. Disk is then set too, so that leadership is not transferred to the member.
 	Diverged bool `msgpack:"-"`
-	// clock is the member's wall-clock time in Unix milliseconds, or 0 up to release 0.4.0. It
-	// travels as a fourth value.
+	// clock is the member's wall-clock time in Unix milliseconds. It travels as a fourth value.
 	clock int64
 }
 

@@ -186,8 +186,8 @@ func TestVoterEntersLeadersTermWithoutVote(t *testing.T) {
 	})
 }
 
-// Below feature level 4, a member can be downgraded to a release that reads only Raft's own keys.
-// It would vote twice in a term if the vote were stored elsewhere.
+// Until a leader has raised data of a feature level below 4, an operator can return to a release
+// that reads only Raft's own keys. It would vote twice in a term if the vote were stored elsewhere.
 func TestVoteIsReadableByPreviousReleaseBelowLevel4(t *testing.T) {
 	for level := tree.FirstLevel; level <= NewestLevel; level++ {
 		t.Run(fmt.Sprint("level ", level), func(t *testing.T) {
@@ -204,12 +204,11 @@ func TestVoteIsReadableByPreviousReleaseBelowLevel4(t *testing.T) {
 				c.stop(voter)
 				voter.stores.Stable = storage.BoltStable{BoltStore: bolt}
 				c.start(voter)
-				for _, m := range c.members {
-					m.tier.BeginAt(level, nil)
+				c.isolate(voter) // no leader raises the level of its data
+				if err := voter.tier.Bootstrap(c.voters()); err != nil {
+					t.Fatal(err)
 				}
-				c.form()
-				c.settle()
-				c.isolate(voter)
+				voter.tier.tree.Raise(level)
 				want := voteRecord{voter.tier.currentTerm() + 1, candidate.raftAddress()}
 				voter.tell(t, candidate.voteRequest(want.term))
 				voter.expectVote(t, "a request", want)

@@ -182,7 +182,7 @@ func (h *heartbeats) replicate(ctx context.Context, batch map[tiers.SessionID]ti
 
 // heartbeatReply is a voter's response to a batch of session heartbeats. Term is the voter's
 // current term, and Refused lists the sessions that it does not renew. If the voter leads that
-// term, Electorate is the hash of its set of voters. Up to release 0.5.0, only leaders refuse.
+// term, Electorate is the hash of its set of voters.
 type heartbeatReply struct {
 	_msgpack   struct{} `msgpack:",as_array"`
 	Term       uint64

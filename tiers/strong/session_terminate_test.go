@@ -39,9 +39,6 @@ func TestTerminatingSessionExpiresDespiteHeartbeats(t *testing.T) {
 	runSettled(t, 3, func(t *testing.T, c *cluster, leader *member) {
 		const id, timeout = tiers.SessionID(5), 4 * time.Second
 		host := c.others(leader)[0]
-		if err := leader.tier.RaiseLevel(NewestLevel); err != nil {
-			t.Fatal(err)
-		}
 		host.hostSession(t, id, timeout)
 		host.do(t, id, tiers.Op{
 			Kind: tiers.OpCreate, Path: "/lock", Mode: tiers.Ephemeral, ACL: tiers.OpenACL,

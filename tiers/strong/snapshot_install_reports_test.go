@@ -58,9 +58,6 @@ func TestInstalledSnapshotReportsWhatMemberMissed(t *testing.T) {
 		})
 		c.form()
 		leader := c.settle()
-		if err := leader.tier.RaiseLevel(NewestLevel); err != nil {
-			t.Fatal(err)
-		}
 		const unchanged, closed, moved, terminated, openedAndTerminated = 1, 2, 3, 4, 5
 		lock := func(id tiers.SessionID) {
 			leader.hostSession(t, id, time.Hour)
@@ -112,9 +109,6 @@ func TestMemberThatStartsFromSnapshotRenewsNoTerminatingSession(t *testing.T) {
 		c := tunedCluster(t, 1, withoutTrailingLogs)
 		c.form()
 		m := c.members[0]
-		if err := m.tier.RaiseLevel(NewestLevel); err != nil {
-			t.Fatal(err)
-		}
 		const terminated, live = tiers.SessionID(1), tiers.SessionID(2)
 		for _, id := range []tiers.SessionID{terminated, live} {
 			m.hostSession(t, id, time.Hour)

@@ -105,7 +105,7 @@ func (t *traces) register(ctx context.Context, p *tiers.Pending) {
 	if err != nil || leader == "" { // tracing is best effort
 		return
 	}
-	t.peers.Bulk(leader).Go(methodTrace, body, func([]byte, error) {}) // older leaders reject this
+	t.peers.Bulk(leader).Go(methodTrace, body, func([]byte, error) {})
 }
 
 // maxParent limits the length in bytes of a parent span ID that the leader stores. A W3C

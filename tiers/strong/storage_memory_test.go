@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/membudget"
-	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -189,21 +188,6 @@ func TestVersionHistoryDoesNotFillMemoryBudget(t *testing.T) {
 		}
 		if tier.tree.Stats().Versions == 0 {
 			t.Error("no versions are retained")
-		}
-	})
-}
-
-func TestProbeResponseReportsFullMemoryBudgetToOldFollower(t *testing.T) {
-	runWithSimDisks(t, 1, derivedLimits(equalLimits), func(t *testing.T, c *faultCluster) {
-		c.members[0].awaitCap(t)
-		tier := c.members[0].currentTier()
-		probe, _ := wire.Marshal(&diskSpace{Member: "old"})
-		if b, err := tier.elections.handleProbe(probe); len(b) != 8 || err != nil {
-			t.Errorf("response = %q, %v; want only the term", b, err)
-		}
-		tier.cfg.Memory.Track(membudget.Eventual, func() int64 { return testCap })
-		if b, _ := tier.elections.handleProbe(probe); !bytes.HasPrefix(b[8:], []byte("memory budget")) {
-			t.Errorf("response = %q, want the term and the reason", b)
 		}
 	})
 }

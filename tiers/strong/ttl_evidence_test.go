@@ -263,7 +263,7 @@ func TestSavedQuorumsAreOlderByTheDowntime(t *testing.T) {
 func TestClockAndTimeReportsNeedMajorityOfVoters(t *testing.T) {
 	const near, far = 900 * time.Millisecond, 1100 * time.Millisecond
 	faketime.Test(t, func(t *testing.T) {
-		c, setClock := skewedCluster(t, 4, NewestLevel)
+		c, setClock := skewedCluster(t, 4)
 		m := c.leader("")
 		others, tt := c.others(m), m.tier.reaper.time
 		for _, x := range []struct {

@@ -37,7 +37,7 @@ func TestOutagePausesExpiry(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				c, _ := skewedCluster(t, 3, NewestLevel)
+				c, _ := skewedCluster(t, 3)
 				m := c.leader("")
 				m.do(t, 0, expiring("/abandoned", time.Second), expiring("/renewed", time.Second))
 				outage(c)
@@ -62,7 +62,7 @@ func TestShortOutageDoesNotPauseExpiry(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				cl, _ := skewedCluster(t, c.members, NewestLevel)
+				cl, _ := skewedCluster(t, c.members)
 				m := cl.leader("")
 				deadline := m.createExpiring(t, "/a", 5*time.Second)
 				c.outage(cl)
@@ -75,7 +75,7 @@ func TestShortOutageDoesNotPauseExpiry(t *testing.T) {
 // The new leader has started after the outage, so it must learn from the others when that ended.
 func TestPauseContinuesUnderLeaderThatMissedOutage(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c, _ := skewedCluster(t, 3, NewestLevel)
+		c, _ := skewedCluster(t, 3)
 		m := c.others(c.leader(""))[0]
 		m.do(t, 0, expiring("/a", time.Second))
 		c.stop(m)
@@ -127,7 +127,7 @@ func TestRepeatedOutagesDoNotPostponeExpiryForever(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				c, _ := skewedCluster(t, 3, NewestLevel)
+				c, _ := skewedCluster(t, 3)
 				m := c.leader("")
 				m.do(t, 0, expiring("/abandoned", 5*time.Second), expiring("/renewed", 5*time.Second))
 				for range 2 {

@@ -17,7 +17,7 @@ import (
 // own next start.
 
 // reportAttempts limits how often a member requests the voters' timeReports after one event,
-// because releases up to 0.6.0 never send one.
+// because a voter that is down never sends one.
 const reportAttempts = 3
 
 // timeReport holds a member's zxidMarks and quorumHistory. Its times are ages, so no wall clock is

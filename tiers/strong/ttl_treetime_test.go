@@ -17,7 +17,7 @@ import (
 )
 
 // skewedCluster returns a running cluster, and a function that sets the error of a member's clock.
-func skewedCluster(t *testing.T, n int, level Level) (*cluster, func(*member, time.Duration)) {
+func skewedCluster(t *testing.T, n int) (*cluster, func(*member, time.Duration)) {
 	var offsets sync.Map
 	c := tunedCluster(t, n, func(cfg *Config) {
 		cfg.Clock = func() time.Time {
@@ -25,9 +25,6 @@ func skewedCluster(t *testing.T, n int, level Level) (*cluster, func(*member, ti
 			return time.Now().Add(offset.(time.Duration))
 		}
 	})
-	for _, m := range c.members {
-		m.tier.BeginAt(level, nil)
-	}
 	c.form()
 	return c, func(m *member, d time.Duration) { offsets.Store(m.name, d) }
 }
@@ -105,24 +102,20 @@ func (m *member) timestampError(t *testing.T, path string) time.Duration {
 	return time.Until(time.UnixMilli(r.Results[0].Stat.Ctime)).Round(time.Minute)
 }
 
-func TestTreeTimeRecoversFromFastClockFromLevel4(t *testing.T) {
-	for level, want := range map[Level]time.Duration{3: 8 * time.Hour, NewestLevel: 0} {
-		faketime.Test(t, func(t *testing.T) {
-			c, setClock := skewedCluster(t, 3, level)
-			m := c.leader("")
-			setClock(m, 8*time.Hour)
-			deadline := m.createExpiring(t, "/during", 20*time.Second)
-			setClock(m, 0)
-			c.restartAll()
-			<-time.After(2 * time.Second)
-			if got := m.timestampError(t, "/after"); got != want {
-				t.Errorf("level %d: a new znode is dated %v ahead, want %v", level, got, want)
-			}
-			if want == 0 {
-				m.wantExpiry(t, "/during", deadline)
-			}
-		})
-	}
+func TestTreeTimeRecoversFromFastClock(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c, setClock := skewedCluster(t, 3)
+		m := c.leader("")
+		setClock(m, 8*time.Hour)
+		deadline := m.createExpiring(t, "/during", 20*time.Second)
+		setClock(m, 0)
+		c.restartAll()
+		<-time.After(2 * time.Second)
+		if got := m.timestampError(t, "/after"); got != 0 {
+			t.Errorf("a new znode is dated %v ahead, want 0", got)
+		}
+		m.wantExpiry(t, "/during", deadline)
+	})
 }
 
 func TestClockStepsDoNotChangeTTLs(t *testing.T) {
@@ -131,7 +124,7 @@ func TestClockStepsDoNotChangeTTLs(t *testing.T) {
 		for _, n := range []int{1, 3} {
 			t.Run(fmt.Sprint(step, " with ", n), func(t *testing.T) {
 				faketime.Test(t, func(t *testing.T) {
-					c, setClock := skewedCluster(t, n, NewestLevel)
+					c, setClock := skewedCluster(t, n)
 					m, start := c.leader(""), time.Now()
 					m.do(t, 0, expiring("/before", 20*time.Second))
 					setClock(m, step)
@@ -150,7 +143,7 @@ func TestClockStepsDoNotChangeTTLs(t *testing.T) {
 func TestWallClockNeedsConfirmationByMajority(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		c, setClock := skewedCluster(t, 3, NewestLevel)
+		c, setClock := skewedCluster(t, 3)
 		deadline := c.leader("").createExpiring(t, "/old", 70*time.Second)
 		<-time.After(5 * time.Second)
 		m := c.leader("")
@@ -177,7 +170,7 @@ func TestWallClockNeedsConfirmationByMajority(t *testing.T) {
 // The confirmation tolerates a clock that is slightly fast, and must not be repeated after a jump.
 func TestFastClocksAfterRestartExpireNothingEarly(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c, setClock := skewedCluster(t, 3, NewestLevel)
+		c, setClock := skewedCluster(t, 3)
 		m := c.leader("")
 		deadline := m.createExpiring(t, "/old", time.Minute)
 		setClock(m, 900*time.Millisecond)
@@ -193,7 +186,7 @@ func TestFastClocksAfterRestartExpireNothingEarly(t *testing.T) {
 
 func TestCorrectedClocksReplaceConfirmedReading(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c, setClock := skewedCluster(t, 1, NewestLevel)
+		c, setClock := skewedCluster(t, 1)
 		m := c.leader("")
 		deadline := m.createExpiring(t, "/old", time.Minute)
 		c.stop(m)
@@ -211,7 +204,7 @@ func TestRollingRestartKeepsTTLs(t *testing.T) {
 	for _, skew := range []time.Duration{-8 * time.Hour, 0, 8 * time.Hour} {
 		t.Run(fmt.Sprint(skew), func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) {
-				c, setClock := skewedCluster(t, 3, NewestLevel)
+				c, setClock := skewedCluster(t, 3)
 				<-time.After(10 * time.Second)
 				m := c.leader("")
 				setClock(m, skew)
@@ -260,7 +253,7 @@ func TestLeaderThatHadLaggedExpiresOnTime(t *testing.T) {
 
 func TestRestoreExpiresNothingEarly(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
-		c, _ := skewedCluster(t, 3, NewestLevel)
+		c, _ := skewedCluster(t, 3)
 		m := c.leader("")
 		unchanged := m.createExpiring(t, "/unchanged", 15*time.Second)
 		m.createExpiring(t, "/changed", 20*time.Second)

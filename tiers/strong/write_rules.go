@@ -10,7 +10,7 @@ type Rule = tree.Rule
 
 // RulesOf returns the validation rules that apply to path according to the local tree, and a zxid.
 // A caller that validates a write against them must set Txn.Checked to that zxid, so that the tree
-// can detect outdated rules. Clusters at feature level 0 have no rules.
+// can detect outdated rules.
 func RulesOf(t *Tier, path string) (rules []Rule, at tiers.Zxid) {
 	at = tiers.Zxid(t.zxid.load())
 	if !t.tree.HasRules() {

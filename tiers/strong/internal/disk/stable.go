@@ -56,8 +56,8 @@ func (s Stable) SetUint64(key []byte, value uint64) error {
 }
 
 // RepairTerm raises the stored term to the term of the stored vote and to logTerm, the term of the
-// last log entry. Releases up to 0.3.0 could store a lower one. It must be called before Raft
-// starts.
+// last log entry. A directory of a release up to 0.3.0 can have a lower one. It must be called
+// before Raft starts.
 func (s Stable) RepairTerm(logTerm uint64) error {
 	term, termErr := s.getUint64(storage.TermKey)
 	voteTerm, voteErr := s.getUint64(storage.VoteTermKey)

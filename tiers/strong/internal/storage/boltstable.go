@@ -17,8 +17,9 @@ const voteKey = "strata/vote"
 // BoltStable is raft-boltdb's stable store, with a way to store a term and its vote in one
 // transaction. The library commits each of Raft's three keys separately, with two fsyncs each.
 //
-// SetVote writes voteKey instead, which overrides those keys until they hold a later term. Releases
-// up to 0.4.0 ignore voteKey, so SetVote must not be used below feature level 4.
+// SetVote writes voteKey instead, which overrides those keys until they hold a later term. SetVote
+// must not be used while the stored data is below feature level 4: until a leader has raised it, an
+// operator can return to a release that ignores voteKey.
 type BoltStable struct {
 	*raftboltdb.BoltStore
 

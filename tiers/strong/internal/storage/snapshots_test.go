@@ -42,7 +42,7 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	}
 }
 
-// Releases up to 0.6.0 use raft.FileSnapshotStore.
+// Releases up to 0.6.0 stored their snapshots with raft.FileSnapshotStore.
 func TestSnapshotsHaveTheFormatOfRaftsStore(t *testing.T) {
 	dir := t.TempDir()
 	theirs, err := raft.NewFileSnapshotStoreWithLogger(dir, 8, hclog.NewNullLogger())

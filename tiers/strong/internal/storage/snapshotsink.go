@@ -90,8 +90,8 @@ func (s *sink) Close() error {
 	return s.fs.SyncDir(filepath.Dir(s.dir))
 }
 
-// writeMeta durably writes the snapshot's metadata. The CRC is only for raft.FileSnapshotStore,
-// with which releases up to 0.6.0 read the directory.
+// writeMeta durably writes the snapshot's metadata. The CRC keeps the directory in the format of
+// raft.FileSnapshotStore, which verifies it.
 func (s *sink) writeMeta() error {
 	f, err := os.Create(filepath.Join(s.dir+unfinished, snapshotMeta))
 	if err != nil {

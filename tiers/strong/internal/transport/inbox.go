@@ -103,7 +103,7 @@ func (t *Transport) prepare(rpc raft.RPC) error {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if n := len(req.Entries); n > 0 && req.Entries[n-1].Term > req.Term {
-			return errEntryFromLaterTerm // from a deposed leader of an earlier release; see check
+			return errEntryFromLaterTerm // a deposed leader must not send this; see check
 		}
 		// Limit the commit index to the last entry that this request proves to match, as the Raft
 		// paper requires. hashicorp/raft would commit up to the end of the follower's log, which

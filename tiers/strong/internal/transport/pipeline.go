@@ -199,7 +199,7 @@ func (p *pipeline) AppendEntries(
 	p.sendLock <- struct{}{}
 	defer func() { <-p.sendLock }()
 	p.head = raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term}
-	p.head.Leader = req.Leader //nolint:staticcheck // older members read it
+	p.head.Leader = req.Leader //nolint:staticcheck // Raft still sets it, and reads it if Addr is empty
 	a, rest := &appendFuture{begun: time.Now(), req: req, resp: resp}, req
 	if n := len(req.Entries); n > 0 && p.next > req.PrevLogEntry+1 {
 		there := min(int(p.next-req.PrevLogEntry)-1, n)
