@@ -13,8 +13,8 @@ import (
 //
 // AutoCreate only saves round trips, and a tier may ignore it. The operation then fails with
 // ErrNoNode and changes nothing, so the caller must be able to create the znodes itself. The
-// replicated tree honors AutoCreate from feature level 4. The eventual tier honors it for a single
-// operation that is not sequential, if Inherit is set. Both ignore it in these cases:
+// replicated tree honors AutoCreate. The eventual tier honors it for a single operation that is not
+// sequential, if Inherit is set. Both ignore it in these cases:
 //
 //   - The path is at or below /zookeeper, or deeper than [MaxDepth].
 //   - An ancestor above the prefix of the path's route is missing, or routes are being changed.

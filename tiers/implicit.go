@@ -10,6 +10,6 @@ import "math"
 // set or when it gets a child that is not created with Implicit. A container znode cannot express
 // these conditions.
 //
-// Only the replicated tree has implicit parents, from feature level 3 and outside /zookeeper.
-// Elsewhere, a create ignores Op.Version.
+// Only the replicated tree has implicit parents, and only outside /zookeeper. Elsewhere, a create
+// ignores Op.Version.
 const Implicit int32 = math.MinInt32

@@ -3,8 +3,8 @@ package tiers
 import "strings"
 
 // OwnPath is the root of the znodes that Strata uses internally. They are created on first use.
-// From feature level 1, OwnPath has an implicit readonly route, which is not listed among the
-// configured routes, so members and agents read these znodes from local memory.
+// OwnPath has an implicit readonly route, which is not listed among the configured routes, so
+// members and agents read these znodes from local memory.
 const OwnPath = "/zookeeper/strata"
 
 // PiecesPath is the znode below which values too large for one transaction are stored in chunks. A

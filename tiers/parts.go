@@ -176,7 +176,7 @@ func collectParts(n int) *partResults {
 // add records the result of g's query. If the query failed, each of its parts gets the error.
 func (r *partResults) add(g *partGroup, v *View, err error) {
 	// These results come from a tier that does not know WantParts and has read only Query.Path. An
-	// agent gets them if it fails over to a member of release 0.3.0 while the query is in flight.
+	// agent gets them if it fails over to a member with such a tier while the query is in flight.
 	if g.q.Want == WantParts && len(v.Parts) != len(g.indexes) && (err == nil ||
 		errors.Is(err, ErrNoNode) || errors.Is(err, ErrNoAuth) || errors.Is(err, ErrBadArguments)) {
 		err = &OpError{Op: "read", Path: g.q.Path, Err: errPartsIgnored}

@@ -122,7 +122,7 @@ type View struct {
 	// the session's watches up to Zxid. A watch that the read has set is complete only up to Zxid.
 	Unchecked bool
 	// HasTTL marks the TTL znodes among the Parts of WantSubtree. It is valid only if the enclosing
-	// View has MarksTTLs, which strong and readonly routes set, except on members up to 0.9.0.
+	// View has MarksTTLs, which strong and readonly routes set.
 	HasTTL, MarksTTLs bool
 
 	ACL     []ACL

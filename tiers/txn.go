@@ -73,9 +73,8 @@ type Op struct {
 	// For openSession, the session table uses it to identify the client's connection.
 	Data []byte
 	Mode CreateMode // for create, and for setData with a TTL
-	// TTL requires a TTL mode, and is in whole milliseconds from 1ms to MaxTTL. From feature level
-	// 6, a setData with a TTL mode replaces the TTL of a TTL znode. It adds none to any other
-	// znode.
+	// TTL requires a TTL mode, and is in whole milliseconds from 1ms to MaxTTL. A setData with a
+	// TTL mode replaces the TTL of a TTL znode. It adds none to any other znode.
 	TTL time.Duration
 	ACL []ACL // for create and setACL
 	// Version is the expected data version for delete, setData and check, and the expected ACL
@@ -85,7 +84,7 @@ type Op struct {
 	// AsOf protects openSession against delayed requests. It is the zxid of the tree at the time
 	// when the client connected to the submitting member. If the session was opened elsewhere or
 	// moved after that zxid, the operation fails with ErrSessionMoved. Zero moves the session
-	// unconditionally. Only the replicated tree checks AsOf, from feature level 1.
+	// unconditionally. Only the replicated tree checks AsOf.
 	//
 	// For checkMzxid and checkCzxid, AsOf is the expected zxid.
 	AsOf Zxid
@@ -94,8 +93,7 @@ type Op struct {
 	// report the session's ephemeral znodes as expired; see [WantLosses].
 	Expired bool
 	// Inherit, for a create whose ACL is [OpenACL], derives the znode's ACL from its parent's when
-	// the operation is applied. It is ignored below [OwnPath], by tiers without ACLs, and in the
-	// replicated tree below feature level 3.
+	// the operation is applied. It is ignored below [OwnPath], and by tiers without ACLs.
 	Inherit Inheritance
 	// AutoCreate lets a create, or a setData with [AnyVersion], create the znodes that it lacks.
 	AutoCreate AutoCreate
@@ -116,7 +114,7 @@ type Txn struct {
 	Ops     []Op
 	// Note is an optional comment from the writer, like a commit message, of at most [MaxNote]
 	// bytes. On routes that retain history, it is stored with each [Revision] that the transaction
-	// creates. It is ignored on other routes and at feature level 0.
+	// creates. It is ignored on other routes.
 	Note string
 	// Checked is the zxid at which the validation rules for the transaction's data were read. The
 	// member that receives the transaction sets it, so that a later change of a rule is detected.

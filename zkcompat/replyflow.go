@@ -102,7 +102,7 @@ const (
 	// minBudget is the load below which a connection may always start a read.
 	minBudget = 256 << 10
 	// maxTotalLoad keeps the expected replies below the 128 MiB of unsent responses at which a
-	// member of release 0.9.0 disconnects an agent.
+	// member disconnects an agent, if they are copies that it cannot borrow from its tree.
 	maxTotalLoad = 96 << 20
 	// coldShares is the number of connections whose unconfirmed forecasts can fill maxLoad.
 	coldShares = 32

@@ -9,8 +9,8 @@ import (
 )
 
 // ParseSessionID parses a session ID in hexadecimal, as commands and logs print it. It also accepts
-// the decimal form that some clients and the JSON logs of release 0.5.0 print, so a hexadecimal ID
-// that has only digits needs its prefix.
+// the decimal form that some clients print, so a hexadecimal ID that has only digits needs its
+// prefix.
 func ParseSessionID(text string) (tiers.SessionID, error) {
 	id, err := strconv.ParseInt(text, 10, 64)
 	if strings.Trim(text, "-0123456789") != "" {

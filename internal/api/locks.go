@@ -15,8 +15,8 @@ type LockList struct {
 	// Hidden is the number of znodes that ACLs made unreadable. It includes those that do not match
 	// the search text, because otherwise repeated searches could reveal their paths.
 	Hidden int `json:"hidden,omitempty"`
-	// Coverage names the members that have described their clients. It is nil if no lock is listed,
-	// and in the responses of release 0.5.0. The locks themselves do not depend on it.
+	// Coverage names the members that have described their clients. It is nil if no lock is listed.
+	// The locks themselves do not depend on it.
 	Coverage *clusterquery.Coverage `json:"coverage,omitempty"`
 }
 

@@ -7,7 +7,7 @@ import (
 
 // The functions in this file word the conditions that both "strata status" and the console report
 // outside the list of warnings. The server puts them in the status for the console. The CLI calls
-// them itself, because earlier releases do not send them.
+// them itself, to fit them into its own layout.
 
 // MigrationNote describes an unfinished migration from ZooKeeper.
 func MigrationNote(phase string) string {

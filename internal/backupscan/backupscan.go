@@ -34,6 +34,6 @@ type Visitor struct {
 type Summary struct {
 	Zxid     tiers.Zxid
 	At       int64     // the timestamp of the last log entry in Unix milliseconds, or 0
-	Settings []byte    // the encoded cluster settings; empty at feature level 0
+	Settings []byte    // the encoded cluster settings; empty in a backup of feature level 0
 	Taken    time.Time // the start of the backup
 }

@@ -131,7 +131,7 @@ func (e *encoder) encodeCustom(v reflect.Value) (*Node, error) {
 	case *time.Duration:
 		n := stringNode(p.String())
 		if e.format != YAML {
-			n = unquote(stringNode(fmt.Sprint(int64(*p)))) // version 0.2.0 reads only nanoseconds
+			n = unquote(stringNode(fmt.Sprint(int64(*p)))) // nanoseconds, as encoding/json writes them
 		}
 		n.native = *p
 		return n, nil

@@ -114,7 +114,7 @@ type allTypes struct {
 	Strings  []string
 }
 
-// Version 0.2.0 used these libraries directly, and must interoperate in both directions.
+// Other applications, and the values that release 0.2.0 stored, use these libraries directly.
 func TestEncodingInteroperatesWithJSONYAMLAndTOMLLibraries(t *testing.T) {
 	value := allTypes{Embedded{1}, "x", 2, 1 << 60, new(true), []byte{1, 255},
 		[3]float64{1, 1e-9, 1e30}, map[int]string{404: "a"}, []any{1, -1, 1.5, "s"},

@@ -121,7 +121,7 @@ func appendDotEnvValue(out []byte, n *Node) []byte {
 	case dotEnvInteger.MatchString(s):
 		return append(out, s...)
 	case strings.HasSuffix(s, `"`) && !strings.ContainsAny(s, "'\r"):
-		return append(out, "'"+s+"'"...) // version 0.2.0 drops an escaped quote at the end
+		return append(out, "'"+s+"'"...) // godotenv drops an escaped quote at the end
 	default:
 		return append(out, `"`+dotEnvEscaper.Replace(s)+`"`...)
 	}

@@ -4,7 +4,7 @@
 // A cluster never reuses a member number, and every voter that a fleet replaces takes a new one.
 // The suffix of a sequential znode on an eventual route has room for 1,000 members, and a session
 // ID for 32,767. Each therefore holds a remainder of the number: the [Slot] and the [Home]. Both
-// equal the number while it is small, which is all that releases up to 0.5.0 support.
+// equal the number while it is small.
 //
 // The leader skips a number that would [Conflict] with that of a member that has not been removed.
 // For example, member 1 may still be running after 999 others have been replaced. The next member

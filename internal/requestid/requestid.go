@@ -7,8 +7,8 @@
 //	10  qualified  epoch (29 bits), xid (31 bits), attempt (2 bits)
 //	11  generated  a counter with a random start, for writes without an xid
 //
-// The state machine only compares IDs for equality, so members of every release apply and seal all
-// forms identically. IDs are stored in logs and snapshots: the layout must not change.
+// The state machine only compares IDs for equality, so it applies and seals all forms identically.
+// IDs are stored in logs and snapshots: the layout must not change.
 package requestid
 
 import (

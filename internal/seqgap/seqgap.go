@@ -35,5 +35,6 @@ func Skip(saved int32, elapsedMillis, transactions int64) int32 {
 // kinds, but shares their numbers in the Raft log.
 const OpRaise tiers.OpKind = 13
 
-// MinLevel is the feature level that OpRaise requires.
+// MinLevel is the feature level from which the tree applies OpRaise. A stored log can have one at a
+// lower level, which fails.
 const MinLevel = 5

@@ -9,10 +9,6 @@
 // trailing fields are ignored and missing ones are set to zero. To extend a record, append a field.
 // To extend a message, append a value. Frequent records implement [Record], which avoids
 // reflection.
-//
-// Release 0.1.0 rejects records with an unexpected number of fields, but ignores extra values.
-// While the cluster is at feature level 0, the records that 0.1.0 knows must therefore not grow.
-// Send new information in an extra value instead.
 package wire
 
 import (

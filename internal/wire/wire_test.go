@@ -72,7 +72,7 @@ func marshal(t *testing.T, values ...any) []byte {
 	return b
 }
 
-// Release 0.1.0 sends and accepts plain msgpack.
+// The encoding is plain msgpack, in which data has been stored since release 0.1.0.
 func TestEncodingMatchesFirstRelease(t *testing.T) {
 	want := example()
 	b := marshal(t, &want)

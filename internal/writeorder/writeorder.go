@@ -65,8 +65,7 @@ func NewConnection() Connection { return Connection{ID: rand.Uint64() | 1} }
 // encodedSize is the length of an encoded Connection. The encoding is stored in the Raft log.
 const encodedSize = 16
 
-// Encode returns c as the Op.Data of a tiers.OpOpenSession. Releases without feature level 3 ignore
-// that field.
+// Encode returns c as the Op.Data of a tiers.OpOpenSession.
 func (c Connection) Encode() []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, encodedSize), c.ID)
 	return binary.BigEndian.AppendUint64(b, uint64(c.AsOf))

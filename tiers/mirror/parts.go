@@ -80,7 +80,7 @@ func (c *Copy) answerParts(
 			return 0, false
 		}
 		changed = max(changed, c.lastChange(readPath(one.Path)))
-		// The disk and the feeds of release 0.4.0 do not date a deleted root or a changed ACL.
+		// The disk and feeds without positions do not date a deleted root or a changed ACL.
 		n := c.nodes[readPath(one.Path)]
 		rootMissing := c.nodes[c.path] == nil
 		aclChanged := n != nil && !isDated(&n.Stat, nil)

@@ -28,8 +28,8 @@ func (p *position) include(q position) {
 
 // hasReached reports whether the cache includes all changes up to p. The caller must hold c.mu.
 //
-// Feeds from release 0.4.0, from custom tiers and from another member's replica have no comparable
-// position. Such a cache has reached p once it contains all writes up to the time when p arrived.
+// Feeds from custom tiers and from another member's replica have no comparable position. Such a
+// cache has reached p once it contains all writes up to the time when p arrived.
 func (c *Copy) hasReached(p position) bool {
 	switch {
 	case p.received.IsZero():

@@ -220,7 +220,7 @@ func TestCachedZxidDoesNotPassLatestResponse(t *testing.T) {
 	})
 }
 
-// positionlessUpstream sends batches without positions, like release 0.4.0.
+// positionlessUpstream sends batches without positions, like a custom tier.
 type positionlessUpstream struct{ *fakeUpstream }
 
 func (u positionlessUpstream) Feed(q tiers.FeedQuery) (tiers.Feed, error) {

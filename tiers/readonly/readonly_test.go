@@ -77,11 +77,6 @@ func (c *fakeReplica) ReadPlaced(tiers.Query, *tiers.Pending) (tiers.View, bool,
 	return tiers.View{}, false, nil
 }
 
-// Refusal rejects every transaction, so that a test fails if the tier calls it.
-func (c *fakeReplica) Refusal(*tiers.Txn) (tiers.Receipt, error) {
-	return tiers.Receipt{}, tiers.ErrNoNode
-}
-
 func (c *fakeReplica) CaughtUp() (time.Time, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -22,7 +22,7 @@ func (d *Disk) readPin() {
 		if !errors.Is(err, fs.ErrNotExist) {
 			d.quarantine(pinFile, err)
 		}
-		o, seeds = &d.origin, nil // 0.2.0 recorded its cluster only in the cache
+		o, seeds = &d.origin, nil // a cache that release 0.2.0 stored has no pin file
 	}
 	if slices.ContainsFunc(d.cfg.Members, func(addr string) bool {
 		return slices.Contains(o.Members, addr) || slices.Contains(seeds, addr)

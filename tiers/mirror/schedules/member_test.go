@@ -200,7 +200,7 @@ func (v *view) View(f func(feed.Moment)) {
 
 type moment struct{ v *view }
 
-// Progress reports no position, like a member of release 0.4.0.
+// Progress reports no position, like a custom tier.
 func (m moment) Progress() tiers.Progress { return tiers.Progress{} }
 
 func (m moment) History() *feed.History { return &m.v.history }
