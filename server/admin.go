@@ -182,6 +182,7 @@ func (s *Server) adminConfig() admin.Config {
 func (s *Server) serveAdmin(h http.Handler) {
 	addr := s.admin.listener.Addr()
 	s.adminAuth.warnIfRestricted(addr, s.log)
+	// There is no limit on a whole request, because a restore waits for the leases of lock holders.
 	web := &http.Server{
 		ReadHeaderTimeout: 5 * time.Second, IdleTimeout: time.Minute,
 		MaxHeaderBytes: 64 << 10,

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,22 +15,32 @@ import (
 	"github.com/strata-coord/strata/internal/testkit/simnet"
 )
 
-// The wait outlasts the admin listener's timeouts for headers, bodies and idle connections.
+// The wait outlasts the deadlines that the admin handler sets on the connection.
 func TestRestoreOverHTTPWaitsForLockHolderWithLongSession(t *testing.T) {
 	const sessionTimeout = 3 * time.Minute
 	withSimulatedNetwork(t, func(t *testing.T, network *simnet.Net) {
 		s, err := Listen(Config{})
 		mustDo(t, "create a server", err)
 		defer s.Close()
-		host := network.Host("127.0.0.1") // local clients need no credential
-		s.admin.listener, err = host.Listen("127.0.0.1:8080")
-		mustDo(t, "listen", err)
+		host := network.Host("127.0.0.1")
 		node, err := s.OpenNode(t.Context(), coord.Config{
 			Name: "one", Dir: t.TempDir(), Bind: "127.0.0.1:7400", Network: host,
 			SessionTimeout: sessionTimeout, MaxSessionTimeout: sessionTimeout,
 		})
 		mustDo(t, "open a member", err)
 		mustDo(t, "wait for the member", node.Ready(t.Context()))
+
+		l, err := host.Listen("127.0.0.1:8080")
+		mustDo(t, "listen", err)
+		asUnixSocket := func(w http.ResponseWriter, r *http.Request) {
+			local := context.WithValue(r.Context(), http.LocalAddrContextKey, new(net.UnixAddr))
+			s.AdminHandler().ServeHTTP(w, r.WithContext(local))
+		}
+		web := &http.Server{Handler: http.HandlerFunc(asUnixSocket), ReadHeaderTimeout: time.Second}
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		defer web.Close()
+		serving.Go(func() { _ = web.Serve(l) }) // fails only because of Close
 
 		var backup bytes.Buffer
 		_, err = node.Backup(t.Context(), &backup, false)
