@@ -121,9 +121,14 @@ func readTree(t *testing.T, c *zktest.Client, roots ...string) tree {
 // readMember returns a member's whole tree, including the ACLs.
 func readMember(t *testing.T, member *launch.Server) tree {
 	t.Helper()
-	c := zktest.Connect(t, member.ZK).Super()
+	return readWithACLs(t, zktest.Connect(t, member.ZK).Super(), "/")
+}
+
+// readWithACLs is like readTree, but includes the ACLs. It closes the client's session.
+func readWithACLs(t *testing.T, c *zktest.Client, roots ...string) tree {
+	t.Helper()
 	c.MustCall(jute.OpSync, jute.AppendString(nil, "/"))
-	znodes := readTree(t, c, "/")
+	znodes := readTree(t, c, roots...)
 	paths := slices.Collect(maps.Keys(znodes))
 	for i, response := range c.Read(jute.OpGetACL, paths...) {
 		acl := [][]any{}

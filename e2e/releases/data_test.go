@@ -17,19 +17,20 @@ import (
 	"github.com/strata-coord/strata/coord/shard"
 	"github.com/strata-coord/strata/e2e/internal/launch"
 	"github.com/strata-coord/strata/e2e/internal/zktest"
-	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-// The cluster starts three times: on the release's files, on files that the current binary has
-// written to, and at the highest feature level.
+// The cluster starts twice: on the release's files, and on files that the current binary has
+// written to. The first start raises its feature level, without "strata upgrade".
 func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 	forEachFixture(t, anyFixture, func(t *testing.T, w *workspace) {
 		want := maps.Clone(w.want.Znodes)
 		var members []*launch.Server
-		for i, when := range []string{"first start", "second start", "after the upgrade"} {
+		for i, when := range []string{"first start", "second start"} {
 			w.stop(members...)
 			members = w.startCluster()
+			w.checkLevel(when, oldestLevel, members...)
+			w.checkSafeDefaults(when, members)
 			w.checkSessions(when, members)
 			w.checkEndedSessions(when, members)
 			w.checkQuorumHistory(when, members)
@@ -44,10 +45,6 @@ func TestClusterKeepsDataWrittenByEarlierReleases(t *testing.T) {
 			w.checkACLsAndQuota(when)
 			w.checkCounters(when, 7+i)
 			want["/seq"] = readMember(t, w.target)["/seq"]
-			if when == "second start" {
-				polltest.UntilNoError(t, "the feature level is raised", pollInterval, waitTimeout,
-					func() error { return w.try("upgrade --yes").err })
-			}
 		}
 		if w.level4 {
 			w.checkAllowLocks()
@@ -176,6 +173,24 @@ func TestAutoRoleNodeOpensDataDirectoryOfEarlierReleases(t *testing.T) {
 		check(t, err)
 		check(t, instance.Close())
 	})
+}
+
+// checkLevel checks the feature level that each of the ready members reports.
+func (w *workspace) checkLevel(when string, want int, members ...*launch.Server) {
+	w.t.Helper()
+	for _, member := range members {
+		if got := w.parseLevel(w.get(member, "/v1/upgrade")); got != want {
+			w.t.Errorf("%s: feature level at %s = %d, want %d", when, member, got, want)
+		}
+	}
+}
+
+// parseLevel returns the feature level in a response of /v1/upgrade.
+func (w *workspace) parseLevel(response string) int {
+	w.t.Helper()
+	var upgrade struct{ Level int }
+	check(w.t, json.Unmarshal([]byte(response), &upgrade))
+	return upgrade.Level
 }
 
 // checkSessions resumes each stored session on a member of its own, if there are enough.

@@ -49,151 +49,68 @@ type fixture struct {
 	hostNames bool
 	// discard means that the fixture has the content of discard_test.go.
 	discard bool
-	// shardLimits means that the surface has the fields of a shard group that lacks capacity.
-	shardLimits bool
-	// rolloutRoutes means that the surface has the routes that compare, pause and resume a rollout.
-	rolloutRoutes bool
+	// savedState means that the fixture has the content of savedstate_test.go.
+	savedState bool
+	// runningGroup means that the fixture has the content of shards_test.go.
+	runningGroup bool
+	// finalized means that the fixture also has a finalized migration, and the znodes of both.
+	finalized bool
 	// notInBackup lists the prefixes of the recorded commands whose output a restore changes.
 	notInBackup []string
-	// surfaces lists the releases whose runtime surface is probed on this cluster. Releases with
-	// the same feature level share the cluster of the latest one, because a probe is slow.
-	surfaces []string
-	// probes lists the commands that run after commandProbes.
-	probes []string
 
 	want expected
 	// extracted returns a directory with the archive's content, which tests must not modify.
 	extracted func() (string, error)
 }
 
+// changedByRestore is the notInBackup of the fixtures since 0.3.0.
+var changedByRestore = []string{
+	"services shop", "services drains", "config release status", "config release log",
+}
+
 var fixtures = []*fixture{
 	{version: "0.1.0", cluster: "one", treeOnly: true},
 	{version: "0.1.0", cluster: "three", treeOnly: true},
+	{version: "0.2.0", cluster: "three", notInBackup: []string{"services"}, staged: true},
+	{version: "0.3.0", cluster: "three", notInBackup: changedByRestore, shards: true},
+	{version: "0.4.0", cluster: "three", notInBackup: changedByRestore, shards: true, level3: true},
 	{
-		version: "0.2.0", cluster: "three", staged: true,
-		notInBackup: []string{"services"},
-		surfaces:    []string{"0.1.0", "0.2.0"},
-		probes:      []string{"config release pause late-staged", "config release resume late-staged"},
+		version: "0.5.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true,
 	},
 	{
-		version: "0.3.0", cluster: "three", shards: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
-		surfaces: []string{"0.3.0"},
-		probes: []string{
-			"config release resume late-paused", "config release pause late-paused",
-			"services drains shop-late", "services policy primary-late", "acl get /config/app",
-			"locks", "shards", "routes set /app=eventual --move --dry-run",
-		},
+		version: "0.6.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true, level5: true,
 	},
 	{
-		version: "0.4.0", cluster: "three", shards: true, level3: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
-		surfaces: []string{"0.4.0"},
-		probes: []string{
-			"config release resume late-paused", "config release pause late-paused",
-			"services drains shop-late", "services policy primary-late", "acl get /config/app",
-			"locks", "shards", "routes set /app=eventual --move --dry-run",
-			"verify", "ls -r /config/late", "acl get -r /config/late",
-			"acl grant ip:192.0.2.1:r /config/granted",
-		},
+		version: "0.7.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true, level5: true, level6: true,
 	},
 	{
-		version: "0.5.0", cluster: "three", shards: true, level3: true, level4: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
-		surfaces: []string{"0.5.0"},
-		probes: []string{
-			"config release resume late-paused", "config release pause late-paused",
-			"services drains shop-late", "services policy primary-late", "acl get /config/app",
-			"locks", "shards", "routes set /app=eventual --move --dry-run",
-			"verify", "ls -r /config/late", "acl get -r /config/late",
-			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
-			"acl inherit", "routes set /services/api=strong --move --dry-run",
-			"backup verify backup.strata", "token " + tokenDir,
-		},
+		version: "0.8.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true, level5: true, level6: true, hostNames: true,
 	},
 	{
-		version: "0.6.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
-		surfaces: []string{"0.6.0"},
-		probes: []string{
-			"config release resume late-paused", "config release pause late-paused",
-			"services drains shop-late", "services policy primary-late", "acl get /config/app",
-			"locks", "shards", "routes set /app=eventual --move --dry-run",
-			"verify", "ls -r /config/late", "acl get -r /config/late",
-			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
-			"acl inherit", "routes set /services/api=strong --move --dry-run",
-			"backup verify backup.strata", "token " + tokenDir,
-			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
-			"restore backup.strata --path /undone-early --dry-run",
-			"restore backup.strata --path /undone-early",
-		},
+		version: "0.9.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true, level5: true, level6: true, hostNames: true, discard: true,
 	},
 	{
-		version: "0.7.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
-		level6: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
+		version: "0.10.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true, level5: true, level6: true, level7: true, hostNames: true,
+		discard: true,
 	},
 	{
-		version: "0.8.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
-		level6: true, hostNames: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
-	},
-	{
-		version: "0.9.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
-		level6: true, hostNames: true, discard: true, shardLimits: true, rolloutRoutes: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
-		surfaces: []string{"0.7.0", "0.8.0", "0.9.0"},
-		probes: []string{
-			"config release resume late-paused", "config release pause late-paused",
-			"services drains shop-late", "services policy primary-late", "acl get /config/app",
-			"locks", "shards", "routes set /app=eventual --move --dry-run",
-			"verify", "ls -r /config/late", "acl get -r /config/late",
-			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
-			"acl inherit", "routes set /services/api=strong --move --dry-run",
-			"backup verify backup.strata", "token " + tokenDir,
-			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
-			"restore backup.strata --path /undone-early --dry-run",
-			"restore backup.strata --path /undone-early",
-			"routes set /config/late=eventual --move --dry-run",
-		},
-	},
-	{
-		version: "0.10.0", cluster: "three", shards: true, level3: true, level4: true, level5: true,
-		level6: true, level7: true, hostNames: true, discard: true, shardLimits: true,
-		rolloutRoutes: true,
-		notInBackup: []string{
-			"services shop", "services drains", "config release status", "config release log",
-		},
-		surfaces: []string{"0.10.0"},
-		probes: []string{
-			"config release resume late-paused", "config release pause late-paused",
-			"services drains shop-late", "services policy primary-late", "acl get /config/app",
-			"locks", "shards", "routes set /app=eventual --move --dry-run",
-			"verify", "ls -r /config/late", "acl get -r /config/late",
-			"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
-			"acl inherit", "routes set /services/api=strong --move --dry-run",
-			"backup verify backup.strata", "token " + tokenDir,
-			"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
-			"restore backup.strata --path /undone-early --dry-run",
-			"restore backup.strata --path /undone-early",
-			"routes set /config/late=eventual --move --dry-run",
-		},
+		version: "0.11.0", cluster: "three", notInBackup: changedByRestore, shards: true,
+		level3: true, level4: true, level5: true, level6: true, level7: true, hostNames: true,
+		discard: true, savedState: true, runningGroup: true, finalized: true,
 	},
 }
+
+// latest is the fixture of the latest release. Only its folder has a surface.txt.
+var latest = fixtures[len(fixtures)-1]
+
+// oldestLevel is the feature level to which a leader raises an older cluster.
+const oldestLevel = 7
 
 // parts names the two uses of each feature: before the snapshot, and in the log after it.
 var parts = []string{"early", "late"}
@@ -220,6 +137,12 @@ type expected struct {
 	Fleet           storedFleet     `json:"fleet"`
 	Discard         storedDiscard   `json:"discard"`
 	ReportedSince   []int64         `json:"reported_since"` // by member
+
+	Stopped          time.Time `json:"stopped"`      // when all members had exited
+	ShardTokens      []int64   `json:"shard_tokens"` // by shard of runningGroup
+	MigratedZnodes   tree      `json:"migrated_znodes"`
+	FinalizedAddress string    `json:"finalized_address"`
+	FinalizedZnodes  tree      `json:"finalized_znodes"`
 }
 
 // ephemerals returns the paths of all ephemeral znodes.
@@ -232,7 +155,9 @@ func (e *expected) ephemerals() (paths []string) {
 
 // storedAddresses returns the addresses that the fixture's directories contain. Some may be empty.
 func (e *expected) storedAddresses() []string {
-	others := []string{e.AutoAddress, e.MigratedAddress, e.Fleet.Address, e.Fleet.VoterAddress}
+	others := []string{
+		e.AutoAddress, e.MigratedAddress, e.FinalizedAddress, e.Fleet.Address, e.Fleet.VoterAddress,
+	}
 	return append(others, e.Addresses...)
 }
 
@@ -280,6 +205,7 @@ func TestMain(m *testing.M) {
 		for _, f := range fixtures {
 			f.extracted = sync.OnceValues(func() (string, error) { return f.extract(scratch) })
 		}
+		oldPrograms = sync.OnceValues(func() (oldBuild, error) { return buildOldRelease(scratch) })
 		return m.Run()
 	}))
 }

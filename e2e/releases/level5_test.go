@@ -141,16 +141,3 @@ func TestAutoRoleNodeKeepsLineageOfEarlierReleases(t *testing.T) {
 		}
 	})
 }
-
-// probeLevel5 adds the routes and commands that need a request body or a session to end.
-func (p *prober) probeLevel5(leader *launch.Server) {
-	p.probeRoute("member", leader, "POST /v1/restore/subtree?path=/config/late&dry-run=true", "",
-		p.read("backup.strata"))
-	newSession := func() string {
-		c := zktest.Connect(p.t, leader.ZK)
-		c.Must(zktest.Create("/ending-", "", zktest.Ephemeral|zktest.Sequential))
-		return fmt.Sprintf("%#x", c.Session().ID)
-	}
-	p.probeRoute("member", leader, "DELETE /v1/sessions/ID", "end-session", "", "ID", newSession())
-	p.addFields("json strata sessions end:", p.run("sessions end %s --no-wait -o json", newSession()))
-}

@@ -226,18 +226,3 @@ func TestPreviousVoterOfEarlierReleasesNamesVoterAndCanBeRecovered(t *testing.T)
 		w.checkAutoRolePaths(ctx, node)
 	})
 }
-
-// probeLevel6 adds the fields that need a previous voter or unfinished work.
-func (p *prober) probeLevel6(leader *launch.Server) {
-	p.redateLastStop(time.Hour)
-	for _, flags := range []string{"--dry-run", "--allow-outdated --yes"} {
-		p.addFields("json strata recover "+flags+":",
-			p.run("recover --data-dir %s %s -o json", previousVoterDir, flags))
-	}
-
-	p.write("users.yaml", "[invalid\n")
-	p.until("the leader reports that it cannot reload its users", func() bool {
-		return strings.Contains(p.get(leader, "/v1/status"), `"unfinished"`)
-	})
-	p.probeRoute("member", leader, "GET /v1/status", "", "")
-}

@@ -104,15 +104,3 @@ func (w *workspace) checkStageSidecars() {
 		}
 	}
 }
-
-// probeLevel7 adds the routes and fields that release 0.10.0 has introduced.
-func (p *prober) probeLevel7(leader, agent *launch.Server) {
-	for role, s := range map[string]*launch.Server{"member": leader, "agent": agent} {
-		for _, route := range []string{
-			"OPTIONS /healthz", "OPTIONS /readyz", "GET /v1/shards?health=true",
-			"GET /v1/config/values?path=/config/late&index=0&wait=1s",
-		} {
-			p.probeRoute(role, s, route, "", "")
-		}
-	}
-}

@@ -12,7 +12,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -47,6 +46,9 @@ var (
 		"PUT /v1/services/probe/i1/drain?why=test", "GET /v1/services/probe", "GET /v1/services/probe/i1",
 		"DELETE /v1/services/probe/i1/drain", "GET /v1/http_sd?service=probe",
 		"DELETE /v1/services/probe/i1", "GET /v1/openapi.yaml", "GET /v1/security",
+		"GET /v1/services/shop-late?meta=zone=b", "GET /v1/services/shop-late/-/settings",
+		"OPTIONS /healthz", "OPTIONS /readyz", "GET /v1/shards?health=true",
+		"GET /v1/config/values?path=/config/late&index=0&wait=1s",
 	}
 	memberRoutes = []string{
 		"GET /v1/disk", "GET /v1/backup", "GET /v1/backup?stale=true", "GET /v1/routes", "GET /v1/members",
@@ -81,6 +83,17 @@ var (
 		"config release log", "config release status late-sale", "config release status late-oops",
 		"config release status late-staged", "config release rollback probe",
 		"services", "services shop-late",
+		"config release resume late-paused", "config release pause late-paused",
+		"services drains shop-late", "services policy primary-late", "acl get /config/app",
+		"locks", "shards", "routes set /app=eventual --move --dry-run",
+		"verify", "ls -r /config/late", "acl get -r /config/late",
+		"acl grant ip:192.0.2.1:r /config/granted", "acl revoke ip:192.0.2.1 /config/granted",
+		"acl inherit", "routes set /services/api=strong --move --dry-run",
+		"backup verify backup.strata", "token " + tokenDir,
+		"sessions", "sessions SESSION", "rm -r /undone-late --dry-run", "rm -r /undone-early",
+		"restore backup.strata --path /undone-early --dry-run",
+		"restore backup.strata --path /undone-early",
+		"routes set /config/late=eventual --move --dry-run", "upgrade",
 	}
 	// streamProbes are commands that run until they are stopped.
 	streamProbes = []string{"watch -r /config/app", "services shop-late -w", "traffic --tag probe"}
@@ -92,33 +105,18 @@ const tokenDir = "token-agent"
 const instanceJSON = `{"address": "192.0.2.1:80", "ttl": "30s", "zone": "b", "version": "1.2",
 	"weight": 0.5, "ports": {"admin": 81}, "metadata": {"team": "x"}, "load": 0.7}`
 
-// Running servers must still expose the routes, JSON fields and metrics that each release's
-// surface.txt lists.
+// Running servers must still expose the routes, JSON fields and metrics that surface.txt lists.
 func TestServersKeepReleasedSurface(t *testing.T) {
-	test := func(t *testing.T, w *workspace) {
-		got := surface{}
-		(&prober{workspace: w, got: got}).probeCluster()
-		for _, version := range w.surfaces {
-			for _, line := range got.missing(t, version, false) {
-				t.Errorf("missing from the surface of %s: %s", version, line)
-			}
-		}
+	t.Parallel()
+	got := surface{}
+	(&prober{workspace: newWorkspace(t, latest), got: got}).probeCluster()
+	for _, line := range got.missing(t, false) {
+		t.Errorf("missing from the surface of %s: %s", latest.version, line)
 	}
-	forEachFixture(t, func(f *fixture) bool { return len(f.surfaces) > 0 && !f.level6 }, test)
-
-	// probeLevel6 mostly waits. Start these cases now, instead of queuing them behind all parallel
-	// tests, where they would wait alone.
-	var cases sync.WaitGroup
-	for _, f := range fixtures {
-		if len(f.surfaces) > 0 && f.level6 {
-			cases.Go(func() { t.Run(f.name(), func(t *testing.T) { test(t, newWorkspace(t, f)) }) })
-		}
-	}
-	cases.Wait()
 }
 
 // prober collects the surface of a running cluster. It only logs a probe that fails, because the
-// release may not have had that route or command.
+// comparison with surface.txt reports the missing lines.
 type prober struct {
 	*workspace
 	got     surface
@@ -130,11 +128,9 @@ func (p *prober) probeCluster() {
 		"--memory-limit", "2GiB") // some fields and metrics exist only under a limit
 	agent := p.awaitReady(p.startServer("agent",
 		"agent", "--dns-listen", "127.0.0.1:0", "--sync", "/config/app="+p.path("app")))
-	servers := slices.Concat(members, []*launch.Server{agent})
-	if p.level4 {
-		servers = append(servers, p.awaitReady(p.startServer(tokenDir,
-			"agent", "--dir", tokenDir, "--trust-loopback=false")))
-	}
+	tokenAgent := p.awaitReady(p.startServer(tokenDir,
+		"agent", "--dir", tokenDir, "--trust-loopback=false"))
+	servers := slices.Concat(members, []*launch.Server{agent, tokenAgent})
 	leader, follower := p.findLeader(members)
 	p.target = leader
 	for _, stored := range p.want.Sessions {
@@ -159,23 +155,17 @@ func (p *prober) probeCluster() {
 		p.until(s.String()+" reports its traffic", func() bool {
 			return strings.Contains(p.get(s, "/metrics"), "\nstrata_traffic_path_requests_per_second{")
 		})
-		if !p.treeOnly {
-			p.awaitLimits(s)
-		}
+		p.awaitLimits(s)
 	}
 	p.until("the leader has measured its round trips", func() bool {
 		return strings.Contains(p.get(leader, "/v1/status"), `"quorum_round_trip_ms"`)
 	})
-	if p.level3 {
-		p.until("the leader has verified its checksum", func() bool {
-			return strings.Contains(p.get(leader, "/metrics"), "\nstrata_checksum_verified_index")
-		})
-	}
-	if p.level7 {
-		p.until("the leader exports the metrics of the stopped shard group", func() bool {
-			return strings.Contains(p.get(leader, "/metrics"), "\nstrata_shard_shards{")
-		})
-	}
+	p.until("the leader has verified its checksum", func() bool {
+		return strings.Contains(p.get(leader, "/metrics"), "\nstrata_checksum_verified_index")
+	})
+	p.until("the leader exports the metrics of the stopped shard group", func() bool {
+		return strings.Contains(p.get(leader, "/metrics"), "\nstrata_shard_shards{")
+	})
 
 	routes := slices.Concat(commonRoutes, memberRoutes)
 	for _, name := range adminServerCommands {
@@ -185,7 +175,7 @@ func (p *prober) probeCluster() {
 	p.probeServer("agent", agent, commonRoutes)
 
 	p.write("probe.yaml", "name: probe\nmessage: why\nvalues: {/config/probe: 5}\n")
-	for _, line := range slices.Concat(commandProbes, p.probes) {
+	for _, line := range commandProbes {
 		r := p.try(p.expand(line) + " -o json")
 		if r.stdout == "" {
 			p.t.Logf("strata %s printed nothing: %v", line, r.err)
@@ -198,28 +188,17 @@ func (p *prober) probeCluster() {
 		p.addFields("json strata "+line+":", stream.Stdout.String())
 	}
 
-	if p.shardLimits {
-		p.probeShardLimits(leader)
-	}
-	if p.rolloutRoutes {
-		p.probeRolloutRoutes(leader, agent)
-	}
-	if p.discard {
-		p.probeDiscard()
-	}
-	if p.level7 {
-		p.probeLevel7(leader, agent)
-	}
-	if p.level5 {
-		p.probeLevel5(leader)
-	}
-	if p.level6 {
-		p.probeLevel6(leader)
-	}
+	p.probeShardLimits(leader)
+	p.probeRolloutRoutes(leader, agent)
+	p.probeDiscard()
+	p.probeSubtreeRestore(leader)
+	p.probeSessionEnd(leader)
+	p.probePreviousVoter()
+	p.probeUnfinishedReload(leader)
 
 	// These requests come last, because they dismantle the cluster.
 	name := follower.String()
-	p.probeRoute("member", leader, "POST /v1/restore", "restore", p.read("backup.strata"))
+	p.probeRoute("member", leader, "POST /v1/restore?wait=none", "restore", p.read("backup.strata"))
 	p.probeRoute("member", leader, "POST /v1/members/NAME?change=demote", "members", "", "NAME", name)
 	p.probeRoute("member", follower, "POST /v1/prepare-stop", "prepare-stop", "")
 	p.probeRoute("member", follower, "POST /v1/leave", "leave "+name, "")
@@ -270,6 +249,40 @@ delete: [/config/late/oops]
 		p.probeRoute(role, s, "PUT /v1/config/releases/probe-open/pause", "pause", "")
 		p.probeRoute(role, s, "PUT /v1/config/releases/probe-open/resume", "resume", "")
 	}
+}
+
+func (p *prober) probeSubtreeRestore(leader *launch.Server) {
+	p.probeRoute("member", leader, "POST /v1/restore/subtree?path=/config/late&dry-run=true", "",
+		p.read("backup.strata"))
+}
+
+// probeSessionEnd adds the route and the command that end a session.
+func (p *prober) probeSessionEnd(leader *launch.Server) {
+	newSession := func() string {
+		c := zktest.Connect(p.t, leader.ZK)
+		c.Must(zktest.Create("/ending-", "", zktest.Ephemeral|zktest.Sequential))
+		return fmt.Sprintf("%#x", c.Session().ID)
+	}
+	p.probeRoute("member", leader, "DELETE /v1/sessions/ID", "end-session", "", "ID", newSession())
+	p.addFields("json strata sessions end:", p.run("sessions end %s --no-wait -o json", newSession()))
+}
+
+// probePreviousVoter adds the fields of a recovery from a fleet's previous voter.
+func (p *prober) probePreviousVoter() {
+	p.redateLastStop(time.Hour)
+	for _, flags := range []string{"--dry-run", "--allow-outdated --yes"} {
+		p.addFields("json strata recover "+flags+":",
+			p.run("recover --data-dir %s %s -o json", previousVoterDir, flags))
+	}
+}
+
+// probeUnfinishedReload adds the fields of a member that cannot reload a file.
+func (p *prober) probeUnfinishedReload(leader *launch.Server) {
+	p.write(usersFile, "[invalid\n")
+	p.until("the leader reports that it cannot reload its users", func() bool {
+		return strings.Contains(p.get(leader, "/v1/status"), `"unfinished"`)
+	})
+	p.probeRoute("member", leader, "GET /v1/status", "", "")
 }
 
 // expand replaces SESSION, and other placeholders that are given as pairs with their values.

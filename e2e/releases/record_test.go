@@ -32,7 +32,7 @@ func TestRecordFixture(t *testing.T) {
 	if *record == "" {
 		t.Skip("needs -releases.record")
 	}
-	f := fixtures[len(fixtures)-1]
+	f := latest
 	if f.version != *record {
 		t.Fatalf("last entry of fixtures = %s, want %s", f.version, *record)
 	}
@@ -44,12 +44,14 @@ func TestRecordFixture(t *testing.T) {
 	r.recordCluster()
 	r.recordAutoRole()
 	r.recordPreviousVoter()
-	r.recordMigration()
+	r.recordMigrations()
 
 	// Each znode and each answer gets a line.
 	text, err := json.Marshal(f.want)
 	check(t, err)
-	for _, keys := range []tree{f.want.Znodes, f.want.AgentZnodes} {
+	for _, keys := range []tree{
+		f.want.Znodes, f.want.AgentZnodes, f.want.MigratedZnodes, f.want.FinalizedZnodes,
+	} {
 		for path := range keys {
 			text = breakBefore(text, path)
 		}
@@ -62,7 +64,8 @@ func TestRecordFixture(t *testing.T) {
 		"--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner",
 		"-cJf", filepath.Join(folder, "data.tar.xz"), "-C", r.dir,
 		"three", "agent", registrarDir, securedDir, autoDir, recoveredDir, reseededDir, migratedDir,
-		previousVoterDir, discardedDir, "backup.strata", version2Backup, "ca", "joe.login",
+		finalizedDir, previousVoterDir, discardedDir, runningGroupDir, "backup.strata", version2Backup,
+		"ca", "joe.login",
 	}
 	check(t, runTool("tar", append(args, r.canaryFiles()...)...))
 }
@@ -130,7 +133,9 @@ func (r *recorder) recordCluster() {
 	})
 	r.stop(agent)
 	r.stop(r.members...)
+	r.want.Stopped = time.Now().UTC()
 	r.requireQuorumHistory()
+	r.requireSavedState()
 	r.want.ReportedSince = r.reportedSince()
 	if got := r.snapshots(); !maps.Equal(got, snapshots) {
 		r.t.Fatalf("snapshots = %v, want %v, so that only the log has the late part", got, snapshots)
@@ -152,6 +157,7 @@ func (r *recorder) recordAutoRole() {
 	check(r.t, node.Close())
 	r.recordRecovery()
 	r.recordDiscard()
+	r.recordRunningGroup()
 }
 
 func (r *recorder) connect(main, other zkclient.Session) {

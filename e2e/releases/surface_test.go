@@ -27,11 +27,11 @@ var unstable = regexp.MustCompile(strings.Join([]string{
 	`strata traffic .*: \.(error|watch) `, `strata_traffic_habits`, ` null$`,
 }, "|"))
 
-// missing returns the lines of a release's surface that s lacks. It considers either the lines
-// about the command line, or all others.
-func (s surface) missing(t *testing.T, version string, commandLine bool) (lines []string) {
-	name := filepath.Join("testdata", version, "surface.txt")
-	if version == *record {
+// missing returns the lines of surface.txt that s lacks. It considers either the lines about the
+// command line, or all others.
+func (s surface) missing(t *testing.T, commandLine bool) (lines []string) {
+	name := filepath.Join("testdata", latest.version, "surface.txt")
+	if latest.version == *record {
 		s.appendTo(t, name)
 	}
 	text, err := os.ReadFile(name)
@@ -57,17 +57,13 @@ func (s surface) appendTo(t *testing.T, name string) {
 // Commands and flags that --help no longer shows still count.
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
 	t.Parallel()
-	w, got := newWorkspace(t, fixtures[len(fixtures)-1]), surface{}
+	w, got := newWorkspace(t, latest), surface{}
 	w.probeHelp(got, "")
 	w.probeSyncKeys(got)
 	w.probeZooCfgKeys(got)
-	for _, f := range fixtures {
-		for _, version := range f.surfaces {
-			for _, line := range got.missing(t, version, true) {
-				if !w.acceptsHidden(line) {
-					t.Errorf("missing from the surface of %s: %s", version, line)
-				}
-			}
+	for _, line := range got.missing(t, true) {
+		if !w.acceptsHidden(line) {
+			t.Errorf("missing from the surface of %s: %s", latest.version, line)
 		}
 	}
 }

@@ -3,6 +3,7 @@
 package releases
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -25,6 +26,8 @@ import (
 const (
 	pollInterval = 100 * time.Millisecond
 	waitTimeout  = 90 * time.Second
+
+	usersFile = "users.yaml" // the members' --sasl-users
 )
 
 func check(t *testing.T, err error) {
@@ -48,8 +51,9 @@ type workspace struct {
 	dir    string
 	target *launch.Server // the member to which commands connect; may be nil
 
-	advertiseNames bool // members advertise "localhost" instead of their IP address
-	omitJoin       bool // members find each other only through their directories
+	program        string // replaces the binary under test if it is set
+	advertiseNames bool   // members advertise "localhost" instead of their IP address
+	omitJoin       bool   // members find each other only through their directories
 }
 
 func newWorkspace(t *testing.T, f *fixture) *workspace {
@@ -90,7 +94,7 @@ func (w *workspace) until(description string, condition func() bool) {
 }
 
 func (w *workspace) command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, binary, args...)
+	cmd := exec.CommandContext(ctx, cmp.Or(w.program, binary), args...)
 	cmd.Dir = w.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "STRATA_") })
@@ -146,9 +150,13 @@ func (w *workspace) start(name string, args []string, env ...string) *launch.Ser
 	return s
 }
 
-// startServer starts a member or an agent. Its addresses are known once it is ready.
+// startServer starts a member or an agent. The address of its admin listener is known immediately,
+// and the others once it is ready.
 func (w *workspace) startServer(name string, args ...string) *launch.Server {
-	return w.start(name, append(args, "--zk-listen", freeAddr(w.t), "--admin-listen", freeAddr(w.t)))
+	admin := freeAddr(w.t)
+	s := w.start(name, append(args, "--zk-listen", freeAddr(w.t), "--admin-listen", admin))
+	s.Admin = admin
+	return s
 }
 
 func (w *workspace) awaitReady(s *launch.Server) *launch.Server {
@@ -168,50 +176,62 @@ func (w *workspace) awaitLimits(s *launch.Server) {
 // startCluster starts the fixture's members on new addresses.
 func (w *workspace) startCluster(flags ...string) []*launch.Server {
 	w.t.Helper()
-	var binds []string
+	return w.startMembers(w.cluster, w.want.Members, w.newBinds(), flags...)
+}
+
+// newBinds returns an unused address for each of the fixture's members.
+func (w *workspace) newBinds() (binds []string) {
 	for range w.want.Members {
 		binds = append(binds, freeAddr(w.t))
 	}
-	return w.startMembers(w.cluster, w.want.Members, binds, flags...)
+	return binds
 }
 
 // startMembers starts members whose directories are in folder, and makes the first one the target.
 func (w *workspace) startMembers(folder string, names, binds []string, flags ...string) (members []*launch.Server) {
 	w.t.Helper()
-	users := w.write("users.yaml", "bob: a good password\n")
 	for i, name := range names {
-		member := launch.Member{Name: name, Dir: folder + "/" + name, Bind: binds[i], Founders: binds}
-		args := []string{
-			"--super-digest", zktest.SuperDigest, "--enforce-quota", "--sasl-users", users,
-			"--zk-tls-listen", freeAddr(w.t),
-		}
-		if w.advertiseNames {
-			args = append(args, "--advertise", byName(binds[i]))
-		}
-		if w.omitJoin {
-			member.Founders = nil
-		}
-		if w.treeOnly {
-			args = append(args, "--heartbeat", "1s", "--max-session-timeout", "1h",
-				"--tls-cert", "keys/server.pem", "--tls-key", "keys/server.key", "--tls-ca", "keys/ca.pem")
-			if len(names) > 1 {
-				args = append(args, "--key-file", "keys/strata.key")
-			} else {
-				member.Founders = nil
-			}
-		} else {
-			keys := "ca/" + name + "/"
-			args = append(args, "--heartbeat", "2s",
-				"--member-tls-cert", keys+"cert.pem", "--key-file", keys+"strata.key",
-				"--tls-cert", keys+"cert.pem", "--tls-key", keys+"key.pem", "--tls-ca", keys+"ca.pem")
-		}
-		members = append(members, w.startServer(name, member.Args(append(args, flags...)...)...))
+		members = append(members, w.startMember(folder, name, binds[i], binds, flags...))
 	}
 	for _, member := range members {
 		w.awaitReady(member)
 	}
 	w.target = members[0]
 	return members
+}
+
+// startMember starts one of the members at binds, and does not wait for it.
+func (w *workspace) startMember(folder, name, bind string, binds []string, flags ...string) *launch.Server {
+	w.t.Helper()
+	if w.read(usersFile) == "" {
+		w.write(usersFile, "bob: a good password\n")
+	}
+	member := launch.Member{Name: name, Dir: folder + "/" + name, Bind: bind, Founders: binds}
+	args := []string{
+		"--super-digest", zktest.SuperDigest, "--enforce-quota", "--sasl-users", usersFile,
+		"--zk-tls-listen", freeAddr(w.t),
+	}
+	if w.advertiseNames {
+		args = append(args, "--advertise", byName(bind))
+	}
+	if w.omitJoin {
+		member.Founders = nil
+	}
+	if w.treeOnly {
+		args = append(args, "--heartbeat", "1s", "--max-session-timeout", "1h",
+			"--tls-cert", "keys/server.pem", "--tls-key", "keys/server.key", "--tls-ca", "keys/ca.pem")
+		if len(binds) > 1 {
+			args = append(args, "--key-file", "keys/strata.key")
+		} else {
+			member.Founders = nil
+		}
+	} else {
+		keys := "ca/" + name + "/"
+		args = append(args, "--heartbeat", "2s",
+			"--member-tls-cert", keys+"cert.pem", "--key-file", keys+"strata.key",
+			"--tls-cert", keys+"cert.pem", "--tls-key", keys+"key.pem", "--tls-ca", keys+"ca.pem")
+	}
+	return w.startServer(name, member.Args(append(args, flags...)...)...)
 }
 
 // stop terminates the servers together. Each must exit with code 0.
