@@ -130,20 +130,28 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 	}
 
 	a, err := agent.Open(ctx, config)
-	lookupErr := unresolved(ctx, config.Members...)
-	switch late := errors.Is(err, context.DeadlineExceeded); {
-	case late && errors.Is(err, agent.ErrCutOff):
-		return nil, fmt.Errorf("the agent at %s cannot reach any member and has no cached data: start a member, or set --members to other addresses (%w)", at, err)
-	case late && errors.Is(err, agent.ErrNotServing):
-		return nil, fmt.Errorf("a member is running but not ready; its cluster may still be forming: retry, or run \"strata status\" (%w)", err)
-	case late && lookupErr != nil:
-		return nil, fmt.Errorf("cannot resolve any name in --members or STRATA_MEMBERS: %w", lookupErr)
-	case late:
-		return nil, fmt.Errorf("no Strata member responded at %s: --members takes --bind addresses, not client or admin addresses; only commands with --admin use the admin listener (%w)", at, err)
-	case err != nil:
-		return nil, fmt.Errorf("connect to %s: %w", at, ExplainAgentError(err, &config))
+	if err != nil {
+		return nil, explainConnectError(ctx, err, &config)
 	}
 	return a, nil
+}
+
+// explainConnectError adds the likely cause and its remedy to an error of agent.Open.
+func explainConnectError(ctx context.Context, err error, config *agent.Config) error {
+	at := strings.Join(config.Members, ", ")
+	lookupErr := unresolved(ctx, config.Members...)
+	switch late := errors.Is(err, context.DeadlineExceeded); {
+	case errors.Is(err, agent.ErrOldRelease): // a member has responded, and err names the remedy
+	case late && errors.Is(err, agent.ErrCutOff):
+		return fmt.Errorf("the agent at %s cannot reach any member and has no cached data: start a member, or set --members to other addresses (%w)", at, err)
+	case late && errors.Is(err, agent.ErrNotServing):
+		return fmt.Errorf("a member is running but not ready; its cluster may still be forming: retry, or run \"strata status\" (%w)", err)
+	case late && lookupErr != nil:
+		return fmt.Errorf("cannot resolve any name in --members or STRATA_MEMBERS: %w", lookupErr)
+	case late:
+		return fmt.Errorf("no Strata member responded at %s: --members takes --bind addresses, not client or admin addresses; only commands with --admin use the admin listener (%w)", at, err)
+	}
+	return fmt.Errorf("connect to %s: %w", at, ExplainAgentError(err, config))
 }
 
 // Wait retries Connect until it succeeds. It returns nil, nil if ctx is canceled first.
