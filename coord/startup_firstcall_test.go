@@ -2,21 +2,24 @@ package coord
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/release"
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/config/rules"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// firstCalls are the operations that an empty tree would reject before it has applied the cluster's
-// feature level or its routes.
+// firstCalls are operations that depend on the cluster's feature level or routes, which a starting
+// node does not know yet.
 var firstCalls = map[string]func(context.Context, *Node) error{
 	"large value": func(ctx context.Context, n *Node) error {
 		return second(n.Put(ctx, "/config/large", make([]byte, 2<<20)))
@@ -30,6 +33,22 @@ var firstCalls = map[string]func(context.Context, *Node) error{
 			return err
 		}
 		return data.Delete(ctx, n, "/a", data.IfMzxid(stat.Mzxid))
+	},
+	"update": func(ctx context.Context, n *Node) error {
+		return second(data.Update(ctx, n, "/a", func([]byte, bool) ([]byte, error) { return nil, nil }))
+	},
+	"counter": func(ctx context.Context, n *Node) error {
+		return second(lock.NewCounter(n, "/counter").Add(ctx, 1))
+	},
+	"configuration value": func(ctx context.Context, n *Node) error {
+		return second(config.Put(ctx, n, "/config/a", []byte("max: 1"), ""))
+	},
+	"conditional configuration value": func(ctx context.Context, n *Node) error {
+		return second(config.PutIf(ctx, n, "/config/a", []byte("max: 1"), config.Never, ""))
+	},
+	"release": func(ctx context.Context, n *Node) error {
+		changes := []release.Change{{Path: "/config/a", Value: []byte("max: 1")}}
+		return second(release.Prepare(ctx, n, release.Release{Name: "r", Changes: changes}))
 	},
 	"rollout": func(ctx context.Context, n *Node) error {
 		changes := []release.Change{{Path: "/config/a", Value: []byte("max: 1")}}
@@ -97,5 +116,23 @@ func TestFirstCallAfterOpenSucceeds(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestFirstCallOfAgentWithoutMemberReportsNoContractError(t *testing.T) {
+	t.Parallel()
+	for operation, call := range firstCalls {
+		t.Run(operation, func(t *testing.T) {
+			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+				n := openNode(t,
+					Config{Role: Agent, Join: []string{"10.0.0.1:7400"}, Network: w.net.Host("10.0.1.1")})
+				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+				defer cancel()
+				err := call(ctx, n)
+				if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, tiers.ErrContract) {
+					t.Errorf("first call = %v, want DeadlineExceeded and no ErrContract", err)
+				}
+			})
+		})
 	}
 }

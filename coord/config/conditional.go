@@ -96,7 +96,10 @@ func currentVersion(
 	ctx context.Context, node Node, path string, as []tiers.Identity,
 ) (tiers.Revision, tiers.Stat, error) {
 	set := tiers.Txn{Ops: []tiers.Op{{Kind: tiers.OpSetData, Path: path}}}
-	c := node.Tier().Contract(path)
+	c, err := steps.AwaitContract(ctx, node.Tier(), path)
+	if err != nil {
+		return tiers.Revision{}, tiers.Stat{}, err
+	}
 	if _, err := c.Refusal(&set); err != nil {
 		return tiers.Revision{}, tiers.Stat{}, err
 	}

@@ -47,7 +47,11 @@ func Update(
 	if err := checkPath(what, path); err != nil {
 		return tiers.Stat{}, err
 	}
-	if c := t.Tier().Contract(path); !c.Conditional {
+	c, err := steps.AwaitContract(ctx, t.Tier(), path)
+	if err != nil {
+		return tiers.Stat{}, opError(what, path, err)
+	}
+	if !c.Conditional {
 		return tiers.Stat{}, opError(what, path, &tiers.ContractError{
 			Tier: c.Tier, Path: path, What: "a read-modify-write",
 			Hint: "route the path to the strong or readonly tier",

@@ -16,7 +16,6 @@ import (
 	"github.com/strata-coord/strata/coord/coordtest"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
-	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 )

@@ -120,7 +120,11 @@ const maxReadAttempts = 100
 
 // readCurrent returns a Step that holds the current value and version of path.
 func readCurrent(ctx context.Context, t tiers.Tier, path string) (s Step, err error) {
-	if c := t.Contract(path); !c.ReplicatedZxids || !c.Multi {
+	c, err := steps.AwaitContract(ctx, t, path)
+	if err != nil {
+		return s, err
+	}
+	if !c.ReplicatedZxids || !c.Multi {
 		return s, &tiers.ContractError{Tier: c.Tier, Path: path, What: "a release",
 			Hint: "route the path to the readonly or the strong tier"}
 	}

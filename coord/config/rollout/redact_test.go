@@ -71,7 +71,7 @@ func TestRollbackReasonsDoNotLeakProtectedValues(t *testing.T) {
 			f.render(owner, path, "/config/a")
 		}},
 		{"unredacted report", path, "max: 3", "web: ", func(f *fleet) {
-			f.overwrite(stage.ReportPath("r", "web", stage.Uses), "{}")
+			f.bindOn(f, "web", path, login)
 			f.until("r", at(0))
 			report := stage.ReportPath("r", "web", stage.DoesBad)
 			f.overwrite(report, secret)

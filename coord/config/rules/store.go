@@ -169,8 +169,12 @@ func checkExisting(
 	ctx context.Context, t Tree, prefix string, c *Checker,
 ) (bad []BadValue, hidden int, err error) {
 	tier := t.Tier()
-	if !tier.Contract(prefix).ReplicatedZxids {
-		return nil, 0, &tiers.ContractError{Tier: tier.Contract(prefix).Tier, Path: prefix,
+	contract, err := steps.AwaitContract(ctx, tier, prefix)
+	if err != nil {
+		return nil, 0, fmt.Errorf("read %s: %w", prefix, err)
+	}
+	if !contract.ReplicatedZxids {
+		return nil, 0, &tiers.ContractError{Tier: contract.Tier, Path: prefix,
 			What: "a validation rule", Hint: "route the path to the readonly or the strong tier"}
 	}
 	if err := tiers.Sync(ctx, tier, prefix); err != nil {
