@@ -24,6 +24,17 @@ const (
 	clusterPath      = "/config/geoip"
 )
 
+// newSmallMember returns the only member of a cluster with the lowest memory limit.
+func newSmallMember(t *testing.T) *coord.Node {
+	t.Helper()
+	c := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
+		c.MemoryLimit = membudget.MinLimit
+	}))
+	// A leader determines the cluster's budget at its first heartbeat, and can be ready before it.
+	<-time.After(time.Second)
+	return c.Node(0)
+}
+
 func putLarge(t *testing.T, tier tiers.Tier, path string, seed int) error {
 	_, err := large.Put(t.Context(), tier, large.Write{
 		Path: path, Value: randomBytes(seed, clusterValueSize), Version: tiers.AnyVersion,
@@ -49,9 +60,7 @@ func wantRefusal(t *testing.T, err error, want string) {
 func TestRewritingLargeValueLevelsOff(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		n := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
-			c.MemoryLimit = membudget.MinLimit
-		})).Node(0)
+		n := newSmallMember(t)
 		for i := range 7 { // the sixth write leaves less than half of the budget free
 			if err := putLarge(t, n.Tier(), clusterPath, i); err != nil {
 				t.Fatal(err)
@@ -73,9 +82,7 @@ func TestRewritingLargeValueLevelsOff(t *testing.T) {
 func TestRefusedUploadLeavesRoomForSmallWrites(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		n := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
-			c.MemoryLimit = membudget.MinLimit
-		})).Node(0)
+		n := newSmallMember(t)
 		var err error
 		for i := 0; err == nil; i++ {
 			err = putLarge(t, n.Tier(), clusterPath, i)
@@ -186,9 +193,7 @@ func TestRetriedLargeWriteSeesCountdown(t *testing.T) {
 	longtest.Slow(t)
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
-		n := seeded.NewCluster(t, 1, coordtest.Configure(func(_ int, c *coord.Config) {
-			c.MemoryLimit = membudget.MinLimit
-		})).Node(0)
+		n := newSmallMember(t)
 		written := 0
 		for written < 20 && putLarge(t, n.Tier(), clusterPath, written) == nil {
 			written++
