@@ -135,10 +135,15 @@ func (h *host) run(cmd *cobra.Command) (err error) {
 	hangup := make(chan os.Signal, 1) // SIGHUP must not terminate the member
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
+	ctx, h.exit = context.WithCancelCause(ctx)
+	defer h.exit(nil)
 	var work sync.WaitGroup
 	work.Go(func() { agent.Run(ctx) })
 	err = network.Serve(ctx, listener, agent)
 	stop()
 	work.Wait()
+	if refusal := context.Cause(ctx); errors.Is(refusal, coord.ErrOldCluster) {
+		err = errors.Join(refusal, err)
+	}
 	return errors.Join(err, h.stopStrata())
 }
