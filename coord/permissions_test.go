@@ -110,11 +110,15 @@ func (c *aclFixture) connect() (direct, relayed *agent.Agent) {
 		agent.Config{Members: []string{addr}, TLS: c.creds.token("db")})
 }
 
+// openAgent opens an agent that has the passwords of all users.
 func (c *aclFixture) openAgent(host string, cfg agent.Config) *agent.Agent {
 	cfg.Network, cfg.Logger = c.net.Host(host), testLogger(host)
 	a, err := agent.Open(c.t.Context(), cfg)
 	c.must(err)
 	c.t.Cleanup(func() { a.Close() })
+	for user := asReader; user <= asOperator; user++ {
+		a.Login(user.digest(), "pw")
+	}
 	return a
 }
 
