@@ -101,6 +101,11 @@ func (a *autoNode) ready(ctx context.Context) error {
 	defer cancel()
 	defer context.AfterFunc(a.instance.Valid(), cancel)()
 	err := a.agentNode.ready(ctx)
+	if err == nil {
+		a.instance.CheckConnectedMember(ctx, func(ctx context.Context) (string, error) {
+			return remote.ResponsiveAddress(ctx, a.conn.Client)
+		})
+	}
 	if refusal := context.Cause(a.instance.Valid()); refusal != nil {
 		return refusal
 	}

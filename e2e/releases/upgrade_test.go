@@ -19,7 +19,6 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/e2e/internal/launch"
-	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 	"github.com/strata-coord/strata/internal/testkit/process"
 )
@@ -322,8 +321,7 @@ func TestRollingUpgradeOfFleetIsRefusedButFullRestartRaisesLevel(t *testing.T) {
 	voterAddr := freeAddr(t)
 	old := w.startOldInstance(programs.fleet, "host", voterAddr)
 
-	// A new instance knows no member until it has reached the leader. The deployment must not
-	// continue in the meantime.
+	// A new instance knows no member until it has reached the leader.
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	cfg := coord.Config{
@@ -331,17 +329,15 @@ func TestRollingUpgradeOfFleetIsRefusedButFullRestartRaisesLevel(t *testing.T) {
 	}
 	added, err := coord.Open(ctx, cfg)
 	check(t, err)
-	for err = added.DeployErr(); !errors.Is(err, coord.ErrOldCluster); err = added.DeployErr() {
-		if err == nil || retry.Sleep(ctx, time.Millisecond) != nil {
-			check(t, added.Close())
-			t.Fatalf("DeployErr of a new instance = %v, want ErrOldCluster", err)
-		}
+	if added.DeployErr() == nil {
+		t.Error("DeployErr of a new instance = nil, want an error")
+	}
+	err = added.Ready(ctx)
+	check(t, added.Close())
+	if !errors.Is(err, coord.ErrOldCluster) {
+		t.Fatalf("Ready of a new instance = %v, want ErrOldCluster", err)
 	}
 	w.expectRemedies(err.Error())
-	if err := added.Ready(ctx); !errors.Is(err, coord.ErrOldCluster) {
-		t.Errorf("Ready of a refused instance = %v, want ErrOldCluster", err)
-	}
-	check(t, added.Close())
 
 	w.expectUnchanged("added", func() {
 		added, err := coord.Open(ctx, cfg)

@@ -8,9 +8,9 @@ import (
 	"github.com/strata-coord/strata/coord/internal/membership"
 )
 
-// openCheckTimeout limits how long Open waits for the saved members. During an outage they may not
-// respond, and the instance must still start.
-const openCheckTimeout = time.Second
+// levelCheckTimeout limits how long a start waits for the greetings of members. During an outage
+// they may not respond, and the instance must still start.
+const levelCheckTimeout = time.Second
 
 // checkSavedMembers returns membership.ErrOldCluster if the members that the directory lists must
 // be upgraded first. It writes nothing.
@@ -19,7 +19,7 @@ func (i *Instance) checkSavedMembers(ctx context.Context) error {
 	if state.LevelChecked {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, openCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, levelCheckTimeout)
 	defer cancel()
 	_, err := membership.CheckMembers(ctx, i.dialer, i.name, state.Cluster, state.Members)
 	if err != nil {
@@ -50,6 +50,27 @@ func (e *exchange) checkLeader(ctx context.Context, reply *Status) {
 			s.LevelChecked = true
 			return true
 		})
+	}
+}
+
+// CheckConnectedMember applies the check of checkLeader to the member whose address find returns,
+// because the agent connection can be ready before the first report. Valid has the result.
+func (i *Instance) CheckConnectedMember(
+	ctx context.Context, find func(context.Context) (string, error),
+) {
+	state := i.dir.State()
+	if state.LevelChecked {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, levelCheckTimeout)
+	defer cancel()
+	addr, err := find(ctx)
+	if err != nil {
+		return // checkLeader still follows
+	}
+	_, err = membership.CheckMembers(ctx, i.dialer, i.name, state.Cluster, []string{addr})
+	if err != nil {
+		i.refuse(fmt.Errorf("coord: %w", err))
 	}
 }
 
