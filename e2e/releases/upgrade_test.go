@@ -333,6 +333,10 @@ func TestRollingUpgradeOfFleetIsRefusedButFullRestartRaisesLevel(t *testing.T) {
 		t.Error("DeployErr of a new instance = nil, want an error")
 	}
 	err = added.Ready(ctx)
+	polltest.Until(t, "the instance has saved the voter", pollInterval, waitTimeout, func() bool {
+		state, _ := os.ReadFile(w.path("added/instance.json")) // the next poll retries
+		return strings.Contains(string(state), voterAddr)
+	})
 	check(t, added.Close())
 	if !errors.Is(err, coord.ErrOldCluster) {
 		t.Fatalf("Ready of a new instance = %v, want ErrOldCluster", err)

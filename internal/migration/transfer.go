@@ -60,6 +60,8 @@ type Builder interface {
 // Importer turns znodes into a member's data directory. It is not safe for concurrent use.
 type Importer interface {
 	Builder
+	// Level returns the feature level at which the imported cluster starts.
+	Level() int
 	// Verify returns an error if a member could not load the znodes with the given sessions.
 	Verify(sessions Sessions) error
 	// Write initializes dir, which must be empty or missing, for the named member of c.
