@@ -121,7 +121,7 @@ func (c *listCoordinator) assignOnce(ctx context.Context) (next time.Time, err e
 	return next, err
 }
 
-// readMembers reads the current members. watch, if not nil, is set on the member list.
+// readMembers reads the current members. It sets watch on the member list.
 func (l *Lists) readMembers(
 	ctx context.Context, t tiers.Tier, watch *tiers.WatchSpec,
 ) ([]listMember, error) {
