@@ -12,7 +12,8 @@ import (
 // A cluster of an earlier release can be below OldestLevel. The first leader of this release raises
 // it with the first entry of its term, once Config.CheckRaise allows that. Until then the leader
 // proposes nothing else, because the tree would apply such an entry with the rules of the lower
-// level, which authorize fewer writes.
+// level, which authorize fewer writes. For the same reason, a member forwards no write meanwhile:
+// its leader may run an earlier release, which expects the member to have authorized the write.
 
 // awaitRaiseCheck reports whether this leader may start its term. It returns false if the member
 // has lost its leadership or has halted, or if ctx is canceled.

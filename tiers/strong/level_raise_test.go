@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
 )
 
 // bootstrapWithCheck starts a cluster of three members below OldestLevel, and returns the one that
@@ -64,6 +65,38 @@ func TestLeaderProposesNothingUntilRaiseIsAllowed(t *testing.T) {
 		first.do(t, 0, create("/after", "", tiers.Persistent))
 		if got := first.tier.Level(); got != OldestLevel {
 			t.Errorf("Level() = %d, want %d", got, OldestLevel)
+		}
+	})
+}
+
+func TestMemberForwardsNoWriteBelowOldestLevel(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		c, leader := bootstrapWithCheck(t, func() (bool, error) { return false, nil })
+		until(t, "Raft elects a leader", time.Minute, leader.tier.isLeader)
+
+		// Act as a leader of an earlier release, which registers members without a raise.
+		follower := c.members[1]
+		registration := &tree.Registration{Name: follower.name, Identity: follower.tier.cfg.Identity}
+		for _, e := range []*tree.Entry{
+			{TermStart: &tree.TermStart{Member: leader.name}, Key: []byte("key")}, {Register: registration},
+		} {
+			b, err := encode(e, 0)
+			if err == nil {
+				err = leader.tier.await(leader.tier.appendEntry(b))
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		until(t, "the follower is registered", time.Minute, func() bool {
+			_, _, ok := follower.tier.Number()
+			return ok
+		})
+
+		txn := tiers.Txn{Ops: []tiers.Op{create("/early", "", tiers.Persistent)}}
+		_, err := tiers.Do(t.Context(), follower.tier, txn)
+		if !errors.Is(err, tiers.ErrUnavailable) || errors.Is(err, tiers.ErrUnknownOutcome) {
+			t.Errorf("write at feature level 0 = %v, want ErrUnavailable without being sent", err)
 		}
 	})
 }

@@ -308,6 +308,9 @@ func (e *engine) unavailable() error {
 			"%w: no leader: a majority of the %d voters must be reachable",
 			tiers.ErrUnavailable, len(voters)+boolInt(self),
 		)
+	case e.level() < OldestLevel:
+		return fmt.Errorf("%w: leader %s has not raised the cluster to feature level %d",
+			tiers.ErrUnavailable, leader, OldestLevel)
 	default:
 		return fmt.Errorf("%w: leader %s is not responding", tiers.ErrUnavailable, leader)
 	}

@@ -76,7 +76,7 @@ func (s *sender) run(ctx context.Context) {
 			}
 			s.outbox.Rewind()
 		}
-		if from.Member == 0 || to.leader == "" {
+		if from.Member == 0 || to.leader == "" || s.level() < OldestLevel { // see level_raise.go
 			continue
 		}
 		for ctx.Err() == nil {
