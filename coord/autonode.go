@@ -99,14 +99,15 @@ func (a *autoNode) addr() net.Addr { return a.host.boundAddr() }
 func (a *autoNode) ready(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(a.instance.Valid(), cancel)()
+	valid := a.instance.Valid()
+	defer context.AfterFunc(valid, cancel)()
 	err := a.agentNode.ready(ctx)
 	if err == nil {
 		a.instance.CheckConnectedMember(ctx, func(ctx context.Context) (string, error) {
 			return remote.ResponsiveAddress(ctx, a.conn.Client)
 		})
 	}
-	if refusal := context.Cause(a.instance.Valid()); refusal != nil {
+	if refusal := context.Cause(valid); refusal != nil {
 		return refusal
 	}
 	if err == nil {

@@ -122,10 +122,18 @@ func TestInstanceWithoutVoteDoesNotJoinOldFleet(t *testing.T) {
 		}
 
 		level.Store(uint32(strong.OldestLevel))
+		failOnError(t, w.open(cfg, "10.0.0.1").Close())
+
+		// A refused instance that keeps running joins once the fleet has been upgraded.
+		level.Store(5)
+		cfg.Dir = t.TempDir()
 		n = w.open(cfg, "10.0.0.1")
-		until(t, "the leader has passed the check", func() bool {
-			return n.backend.(*autoNode).dir.State().LevelChecked
-		})
+		expectOldCluster(t, "Ready", n.Ready(ctx))
+		level.Store(uint32(strong.OldestLevel))
+		until(t, "the refusal ends", func() bool { return !errors.Is(n.ReadyErr(), ErrOldCluster) })
+		if problem := n.backend.(*autoNode).instance.Status().Problem; problem != "" {
+			t.Errorf("problem after the upgrade = %q, want none", problem)
+		}
 		failOnError(t, n.Close())
 
 		w.net.Partition([]string{"10.0.0.1"}, []string{"10.0.9.1"})

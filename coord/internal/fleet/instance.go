@@ -46,7 +46,8 @@ type Instance struct {
 	awaitsSpace atomic.Bool
 	wasMissing  atomic.Bool // problem has last found a file missing
 
-	valid      context.Context // see Valid
+	levelMu    sync.Mutex // guards valid and invalidate; see Valid
+	valid      context.Context
 	invalidate context.CancelCauseFunc
 
 	running     context.Context // canceled by Stop
@@ -226,7 +227,7 @@ func (i *Instance) problem() string {
 	switch {
 	case v != nil:
 		return v.member.Problem()
-	case i.valid.Err() != nil:
+	case i.Valid().Err() != nil:
 		return membership.ErrOldCluster.Error()
 	case last != "" && time.Since(stopped) < problemMemory:
 		return last

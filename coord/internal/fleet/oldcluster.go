@@ -32,8 +32,11 @@ func (i *Instance) checkSavedMembers(ctx context.Context) error {
 // no member. Until the leader that has sent reply passes the check, a deployment must wait.
 func (e *exchange) checkLeader(ctx context.Context, reply *Status) {
 	i, state := e.instance, e.instance.dir.State()
-	leadsItself := reply.Name == ""
-	if reply.Again == 0 || leadsItself || state.LevelChecked {
+	if reply.Again == 0 || state.LevelChecked {
+		return
+	}
+	if leadsItself := reply.Name == ""; leadsItself {
+		i.accept()
 		return
 	}
 	e.mu.Lock()
@@ -46,10 +49,7 @@ func (e *exchange) checkLeader(ctx context.Context, reply *Status) {
 	case !responded:
 		reply.Unsettled = "the leader has not reported its feature level yet"
 	default:
-		_ = i.dir.remember(func(s *State) bool { // a later write retries after a failure
-			s.LevelChecked = true
-			return true
-		})
+		i.accept()
 	}
 }
 
@@ -74,14 +74,35 @@ func (i *Instance) CheckConnectedMember(
 	}
 }
 
-// refuse cancels Valid.
+// refuse cancels Valid, unless a leader has passed the check meanwhile.
 func (i *Instance) refuse(cause error) {
-	if i.valid.Err() == nil {
+	i.levelMu.Lock()
+	defer i.levelMu.Unlock()
+	if i.valid.Err() == nil && !i.dir.State().LevelChecked {
 		i.log.Error("this instance cannot join its fleet", "instance", i.name, "err", cause)
+		i.invalidate(cause)
 	}
-	i.invalidate(cause)
+}
+
+// accept records that a leader has passed the check, which ends a refusal.
+func (i *Instance) accept() {
+	_ = i.dir.remember(func(s *State) bool { // a later write retries after a failure
+		s.LevelChecked = true
+		return true
+	})
+	i.levelMu.Lock()
+	defer i.levelMu.Unlock()
+	if i.valid.Err() != nil {
+		i.log.Info("the fleet has been upgraded, so this instance can join it", "instance", i.name)
+		i.valid, i.invalidate = context.WithCancelCause(context.Background())
+	}
 }
 
 // Valid returns a context that is canceled, with the cause, when the instance finds that it must
-// not join its fleet; see membership.ErrOldCluster.
-func (i *Instance) Valid() context.Context { return i.valid }
+// not join its fleet; see membership.ErrOldCluster. Once the fleet has been upgraded, Valid returns
+// a new context.
+func (i *Instance) Valid() context.Context {
+	i.levelMu.Lock()
+	defer i.levelMu.Unlock()
+	return i.valid
+}
