@@ -24,6 +24,8 @@ type offer struct {
 	// Told holds only the settings that the operator configured explicitly on the member, without
 	// defaults.
 	Told Settings `json:"told"`
+	// EvenVoters is the result of Agreement.EvenVoters.
+	EvenVoters bool `json:"even_voters,omitempty"`
 }
 
 // decide returns the settings that the member described by me must use. In order of precedence,
