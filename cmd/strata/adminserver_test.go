@@ -10,6 +10,7 @@ import (
 	"math/big"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -117,6 +118,12 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	token := ca.path("token")
 	write(t, token, "a-token-of-alice\n")
 	secure := []string{"--admin", "https://" + address, "--admin-ca", ca.path("ca.pem")}
+	authority, err := os.ReadFile(ca.path("ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	truncated := ca.path("truncated.pem")
+	write(t, truncated, string(authority)+"-----BEGIN X509 CRL-----\nMIIB\n")
 	peek := []string{"outcome", "1-2-3", "--look"}
 	settle := peek[:2]
 	for _, c := range []struct {
@@ -126,6 +133,7 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	}{
 		{"no credentials", [][]string{peek, secure}, "--admin-token-file"},
 		{"an unknown authority", [][]string{peek, secure[:2]}, "--admin-ca"},
+		{"a truncated revocation list", [][]string{peek, secure[:3], {truncated}}, "--admin-ca " + truncated},
 		{"a token", [][]string{peek, secure, {"--admin-token-file", token}}, "starting"},
 		{"insufficient role", [][]string{settle, secure, {"--admin-token-file", token}},
 			`alice has role "read"`},

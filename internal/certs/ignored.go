@@ -32,7 +32,7 @@ func (r *Revocations) checkBlock(block *pem.Block, file unparsed, offset int) {
 	switch kind := block.Type; {
 	case kind == "CERTIFICATE":
 		if _, err := x509.ParseCertificate(block.Bytes); err != nil || len(block.Headers) > 0 {
-			r.report("the CERTIFICATE block at line %d is corrupt or unsupported: replace it", file.line(offset))
+			r.report("the CERTIFICATE block at line %d is corrupt or unsupported: remove or replace it", file.line(offset))
 		}
 	case strings.HasSuffix(kind, "PRIVATE KEY"), strings.HasSuffix(kind, "PARAMETERS"):
 	default:

@@ -89,6 +89,9 @@ func (c *AdminClient) transport(host string) (*http.Transport, error) {
 		return nil, fmt.Errorf("--admin-ca %s: no PEM certificate found", f.CA)
 	}
 	revoked, err := certs.ParseRevocations(pem)
+	if err == nil {
+		err = revoked.Check()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("--admin-ca %s: %w", f.CA, err)
 	}
