@@ -122,8 +122,8 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	truncated := ca.path("truncated.pem")
-	write(t, truncated, string(authority)+"-----BEGIN X509 CRL-----\nMIIB\n")
+	faulty := ca.path("faulty.pem")
+	write(t, faulty, string(authority)+"-----BEGIN PKCS7-----\nMIIB\n-----END PKCS7-----\n")
 	peek := []string{"outcome", "1-2-3", "--look"}
 	settle := peek[:2]
 	for _, c := range []struct {
@@ -133,7 +133,7 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	}{
 		{"no credentials", [][]string{peek, secure}, "--admin-token-file"},
 		{"an unknown authority", [][]string{peek, secure[:2]}, "--admin-ca"},
-		{"a truncated revocation list", [][]string{peek, secure[:3], {truncated}}, "--admin-ca " + truncated},
+		{"an unusable block", [][]string{peek, secure[:3], {faulty}}, "--admin-ca " + faulty},
 		{"a token", [][]string{peek, secure, {"--admin-token-file", token}}, "starting"},
 		{"insufficient role", [][]string{settle, secure, {"--admin-token-file", token}},
 			`alice has role "read"`},
