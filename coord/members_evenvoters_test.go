@@ -69,6 +69,18 @@ func TestReplacedDisksKeepEvenVoters(t *testing.T) {
 	})
 }
 
+func TestUnfinalizedMigrationSuspendsNoVoter(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := startImported(t, w)
+		if n.member().suspendsVotes() {
+			t.Error("suspendsVotes() = true before the finalization, want false")
+		}
+		failOnError(t, n.FinalizeMigration(t.Context()))
+		until(t, "the finalized cluster suspends votes", n.member().suspendsVotes)
+	})
+}
+
 func TestLeaderWithBootstrapExpectChangesEvenVoters(t *testing.T) {
 	longtest.Slow(t)
 	withFourVoters(t, func(_ *testing.T, c *podCluster) {

@@ -145,6 +145,20 @@ func TestInstanceWithoutVoteDoesNotJoinOldFleet(t *testing.T) {
 	})
 }
 
+// The instance's agent connection can be ready before its first report has reached the leader.
+func TestInstanceChecksConnectedMember(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		serveOldLeader(t, w, 5)
+		n := w.open(Config{
+			Role: Auto, Dir: t.TempDir(), Join: []string{"10.0.9.2:7400"}, BootstrapExpect: 3,
+		}, "10.0.0.1")
+		n.backend.(*autoNode).instance.CheckConnectedMember(t.Context(),
+			func(context.Context) (string, error) { return oldLeaderAddr, nil })
+		expectOldCluster(t, "ReadyErr", n.ReadyErr())
+	})
+}
+
 func TestLeaderDoesNotRaiseLevelBesideOldVoter(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {

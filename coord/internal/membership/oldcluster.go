@@ -81,7 +81,13 @@ func (g *Greeter) checkRollingUpgrade(ctx context.Context, joined map[string]Gre
 // failed greeting cannot hide all voters of an earlier release that have elected this member.
 func (g *Greeter) CheckVoters(ctx context.Context, voters map[string]string) (bool, error) {
 	greetings := g.greetAll(ctx, slices.Collect(maps.Values(voters)), g.introduction())
-	cluster := g.affiliation.ClusterID()
+	return checkVoters(voters, greetings, g.affiliation.ClusterID())
+}
+
+// checkVoters decides CheckVoters from the responses. The first leader has no cluster ID yet.
+func checkVoters(
+	voters map[string]string, greetings map[string]Greeting, cluster string,
+) (bool, error) {
 	maps.DeleteFunc(greetings, func(addr string, x Greeting) bool {
 		return voters[x.Name] != addr || cluster != "" && x.Cluster != "" && x.Cluster != cluster
 	})

@@ -74,3 +74,18 @@ func TestEvenVotersIsLearnedFromPeerUntilClusterHasValue(t *testing.T) {
 		}
 	}
 }
+
+// A member can receive a revision from a peer of release 0.11.0 before it applies that log entry.
+func TestEvenVotersIsAdoptedFromCommitOfKnownRevision(t *testing.T) {
+	a := restartedAgreement(t, "member", 1, nil)
+	committed := a.Current()
+	committed.EvenVoters = new(true)
+	if err := a.adoptCommitted(&committed); err != nil || !a.EvenVoters() {
+		t.Errorf("adoptCommitted = %v and EvenVoters() = %t, want true", err, a.EvenVoters())
+	}
+	select {
+	case <-a.Changed():
+	default:
+		t.Error("Changed has no value, so the member would not save the setting")
+	}
+}

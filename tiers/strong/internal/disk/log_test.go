@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -173,4 +174,35 @@ func TestUnreadableEntryHaltsMemberOnlyIfSecondReadFails(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLogReportsConfigurationsAndTruncations(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		var committed uint64
+		var terms []uint64
+		truncations := 0
+		store, _, snapshots := simdisk.New(0, 0).Open()
+		l, err := NewLog(LogConfig{
+			Disk: newDisk(true), Store: store, Snapshots: snapshots, Leads: func() bool { return false },
+			Committed:  func() uint64 { return committed },
+			Configured: func(term uint64, _ raft.Configuration) { terms = append(terms, term) },
+			Truncated:  func() { truncations++ },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		configuration := raft.EncodeConfiguration(raft.Configuration{})
+		err = l.StoreLogs([]*raft.Log{
+			{Index: 1, Term: 3, Type: raft.LogConfiguration, Data: configuration},
+			{Index: 2, Term: 4, Type: raft.LogNoop},
+			{Index: 3, Term: 5, Type: raft.LogConfiguration, Data: configuration},
+		})
+		if want := []uint64{3, 5}; err != nil || !slices.Equal(terms, want) {
+			t.Errorf("StoreLogs = %v and reported the terms %v, want %v", err, terms, want)
+		}
+		committed = 2
+		if err := l.DeleteRange(committed+1, committed+1); err != nil || truncations != 1 {
+			t.Errorf("DeleteRange = %v and reported %d truncations, want 1", err, truncations)
+		}
+	})
 }
