@@ -54,15 +54,14 @@ func nearestPredecessor(
 	return predecessor, found
 }
 
-// These predicates select the lock modes that conflict with a request: isExclusive for a mutex,
-// isWriter for a reader, and isAny for a writer.
-func isExclusive(m locknames.Mode) bool { return m == locknames.Exclusive }
-func isWriter(m locknames.Mode) bool    { return m == locknames.Exclusive || m == locknames.Writer }
-func isAny(m locknames.Mode) bool       { return m != locknames.None }
+// These predicates select the lock modes that conflict with a request: isWriter for a reader, and
+// isAny for all others.
+func isWriter(m locknames.Mode) bool { return m == locknames.Exclusive || m == locknames.Writer }
+func isAny(m locknames.Mode) bool    { return m != locknames.None }
 
-// mutexPredecessor returns the contender that a mutex contender must wait for.
+// mutexPredecessor returns the contender that a mutex contender or a writer must wait for.
 func mutexPredecessor(children []string, name string) (predecessor string, found bool) {
-	return nearestPredecessor(children, name, isExclusive)
+	return nearestPredecessor(children, name, isAny)
 }
 
 // anyOf returns a function that reports whether any child of a lock's znode requests one of the

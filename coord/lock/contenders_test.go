@@ -15,7 +15,7 @@ func TestParseRecognizesExclusiveContenders(t *testing.T) {
 		"_c_6ba7b8109dad41d180b400c04fd430c8-lock-2147483647":     2147483647, // go-zookeeper
 		"lock-0000000000": 0,
 		"_c_6ba7b810-9dad-41d1-80b4-00c04fd430c8-latch-0000000005": 5, // Curator's LeaderLatch
-		// Readers are not contenders for a mutex.
+		// Readers are not exclusive contenders.
 		"6ba7b8109dad41d180b400c04fd430c8__rlock__0000000007":        -1,
 		"_c_6ba7b810-9dad-41d1-80b4-00c04fd430c8-__READ__0000000001": -1,
 		"6ba7b8109dad41d180b400c04fd430c8__lock__":                   -1,
@@ -27,7 +27,7 @@ func TestParseRecognizesExclusiveContenders(t *testing.T) {
 		"":      -1,
 	} {
 		k, n := locknames.Parse(name)
-		if isExclusive(k) != (want >= 0) || isExclusive(k) && n != want {
+		if exclusive := k == locknames.Exclusive; exclusive != (want >= 0) || exclusive && n != want {
 			t.Errorf("locknames.Parse(%q) = %v, %d, want %d", name, k, n, want)
 		}
 	}
@@ -54,9 +54,9 @@ func TestMutexPredecessorFollowsSequenceNumbers(t *testing.T) {
 	if _, found := mutexPredecessor(children, "c__lock__0000000011"); found {
 		t.Error("mutexPredecessor found a contender that is not in the queue")
 	}
-	hasExclusive := anyOf(isExclusive)
-	if hasExclusive([]string{"note", "__lock__", "a__rlock__0000000003"}) || !hasExclusive(children) {
-		t.Error("anyOf(isExclusive) must be true only for the list with exclusive contenders")
+	hasWriter := anyOf(isWriter)
+	if hasWriter([]string{"note", "__lock__", "a__rlock__0000000003"}) || !hasWriter(children) {
+		t.Error("anyOf(isWriter) must be true only for the list with exclusive contenders")
 	}
 }
 

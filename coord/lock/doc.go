@@ -87,10 +87,9 @@
 //	_c_<uuid>-__READ__<sequence>        Curator InterProcessReadWriteLock, read lock
 //	_c_<uuid>-__WRIT__<sequence>        Curator InterProcessReadWriteLock, write lock
 //
-// This package recognizes all of these names, although a [Mutex] ignores readers and the contenders
-// of Curator's read-write lock. Other libraries are more selective: kazoo recognizes foreign names
-// only if they are listed in its extra_lock_patterns ("lock-" matches [CuratorNames]), Curator
-// orders only names in its own format, and go-zookeeper accepts all names. Use the default names to
-// share a lock with kazoo or go-zookeeper, and [CuratorNames] to share it with Curator or
-// go-zookeeper.
+// This package recognizes all of these names, and a [Mutex] waits for every earlier contender,
+// including readers. Other libraries are more selective: kazoo recognizes foreign names only if they
+// are listed in its extra_lock_patterns ("lock-" matches [CuratorNames]), Curator orders only names
+// in its own format, and go-zookeeper accepts all names. Use the default names to share a lock with
+// kazoo or go-zookeeper, and [CuratorNames] to share it with Curator or go-zookeeper.
 package lock

@@ -211,13 +211,17 @@ func firstContender(
 	}
 }
 
-// lowest returns the exclusive contender with the lowest sequence number, or "" if there is none.
-func lowest(children []string) (name string) {
-	best := int64(-1)
+// lowest returns the contender with the lowest sequence number. It returns "" if there is none, or
+// if that contender belongs to a read-write lock, because all exclusive ones are then waiting.
+func lowest(children []string) string {
+	name, mode, best := "", locknames.None, int64(-1)
 	for _, child := range children {
-		if k, n := locknames.Parse(child); isExclusive(k) && (best < 0 || n < best) {
-			best, name = n, child
+		if k, n := locknames.Parse(child); isAny(k) && (best < 0 || n < best) {
+			name, mode, best = child, k, n
 		}
+	}
+	if mode != locknames.Exclusive {
+		return ""
 	}
 	return name
 }

@@ -48,7 +48,7 @@ func (m *Mutex) Acquire(ctx context.Context) (*Held, error) { return m.queue.tak
 // TryAcquire is like Acquire, but fails with [ErrHeld] if another contender holds the lock or is
 // waiting for it. During a long outage, it fails with strata.ErrUnavailable.
 func (m *Mutex) TryAcquire(ctx context.Context) (*Held, error) {
-	return m.queue.tryTake(ctx, anyOf(isExclusive))
+	return m.queue.tryTake(ctx, anyOf(isAny))
 }
 
 // Held represents an acquired lock. The caller must call Release, even if Context is already done.

@@ -17,14 +17,10 @@ func NewRW(node Node, path string, opts ...Option) *RWMutex {
 	m := &RWMutex{read: q, write: q}
 	m.read.name = func(id string) string { return o.rwName(id, "__rlock__", "__READ__") }
 	m.read.predecessor = func(children []string, name string) (string, bool) {
-		return nearestPredecessor(children,
-			name, isWriter)
+		return nearestPredecessor(children, name, isWriter)
 	}
 	m.write.name = func(id string) string { return o.rwName(id, "__lock__", "__WRIT__") }
-	m.write.predecessor = func(children []string, name string) (string, bool) {
-		return nearestPredecessor(children,
-			name, isAny)
-	}
+	m.write.predecessor = mutexPredecessor
 	return m
 }
 

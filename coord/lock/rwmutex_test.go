@@ -5,6 +5,7 @@ import (
 	"errors"
 	"regexp"
 	"testing"
+	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/tiers"
@@ -139,6 +140,46 @@ func TestRWMutexTryLockFailsOnConflict(t *testing.T) {
 		c.expectContenders(1)
 		release(t, w)
 	})
+}
+
+func TestMutexWaitsForEarlierReadersAndWriters(t *testing.T) {
+	for name, c := range map[string]struct {
+		options []lock.Option
+		acquire func(*lock.RWMutex) func(context.Context) (*lock.Held, error)
+	}{
+		"readers":          {nil, rlock},
+		"Curator's reader": {[]lock.Option{lock.CuratorNames()}, rlock},
+		"Curator's writer": {[]lock.Option{lock.CuratorNames()}, wlock},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, cl *cluster) {
+				m := cl.member(nil)
+				defer m.Leave()
+				first, err := c.acquire(lock.NewRW(m, path, c.options...))(t.Context())
+				if err != nil {
+					t.Fatal(err)
+				}
+				if _, err := lock.New(m, path).TryAcquire(t.Context()); !errors.Is(err, lock.ErrHeld) {
+					t.Errorf("Mutex.TryAcquire = %v, want ErrHeld", err)
+				}
+				lease := lock.NewLease(m, path, time.Minute)
+				if _, err := lease.TryAcquire(t.Context(), nil); !errors.Is(err, lock.ErrHeld) {
+					t.Errorf("Lease.TryAcquire = %v, want ErrHeld", err)
+				}
+
+				waiter := startAcquire(t.Context(), lock.New(m, path).Acquire)
+				cl.expectContenders(2)
+				if waiter.returned() {
+					t.Fatalf("Acquire returned %v while an earlier contender holds the lock", waiter.err)
+				}
+				if terms, err := lease.Holder(t.Context()); !errors.Is(err, lock.ErrFree) {
+					t.Errorf("Holder = %+v, %v for a waiting contender, want ErrFree", terms, err)
+				}
+				release(t, first)
+				release(t, waiter.mustHold(t))
+			})
+		})
+	}
 }
 
 func TestRWMutexNamesMatchKazooAndCurator(t *testing.T) {
