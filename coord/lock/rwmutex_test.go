@@ -160,11 +160,11 @@ func TestMutexWaitsForEarlierReadersAndWriters(t *testing.T) {
 					t.Fatal(err)
 				}
 				if _, err := lock.New(m, path).TryAcquire(t.Context()); !errors.Is(err, lock.ErrHeld) {
-					t.Errorf("Mutex.TryAcquire = %v, want ErrHeld", err)
+					t.Fatalf("Mutex.TryAcquire = %v, want ErrHeld", err)
 				}
 				lease := lock.NewLease(m, path, time.Minute)
 				if _, err := lease.TryAcquire(t.Context(), nil); !errors.Is(err, lock.ErrHeld) {
-					t.Errorf("Lease.TryAcquire = %v, want ErrHeld", err)
+					t.Fatalf("Lease.TryAcquire = %v, want ErrHeld", err)
 				}
 
 				waiter := startAcquire(t.Context(), lock.New(m, path).Acquire)
