@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/lock"
 )
 
@@ -23,6 +24,9 @@ const (
 // member has acquired that lock. Each restart suspends the vote and returns it, in less than a
 // session timeout. The other contenders continue. The cluster must be healthy.
 func (x *holderRun) flapSpareVoter(ctx context.Context, r *rand.Rand) error {
+	if err := x.promoteAll(ctx); err != nil {
+		return err
+	}
 	leader := x.cluster.Leader()
 	if leader == "" {
 		return nil // an election follows the last round
@@ -67,6 +71,20 @@ func (x *holderRun) flapSpareVoter(ctx context.Context, r *rand.Rand) error {
 	}
 	if err := <-granted; err != nil {
 		return fmt.Errorf("acquire the lock of a partitioned holder while %s restarts: %w", spare, err)
+	}
+	return nil
+}
+
+// promoteAll returns the votes that faults.Demote has failed to return. With fewer than three
+// voters, each restart would be an outage, which does not count toward a session's timeout.
+func (x *holderRun) promoteAll(ctx context.Context) error {
+	for _, member := range x.cluster.Members() {
+		err := awaitRecovery(func() error {
+			return x.cluster.Node(0).ChangeMember(ctx, member, coord.PromoteMember, false)
+		})
+		if err != nil {
+			return fmt.Errorf("promote %s in a healthy cluster: %w", member, err)
+		}
 	}
 	return nil
 }
