@@ -2,7 +2,7 @@ version: "2"
 
 run:
   timeout: 60m
-  build-tags: [foreign, long, nextlevel]
+  build-tags: [foreign, long]
 
 linters:
   default: none

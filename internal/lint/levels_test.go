@@ -26,8 +26,8 @@ func stageCommands(t *testing.T) string {
 
 // levelViolation returns the reason why no stage runs all tests of a file, or "" if one does.
 //
-// The stages find the tests with the tags "integration", "long" and "nextlevel" by themselves, in
-// the main module. They name each package that has the tag "foreign".
+// The stages find the tests with the tags "integration" and "long" by themselves, in the main
+// module. They name each package that has the tag "foreign".
 func levelViolation(name, text, commands string) string {
 	builds := func(tags ...string) bool {
 		ctx := build.Default
@@ -47,7 +47,7 @@ func levelViolation(name, text, commands string) string {
 		return "the benchmarks are tested without build tags"
 	case hasAlternative.MatchString(text) && !builds("integration"):
 		return `the constraint of an integration test is "integration || long"`
-	case builds("long"), strings.HasPrefix(text, "//go:build nextlevel\n"):
+	case builds("long"):
 		return ""
 	case !builds("foreign"):
 		return `it must build on Linux, with no tag, "integration || long", "long" or "foreign"`

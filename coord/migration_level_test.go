@@ -1,5 +1,3 @@
-//go:build nextlevel
-
 package coord
 
 import (
@@ -11,21 +9,6 @@ import (
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/tiers/strong"
 )
-
-func TestImportStartsAboveOldestLevel(t *testing.T) {
-	t.Parallel()
-	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
-		c := newImportedCluster(w, 1, migration.State{Phase: migration.Reversible})
-		if got := savedLevel(t, c.dirs["m0"]); got != int(strong.NewestLevel) {
-			t.Errorf("level of the imported directory = %d, want %d", got, strong.NewestLevel)
-		}
-		c.start("m0")
-		ready(t, c.node("m0"))
-		if got := c.node("m0").Outlook().Level; got != int(strong.NewestLevel) {
-			t.Errorf("level of the imported cluster = %d, want %d", got, strong.NewestLevel)
-		}
-	})
-}
 
 // The previous release has begun the migration, and members are upgraded before its finalization.
 func TestFinalizationRaisesLevelThatAllMembersSupport(t *testing.T) {
