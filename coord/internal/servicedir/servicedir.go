@@ -8,15 +8,15 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/servicemarker"
 	"github.com/strata-coord/strata/tiers"
 )
 
 // Root is the path below which unused services are deleted.
 const Root = "/services"
 
-// marker is the data that identifies a service's znode as made by Create. It is not JSON, because
-// Prometheus's serverset discovery would treat any JSON znode as a scrape target.
-const marker = "strata-service"
+// marker is the data that identifies a service's znode as made by Create.
+const marker = servicemarker.Data
 
 // Create creates the znode of a service and its missing ancestors, which all clients that may
 // create them share.

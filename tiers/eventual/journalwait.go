@@ -1,0 +1,122 @@
+package eventual
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/strata-coord/strata/internal/notify"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/servicemarker"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/eventual/crdt"
+)
+
+// catchUpInterval is the interval at which a journal that has failed is checked for its recovery.
+const catchUpInterval = 100 * time.Millisecond
+
+// journalWait delays the result of a write until the journal has it on disk, so that it survives a
+// crash of the member. Registrations never wait; see writer.mustSave.
+//
+// The tier must outlive a bad disk, so the wait has two states:
+//
+//   - Normally, each batch of writes waits for one sync of the journal, for at most maxDelay.
+//   - If that sync fails or is late, the journal is behind. The batch and all later writes are
+//     acknowledged without waiting, and a crash can lose them. The journal has caught up when a sync
+//     succeeds within maxDelay, so a disk that stays slow does not delay every other batch.
+//
+// A sync covers all earlier records. A write that has waited successfully therefore never depends
+// on one that a crash can lose, such as the create of its parent.
+type journalWait struct {
+	*sharedWait
+	journal    *journal
+	behind     atomic.Bool
+	fellBehind notify.Signal
+}
+
+func newJournalWait(j *journal) *journalWait {
+	w := &journalWait{journal: j, fellBehind: notify.NewSignal()}
+	w.sharedWait = newSharedWait(w.sync)
+	return w
+}
+
+func (w *journalWait) sync(ctx context.Context, _ []*delayedResult) {
+	if w.behind.Load() {
+		return
+	}
+	if err := w.journal.sync(ctx); err != nil {
+		w.behind.Store(true)
+		w.journal.log.Warn("the eventual tier's journal is behind, so writes are acknowledged before they are on disk, and a crash can lose them: check the disk",
+			"file", w.journal.path, "timeout", maxDelay, "err", err)
+		w.fellBehind.Set()
+	}
+}
+
+// catchUpLoop enables the wait again whenever the journal has caught up, until ctx is done.
+func (w *journalWait) catchUpLoop(ctx context.Context) {
+	for w.fellBehind.Wait(ctx) == nil {
+		for !w.syncsInTime(ctx) {
+			if ctx.Err() != nil {
+				return
+			}
+		}
+		w.behind.Store(false)
+		w.journal.log.Info("the eventual tier's journal has caught up, so writes wait for the disk again",
+			"file", w.journal.path)
+	}
+}
+
+// syncsInTime syncs the journal, and reports whether that succeeded within maxDelay. It pauses
+// after a failure.
+func (w *journalWait) syncsInTime(ctx context.Context) bool {
+	began := time.Now()
+	if w.journal.sync(ctx) != nil {
+		_ = retry.Sleep(ctx, catchUpInterval) // the caller checks ctx
+		return false
+	}
+	return time.Since(began) < maxDelay
+}
+
+// mustSave reports whether op, which has written the given records, waits for the journal. That
+// applies to every change of a non-ephemeral znode, except the create of a service directory. The
+// caller must hold view.mu.
+func (w *writer) mustSave(session tiers.SessionID, op *tiers.Op, records []*crdt.Record) bool {
+	if op.Kind == tiers.OpCreate && w.createsServiceDirectory(session, op) {
+		return false
+	}
+	return slices.ContainsFunc(records, func(r *crdt.Record) bool { return r.Owner() == 0 })
+}
+
+// createsServiceDirectory reports whether the create op makes a znode that only holds
+// registrations, and that the next registration would create again. These are:
+//
+//   - A directory of package discovery, which has a marker.
+//   - A container without data, as Curator and Spring Cloud create.
+//   - A znode without data that the session's last ephemeral create has lacked as an ancestor. Both
+//     AutoCreate and client libraries such as kazoo create parents only after that failure.
+//
+// Any other empty znode may carry information by its name, as a flag or a static registration does.
+func (w *writer) createsServiceDirectory(session tiers.SessionID, op *tiers.Op) bool {
+	switch {
+	case len(op.Data) > 0:
+		return string(op.Data) == servicemarker.Data
+	case op.Mode == tiers.Container:
+		return true
+	}
+	s := w.sessions[session]
+	return s != nil && op.Mode == tiers.Persistent && strings.HasPrefix(s.parentless, op.Path+"/")
+}
+
+// trackParentless updates hosted.parentless with the outcome of txn. The caller must hold view.mu.
+func (w *writer) trackParentless(txn *tiers.Txn, lacksParent bool) {
+	op, s := &txn.Ops[0], w.sessions[txn.Session]
+	if s == nil || op.Kind != tiers.OpCreate || !op.Mode.IsEphemeral() {
+		return
+	}
+	s.parentless = ""
+	if lacksParent {
+		s.parentless = op.Path
+	}
+}
