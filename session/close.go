@@ -44,16 +44,19 @@ func (s *Session) Abandon(ctx context.Context, cause error) error {
 // ctx does not stop it. It has its own goroutine, so that callers can stop waiting for an
 // application goroutine or observer that does not return.
 func (s *Session) beginShutdown(ctx context.Context, cause error, orderly bool) bool {
+	// ctx can be the session's own, whose Err method may need s.mu.
+	handover := lease.HandoverTimeout(s.lease.Timeout)
+	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil {
+		handover = min(handover, time.Until(deadline)/2)
+	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
 		return false
 	}
 	s.closed = true
-	s.handover = lease.HandoverTimeout(s.lease.Timeout)
-	if deadline, ok := ctx.Deadline(); ok && ctx.Err() == nil {
-		s.handover = min(s.handover, time.Until(deadline)/2)
-	}
+	s.handover = handover
 	ctx = context.WithoutCancel(ctx)
 	go func() {
 		defer close(s.finished)

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -43,9 +44,10 @@ func (s *Session) Standing() Standing {
 	return s.standing
 }
 
-// Observe calls f immediately, whenever Standing.Late changes, and when the session ends, before
-// its context is canceled. Calls do not overlap. f must not block, and must not call Standing,
-// Observe or stop. Once stop has returned, f is not called again.
+// Observe calls f immediately, whenever Standing.Late changes, and when the session ends. That is
+// before its context is canceled, unless a call of the context's Err method finds the lease lapsed
+// first. Calls do not overlap. f must not block, and must not call Standing, Observe or stop. Once
+// stop has returned, f is not called again.
 func (s *Session) Observe(f func(Standing)) (stop func()) {
 	s.standingMu.Lock()
 	defer s.standingMu.Unlock()
@@ -74,14 +76,47 @@ func (s *Session) refreshStanding() {
 		return
 	}
 	reported, wasLate := s.sessions.SafeUntil(s.lease.ID), s.standing.Late
-	l := s.holder.Standing(reported, s.locks.Load() > 0,
-		lease.Instant{Slept: s.clock.Slept(), Time: time.Now()})
+	now := lease.Instant{Slept: s.clock.Slept(), Time: time.Now()}
+	l := s.holder.Standing(reported, s.locks.Load() > 0, now)
 	s.standing = Standing{Renewed: l.Renewed, Until: l.Until, Late: l.Late}
-	if l.Lapsed {
+	if l.Until.IsZero() {
+		s.until.Store(nil)
+	} else {
+		s.until.Store(new(l.Until.Add(now.Slept)))
+	}
+
+	if l.Lapsed || s.ctx.Err() != nil { // checkLease may have canceled the context
+		s.lapsed.Store(true)
 		s.finish(ErrNotRenewed)
 	} else if l.Late != wasLate {
 		s.notifyObservers()
 	}
+}
+
+// checkLease cancels the session's context if the lease has run out. It takes no lock before the
+// last known deadline.
+//
+// After that deadline, the session table can still have a renewal that keepAlive has not read,
+// because it is waiting for a processor. The caller may hold a lock that the table needs, so
+// another goroutine reads the table, and the lease counts as lapsed if that takes too long.
+func (s *Session) checkLease() {
+	if until := s.until.Load(); until == nil || !s.clock.Now().After(*until) {
+		return
+	}
+	if !s.lapsed.Load() {
+		refreshed := make(chan struct{})
+		s.Go(func(context.Context) {
+			defer close(refreshed)
+			s.Standing()
+		})
+		select {
+		case <-refreshed:
+			return
+		case <-s.ctx.Done():
+		case <-time.After(s.margin() / 2):
+		}
+	}
+	s.end(ErrNotRenewed)
 }
 
 // notifyObservers calls each observer with the current lease state. The caller must hold

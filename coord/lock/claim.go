@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -54,12 +55,15 @@ type claim struct {
 	// lock is InJeopardy.
 	resumed  chan struct{}
 	yieldsAt time.Time // deadline of the yield policy; zero if none is running
-	termEnds time.Time // end of the lease term; zero if the claim is not a lease
 	lost     *LostError
 	timeline timeline
 	// changed is closed when the lock's Phase next changes. It is nil once the lock is lost or
 	// released.
 	changed chan struct{}
+
+	// termEnds is the end of the lease term, or nil if the claim is not a lease. It is set with mu
+	// held.
+	termEnds atomic.Pointer[time.Time]
 
 	// working is canceled, by stopped, once the holder's work has stopped or is no longer awaited.
 	// A voluntary handover waits for that; see yieldLocked.

@@ -63,9 +63,9 @@ func (h *Held) State() State {
 	defer c.mu.Unlock()
 	s := State{Phase: c.phase, Since: c.since, Renewed: standing.Renewed, Until: standing.Until,
 		Lost: c.lost}
-	for _, at := range []time.Time{c.yieldsAt, c.termEnds} {
-		if !at.IsZero() && (s.Until.IsZero() || at.Before(s.Until)) {
-			s.Until = at
+	for _, at := range []*time.Time{&c.yieldsAt, c.termEnds.Load()} {
+		if at != nil && !at.IsZero() && (s.Until.IsZero() || at.Before(s.Until)) {
+			s.Until = *at
 		}
 	}
 	if c.phase == Lost || c.phase == Released {

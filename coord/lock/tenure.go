@@ -32,7 +32,18 @@ func (c *claim) hold() (*Held, error) {
 	if c.ctx.Err() != nil { // the policy gave up the lock immediately
 		return nil, context.Cause(c.ctx)
 	}
-	return &Held{claim: c}, nil
+	return &Held{claim: c, ctx: lease.Held(c.ctx, c.checkDeadlines)}, nil
+}
+
+// checkDeadlines ends the claim if the session's lease or the claim's term has run out. Otherwise
+// it takes no lock.
+func (c *claim) checkDeadlines() {
+	if cause := context.Cause(c.session.Context()); cause != nil {
+		c.lose(reasonOf(cause), cause)
+	}
+	if ends := c.termEnds.Load(); ends != nil && time.Now().After(*ends) {
+		c.checkTerm()
+	}
 }
 
 // observe updates the status of the lock when the state of its session changes.
@@ -161,9 +172,7 @@ func (c *claim) beginTerm(ends time.Time) bool {
 	if c.ctx.Err() != nil {
 		return false
 	}
-	first := c.termEnds.IsZero()
-	c.termEnds = ends
-	if first {
+	if previous := c.termEnds.Swap(&ends); previous == nil {
 		c.session.Go(c.awaitTerm)
 	}
 	return true
@@ -186,10 +195,11 @@ func (c *claim) awaitTerm(context.Context) {
 func (c *claim) checkTerm() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.termEnds.IsZero() || c.ctx.Err() != nil {
+	ends := c.termEnds.Load()
+	if ends == nil || c.ctx.Err() != nil {
 		return 0
 	}
-	left := time.Until(c.termEnds)
+	left := time.Until(*ends)
 	if left <= 0 {
 		c.yieldLocked(TermOver, nil)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/lease"
 )
 
 var errPrimaryReturned = errors.New("the Primary function returned")
@@ -187,12 +188,9 @@ func (i *Instance) Admit(
 	}
 	i.mu.Unlock()
 	if t != nil {
-		// Call State instead of relying on the context alone: it checks the lock's lease against
-		// the clock, in case the process was paused past the lease's deadline.
-		if t.held.State().Lost == nil && t.ctx.Err() == nil &&
-			(token == 0 || token == t.held.Token()) {
+		if t.ctx.Err() == nil && (token == 0 || token == t.held.Token()) {
 			ctx = context.WithValue(ctx, grantKey{}, Grant{shard, t.held.Token()})
-			ctx, stop := steps.JoinContexts(ctx, t.ctx)
+			ctx, stop := lease.Join(ctx, t.ctx)
 			return ctx, sync.OnceFunc(func() { stop(); i.finishRequest(t) }), nil
 		}
 		i.finishRequest(t)

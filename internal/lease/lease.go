@@ -7,8 +7,8 @@
 // nothing in the replicated tree, [Unknown] if that cannot be determined, and otherwise the time
 // before which the cluster will not expire the session.
 //
-// The package has no clock, I/O or locks: callers pass in the time and serialize their calls. A
-// deadline flows from the member to the client through three state machines:
+// A deadline flows from the member to the client through three state machines. They have no clock,
+// I/O or locks: callers pass in the time and serialize their calls.
 //
 //   - [Host], on the member that hosts the session, derives it from confirmed heartbeats.
 //   - [Proxy], on an agent, merges the reports of members.
@@ -16,7 +16,8 @@
 //     may be sent a frame.
 //
 // Without a quorum, a member's [Checkpoint] or an agent's [Ledger] supplies the deadline with which
-// a reconnecting client resumes.
+// a reconnecting client resumes. A Go holder finally learns of its loss through a context from
+// [Held].
 package lease
 
 import "time"

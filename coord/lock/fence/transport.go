@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"github.com/strata-coord/strata/internal/lease"
 	"github.com/strata-coord/strata/internal/roundtrip"
 )
 
@@ -47,13 +48,5 @@ func (t *Transport) CloseIdleConnections() { roundtrip.CloseIdleConnections(t.Ba
 // Joined returns a child of ctx that is also canceled when the lock's context is done, with the
 // same cause. The caller must call stop to release its resources.
 func Joined(ctx context.Context, held Source) (joined context.Context, stop func()) {
-	joined, cancel := context.WithCancelCause(ctx)
-	if held.Context().Err() != nil {
-		cancel(context.Cause(held.Context()))
-	}
-	forget := context.AfterFunc(held.Context(), func() { cancel(context.Cause(held.Context())) })
-	return joined, func() {
-		forget()
-		cancel(nil)
-	}
+	return lease.Join(ctx, held.Context())
 }

@@ -175,8 +175,7 @@ func (d *driver) confirmLock(handle string) error {
 	if !ok {
 		return lock.ErrLost
 	}
-	// State reads the clock, so it is correct even if the context's timer has not been scheduled.
-	if held := entry.(*lock.Held); held.State().Phase == lock.Lost || held.Context().Err() != nil {
+	if entry.(*lock.Held).Context().Err() != nil {
 		return lock.ErrLost
 	}
 	return nil
