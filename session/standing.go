@@ -45,9 +45,9 @@ func (s *Session) Standing() Standing {
 }
 
 // Observe calls f immediately, whenever Standing.Late changes, and when the session ends. That is
-// before its context is canceled, unless a call of the context's Err method finds the lease lapsed
-// first. Calls do not overlap. f must not block, and must not call Standing, Observe or stop. Once
-// stop has returned, f is not called again.
+// before its context is canceled, unless a method of the context finds the lease lapsed first.
+// Calls do not overlap. f must not block, and must not call Standing, Observe or stop. Once stop
+// has returned, f is not called again.
 func (s *Session) Observe(f func(Standing)) (stop func()) {
 	s.standingMu.Lock()
 	defer s.standingMu.Unlock()

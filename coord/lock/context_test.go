@@ -138,3 +138,20 @@ func TestSessionContextDoesNotCountAsHeld(t *testing.T) {
 		}
 	})
 }
+
+func TestDoneOfHolderContextChecksLease(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		node := c.NewNode()
+		defer node.Leave()
+		table := node.Starvable()
+		defer table.Resume()
+		held := mustAcquire(t, node)
+		table.Starve(time.Now().Add(clustertest.SessionTimeout))
+		clustertest.Advance(9500 * time.Millisecond)
+		select {
+		case <-held.Context().Done():
+		default:
+			t.Error("Done() after the deadline is open, want it closed")
+		}
+	})
+}

@@ -2,15 +2,15 @@ package lease
 
 import "context"
 
-// checkedContext is a context whose Err method checks a deadline itself.
+// checkedContext is a context whose Err and Done methods check a deadline themselves.
 //
 // A goroutine cancels a holder's context when the lease runs out. In a process at its CPU limit,
 // that goroutine waits for a processor behind the application's own, which would find the context
-// alive for seconds after the lock has passed to another client. Err therefore first calls check,
-// which cancels the embedded context if the deadline has passed.
+// alive for seconds after the lock has passed to another client. Both methods therefore first call
+// check, which cancels the embedded context if the deadline has passed.
 //
-// The contexts of the standard library do not call their parent's Err. Strata uses [WithCancel] and
-// [Join] for the contexts that it derives and passes to the application.
+// The contexts of the standard library do not call these methods of their parent. Strata uses
+// [WithCancel] and [Join] for the contexts that it derives and passes to the application.
 type checkedContext struct {
 	context.Context
 	check func()
@@ -20,10 +20,19 @@ type checkedContext struct {
 type heldKey struct{}
 
 func (c *checkedContext) Err() error {
+	c.checkIfAlive()
+	return c.Context.Err()
+}
+
+func (c *checkedContext) Done() <-chan struct{} {
+	c.checkIfAlive()
+	return c.Context.Done()
+}
+
+func (c *checkedContext) checkIfAlive() {
 	if c.Context.Err() == nil {
 		c.check()
 	}
-	return c.Context.Err()
 }
 
 func (c *checkedContext) Value(key any) any {
@@ -33,9 +42,9 @@ func (c *checkedContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// Checked returns ctx with an Err method that first calls check, which must cancel ctx if its
-// deadline has passed. Until then, check must take no lock, because Err is called in tight loops
-// and with arbitrary locks held.
+// Checked returns ctx with Err and Done methods that first call check, which must cancel ctx if its
+// deadline has passed. Until then, check must take no lock, because these methods are called in
+// tight loops and with arbitrary locks held.
 func Checked(ctx context.Context, check func()) context.Context {
 	return &checkedContext{Context: ctx, check: check}
 }
