@@ -91,5 +91,6 @@
 // including readers. Other libraries are more selective: kazoo recognizes foreign names only if they
 // are listed in its extra_lock_patterns ("lock-" matches [CuratorNames]), Curator orders only names
 // in its own format, and go-zookeeper accepts all names. Use the default names to share a lock with
-// kazoo or go-zookeeper, and [CuratorNames] to share it with Curator or go-zookeeper.
+// kazoo or go-zookeeper, and [CuratorNames] to share it with Curator or go-zookeeper. Members refuse
+// a Curator contender that would overtake one of this package.
 package lock

@@ -147,6 +147,7 @@ func (l *loader) add(z *decodedZnode) error {
 		l.lists[parent] = kids
 	}
 	kids.names.collect(z.name, z.path[z.slash+1:], struct{}{})
+	kids.census.Add(z.path[z.slash+1:])
 	kids.bytes += int64(z.state.size())
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/strata-coord/strata/internal/locknames"
 )
 
 // children is the set of a znode's child names, with a lazily built sorted list. Adding a child
@@ -19,6 +21,10 @@ type children struct {
 	up    *children // the parent's child set, or nil for the root; constant
 	below int       // number of descendants at any depth; guarded by Tree.mu
 	bytes int64     // total data size of the descendants; guarded by Tree.mu
+
+	// census counts the lock contenders among the names. It is maintained at every feature level,
+	// so that it is complete when the cluster reaches Level8. It is guarded by Tree.mu.
+	census locknames.Census
 
 	// sorted caches the sorted names, and is nil after a change. Readers set it while holding
 	// Tree.mu for reading.
@@ -56,6 +62,7 @@ func (c *children) descendants() (n int, bytes int64) {
 
 func (c *children) add(name string, bytes int64) {
 	c.names.put(name)
+	c.census.Add(name)
 	c.count(1, bytes)
 	c.sorted.Store(nil)
 	if c.queue != nil {
@@ -79,6 +86,7 @@ const maxStaleBytes = 64
 // remove deletes a child. Its name shares the memory of a path of length pathLen.
 func (c *children) remove(name string, pathLen int, bytes int64) {
 	c.names.drop(name)
+	c.census.Remove(name)
 	c.count(-1, -bytes)
 	c.sorted.Store(nil)
 	if c.last != nil {
