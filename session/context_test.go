@@ -110,3 +110,16 @@ func TestContextErrDoesNotDeadlockWithSessionTable(t *testing.T) {
 		}
 	})
 }
+
+func TestContextErrIgnoresLeaseThatIsNoLongerNeeded(t *testing.T) {
+	runWithLease(t, func(t *testing.T, x *lockedTable, s *Session, suspend func(time.Duration)) {
+		x.setSafe(time.Time{})
+		s.Standing()
+		x.lock <- struct{}{}
+		defer func() { <-x.lock }()
+		suspend(time.Minute)
+		if s.Context().Err() != nil {
+			t.Errorf("the session ended with %v, want it alive", context.Cause(s.Context()))
+		}
+	})
+}

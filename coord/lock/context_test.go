@@ -3,14 +3,16 @@ package lock_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/lock/fence"
-	leasectx "github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/session"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // holderContexts lists the ways to get a holder's context. Each function calls work with it.
@@ -152,6 +154,40 @@ func TestDoneOfHolderContextChecksLease(t *testing.T) {
 		case <-held.Context().Done():
 		default:
 			t.Error("Done() after the deadline is open, want it closed")
+		}
+	})
+}
+
+// stuckTable is a session table whose SafeUntil blocks once, after block has been set.
+type stuckTable struct {
+	tiers.SafeSessions
+	block   atomic.Bool
+	release chan struct{}
+}
+
+func (x *stuckTable) SafeUntil(id tiers.SessionID) time.Time {
+	if x.block.CompareAndSwap(true, false) {
+		<-x.release
+	}
+	return x.SafeSessions.SafeUntil(id)
+}
+
+func TestHolderContextEndsWhileSessionTableIsStuck(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		node := c.NewNode()
+		defer node.Leave()
+		starver := node.Starvable()
+		defer starver.Resume()
+		table := &stuckTable{SafeSessions: starver, release: make(chan struct{})}
+		defer close(table.release)
+		node.Table = table
+		held := mustAcquire(t, node)
+		starver.Starve(time.Now().Add(clustertest.SessionTimeout))
+		clustertest.Advance(9100 * time.Millisecond)
+
+		table.block.Store(true)
+		if cause := context.Cause(held.Context()); !errors.Is(cause, session.ErrNotRenewed) {
+			t.Errorf("cause = %v, want ErrNotRenewed", cause)
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
@@ -70,7 +70,7 @@ func (l *Leadership) setData(ctx context.Context, data []byte) error {
 	c := l.claim
 	op := tiers.Op{Kind: tiers.OpSetData, Path: c.path(), Data: append([]byte{}, data...),
 		Version: tiers.AnyVersion}
-	both, stop := lease.Join(ctx, c.ctx)
+	both, stop := leasectx.Join(ctx, c.ctx)
 	defer stop()
 	var attempts retry.Attempts
 	for {

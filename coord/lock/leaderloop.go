@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -99,7 +99,7 @@ func (l *Leadership) serve(
 		defer cancel()
 		_ = l.Resign(ctx) // on failure, the znode is deleted in the background or with the session
 	}()
-	term, stop := lease.Join(ctx, l.Context())
+	term, stop := leasectx.Join(ctx, l.Context())
 	defer stop()
 	err = lead(term, l)
 	stop()

@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -122,7 +122,7 @@ func (s *Shards) ownShard(
 	}
 	// Release blocks at most until the session ends, which also frees the lock.
 	defer func() { _ = held.Release(context.WithoutCancel(ctx)) }()
-	both, stop := lease.Join(held.Context(), ctx)
+	both, stop := leasectx.Join(held.Context(), ctx)
 	defer stop()
 	// Give up the shard of an unhealthy member even if its callback hangs.
 	var watchdog sync.WaitGroup

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/session"
 )
 
@@ -32,7 +33,7 @@ func (c *claim) hold() (*Held, error) {
 	if c.ctx.Err() != nil { // the policy gave up the lock immediately
 		return nil, context.Cause(c.ctx)
 	}
-	return &Held{claim: c, ctx: lease.Held(c.ctx, c.checkDeadlines)}, nil
+	return &Held{claim: c, ctx: leasectx.Held(c.ctx, c.checkDeadlines)}, nil
 }
 
 // checkDeadlines ends the claim if the session's lease or the claim's term has run out. Otherwise

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -26,7 +26,7 @@ type callbackKey struct{}
 // newCallback returns the context for a callback. The caller must call its cancel function.
 func (i *Instance) newCallback(ctx context.Context, shard int) (context.Context, *callback) {
 	c := &callback{instance: i, shard: shard}
-	c.ctx, c.cancel = lease.WithCancel(context.WithValue(ctx, callbackKey{}, c))
+	c.ctx, c.cancel = leasectx.WithCancel(context.WithValue(ctx, callbackKey{}, c))
 	return c.ctx, c
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/shard"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 )
 
@@ -43,7 +43,7 @@ func TestErrOfShardContextsChecksLease(t *testing.T) {
 					}
 					defer done()
 				}
-				if !lease.HeldBy(ctx) {
+				if !leasectx.HeldBy(ctx) {
 					t.Error("HeldBy = false, want true")
 				}
 				table.Starve(time.Now().Add(clustertest.SessionTimeout))

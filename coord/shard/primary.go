@@ -10,7 +10,7 @@ import (
 	"github.com/strata-coord/strata/coord/internal/sharding"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/coord/lock"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 )
 
 var errPrimaryReturned = errors.New("the Primary function returned")
@@ -190,7 +190,7 @@ func (i *Instance) Admit(
 	if t != nil {
 		if t.ctx.Err() == nil && (token == 0 || token == t.held.Token()) {
 			ctx = context.WithValue(ctx, grantKey{}, Grant{shard, t.held.Token()})
-			ctx, stop := lease.Join(ctx, t.ctx)
+			ctx, stop := leasectx.Join(ctx, t.ctx)
 			return ctx, sync.OnceFunc(func() { stop(); i.finishRequest(t) }), nil
 		}
 		i.finishRequest(t)

@@ -17,7 +17,7 @@
 //
 // Without a quorum, a member's [Checkpoint] or an agent's [Ledger] supplies the deadline with which
 // a reconnecting client resumes. A Go holder finally learns of its loss through a context from
-// [Held].
+// package leasectx.
 package lease
 
 import "time"

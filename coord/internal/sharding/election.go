@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -42,7 +42,7 @@ func (m *Member) lead(ctx context.Context, s *session.Session) {
 	for ctx.Err() == nil {
 		held, err := m.cfg.Campaign(ctx, m.cfg.Layout.electionPath())
 		if err == nil {
-			leading, stop := lease.Join(ctx, held.Context())
+			leading, stop := leasectx.Join(ctx, held.Context())
 			view := steps.Consistent(s.Tier())
 			err = m.cfg.Layout.coordinate(leading, term{s, view, held.Path(), since})
 			stop()

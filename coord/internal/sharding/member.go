@@ -13,7 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/logqueue"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
@@ -165,7 +165,7 @@ func (m *Member) runSession(ctx context.Context, s *session.Session) error {
 		return &tiers.ContractError{Tier: k.Tier, Path: m.cfg.Path, What: "shards",
 			Hint: "route the path to the strong tier, or to the readonly one"}
 	}
-	inSession, stop := lease.Join(ctx, s.Context())
+	inSession, stop := leasectx.Join(ctx, s.Context())
 	defer stop()
 	// Verify the shard configuration first: a member that disagrees with the stored one, for
 	// example on the shard count, must not become the coordinator.

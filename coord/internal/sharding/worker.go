@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/session"
 )
@@ -256,7 +256,7 @@ func (w *worker) host(load *Task, r *replica, mark *marker) {
 		if d.role == "" {
 			return
 		}
-		ctx, release := lease.Join(d.ctx, r.ctx)
+		ctx, release := leasectx.Join(d.ctx, r.ctx)
 		select {
 		case <-r.loaded:
 			load.Ready()

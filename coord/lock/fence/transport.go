@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/lease/leasectx"
 	"github.com/strata-coord/strata/internal/roundtrip"
 )
 
@@ -48,5 +48,5 @@ func (t *Transport) CloseIdleConnections() { roundtrip.CloseIdleConnections(t.Ba
 // Joined returns a child of ctx that is also canceled when the lock's context is done, with the
 // same cause. The caller must call stop to release its resources.
 func Joined(ctx context.Context, held Source) (joined context.Context, stop func()) {
-	return lease.Join(ctx, held.Context())
+	return leasectx.Join(ctx, held.Context())
 }

@@ -1,4 +1,6 @@
-package lease
+// Package leasectx provides the contexts of sessions and lock holders, which check their lease when
+// the application polls them.
+package leasectx
 
 import "context"
 
@@ -71,7 +73,6 @@ func WithCancel(parent context.Context) (context.Context, context.CancelCauseFun
 // keeps the lease checks of both, and counts as held if either does.
 func Join(parent, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
-	cancelIfDone(other, cancel) // AfterFunc would cancel asynchronously
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	joined := &checkedContext{
 		Context: ctx,
