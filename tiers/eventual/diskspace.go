@@ -90,7 +90,7 @@ func (j *journal) rewriteIfItFits(must bool) error {
 		return nil
 	case fits(size, room):
 		j.rewriteCheckedAt = time.Time{}
-		return j.rewrite(rs, known)
+		return j.rewrite(rs, known, !must)
 	case must:
 		return fmt.Errorf("eventual: write %s: %w: need %d MiB, but the disk has %v",
 			j.path, tiers.ErrNoSpace, size>>20, room)

@@ -90,7 +90,7 @@ func TestJournalScanDoesNotLoadWholeFile(t *testing.T) {
 		r.Data = value
 	}
 	j := &journal{path: filepath.Join(t.TempDir(), journalFile), log: testLogger()}
-	if err := j.rewrite(rs, nil); err != nil {
+	if err := j.rewrite(rs, nil, false); err != nil {
 		t.Fatal(err)
 	}
 	defer j.file.Close()
@@ -116,7 +116,7 @@ func TestJournalCompactionWritesOneFrameAtATime(t *testing.T) {
 	j := &journal{path: filepath.Join(t.TempDir(), journalFile), log: testLogger()}
 	func() {
 		defer func() { _ = recover() }()
-		err := j.rewrite(append(rs, nil), nil)
+		err := j.rewrite(append(rs, nil), nil, false)
 		t.Fatalf("rewrite() = %v, want a panic at the nil record", err)
 	}()
 	temps, err := filepath.Glob(j.path + ".*")
