@@ -2,6 +2,7 @@ package coord
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/strata-coord/strata/tiers"
@@ -50,6 +51,29 @@ func TestRefusalsReachAllMembersUntilRouteChanges(t *testing.T) {
 		awaitRefusals(2)
 		reroute(Route{Prefix: "/services/app", Tier: TierStrong})
 		awaitRefusals(0)
+	})
+}
+
+func TestEventualRouteRefusesQueueUnlessItAllowsLocks(t *testing.T) {
+	t.Parallel()
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		ns := w.startVoters(3)
+		ready(t, ns...)
+		awaitSettings(t, ns[0])
+		putValue(t, ns[0], "/services/app/jobs", "")
+		item := create("/services/app/jobs/entry-100-", tiers.PersistentSequential)
+		_, err := tiers.Do(t.Context(), ns[0].Tier(), tiers.Txn{Ops: []tiers.Op{item}})
+		const want = "delivered twice, so run: strata routes set /services/app=strong --move --yes"
+		if !errors.Is(err, tiers.ErrContract) || !strings.Contains(err.Error(), want) {
+			t.Fatalf("create of an item = %v, want ErrContract with %q", err, want)
+		}
+
+		allow := Route{Prefix: "/services", Tier: TierEventual, AllowLocks: true}
+		failOnError(t, second(ns[0].ChangeRoutes(t.Context(), RouteChange{Set: []Route{allow}})))
+		do(t, ns[0].Tier(), 0, item)
+		if got := ns[0].Status().Refusals; len(got) != 0 {
+			t.Errorf("refusals with allow-locks = %+v, want none", got)
+		}
 	})
 }
 

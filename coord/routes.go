@@ -43,8 +43,9 @@ type Route struct {
 	// HistoryAge is how long a version is kept after it was replaced. If it is 0, there is no age
 	// limit.
 	HistoryAge time.Duration
-	// AllowLocks makes an eventual route accept the znodes of well-known lock, election and
-	// semaphore recipes, although such a lock can have several holders.
+	// AllowLocks makes an eventual route accept the znodes of well-known lock, election, semaphore
+	// and queue recipes, although such a lock can have several holders, and such a queue can deliver
+	// an item twice.
 	AllowLocks bool `json:",omitempty"`
 }
 

@@ -50,3 +50,34 @@ func TestTakenEntryOfLockingQueueMatches(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyPersistentItemsOfQueueRecipesMatch(t *testing.T) {
+	for want, names := range map[bool][]string{
+		true: {
+			"entry-100-", "entry-000-", "queue-", "queue-100000005", "queue-0FFFFFFFF", "queue-|job 7|",
+			"queue-||", "queue-|1A0F3C2B9D1|", "qn-",
+		},
+		false: {
+			"", "entry-", "entry-10-", "sentry-100-", "queue", "my-queue-", "queue-worker-", "queue-8080-",
+			"queue-|", "fqn-", "member_", "queue-/host-",
+		},
+	} {
+		for _, name := range names {
+			path := "/a/" + name
+			if got := MatchCreate(path, tiers.PersistentSequential); got != want {
+				t.Errorf("MatchCreate(%q) = %v, want %v", path, got, want)
+			}
+			if got := MatchQueueItem(path + "0000000001"); got != want {
+				t.Errorf("MatchQueueItem(%q with a number) = %v, want %v", path, got, want)
+			}
+			if MatchQueueItem(path) {
+				t.Errorf("MatchQueueItem(%q) = true, want false without a number", path)
+			}
+			for _, mode := range []tiers.CreateMode{tiers.EphemeralSequential, tiers.Persistent} {
+				if MatchCreate(path, mode) {
+					t.Errorf("MatchCreate(%q, %v) = true, want false", path, mode)
+				}
+			}
+		}
+	}
+}

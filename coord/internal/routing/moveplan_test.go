@@ -34,7 +34,7 @@ func TestMoveCarriesPrefixesInOneDirection(t *testing.T) {
 	}
 }
 
-func TestMoveRejectsLocksAndOversizedZnodes(t *testing.T) {
+func TestMoveRejectsLocksQueuesAndOversizedZnodes(t *testing.T) {
 	exists := func(path string) bool { return path == "/a/semaphore-__lock__" }
 	for _, c := range []struct {
 		path             string
@@ -53,6 +53,9 @@ func TestMoveRejectsLocksAndOversizedZnodes(t *testing.T) {
 		{path: "/a/_c_1-latch-0000000001", ephemeral: true, want: "is a lock"},
 		{path: "/a/1__rlock__0000000001", ephemeral: true, want: "is a lock"},
 		{path: "/a/semaphore/holder", ephemeral: true, want: "is a lock"},
+		{path: "/a/queue-0000000001", ephemeral: true},
+		{path: "/a/queue-0000000001", want: "is an item of a queue"},
+		{path: "/a/entries/entry-100-0000000001", want: "is an item of a queue"},
 	} {
 		z := eventual.Imported{Path: c.path, Data: make([]byte, c.size), ACL: tiers.OpenACL}
 		if c.ephemeral {
