@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/strata-coord/strata/internal/locknames"
 	"github.com/strata-coord/strata/internal/sessioninfo"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -44,7 +45,7 @@ var sentinels = []error{
 	17: tiers.ErrUnavailable, 18: tiers.ErrNoSpace, 19: tiers.ErrUnknownOutcome,
 	20: tiers.ErrStale, 21: tiers.ErrContract, 22: tiers.ErrClosed, 23: tiers.ErrSealed,
 	24: tiers.ErrNoHistory, 25: tiers.ErrNoRevision, 26: tiers.ErrBadValue,
-	27: sessioninfo.ErrNoIDs,
+	27: sessioninfo.ErrNoIDs, 28: locknames.ErrMisordered,
 }
 
 // wireTexts holds the messages that are sent for some unwrapped sentinel errors. They differ from
