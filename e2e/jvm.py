@@ -313,6 +313,40 @@ def shared_with_go(case):
     return run
 
 
+def curator_is_refused_while_strata_lock_holds() -> None:
+    """Curator would sort the name of `strata lock` last. Each recipe works once the command has exited."""
+    cluster = single()
+    member, probe = cluster[0], harness.Probe(cluster[0].zk)
+    curator = turns.Driver(programs().start(NEWEST, "Turns", member.zk))
+    curator.expect("ready")
+
+    def contains(log: str, pattern: str) -> bool:
+        with open(log) as f:
+            return re.search(pattern, f.read()) is not None
+
+    for kind, path in [("mutex", "/turns/mutex"), ("rlock", "/turns/rw"), ("wlock", "/turns/rw"),
+                       ("semaphore:1", "/turns/semaphore/locks"), ("latch:l", "/turns/latch")]:
+        holder = Process([harness.binary(), "lock", "--members", member.bind, path, "--", "sh", "-c", "echo held; read line"],
+                         stdin=subprocess.PIPE)
+        holder.said("held")
+        curator.tell("take", "refused-" + kind, kind)
+        if kind.startswith("latch"):  # it creates its znode in the background, and only logs a failure
+            until("the latch logs the refusal", lambda: contains(curator.process.log, r"rc = -8"))
+            curator.waits()
+        else:
+            failure = curator.process.said("failed take refused-" + kind)
+            assert "BadArgumentsException" in failure, failure
+            curator.read += 1
+        assert len(probe("children", path)) == 1, probe("children", path)
+        until("the member logs the remedy", lambda: contains(member.log, r"request of Curator.*%s\b.*lock\.\w+Names" % path))
+
+        holder.p.stdin.write("\n")
+        holder.p.stdin.flush()
+        assert holder.p.wait(timeout=harness.PATIENCE) == 0
+        curator.take(kind, kind)
+        curator.free(kind)
+
+
 CASES = zkcli.CASES + [
     java_on_one, java_on_three_while_the_leader_is_killed, java_on_one_of_three_without_a_majority,
     mutex_on_one, mutex_on_three_while_the_leader_is_killed,
@@ -320,6 +354,7 @@ CASES = zkcli.CASES + [
     recipes_below_services, refused_application_works_after_the_advised_move,
     persistent_ttl_node_survives_an_outage, persistent_ttl_node_survives_a_partition,
     shared_with_go(turns.mutex), shared_with_go(turns.latch), shared_with_go(turns.read_write), shared_with_go(turns.semaphore),
+    curator_is_refused_while_strata_lock_holds,
     tls_on_one, tls_on_three_while_the_leader_is_killed,
     over_tls(java_on_one), over_tls(java_on_three_while_the_leader_is_killed),
     over_tls(mutex_on_one), over_tls(recipes_on_one), over_tls(recipes_on_three_while_the_leader_is_killed),
