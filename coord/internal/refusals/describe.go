@@ -11,7 +11,11 @@ import (
 	"github.com/strata-coord/strata/traffic"
 )
 
-const lockOperation = "lock"
+// A route with the option allow-locks accepts these kinds of transactions.
+const (
+	lockOperation  = "lock"
+	queueOperation = "queue"
+)
 
 // operationOf names the kind of a refused transaction. The result contains no text of the client.
 func operationOf(txn *tiers.Txn) string {
@@ -19,6 +23,8 @@ func operationOf(txn *tiers.Txn) string {
 	switch {
 	case op == nil:
 		return "multi"
+	case op.Kind == tiers.OpCreate && locknames.MatchEnqueue(op.Path, op.Mode):
+		return queueOperation
 	case op.Kind == tiers.OpCreate && locknames.MatchCreate(op.Path, op.Mode):
 		return lockOperation
 	case op.Kind == tiers.OpSetData, op.Kind == tiers.OpSetACL, op.Kind == tiers.OpDelete:
