@@ -8,11 +8,13 @@ type storedReceipt struct {
 	write   WriteID
 	view    *View // nil represents the zero View
 	seq     Seq
+	decided Seq
 }
 
 // store copies r to s, which must be zero.
 func (s *storedReceipt) store(r *Receipt) {
 	s.zxid, s.results, s.write, s.seq = r.Zxid, r.Results, r.Write, r.Seq
+	s.decided = r.Decided
 	if !r.View.isZero() {
 		s.view = new(View)
 		*s.view = r.View
@@ -21,6 +23,7 @@ func (s *storedReceipt) store(r *Receipt) {
 
 func (s *storedReceipt) load() (r Receipt) {
 	r.Zxid, r.Results, r.Write, r.Seq = s.zxid, s.results, s.write, s.seq
+	r.Decided = s.decided
 	if s.view != nil {
 		r.View = *s.view
 	}

@@ -138,6 +138,12 @@ type Txn struct {
 	// earlier transactions from the rate limit queue. [Do] sets it after retrying for
 	// [MaxThrottleDelay], and so do servers that enforce rate limits on their own clients.
 	Waited bool
+	// Exclusive declares that the caller relies on the result of the transaction's only operation,
+	// a create, as an election does. On an eventual route, the result then waits for at most a
+	// second, until the member has exchanged records with the other live members. While they reach
+	// each other, only one of several concurrent creates of a path succeeds, and a later listing
+	// shows every earlier sequential name. Other routes and other transactions ignore it.
+	Exclusive bool
 	// Pipeline, if set, must be the Lease.Pipeline of Session. Once a write in the replicated tree
 	// has been dropped, all later ones then fail with ErrUnavailable until the session is attached
 	// again, and all writes fail once another holder has attached it. ZooKeeper connections set it.
@@ -208,4 +214,8 @@ type Receipt struct {
 	Write   WriteID // the transaction's ID; zero in tiers that assign none
 	View    View    // the result of the read, for Follow
 	Seq     Seq     // the state that the transaction produced, or in which it failed
+	// Decided, if not 0, is the state that later reads must include, because the result of a
+	// [Txn.Exclusive] create depends on it. Seq still orders the result among events and other
+	// results.
+	Decided Seq
 }

@@ -26,7 +26,11 @@ type completeness struct {
 	// progressed is the last time at which the initial sync received part of a member's records.
 	progressed    atomic.Pointer[time.Time]
 	synced, alone atomic.Bool // the two ways to become complete; never reset
+	startedEmpty  bool        // the member had no records at its start; immutable
 }
+
+// isNew reports whether this member has started without records, and is not complete yet.
+func (c *completeness) isNew() bool { return c.startedEmpty && !c.synced.Load() && !c.alone.Load() }
 
 // transferring reports whether records have arrived so recently that their transfer, or its retry
 // after a stall, may still finish.

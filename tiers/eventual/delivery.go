@@ -12,24 +12,34 @@ import (
 // member wrote it. A record that supersedes one of them counts in its place. Strata members use a
 // Delivery before they stop; applications do not need it. It is safe for concurrent use.
 //
-// The evidence comes from ordinary syncs, so the peer may run any release. It has two forms:
+// The evidence comes from ordinary syncs, so the peer may run any release. That the peer has
+// received the records has two forms:
 //
 //   - The peer has sent a version vector that covers the records. This works even if new writes
 //     keep the peer from ever being up to date.
 //   - A sync that began later has pushed all records that the peer lacked. This works even if a
 //     record follows a gap in its origin's sequence, so that no vector covers it.
 //
-// While this member is downloading a peer's records, the sync provides neither until it ends, so
-// the Delivery requests the peer's vector separately.
+// A received record can still lose to a copy of an older state, and only a member that holds the
+// newer one repairs that; see writer.repair. For example, A updates an ephemeral znode during a
+// partition, while B takes over its session. B then receives the update and ignores it, and A
+// restores it only once it has merged B's record. The evidence therefore counts only at the end of a
+// later pull, whose vector must also cover the corrections that this member has written.
+//
+// A new member's first pull can take minutes, but all its records come from other members, which
+// repair them. While it is downloading, the Delivery requests the peer's vector separately.
 type Delivery struct {
 	s     *replicator
 	held  crdt.Vector // covers the records
 	empty bool
+	// copiesOnly means that this member has started without records, and has not served clients.
+	copiesOnly bool
 
 	// confirmed has a channel for each peer of interest, which is closed once the peer has the
 	// records. A restarted member is a new peer. Guarded by s.mu.
 	confirmed map[*peer]chan struct{}
 	probing   map[*peer]bool // the peers for which probe is running; guarded by s.mu
+	pushed    map[*peer]bool // the peers to which a sync has pushed the records; guarded by s.mu
 
 	ctx    context.Context // canceled by Close
 	stop   context.CancelFunc
@@ -40,6 +50,7 @@ type Delivery struct {
 func NewDelivery(t *Tier) *Delivery {
 	d := &Delivery{
 		s: t.replicator, confirmed: make(map[*peer]chan struct{}), probing: make(map[*peer]bool),
+		pushed: make(map[*peer]bool), copiesOnly: t.complete.isNew(),
 	}
 	d.ctx, d.stop = context.WithCancel(d.s.ctx)
 	t.view.mu.RLock()
@@ -80,7 +91,7 @@ func (d *Delivery) Await(ctx context.Context, name string) bool {
 		confirmed = d.confirmation(p)
 		if !isClosed(confirmed) {
 			p.requestSync()
-			if p.downloading.Load() && !d.probing[p] && d.ctx.Err() == nil {
+			if d.copiesOnly && p.downloading.Load() && !d.probing[p] && d.ctx.Err() == nil {
 				d.probing[p] = true
 				d.probes.Go(func() { d.probe(p) })
 			}
@@ -164,32 +175,50 @@ func (s *replicator) openDeliveries() []*Delivery {
 	return s.deliveries
 }
 
-// confirmCovered confirms the deliveries that a version vector of the peer covers. In a partial
-// sync, the baseline supplies the vector's other entries.
-func (p *peer) confirmCovered(theirs crdt.Vector) {
+// confirmDeliveries confirms the deliveries whose records the peer had when it sent theirs, its
+// whole version vector in the last page of a pull. This member must have merged that page.
+func (p *peer) confirmDeliveries(theirs crdt.Vector) {
 	deliveries := p.s.openDeliveries()
-	if len(deliveries) > 0 && p.baseline != nil {
-		theirs = p.baseline.known.Join(theirs)
+	if len(deliveries) == 0 {
+		return
 	}
+	v := p.s.t.view
+	v.mu.RLock()
+	correction := p.s.t.writer.lastCorrection
+	v.mu.RUnlock()
+	if !theirs.Covers(correction.origin, correction.seq) {
+		return
+	}
+
 	for _, d := range deliveries {
-		if covers(theirs, d.held) {
+		p.s.mu.Lock()
+		pushed := d.pushed[p]
+		p.s.mu.Unlock()
+		if pushed || covers(theirs, d.held) {
 			d.confirm(p)
 		}
 	}
 }
 
-// pushAndConfirm calls push, and confirms the deliveries that were open before it if the peer has
-// then received everything. A push cannot replace a reconciliation, so the peer must also have
-// received the tombstones that this member has discarded.
-func (p *peer) pushAndConfirm(theirs *message) error {
+// pushAndTrack calls push. If the peer has then received everything, it requests the sync that can
+// confirm the deliveries that were open before the push. A push cannot replace a reconciliation, so
+// the peer must also have received the tombstones that this member has discarded.
+func (p *peer) pushAndTrack(theirs *message) error {
 	earlier := p.s.openDeliveries()
 	if err := p.push(theirs); err != nil {
 		return err
 	}
-	if len(earlier) > 0 && p.laggingSince.IsZero() && p.hasDiscardedTombstones(theirs.known) {
-		for _, d := range earlier {
-			d.confirm(p)
+	if len(earlier) == 0 || !p.laggingSince.IsZero() || !p.hasDiscardedTombstones(theirs.known) {
+		return nil
+	}
+
+	p.s.mu.Lock()
+	defer p.s.mu.Unlock()
+	for _, d := range earlier {
+		if !d.pushed[p] && !isClosed(d.confirmation(p)) {
+			p.requestSync()
 		}
+		d.pushed[p] = true
 	}
 	return nil
 }

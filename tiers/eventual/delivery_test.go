@@ -246,3 +246,51 @@ func TestDeliveryWaitsUntilPeerHasReconciled(t *testing.T) {
 		}
 	})
 }
+
+// During a partition, m1 updates an ephemeral znode, and m2 takes over its session. m2 then fetches
+// the update before m1 has the record that supersedes it.
+func TestDeliveryIncludesRepairOfSupersededUpdate(t *testing.T) {
+	for name, missed := range map[string]int{"one page": 0, "several pages": 8} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				const path = "/services/x"
+				c := newCluster(t, 2)
+				a, b := c.members[0], c.members[1]
+				a.do(t, ownerSession, open(time.Hour))
+				a.do(t, ownerSession, create(path, tiers.Ephemeral))
+				c.awaitEverywhere(path, true)
+				c.until("m1 has synced", a.tier.Synced)
+				c.net.Partition([]string{a.ip}, []string{b.ip})
+				<-time.After(time.Minute)
+				a.do(t, ownerSession, set(path, "updated"))
+				<-time.After(time.Second)
+				b.createLarge(t, "/services/large", missed)
+				b.do(t, ownerSession, open(time.Hour))
+				update := a.record(path)
+				b.tier.replicator.mergeAndLearn([]*crdt.Record{&update}, nil)
+
+				d := NewDelivery(a.tier)
+				defer d.Close()
+				c.net.SetDelay(20*time.Millisecond, 20*time.Millisecond)
+				c.net.SetTaps(func(dialer, _ string) simnet.Tap {
+					return func(data []byte, _ bool) time.Duration {
+						if len(data) > 8<<10 {
+							return time.Second
+						}
+						if dialer == b.ip { // m1 must not depend on the syncs of m2
+							return 200 * time.Millisecond
+						}
+						return 0
+					}
+				})
+				c.net.Heal()
+				if !isDelivered(t, d, b, time.Minute) {
+					t.Fatal("Await = false for a minute, want true")
+				}
+				if got := b.dataAt(t, path); got != "updated" {
+					t.Errorf("%s at m2 after the delivery = %q, want the update", path, got)
+				}
+			})
+		})
+	}
+}

@@ -69,7 +69,7 @@ func (c *cluster) withScriptedPeer(
 	defer client.Close()
 	p := newPeer(m.tier.replicator, Member{Name: "scripted", Addr: address})
 	defer p.stop()
-	p.client.Swap(client).Close()
+	p.client.Swap(&link{Client: client}).Close()
 	return f(p)
 }
 

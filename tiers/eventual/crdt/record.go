@@ -140,16 +140,16 @@ func (r *Record) steps() uint64 {
 }
 
 // same reports whether r and s are copies of the same write. One copy may lack fields, if it was
-// reduced by Record.stripped or stored by release 0.1.0.
+// reduced by Record.Strip or stored by release 0.1.0.
 func (r *Record) same(s *Record) bool { return r.Seq == s.Seq && r.Origin == s.Origin }
 
 // clearsPath reports whether r is a client's delete written by release 0.1.0. Such a delete removes
 // every record of the path that sorts lower, regardless of its owner.
 func (r *Record) clearsPath() bool { return r.Deleted && !r.Whole && r.Session == 0 }
 
-// stripped returns a minimal copy of an obsolete record that preserves only its child list change
+// Strip returns a minimal copy of an obsolete record that preserves only its child list change
 // count, which the parent's Cversion depends on; see [Stripped].
-func (r *Record) stripped() *Record {
+func (r *Record) Strip() *Record {
 	return &Record{Path: r.Path, Epoch: r.Epoch, Clock: r.Clock, Origin: r.Origin, Seq: r.Seq,
 		Deleted: true, Whole: true, Ended: r.Owner(), Created: r.Created, Changed: r.Changed,
 		ListChange: r.ListChange, Cause: Stripped}

@@ -21,7 +21,7 @@ func (m *Map) trackSuperseded(r *Record) {
 	}
 	key := uncoveredKey{r.Path, r.Origin}
 	if last := m.uncovered[key]; last == nil || last.Seq < r.Seq {
-		x := r.stripped()
+		x := r.Strip()
 		x.ListChange = 0 // a replay must not bring back a discarded counter
 		m.uncovered[key] = x
 	}

@@ -68,7 +68,7 @@ func (w *WriteID) Decode() tiers.WriteID {
 func EncodeResponse(r *tiers.Receipt, err error) Response {
 	a := Response{
 		Err: EncodeError(err), Zxid: int64(r.Zxid), Write: EncodeWriteID(r.Write),
-		View: encodeView(&r.View), Seq: uint64(r.Seq),
+		View: encodeView(&r.View), Seq: uint64(r.Seq), Decided: uint64(r.Decided),
 		Results: make([]Result, len(r.Results)),
 	}
 	for i := range r.Results {
@@ -88,7 +88,7 @@ func EncodeResponse(r *tiers.Receipt, err error) Response {
 func (a *Response) Decode() (tiers.Receipt, error) {
 	r := tiers.Receipt{
 		Zxid: tiers.Zxid(a.Zxid), Write: a.Write.Decode(), View: a.View.decode(),
-		Seq: tiers.Seq(a.Seq),
+		Seq: tiers.Seq(a.Seq), Decided: tiers.Seq(a.Decided),
 	}
 	for i := range a.Results {
 		x := &a.Results[i]
