@@ -537,6 +537,11 @@ func (ws *watchTable) finishAttempt(
 	}
 	now, since := watch.StateOf(&v.Stat, err), tiers.Zxid(k.from.zxid)
 	known := now != (watch.State{})
+	// A client's zxid can precede the creation of a znode that it watches, if an offline agent has
+	// lowered it. A member that lags behind this agent therefore cannot confirm a deletion.
+	if now.Missing && s.state.Exists && s.link == nil && since > 0 && v.Zxid < ws.startZxid(s) {
+		return missed, lost
+	}
 	if s.session && (!known || !v.Armed && s.state == (watch.State{})) {
 		return missed, append(lost, s.watchers...)
 	}
