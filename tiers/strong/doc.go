@@ -53,7 +53,8 @@
 //   - member_change*.go change the Raft configuration. member_admission.go, member_campaignguard.go
 //     and member_revertguard.go keep a member that has lost or reverted its data from harming the
 //     cluster.
-//   - snapshot*.go take and install Raft's snapshots.
+//   - snapshot*.go take and install Raft's snapshots. snapshot_reclaim.go makes the log leave space
+//     for the next one.
 //   - storage*.go open and monitor the stores. storage_diskspace.go and storage_memory.go reject
 //     writes before the disk or the memory is full.
 //   - backup*.go implement backups and recovery. A restore starts in backup_restore.go, and

@@ -17,9 +17,15 @@ type rpcFilter struct {
 	raftLog    *disk.Log
 	snapshots  raft.SnapshotStore
 	applied    *watermark
+	space      *spaceMonitor
 	transport  *transport.Transport             // set before Raft starts
 	votes      *voteStore                       // set before Raft starts
 	configured func(uint64, raft.Configuration) // see sessionTimes.configured
+
+	// passedIndex and passedSize describe the last request with entries, which Raft may still be
+	// storing. Only filter uses them.
+	passedIndex uint64
+	passedSize  int
 }
 
 // filter protects the entries that this member has applied, which are committed and therefore
@@ -40,6 +46,8 @@ type rpcFilter struct {
 //   - A candidate that lacks the last applied entry is presented with an empty log. After
 //     installing a snapshot, Raft would compare it with the last entry of the deleted log. See also
 //     candidateID.
+//
+// It also throttles entries and snapshots that need the space of the next snapshot; see reclaimer.
 func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	select {
 	case <-in.started:
@@ -71,6 +79,7 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 		}
 		if m.LastLogIndex > applied && !in.hasEntry(m.LastLogIndex, m.LastLogTerm) ||
 			m.LastLogIndex == applied && in.conflicts(m.LastLogIndex, m.LastLogTerm) {
+			in.space.reclaimer.throttle(int(m.Size), 0)
 			in.configured(0, raft.DecodeConfiguration(m.Configuration))
 			return false
 		}
@@ -90,8 +99,26 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 			m.Term >= in.raft.CurrentTerm() {
 			in.skipApplied(m, applied)
 		}
+		in.throttleAppend(m)
 	}
 	return false
+}
+
+// throttleAppend waits until the disk has space for the entries of a request.
+func (in *rpcFilter) throttleAppend(m *raft.AppendEntriesRequest) {
+	if len(m.Entries) == 0 {
+		return
+	}
+	size := 0
+	for _, x := range m.Entries {
+		size += len(x.Data) + disk.EntryOverhead
+	}
+	ahead := 0
+	if in.lastIndex() < in.passedIndex {
+		ahead = in.passedSize
+	}
+	in.space.reclaimer.throttle(size, ahead)
+	in.passedIndex, in.passedSize = m.Entries[len(m.Entries)-1].Index, size
 }
 
 // skipApplied removes the applied entries from a request that starts before the log.

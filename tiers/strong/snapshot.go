@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -24,7 +25,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 			"strong: cannot take a snapshot while a backup is being restored",
 		)
 	}
-	if err := f.snapshotter.checkSpace(); err != nil {
+	if err := f.snapshotter.reclaimer.checkSpace(); err != nil {
 		return nil, err
 	}
 	s, err := f.tree.Snapshot()
@@ -32,7 +33,11 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 		f.snapshotter.backup.requestRelease()
 		return nil, fmt.Errorf("strong: take a snapshot: %w", err)
 	}
-	return &snapshot{f, s, f.tree.Zxid(), f.snapshotter.unsaved.total()}, nil
+	f.snapshotter.reclaimer.writing.Store(true)
+	return &snapshot{
+		t: f, s: s, z: f.tree.Zxid(), e: f.snapshotter.unsaved.total(),
+		stats: f.tree.Stats(), previous: f.snapshotter.reclaimer.latest.Load(),
+	}, nil
 }
 
 type snapshot struct {
@@ -40,15 +45,26 @@ type snapshot struct {
 	s *tree.Snapshot
 	z tiers.Zxid
 	e replayCost // replay cost of the entries that the snapshot covers
+
+	stats    tree.Stats
+	previous *snapshotSize // the latest snapshot when this one was captured
 }
 
 func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	begin := time.Now()
 	disk.Own(sink)
+	reclaimer := s.t.snapshotter.reclaimer
+	if reclaimer.latest.Load() != s.previous { // Raft delays Persist until an installation ends
+		return errors.Join(
+			fmt.Errorf("strong: write snapshot %s: a newer snapshot from the leader was installed", sink.ID()),
+			sink.Cancel(),
+		)
+	}
+	guard := &spaceGuardWriter{w: sink, r: reclaimer}
 	// Buffer the output, because each write to the sink is handed to another goroutine (see
 	// disk.Disk.Do), which is slow under load.
 	b := &growingBuffer{w: &pacedWriter{
-		w: spaceGuardWriter{sink, s.t.snapshotter.space}, hurry: s.t.disk.Closing(),
+		w: guard, hurry: s.t.disk.Closing(), waiting: &reclaimer.waiting,
 	}}
 	_, err := s.s.WriteTo(b)
 	if err == nil {
@@ -61,6 +77,7 @@ func (s *snapshot) Persist(sink raft.SnapshotSink) error {
 	}
 	if err = sink.Close(); err == nil {
 		s.t.snapshotter.unsaved.markSaved(s.e)
+		reclaimer.saved(guard.n, s.stats)
 		s.t.metrics.snapshotted(s.z, time.Since(begin))
 	}
 	return err
@@ -72,6 +89,8 @@ type pacedWriter struct {
 	w      io.Writer
 	hurry  <-chan struct{} // closed at shutdown, which disables the pauses
 	rested time.Time       // end of the last pause; zero before the first write
+	// waiting is the size of the appends that wait for the snapshot, which disable the pauses too.
+	waiting *atomic.Int64
 }
 
 // maxWritePause limits the pause that follows a slow snapshot write.
@@ -79,7 +98,7 @@ const maxWritePause = 20 * time.Millisecond
 
 func (p *pacedWriter) Write(b []byte) (int, error) {
 	n, err := p.w.Write(b)
-	if !p.rested.IsZero() {
+	if !p.rested.IsZero() && p.waiting.Load() == 0 {
 		select {
 		case <-time.After(min(maxWritePause, 2*time.Since(p.rested))):
 		case <-p.hurry:
@@ -112,7 +131,11 @@ func (g *growingBuffer) flush() error {
 	return err
 }
 
-func (s *snapshot) Release() { s.s.Release() }
+func (s *snapshot) Release() {
+	s.t.snapshotter.reclaimer.writing.Store(false)
+	s.s.Release()
+	s.t.snapshotter.reclaimer.wake.Set()
+}
 
 var errOvertaken = fmt.Errorf("%w: this member caught up from a snapshot that may include a later write of the session", tiers.ErrUnavailable)
 
@@ -161,6 +184,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 
 	f.snapshotter.unsaved.markSaved(f.snapshotter.unsaved.total())
+	// Defer this, because the reclaimer ignores a snapshot until its index is published.
+	defer f.snapshotter.reclaimer.saved(meta.Size, f.tree.Stats())
 	f.notifySettings()
 	f.cleaner.wakeIfPending()
 

@@ -36,6 +36,8 @@ func openStores(c *Config, network peernet.Network) (*Stores, error) {
 		Log: s.Log, Stable: s.Stable, Snapshots: s.Snapshots,
 		Reopen: s.Reopen, Closers: []io.Closer{s},
 		Probe: func() error { return storage.Probe(disk, c.Dir) },
+
+		awaitRemovals: s.AwaitRemovals,
 	}, nil
 }
 

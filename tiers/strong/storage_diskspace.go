@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/sys/align"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/internal/tree"
 	"github.com/strata-coord/strata/tiers/strong/internal/disk"
 )
 
@@ -19,24 +19,29 @@ import (
 // A full disk would make writes fail at arbitrary points, so each member keeps Config.DiskReserve
 // free. All members reject client writes if voters that are below their reserve leave no quorum
 // with enough space, or if the leader has less than a quarter of its reserve. Reads, elections,
-// deletes and session closes continue.
+// deletes, and the resumption and closing of sessions continue. The reclaimer keeps the log from
+// causing such a shortage.
 //
 // Each follower reports its free space in its leader probes, and the response says whether and why
 // writes are rejected. A leader that is low on space transfers leadership to a voter that is not.
 type spaceMonitor struct {
 	*engine
 	metrics   *metrics
+	reclaimer *reclaimer // set before Raft starts
 	free      freespace.Watch
 	remeasure notify.Signal // requests an immediate measurement
-	// reclaiming is set while a snapshot is taken to reclaim space. That snapshot may use the
-	// reserve.
-	reclaiming atomic.Bool
+	// measuring is a lock that keeps an older measurement from replacing a newer one.
+	measuring chan struct{}
 
-	mu      sync.Mutex
-	own     diskSpace // guarded by mu
-	written uint64    // bytes proposed since the last measurement; guarded by mu
-	// refusal is the leader's reason for rejecting writes, or empty if writes are accepted. It is
-	// guarded by mu.
+	mu sync.Mutex
+	// own is the measurement that this member reports. It omits a shortage that the reclaimer is
+	// about to end. mu guards this and the following fields.
+	own       diskSpace
+	actual    uint64 // free bytes at the last measurement
+	written   uint64 // bytes appended since then
+	headroom  uint64 // see reclaimer.headroom
+	postponed uint64 // see reclaimer.postponed
+	// refusal is the leader's reason for rejecting writes, or empty if writes are accepted.
 	refusal string
 }
 
@@ -49,6 +54,7 @@ func newSpace(e *engine, m *metrics, holds func() uint64) *spaceMonitor {
 		},
 		own:       diskSpace{Member: cfg.Name},
 		remeasure: notify.NewSignal(),
+		measuring: make(chan struct{}, 1),
 	}
 }
 
@@ -72,22 +78,63 @@ func (r diskSpace) String() string { return r.Member + " has " + r.of().String()
 
 // measure updates the record of this member's free disk space. It first checks that the member's
 // files still exist, so that a member without writes also notices their deletion and their return.
-func (s *spaceMonitor) measure(member string) error {
+func (s *spaceMonitor) measure() error {
+	s.measuring <- struct{}{}
+	defer func() { <-s.measuring }()
+
 	if err := s.cfg.Files.CheckAll(); err != nil {
 		return err
 	}
-	if err := s.free.Measure(); err != nil {
+	s.mu.Lock()
+	included := s.written // later writes may be missing from the measurement
+	s.mu.Unlock()
+	free, _, err := s.cfg.Space()
+	if err != nil {
 		return err
 	}
+	u := s.reclaimer.usage()
+	u.Free = free
+	if !s.isPassingShortage(u) {
+		if err := s.free.Measure(); err != nil {
+			return err
+		}
+	}
 	now := s.free.Now()
+	u.Reserve = now.Reserve
+	headroom, postponed := s.reclaimer.headroom(u), s.reclaimer.postponed(u)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.own = diskSpace{Member: member, Free: now.Free, Reserve: now.Reserve, noInodes: now.NoInodes}
-	s.written = 0
+	s.own.Free, s.own.Reserve, s.own.noInodes = now.Free, now.Reserve, now.NoInodes
+	s.actual, s.headroom, s.postponed = free, headroom, postponed
+	s.written -= included
 	return nil
 }
 
-// wrote records that n bytes are being appended to the log. It triggers an early measurement of
+// isPassingShortage reports whether u shows a new shortage that the reclaimer is about to end.
+func (s *spaceMonitor) isPassingShortage(u diskUsage) bool {
+	isNew := u.Short() && !s.free.Now().Short()
+	return isNew && s.reclaimer.canFree(u) && !s.reclaimer.pausing()
+}
+
+// measured returns the last measurement, even if this member does not report it.
+func (s *spaceMonitor) measured() freespace.Room {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	room := s.own.of()
+	room.Free = s.actual
+	return room
+}
+
+// hasHeadroom reports whether n more bytes leave the next snapshot its space. It is true if free
+// space is unknown.
+func (s *spaceMonitor) hasHeadroom(n int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.own.Reserve == 0 || s.written+uint64(n) <= s.headroom
+}
+
+// wrote records that n bytes were appended to the log. It triggers an early measurement of
 // free space once an eighth of Config.DiskReserve has been written, so that a burst of writes
 // cannot fill the disk unnoticed.
 func (s *spaceMonitor) wrote(n int) {
@@ -104,7 +151,9 @@ func (s *spaceMonitor) wrote(n int) {
 func (s *spaceMonitor) report() diskSpace {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.own
+	r := s.own
+	r.Reserve += s.postponed
+	return r
 }
 
 // setRefusal records the leader's reason for rejecting writes. An empty reason means that writes
@@ -134,13 +183,14 @@ func (s *spaceMonitor) evaluate(
 	others []string, now time.Time, timeout time.Duration, settled bool,
 ) (refusal string, roomier bool) {
 	probed := collect(&s.view, func(p *peer) (peer, bool) { return *p, !p.probed.IsZero() })
+	own := s.report()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	enough, unheard, need, names := 0, 0, (len(others)+1)/2+1, ""
-	short := s.own.short()
+	short := own.short()
 	if short {
-		names = "; " + s.own.String()
+		names = "; " + own.String()
 	} else {
 		enough++
 	}
@@ -184,11 +234,12 @@ func (s *spaceMonitor) run(ctx context.Context) {
 	var hurry time.Time // when a transfer became advisable; zero if it is not
 	var refusing string
 	for {
-		err := s.disk.Do(
-			disk.OfRoom, false, func(*disk.Flight) error { return s.measure(s.cfg.Name) },
-		)
+		err := s.disk.Do(disk.OfRoom, false, func(*disk.Flight) error { return s.measure() })
 		if err != nil {
 			s.log.Debug("failed to measure free disk space", "dir", s.cfg.Dir, "err", err)
+		}
+		if s.reclaimer.crowded() {
+			s.reclaimer.wake.Set()
 		}
 
 		now := time.Now()
@@ -235,19 +286,26 @@ func (s *spaceMonitor) run(ctx context.Context) {
 }
 
 // checkWrite returns ErrNoSpace if writes are being rejected for lack of disk space, unless txn
-// only deletes znodes, closes a session, checks or reads.
-func (s *spaceMonitor) checkWrite(txn *tiers.Txn) error {
-	word := s.refusalReason()
-	if word == "" {
+// only deletes znodes, checks, reads, or resumes or closes a session.
+func (s *spaceMonitor) checkWrite(txn *tiers.Txn, t *tree.Tree) error {
+	reason := s.refusalReason()
+	if reason == "" {
 		return nil
 	}
 	for i := range txn.Ops {
-		if k := txn.Ops[i].Kind; k != tiers.OpDelete && k != tiers.OpCloseSession &&
-			!k.IsReadOnly() {
-			return fmt.Errorf("%w: %w: %s", tiers.ErrUnavailable, tiers.ErrNoSpace, word)
+		switch k := txn.Ops[i].Kind; {
+		case k == tiers.OpDelete, k == tiers.OpCloseSession, k.IsReadOnly():
+		case k == tiers.OpOpenSession && isLive(t, txn.Session):
+		default:
+			return fmt.Errorf("%w: %w: %s", tiers.ErrUnavailable, tiers.ErrNoSpace, reason)
 		}
 	}
 	return nil
+}
+
+func isLive(t *tree.Tree, id tiers.SessionID) bool {
+	_, status := t.Session(id)
+	return status == tree.SessionLive
 }
 
 // lowSpaceWarning describes this member's free space if it is below the reserve, and otherwise

@@ -9,9 +9,9 @@ const (
 	// sizeMarkInterval is the number of log bytes between two marks, and thus the accuracy of
 	// logSizes.
 	sizeMarkInterval = 256 << 10
-	// entryOverhead is the approximate number of bytes that the log stores in addition to an
+	// EntryOverhead is the approximate number of bytes that the log stores in addition to an
 	// entry's data.
-	entryOverhead = 64
+	EntryOverhead = 64
 )
 
 // logSizes estimates the size of a suffix of the log without reading it. It counts only the entries

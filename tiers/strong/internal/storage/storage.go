@@ -31,6 +31,7 @@ import (
 	_ "github.com/strata-coord/strata/internal/logguard" // raft-wal takes over the standard logger
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/sys/deletion"
+	"github.com/strata-coord/strata/internal/sys/freespace"
 )
 
 // ErrCorrupt indicates that stored data was changed or lost since the member last stopped.
@@ -44,7 +45,21 @@ const (
 	metaFile     = metadb.FileName
 )
 
-const segmentSize = 16 << 20
+// segmentSize and minSegmentSize bound the size of a log segment; see segmentSizeFor.
+const (
+	segmentSize    = 16 << 20
+	minSegmentSize = 1 << 20
+)
+
+// segmentSizeFor returns the size of log segments on a disk of the given size, which is 0 if it is
+// unknown. The log allocates and frees whole segments, so on a small disk, large ones would take
+// the space that the next snapshot needs.
+func segmentSizeFor(total uint64) int {
+	if total == 0 {
+		return segmentSize
+	}
+	return int(min(segmentSize, max(minSegmentSize, total/32/minSegmentSize*minSegmentSize)))
+}
 
 // Options configures Open.
 type Options struct {
@@ -55,7 +70,8 @@ type Options struct {
 	Established bool
 	// Check verifies a snapshot by reading it to the end. If it is nil, snapshots are not verified.
 	Check func(io.Reader) error
-	// SegmentSize is the size in bytes of new log segments. The default is 16 MiB.
+	// SegmentSize is the size in bytes of new log segments. The default is 16 MiB, or a 32nd of a
+	// small disk.
 	SegmentSize int
 	// Files receives the files of the stores. If it is nil, deletions are not detected.
 	Files *deletion.Watch
@@ -73,8 +89,9 @@ type Stores struct {
 	Stable    raft.StableStore
 	Snapshots *Snapshots
 	// Reopen reopens the log after a failed write. The result replaces Log.
-	Reopen  func() (raft.LogStore, error)
-	closers []io.Closer
+	Reopen      func() (raft.LogStore, error)
+	closers     []io.Closer
+	logRemovals *remover
 }
 
 // Open opens the stores in o.Dir, or creates them if the directory has never held any. It returns
@@ -97,7 +114,8 @@ func Open(o Options) (_ *Stores, err error) {
 		}
 	}
 	log := newWALFile(filepath.Join(o.Dir, logDir), o.Logger.Named("wal"))
-	log.size, log.watch = cmp.Or(o.SegmentSize, log.size), o.Files
+	_, total, _ := freespace.Of(o.Dir) // total is 0 after an error
+	log.size, log.watch = cmp.Or(o.SegmentSize, segmentSizeFor(total)), o.Files
 	log.files, log.disk = cmp.Or(o.segmentFS, newSegmentFS(o.Disk)), o.Disk
 	// Closing the log leaves its metadata database open and locked, so close that separately after
 	// the log.
@@ -107,6 +125,7 @@ func Open(o Options) (_ *Stores, err error) {
 	}
 	s.closers = append(s.closers, log)
 	s.Reopen = log.reopen
+	s.logRemovals = log.removals
 
 	if s.Snapshots, err = newSnapshots(o, found.snapshot); err != nil {
 		return nil, fmt.Errorf("open the snapshots in %s: %w", o.Dir, err)
@@ -129,6 +148,12 @@ func Open(o Options) (_ *Stores, err error) {
 		err = nil // a cleanup job has deleted the empty directory
 	}
 	return s, errors.Join(err, o.Disk.SyncDir(o.Dir), o.Disk.SyncDir(filepath.Dir(o.Dir)))
+}
+
+// AwaitRemovals waits until the deleted log segments and snapshots have left the disk.
+func (s *Stores) AwaitRemovals() {
+	s.logRemovals.wait()
+	s.Snapshots.removals.wait()
 }
 
 // Close closes the stores in the reverse order of opening.

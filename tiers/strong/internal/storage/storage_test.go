@@ -153,3 +153,11 @@ func TestDirectoryNameIsNotUsedAsPattern(t *testing.T) {
 		})
 	}
 }
+
+func TestSmallDisksHaveSmallSegments(t *testing.T) {
+	for diskMiB, want := range map[uint64]int{0: 16, 8: 1, 100: 3, 300: 9, 512: 16, 1 << 20: 16} {
+		if got := segmentSizeFor(diskMiB << 20); got != want<<20 {
+			t.Errorf("segmentSizeFor(%d MiB) = %d bytes, want %d MiB", diskMiB, got, want)
+		}
+	}
+}
