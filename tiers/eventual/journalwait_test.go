@@ -35,7 +35,8 @@ type diskMember struct {
 
 	mu      sync.Mutex
 	fsync   time.Duration
-	rewrite time.Duration // the duration of an fsync of the file that a compaction writes
+	perMiB  time.Duration // the time for which each MiB delays an fsync of a compaction's file
+	synced  int64         // the size of that file at its last fsync
 	failure error
 	logged  bytes.Buffer
 }
@@ -70,10 +71,15 @@ func (m *diskMember) SimulatedFiles() atomicfile.FS {
 		if !strings.HasPrefix(name, journalFile) {
 			return nil
 		}
+		info, err := f.Stat()
+		if err != nil {
+			return err
+		}
 		m.mu.Lock()
 		duration, failure := m.fsync, m.failure
 		if name != journalFile {
-			duration = m.rewrite
+			duration = time.Duration((info.Size()-m.synced)>>20) * m.perMiB
+			m.synced = info.Size()
 		}
 		m.mu.Unlock()
 		<-time.After(duration)
@@ -314,6 +320,34 @@ func TestWaitIsLimitedFromTheWriteAndNotFromItsFsync(t *testing.T) {
 	})
 }
 
+func TestStallReleasesAllWaitingWritesWithOneWarning(t *testing.T) {
+	withDiskMember(t, func(t *testing.T, m *diskMember) {
+		m.setDisk(5*maxDelay, nil)
+		m.start(t, create("/services/a", tiers.Persistent))
+		<-time.After(maxDelay / 2)
+		if got := m.timeWrite(t, create("/services/b", tiers.Persistent)); got != maxDelay/2 {
+			t.Errorf("the second write took %v, want %v", got, maxDelay/2)
+		}
+		if got := m.warnings(); got != 1 {
+			t.Errorf("logged %d warnings, want 1", got)
+		}
+	})
+}
+
+func TestFollowWaitsForRequestOfAnotherTier(t *testing.T) {
+	withMember(t, func(t *testing.T, m *member) {
+		other := new(tiers.Pending)
+		read := m.tier.Follow(t.Context(), tiers.Query{Path: "/services"}, other)
+		if read.Answered() {
+			t.Error("the read completed before the request that it follows")
+		}
+		other.Complete(tiers.Receipt{}, nil)
+		if _, err := read.Wait(t.Context()); err != nil {
+			t.Errorf("read = %v, want nil", err)
+		}
+	})
+}
+
 func TestCloseAcknowledgesWaitingWritesOnlyAfterTheirFsync(t *testing.T) {
 	withDiskMember(t, func(t *testing.T, m *diskMember) {
 		began := time.Now()
@@ -337,7 +371,7 @@ func TestWritesStayDurableDuringLongCompaction(t *testing.T) {
 			return op
 		}
 		m.mu.Lock()
-		m.rewrite = maxDelay * 2 / 3 // the compaction has a periodic fsync, and a final one
+		m.perMiB = 55 * time.Millisecond // 16 MiB take less than maxDelay, and all 20 MiB more
 		m.mu.Unlock()
 		before, err := os.Stat(filepath.Join(m.dir, journalFile))
 		if err != nil {
@@ -352,6 +386,7 @@ func TestWritesStayDurableDuringLongCompaction(t *testing.T) {
 		<-time.After(3 * fsyncTime)
 		m.timeWrite(t, create("/services/during", tiers.Persistent))
 		<-time.After(2 * maxDelay)
+		m.timeWrite(t, create("/services/after", tiers.Persistent))
 
 		if after, err := os.Stat(filepath.Join(m.dir, journalFile)); err != nil || os.SameFile(before, after) {
 			t.Fatalf("the journal was not replaced (error: %v), want a compaction", err)
@@ -359,8 +394,10 @@ func TestWritesStayDurableDuringLongCompaction(t *testing.T) {
 		if got := m.warnings(); got != 0 {
 			t.Errorf("logged %d warnings, want none", got)
 		}
-		if !m.saved(t, "/services/during") {
-			t.Error("the compacted journal lacks the write during its compaction")
+		for _, path := range []string{"/services/during", "/services/after"} {
+			if !m.saved(t, path) {
+				t.Errorf("the compacted journal lacks %s", path)
+			}
 		}
 	})
 }
