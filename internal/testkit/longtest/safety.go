@@ -58,7 +58,8 @@ func Livenessf(t testing.TB, format string, args ...any) {
 	}
 }
 
-// Coverage counts the subjects that a search has checked. It is safe for concurrent use.
+// Coverage counts the subjects that a search has checked. It is safe for concurrent use, and its
+// zero value is ready for use.
 type Coverage struct {
 	mu     sync.Mutex
 	counts map[string]int // guarded by mu
@@ -68,6 +69,9 @@ type Coverage struct {
 func (c *Coverage) Add(subject string, n int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.counts == nil {
+		c.counts = make(map[string]int)
+	}
 	c.counts[subject] += n
 }
 

@@ -29,7 +29,7 @@ import (
 // and members can be standalone tiers.
 type cluster struct {
 	scenario
-	t         *testing.T
+	t         testing.TB
 	rand      *rand.Rand
 	checked   *longtest.Coverage
 	internals Internals
@@ -47,7 +47,7 @@ type cluster struct {
 // node is a machine that runs a member, an agent or an instance of a fleet.
 type node struct {
 	name, dir string
-	machine   *clustertest.Machine
+	machine   *machine
 	role      coord.Role
 	founder   bool
 	join      []string
@@ -129,9 +129,9 @@ func (n *node) eventualDir() string {
 	return filepath.Join(n.dir, "eventual")
 }
 
-func (n *node) journalFile() string { return filepath.Join(n.eventualDir(), "records.journal") }
+func (n *node) journalFile() string { return filepath.Join(n.eventualDir(), journalName) }
 
-func newCluster(t *testing.T, seed uint64, checked *longtest.Coverage, internals Internals) *cluster {
+func newCluster(t testing.TB, seed uint64, checked *longtest.Coverage, internals Internals) *cluster {
 	r := rand.New(rand.NewPCG(seed, 0))
 	c := &cluster{
 		scenario: newScenario(seed, r), t: t, rand: r, checked: checked, internals: internals,
@@ -196,7 +196,7 @@ func (c *cluster) addMember(prefix string) *node {
 	c.numbers++
 	n := &node{
 		name: fmt.Sprint(prefix, c.added), join: c.addresses(), number: c.numbers,
-		machine: clustertest.NewMachine(c.net, fmt.Sprint("10.0.0.", c.added)),
+		machine: &machine{Machine: clustertest.NewMachine(c.net, fmt.Sprint("10.0.0.", c.added))},
 		offset:  time.Duration(c.rand.Int64N(int64(2*c.skew+1))) - c.skew,
 	}
 	n.dir = filepath.Join(c.dir, n.name)
@@ -276,7 +276,7 @@ func (c *cluster) open(n *node) (*process, error) {
 		g.Logger = c.events.logger(n)
 	}
 	if c.deployment == Standalone {
-		return openStandalone(n, adjust)
+		return c.openStandalone(n, adjust)
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -306,8 +306,8 @@ func (c *cluster) open(n *node) (*process, error) {
 	return &process{tier: opened.Tier(), replica: replica, sessions: opened.Sessions(), node: opened}, nil
 }
 
-func openStandalone(n *node, adjust func(*eventual.Config)) (*process, error) {
-	port, err := peernet.Open(n.machine.Network, n.address(), peernet.Options{})
+func (c *cluster) openStandalone(n *node, adjust func(*eventual.Config)) (*process, error) {
+	port, err := peernet.Open(n.machine, n.address(), peernet.Options{})
 	if err != nil {
 		return nil, err
 	}
@@ -323,8 +323,12 @@ func openStandalone(n *node, adjust func(*eventual.Config)) (*process, error) {
 	if err != nil {
 		return nil, errors.Join(err, port.Close())
 	}
-	replica := func() tiers.Tier { return tier }
-	return &process{tier: tier, replica: replica, standalone: tier, port: port}, nil
+	var tree tiers.Tier = tier
+	if c.internals.flaw != nil {
+		tree = c.internals.flaw(tier)
+	}
+	replica := func() tiers.Tier { return tree }
+	return &process{tier: tree, replica: replica, standalone: tier, port: port}, nil
 }
 
 // collectStarted records the processes of the nodes that have finished starting.
@@ -398,10 +402,12 @@ func (c *cluster) crash(n *node) {
 	c.must(err)
 	files := make(map[string][]byte)
 	for _, path := range paths {
-		files[path], err = os.ReadFile(path)
+		content, err := os.ReadFile(path)
 		c.must(err)
+		files[path] = n.machine.afterPowerLoss(path, content)
 	}
 
+	n.machine.repairDisk()
 	_ = c.end(n, (*process).abort) // a node without power cannot end cleanly
 	for path, content := range files {
 		c.must(os.WriteFile(path, content, 0o600))
@@ -426,6 +432,7 @@ func (c *cluster) end(n *node, f func(*process) error) (err error) {
 	if err != nil {
 		c.logf("%s ended with: %v", n, err)
 	}
+	c.events.setBehind(n.name, false)
 	n.machine.PowerOff()
 	c.net.Thaw(n.machine.IP)
 	return err

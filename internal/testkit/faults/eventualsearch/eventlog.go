@@ -14,8 +14,12 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// reconciledMessage starts the message that a member logs after a reconciliation.
-const reconciledMessage = "compared all records"
+const (
+	// reconciledMessage starts the message that a member logs after a reconciliation.
+	reconciledMessage = "compared all records"
+	// behindMessage starts the warning that a member no longer waits for its journal.
+	behindMessage = "the eventual tier's journal is behind"
+)
 
 // eventLog collects the faults and the nodes' events. It prints the faults if the test fails. With
 // STRATA_TEST_LOG, it adds the nodes' logs. It is safe for concurrent use.
@@ -27,12 +31,13 @@ type eventLog struct {
 	mu        sync.Mutex
 	lines     []string            // guarded by mu
 	deletions map[string][]string // the nodes and times of deletion events, by path; guarded by mu
+	behind    map[string]bool     // the nodes whose process has logged behindMessage; guarded by mu
 }
 
-func newEventLog(t *testing.T, checked *longtest.Coverage) *eventLog {
+func newEventLog(t testing.TB, checked *longtest.Coverage) *eventLog {
 	l := &eventLog{
 		checked: checked, began: time.Now(), verbose: os.Getenv("STRATA_TEST_LOG") != "",
-		deletions: make(map[string][]string),
+		deletions: make(map[string][]string), behind: make(map[string]bool),
 	}
 	t.Cleanup(func() {
 		l.mu.Lock()
@@ -62,6 +67,19 @@ func (l *eventLog) takeDeletions() map[string][]string {
 	taken := l.deletions
 	l.deletions = make(map[string][]string)
 	return taken
+}
+
+// isBehind reports whether the process of n has warned that it no longer waits for its journal.
+func (l *eventLog) isBehind(n *node) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.behind[n.name]
+}
+
+func (l *eventLog) setBehind(name string, behind bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.behind[name] = behind
 }
 
 func (l *eventLog) watcher(n *node) tiers.Watcher { return &nodeEvents{l, n.name} }
@@ -98,7 +116,11 @@ func (e *nodeEvents) Handle(_ context.Context, r slog.Record) error {
 	if reconciled {
 		e.log.checked.Add(reconciliations, 1)
 	}
-	if !reconciled && !e.log.verbose {
+	behind := strings.HasPrefix(r.Message, behindMessage)
+	if behind {
+		e.log.setBehind(e.name, true)
+	}
+	if !reconciled && !behind && !e.log.verbose {
 		return nil
 	}
 	line := []string{r.Message}

@@ -4,12 +4,16 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
 
 // runRound injects faults while the clients write, and then repairs them.
-func (s *search) runRound() {
+func (s *search) runRound(round int) {
 	s.diskLost = false
 	s.replenish()
+	s.pass(2*time.Second, false) // the new clients connect
+	s.raceCreates()
 	s.pass(8*time.Second, true)
 
 	if s.retention > 0 && s.deployment == Standalone && s.oneIn(4) {
@@ -20,6 +24,14 @@ func (s *search) runRound() {
 	if s.deployment == Fleet || s.oneIn(3) {
 		s.changeMembers()
 	}
+
+	// Only the journal can preserve the writes of an isolated member.
+	n := s.anyMember()
+	s.isolate(n)
+	s.killOnSlowDisk(n, round == 1)
+	s.heal()
+	s.start(n)
+	s.pass(s.seconds(1, 5), true)
 
 	s.interruptions.Store(int32(s.rand.IntN(3)))
 	if s.outlastsRetention {
@@ -79,10 +91,11 @@ func (s *search) injectFault() {
 		}
 	case 4:
 		s.heal()
-	case 5, 6:
+	case 5:
 		s.burst(n, 50)
-		<-time.After(pick(s.rand, 0, 0, time.Millisecond, 40*time.Millisecond, 60*time.Millisecond))
-		s.kill(n)
+		s.killSoon(n)
+	case 6:
+		s.killOnSlowDisk(n, true)
 	case 7:
 		_ = s.stop(n) // n keeps its directory
 	case 8:
@@ -100,6 +113,8 @@ func (s *search) injectFault() {
 				s.start(n)
 			}
 		}
+	case 13:
+		s.killOnSlowDisk(n, false)
 	}
 
 	// Only a member that misses many writes needs a sync with several pages.
@@ -138,6 +153,43 @@ func (s *search) kill(n *node) {
 	s.awaitStart(n)
 	s.excuseLosses(n, false)
 	s.crash(n)
+}
+
+// killSoon crashes n before its last writes have left it, or before or after a background flush.
+func (s *search) killSoon(n *node) {
+	<-time.After(pick(s.rand, 0, 0, time.Millisecond, 40*time.Millisecond, 60*time.Millisecond))
+	s.kill(n)
+}
+
+// killOnSlowDisk crashes n just after it has acknowledged writes on a slow disk, which must survive.
+// If the disk stalls, n must instead warn and keep accepting writes, which the crash may lose.
+func (s *search) killOnSlowDisk(n *node, stalls bool) {
+	// The oracle assumes instant fsyncs for all earlier writes.
+	s.wait(func() { <-time.After(remoteFlush) })
+	if !n.isMember() {
+		return
+	}
+	if s.events.isBehind(n) {
+		longtest.Livenessf(s.t, "%s has stopped waiting for its journal, although its disk is healthy", n)
+	}
+	fsync := pick(s.rand, 2*time.Millisecond, 30*time.Millisecond)
+	if stalls {
+		fsync = stallTime
+	}
+	s.logf("fsyncs of %s take %v", n, fsync)
+	n.machine.slowDisk(fsync)
+
+	for range 10 {
+		if s.changePersistent(n, 30) && !s.events.isBehind(n) {
+			s.checked.Add(savedWrites, 1)
+		}
+	}
+	if !s.events.isBehind(n) {
+		s.kill(n)
+		return
+	}
+	s.burst(n, 50)
+	s.killSoon(n)
 }
 
 // wipe restarts n without its directory, or without its journal.

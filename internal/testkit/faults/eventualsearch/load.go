@@ -152,6 +152,9 @@ func (s *search) writeSome() {
 	if s.oneIn(3) {
 		s.createSequential(s.anyMember())
 	}
+	if s.oneIn(20) {
+		s.createUncontested(s.anyMember())
+	}
 	if len(s.sequential) > 0 && s.oneIn(5) {
 		s.delete(pick(s.rand, s.sequential...), s.anyMember())
 	}
@@ -174,14 +177,19 @@ func (s *search) burst(n *node, count int) {
 	// Time passes only if n has stopped serving its replica, and then each write could take
 	// seconds.
 	for start := time.Now(); count > 0 && time.Since(start) == 0; count-- {
-		switch k, percent := pick(s.rand, s.persistent...), s.rand.IntN(100); {
-		case percent < deletePercent:
-			s.delete(k, n)
-		case percent >= 90:
-			s.setACL(k, n)
-		default:
-			s.put(k, n)
-		}
+		s.changePersistent(n, deletePercent)
+	}
+}
+
+// changePersistent tries to write a random persistent znode at n, and reports whether it has.
+func (s *search) changePersistent(n *node, deletePercent int) bool {
+	switch k, percent := pick(s.rand, s.persistent...), s.rand.IntN(100); {
+	case percent < deletePercent:
+		return s.delete(k, n)
+	case percent >= 90:
+		return s.setACL(k, n)
+	default:
+		return s.put(k, n)
 	}
 }
 
@@ -197,7 +205,7 @@ func (s *search) createSequential(n *node) {
 		return
 	}
 	result := state{data: s.contents.next()}
-	w, path, err := submit(n, nil, tiers.Op{
+	w, path, err := s.submit(n, nil, tiers.Op{
 		Kind: tiers.OpCreate, Mode: tiers.PersistentSequential, Path: parent + "/item-",
 		Data: s.contents.encodeData(result.data), ACL: tiers.OpenACL,
 	})
@@ -257,10 +265,11 @@ func (s *search) writeShared() {
 // reports whether that has succeeded.
 func (s *search) deleteShared(path string) bool {
 	n := s.anyMember()
-	w, _, err := submit(n, nil, tiers.Op{Kind: tiers.OpDelete, Path: path})
+	w, _, err := s.submit(n, nil, tiers.Op{Kind: tiers.OpDelete, Path: path})
 	if err != nil && !w.uncertain {
 		return false
 	}
+	w.storedAt = time.Now().Add(ownFlush) // all the znodes may have been ephemeral
 	for _, k := range s.byPath[path] {
 		s.record(k, w)
 	}

@@ -43,9 +43,9 @@ func (s state) String() string {
 // it. After the faults, all members must show the same state: that of the last certain write, or of
 // a later one. A check then replaces the list with that state.
 //
-// For example, a check finds the data 1. Member A writes 2, B shows that and writes 3, and B
-// crashes 10 ms later. If another member shows 3 at that moment, all must end with 3. Otherwise
-// that write is uncertain, and they may agree on either 2 or 3.
+// For example, a check finds the data 1. Member A writes 2, B shows that and writes 3 while
+// its disk stalls, and B crashes 10 ms later. If another member shows 3 at that moment, all must
+// end with 3. Otherwise that write is uncertain, and they may agree on either 2 or 3.
 type key struct {
 	path   string
 	mode   tiers.CreateMode

@@ -1,6 +1,7 @@
 // Package eventualsearch runs the eventual tier through random faults on fake time. It checks that
 // a znode disappears only because a client, the end of its session or its TTL has removed it, and
-// that all members then agree.
+// that all members then agree. It also checks that concurrent creates have one winner while all
+// members reach each other.
 //
 // A seed selects a [Deployment], and runs several rounds of writes and faults. After each round,
 // the search repairs all faults, and compares every member's tree with an oracle that knows nothing
@@ -13,7 +14,8 @@
 //     Links have a limited rate, and some faults begin while a page is in flight.
 //   - Most seeds shorten the retention of tombstones from a day to a few minutes. Members are
 //     absent for longer than that, and have short runs that the others forget.
-//   - A crash loses the writes that the journal has not flushed.
+//   - A crash loses the writes that the journal has not synced. Members crash just after they have
+//     acknowledged writes on a slow disk, and while their disk stalls.
 package eventualsearch
 
 import (
@@ -38,6 +40,8 @@ const (
 	interruptedSyncs = "interrupted syncs"
 	reconciliations  = "reconciliations"
 	unflushedWrites  = "unflushed writes"
+	savedWrites      = "writes just before a crash"
+	races            = "races of creates"
 	conflicts        = "conflicting writes"
 	aclChanges       = "ACL changes"
 	sequentialNames  = "sequential names"
@@ -50,7 +54,7 @@ const (
 func Mechanisms() []string {
 	return []string{
 		wiretap.SyncPages, wiretap.RunSummaries, interruptedSyncs, reconciliations, unflushedWrites,
-		conflicts, aclChanges, sequentialNames, sharedPaths, sessionMoves, handovers,
+		savedWrites, races, conflicts, aclChanges, sequentialNames, sharedPaths, sessionMoves, handovers,
 	}
 }
 
@@ -148,10 +152,13 @@ type Internals struct {
 	// MemberTier returns the tree of a node's own member, or nil unless that serves eventual
 	// routes.
 	MemberTier func(*coord.Node) tiers.Tier
+
+	// flaw, if not nil, wraps each standalone tier to inject a bug. Its result must be comparable.
+	flaw func(tiers.Tier) tiers.Tier
 }
 
 // Run runs one seed. It must be called on fake time.
-func Run(t *testing.T, seed uint64, checked *longtest.Coverage, internals Internals) {
+func Run(t testing.TB, seed uint64, checked *longtest.Coverage, internals Internals) {
 	c := newCluster(t, seed, checked, internals)
 	s := &search{cluster: c, oracle: newOracle(c.skew), pages: make(chan [2]string, 1)}
 	c.whileWaiting = func() { s.driveClients(false) }
@@ -170,7 +177,7 @@ func Run(t *testing.T, seed uint64, checked *longtest.Coverage, internals Intern
 
 	for round := range rounds {
 		s.outlastsRetention = s.retention > 0 && (round == s.longRound || s.oneIn(10))
-		s.runRound()
+		s.runRound(round)
 		if !s.awaitReady() || !s.check() {
 			return
 		}

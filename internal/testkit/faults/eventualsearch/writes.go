@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// requestTimeout limits the requests that an agent forwards. A member responds immediately.
-	requestTimeout = time.Second
-	// A member stores its own writes within ownFlush, and those of others within remoteFlush.
+	// requestTimeout limits the requests that an agent forwards. A member responds within a second.
+	requestTimeout = 1500 * time.Millisecond
+	// A member stores its own writes of ephemeral znodes within ownFlush, and the writes of other
+	// members within remoteFlush.
 	ownFlush    = 51 * time.Millisecond
 	remoteFlush = 1001 * time.Millisecond
 )
@@ -191,37 +192,41 @@ func (s *search) delete(k *key, n *node) bool {
 	return s.apply(k, n, tiers.Op{Kind: tiers.OpDelete, Path: k.path}, missing, conflict)
 }
 
-// setACL changes the ACL of k at n. The key must have no TTL, because this does not renew it.
-func (s *search) setACL(k *key, n *node) {
+// setACL changes the ACL of k at n. The key must have no TTL, because this does not renew it. It
+// reports whether the write has succeeded.
+func (s *search) setACL(k *key, n *node) bool {
 	shown, conflict, ok := s.prepare(k, n)
 	if !ok || shown == missing {
-		return
+		return false
 	}
 	result := state{data: shown.data, acl: s.contents.next()}
 	op := tiers.Op{Kind: tiers.OpSetACL, Path: k.path, ACL: encodeACL(result.acl)}
 	if !conflict && !k.conflicted {
-		if s.apply(k, n, op, result, false) {
-			s.checked.Add(aclChanges, 1)
+		if !s.apply(k, n, op, result, false) {
+			return false
 		}
-		return
+		s.checked.Add(aclChanges, 1)
+		return true
 	}
 
 	// A setACL loses to a concurrent setData or delete, even an earlier one. It therefore belongs
 	// before the write that n has missed, and matters only if that write is lost.
 	missesOnlyLast := len(k.writes) == 2 && k.writes[0].state == shown
 	if !missesOnlyLast || k.last().data == shown.data || k.conflicted || s.outlastsRetention {
-		return
+		return false
 	}
-	if s.apply(k, n, op, result, true) {
-		k.writes[1], k.writes[2] = k.writes[2], k.writes[1]
-		k.frozen = true
+	if !s.apply(k, n, op, result, true) {
+		return false
 	}
+	k.writes[1], k.writes[2] = k.writes[2], k.writes[1]
+	k.frozen = true
+	return true
 }
 
 // apply submits op at n, and records that it gives k the state result. It reports whether the write
 // has succeeded.
 func (s *search) apply(k *key, n *node, op tiers.Op, result state, conflict bool) bool {
-	w, _, err := submit(n, k.owner, op)
+	w, _, err := s.submit(n, k.owner, op)
 	if err != nil && !w.uncertain {
 		return false
 	}
@@ -250,9 +255,13 @@ func replicaFor(n *node, owner *client) tiers.Tier {
 
 // submit sends op to n, for the session of owner unless that is nil. It returns the write without
 // its state, and the name of a created znode.
-func submit(n *node, owner *client, op tiers.Op) (w write, path string, err error) {
+func (s *search) submit(n *node, owner *client, op tiers.Op) (w write, path string, err error) {
 	op.Version = tiers.AnyVersion
-	txn := tiers.Txn{Ops: []tiers.Op{op}}
+	return s.submitTxn(n, owner, tiers.Txn{Ops: []tiers.Op{op}})
+}
+
+// submitTxn is like submit, for a transaction with one operation. Calls may be concurrent.
+func (s *search) submitTxn(n *node, owner *client, txn tiers.Txn) (w write, path string, err error) {
 	if owner != nil {
 		txn.Session = owner.lease.ID
 	}
@@ -264,9 +273,17 @@ func submit(n *node, owner *client, op tiers.Op) (w write, path string, err erro
 		path = receipt.Results[0].Path
 	}
 
-	// Only a request that takes no time has stayed within its node. Any other can fail because it
-	// has been applied twice.
-	w.storedAt = time.Now().Add(ownFlush)
+	// The write of a non-ephemeral znode is stored when it is acknowledged, unless its member has
+	// warned of its disk.
+	switch {
+	case s.events.isBehind(n):
+		w.storedAt = time.Now().Add(stallTime)
+	case owner != nil:
+		w.storedAt = time.Now().Add(ownFlush)
+	}
+
+	// Only a request that takes no time has certainly stayed within its node. Any other can fail
+	// because it has been applied twice.
 	if w.replica != nil && time.Since(w.at) == 0 {
 		w.holder = n
 	}
