@@ -1,14 +1,20 @@
 package coord
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/fleet"
+	"github.com/strata-coord/strata/internal/peernet"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/internal/sys/atomicfile"
 	"github.com/strata-coord/strata/internal/testkit/longtest"
 )
@@ -64,7 +70,102 @@ func TestFleetBootstrapWaitsForAllSeedNames(t *testing.T) {
 			t.Errorf("ReadyErr = %v, want the unresolved name", err)
 		}
 		env.publish("api-2", 2)
-		s.awaitVoters(2)
+		s.start(2)
+		s.awaitVoters(3)
+	})
+}
+
+func TestFleetBootstrapWaitsForEveryJoinAddress(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 8, 3, func(t *testing.T, s *testFleet) {
+		var logs logBuffer
+		s.tune = func(i int, c *Config) {
+			if i == 0 {
+				c.Logger = logs.logger()
+			}
+		}
+		s.requireNoBootstrap(0, 1)
+		silent := "Join address " + s.join[2]
+		if err := s.node(0).ReadyErr(); err == nil || !strings.Contains(err.Error(), silent) {
+			t.Errorf("ReadyErr = %v, want %q", err, silent)
+		}
+		if n := logs.lines("WARN", silent); n != 1 {
+			t.Errorf("warnings with %q = %d, want 1", silent, n)
+		}
+		s.start(2)
+		s.awaitVoters(3)
+	})
+}
+
+func TestFleetBootstrapCountsAliasesOnce(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 9, 2, func(t *testing.T, s *testFleet) {
+		env := s.withEnv(nil)
+		s.join = append(s.join, "a:7400", "b:7400", "c:7400")
+		env.publish("a", 0)
+		env.publish("b", 0)
+		env.records.Store("c", []string{"fd00::2", fleetHost(1), "10.9.9.9"})
+		s.boot(2)
+	})
+}
+
+func TestFleetBootstrapsWithoutReachingOwnAddress(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 10, 3, func(t *testing.T, s *testFleet) {
+		s.tune = func(i int, c *Config) {
+			if i == 2 {
+				c.Network = noHairpinNetwork{c.Network, c.Bind}
+			}
+		}
+		s.boot(3)
+	})
+}
+
+// noHairpinNetwork cannot dial the address at which other hosts reach this one, as behind a NAT.
+type noHairpinNetwork struct {
+	peernet.Network
+	own string
+}
+
+func (n noHairpinNetwork) SimulatedFiles() atomicfile.FS { return simhook.Files(n.Network) }
+
+func (n noHairpinNetwork) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if addr == n.own {
+		return nil, errors.New("no route to host")
+	}
+	return n.Network.Dial(ctx, addr)
+}
+
+// Only one instance knows of a silent address, as if DNS had given it a later response.
+func TestFleetBootstrapNeedsEverySeedToAgree(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 11, 3, func(t *testing.T, s *testFleet) {
+		s.tune = func(i int, c *Config) {
+			if i == 2 {
+				c.Join = append(slices.Clone(c.Join), fleetHost(3)+":7400")
+			}
+		}
+		s.requireNoBootstrap(upTo(3)...)
+		want := s.join[2] + " did not agree"
+		if err := s.node(0).ReadyErr(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("ReadyErr = %v, want %q", err, want)
+		}
+		s.start(3)
+		s.awaitVoters(3)
+	})
+}
+
+// A member with Role Replica cannot create a cluster, but its address responds and is empty.
+func TestFleetBootstrapsIfSeedIsEmptyMember(t *testing.T) {
+	t.Parallel()
+	withFleet(t, 12, 2, func(t *testing.T, s *testFleet) {
+		s.tune = func(i int, c *Config) {
+			if i == 1 {
+				c.Role = Replica
+			}
+		}
+		s.each(upTo(2), s.start)
+		ready(t, s.node(0))
 	})
 }
 
@@ -72,9 +173,10 @@ func TestFleetScaleUpDuringOutageDoesNotBootstrap(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ down, listInstances, added []int }{
-		"old instances listed": {upTo(3), upTo(5), []int{3, 4}},
-		"partial DNS response": {upTo(3), []int{3, 4}, []int{3, 4}},
-		"unlisted survivor":    {upTo(2), []int{3, 4, 5}, []int{3, 4, 5}},
+		"old instances listed":         {upTo(3), upTo(5), []int{3, 4}},
+		"new instances are a majority": {upTo(3), upTo(7), []int{3, 4, 5, 6}},
+		"partial DNS response":         {upTo(3), []int{3, 4}, []int{3, 4}},
+		"unlisted survivor":            {upTo(2), []int{3, 4, 5}, []int{3, 4, 5}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFleet(t, 3, 0, func(t *testing.T, s *testFleet) {

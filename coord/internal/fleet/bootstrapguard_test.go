@@ -2,84 +2,98 @@ package fleet
 
 import (
 	"errors"
-	"log/slog"
+	"fmt"
 	"strings"
 	"testing"
 )
 
-func TestSeedMajorityCountsUnreachableAndExpectedSeeds(t *testing.T) {
+// newSurvey parses entries such as "api=10.0.0.1:1>a,10.0.0.2:1", in which instance a responds at
+// the first address of the name api, and the second address is silent.
+func newSurvey(entries string) *joinSurvey {
+	s := &joinSurvey{responders: make(map[string]string), failures: make(map[string]error)}
+	for _, text := range strings.Fields(entries) {
+		name, addrs, _ := strings.Cut(text, "=")
+		entry := joinEntry{name: name}
+		for _, item := range strings.Split(addrs, ",") {
+			addr, responder, responds := strings.Cut(item, ">")
+			if responds {
+				s.responders[addr] = responder
+			} else {
+				s.failures[addr] = errors.New("connection refused")
+			}
+			entry.addrs = append(entry.addrs, addr)
+		}
+		s.set.entries = append(s.set.entries, entry)
+		s.set.addrs = sortedUnion(s.set.addrs, entry.addrs)
+	}
+	return s
+}
+
+func TestBootstrapRequiresEveryHostInJoin(t *testing.T) {
 	for _, c := range []struct {
-		desc                             string
-		join, expect, seeds, hosts, want int
+		name, join string
+		expect     int
+		want       string // a part of the error, or empty for none
 	}{
-		{"no Join addresses", 0, 0, 1, 1, 1},
-		{"unreachable Join addresses count", 3, 0, 1, 3, 2},
-		{"half is no majority", 4, 0, 2, 4, 3},
-		{"one name of a multihomed host", 1, 0, 1, 4, 1},
-		{"one name with more responding seeds", 1, 0, 5, 5, 3},
-		{"expected instances count before DNS lists them", 1, 5, 1, 1, 3},
-		{"unreachable hosts count after a scale-up", 1, 3, 3, 7, 4},
+		{"all respond", "=1:1>a =2:1>b =3:1>c", 0, ""},
+		{"a majority responds", "=1:1>a =2:1>b =3:1", 0, "address 3:1, which"},
+		{"the cause is reported", "=1:1", 0, "connection refused"},
+		{"an alias does not stand in for a silent host", "=1:1>a x=2:1>a =3:1", 0, "address 3:1,"},
+		{"two names of one host", "x=1:1>a y=1:1>a z=2:1>a", 0, ""},
+		{"aliases count once", "x=1:1>a y=2:1>a", 2, "belong to 1 instances"},
+		{"DNS lists too few hosts", "api=1:1>a,2:1>b", 3, "BootstrapExpect is 3"},
+		{"a multihomed host", "x=1:1>a,2:1,[1]:1", 0, ""},
+		{"a silent multihomed host", "x=1:1>a y=2:1,3:1", 0, "address 2:1 (y), 3:1 (y),"},
+		{"a name of several instances", "x=1:1>a,2:1>b,3:1", 0, "address 3:1 (x),"},
+		{"a service that began with one instance", "api=1:1,2:1>b", 1, "address 1:1 (api),"},
+		{"localhost", "localhost=1:1>a,[1]:1,[2]:1 localhost=1:2>b,[1]:2,[2]:2", 2, ""},
+		{"dual stack", "api=1:1>a,2:1>b,[1]:1>a,[2]:1>b", 2, ""},
+		{"dual stack counts once", "api=1:1>a,[1]:1>a", 2, "belong to 1 instances"},
+		{"listeners on IPv4", "api=1:1>a,2:1>b,[1]:1,[2]:1", 2, ""},
+		{"listeners on IPv6", "api=1:1,2:1,[1]:1>a,[2]:1>b", 2, ""},
+		{"listeners on either", "api=1:1>a,2:1,[1]:1,[2]:1>b", 2, ""},
+		{"a silent IPv4 listener", "api=1:1>a,2:1,[1]:1,[2]:1", 1, "address 2:1 (api),"},
+		{"a silent IPv6 listener", "api=1:1,2:1,[1]:1>a,[2]:1", 1, "address [2]:1 (api),"},
+		{"a silent host with only IPv6", "api=1:1>a,2:1>b,[1]:1>a,[3]:1,[4]:1", 2, "[3]:1 (api)"},
+		{"a long list", "=1 =2 =3 =4 =5 =6 =7 =8 =9 =10", 0, "7, 8 and 2 more,"},
 	} {
-		cfg := Config{Join: make([]string, c.join), BootstrapExpect: c.expect}
-		if got := cfg.seedMajority(c.seeds, c.hosts); got != c.want {
-			t.Errorf("%s: seedMajority = %d, want %d", c.desc, got, c.want)
+		err := newSurvey(c.join).check(c.expect)
+		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: check(%d) of %q = %v, want %q", c.name, c.expect, c.join, err, c.want)
 		}
 	}
 }
 
-// An instance that reaches only a minority of the seeds does not propose a bootstrap, but accepts
-// other proposals. An instance that cannot rule out an existing cluster does neither.
-func TestBootstrapIsVetoedWhileClusterMayAlreadyExist(t *testing.T) {
-	three := []string{"10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"}
-	for _, c := range []struct {
-		desc                  string
-		set                   seedSet
-		evidence              error
-		missing               int
-		wantPropose, wantVeto bool
-	}{
-		{"a majority responds", seedSet{hosts: three}, nil, 0, true, false},
-		{"a minority responds", seedSet{hosts: three}, nil, 1, false, false},
-		{"DNS lists too few hosts", seedSet{hosts: three[:2]}, nil, 0, false, true},
-		{"DNS fails", seedSet{hosts: three, err: errors.New("timeout")}, nil, 0, false, true},
-		{"a seed is a member", seedSet{hosts: three}, errors.New("member x"), 0, false, true},
-	} {
-		cfg := &Config{Join: []string{"seeds.test:1"}, BootstrapExpect: 3}
-		e := &exchange{cfg: cfg, instance: &Instance{
-			log: slog.New(slog.DiscardHandler), seeds: newSeedResolver(cfg),
-		}}
-		if !e.bootstrap.vetoed() {
-			t.Errorf("%s: vetoed = false before the first check, want true", c.desc)
-		}
-		e.bootstrap.evidence = c.evidence
-		propose := e.checkBootstrap(c.set, c.missing)
-		if veto := e.bootstrap.vetoed(); propose != c.wantPropose || veto != c.wantVeto {
-			t.Errorf("%s: propose, veto = %v, %v, want %v, %v",
-				c.desc, propose, veto, c.wantPropose, c.wantVeto)
-		}
+func TestBootstrapRequiresEveryNameToResolve(t *testing.T) {
+	s := newSurvey("x=1:1>a")
+	s.set.err = errors.New("resolve x: timeout")
+	if err := s.check(0); !errors.Is(err, s.set.err) {
+		t.Errorf("check = %v, want the error of the lookup", err)
+	}
+}
+
+func TestBootstrapIsVetoedBeforeFirstCheck(t *testing.T) {
+	if !new(bootstrapState).vetoed() {
+		t.Error("vetoed = false, want true")
 	}
 }
 
 func TestFoundersAreSpreadOverZones(t *testing.T) {
-	seeds := make(map[string]seed)
-	for _, name := range strings.Fields("a1 a2 a3 b4 b5 c6") {
-		seeds[name] = seed{Status: Status{Name: name, Zone: name[:1]}}
-	}
-	for promisers, want := range map[string]string{
+	for all, want := range map[string]string{
 		"a1 a2 a3 b4 b5 c6": "a1 b4 c6",
 		"a1 a2 a3 b5":       "a1 a2 b5",
 		"b4 a3":             "a3 b4",
 	} {
-		promised := make(map[string]Acceptor)
-		for _, name := range strings.Fields(promisers) {
-			promised[name] = Acceptor{}
+		seeds := make(map[string]seed)
+		for _, name := range strings.Fields(all) {
+			seeds[name] = seed{Status: Status{Name: name, Zone: name[:1]}}
 		}
 		var names []string
-		for _, f := range chooseFounders(3, seeds, promised) {
+		for _, f := range chooseFounders(3, seeds) {
 			names = append(names, f.Name)
 		}
 		if got := strings.Join(names, " "); got != want {
-			t.Errorf("chooseFounders(%s) = %q, want %q", promisers, got, want)
+			t.Errorf("chooseFounders(%s) = %q, want %q", all, got, want)
 		}
 	}
 }

@@ -3,10 +3,13 @@ package fleet
 import "cmp"
 
 // The seeds, which are the instances at the Join addresses, choose the voters of a fleet's first
-// cluster by single-decree Paxos. A proposer first has a majority of the seeds promise to reject
-// lower ballots and report what they have accepted. It then has a majority accept the latest of
-// those values, or its own choice if there is none. Any two majorities intersect, so at most one
-// set of voters is chosen despite failures, and another seed can always continue.
+// cluster by single-decree Paxos. A proposer first has the seeds promise to reject lower ballots
+// and report what they have accepted. It then has them accept the latest of those values, or its
+// own choice if there is none. At most one set of voters is thus chosen despite failures, and
+// another seed can continue an interrupted proposal.
+//
+// Both phases require every seed instead of a majority, because DNS can give two proposers
+// different sets of seeds. Their majorities need not intersect, but one common seed suffices.
 
 // Ballot is the number of a Paxos proposal. No two proposals have the same ballot.
 type Ballot struct {

@@ -7,25 +7,30 @@ import (
 	"testing"
 )
 
-// Despite interrupted proposers and lost messages, at most one value is chosen. An uncontested
-// proposer succeeds.
+// Despite interrupted proposers and lost messages, at most one value is chosen, even if the
+// proposers have only one seed in common. An uncontested proposer succeeds.
 func TestPaxosDecidesOnce(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		seeds := make([]Acceptor, 1+r.IntN(6))
-		majority := len(seeds)/2 + 1
 		var decided []Founder
 		// propose reports whether a value was chosen. Each message arrives with the given
 		// probability.
 		propose := func(by string, round uint64, arrives float64) bool {
 			b := Ballot{Round: round, By: by}
+			known := []int{0}
+			for i := 1; i < len(seeds); i++ {
+				if r.IntN(2) == 0 {
+					known = append(known, i)
+				}
+			}
 			var promised []Acceptor
-			for i := range seeds {
+			for _, i := range known {
 				if r.Float64() < arrives && seeds[i].Promise(b) && r.Float64() < arrives {
 					promised = append(promised, seeds[i])
 				}
 			}
-			if len(promised) < majority {
+			if len(promised) < len(known) {
 				return false
 			}
 			choice := lastAccepted(promised)
@@ -33,12 +38,12 @@ func TestPaxosDecidesOnce(t *testing.T) {
 				choice = []Founder{{Name: by}}
 			}
 			taken := 0
-			for i := range seeds {
+			for _, i := range known {
 				if r.Float64() < arrives && seeds[i].Accept(b, choice) {
 					taken++
 				}
 			}
-			if taken < majority {
+			if taken < len(known) {
 				return false
 			}
 			if decided != nil && !slices.Equal(decided, choice) {

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -40,12 +39,16 @@ type seedName struct {
 
 // seedSet is the resolved form of Config.Join.
 type seedSet struct {
-	addrs []string // sorted
-	// hosts is the subset of addrs that keeps only the IPv4 or only the IPv6 addresses of each DNS
-	// name, so that a dual-stack host counts once.
-	hosts []string
+	entries []joinEntry
+	addrs   []string // those of all entries; sorted and distinct
 	// err is non-nil if a name did not resolve. Its previous addresses are still included.
 	err error
+}
+
+// joinEntry is an entry of Config.Join with the addresses that it stands for.
+type joinEntry struct {
+	name  string   // empty if the entry is an IP address
+	addrs []string // sorted
 }
 
 func newSeedResolver(cfg *Config) *seedResolver {
@@ -100,27 +103,19 @@ func (r *seedResolver) resolve(ctx context.Context) seedSet {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var set seedSet
+	for _, addr := range r.literals {
+		set.entries = append(set.entries, joinEntry{addrs: []string{addr}})
+	}
 	for _, name := range r.names {
 		if err := name.record(r.resolver.Peek(name.host)); err != nil {
 			set.err = errors.Join(set.err, fmt.Errorf("resolve %s: %w", name.host, err))
 		}
-
-		var v4, v6 []string
-		for addr := range name.seen {
-			if strings.HasPrefix(addr, "[") {
-				v6 = append(v6, addr)
-			} else {
-				v4 = append(v4, addr)
-			}
-		}
-		set.addrs = append(append(set.addrs, v4...), v6...)
-		if len(v6) > len(v4) {
-			set.hosts = append(set.hosts, v6...)
-		} else {
-			set.hosts = append(set.hosts, v4...)
-		}
+		set.entries = append(set.entries, joinEntry{name.host, slices.Sorted(maps.Keys(name.seen))})
 	}
-	set.addrs, set.hosts = sortedUnion(set.addrs, r.literals), sortedUnion(set.hosts, r.literals)
+	for _, entry := range set.entries {
+		set.addrs = append(set.addrs, entry.addrs...)
+	}
+	set.addrs = sortedUnion(set.addrs)
 	return set
 }
 
