@@ -131,6 +131,25 @@ func TestServicesCommandsRegisterListAndDrain(t *testing.T) {
 		t.Errorf("register of a drained ID printed %q, want a warning with the reason", output)
 	}
 	register.stop()
+
+	register = startCommand(t, "services", "register", "shared", addr)
+	register.expectLine("registered " + addr)
+	successor := startCommand(t, "services", "register", "shared", addr)
+	successor.expectLine("registered " + addr)
+	output = ""
+	for range 2 { // the warning and the state, in either order
+		register.lines.Scan()
+		output += register.lines.Text()
+	}
+	if !strings.Contains(output, "until the ID is free") || !strings.Contains(output, "not registered") {
+		t.Errorf("replaced register printed %q, want a warning and its state", output)
+	}
+	successor.stop()
+	register.expectLine("registered " + addr)
+	if code := register.stop(); code != 0 {
+		t.Errorf("register after its return: exit %d, want 0", code)
+	}
+
 	if code := watch.stop(); code != 0 {
 		t.Errorf("watch: exit %d, want 0", code)
 	}

@@ -1,6 +1,7 @@
 package discovery
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,7 +48,7 @@ func (r *Registration) reconcile(ctx context.Context) error {
 	} else {
 		err = r.remove(ctx, nil)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrReplaced) {
 		r.watcher.markDirty()
 	}
 	r.mu.Lock()
@@ -75,10 +76,16 @@ func (r *Registration) enter(ctx context.Context, want *wanted) error {
 			Watch: &tiers.WatchSpec{Watcher: &r.watcher, Scope: tiers.ScopePersistent},
 		}, nil)
 	}
-	if err := r.own(ctx, s, want); err != nil {
+	err = r.own(ctx, s, want)
+	if err != nil && !errors.Is(err, ErrReplaced) {
 		return err
 	}
-	if _, err = r.watch.Wait(ctx); err == nil {
+	return cmp.Or(r.awaitWatch(ctx), err) // a replaced instance depends on the watch too
+}
+
+// awaitWatch waits until the watch that enter has requested is set.
+func (r *Registration) awaitWatch(ctx context.Context) error {
+	if _, err := r.watch.Wait(ctx); err == nil {
 		return nil
 	}
 	if ctx.Err() != nil { // the instance is registered; the next reconcile checks the watch
@@ -87,7 +94,7 @@ func (r *Registration) enter(ctx context.Context, want *wanted) error {
 	}
 	// Fall back to AddWatch. Setting the watch with a read fails if the replica is more stale than
 	// the path's route allows, but AddWatch has no such limit.
-	if err = r.tier.AddWatch(r.path, tiers.ScopePersistent, &r.watcher); err != nil {
+	if err := r.tier.AddWatch(r.path, tiers.ScopePersistent, &r.watcher); err != nil {
 		return err
 	}
 	r.watch = tiers.Completed(tiers.Receipt{}, nil)
@@ -112,44 +119,46 @@ func (r *Registration) readStat(ctx context.Context) (tiers.View, error) {
 
 // known returns the znode's metadata, and avoids a read if the cached state is still valid.
 func (r *Registration) known(ctx context.Context, s *session.Session) (tiers.View, error) {
-	_, ownerEnded := r.past[r.seen.EphemeralOwner]
 	switch {
-	case r.session == nil && len(r.past) == 0:
+	case !r.entered:
 		// On first registration, assume that the znode is missing. The create fails if it is not.
 		return tiers.View{}, tiers.ErrNoNode
 	case r.session == s && r.there && !r.watcher.isDirty():
 		return tiers.View{Stat: r.seen}, nil
-	case r.session == nil && ownerEnded && !r.watcher.isDirty():
+	case r.session == nil && r.sessions[r.seen.EphemeralOwner] && !r.watcher.isDirty():
 		// The takeover must arrive before the cluster ends the previous session. In a busy process,
-		// one more round trip can take longer than that.
+		// one more round trip can take longer than that. The event of another process's takeover
+		// would have arrived before the response that opened s.
 		return tiers.View{Stat: r.seen}, nil
 	}
 	return r.readStat(ctx)
 }
 
 // own ensures that the instance's znode exists, belongs to session s and holds the latest data.
+// After the first registration, it fails with ErrReplaced if another process owns the znode.
 func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted) error {
-	owned := r.session == s // s has owned the znode before
+	r.sessions[s.ID()] = true
 	for view, err := r.known(ctx, s); ; view, err = r.readStat(ctx) {
 		owner := view.Stat.EphemeralOwner
-		_, ours := r.past[owner]
 		switch {
 		case err == nil && owner == s.ID():
+			r.markEntered(s)
 			r.session, r.writer, r.there = s, s, true
 			if r.isWritten(want) {
 				return r.adoptExternalMark(ctx, want, &view.Stat)
 			}
 			var done bool
-			if done, err = r.write(ctx, s, want, view.Stat.Version); done {
+			if done, err = r.write(ctx, s, want, &view.Stat); done {
 				return nil
 			}
 		case err == nil && owner == 0:
 			return &tiers.OpError{Op: "register", Path: r.path,
 				Err: fmt.Errorf("%w and is not ephemeral: delete it", tiers.ErrNodeExists)}
-		case err == nil && owned && !ours:
+		case err == nil && r.entered && !r.sessions[owner]:
+			r.seen, r.there = view.Stat, true
 			return fmt.Errorf("%s: %w", r.path, ErrReplaced)
 		case err == nil:
-			err = r.takeOver(ctx, s, want)
+			err = r.takeOver(ctx, s, want, &view.Stat)
 		case errors.Is(err, tiers.ErrNoNode) && r.there && !r.tier.Contract(r.path).Multi:
 			// A takeover by another session starts with a delete. Wait before recreating the znode,
 			// so that the two sessions do not compete for it.
@@ -173,11 +182,30 @@ func (r *Registration) own(ctx context.Context, s *session.Session, want *wanted
 	}
 }
 
+// markEntered records that the instance has been registered, in session s.
+func (r *Registration) markEntered(s *session.Session) {
+	if !r.entered {
+		r.entered, r.log = true, steps.LoggerOf(s)
+	}
+}
+
 // do applies ops in session s, and records what a later removal has to undo.
+//
+// If at is not nil, ops are meant for the znode that it describes. On tiers with zxid checks, do
+// fails with ErrBadVersion if another znode has replaced that one. A version cannot show that,
+// because every znode starts with the same.
 func (r *Registration) do(
-	ctx context.Context, s *session.Session, ops ...tiers.Op,
+	ctx context.Context, s *session.Session, at *tiers.Stat, ops ...tiers.Op,
 ) (tiers.Receipt, error) {
-	receipt, err := tiers.Do(ctx, r.tier, tiers.Txn{Session: s.ID(), Ops: ops})
+	var checks []tiers.Op
+	if at != nil {
+		checks = []tiers.Op{{Kind: tiers.OpCheckCzxid, Path: r.path, AsOf: at.Czxid}}
+	}
+	txn := tiers.Txn{Session: s.ID(), Ops: ops}
+	receipt, err := steps.Swap(ctx, r.tier, txn, checks...)
+	if at != nil && errors.Is(err, tiers.ErrNoAuth) && !errors.Is(err, tiers.ErrUnknownOutcome) {
+		receipt, err = tiers.Do(ctx, r.tier, txn) // only the check needs read permission
+	}
 	if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
 		r.writer, r.unsettled = s, err
 	}
@@ -207,35 +235,46 @@ func (r *Registration) isWritten(want *wanted) bool {
 func (r *Registration) markWritten(want *wanted) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.written = want.change
+	r.written = max(r.written, want.change)
 }
 
 // submit executes an operation that writes the instance's data, and records the znode's resulting
 // metadata. It returns false if the znode must be read again.
 func (r *Registration) submit(
-	ctx context.Context, s *session.Session, want *wanted, op tiers.Op,
+	ctx context.Context, s *session.Session, want *wanted, at *tiers.Stat, op tiers.Op,
 ) (bool, error) {
 	r.watcher.expect(want.data)
-	done, err := r.do(ctx, s, op)
+	done, err := r.do(ctx, s, at, op)
 	r.watcher.written()
 	if err != nil {
 		return false, err
 	}
+	r.markEntered(s)
 	r.markWritten(want)
 	r.seen = done.Results[0].Stat
 	return r.seen.EphemeralOwner == s.ID(), nil
 }
 
-// write updates the znode's data. On tiers with conditional writes, version prevents it from
-// overwriting another session's znode. It returns false if the znode must be read again.
+// write updates the data of the znode that at describes, unless another session has replaced it. It
+// returns false if the znode must be read again.
 func (r *Registration) write(
-	ctx context.Context, s *session.Session, want *wanted, version int32,
+	ctx context.Context, s *session.Session, want *wanted, at *tiers.Stat,
 ) (bool, error) {
-	if !r.tier.Contract(r.path).Conditional {
-		version = tiers.AnyVersion
+	op := tiers.Op{Kind: tiers.OpSetData, Path: r.path, Data: want.data, Version: at.Version}
+	if r.noVersions {
+		op.Version = tiers.AnyVersion
 	}
-	done, err := r.submit(ctx, s, want, tiers.Op{Kind: tiers.OpSetData, Path: r.path,
-		Data: want.data, Version: version})
+	done, err := r.submit(ctx, s, want, at, op)
+	if steps.Unsupported(err) && !r.noVersions {
+		// The eventual tier accepts a version only from the znode's owner, so the write has met
+		// another session's znode. A custom tier may accept no version at all.
+		view, readErr := r.readStat(ctx)
+		if readErr != nil || view.Stat.EphemeralOwner != s.ID() {
+			return false, nil
+		}
+		r.noVersions = true
+		return r.write(ctx, s, want, at)
+	}
 	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrBadVersion) {
 		return false, nil
 	}
@@ -247,10 +286,10 @@ func (r *Registration) write(
 func (r *Registration) create(
 	ctx context.Context, s *session.Session, want *wanted,
 ) (bool, error) {
-	done, err := r.submit(ctx, s, want, r.createOp(want))
+	done, err := r.submit(ctx, s, want, nil, r.createOp(want))
 	if errors.Is(err, tiers.ErrNoNode) && !errors.Is(err, tiers.ErrUnknownOutcome) &&
 		servicedir.Start(ctx, r.tier, s.ID(), steps.Parent(r.path)) {
-		done, err = r.submit(ctx, s, want, r.createOp(want))
+		done, err = r.submit(ctx, s, want, nil, r.createOp(want))
 	}
 	switch {
 	case errors.Is(err, tiers.ErrNodeExists):
@@ -261,22 +300,28 @@ func (r *Registration) create(
 	return done, err
 }
 
-// takeOver replaces the existing znode with one owned by s. It uses one transaction, so that
-// watchers never see the instance missing. The eventual tier accepts that although its contract has
-// no Multi. If the tier refuses, takeOver only deletes the znode.
-func (r *Registration) takeOver(ctx context.Context, s *session.Session, want *wanted) error {
-	remove := tiers.Op{Kind: tiers.OpDelete, Path: r.path, Version: tiers.AnyVersion}
-	_, err := r.do(ctx, s, remove, r.createOp(want))
+// takeOver replaces the znode that at describes with one owned by s. It uses one transaction, so
+// that watchers never see the instance missing. The eventual tier accepts that although its contract
+// has no Multi. If the tier refuses, takeOver only deletes the znode.
+func (r *Registration) takeOver(
+	ctx context.Context, s *session.Session, want *wanted, at *tiers.Stat,
+) error {
+	_, err := r.do(ctx, s, at, r.deleteOp(), r.createOp(want))
 	switch {
 	case err == nil:
+		r.markEntered(s)
 		r.markWritten(want)
 	case errors.Is(err, tiers.ErrContract):
-		_, err = r.do(ctx, s, remove)
+		_, err = r.do(ctx, s, at, r.deleteOp())
 	}
-	if errors.Is(err, tiers.ErrNoNode) {
+	if errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrBadVersion) {
 		return nil
 	}
 	return err
+}
+
+func (r *Registration) deleteOp() tiers.Op {
+	return tiers.Op{Kind: tiers.OpDelete, Path: r.path, Version: tiers.AnyVersion}
 }
 
 func (r *Registration) createOp(want *wanted) tiers.Op {
@@ -289,16 +334,8 @@ func (r *Registration) remove(ctx context.Context, last []byte) error {
 	if r.writer == nil || r.writer.Context().Err() != nil {
 		return nil // any znode is deleted with its session
 	}
-	var view tiers.View
 	err := r.settle(ctx)
 	if err == nil {
-		view, err = r.tier.Read(ctx, tiers.Query{Path: r.path, Want: tiers.WantStat})
-	}
-	if err == nil {
-		owner := view.Stat.EphemeralOwner
-		if _, ours := r.past[owner]; !ours && owner != r.writer.ID() {
-			return nil
-		}
 		err = r.delete(ctx, last)
 	}
 	if err == nil || errors.Is(err, tiers.ErrNoNode) || errors.Is(err, tiers.ErrSessionExpired) {
@@ -308,12 +345,15 @@ func (r *Registration) remove(ctx context.Context, last []byte) error {
 	return err
 }
 
-// delete writes the given final data to the instance's znode, unless it is nil, and then deletes
-// the znode.
+// delete implements remove, once no earlier write can still be applied.
 func (r *Registration) delete(ctx context.Context, last []byte) error {
+	view, err := r.tier.Read(ctx, tiers.Query{Path: r.path, Want: tiers.WantStat})
+	if err != nil || !r.sessions[view.Stat.EphemeralOwner] {
+		return err
+	}
+
 	ops := []tiers.Op{
-		{Kind: tiers.OpSetData, Path: r.path, Data: last, Version: tiers.AnyVersion},
-		{Kind: tiers.OpDelete, Path: r.path, Version: tiers.AnyVersion},
+		{Kind: tiers.OpSetData, Path: r.path, Data: last, Version: tiers.AnyVersion}, r.deleteOp(),
 	}
 	switch {
 	case last == nil:
@@ -321,11 +361,14 @@ func (r *Registration) delete(ctx context.Context, last []byte) error {
 	case !r.tier.Contract(r.path).Multi:
 		// Errors are ignored: without its final Draining state, the instance merely appears to have
 		// crashed.
-		_, _ = r.do(ctx, r.writer, ops[0])
+		_, _ = r.write(ctx, r.writer, &wanted{data: last}, &view.Stat)
 		_ = retry.Sleep(ctx, finalStateDelay)
-		ops = ops[1:]
+		return r.delete(ctx, nil) // a successor may have taken the znode over meanwhile
 	}
-	_, err := r.do(ctx, r.writer, ops...)
+	_, err = r.do(ctx, r.writer, &view.Stat, ops...)
+	if errors.Is(err, tiers.ErrBadVersion) {
+		return r.delete(ctx, last)
+	}
 	return err
 }
 
@@ -337,6 +380,9 @@ func (r *Registration) leave(ctx context.Context) error {
 		return nil
 	}
 	task := cleanup.Start(s, r.path, func(ctx context.Context) error { return r.remove(ctx, last) })
+	if errors.Is(r.Err(), ErrReplaced) {
+		return nil // the task is only a precaution, so an outage must not delay the caller
+	}
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
 	err := task.Wait(ctx)

@@ -53,6 +53,11 @@ func TestRegisterAndUpdateNeedOneTransaction(t *testing.T) {
 		if got := takeCounts(); got != "1 txns, 1 watches, 0 reads" {
 			t.Errorf("Register() sent %s, want 1 txn and 1 watch", got)
 		}
+		if !tier.Contract(service).Conditional {
+			// Unlike the eventual tier, this one accepts no version, which the first update finds out.
+			setWeight(t, r, 4)
+			takeCounts()
+		}
 		if err := r.Update(t.Context(), func(i *discovery.Instance) { i.Weight = 2 }); err != nil {
 			t.Error(err)
 		}

@@ -166,6 +166,25 @@ func TestInstanceStaysListedWhenRenewedAtAnotherHTTPServer(t *testing.T) {
 	})
 }
 
+// A server that has lost a registration to another one must not undo the client's DELETE there.
+func TestReplacedHTTPRegistrationDoesNotReturn(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		first, stopFirst := c.frontend(t, discoveryhttp.Config{})
+		defer stopFirst()
+		second, stopSecond := c.frontend(t, discoveryhttp.Config{})
+		defer stopSecond()
+		first.wantResponse(201, "", "PUT", api+"/a:1", "")
+		second.wantResponse(201, "", "PUT", api+"/a:1", "")
+		advance(time.Second)
+		second.wantResponse(204, "", "DELETE", api+"/a:1", "")
+		advance(5 * time.Second)
+		if i, err := discovery.Get(t.Context(), first, "/services/api", "a:1"); err == nil {
+			t.Errorf("instance after its DELETE = %+v, want none", i)
+		}
+		first.wantResponse(201, "", "PUT", api+"/a:1", "")
+	})
+}
+
 // TestShutdownDrainsInstancesUntilRenewedElsewhere covers an agent whose host shuts down.
 func TestShutdownDrainsInstancesUntilRenewedElsewhere(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
