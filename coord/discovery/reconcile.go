@@ -189,6 +189,11 @@ func (r *Registration) markEntered(s *session.Session) {
 	}
 }
 
+// wasReplaced reports whether another process owned the znode when the registration last saw it.
+func (r *Registration) wasReplaced() bool {
+	return r.entered && !r.sessions[r.seen.EphemeralOwner]
+}
+
 // do applies ops in session s, and records what a later removal has to undo.
 //
 // If at is not nil, ops are meant for the znode that it describes. On tiers with zxid checks, do
@@ -201,7 +206,12 @@ func (r *Registration) do(
 	if at != nil {
 		checks = []tiers.Op{{Kind: tiers.OpCheckCzxid, Path: r.path, AsOf: at.Czxid}}
 	}
+
+	// Several replaced instances create the znode at the same moment. On an eventual route, the
+	// losers' znodes would remain hidden, and appear when the winner's session ends.
 	txn := tiers.Txn{Session: s.ID(), Ops: ops}
+	txn.Exclusive = r.wasReplaced() && ops[0].Kind == tiers.OpCreate
+
 	receipt, err := steps.Swap(ctx, r.tier, txn, checks...)
 	if at != nil && errors.Is(err, tiers.ErrNoAuth) && !errors.Is(err, tiers.ErrUnknownOutcome) {
 		receipt, err = tiers.Do(ctx, r.tier, txn) // only the check needs read permission
@@ -306,11 +316,12 @@ func (r *Registration) create(
 func (r *Registration) takeOver(
 	ctx context.Context, s *session.Session, want *wanted, at *tiers.Stat,
 ) error {
-	_, err := r.do(ctx, s, at, r.deleteOp(), r.createOp(want))
+	done, err := r.do(ctx, s, at, r.deleteOp(), r.createOp(want))
 	switch {
 	case err == nil:
 		r.markEntered(s)
 		r.markWritten(want)
+		r.seen = done.Results[1].Stat
 	case errors.Is(err, tiers.ErrContract):
 		_, err = r.do(ctx, s, at, r.deleteOp())
 	}
@@ -379,9 +390,10 @@ func (r *Registration) leave(ctx context.Context) error {
 	if s == nil {
 		return nil
 	}
+	isPrecaution := r.wasReplaced() && r.unsettled == nil
 	task := cleanup.Start(s, r.path, func(ctx context.Context) error { return r.remove(ctx, last) })
-	if errors.Is(r.Err(), ErrReplaced) {
-		return nil // the task is only a precaution, so an outage must not delay the caller
+	if isPrecaution {
+		return nil // the instance is not registered, so an outage must not delay the caller
 	}
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()

@@ -341,7 +341,12 @@ func TestWaitingInstancesDoNotCompete(t *testing.T) {
 			wantShared(t, c.Node(2), dir, want)
 			advance(250 * time.Millisecond)
 		}
+
+		// The loser must leave no hidden znode that the end of the winner's session would reveal.
 		unregister(t, all[loser])
-		unregister(t, all[winner])
+		all[winner].Abandon()
+		c.ExpireSessions(winner)
+		advance(3 * time.Second)
+		wantShared(t, c.Node(2), dir, "")
 	})
 }
