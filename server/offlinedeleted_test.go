@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"net"
+	"slices"
 	"testing"
 	"time"
 
@@ -47,4 +48,123 @@ func TestOfflineAgentReportsNoDeletionOfNewerEventualZnode(t *testing.T) {
 		wantCode(t, conn, jute.NodeOp{Op: jute.OpGetData, Path: "/services/old"}, jute.CodeOK)
 		time.Sleep(2 * time.Second)
 	})
+}
+
+// A watch on the outdated cache lowers the client's zxid, so the cache appears to be recent enough
+// to check the watches that the client has set at the member.
+func TestOfflineAgentReportsNoFalseEventAfterLoweringZxid(t *testing.T) {
+	t.Parallel()
+	runOutage(t, "readonly", func(o *outage) {
+		const removedPath = settingDir + "/removed"
+		member := o.memberOf(o.agent)
+		o.put(o.t, member, removedPath, "")
+		<-time.After(time.Second)
+		o.outrunCache()
+		wantCode(o.t, o.conn, jute.NodeOp{Op: jute.OpDelete, Path: removedPath, Version: -1}, jute.CodeOK)
+		wantCode(o.t, o.conn, watchedRead(jute.OpExists, removedPath), jute.CodeNoNode)
+		wantCode(o.t, o.conn, watchedRead(jute.OpGetChildren, addedPath), jute.CodeOK)
+		before := wantCode(o.t, o.conn, watchedRead(jute.OpGetData, addedPath), jute.CodeOK)
+		o.killAll()
+		<-time.After(pastFailover)
+		after := wantCode(o.t, o.conn, watchedRead(jute.OpGetData, settingPath), jute.CodeOK)
+		if after.Zxid >= before.Zxid {
+			o.t.Fatalf("zxid after a watch on the outdated cache = %d, want less than %d", after.Zxid, before.Zxid)
+		}
+
+		o.conn.Close()
+		session := o.conn.Session()
+		session.Seen = after.Zxid
+		conn := o.connect(o.t, o.agent, session)
+		conn.OnEvent(func(e jute.WatcherEvent) { o.t.Errorf("event = %+v, want none: the znode is unchanged", e) })
+		restore := jute.SetWatches{
+			Since: after.Zxid, Data: []string{addedPath}, Exist: []string{removedPath},
+			Children: []string{addedPath},
+		}
+		conn.Send(jute.OpSetWatches, restore.Append(nil, false), func(zkclient.Reply) {})
+		wantCode(o.t, conn, jute.NodeOp{Op: jute.OpGetData, Path: settingPath}, jute.CodeOK)
+		wantCode(o.t, conn, jute.NodeOp{Op: jute.OpGetData, Path: addedPath}, jute.CodeNoNode)
+		<-time.After(2 * time.Second)
+		if err := conn.Lost(); err != nil {
+			o.t.Errorf("the connection has ended with %v, want the cache to stay readable", err)
+		}
+	})
+}
+
+func TestDeletionThatOfflineAgentCannotConfirmIsReportedLater(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		s, session := newMissedChange(t)
+		if err := s.Node(0).Delete(t.Context(), cachedPath); err != nil {
+			t.Fatalf("delete %s: %v", cachedPath, err)
+		}
+		<-time.After(time.Second)
+		s.refuseAll()
+		<-time.After(2 * time.Second)
+		watches := jute.SetWatches{Data: []string{cachedPath}}
+		get := jute.NodeOp{Op: jute.OpGetData, Path: cachedPath}
+		missing := "getData " + cachedPath + ": missing"
+		x := s.restoreAtAgent(t, session, watches)
+		if got := x.send(get); !slices.Equal(got, []string{missing}) {
+			t.Errorf("messages during the outage = %q, want only %q", got, missing)
+		}
+
+		for member := range agentIndex {
+			s.Restart(member)
+		}
+		s.WaitReady()
+		<-time.After(2 * time.Second)
+		if x.conn.Lost() != nil && !slices.Contains(x.send(), "event "+cachedPath) {
+			x = s.restoreAtAgent(t, x.conn.Session(), watches)
+		}
+		if got := x.send(get); !slices.Contains(got, "event "+cachedPath) {
+			t.Errorf("messages after the outage = %q, want the event of the deletion", got)
+		}
+	})
+}
+
+// The survivor has reached the client's lowered zxid, but lacks the creation of the watched znode.
+func TestAgentReportsNoFalseDeletionFromLaggingSurvivor(t *testing.T) {
+	t.Parallel()
+	for _, path := range []string{"/strong/added"} {
+		t.Run(path, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) { testLaggingSurvivor(newOutage(t, 0), path) })
+		})
+	}
+}
+
+func testLaggingSurvivor(o *outage, path string) {
+	member := o.memberOf(o.agent)
+	survivor := (member + 1) % outageMembers
+	o.net.Freeze(o.Host(survivor)) // so that it is not the leader
+	<-time.After(5 * time.Second)
+	o.net.Thaw(o.Host(survivor))
+	<-time.After(5 * time.Second)
+	o.put(o.t, survivor, settingPath+"-sibling", "") // the feed pauses after this update
+	<-time.After(100 * time.Microsecond)
+	for other := range outageMembers {
+		o.net.Cut(o.Host(other), o.Host(survivor))
+	}
+	wantCode(o.t, o.conn, createOp(path, false), jute.CodeOK)
+	before := wantCode(o.t, o.conn, watchedRead(jute.OpGetData, path), jute.CodeOK)
+	o.kill((survivor + 1) % outageMembers)
+	o.kill((survivor + 2) % outageMembers)
+	<-time.After(pastFailover)
+	if got := o.memberOf(o.agent); got != survivor {
+		o.t.Fatalf("the agent uses member %d, want %d", got, survivor)
+	}
+	after := wantCode(o.t, o.conn, watchedRead(jute.OpGetData, settingPath), jute.CodeOK)
+	if after.Zxid >= before.Zxid {
+		o.t.Fatalf("zxid after a watch on the outdated cache = %d, want less than %d", after.Zxid, before.Zxid)
+	}
+
+	o.conn.Close()
+	session := o.conn.Session()
+	session.Seen, session.AllowReadOnly = after.Zxid, true
+	conn := o.connect(o.t, o.agent, session)
+	conn.OnEvent(func(e jute.WatcherEvent) { o.t.Errorf("event = %+v, want none: the znode exists", e) })
+	restore := jute.SetWatches{Since: after.Zxid, Data: []string{path}, Exist: []string{}, Children: []string{}}
+	conn.Send(jute.OpSetWatches, restore.Append(nil, false), func(zkclient.Reply) {})
+	wantCode(o.t, conn, jute.NodeOp{Op: jute.OpGetData, Path: settingPath}, jute.CodeOK)
+	<-time.After(5 * time.Second)
+	wantCode(o.t, conn, jute.NodeOp{Op: jute.OpGetData, Path: settingPath}, jute.CodeOK)
 }

@@ -1,19 +1,23 @@
 package mirror
 
 import (
+	"context"
+
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/internal/watch"
 )
 
 // read tries to serve q from the cache, for a session with the given mark. It returns false if q
 // must go to the member.
-func (t *Tier) read(q *tiers.Query, c *tiers.Contract, seen *mark) (tiers.View, bool, error) {
+func (t *Tier) read(
+	ctx context.Context, q *tiers.Query, c *tiers.Contract, seen *mark,
+) (tiers.View, bool, error) {
 	if c.Linearizable {
 		return tiers.View{}, false, nil
 	}
 	v, ok, err := t.readCurrent(q, c, seen)
 	if !ok && t.connectivity() != watch.Online && !t.loadsBeforeRestore(q, c) {
-		v, ok, err = t.readFallback(q, c, seen)
+		v, ok, err = t.readFallback(q, c, seen, t.isHolder(ctx, q))
 	}
 	if !ok {
 		t.recordMisses(q)

@@ -95,8 +95,8 @@ func TestClientFeedStartsWithOwnWrites(t *testing.T) {
 		if got := nextChanges(t, openClientFeed(t, tier)); !slices.Contains(got, "/a/b=own") {
 			t.Errorf("initial state = %q, want the client's write", got)
 		}
-		if n := up.feeds.Load(); n != 2 {
-			t.Errorf("the upstream has served %d feeds, want only those of the two subtrees", n)
+		if n := up.feeds.Load(); n != 3 {
+			t.Errorf("the upstream has served %d feeds, want only those of the two subtrees and of the service settings", n)
 		}
 	})
 }

@@ -121,7 +121,7 @@ func (t *Tier) followInHerd(ctx context.Context, q tiers.Query) *tiers.Pending {
 	r.start = sync.OnceValue(func() *tiers.Pending {
 		contract := t.up.Contract(q.Path)
 		seen := t.marks.of(q.Session)
-		if v, ok, err := t.read(&q, &contract, &seen); ok {
+		if v, ok, err := t.read(ctx, &q, &contract, &seen); ok {
 			return tiers.Completed(tiers.Receipt{Zxid: v.Zxid, View: v}, err)
 		}
 		return t.followMember(ctx, q, nil)

@@ -122,7 +122,7 @@ func (m *Mirror) begin(path string) *Copy { return m.start(newCopy(m, path)) }
 // start registers c and launches the goroutine that keeps it up to date. The caller must hold m.mu.
 func (m *Mirror) start(c *Copy) *Copy {
 	path := c.path
-	c.used.Store(true)
+	c.used.Store(!c.pinned.Load())
 	m.nested = m.nested || m.overlaps(path)
 	m.copies.Set(path, c)
 	m.all[path] = c

@@ -35,8 +35,8 @@ func TestNestedCachesDeliverEachEventOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if n := len(tier.mirror.Copies()); n != 2 {
-			t.Fatalf("got %d caches, want 2", n)
+		if n := len(tier.mirror.Copies()); n != 3 {
+			t.Fatalf("got %d caches, want both subtrees and the service settings", n)
 		}
 		<-time.After(time.Second)
 		write(tiers.Op{Kind: tiers.OpSetData, Path: "/a/b/c", Data: []byte("1")})

@@ -10,14 +10,22 @@ import (
 // routePoll is how often a Tier checks whether a path of Options.Keep still contains another route.
 const routePoll = 5 * time.Second
 
+// serviceSettingsPath is the parent of the znodes that hold the policies and drains of services.
+const serviceSettingsPath = tiers.OwnPath + "/services"
+
 // startPinning keeps the given paths cached until Close, except while they contain another route.
 // No member serves a feed for such a path, and a subtree that never loads would hide the parts of
 // it that are on disk.
+//
+// It also keeps the settings of services cached, because an offline agent would otherwise return
+// the instances of a fail-closed service, and drained ones. A service can have any path, so that
+// begins immediately if there are paths, and otherwise once a cached subtree may hold services.
 func (t *Tier) startPinning(paths []string) {
-	if len(paths) == 0 {
-		return
+	foundServices := t.mirror.foundServices
+	if len(paths) > 0 {
+		paths = append(slices.Clone(paths), serviceSettingsPath)
+		foundServices = nil
 	}
-	paths = slices.Clone(paths)
 	skipped := t.pin(paths)
 	for _, path := range skipped {
 		if t.savedWhole(path) {
@@ -35,6 +43,9 @@ func (t *Tier) startPinning(paths []string) {
 			}
 			select {
 			case <-t.unpinned: // the evicted subtree may have served other paths that lie inside it
+			case <-foundServices:
+				paths = []string{serviceSettingsPath}
+				foundServices = nil
 			case <-poll:
 			case <-t.mirror.ctx.Done():
 				return
@@ -42,6 +53,12 @@ func (t *Tier) startPinning(paths []string) {
 			skipped = t.pin(paths)
 		}
 	})
+}
+
+// mayHoldServices reports whether c is on an eventual route, or has an application's ephemeral
+// znodes. Only the run goroutine may call it.
+func (c *Copy) mayHoldServices() bool {
+	return !c.replicated || len(c.owners) > 0 && !tiers.AtOrBelow(c.path, tiers.OwnPath)
 }
 
 // pin pins the paths that contain no other route, and returns the rest.

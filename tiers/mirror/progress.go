@@ -106,6 +106,9 @@ func (t *Tier) refreshLagging() (requests int) {
 	zxid, other := t.marks.highest()
 	confirmed := t.stream == nil || zxid <= t.up.Zxid()
 	for _, c := range t.mirror.Copies() {
+		if c.path == serviceSettingsPath && !c.used.Load() {
+			continue // cached only for an outage, in which no reader needs their position
+		}
 		c.skipUnchanged()
 		c.mu.RLock()
 		needsZxid := c.replicated && c.zxidNow() < zxid

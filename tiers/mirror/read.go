@@ -83,7 +83,7 @@ func (m *Mirror) copyFor(path string) *Copy {
 // isRecent reports whether c is recent enough to serve q, and sets the zxid and the staleness of
 // v. If c lacks a zxid, it reports that miss. The caller must hold c.mu.
 func (c *Copy) isRecent(q *tiers.Query, need *requirement, v *tiers.View) bool {
-	if !c.canServe() || c.isBlocked() && !need.ignoresBarriers {
+	if !c.canServe() || len(c.barriers) > 0 && !need.ignoresBarriers {
 		return false
 	}
 	at := c.zxidNow()
@@ -178,12 +178,17 @@ func (c *Copy) checkWatch(w *tiers.WatchSpec, path string, n *node, v *tiers.Vie
 		if behindClient {
 			return false
 		}
-		if n == nil && !w.ExpectMissing && !c.replicated {
-			return false // without a zxid, the znode may be newer than the cache instead of deleted
+		// The client may have seen a later state than the cache's, although its zxid does not show
+		// that: other trees have no zxids, and an offline agent can lower it. A missing znode may then
+		// be newer than the cache, and one that precedes the client's zxid may have been deleted.
+		mayBeNewer := n == nil && !w.ExpectMissing
+		mayBeDeleted := n != nil && w.ExpectMissing && c.replicated && n.Stat.Czxid <= w.Since
+		if mayBeNewer || mayBeDeleted {
+			return false
 		}
-		existenceChanged := (n == nil) != w.ExpectMissing
+		created := n != nil && w.ExpectMissing
 		mayHaveChanged := n != nil && (!c.replicated || w.Since < lastChange(n, w.Scope))
-		if existenceChanged || mayHaveChanged {
+		if created || mayHaveChanged {
 			return true // the unset v.Armed reports the missed change
 		}
 	}
