@@ -43,7 +43,12 @@ func (m *Machine) losesResponse(txn tiers.Txn, consume bool) bool {
 }
 
 // InterceptTier implements simhook.Interceptor.
-func (m *Machine) InterceptTier(t tiers.Tier) tiers.Tier { return &lossyTier{t, m} }
+func (m *Machine) InterceptTier(t tiers.Tier) tiers.Tier {
+	if m.WrapTier != nil {
+		t = m.WrapTier(t)
+	}
+	return &lossyTier{t, m}
+}
 
 // lossyTier wraps a tier, and reports an unknown outcome for the successful writes that
 // Machine.LoseResponse selects. It also counts Machine.InstantReads.

@@ -28,6 +28,9 @@ type Machine struct {
 	IP  string
 	// Fsync is the duration of an fsync on the machine's disk. Set it before the first start.
 	Fsync time.Duration
+	// WrapTier, if not nil, injects a bug into the tier that the application and its servers use.
+	// Set it before the first start.
+	WrapTier func(tiers.Tier) tiers.Tier
 	// Log is an output for Config.Logger. PowerOff ends its stall.
 	Log Log
 

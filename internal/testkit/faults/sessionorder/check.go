@@ -64,12 +64,17 @@ type checker struct {
 	violations []violation
 }
 
-// check returns the violations in a history.
-func check(h *history) []violation {
+func newChecker(h *history) *checker {
 	k := &checker{history: h, sessions: map[int64][]*connection{}}
 	for _, c := range h.connections {
 		k.sessions[c.session] = append(k.sessions[c.session], c)
 	}
+	return k
+}
+
+// check returns the violations in a history.
+func check(h *history) []violation {
+	k := newChecker(h)
 	sessions := slices.SortedFunc(maps.Values(k.sessions), func(a, b []*connection) int {
 		return a[0].id - b[0].id
 	})

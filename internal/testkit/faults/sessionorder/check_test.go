@@ -488,7 +488,7 @@ func checkBothVariants(t *testing.T, want rule, build func(c scripted, violate b
 func TestConsecutiveSeedsCoverEveryTopologyAndRoute(t *testing.T) {
 	var seen []Scenario
 	for seed := range uint64(12) {
-		s := newScenario(100 + seed)
+		s := NewScenario(100 + seed)
 		if slices.ContainsFunc(seen, func(other Scenario) bool {
 			return other.Relays == s.Relays && other.Agents == s.Agents &&
 				slices.Equal(other.routes, s.routes)

@@ -18,6 +18,8 @@ type history struct {
 	journal     []int // the IDs of the shared group's applied writes, in order
 	// offline holds for each agent the times at which it was found to be offline, in order.
 	offline map[int][]time.Duration
+	// estimatedOutages is set if offline also has times at which an agent may have been online.
+	estimatedOutages bool
 }
 
 // group is a set of directories whose writes have a known total order.
@@ -99,6 +101,8 @@ type request struct {
 	steps   []step  // the operations, except for the journal entry
 	watches []watch // the watches to set, restore or remove
 	sent    time.Duration
+	// locked is set if a Go client has read with the context of a lock that outlasted the read.
+	locked bool
 
 	answered time.Duration // 0 if there was no response
 	code     jute.Code     // for a multi, the code of the operation that failed

@@ -158,3 +158,68 @@ func TestOnlyCachedZnodesCanPassUnrestoredStrongWatch(t *testing.T) {
 		}
 	}
 }
+
+func TestLockHolderMustNotReadOlderStateAtOfflineAgent(t *testing.T) {
+	createEphemeral := func(code jute.Code) func(scripted) {
+		return func(c scripted) {
+			c.group = nil
+			c.respond(c.send(jute.OpCreate, ephemeralDir+"/0"), code)
+		}
+	}
+	for name, tc := range map[string]struct {
+		begin                  func(scripted)
+		readOnly, locked, want bool // want is set if the older state is valid
+	}{
+		"ZooKeeper holder": {begin: createEphemeral(jute.CodeOK)},
+		"failed create":    {begin: createEphemeral(jute.CodeNodeExists), want: true},
+		"read-only mode":   {begin: createEphemeral(jute.CodeOK), readOnly: true, want: true},
+		"Go holder":        {begin: func(scripted) {}, locked: true},
+	} {
+		c := connectToCache()
+		tc.begin(c)
+		c.get(cachedA, c.change(jute.OpSetData, cachedA))
+		c = c.reconnect()
+		c.readOnly = tc.readOnly
+		c.setOffline(true)
+		c.get(cachedA, nil).locked = tc.locked
+		if got := check(&c.history); (len(got) == 0) != tc.want {
+			t.Errorf("%s: violations = %v, want none: %t", name, got, tc.want)
+		}
+	}
+}
+
+func TestOfflineAgentMustNotRepeatDeletionThatPrecedesWatch(t *testing.T) {
+	const path = readonlyRoute + toggled
+	for _, offline := range []bool{false, true} {
+		c := connectToCache()
+		c.change(jute.OpCreate, path)
+		c.change(jute.OpDelete, path)
+		c.getAndWatch(path, c.change(jute.OpCreate, path))
+		c.heldBack = true
+		c = c.reconnect(watch{dataWatch, path})
+		c.setOffline(offline)
+		c.event(nodeDeleted, path)
+		if got := check(&c.history); (len(got) > 0) != offline {
+			t.Errorf("offline: %t: violations = %v, want one only while offline", offline, got)
+		}
+	}
+}
+
+func TestDeletionMayPassItsRestoredWatchOnlyAtOfflineAgent(t *testing.T) {
+	for _, offline := range []bool{false, true} {
+		c := connectToCache()
+		c.getAndWatch(cachedA, nil)
+		c.change(jute.OpDelete, cachedA)
+		write := c.change(jute.OpSetData, cachedB)
+		c.setOffline(offline)
+		c = c.reconnect(watch{dataWatch, cachedA})
+		c.failovers = append(c.failovers, c.dialed, c.get(cachedB, write).answered)
+		r := c.send(jute.OpGetData, cachedA)
+		c.respond(r, jute.CodeNoNode, observation{path: cachedA})
+		c.failovers = append(c.failovers, r.answered)
+		c.event(nodeDeleted, cachedA)
+		if got := check(&c.history); (len(got) == 0) != offline {
+			t.Errorf("offline: %t: violations = %v, want one only while online", offline, got)
+		}
+	}
+}

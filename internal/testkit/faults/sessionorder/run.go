@@ -62,26 +62,16 @@ type run struct {
 // first violation of each class, and returns the numbers of responses and watch events that it has
 // checked. It reports an overdue connection or an unavailable deployment with longtest.Livenessf.
 func Run(t *testing.T, s Scenario, d Deployment) (responses, events int) {
-	r := &run{
-		t: t, scenario: s, deployment: d, shared: new(group),
-		latestName: map[string]string{}, suspects: map[*link]bool{}, probes: snapshotProbes{},
-	}
-	t.Log(s)
-	if err := r.setUp(t.Context()); err != nil {
-		longtest.Livenessf(t, "create the initial znodes: %v", err)
+	r := record(t, s, d)
+	if r == nil {
 		return 0, 0
-	}
-	r.drive(t.Context())
-	r.removeProbes()
-	journal, err := r.listJournal(t.Context())
-	if err != nil {
-		longtest.Livenessf(t, "list the journal: %v", err)
-		return 0, 0
-	}
-	if err := r.recordJournal(journal); err != nil {
-		t.Fatalf("read the journal: %v", err)
 	}
 	responses, events = r.logTotals()
+	if nodes, ok := d.(Restartable); ok {
+		if n := newChecker(&r.history).countOfflineHolderReads(); n > 0 {
+			nodes.Count(OfflineHolderReads, n)
+		}
+	}
 	violations := check(&r.history)
 	counts := map[string]int{}
 	for _, v := range violations {
@@ -100,6 +90,41 @@ func Run(t *testing.T, s Scenario, d Deployment) (responses, events int) {
 		}
 	}
 	return responses, events
+}
+
+// Violations is like [Run], but returns the violations instead of failing the test. It is for a
+// deployment with an injected bug.
+func Violations(t *testing.T, s Scenario, d Deployment) (all []string) {
+	if r := record(t, s, d); r != nil {
+		for _, v := range check(&r.history) {
+			all = append(all, v.String())
+		}
+	}
+	return all
+}
+
+// record returns a run with a complete history, or nil if the deployment was unavailable.
+func record(t *testing.T, s Scenario, d Deployment) *run {
+	r := &run{
+		t: t, scenario: s, deployment: d, shared: new(group),
+		latestName: map[string]string{}, suspects: map[*link]bool{}, probes: snapshotProbes{},
+	}
+	t.Log(s)
+	if err := r.setUp(t.Context()); err != nil {
+		longtest.Livenessf(t, "create the initial znodes: %v", err)
+		return nil
+	}
+	r.drive(t.Context())
+	r.removeProbes()
+	journal, err := r.listJournal(t.Context())
+	if err != nil {
+		longtest.Livenessf(t, "list the journal: %v", err)
+		return nil
+	}
+	if err := r.recordJournal(journal); err != nil {
+		t.Fatalf("read the journal: %v", err)
+	}
+	return r
 }
 
 func (r *run) drive(ctx context.Context) {

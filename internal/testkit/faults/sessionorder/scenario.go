@@ -32,9 +32,9 @@ type Scenario struct {
 	zookeeper bool
 }
 
-// newScenario derives a scenario from a seed. Any 12 consecutive seeds cover every combination of
+// NewScenario derives a scenario from a seed. Any 12 consecutive seeds cover every combination of
 // topology and routes, and every fifth seed has no faults.
-func newScenario(seed uint64) Scenario {
+func NewScenario(seed uint64) Scenario {
 	s := Scenario{Seed: seed, Members: 3, faults: 3, protected: seed%7 < 2}
 	s.routes = [][]string{
 		{strongRoute, readonlyRoute, eventualRoute}, {strongRoute}, {readonlyRoute},
@@ -64,6 +64,11 @@ func (s Scenario) ForZooKeeper(servers int) Scenario {
 		Seed: s.Seed, Members: servers, routes: []string{strongRoute, readonlyRoute},
 		faults: s.faults, zookeeper: true,
 	}
+}
+
+// HasOfflineAgents reports whether faults can take an agent offline that caches a readonly route.
+func (s Scenario) HasOfflineAgents() bool {
+	return s.Agents > 0 && s.faults > 0 && slices.Contains(s.routes, readonlyRoute)
 }
 
 // eventual reports whether the scenario uses an eventual route.
@@ -149,7 +154,7 @@ func (s *Search) Each(t *testing.T, test func(*testing.T, Scenario)) {
 				if s.duration == 0 && i >= s.count {
 					break
 				}
-				t.Run(fmt.Sprint(first+i), func(t *testing.T) { test(t, newScenario(first+i)) })
+				t.Run(fmt.Sprint(first+i), func(t *testing.T) { test(t, NewScenario(first+i)) })
 			}
 		})
 	}

@@ -18,6 +18,7 @@ const (
 const (
 	journalDir   = strongRoute + "/journal"
 	ephemeralDir = strongRoute + "/ephemerals"
+	lockDir      = strongRoute + "/locks"
 	probePath    = strongRoute + "/probe"
 )
 
