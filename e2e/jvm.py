@@ -313,11 +313,16 @@ def shared_with_go(case):
     return run
 
 
-def curator_is_refused_while_strata_lock_holds() -> None:
+def curator_is_refused_while_strata_lock_holds(through_agent: bool = False) -> None:
     """Curator would sort the name of `strata lock` last. Each recipe works once the command has exited."""
     cluster = single()
     member, probe = cluster[0], harness.Probe(cluster[0].zk)
-    curator = turns.Driver(programs().start(NEWEST, "Turns", member.zk))
+    server = member
+    if through_agent:
+        server = harness.Agent(cluster)
+        harness.members.append(server)
+        server.start().ready()
+    curator = turns.Driver(programs().start(NEWEST, "Turns", server.zk))
     curator.expect("ready")
 
     def contains(log: str, pattern: str) -> bool:
@@ -338,13 +343,17 @@ def curator_is_refused_while_strata_lock_holds() -> None:
             assert "BadArgumentsException" in failure, failure
             curator.read += 1
         assert len(probe("children", path)) == 1, probe("children", path)
-        until("the member logs the remedy", lambda: contains(member.log, r"request of Curator.*%s\b.*lock\.\w+Names" % path))
+        until("the server logs the remedy", lambda: contains(server.log, r"request of Curator.*%s\b.*lock\.\w+Names" % path))
 
         holder.p.stdin.write("\n")
         holder.p.stdin.flush()
         assert holder.p.wait(timeout=harness.PATIENCE) == 0
         curator.take(kind, kind)
         curator.free(kind)
+
+
+def curator_is_refused_at_an_agent() -> None:
+    curator_is_refused_while_strata_lock_holds(through_agent=True)
 
 
 CASES = zkcli.CASES + [
@@ -354,7 +363,7 @@ CASES = zkcli.CASES + [
     recipes_below_services, refused_application_works_after_the_advised_move,
     persistent_ttl_node_survives_an_outage, persistent_ttl_node_survives_a_partition,
     shared_with_go(turns.mutex), shared_with_go(turns.latch), shared_with_go(turns.read_write), shared_with_go(turns.semaphore),
-    curator_is_refused_while_strata_lock_holds,
+    curator_is_refused_while_strata_lock_holds, curator_is_refused_at_an_agent,
     tls_on_one, tls_on_three_while_the_leader_is_killed,
     over_tls(java_on_one), over_tls(java_on_three_while_the_leader_is_killed),
     over_tls(mutex_on_one), over_tls(recipes_on_one), over_tls(recipes_on_three_while_the_leader_is_killed),
