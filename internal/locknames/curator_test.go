@@ -43,7 +43,7 @@ func TestCuratorIsRefusedOnlyBehindForeignNamesThatItMisorders(t *testing.T) {
 		"nested lock":        {"orders", nil},
 		"no sequence number": {hexID + "__lock__", nil},
 		"word with lock":     {"block-0000000007", nil},
-		"word with latch":    {"Unlatch-0000000007", nil},
+		"word with latch":    {"DBlatch-0000000007", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var c Census
@@ -65,6 +65,7 @@ func TestCuratorIsRefusedOnlyBehindForeignNamesThatItMisorders(t *testing.T) {
 func TestOnlyCuratorsRequestsAreRefused(t *testing.T) {
 	var c Census
 	c.Add(hexID + "__lock__0000000007")
+	c.Add(strataID + "latch-0000000008")
 
 	implicit := request(curatorID + "lock-")
 	implicit.Version = tiers.Implicit
