@@ -278,9 +278,12 @@ func TestRollingUpgradeLeavesFollowerOfOldLeaderUnready(t *testing.T) {
 	})
 	c.checkLevel("beside an upgraded follower", oldLevel, leader)
 
+	// The old leader raises the cluster only to the highest level of any member, which it lacks. The
+	// remedy therefore needs the old release on the follower too.
+	c.stop(upgraded)
+	c.awaitReady(c.startAgain(c.old, 0))
 	c.raiseLevel(leader)
-	c.awaitReady(upgraded)
-	for i := 1; i < len(c.members); i++ {
+	for i := range c.members {
 		c.stop(c.members[i])
 		c.awaitReady(c.startAgain(c.workspace, i))
 	}
