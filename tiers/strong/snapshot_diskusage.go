@@ -66,8 +66,14 @@ func (u diskUsage) crowded() bool { return u.Reserve > 0 && u.Free < u.next+u.Re
 // on a disk that stays crowded to eight times the bytes that were written or deleted.
 func (u diskUsage) worthwhile() bool { return u.garbage >= u.next/8+u.Reserve/4 }
 
-// needed returns the free space that a snapshot needs to start.
-func (u diskUsage) needed() uint64 { return u.minNext + u.Reserve/8 }
+// needed returns the free space that a snapshot needs to start. Only a worthwhile one may use the
+// reserve.
+func (u diskUsage) needed() uint64 {
+	if u.worthwhile() {
+		return u.minNext + u.Reserve/8
+	}
+	return u.minNext + u.Reserve
+}
 
 // fits reports whether a snapshot can start. It is true if free space is not monitored.
 func (u diskUsage) fits() bool { return u.Reserve == 0 || u.Free >= u.needed() }

@@ -45,7 +45,13 @@ func TestDiskUsageThresholds(t *testing.T) {
 		holds func(diskUsage) bool
 		from  uint64 // the least free space with which it holds
 	}{
-		"fits":        {diskUsage.fits, next + reserve/8},
+		"fits": {diskUsage.fits, next + reserve/8},
+		"fits without garbage": {
+			func(u diskUsage) bool {
+				u.garbage = 0
+				return u.fits()
+			}, next + reserve,
+		},
 		"not crowded": {func(u diskUsage) bool { return !u.crowded() }, next + reserve + garbage},
 		"fits a copy": {diskUsage.fitsCopy, 2*next + reserve},
 		"retains log": {func(u diskUsage) bool { return u.retentionBudget() > 0 }, next + reserve + 1},

@@ -139,7 +139,7 @@ func (r *reclaimer) throttle(size, ahead int) {
 	for time.Now().Before(end) && !r.space.hasHeadroom(growth) {
 		// The estimates omit entries that are not applied yet, such as the whole log after a start.
 		u := r.usage()
-		undecided := u.fits() && r.applied.load() < committed
+		undecided := u.Free >= u.minNext && r.applied.load() < committed
 		if !undecided && !r.canFree(u) {
 			return
 		}
