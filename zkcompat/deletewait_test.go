@@ -2,7 +2,6 @@ package zkcompat_test
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -105,7 +104,8 @@ func TestDisconnectDropsWaitingDelete(t *testing.T) {
 	})
 }
 
-// lossyTier fails the reads of the value at /lost, as a failover can.
+// lossyTier fails the reads of the value at /lost, as a failover can. It also fails the server's
+// probes for a quorum, after which that would close the connection.
 type lossyTier struct {
 	tiers.Tier
 	replicated bool
@@ -115,6 +115,13 @@ func (l lossyTier) Contract(path string) tiers.Contract {
 	c := l.Tier.Contract(path)
 	c.ReplicatedZxids = l.replicated
 	return c
+}
+
+func (l lossyTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if q.Fresh {
+		return tiers.View{}, tiers.ErrUnavailable
+	}
+	return l.Tier.Read(ctx, q)
 }
 
 func (l lossyTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
@@ -132,33 +139,49 @@ func (l lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
 	return l.Tier.Submit(ctx, txn)
 }
 
-func TestDeleteIsDroppedAfterItsReadHasFailed(t *testing.T) {
+func withLossyTier(replicated bool) option {
+	return func(c *zkcompat.Config) { c.Tier = lossyTier{c.Tier, replicated} }
+}
+
+func TestDeleteFailsAfterItsReadHasFailed(t *testing.T) {
 	t.Parallel()
-	for name, tc := range map[string]struct {
-		replicated bool
-		between    []request // delays the delete until the failure has been sent
-	}{
-		"replicated":       {replicated: true},
-		"replicated, late": {true, []request{requestOf(get("/item", false)), requestOf(remove("/item"))}},
-		"eventual":         {},
-	} {
+	for name, pipelined := range map[string]bool{"waiting": true, "after the reply": false} {
 		t.Run(name, func(t *testing.T) {
-			onFakeTime(t, func(t *testing.T, _ *agentServer, connect func() *rawClient) {
+			onFakeTime(t, func(_ *testing.T, _ *agentServer, connect func() *rawClient) {
 				c := connect()
 				c.do(create("/lost", "value"), jute.CodeOK)
-				c.do(create("/item", "value"), jute.CodeOK)
-				first := c.pipeline(slices.Concat(
-					[]request{requestOf(get("/lost", false))}, tc.between, []request{requestOf(remove("/lost"))},
-				)...)
-				c.expectReply(first, jute.CodeConnectionLoss)
-				for err := error(nil); err == nil; {
-					_, _, err = zkclient.ReadMessage(c.nc)
+				if pipelined {
+					first := c.pipeline(requestOf(get("/lost", false)), requestOf(remove("/lost")))
+					c.expectReply(first, jute.CodeConnectionLoss)
+					c.expectReply(c.xid, jute.CodeConnectionLoss)
+				} else {
+					c.do(get("/lost", false), jute.CodeConnectionLoss)
+					c.do(remove("/lost"), jute.CodeConnectionLoss)
 				}
 
-				c = connect()
 				c.do(exists("/lost", false), jute.CodeOK)
-				c.do(remove("/lost"), jute.CodeOK)
-			}, func(c *zkcompat.Config) { c.Tier = lossyTier{c.Tier, tc.replicated} })
+				connect().do(remove("/lost"), jute.CodeOK)
+			}, withLossyTier(true))
 		})
 	}
+}
+
+func TestEventualDeleteClosesConnectionAfterItsReadHasFailed(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T, _ *agentServer, connect func() *rawClient) {
+		c := connect()
+		c.do(create("/item", "value"), jute.CodeOK)
+		c.do(create("/lost", "value"), jute.CodeOK)
+		first := c.pipeline(
+			requestOf(get("/item", false)), requestOf(remove("/item")),
+			requestOf(get("/lost", false)), requestOf(remove("/lost")),
+		)
+		c.expectReply(first, jute.CodeOK)
+		c.expectReply(first+1, jute.CodeOK)
+		c.expectReply(first+2, jute.CodeConnectionLoss)
+		if h, _, err := zkclient.ReadMessage(c.nc); err == nil {
+			t.Errorf("next message = xid %d, code %d; want a closed connection", h.Xid, h.Code)
+		}
+		connect().do(remove("/lost"), jute.CodeOK)
+	}, withLossyTier(false))
 }
