@@ -125,7 +125,7 @@ func TestDeletionThatOfflineAgentCannotConfirmIsReportedLater(t *testing.T) {
 // The survivor has reached the client's lowered zxid, but lacks the creation of the watched znode.
 func TestAgentReportsNoFalseDeletionFromLaggingSurvivor(t *testing.T) {
 	t.Parallel()
-	for _, path := range []string{"/strong/added"} {
+	for _, path := range []string{addedPath, "/strong/added"} {
 		t.Run(path, func(t *testing.T) {
 			faketime.Test(t, func(t *testing.T) { testLaggingSurvivor(newOutage(t, 0), path) })
 		})

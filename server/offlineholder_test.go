@@ -99,6 +99,16 @@ func (o *outage) goReads() map[string]func(context.Context) (bool, error) {
 			v, err := a.Tier().Read(ctx, tiers.Query{Path: settingDir, Want: tiers.WantSubtree, Local: true})
 			return slices.Contains(v.Children, addedPath), err
 		},
+		"feed": func(ctx context.Context) (bool, error) {
+			feed, err := tiers.FeedOf(a.Tier(), tiers.FeedQuery{Path: settingDir, Cached: true})
+			if err != nil {
+				return false, err
+			}
+			defer feed.Close()
+			b, err := feed.Next(ctx)
+			isAdded := func(c tiers.Change) bool { return c.Path == addedPath }
+			return err == nil && slices.ContainsFunc(b.Changes, isAdded), err
+		},
 		"bind": func(ctx context.Context) (bool, error) {
 			v, err := config.Bind[string](ctx, a, settingPath, config.YAML)
 			if err != nil {

@@ -48,6 +48,12 @@ func (p Process) get(ctx context.Context, path string) (string, error) {
 	return string(value), err
 }
 
+// getHeld is data.Get with the context of a lock, whose result is valid even at an offline node.
+func (p Process) getHeld(ctx context.Context, path string) (string, error) {
+	value, _, err := data.Get(ctx, p, path)
+	return string(value), err
+}
+
 // preload reads paths often enough for an agent to cache them, as in a long-running program.
 func (p Process) preload(ctx context.Context, paths ...string) {
 	for range 2 {

@@ -77,8 +77,8 @@ func (c *counter) readShared(ctx context.Context, p Process) error {
 
 // read returns the counter, and checks it. ctx must be done before the process loses its grant.
 func (c *counter) read(ctx context.Context, p Process) (n int, ok bool) {
-	total, err := p.get(ctx, c.total)
-	sibling, siblingErr := p.get(ctx, c.sibling)
+	total, err := p.getHeld(ctx, c.total)
+	sibling, siblingErr := p.getHeld(ctx, c.sibling)
 	if c.env.failed(ctx, p, "get "+c.total, errors.Join(err, siblingErr)) || ctx.Err() != nil {
 		return 0, false
 	}

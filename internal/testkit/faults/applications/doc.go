@@ -6,7 +6,7 @@
 //
 // The programs use only the public API. In an [Env] without faults, they use its simplest calls and
 // accept no error. With faults, they follow the manual: they guard their writes, allow for unknown
-// outcomes, and do not trust a read while their node is offline.
+// outcomes, and trust a read at an offline node only under a lock.
 //
 // To check another invariant, implement [Application] and add it to [All]. TestApplications in
 // package server runs them. The guide is docs/internals/fault-testing.md.

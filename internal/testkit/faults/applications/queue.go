@@ -129,7 +129,7 @@ func (q *queue) work(ctx context.Context, p Process, job string) error {
 // runOnce runs a job unless it has a result.
 func (q *queue) runOnce(held *lock.Held, p Process, job, input string) error {
 	ctx, result := held.Context(), q.results+"/"+job
-	if _, err := p.get(ctx, result); !errors.Is(err, strata.ErrNoNode) {
+	if _, err := p.getHeld(ctx, result); !errors.Is(err, strata.ErrNoNode) {
 		return err
 	}
 	q.env.pause(ctx)

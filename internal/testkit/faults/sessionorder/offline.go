@@ -60,6 +60,12 @@ func (h *history) offlineBetween(node int, start, end time.Duration) bool {
 	return i < len(times) && times[i] <= end+offlinePoll
 }
 
+// isCacheable reports whether r is a read that an agent's cache can serve.
+func (r *request) isCacheable() bool {
+	isStrong := func(s step) bool { return atOrBelow(s.path, strongRoute) }
+	return len(r.steps) > 0 && !r.writes() && r.op != jute.OpSync && !slices.ContainsFunc(r.steps, isStrong)
+}
+
 // isUnderLock reports whether r is a request of a lock holder. A ZooKeeper session is one from its
 // create of an ephemeral znode on, except in read-only mode. It receives responses only while its
 // lease is running.
@@ -77,8 +83,7 @@ func (k *checker) isUnderLock(c *connection, r *request) bool {
 func (k *checker) countOfflineHolderReads() (n int) {
 	for _, c := range k.connections {
 		for _, r := range c.requests {
-			cached := len(r.steps) > 0 && !atOrBelow(r.steps[0].path, strongRoute)
-			if cached && !r.writes() && k.isUnderLock(c, r) && k.offlineBetween(c.node, r.sent, r.sent) {
+			if r.isCacheable() && k.isUnderLock(c, r) && k.offlineBetween(c.node, r.sent, r.sent) {
 				n++
 			}
 		}
