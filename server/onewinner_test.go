@@ -133,6 +133,43 @@ func testGoElections(t *testing.T, s simulation, nodes []int) {
 	})
 }
 
+// The agent's cache has the new znode when the response arrives, but lacks a concurrent name that
+// the member has received since.
+func TestCachedListingAfterSequentialCreateShowsRivals(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const dir = "/services/election"
+		s := newElectionSimulation(t)
+		s.net.SetDelay(time.Microsecond, time.Microsecond)
+		for _, link := range [][2]int{{0, 1}, {1, 0}, {0, 2}, {2, 0}, {1, 2}, {2, 1}} {
+			s.net.SetLinkDelay(s.Host(link[0]), s.Host(link[1]), 20*time.Millisecond, 20*time.Millisecond)
+		}
+		s.put(t, 0, dir, "")
+		<-time.After(time.Second)
+		create := func(tree data.Tree) string {
+			created, _, err := data.Create(t.Context(), tree, dir+"/host_", nil, data.Sequential())
+			if err != nil {
+				t.Error(err)
+			}
+			return path.Base(created)
+		}
+
+		rival := make(chan string, 1)
+		go func() {
+			<-time.After(19900 * time.Microsecond) // just before the agent's create arrives
+			rival <- create(s.Node(1))
+		}()
+		go func() {
+			<-time.After(39800 * time.Microsecond)
+			s.put(t, 0, "/services/other", "") // the feed pauses after this update
+		}()
+		own := create(s.Agent(3))
+		listed, err := data.Children(t.Context(), s.Agent(3), dir)
+		if other := <-rival; !slices.Contains(listed, other) {
+			t.Errorf("children after the create of %s = %v, %v; want %s too", own, listed, err, other)
+		}
+	})
+}
+
 func TestPutAndMultiDoNotWaitForOtherMembers(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		s := newElectionSimulation(t)

@@ -32,6 +32,9 @@ import (
 // reports ErrNodeExists. B's exchange returns an older rival, so B succeeds. If A's client has
 // pipelined a delete at 6, both succeed, as if the three requests had been applied in that order.
 //
+// A loser's member withdraws its znode with a tombstone. A member that has yet to receive the winner
+// can still update that znode, and so revive it. The loser's member then withdraws it again.
+//
 // The same exchange orders sequential creates. A peer's lower names are in its response, and the
 // names that it issues afterwards are higher.
 //
@@ -50,12 +53,18 @@ type contest struct {
 	// lowest and highest are the extremes of the other creates that outrank this one, or nil.
 	lowest, highest *crdt.Record
 	deleted         uint64 // the clock of the znode's earliest deletion, or 0
+	lost            bool   // it has been decided, and has failed
 }
 
-// contests holds this member's undecided contests.
+// loserRetention is how long after its create a loser's znode is withdrawn again. By then, every
+// live member has received the winner, and has sent its earlier updates.
+const loserRetention = 3 * maxDelay
+
+// contests holds this member's contests. Its lists start with the oldest, and view.mu guards them.
 type contests struct {
-	queue   []*contest            // oldest first; guarded by view.mu
-	byPath  map[string][]*contest // oldest first; guarded by view.mu
+	queue   []*contest            // the undecided ones
+	losers  []*contest            // the recently lost ones
+	byPath  map[string][]*contest // both kinds
 	changed notify.Signal         // wakes decideLoop
 }
 
@@ -70,8 +79,10 @@ func (c *contest) add(d *delayedResult) {
 
 	all := &c.t.contests
 	if len(all.queue) == 0 {
-		all.byPath = make(map[string][]*contest) // releases the memory of a burst
 		all.changed.Set()
+	}
+	if len(all.byPath) == 0 {
+		all.byPath = make(map[string][]*contest) // releases the memory of a burst
 	}
 	all.queue = append(all.queue, c)
 	all.byPath[c.created.Path] = append(all.byPath[c.created.Path], c)
@@ -107,11 +118,16 @@ func (cs *contests) observeDeletion(r *crdt.Record) {
 	}
 }
 
-// observeRival records whether the remote record r is a create that outranks a contest. Only a
-// create adds to the child list, and its stripped copy still has its rank. The caller must hold
-// view.mu.
+// isCreate reports whether r adds a znode that has never been updated to its parent's child list,
+// or is the stripped copy of such a record, which still has its rank.
+func isCreate(r *crdt.Record) bool {
+	return r.ListChange > 0 && r.Changed == r.Created && (!r.Deleted || isStripped(r))
+}
+
+// observeRival records whether the remote record r is a create that outranks a contest. The caller
+// must hold view.mu.
 func (cs *contests) observeRival(r *crdt.Record) {
-	if r.ListChange == 0 || r.Deleted && !isStripped(r) {
+	if !isCreate(r) {
 		return
 	}
 	c := cs.preceding(r)
@@ -178,57 +194,96 @@ func (t *Tier) decideContests() (decided []*contest, deadline time.Time) {
 			t.replicator.markMissed(c.number)
 			through = t.replicator.exchangedThrough()
 		}
-		all.removeOldest()
+		popOldest(&all.queue)
 		c.decide(now)
 		decided = append(decided, c)
 	}
 	return decided, time.Time{}
 }
 
-// removeOldest removes the oldest contest. The caller must hold view.mu.
-func (cs *contests) removeOldest() {
-	path := cs.queue[0].created.Path
-	onPath := cs.byPath[path]
-	cs.queue[0], onPath[0] = nil, nil // releases the contest's records
-	cs.queue = cs.queue[1:]
-	if len(onPath) == 1 {
-		delete(cs.byPath, path)
-	} else {
-		cs.byPath[path] = onPath[1:]
-	}
-}
-
 // decide sets the contest's final result. The caller must hold view.mu.
 func (c *contest) decide(now time.Time) {
-	d := c.result
-	lost := c.lowest != nil && (c.deleted == 0 || c.lowest.Created <= c.deleted)
-	if lost {
-		c.withdraw(now)
+	d, all := c.result, &c.t.contests
+	c.lost = c.lowest != nil && (c.deleted == 0 || c.lowest.Created <= c.deleted)
+	if c.lost {
+		if x := c.withdrawal(now); x != nil {
+			c.t.writer.commit(x)
+			c.t.publishCorrections([]*crdt.Record{x})
+		}
 		d.receipt.Results = tiers.FailedResults(1, 0, tiers.ErrNodeExists)
 		d.err = &tiers.OpError{Op: "create", Path: c.created.Path, Err: tiers.ErrNodeExists}
+		all.losers = append(all.losers, c)
+	} else {
+		all.unindex(c)
 	}
-	if lost || c.sequential {
+	if c.lost || c.sequential {
 		d.receipt.Decided = c.t.view.seq
 	}
 }
 
-// withdraw deletes the record of a create that has lost. Otherwise it would become visible when the
-// winner's session ends. If both have the same owner, they share one record, which stays. The
-// caller must hold view.mu.
-func (c *contest) withdraw(now time.Time) {
-	w, owner := c.t.writer, c.created.Owner()
-	own := c.t.view.records.Of(c.created.Path, owner)
-	switch {
-	case c.deleted != 0, c.highest.Owner() == owner, own == nil, !mayBeVisible(own):
-		return
-	case owner == 0 && own.Created != c.created.Created:
-		return // it belongs to another loser, whose member withdraws it
+// withdrawal returns the tombstone for the znode of a create that has lost, which would otherwise
+// become visible when the winner's session ends. It returns nil if there is no such znode, or if the
+// winner has the same owner, and so shares its record. The caller must hold view.mu and commit the
+// returned record.
+func (c *contest) withdrawal(now time.Time) *crdt.Record {
+	own := c.t.view.records.Of(c.created.Path, c.created.Owner())
+	if own == nil || !mayBeVisible(own) || own.Owner() == c.highest.Owner() || !c.hasCreated(own) {
+		return nil
 	}
+	x := c.t.writer.deletion(own, now)
+	if own.Owner() == 0 {
+		// Other members share this record. The tombstone must follow the winner's create, so that no
+		// other loser takes the winner for a successor. It must not supersede a real successor.
+		x.Epoch, x.Clock = own.Epoch, max(own.Clock, c.highest.Created)+1
+	}
+	return x
+}
 
-	x := w.deletion(own, now)
-	if owner == 0 { // it must not supersede a later create that this member has yet to receive
-		x.Epoch, x.Clock = own.Epoch, own.Clock+1
+// hasCreated reports whether r, which has the contest's path and owner, is its create or an update
+// of that znode. An update can raise the creation clock, but keeps Ctime. The caller must hold
+// view.mu.
+func (c *contest) hasCreated(r *crdt.Record) bool {
+	return r.Created == c.created.Created ||
+		r.Ctime == c.created.Ctime && !isCreate(r) && c.t.contests.preceding(r) == c
+}
+
+// withdrawAgain returns a tombstone if the remote record r has revived a loser's znode, and
+// otherwise nil. The caller must hold view.mu and commit the returned record.
+func (cs *contests) withdrawAgain(r *crdt.Record, now time.Time) *crdt.Record {
+	if c := cs.preceding(r); c != nil && c.lost {
+		return c.withdrawal(now)
 	}
-	w.commit(x)
-	c.t.publishCorrections([]*crdt.Record{x})
+	return nil
+}
+
+// forgetLosers discards the contests that were lost more than loserRetention ago.
+func (t *Tier) forgetLosers(now time.Time) {
+	t.view.mu.Lock()
+	defer t.view.mu.Unlock()
+	all := &t.contests
+	for len(all.losers) > 0 && now.Sub(all.losers[0].result.applied) > loserRetention {
+		all.unindex(popOldest(&all.losers))
+	}
+}
+
+// unindex removes c from cs.byPath. The caller must hold view.mu.
+func (cs *contests) unindex(c *contest) {
+	path := c.created.Path
+	onPath := cs.byPath[path]
+	i := slices.Index(onPath, c)
+	copy(onPath[1:], onPath[:i]) // moves the older contests, which are the fewer
+	popOldest(&onPath)
+	if len(onPath) == 0 {
+		delete(cs.byPath, path)
+	} else {
+		cs.byPath[path] = onPath
+	}
+}
+
+// popOldest removes and returns the first contest of a queue, and releases its reference.
+func popOldest(queue *[]*contest) *contest {
+	c := (*queue)[0]
+	(*queue)[0] = nil
+	*queue = (*queue)[1:]
+	return c
 }

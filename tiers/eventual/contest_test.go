@@ -103,6 +103,13 @@ func TestConcurrentCreatesHaveOneWinner(t *testing.T) {
 					for round := range 40 {
 						c.checkOneWinner(fmt.Sprint("/services/", round), modes, updates, random)
 					}
+					for _, m := range c.members {
+						c.until(m.name+" has forgotten its contests", func() bool {
+							m.tier.view.mu.RLock()
+							defer m.tier.view.mu.RUnlock()
+							return len(m.tier.contests.byPath) == 0
+						})
+					}
 				})
 			})
 		}
@@ -237,7 +244,7 @@ func TestContestsWithPipelinedRequests(t *testing.T) {
 	}
 }
 
-// The loser's update supersedes the winner's create, whose own messages are slow.
+// The loser's update supersedes the winner's create before the loser's member has received it.
 func TestSupersededCreateStillDefeatsRival(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		const path = "/services/x"
@@ -259,6 +266,7 @@ func TestSupersededCreateStillDefeatsRival(t *testing.T) {
 		lost := loser.contend(t, path, tiers.Persistent)
 		time.Sleep(2 * time.Millisecond)
 		wins := winner.contend(t, path, tiers.Persistent)
+		winner.contend(t, "/services/sibling", tiers.Persistent) // takes over the count of children
 		time.Sleep(2 * time.Millisecond)
 		loser.submit(t, set(path, "updated"))
 		if won(t, lost) {
@@ -268,6 +276,36 @@ func TestSupersededCreateStillDefeatsRival(t *testing.T) {
 			t.Error("later create = ErrNodeExists, want nil")
 		}
 	})
+}
+
+// m3 updates the loser's znode after m1 has withdrawn it, and before it receives the winner.
+func TestWithdrawalDefeatsConcurrentUpdate(t *testing.T) {
+	for name, mode := range map[string]tiers.CreateMode{
+		"persistent": tiers.Persistent, "ephemeral": tiers.Ephemeral,
+	} {
+		t.Run(name, func(t *testing.T) {
+			faketime.Test(t, func(t *testing.T) {
+				const path = "/services/x"
+				c := newContenders(t, 3, func(cfg *Config) { cfg.SyncInterval = time.Hour })
+				loser, winner, updater := c.members[0], c.members[1], c.members[2]
+				c.net.SetDelay(10*time.Millisecond, 10*time.Millisecond)
+				c.net.SetLinkDelay(winner.ip, updater.ip, 300*time.Millisecond, 300*time.Millisecond)
+				lost := loser.contend(t, path, mode)
+				time.Sleep(2 * time.Millisecond)
+				winner.contend(t, path, tiers.Ephemeral)
+				if won(t, lost) {
+					t.Fatal("earlier create = nil, want ErrNodeExists")
+				}
+				time.Sleep(5 * time.Millisecond)
+				updater.do(t, 0, set(path, "updated"))
+
+				time.Sleep(time.Second)
+				winner.do(t, sessionAt(winner), tiers.Op{Kind: tiers.OpCloseSession})
+				time.Sleep(time.Second)
+				c.wantEverywhere(path, absent)
+			})
+		})
+	}
 }
 
 // reconnect replaces the connection from one member to another, and waits for its first sync.
