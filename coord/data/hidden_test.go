@@ -20,8 +20,9 @@ func TestWatchSkipsUnreadableZnodes(t *testing.T) {
 		defer tier.Close()
 		apply := func(kind tiers.OpKind, path string, perms tiers.Perm) {
 			t.Helper()
-			_, err := do(t.Context(), tier, tiers.Op{Kind: kind, Path: path,
-				Version: tiers.AnyVersion, ACL: []tiers.ACL{{Perms: perms, Who: tiers.Anyone}}})
+			op := tiers.Op{Kind: kind, Path: path,
+				Version: tiers.AnyVersion, ACL: []tiers.ACL{{Perms: perms, Who: tiers.Anyone}}}
+			_, err := do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -261,8 +261,9 @@ func TestSupersededCreateStillDefeatsRival(t *testing.T) {
 		c.reconnect(loser, winner)
 		c.reconnect(winner, loser)
 
-		loser.contend(t, "/services/other", tiers.Persistent) // occupies the first exchange
-		time.Sleep(time.Millisecond)
+		// The response to this exchange precedes both creates, and the next one follows the update.
+		loser.contend(t, "/services/other", tiers.Persistent)
+		time.Sleep(11 * time.Millisecond)
 		lost := loser.contend(t, path, tiers.Persistent)
 		time.Sleep(2 * time.Millisecond)
 		wins := winner.contend(t, path, tiers.Persistent)
