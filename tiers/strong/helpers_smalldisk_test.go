@@ -3,6 +3,8 @@ package strong
 import (
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -31,18 +33,22 @@ type smallDisk struct {
 	size       atomic.Int64
 	otherFiles atomic.Int64
 	sinks      sync.Map     // the keys are the open *smallDiskSink
+	readers    sync.Map     // the keys are the open *smallDiskReader
 	started    atomic.Int64 // number of snapshots that were started or received
 	lowest     atomic.Int64 // the least free space at any write
 }
 
 func (d *smallDisk) free() int64 {
 	for { // repeat if a snapshot was committed meanwhile, so that it counts exactly once
-		used, unfinished := d.Used(), int64(0)
+		used, unlisted := d.Used(), int64(0)
 		for sink := range d.sinks.Range {
-			unfinished += sink.(*smallDiskSink).unfinished()
+			unlisted += sink.(*smallDiskSink).unlisted()
+		}
+		for reader := range d.readers.Range {
+			unlisted += reader.(*smallDiskReader).unlisted()
 		}
 		if d.Used() == used {
-			return max(0, d.size.Load()-d.otherFiles.Load()-used-unfinished)
+			return max(0, d.size.Load()-d.otherFiles.Load()-used-unlisted)
 		}
 	}
 }
@@ -74,7 +80,8 @@ func (d *smallDisk) tune(cfg *Config) {
 	}
 }
 
-// smallDiskSnapshots makes unfinished snapshots take space and time.
+// smallDiskSnapshots makes unfinished snapshots take space and time. As in a file system, a removed
+// snapshot keeps its space while it is open.
 type smallDiskSnapshots struct {
 	raft.SnapshotStore
 	disk *smallDisk
@@ -98,20 +105,52 @@ func (s smallDiskSnapshots) Create(
 	return counted, nil
 }
 
+// unlisted returns size unless the snapshot is listed, in which case the simulated disk counts it.
+func (s smallDiskSnapshots) unlisted(id string, size int64) int64 {
+	all, _ := s.List() // these tests inject no read errors
+	if slices.ContainsFunc(all, func(m *raft.SnapshotMeta) bool { return m.ID == id }) {
+		return 0
+	}
+	return size
+}
+
+func (s smallDiskSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	meta, r, err := s.SnapshotStore.Open(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	counted := &smallDiskReader{r, s, meta}
+	s.disk.readers.Store(counted, nil)
+	return meta, counted, nil
+}
+
+type smallDiskReader struct {
+	io.ReadCloser
+	store smallDiskSnapshots
+	meta  *raft.SnapshotMeta
+}
+
+func (r *smallDiskReader) unlisted() int64 { return r.store.unlisted(r.meta.ID, r.meta.Size) }
+
+func (r *smallDiskReader) Read(b []byte) (int, error) {
+	if _, open := r.store.disk.readers.Load(r); !open {
+		return 0, fs.ErrClosed
+	}
+	return r.ReadCloser.Read(b)
+}
+
+func (r *smallDiskReader) Close() error {
+	r.store.disk.readers.Delete(r)
+	return r.ReadCloser.Close()
+}
+
 type smallDiskSink struct {
 	raft.SnapshotSink
 	store smallDiskSnapshots
 	size  atomic.Int64
 }
 
-// unfinished returns the bytes that were written, until the simulated disk counts them itself.
-func (s *smallDiskSink) unfinished() int64 {
-	all, _ := s.store.List() // these tests inject no read errors
-	if slices.ContainsFunc(all, func(m *raft.SnapshotMeta) bool { return m.ID == s.ID() }) {
-		return 0
-	}
-	return s.size.Load()
-}
+func (s *smallDiskSink) unlisted() int64 { return s.store.unlisted(s.ID(), s.size.Load()) }
 
 func (s *smallDiskSink) Write(b []byte) (int, error) {
 	<-time.After(time.Duration(len(b)) * time.Second / smallDiskRate)

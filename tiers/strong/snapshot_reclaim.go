@@ -217,12 +217,33 @@ func (r *reclaimer) trim() error {
 	if newest != nil {
 		err = r.dropObsolete(newest)
 	}
-	return errors.Join(err, r.disk.Do(disk.OfRoom, false, func(*disk.Flight) error {
+	if err := errors.Join(err, r.remeasure()); err != nil {
+		return err
+	}
+
+	// A replaced snapshot occupies the disk for as long as it is being sent. Without a budget for
+	// the entries that follow it, its recipient needs another snapshot anyway.
+	if r.usage().retentionBudget() > 0 {
+		return nil
+	}
+	closed, err := r.store.CloseRemoved()
+	if err != nil {
+		return fmt.Errorf("abort the transfer of a replaced snapshot: %w", err)
+	}
+	if !closed {
+		return nil
+	}
+	return r.remeasure()
+}
+
+// remeasure waits for pending deletions, and then measures the free space.
+func (r *reclaimer) remeasure() error {
+	return r.disk.Do(disk.OfRoom, false, func(*disk.Flight) error {
 		if r.settle != nil {
 			r.settle()
 		}
 		return r.space.measure()
-	}))
+	})
 }
 
 // verifyReplacement verifies and returns the newest snapshot, if it replaces other snapshots or log

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"strings"
 	"testing"
 	"time"
@@ -95,6 +96,41 @@ func TestFollowerMakesSpaceForLeadersSnapshot(t *testing.T) {
 			t.Errorf("the follower started to store %d snapshots, want 1", n)
 		}
 	})
+}
+
+// A snapshot that is being sent keeps its space after it is replaced, unless it is closed.
+func TestTransferOfReplacedSnapshotEndsOnlyIfSpaceIsNeeded(t *testing.T) {
+	for name, x := range map[string]struct {
+		data int
+		want error
+	}{
+		"space for three snapshots": {4 * mib, nil},
+		"space for two snapshots":   {10 * mib, fs.ErrClosed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runWithSmallDisks(t, 1, 30*mib, func(t *testing.T, c *smallDiskCluster) {
+				c.fill(x.data)
+				tier := c.leader.currentTier()
+				if err := tier.raft.Snapshot().Error(); err != nil {
+					t.Fatal(err)
+				}
+				all, err := tier.snapshotter.store.List()
+				if err != nil {
+					t.Fatal(err)
+				}
+				_, transfer, err := tier.snapshotter.store.Open(all[0].ID)
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer transfer.Close()
+
+				c.overwrite(overwriting{total: 30 * mib, pause: steadyPause})
+				if _, err := io.Copy(io.Discard, transfer); !errors.Is(err, x.want) {
+					t.Errorf("read the replaced snapshot = %v, want %v", err, x.want)
+				}
+			})
+		})
+	}
 }
 
 // stuckMember restarts a single member with 6 MiB of data, a log of 12 MiB more, and the given free

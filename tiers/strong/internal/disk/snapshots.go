@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 
@@ -24,8 +25,9 @@ type Snapshots struct {
 	unusable map[string]bool // snapshots hidden from Raft because the log has a gap after them
 
 	mu         sync.Mutex
-	damaged    map[string]error // errors of corrupt snapshots by ID; guarded by mu
-	unrestored string           // ID of a received snapshot awaiting restore; guarded by mu
+	damaged    map[string]error         // errors of corrupt snapshots by ID; guarded by mu
+	unrestored string                   // ID of a received snapshot awaiting restore; guarded by mu
+	readers    map[*snapshotReader]bool // the results of Open that are not closed; guarded by mu
 }
 
 // SnapshotsConfig configures a Snapshots store.
@@ -49,7 +51,9 @@ func NewSnapshots(c SnapshotsConfig) (*Snapshots, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Snapshots{SnapshotStore: c.Store, c: c, unusable: cut}, nil
+	return &Snapshots{
+		SnapshotStore: c.Store, c: c, unusable: cut, readers: make(map[*snapshotReader]bool),
+	}, nil
 }
 
 // remover is a store that can remove a single snapshot.
@@ -130,7 +134,33 @@ func (s *Snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return meta, snapshotReader{r, meta}, nil
+	reader := &snapshotReader{r, meta, s}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.readers[reader] = true
+	return meta, reader, nil
+}
+
+// CloseRemoved closes the readers of removed snapshots, which occupy the disk until then. That
+// aborts their transfers. It reports whether there were any.
+func (s *Snapshots) CloseRemoved() (closed bool, err error) {
+	s.mu.Lock()
+	readers := slices.Collect(maps.Keys(s.readers))
+	s.mu.Unlock()
+	if len(readers) == 0 {
+		return false, nil
+	}
+	all, err := s.SnapshotStore.List()
+	if err != nil {
+		return false, err
+	}
+	for _, r := range readers {
+		if !slices.ContainsFunc(all, func(m *raft.SnapshotMeta) bool { return m.ID == r.meta.ID }) {
+			closed = true
+			err = errors.Join(err, r.Close())
+		}
+	}
+	return closed, err
 }
 
 // Check verifies a snapshot by reading it to the end. It skips the read if the snapshot is known to
@@ -240,7 +270,20 @@ func (s *Snapshots) Keep(n int) {
 // snapshotReader is an open snapshot together with its metadata.
 type snapshotReader struct {
 	io.ReadCloser
-	meta *raft.SnapshotMeta
+	meta  *raft.SnapshotMeta
+	store *Snapshots
+}
+
+// Close may be called repeatedly, and during a Read.
+func (r *snapshotReader) Close() error {
+	r.store.mu.Lock()
+	open := r.store.readers[r]
+	delete(r.store.readers, r)
+	r.store.mu.Unlock()
+	if !open {
+		return nil
+	}
+	return r.ReadCloser.Close()
 }
 
 // MetaOf returns the metadata of the snapshot that Raft passes to FSM.Restore as r, or nil if it is
@@ -248,7 +291,7 @@ type snapshotReader struct {
 func MetaOf(r io.ReadCloser) *raft.SnapshotMeta {
 	for {
 		switch x := r.(type) {
-		case snapshotReader:
+		case *snapshotReader:
 			return x.meta
 		case raft.ReadCloserWrapper:
 			r = x.WrappedReadCloser()
