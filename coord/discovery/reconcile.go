@@ -213,9 +213,6 @@ func (r *Registration) do(
 	txn.Exclusive = r.wasReplaced() && ops[0].Kind == tiers.OpCreate
 
 	receipt, err := steps.Swap(ctx, r.tier, txn, checks...)
-	if at != nil && errors.Is(err, tiers.ErrNoAuth) && !errors.Is(err, tiers.ErrUnknownOutcome) {
-		receipt, err = tiers.Do(ctx, r.tier, txn) // only the check needs read permission
-	}
 	if err == nil || errors.Is(err, tiers.ErrUnknownOutcome) {
 		r.writer, r.unsettled = s, err
 	}
@@ -311,8 +308,8 @@ func (r *Registration) create(
 }
 
 // takeOver replaces the znode that at describes with one owned by s. It uses one transaction, so
-// that watchers never see the instance missing. The eventual tier accepts that although its contract
-// has no Multi. If the tier refuses, takeOver only deletes the znode.
+// that watchers never see the instance missing. The eventual tier accepts that although its
+// contract has no Multi. If the tier refuses, takeOver only deletes the znode.
 func (r *Registration) takeOver(
 	ctx context.Context, s *session.Session, want *wanted, at *tiers.Stat,
 ) error {

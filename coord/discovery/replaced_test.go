@@ -176,6 +176,63 @@ func TestReplacedInstanceDrainsImmediatelyDuringOutage(t *testing.T) {
 	})
 }
 
+func TestReplacedInstanceReturnsAfterFailedRead(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		tier := &failingTier{Tier: c.Sessions.Tier()}
+		first, second := c.memberWith(tier), c.member()
+		defer first.Leave()
+		defer second.Leave()
+		a := registerShared(t, first, service, "a:1")
+		defer unregister(t, a)
+		b := registerShared(t, second, service, "b:1")
+		advance(time.Second)
+
+		tier.fail.Store(true)
+		unregister(t, b)
+		advance(time.Minute)
+		tier.fail.Store(false)
+		advance(time.Minute)
+		wantShared(t, second, service, "a:1")
+	})
+}
+
+// overtakenTier calls a function once, between a takeover and its response.
+type overtakenTier struct {
+	tiers.Tier
+	after func()
+}
+
+func (o *overtakenTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	receipt, err := o.Tier.Submit(ctx, txn).Wait(ctx)
+	if f := o.after; f != nil && err == nil && len(txn.Ops) > 1 {
+		o.after = nil
+		f()
+	}
+	return tiers.Completed(receipt, err)
+}
+
+func TestInstanceReplacedDuringRegisterWaits(t *testing.T) {
+	t.Parallel()
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, base *clustertest.Cluster) {
+		c := &cluster{Cluster: base, t: t}
+		tier := &overtakenTier{Tier: c.Sessions.Tier()}
+		first, second, third := c.member(), c.memberWith(tier), c.member()
+		defer first.Leave()
+		defer second.Leave()
+		defer third.Leave()
+		registerShared(t, first, service, "a:1").Abandon()
+
+		var latest *discovery.Registration
+		tier.after = func() { latest = registerShared(t, third, service, "c:1") }
+		b := registerShared(t, second, service, "b:1")
+		defer unregister(t, b)
+		wantReplaced(t, b)
+		wantShared(t, first, service, "c:1")
+		unregister(t, latest)
+		wantShared(t, first, service, "b:1")
+	})
+}
+
 // interceptingTier calls a function once, before it submits the next transaction with a given kind
 // of operation.
 type interceptingTier struct {

@@ -54,7 +54,7 @@ func TestRegisterAndUpdateNeedOneTransaction(t *testing.T) {
 			t.Errorf("Register() sent %s, want 1 txn and 1 watch", got)
 		}
 		if !tier.Contract(service).Conditional {
-			// Unlike the eventual tier, this one accepts no version, which the first update finds out.
+			// Unlike the eventual tier, this one accepts no version. The first update finds out.
 			setWeight(t, r, 4)
 			takeCounts()
 		}
