@@ -104,7 +104,7 @@ func TestFleetBootstrapCountsAliasesOnce(t *testing.T) {
 		s.join = append(s.join, "a:7400", "b:7400", "c:7400")
 		env.publish("a", 0)
 		env.publish("b", 0)
-		env.records.Store("c", []string{"fd00::2", fleetHost(1), "10.9.9.9"})
+		env.records.Store("c", []string{"fd00::2", fleetHost(1)})
 		s.boot(2)
 	})
 }

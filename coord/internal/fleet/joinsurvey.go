@@ -22,13 +22,14 @@ import (
 // name. But an instance may listen on only one of them, so an address of a DNS name may stay silent
 // in two cases:
 //
-//   - The name stands for one host, and another of its addresses responds. That applies to
-//     localhost, and to every name if BootstrapExpect is 0, unless several instances respond at it.
+//   - The name is localhost, and another of its addresses responds.
 //   - It may be the IPv6 address of an instance that responds only over IPv4, or the reverse. Each
 //     such instance accounts for one silent address.
 //
 // For example, a name has three IPv4 and three IPv6 addresses, and its instances listen on IPv4.
-// Three responses account for all six addresses. Two leave one host missing.
+// Three responses account for all six addresses. Two leave one host missing. Any other silent
+// address counts as a host, because the second address of a multihomed host cannot be told from an
+// instance that is down.
 type joinSurvey struct {
 	set seedSet
 
@@ -106,7 +107,7 @@ func (s *joinSurvey) check(bootstrapExpect int) error {
 	var missing []string
 	var cause error
 	for _, entry := range s.set.entries {
-		for _, addr := range s.missingAddresses(entry, bootstrapExpect) {
+		for _, addr := range s.missingAddresses(entry) {
 			if cause == nil {
 				cause = s.failures[addr]
 			}
@@ -132,9 +133,9 @@ func (s *joinSurvey) check(bootstrapExpect int) error {
 
 // missingAddresses returns the silent addresses of an entry, unless they may all be aliases of the
 // hosts that have responded.
-func (s *joinSurvey) missingAddresses(entry joinEntry, bootstrapExpect int) (missing []string) {
+func (s *joinSurvey) missingAddresses(entry joinEntry) (missing []string) {
 	hosts, _ := s.count(entry.addrs)
-	if hosts == 1 && (bootstrapExpect == 0 || entry.name == "localhost") {
+	if hosts > 0 && entry.name == "localhost" {
 		return nil
 	}
 
