@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -191,7 +192,7 @@ func TestHolderReadsNoOlderDataAtOfflineAutoInstance(t *testing.T) {
 	t.Parallel()
 	faketime.Test(t, func(t *testing.T) {
 		const instances = 4 // the last one has no vote
-		c := coordtest.NewCluster(t, instances, coordtest.Configure(func(_ int, cfg *coord.Config) {
+		c := seeded.NewCluster(t, instances, coordtest.Configure(func(_ int, cfg *coord.Config) {
 			cfg.Role = coord.Auto
 		}))
 		network := c.Network(0).(*clustertest.Machine).Net

@@ -14,6 +14,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 )
@@ -268,7 +269,7 @@ func onEachRoute(t *testing.T, f func(t *testing.T, c *coordtest.Cluster, dir st
 	for name, dir := range map[string]string{"eventual": service, "strong": "/strong/api"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			faketime.Test(t, func(t *testing.T) { f(t, coordtest.NewCluster(t, 3), dir) })
+			faketime.Test(t, func(t *testing.T) { f(t, seeded.NewCluster(t, 3), dir) })
 		})
 	}
 }
