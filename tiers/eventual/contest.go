@@ -32,15 +32,15 @@ import (
 // reports ErrNodeExists. B's exchange returns an older rival, so B succeeds. If A's client has
 // pipelined a delete at 6, both succeed, as if the three requests had been applied in that order.
 //
-// A loser's member withdraws its znode with a tombstone. A member that has yet to receive the winner
-// can still update that znode, and so revive it. The loser's member then withdraws it again.
+// A loser's member withdraws its znode with a tombstone. A member that has yet to receive the
+// winner can still update that znode, and so revive it. The loser's member then withdraws it again.
 //
 // The same exchange orders sequential creates. A peer's lower names are in its response, and the
 // names that it issues afterwards are higher.
 //
 // A contest is decided from the known rivals after maxDelay at the latest. The peers that it is
-// still waiting for have then missed the exchange, and no contest waits for them until they complete
-// a sync. Two rivals can therefore succeed if their members do not reach each other.
+// still waiting for have then missed the exchange, and no contest waits for them until they
+// complete a sync. Two rivals can therefore succeed if their members do not reach each other.
 //
 // view.mu guards all fields.
 type contest struct {
@@ -222,9 +222,9 @@ func (c *contest) decide(now time.Time) {
 }
 
 // withdrawal returns the tombstone for the znode of a create that has lost, which would otherwise
-// become visible when the winner's session ends. It returns nil if there is no such znode, or if the
-// winner has the same owner, and so shares its record. The caller must hold view.mu and commit the
-// returned record.
+// become visible when the winner's session ends. It returns nil if there is no such znode, or if
+// the winner has the same owner, and so shares its record. The caller must hold view.mu and commit
+// the returned record.
 func (c *contest) withdrawal(now time.Time) *crdt.Record {
 	own := c.t.view.records.Of(c.created.Path, c.created.Owner())
 	if own == nil || !mayBeVisible(own) || own.Owner() == c.highest.Owner() || !c.hasCreated(own) {

@@ -23,8 +23,8 @@ import (
 // A received record can still lose to a copy of an older state, and only a member that holds the
 // newer one repairs that; see writer.repair. For example, A updates an ephemeral znode during a
 // partition, while B takes over its session. B then receives the update and ignores it, and A
-// restores it only once it has merged B's record. The evidence therefore counts only at the end of a
-// later pull, whose vector must also cover the corrections that this member has written.
+// restores it only once it has merged B's record. The evidence therefore counts only at the end of
+// a later pull, whose vector must also cover the corrections that this member has written.
 //
 // A new member's first pull can take minutes, but all its records come from other members, which
 // repair them. While it is downloading, the Delivery requests the peer's vector separately.
