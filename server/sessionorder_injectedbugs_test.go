@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/strata-coord/strata/agent"
@@ -17,44 +18,61 @@ import (
 
 // orderBug is a bug in an agent's Follow.
 type orderBug func(
-	ctx context.Context, cache tiers.Tier, q tiers.Query, after *tiers.Pending,
+	ctx context.Context, cache flawedCache, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending
 
 // flawedCache injects an orderBug into an agent's tier.
 type flawedCache struct {
 	tiers.Tier
-	follow orderBug
+	follow       orderBug
+	firstResults *sync.Map // by path
 }
 
 func (f flawedCache) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
-	return f.follow(ctx, f.Tier, q, after)
+	return f.follow(ctx, f, q, after)
 }
 
 func (f flawedCache) Feed(q tiers.FeedQuery) (tiers.Feed, error) { return tiers.FeedOf(f.Tier, q) }
 func (f flawedCache) Uncopied() tiers.Tier                       { return tiers.Uncached(f.Tier) }
 func (f flawedCache) ReadsParts() bool                           { return tiers.ReadsParts(f.Tier) }
 
-// ignoreLocks hides from the cache that the ZooKeeper clients, or else the Go callers, hold locks.
-func ignoreLocks(ofZooKeeperClients bool) orderBug {
-	return func(ctx context.Context, cache tiers.Tier, q tiers.Query, after *tiers.Pending) *tiers.Pending {
-		if tiers.IsForClient(ctx) == ofZooKeeperClients {
-			ctx = context.Background()
-		}
-		return cache.Follow(ctx, q, after)
+// ignoreLeases hides from the cache that a read comes from a ZooKeeper session.
+func ignoreLeases(
+	ctx context.Context, cache flawedCache, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	if tiers.IsForClient(ctx) {
+		ctx = context.Background()
 	}
+	return cache.Tier.Follow(ctx, q, after)
+}
+
+// rewindForGoCallers answers a Go caller with the first result of its query while no member serves
+// the agent. An offline agent may do that to any Go caller that holds no lock.
+func rewindForGoCallers(
+	ctx context.Context, cache flawedCache, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	p := cache.Tier.Follow(ctx, q, after)
+	r, err, done := p.Result()
+	if !done || err != nil || tiers.IsForClient(ctx) || q.Want != tiers.WantData {
+		return p
+	}
+	if first, _ := cache.firstResults.LoadOrStore(q.Path, r); r.View.Unchecked {
+		return tiers.Completed(first.(tiers.Receipt), nil)
+	}
+	return p
 }
 
 // reportAbsenceAsDeletion fires a deferred watch if the cache lacks its znode.
 func reportAbsenceAsDeletion(
-	ctx context.Context, cache tiers.Tier, q tiers.Query, after *tiers.Pending,
+	ctx context.Context, cache flawedCache, q tiers.Query, after *tiers.Pending,
 ) *tiers.Pending {
-	p := cache.Follow(ctx, q, after)
+	p := cache.Tier.Follow(ctx, q, after)
 	r, _, done := p.Result()
 	if w := q.Watch; !done || !r.View.Unchecked || w == nil || !w.Rearm || w.ExpectMissing {
 		return p
 	}
 	unwatched := tiers.Query{Path: q.Path, Caller: q.Caller}
-	if r, err, _ := cache.Follow(context.Background(), unwatched, nil).Result(); errors.Is(err, tiers.ErrNoNode) {
+	if r, err, _ := cache.Tier.Follow(context.Background(), unwatched, nil).Result(); errors.Is(err, tiers.ErrNoNode) {
 		cache.Unwatch(q.Watch.Watcher, q.Path, q.Watch.Scope)
 		return tiers.Completed(r, err)
 	}
@@ -70,8 +88,8 @@ func TestInjectedBugsBreakSessionOrder(t *testing.T) {
 		bug   orderBug
 		found string
 	}{
-		"a ZooKeeper session's lease is ignored": {ignoreLocks(true), olderState},
-		"a lock's context is ignored":            {ignoreLocks(false), olderState},
+		"a ZooKeeper session's lease is ignored": {ignoreLeases, olderState},
+		"a Go holder reads an older result":      {rewindForGoCallers, olderState},
 		"a missing znode counts as deleted":      {reportAbsenceAsDeletion, "reported a false deletion"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -98,7 +116,7 @@ func orderViolations(t *testing.T, s sessionorder.Scenario, bug orderBug) (viola
 		nodes := newSimulation(t, s, func(cfg *agent.Config) {
 			if bug != nil {
 				cfg.Network.(*clustertest.Machine).WrapTier = func(cache tiers.Tier) tiers.Tier {
-					return flawedCache{cache, bug}
+					return flawedCache{cache, bug, new(sync.Map)}
 				}
 			}
 		})

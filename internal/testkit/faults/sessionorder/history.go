@@ -60,6 +60,8 @@ type connection struct {
 	dialed   time.Duration
 	// partitioned is since when the member had been partitioned from a quorum at the dial, or 0.
 	partitioned time.Duration
+	// quorumless is set if the node is a member that may have lacked a quorum during the handshake.
+	quorumless bool
 	// failovers holds the time of each message before which, since the previous message, the agent
 	// was without its member or that member without a quorum. Only then can watches miss changes.
 	failovers []time.Duration

@@ -95,6 +95,7 @@ func TestOlderStateAfterReconnectNeedsLoweredZxidAndLostQuorum(t *testing.T) {
 		"quorum":               {func(scripted) {}, false},
 		"read-only":            {func(c scripted) { c.readOnly = true }, true},
 		"agent without quorum": {func(c scripted) { c.failovers = append(c.failovers, c.dialed) }, true},
+		"restarted member":     {func(c scripted) { c.quorumless = true }, true},
 		"later failover":       {scripted.failOver, false},
 	} {
 		for _, lowered := range []bool{false, true} {

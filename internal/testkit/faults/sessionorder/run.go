@@ -164,11 +164,11 @@ func (r *run) hasSuspects() bool {
 	return len(r.suspects) > 0
 }
 
-// upstreamOf implements [Embedded.Upstream] for all deployments. Unless the agent runs in this
+// upstreamOf implements [Embedded.Upstream] for all deployments. Unless the node runs in this
 // process, any fault may have affected it. The caller holds r.mu.
-func (r *run) upstreamOf(agent int) int64 {
+func (r *run) upstreamOf(node int) int64 {
 	if nodes, ok := r.deployment.(Embedded); ok {
-		return nodes.Upstream(agent)
+		return nodes.Upstream(node)
 	}
 	if r.faultBegan != 0 {
 		return 0
