@@ -1,9 +1,11 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -144,7 +146,7 @@ func testLaggingSurvivor(o *outage, path string) {
 	for other := range outageMembers {
 		o.net.Cut(o.Host(other), o.Host(survivor))
 	}
-	wantCode(o.t, o.conn, createOp(path, false), jute.CodeOK)
+	o.put(o.t, member, path, "")
 	before := wantCode(o.t, o.conn, watchedRead(jute.OpGetData, path), jute.CodeOK)
 	o.kill((survivor + 1) % outageMembers)
 	o.kill((survivor + 2) % outageMembers)
@@ -167,4 +169,64 @@ func testLaggingSurvivor(o *outage, path string) {
 	wantCode(o.t, conn, jute.NodeOp{Op: jute.OpGetData, Path: settingPath}, jute.CodeOK)
 	<-time.After(5 * time.Second)
 	wantCode(o.t, conn, jute.NodeOp{Op: jute.OpGetData, Path: settingPath}, jute.CodeOK)
+}
+
+// An event overtakes the held response to a restored watch, and raises the session's mark above
+// that response. The member is nevertheless not lagging.
+func TestAgentReportsDeletionWhoseResponseAnEventHasOvertaken(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		const large, busy, deleted, reads = "/large", "/busy", "/deleted", 40
+		s := newSimulation(t, sessionorder.Scenario{Members: 1, Agents: 3})
+		s.put(t, 0, large, strings.Repeat("x", 500_000))
+		s.put(t, 0, busy, "")
+		created, err := s.Node(0).Put(t.Context(), deleted, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Node(0).Delete(t.Context(), deleted); err != nil {
+			t.Fatal(err)
+		}
+		<-time.After(5 * time.Second)
+		conn, err := s.Dial(t.Context(), agentIndex)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		if _, err := zkclient.Handshake(conn, jute.ConnectRequest{Timeout: 40_000}); err != nil {
+			t.Fatal(err)
+		}
+
+		send := func(xid int32, op jute.Opcode, record []byte) {
+			if _, err := conn.Write(zkclient.Frames(zkclient.Request(xid, op, record))); err != nil {
+				t.Fatal(err)
+			}
+		}
+		watch := jute.NodeOp{Op: jute.OpGetData, Path: busy, Watch: true}
+		send(1, watch.Op, watch.Append(nil))
+		for i := range int32(reads) {
+			get := jute.NodeOp{Op: jute.OpGetData, Path: large}
+			send(2+i, get.Op, get.Append(nil))
+		}
+		restore := jute.SetWatches{
+			Since: int64(created.Czxid), Data: []string{deleted}, Exist: []string{}, Children: []string{},
+		}
+		send(2+reads, jute.OpSetWatches, restore.Append(nil, false))
+		<-time.After(time.Second)
+		s.put(t, 0, busy, "changed")
+		<-time.After(time.Second)
+
+		if err := conn.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+			t.Fatal(err)
+		}
+		for {
+			h, record, err := zkclient.ReadMessage(conn)
+			if err != nil {
+				t.Fatalf("read a message: %v; want the deletion of %s", err, deleted)
+			}
+			if h.Xid == -1 && bytes.HasSuffix(record, []byte(deleted)) {
+				return
+			}
+		}
+	})
 }
