@@ -52,6 +52,7 @@ func TestBootstrapRequiresEveryHostInJoin(t *testing.T) {
 		{"dual stack", "api=1:1>a,2:1>b,[1]:1>a,[2]:1>b", 2, ""},
 		{"dual stack counts once", "api=1:1>a,[1]:1>a", 2, "belong to 1 instances"},
 		{"listeners on IPv4", "api=1:1>a,2:1>b,[1]:1,[2]:1", 2, ""},
+		{"several IPv6 addresses per IPv4 listener", "api=1:1>a,[1]:1,[2]:1", 1, ""},
 		{"listeners on IPv6", "api=1:1,2:1,[1]:1>a,[2]:1>b", 2, ""},
 		{"listeners on either", "api=1:1>a,2:1,[1]:1,[2]:1>b", 2, ""},
 		{"a silent IPv4 listener", "api=1:1>a,2:1,[1]:1,[2]:1", 1, "address 2:1 (api),"},

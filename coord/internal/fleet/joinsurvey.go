@@ -22,12 +22,12 @@ import (
 // name. But an instance may listen on only one of them, so an address of a DNS name may stay silent
 // in two cases:
 //
-//   - The name is localhost, and another of its addresses responds.
-//   - It may be the IPv6 address of an instance that responds only over IPv4, or the reverse. Each
-//     such instance accounts for one silent address.
+//   - The name responds only in the other IP family, so its instances do not listen in this one.
+//   - The name responds in both families, and it may be the address of an instance that responds
+//     only in the other. Each such instance accounts for one silent address.
 //
-// For example, a name has three IPv4 and three IPv6 addresses, and its instances listen on IPv4.
-// Three responses account for all six addresses. Two leave one host missing. Any other silent
+// For example, a name has three IPv4 and six IPv6 addresses, and its instances listen on IPv4.
+// Three responses account for all nine addresses. Two leave one host missing. Any other silent
 // address counts as a host, because the second address of a multihomed host cannot be told from an
 // instance that is down.
 type joinSurvey struct {
@@ -135,15 +135,14 @@ func (s *joinSurvey) check(bootstrapExpect int) error {
 // hosts that have responded.
 func (s *joinSurvey) missingAddresses(entry joinEntry) (missing []string) {
 	hosts, _ := s.count(entry.addrs)
-	if hosts > 0 && entry.name == "localhost" {
-		return nil
-	}
-
 	isIPv4 := func(addr string) bool { return !strings.HasPrefix(addr, "[") }
 	for _, wantIPv4 := range []bool{true, false} {
 		family := slices.DeleteFunc(slices.Clone(entry.addrs),
 			func(addr string) bool { return isIPv4(addr) != wantIPv4 })
 		responding, silent := s.count(family)
+		if hosts > 0 && responding == 0 {
+			continue
+		}
 		// If both families lack a host, the shorter list is the one on which the instances listen.
 		if responding+len(silent) > hosts && (missing == nil || len(silent) < len(missing)) {
 			missing = silent
