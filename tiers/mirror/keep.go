@@ -10,12 +10,13 @@ import (
 // rejectionPeriod is how long to wait before trying again to cache a subtree that was too large.
 const rejectionPeriod = 10 * time.Minute
 
-// Keep returns the cached subtree that contains path, starts caching path if there is none, and
-// pins the subtree so that it is never evicted. After Close, Keep returns nil.
+// Keep returns a pinned subtree that contains path, which is never evicted. It does not pin a
+// larger subtree that is cached on demand, but caches path separately. After Close, Keep returns
+// nil.
 func (m *Mirror) Keep(path string) *Copy {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c, ok := m.copies.Nearest(path); ok {
+	if c, ok := m.copies.Nearest(path); ok && (c.path == path || c.pinned.Load()) {
 		c.pinned.Store(true)
 		return c
 	}

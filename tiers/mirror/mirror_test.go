@@ -413,3 +413,24 @@ func BenchmarkRead(b *testing.B) {
 		})
 	}
 }
+
+func TestKeepDoesNotPinEnclosingOnDemandSubtree(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		s := newRecordedTree(t)
+		if _, err := s.do(create("/a/kept")); err != nil {
+			t.Fatal(err)
+		}
+		m := New(Config{Source: s.tree, Idle: time.Minute})
+		defer m.Close()
+		if !m.Use("/a").Wait(t.Context()) || !m.Keep("/a/kept").Wait(t.Context()) {
+			t.Fatal("the cache did not load")
+		}
+		<-time.After(5 * time.Minute)
+		if c := m.Find("/a"); c != nil {
+			t.Errorf("the idle subtree %s is still cached, want it evicted", c.Path())
+		}
+		if _, ok, err := m.Read(&tiers.Query{Path: "/a/kept"}, Need{}); !ok || err != nil {
+			t.Errorf("Read(/a/kept) = %v, %v; want a cache hit", ok, err)
+		}
+	})
+}
