@@ -17,7 +17,7 @@ import (
 // delete while the value was still on its way, a failover would lose the value, and the read could
 // not be repeated. So at an agent, a transaction that deletes a znode waits until the connection's
 // earlier reads of that znode's value have been sent. The requests after it wait too, so such a
-// consumer needs one round trip for each item.
+// consumer needs one round trip for each item. See readAhead for a client that is still sending.
 //
 // A read that fails with ConnectionLoss has delivered no value either. At a ZooKeeper server, that
 // error means that the connection is closed, whereas an agent closes it only once there is a
