@@ -36,7 +36,7 @@ func (c *conn) reconfig(s *slot, d *jute.Decoder) error {
 		Whole: q.Members.Valid, Members: q.Members.S, Version: q.Version,
 	}
 	before, p := c.out.lastInFlight(), new(tiers.Pending)
-	s.request = p // order later reads after the reconfiguration
+	s.request.Store(p) // order later reads after the reconfiguration
 	p.Then(func(r tiers.Receipt, err error) { c.complete(s, &r, err) })
 	c.srv.work.Go(func() { p.Complete(c.srv.reconfigure(before, r)) })
 	return nil
