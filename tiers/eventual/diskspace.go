@@ -67,14 +67,29 @@ func fits(size uint64, room freespace.Room) bool {
 	return room.Reserve == 0 || room.Free >= size+room.Reserve/16
 }
 
+// crowdsDisk reports whether superseded records may have used half of the space that neither the
+// compacted journal nor the reserve needs. A later compaction might not fit, and overwrites would
+// then stop permanently. The live and superseded records add up to the file's size.
+//
+// Measuring the live records takes linear time, so the file must also have grown since the last
+// measurement.
+func (j *journal) crowdsDisk() bool {
+	room := j.space.Now()
+	return room.Reserve > 0 && room.Free < uint64(j.size)+room.Reserve &&
+		j.size >= j.checkedSize+int64(room.Reserve/8)
+}
+
 // rewriteIfItFits compacts the journal if it has outgrown the limits minRewrite and rewriteAt, or
-// if compaction would free useful space on a nearly full disk. The caller sets must to force a
-// rewrite after a failed write has left the file incomplete.
+// if compaction would free useful space on a crowded or nearly full disk. The caller sets must to
+// force a rewrite after a failed write has left the file incomplete.
 func (j *journal) rewriteIfItFits(must bool) error {
 	room := j.space.Now()
-	if !must && j.size <= max(minRewrite, rewriteAt*j.base) && !room.Short() {
+	needsSpace := room.Short() || j.crowdsDisk()
+	if !must && j.size <= max(minRewrite, rewriteAt*j.base) && !needsSpace {
 		return nil
 	}
+	defer func() { j.checkedSize = j.size }()
+
 	var known *message
 	if j.known != nil {
 		known = j.known()
@@ -86,7 +101,7 @@ func (j *journal) rewriteIfItFits(must bool) error {
 	size := sizeOf(rs)
 	j.rewriteCheckedAt = time.Now()
 	switch {
-	case !must && room.Short() && uint64(j.size) < size+size/4+room.Reserve/8:
+	case !must && needsSpace && uint64(j.size) < size+size/4+room.Reserve/8:
 		return nil
 	case fits(size, room):
 		j.rewriteCheckedAt = time.Time{}

@@ -125,3 +125,42 @@ func TestNearlyFullDiskRejectsLargeWritesFirst(t *testing.T) {
 		}
 	})
 }
+
+// The live records exceed the reserve, so a compaction no longer fits once space is short.
+func TestJournalLeavesSpaceForItsCompaction(t *testing.T) {
+	const diskSize, reserve, recordSize, live = 30 << 20, 4 << 20, 128 << 10, 64 // 8 MiB of data
+	for name, pause := range map[string]time.Duration{"steady": 100 * time.Millisecond, "burst": 0} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			disk := tinyDisk(dir, diskSize, new(atomic.Int64))
+			disk.Reserve = reserve
+			faketime.Test(t, func(t *testing.T) {
+				m := crdt.New()
+				j, err := openJournal(atomicfile.FS{}, dir, m, disk, nil, testLogger())
+				if err != nil {
+					t.Fatal(err)
+				}
+				s := &store{m: m}
+				j.start(s.all, nil)
+				for seq := uint64(1); seq <= 5*live; seq++ {
+					r := record(fmt.Sprint("/n", seq%live), seq)
+					r.Data = make([]byte, recordSize)
+					s.put(j, r)
+					if err := j.sync(t.Context()); err != nil {
+						t.Errorf("sync after write %d: %v", seq, err)
+						break
+					}
+					<-time.After(pause)
+					synctest.Wait()
+					if room := j.room(); room.Short() {
+						t.Errorf("the disk has %v after write %d, want no shortage", room, seq)
+						break
+					}
+				}
+				if err := j.close(); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
