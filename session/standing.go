@@ -100,7 +100,7 @@ func (s *Session) refreshStanding() {
 // because it is waiting for a processor. The caller may hold a lock that the table needs, so
 // another goroutine reads the table, and the lease counts as lapsed if that takes too long.
 func (s *Session) checkLease() {
-	if until := s.until.Load(); until == nil || !s.clock.Now().After(*until) {
+	if !s.isOverdue() {
 		return
 	}
 	if !s.lapsed.Load() {
@@ -116,7 +116,15 @@ func (s *Session) checkLease() {
 		case <-time.After(s.margin() / 2):
 		}
 	}
-	s.end(ErrNotRenewed)
+	if s.isOverdue() {
+		s.end(ErrNotRenewed)
+	}
+}
+
+// isOverdue reports whether the last known deadline of the lease has passed.
+func (s *Session) isOverdue() bool {
+	until := s.until.Load()
+	return until != nil && s.clock.Now().After(*until)
 }
 
 // notifyObservers calls each observer with the current lease state. The caller must hold

@@ -45,7 +45,7 @@ type claim struct {
 
 	unobserve func() // unregisters the session observer; set by newClaim
 
-	// guards the fields below; never held while calling the session or the tier
+	// guards the fields below; never held while reading the session's state or calling the tier
 	mu       sync.Mutex
 	held     bool // the claim was granted; the fields below are meaningful only if so
 	phase    Phase

@@ -66,7 +66,7 @@ func HeldBy(ctx context.Context) bool {
 // WithCancel is like [context.WithCancelCause], but keeps the parent's check of its lease.
 func WithCancel(parent context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(parent)
-	return Checked(ctx, func() { cancelIfDone(parent, cancel) }), cancel
+	return Checked(ctx, func() { _ = parent.Err() }), cancel // a canceled parent cancels ctx
 }
 
 // Join returns a child of parent that is also canceled, with the same cause, when other is done. It
@@ -77,19 +77,15 @@ func Join(parent, other context.Context) (context.Context, context.CancelFunc) {
 	joined := &checkedContext{
 		Context: ctx,
 		check: func() {
-			cancelIfDone(parent, cancel)
-			cancelIfDone(other, cancel)
+			_ = parent.Err()                                 // a canceled parent cancels ctx
+			if cause := context.Cause(other); cause != nil { // AfterFunc cancels asynchronously
+				cancel(cause)
+			}
 		},
 		held: func() bool { return HeldBy(parent) || HeldBy(other) },
 	}
 	return joined, func() {
 		stop()
 		cancel(context.Canceled)
-	}
-}
-
-func cancelIfDone(ctx context.Context, cancel context.CancelCauseFunc) {
-	if cause := context.Cause(ctx); cause != nil { // Cause calls Err
-		cancel(cause)
 	}
 }

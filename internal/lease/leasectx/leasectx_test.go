@@ -63,3 +63,31 @@ func TestJoinCancelsChildrenImmediatelyIfOtherIsDone(t *testing.T) {
 		t.Errorf("cause = %v, want %v", cause, errLapsed)
 	}
 }
+
+// expiredContext is a custom context, whose children are canceled by a goroutine.
+type expiredContext struct {
+	context.Context
+	done chan struct{}
+}
+
+func (c expiredContext) Done() <-chan struct{} { return c.done }
+
+func (c expiredContext) Err() error {
+	select {
+	case <-c.done:
+		return context.DeadlineExceeded
+	default:
+		return nil
+	}
+}
+
+func TestJoinKeepsErrorOfCustomParent(t *testing.T) {
+	parent := expiredContext{context.Background(), make(chan struct{})}
+	ctx, stop := Join(parent, t.Context())
+	defer stop()
+	close(parent.done)
+	<-ctx.Done()
+	if err := ctx.Err(); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Err() = %v, want context.DeadlineExceeded", err)
+	}
+}
