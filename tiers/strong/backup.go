@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 )
 
 // Backup writes a point-in-time backup of the replicated tree to w without blocking writes. cluster
@@ -15,6 +14,8 @@ import (
 // If the member is writing a Raft snapshot, Backup waits for it to finish. If a Raft snapshot
 // becomes due during the backup, the rest of the backup is buffered in a temporary file, so that a
 // slow w delays the snapshot only briefly. Backup fails if ctx is canceled or w returns an error.
+// It fails with [tiers.ErrNoSpace] if the disk has no space for that file, and the log is about to
+// take the space that the snapshot needs.
 func (t *Tier) Backup(ctx context.Context, w io.Writer, cluster string) (BackupInfo, error) {
 	return BackupWith(ctx, t, w, cluster, nil)
 }
@@ -32,33 +33,23 @@ func BackupWith(
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("strong: take a backup: %w", err)
 	}
-	t.snapshotter.backup.begin()
-	release := sync.OnceFunc(func() {
-		s.Release()
-		t.snapshotter.backup.end()
-	})
-	defer release()
 
 	info := BackupInfo{
 		Cluster: cluster, Member: t.cfg.Name, Zxid: s.Zxid(), Time: t.cfg.Clock().UTC(),
 	}
 	header, err := encodeBackupHeader(&info, attachment)
 	if err != nil {
+		s.Release()
 		return BackupInfo{}, fmt.Errorf("strong: encode backup header: %w", err)
 	}
 
 	kept := &spool{s: t.snapshotter, w: w}
 	defer func() { err = errors.Join(err, kept.end()) }()
 	out := &backupWriter{ctx, kept, checksumWriter{sum: sha256.New()}}
-	if _, err = out.Write(header); err == nil {
-		_, err = s.WriteTo(out)
-	}
+	err = t.snapshotter.backup.stream(header, s, out)
 	if err == nil {
 		_, err = out.Write(out.sum.Sum(nil))
 	}
-
-	// Release the tree before waiting for a slow w, so that the Raft snapshot can start.
-	release()
 	if err == nil {
 		err = kept.flush(ctx)
 	}

@@ -36,6 +36,8 @@ type smallDisk struct {
 	readers    sync.Map     // the keys are the open *smallDiskReader
 	started    atomic.Int64 // number of snapshots that were started or received
 	lowest     atomic.Int64 // the least free space at any write
+
+	failSnapshots atomic.Bool
 }
 
 func (d *smallDisk) free() int64 {
@@ -96,6 +98,9 @@ func (s smallDiskSnapshots) Create(
 	trans raft.Transport,
 ) (raft.SnapshotSink, error) {
 	s.disk.started.Add(1)
+	if s.disk.failSnapshots.Load() {
+		return nil, fs.ErrPermission
+	}
 	sink, err := s.SnapshotStore.Create(v, index, term, c, configIndex, trans)
 	if err != nil {
 		return nil, err

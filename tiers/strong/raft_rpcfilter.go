@@ -21,11 +21,6 @@ type rpcFilter struct {
 	transport  *transport.Transport             // set before Raft starts
 	votes      *voteStore                       // set before Raft starts
 	configured func(uint64, raft.Configuration) // see sessionTimes.configured
-
-	// passedIndex and passedSize describe the last request with entries, which Raft may still be
-	// storing. Only filter uses them.
-	passedIndex uint64
-	passedSize  int
 }
 
 // filter protects the entries that this member has applied, which are committed and therefore
@@ -46,8 +41,6 @@ type rpcFilter struct {
 //   - A candidate that lacks the last applied entry is presented with an empty log. After
 //     installing a snapshot, Raft would compare it with the last entry of the deleted log. See also
 //     candidateID.
-//
-// It also throttles entries and snapshots that need the space of the next snapshot; see reclaimer.
 func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 	select {
 	case <-in.started:
@@ -79,7 +72,6 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 		}
 		if m.LastLogIndex > applied && !in.hasEntry(m.LastLogIndex, m.LastLogTerm) ||
 			m.LastLogIndex == applied && in.conflicts(m.LastLogIndex, m.LastLogTerm) {
-			in.space.reclaimer.throttle(int(m.Size), 0)
 			in.configured(0, raft.DecodeConfiguration(m.Configuration))
 			return false
 		}
@@ -99,26 +91,26 @@ func (in *rpcFilter) filter(rpc raft.RPC) (answered bool) {
 			m.Term >= in.raft.CurrentTerm() {
 			in.skipApplied(m, applied)
 		}
-		in.throttleAppend(m)
 	}
 	return false
 }
 
-// throttleAppend waits until the disk has space for the entries of a request.
-func (in *rpcFilter) throttleAppend(m *raft.AppendEntriesRequest) {
-	if len(m.Entries) == 0 {
-		return
-	}
+// throttle returns a function that waits for disk space if the entries or the snapshot in rpc need
+// the space of this member's next snapshot; see reclaimer. Otherwise it returns nil.
+func (in *rpcFilter) throttle(rpc raft.RPC) (wait func()) {
 	size := 0
-	for _, x := range m.Entries {
-		size += len(x.Data) + disk.EntryOverhead
+	switch m := rpc.Command.(type) {
+	case *raft.InstallSnapshotRequest:
+		size = int(m.Size)
+	case *raft.AppendEntriesRequest:
+		for _, x := range m.Entries {
+			size += len(x.Data) + disk.EntryOverhead
+		}
 	}
-	ahead := 0
-	if in.lastIndex() < in.passedIndex {
-		ahead = in.passedSize
+	if size == 0 || !in.isRunning() || in.space.hasHeadroom(size) {
+		return nil
 	}
-	in.space.reclaimer.throttle(size, ahead)
-	in.passedIndex, in.passedSize = m.Entries[len(m.Entries)-1].Index, size
+	return func() { in.space.reclaimer.throttle(size, 0) }
 }
 
 // skipApplied removes the applied entries from a request that starts before the log.

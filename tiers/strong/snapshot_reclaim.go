@@ -44,16 +44,21 @@ const (
 // Each member applies the rule to its own disk: the leader before it proposes an entry, and a
 // follower before it accepts entries or a snapshot. The leader could not do it for the followers,
 // because a burst is faster than their reports, and because it does not wait for a minority.
-// Throttling is proportional to size, so deletes and session entries are hardly delayed.
+// Throttling is proportional to size, so deletes and session entries are hardly delayed. At a
+// follower it delays only the request's own connection, and therefore no vote or heartbeat.
 //
 // The rule applies only while a snapshot fits and is worth its cost. A disk that is filled by live
 // data or by other files causes neither snapshots nor throttling, and spaceMonitor rejects writes
 // at the reserve. Conversely, a member that is about to free space does not report a shortage, so a
 // snapshot can use the reserve without a rejected write or a leadership transfer.
 //
-// A restore or a backup prevents snapshots while it runs. The member then reports the snapshot's
-// space as part of its reserve, so that client writes are rejected before they take it. Throttling
-// is not used during a restore, because only a later log entry ends that.
+// Appends never wait for a snapshot that cannot proceed. There are three such cases:
+//
+//   - A backup holds the tree. It is aborted when throttling would start, because its client can be
+//     arbitrarily slow.
+//   - A restore is in progress, which only a later log entry ends. The member reports the snapshot's
+//     space as part of its reserve, so that client writes are rejected before they take it.
+//   - The last attempt has failed, and the pause after it has not ended.
 type reclaimer struct {
 	*engine
 	tree    *tree.Tree
@@ -103,7 +108,8 @@ func (r *reclaimer) pausing() bool {
 // canFree reports whether the member is freeing space, or will try to if its disk is crowded.
 func (r *reclaimer) canFree(u diskUsage) bool {
 	untrimmed := r.trimmed.Load() != r.latest.Load()
-	return r.writing.Load() || untrimmed || u.reclaimable() && !r.tree.Staging()
+	pending := untrimmed || u.reclaimable() && !r.tree.Staging()
+	return r.writing.Load() || pending && !r.pausing()
 }
 
 // headroom returns how many bytes the log may grow before appends are throttled.
@@ -112,9 +118,9 @@ func (r *reclaimer) headroom(u diskUsage) uint64 {
 	return u.Less(u.next + u.Reserve/2).Free
 }
 
-// postponed returns the space to keep for a snapshot that a restore or a backup prevents, or 0.
+// postponed returns the space to keep for a snapshot that a restore prevents, or 0.
 func (r *reclaimer) postponed(u diskUsage) uint64 {
-	if u.reclaimable() && (r.tree.Staging() || r.backup.holds.Load()) {
+	if u.reclaimable() && r.tree.Staging() {
 		return u.next
 	}
 	return 0
@@ -196,7 +202,15 @@ func (r *reclaimer) freeSpace() error {
 			"dir", r.cfg.Dir, "free", u.Free, "needed", u.needed(), "reclaimable", u.garbage)
 	}
 	r.warned = stuck
-	if !r.crowded() || !u.reclaimable() || r.tree.Staging() || r.backup.requestRelease() {
+	if !r.crowded() || !u.reclaimable() || r.tree.Staging() {
+		return nil
+	}
+	if r.backup.requestRelease() {
+		if !r.space.hasHeadroom(int(r.waiting.Load())) {
+			r.backup.abort(fmt.Errorf(
+				"%w: member %s has %v, and must take a snapshot to reclaim space: read the backup faster, or enlarge the disk",
+				tiers.ErrNoSpace, r.cfg.Name, u.Room))
+		}
 		return nil
 	}
 

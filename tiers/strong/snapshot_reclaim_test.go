@@ -261,53 +261,32 @@ func TestSnapshotThatTurnsOutTooLargeIsRetriedRarely(t *testing.T) {
 	})
 }
 
-// No snapshot can be taken during a restore or a backup, so writes must stop while it still fits.
+// No snapshot can be taken during a restore, so writes must stop while it still fits.
 func TestPostponedSnapshotKeepsItsSpace(t *testing.T) {
-	for name, block := range map[string]func(t *testing.T, tier *Tier) (end func()){
-		"abandoned restore": func(t *testing.T, tier *Tier) func() {
-			r := bytes.NewReader(backupOf(t, tier))
-			if _, err := readBackupHeader(r); err != nil {
+	runWithSmallDisks(t, 1, 30*mib, func(t *testing.T, c *smallDiskCluster) {
+		c.fill(8 * mib)
+		tier := c.leader.currentTier()
+		r := bytes.NewReader(backupOf(t, tier))
+		if _, err := readBackupHeader(r); err != nil {
+			t.Fatal(err)
+		}
+		for piece, err := range tree.Pieces(r) {
+			if err == nil {
+				err = tier.restores.sendStep(t.Context(), &tree.Stage{Data: piece})
+			}
+			if err != nil {
 				t.Fatal(err)
 			}
-			for piece, err := range tree.Pieces(r) {
-				if err == nil {
-					err = tier.restores.sendStep(t.Context(), &tree.Stage{Data: piece})
-				}
-				if err != nil {
-					t.Fatal(err)
-				}
-				break
-			}
-			return func() { <-time.After(discardedWithin) }
-		},
-		"stalled backup": func(t *testing.T, tier *Tier) func() {
-			r, w := io.Pipe()
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				_, _ = tier.Backup(t.Context(), w, "c") // fails when r is closed
-			}()
-			<-time.After(time.Second)
-			return func() {
-				r.Close()
-				<-done
-			}
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runWithSmallDisks(t, 1, 30*mib, func(t *testing.T, c *smallDiskCluster) {
-				c.fill(8 * mib)
-				end := block(t, c.leader.currentTier())
-				err := c.tryOverwrite(overwriting{total: 30 * mib})
-				if !errors.Is(err, tiers.ErrNoSpace) {
-					t.Errorf("overwrite without snapshots = %v, want ErrNoSpace", err)
-				}
-				end()
-				c.awaitWrites()
-				c.overwrite(overwriting{total: 10 * mib})
-			})
-		})
-	}
+			break
+		}
+
+		if err := c.tryOverwrite(overwriting{total: 30 * mib}); !errors.Is(err, tiers.ErrNoSpace) {
+			t.Errorf("overwrite without snapshots = %v, want ErrNoSpace", err)
+		}
+		<-time.After(discardedWithin)
+		c.awaitWrites()
+		c.overwrite(overwriting{total: 10 * mib})
+	})
 }
 
 func TestSessionResumesAndClosesWhileWritesAreRejected(t *testing.T) {

@@ -114,7 +114,7 @@ func (s *spaceMonitor) measure() error {
 // isPassingShortage reports whether u shows a new shortage that the reclaimer is about to end.
 func (s *spaceMonitor) isPassingShortage(u diskUsage) bool {
 	isNew := u.Short() && !s.free.Now().Short()
-	return isNew && s.reclaimer.canFree(u) && !s.reclaimer.pausing()
+	return isNew && s.reclaimer.canFree(u)
 }
 
 // measured returns the last measurement, even if this member does not report it.

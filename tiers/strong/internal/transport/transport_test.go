@@ -22,10 +22,11 @@ func open(t *testing.T, n *simnet.Net, ip string) (trans *Transport, stop func()
 	}
 	trans = New(Config{
 		Port: port, Advertise: addr, Logger: hclog.NewNullLogger(), Pause: time.Second,
-		Unfit:   func() error { return nil },
-		Admit:   func(raft.RPC) error { return nil },
-		Settled: func(raft.RPC) bool { return false },
-		Term:    func() uint64 { return 1 }, LastIndex: func() uint64 { return 0 },
+		Unfit:    func() error { return nil },
+		Throttle: func(raft.RPC) func() { return nil },
+		Admit:    func(raft.RPC) error { return nil },
+		Settled:  func(raft.RPC) bool { return false },
+		Term:     func() uint64 { return 1 }, LastIndex: func() uint64 { return 0 },
 	})
 	return trans, func() {
 		if err := trans.Close(); err != nil {
