@@ -12,7 +12,9 @@ const (
 	// enough of a client's send buffer to wake it, and buffers little more than that takes.
 	readAheadInterval = 50 * time.Millisecond
 	readAheadStep     = 1 << 20
-	readAheadChunk    = 64 << 10
+	// A step's first read is small, because a stalled client usually has sent nothing more.
+	readAheadProbe = 64
+	readAheadChunk = 64 << 10
 )
 
 // readAhead holds the input that an agent has received from a client, but has yet to handle. The
@@ -38,13 +40,17 @@ type readAhead struct {
 // fill buffers one step of the input from read, which must not wait for the client. It ignores
 // errors, because the reader finds the connection closed after the buffered requests.
 func (a *readAhead) fill(read func([]byte) (int, error)) {
-	b := make([]byte, readAheadChunk)
-	for end := min(a.size+readAheadStep, a.memory.limit/4); a.size < end && !a.memory.isHalfUsed(); {
+	end := min(a.size+readAheadStep, a.memory.limit/4)
+	for size := readAheadProbe; a.size < end && !a.memory.isHalfUsed(); size = readAheadChunk {
+		b := make([]byte, min(size, end-a.size))
 		n, _ := read(b)
 		if n <= 0 {
 			return
 		}
-		a.chunks = append(a.chunks, slices.Clone(b[:n]))
+		if n < len(b) {
+			b = slices.Clone(b[:n]) // releases the remainder
+		}
+		a.chunks = append(a.chunks, b)
 		a.size += n
 		a.memory.pin(n)
 	}
