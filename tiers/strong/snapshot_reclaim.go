@@ -36,10 +36,10 @@ const (
 //
 //	free < next + reserve + garbage   The member deletes older snapshots and compacts the log. If
 //	                                  that is not enough, it takes a snapshot.
-//	free < next + reserve/2           Appends are throttled until the snapshot has freed the log.
+//	free < next + reserve             Appends are throttled until the snapshot has freed the log.
 //
 // For example, 76 MiB of data leave 215 MiB free on a disk of 300 MiB. With a reserve of 50 MiB,
-// the log may use 89 MiB. The snapshot starts after 45 MiB of overwrites, and throttling after 114.
+// the log may use 89 MiB. The snapshot starts after 45 MiB of overwrites, and throttling after 89.
 //
 // Each member applies the rule to its own disk: the leader before it proposes an entry, and a
 // follower before it accepts entries or a snapshot. The leader could not do it for the followers,
@@ -115,7 +115,7 @@ func (r *reclaimer) canFree(u diskUsage) bool {
 // headroom returns how many bytes the log may grow before appends are throttled.
 func (r *reclaimer) headroom(u diskUsage) uint64 {
 	u.Free += r.written.Load()
-	return u.Less(u.next + u.Reserve/2).Free
+	return u.Less(u.next + u.Reserve).Free
 }
 
 // postponed returns the space to keep for a snapshot that a restore prevents, or 0.

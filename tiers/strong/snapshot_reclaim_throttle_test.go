@@ -43,19 +43,19 @@ func (c *smallDiskCluster) expectFailover(survivor *faultMember) {
 }
 
 func TestSlowBackupAtCrowdedFollowerDoesNotDelayFailover(t *testing.T) {
-	// The smaller amount leaves less than the next snapshot and the whole reserve.
-	for name, written := range map[string]int{"crowded": 11 * mib, "no headroom": 30 * mib} {
-		t.Run(name, func(t *testing.T) {
-			runWithSmallDisks(t, 3, 1000*mib, func(t *testing.T, c *smallDiskCluster) {
-				followers := c.others(c.leader)
-				c.fill(8 * mib)
-				c.disks[followers[0].name].resize(30*mib, 0)
-				stallBackup(t, followers[0])
-				c.overwrite(overwriting{total: written, pause: steadyPause / 5})
-				c.expectFailover(followers[1])
-			})
-		})
-	}
+	runWithSmallDisks(t, 3, 1000*mib, func(t *testing.T, c *smallDiskCluster) {
+		followers := c.others(c.leader)
+		c.fill(8 * mib)
+		c.disks[followers[0].name].resize(30*mib, 0)
+		stallBackup(t, followers[0])
+		c.overwrite(overwriting{total: 30 * mib, pause: steadyPause / 5})
+		c.expectFailover(followers[1])
+
+		<-time.After(5 * time.Second) // the new leader receives the follower's free space
+		if err := followers[1].try(t, set("/hot", "")); err != nil {
+			t.Errorf("write after the failover = %v, want success", err)
+		}
+	})
 }
 
 func TestSlowBackupFailsOnlyIfLogNeedsItsSpace(t *testing.T) {
@@ -63,7 +63,7 @@ func TestSlowBackupFailsOnlyIfLogNeedsItsSpace(t *testing.T) {
 		written int
 		want    error
 	}{
-		"crowded":     {10 * mib, nil},
+		"crowded":     {8 * mib, nil},
 		"no headroom": {30 * mib, tiers.ErrNoSpace},
 	} {
 		t.Run(name, func(t *testing.T) {
