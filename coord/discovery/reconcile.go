@@ -27,6 +27,9 @@ const (
 	// znode, on tiers without transactions. Without it, watchers on other members might see only
 	// the deletion.
 	finalStateDelay = 100 * time.Millisecond
+	// replacedRecheck is how often a replaced instance checks whether its ID is free. Its watch
+	// reports no deletion of a znode that it may not read.
+	replacedRecheck = time.Minute
 )
 
 // wanted is the desired state of a registration's znode.

@@ -76,7 +76,7 @@ func TestReplacedInstanceWaitsWithoutRequestsAndReturns(t *testing.T) {
 
 		requests := func() int64 { return tier.reads.Load() + tier.follows.Load() + tier.txns.Load() }
 		before := requests()
-		advance(time.Minute)
+		advance(50 * time.Second) // until shortly before the periodic check
 		if n := requests() - before; n != 0 {
 			t.Errorf("requests while the instance waits = %d, want 0", n)
 		}
@@ -92,6 +92,34 @@ func TestReplacedInstanceWaitsWithoutRequestsAndReturns(t *testing.T) {
 		if !a.Registered() || a.Err() != nil {
 			t.Errorf("Registered() = %v, Err() = %v, want true, nil", a.Registered(), a.Err())
 		}
+	})
+}
+
+// eventlessTier sets no watch with Follow, like a tier on which an ACL hides all events.
+type eventlessTier struct{ tiers.Tier }
+
+func (e eventlessTier) Follow(
+	ctx context.Context, q tiers.Query, after *tiers.Pending,
+) *tiers.Pending {
+	q.Watch = nil
+	return e.Tier.Follow(ctx, q, after)
+}
+
+func TestReplacedInstanceReturnsWithoutEventOfDeletion(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		first, second := c.memberWith(eventlessTier{c.Sessions.Tier()}), c.member()
+		defer first.Leave()
+		defer second.Leave()
+		a := registerShared(t, first, service, "a:1")
+		defer unregister(t, a)
+		b := registerShared(t, second, service, "b:1")
+		if err := a.Update(t.Context(), func(i *discovery.Instance) { i.Weight = 2 }); err == nil {
+			t.Error("Update() after the takeover = nil, want ErrReplaced")
+		}
+
+		unregister(t, b)
+		advance(62 * time.Second)
+		wantShared(t, first, service, "a:1")
 	})
 }
 
