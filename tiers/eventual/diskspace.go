@@ -84,7 +84,8 @@ func (j *journal) crowdsDisk() bool {
 // force a rewrite after a failed write has left the file incomplete.
 func (j *journal) rewriteIfItFits(must bool) error {
 	room := j.space.Now()
-	needsSpace := room.Short() || j.crowdsDisk()
+	// Large writes are rejected slightly above the reserve, so the free space may never fall below it.
+	needsSpace := room.Less(room.Reserve/8).Short() || j.crowdsDisk()
 	if !must && j.size <= max(minRewrite, rewriteAt*j.base) && !needsSpace {
 		return nil
 	}

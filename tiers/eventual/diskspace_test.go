@@ -164,3 +164,41 @@ func TestJournalLeavesSpaceForItsCompaction(t *testing.T) {
 		})
 	}
 }
+
+// Large writes are rejected slightly above the reserve, where the journal then stops growing.
+func TestJournalIsCompactedAfterDeletesJustAboveReserve(t *testing.T) {
+	const diskSize, reserve, recordSize, live = 30 << 20, 4 << 20, 128 << 10, 64
+	dir := t.TempDir()
+	var other atomic.Int64
+	other.Store(diskSize - 2*reserve - live*recordSize)
+	disk := tinyDisk(dir, diskSize, &other)
+	disk.Reserve = reserve
+	faketime.Test(t, func(t *testing.T) {
+		m := crdt.New()
+		j, err := openJournal(atomicfile.FS{}, dir, m, disk, nil, testLogger())
+		if err != nil {
+			t.Fatal(err)
+		}
+		s := &store{m: m}
+		j.start(s.all, nil)
+		putAll := func(first uint64, size int) {
+			for seq := first; seq < first+live; seq++ {
+				r := record(fmt.Sprint("/n", seq%live), seq)
+				r.Data = make([]byte, size)
+				s.put(j, r)
+			}
+			<-time.After(3 * retryDisk)
+			synctest.Wait()
+		}
+		putAll(1, recordSize)
+		room := j.room()
+		other.Add(int64(room.Free - room.Reserve - recordSize/2))
+		putAll(1+live, 0)
+		if room := j.room(); room.Less(recordSize).Short() {
+			t.Errorf("the disk has %v after the records have shrunk, want space for a write", room)
+		}
+		if err := j.close(); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,19 +31,55 @@ const catchUpInterval = 100 * time.Millisecond
 // A sync covers all earlier records. A write that has waited successfully therefore never depends
 // on one that a crash can lose, such as the create of its parent.
 type journalWait struct {
-	*sharedWait
 	journal    *journal
 	behind     atomic.Bool
 	fellBehind notify.Signal
+	grew       notify.Signal
+
+	mu   sync.Mutex
+	next []*delayedResult // the next batch, oldest first; guarded by mu
 }
 
 func newJournalWait(j *journal) *journalWait {
-	w := &journalWait{journal: j, fellBehind: notify.NewSignal()}
-	w.sharedWait = newSharedWait(w.sync)
-	return w
+	return &journalWait{journal: j, fellBehind: notify.NewSignal(), grew: notify.NewSignal()}
 }
 
-func (w *journalWait) sync(ctx context.Context, _ []*delayedResult) {
+// add implements resultWait. The writes that arrive during one sync share the next.
+func (w *journalWait) add(d *delayedResult) {
+	w.mu.Lock()
+	w.next = append(w.next, d)
+	w.mu.Unlock()
+	w.grew.Set()
+}
+
+// run serves the results until ctx is done, and then the remaining ones. The tier must reject
+// writes by then.
+func (w *journalWait) run(ctx context.Context) {
+	for w.grew.Wait(ctx) == nil {
+		w.serveBatch(ctx)
+	}
+	w.serveBatch(ctx)
+}
+
+func (w *journalWait) serveBatch(ctx context.Context) {
+	w.mu.Lock()
+	batch := w.next
+	w.next = nil
+	w.mu.Unlock()
+	if len(batch) == 0 {
+		return
+	}
+
+	// Closing the tier does not end the wait.
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), batch[0].applied.Add(maxDelay))
+	defer cancel()
+	w.sync(ctx)
+	for _, d := range batch {
+		d.endWait()
+	}
+}
+
+func (w *journalWait) sync(ctx context.Context) {
 	if w.behind.Load() {
 		return
 	}
