@@ -126,7 +126,7 @@ func (s *joinSurvey) check(bootstrapExpect int) error {
 	}
 
 	if hosts, _ := s.count(slices.Collect(maps.Keys(s.responders))); hosts < bootstrapExpect {
-		return fmt.Errorf("the Join addresses %v belong to %d instances, but BootstrapExpect is %d: start more instances, or check Config.Join and its DNS records", s.set.addrs, hosts, bootstrapExpect)
+		return fmt.Errorf("the Join addresses %v belong to only %d of the %d instances that BootstrapExpect requires: start more instances, or check Config.Join and its DNS records", s.set.addrs, hosts, bootstrapExpect)
 	}
 	return nil
 }
