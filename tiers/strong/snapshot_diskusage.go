@@ -80,9 +80,12 @@ func (u diskUsage) fits() bool { return u.Reserve == 0 || u.Free >= u.needed() }
 
 func (u diskUsage) reclaimable() bool { return u.worthwhile() && u.fits() }
 
-// fitsCopy reports whether a copy of the data would leave the next snapshot and the reserve their
-// space.
-func (u diskUsage) fitsCopy() bool { return u.Reserve == 0 || u.Free >= 2*u.next+u.Reserve }
+// fitsRest reports whether the rest of a backup, of which sent bytes are done, would leave the next
+// snapshot and the reserve their space.
+func (u diskUsage) fitsRest(sent uint64) bool {
+	rest := u.next - min(sent, u.next)
+	return u.Reserve == 0 || u.Free >= rest+u.next+u.Reserve
+}
 
 // retentionBudget returns how many bytes of log the leader may keep for followers that are catching
 // up. A follower whose link is faster than the write rate needs less log than the size of its

@@ -52,9 +52,9 @@ func TestDiskUsageThresholds(t *testing.T) {
 				return u.fits()
 			}, next + reserve,
 		},
-		"not crowded": {func(u diskUsage) bool { return !u.crowded() }, next + reserve + garbage},
-		"fits a copy": {diskUsage.fitsCopy, 2*next + reserve},
-		"retains log": {func(u diskUsage) bool { return u.retentionBudget() > 0 }, next + reserve + 1},
+		"not crowded":   {func(u diskUsage) bool { return !u.crowded() }, next + reserve + garbage},
+		"fits the rest": {func(u diskUsage) bool { return u.fitsRest(10) }, 2*next - 10 + reserve},
+		"retains log":   {func(u diskUsage) bool { return u.retentionBudget() > 0 }, next + reserve + 1},
 	} {
 		u := diskUsage{next: next, minNext: next, garbage: garbage}
 		if !x.holds(u) {
@@ -65,6 +65,27 @@ func TestDiskUsageThresholds(t *testing.T) {
 			if got := x.holds(u); got != want {
 				t.Errorf("%s with %d bytes free = %v, want %v", name, free, got, want)
 			}
+		}
+	}
+}
+
+func TestBackupIsSpooledWhileItsRestStillFits(t *testing.T) {
+	const next, reserve, sent = 80, 40, 30
+	const needed = next - sent + next + reserve
+	for name, x := range map[string]struct {
+		free              uint64
+		snapshotDue, want bool
+	}{
+		"plenty of space":      {needed + reserve/4, false, false},
+		"snapshot is due":      {needed + reserve/4, true, true},
+		"space is running out": {needed, false, true},
+		"no space":             {needed - 1, true, false},
+	} {
+		s := spool{s: new(snapshotter), sent: sent}
+		s.s.backup.wanted.Store(x.snapshotDue)
+		u := diskUsage{Room: freespace.Room{Free: x.free, Reserve: reserve}, next: next}
+		if got := s.isDue(u); got != x.want {
+			t.Errorf("%s: isDue = %v, want %v", name, got, x.want)
 		}
 	}
 }

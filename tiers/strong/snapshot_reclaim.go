@@ -198,7 +198,7 @@ func (r *reclaimer) freeSpace() error {
 	u := r.usage()
 	stuck := u.Short() && u.worthwhile() && !u.fits()
 	if stuck && !r.warned {
-		r.log.Warn("cannot reclaim disk space, because a snapshot does not fit; enlarge the disk, remove other files from it, or delete znodes",
+		r.log.Warn("cannot reclaim disk space, because a snapshot does not fit; enlarge the disk, remove other files from it, or delete znodes; on a route with a version history, also erase that with 'strata routes set PREFIX=TIER,history=none'",
 			"dir", r.cfg.Dir, "free", u.Free, "needed", u.needed(), "reclaimable", u.garbage)
 	}
 	r.warned = stuck
