@@ -11,6 +11,10 @@ import (
 //
 // Each recently active connection may have an equal part of sharedSlots in flight, at least
 // minShare and at most maxSlots. Requests beyond the share stay in the socket buffer.
+//
+// At an agent, the replies that a client is not accepting count toward its share too. Each of them
+// is a copy that has crossed the link to the member, so stalled clients would otherwise fill that
+// link and the agent's memory with a whole window each.
 type fairShare struct {
 	each atomic.Int32 // the current limit on requests in flight per connection
 	// period numbers the current interval for counting active connections, starting at 1. The ends
@@ -105,14 +109,34 @@ func (o *output) share() int {
 	return int(o.conn.srv.shares.each.Load())
 }
 
-// awaitShare blocks while the connection has as many requests in flight as it may, and reports
-// whether it waited and is still open. It gives up once the oldest request has been in flight for
-// the given duration, as happens without a leader. Further waiting would not help other clients,
-// and the heartbeats queued behind the requests must be read.
+// waitsForClient reports whether an agent's next reply is ready but unsent. Callers hold mu.
+func (o *output) waitsForClient() bool {
+	return len(o.slots) > 0 && o.slots[0].filled && o.conn != nil && o.conn.srv.cfg.SessionsWait
+}
+
+// usedShare returns the number of requests that count toward the share. Callers hold mu.
+func (o *output) usedShare() int {
+	if o.waitsForClient() {
+		return len(o.slots)
+	}
+	return int(o.pending)
+}
+
+// awaitShare blocks while the connection has used up its share, and reports whether it waited and
+// is still open. It gives up once the oldest request has been in flight for the given duration, as
+// happens without a leader. Further waiting would not help other clients, and the heartbeats queued
+// behind the requests must be read.
 func (o *output) awaitShare(limit time.Duration) (waited bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for o.dead == nil && !o.leaving && int(o.pending) >= o.share() {
+	for share := o.share(); o.dead == nil && !o.leaving && o.usedShare() >= share; {
+		// A stalled client keeps its share, which would grow once such clients count as inactive.
+		if o.waitsForClient() {
+			o.wait()
+			waited = true
+			continue
+		}
+
 		left := limit - time.Since(o.slots[0].at)
 		if left <= 0 {
 			break
@@ -124,7 +148,7 @@ func (o *output) awaitShare(limit time.Duration) (waited bool) {
 		})
 		o.wait()
 		late.Stop()
-		waited = true
+		share, waited = o.share(), true
 	}
 	return waited && o.dead == nil
 }
