@@ -24,7 +24,7 @@ import (
 // quorum; see closeInterrupted. Until then, the connection's writes to the replicated tree fail.
 type valueReads struct {
 	unsent []*slot // the oldest first
-	failed bool    // a read has failed with ConnectionLoss
+	failed bool    // a read outside the replicated tree has failed with ConnectionLoss
 }
 
 var errValueLost = fmt.Errorf("%w: a delete was dropped, because an earlier read of its znode may have failed", errGracefulClose)
@@ -52,8 +52,10 @@ func (o *output) finishValueReads() {
 
 	n := 0
 	for ; n < len(v.unsent) && v.unsent[n].seq <= o.sent; n++ {
-		if v.unsent[n].lostConnection() {
-			v.failed = true
+		if s := v.unsent[n]; s.lostConnection() {
+			v.failed = v.failed || s.readsValueAt(func(path string) bool {
+				return !o.conn.srv.contract(path).ReplicatedZxids
+			})
 			a.Pipeline.Fail(writeorder.ErrGap)
 		}
 	}
@@ -83,22 +85,22 @@ func (c *conn) lastUnsentValue(ops []tiers.Op) uint64 {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 	for _, s := range slices.Backward(c.lease.Load().values.unsent) {
-		if s.readsValueOf(deleted) {
+		if s.readsValueAt(func(path string) bool { return deleted[path] }) {
 			return s.seq
 		}
 	}
 	return 0
 }
 
-// readsValueOf reports whether s, which is a getData or a multiRead, reads the value at one of the
-// paths.
-func (s *slot) readsValueOf(paths map[string]bool) bool {
+// readsValueAt reports whether s, which is a getData or a multiRead, reads the value at a path that
+// matches.
+func (s *slot) readsValueAt(matches func(path string) bool) bool {
 	for i := range s.parts {
-		if p := &s.parts[i]; p.op == jute.OpGetData && paths[p.path] {
+		if p := &s.parts[i]; p.op == jute.OpGetData && matches(p.path) {
 			return true
 		}
 	}
-	return s.op == jute.OpGetData && paths[s.subject.path]
+	return s.op == jute.OpGetData && matches(s.subject.path)
 }
 
 // awaitValues blocks until the value reads up to seq have been sent, or the connection starts to

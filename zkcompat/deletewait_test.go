@@ -113,7 +113,7 @@ type lossyTier struct {
 
 func (l lossyTier) Contract(path string) tiers.Contract {
 	c := l.Tier.Contract(path)
-	c.ReplicatedZxids = l.replicated
+	c.ReplicatedZxids = l.replicated && path != "/eventual"
 	return c
 }
 
@@ -132,7 +132,7 @@ func (l lossyTier) Follow(ctx context.Context, q tiers.Query, after *tiers.Pendi
 }
 
 func (l lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-	if err := txn.Pipeline.Err(); err != nil && l.replicated {
+	if err := txn.Pipeline.Err(); err != nil && l.Contract(txn.Ops[0].Path).ReplicatedZxids {
 		return tiers.Completed(tiers.Receipt{}, err)
 	}
 	txn.Pipeline = nil
@@ -184,4 +184,16 @@ func TestEventualDeleteClosesConnectionAfterItsReadHasFailed(t *testing.T) {
 		}
 		connect().do(remove("/lost"), jute.CodeOK)
 	}, withLossyTier(false))
+}
+
+func TestFailedStrongReadDoesNotStopEventualDelete(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(_ *testing.T, _ *agentServer, connect func() *rawClient) {
+		c := connect()
+		c.do(create("/eventual", "value"), jute.CodeOK)
+		c.do(get("/lost", false), jute.CodeConnectionLoss)
+		first := c.pipeline(requestOf(get("/eventual", false)), requestOf(remove("/eventual")))
+		c.expectReply(first, jute.CodeOK)
+		c.expectReply(c.xid, jute.CodeOK)
+	}, withLossyTier(true))
 }
