@@ -56,8 +56,9 @@ const (
 //
 //   - A backup holds the tree. It is aborted when throttling would start, because its client can be
 //     arbitrarily slow.
-//   - A restore is in progress, which only a later log entry ends. The member reports the snapshot's
-//     space as part of its reserve, so that client writes are rejected before they take it.
+//   - A restore is in progress, which only a later log entry ends. The member reports the
+//     snapshot's space as part of its reserve, so that it no longer counts toward the quorum that
+//     client writes need; see spaceMonitor.
 //   - The last attempt has failed, and the pause after it has not ended.
 type reclaimer struct {
 	*engine

@@ -62,9 +62,9 @@ type Config struct {
 	Follows func(id raft.ServerID, term uint64) bool
 	// Unfit returns an error if this member must not campaign in an election.
 	Unfit func() error
-	// Throttle returns a function that delays an incoming RPC, or nil to deliver the RPC immediately.
-	// Only later RPCs on the same connection wait too, so votes, heartbeats and the requests of
-	// another leader are not delayed.
+	// Throttle returns a function that delays an incoming RPC, or nil to deliver the RPC
+	// immediately. Only later RPCs on the same connection wait too, so votes, heartbeats and the
+	// requests of another leader are not delayed.
 	Throttle func(raft.RPC) (wait func())
 	// Admit returns the error with which to reject an incoming RPC, such as ErrNotAdmitted, or nil if
 	// the RPC may be delivered to Raft.
