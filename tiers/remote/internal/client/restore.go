@@ -113,7 +113,7 @@ func (ws *watchTable) attach(l *protocol.Link) {
 	lost := make(map[tiers.SessionWatcher]bool)
 	ws.mu.Lock()
 	for _, s := range ws.byNumber {
-		if s.done && s.session {
+		if s.session && s.firedUnconfirmed() {
 			lost[s.watchers[0].watcher.(tiers.SessionWatcher)] = true
 		}
 		s.done = false
