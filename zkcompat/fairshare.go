@@ -109,9 +109,11 @@ func (o *output) share() int {
 	return int(o.conn.srv.shares.each.Load())
 }
 
-// waitsForClient reports whether an agent's next reply is ready but unsent. Callers hold mu.
+// waitsForClient reports whether an agent's next reply is ready, and waits behind a send. Replies
+// that the reader is only collecting for one write do not count. Callers hold mu.
 func (o *output) waitsForClient() bool {
-	return len(o.slots) > 0 && o.slots[0].filled && o.conn != nil && o.conn.srv.cfg.SessionsWait
+	return o.claimed && len(o.slots) > 0 && o.slots[0].filled &&
+		o.conn != nil && o.conn.srv.cfg.SessionsWait
 }
 
 // usedShare returns the number of requests that count toward the share. Callers hold mu.

@@ -30,11 +30,25 @@ const (
 // the buffer would be full by the time that it is needed.
 //
 // A connection buffers at most a quarter of Config.MaxMemory, and nothing while half of that memory
-// is in use. The rest remains for large requests, which cannot evict these buffers.
+// is in use. The rest remains for large requests, which cannot evict these buffers. Stalled clients
+// must not deny others a buffer, so while that half is in use, a connection with buffered input is
+// closed once it has stalled for replyStallTime.
 type readAhead struct {
 	memory *memory
 	chunks net.Buffers
 	size   int // the total of chunks, which is pinned in memory
+
+	progress   uint32    // changes when the client accepts data
+	progressAt time.Time // when it last did, or the buffer was empty
+}
+
+// hasStalled records the client's progress, and reports whether it has made none for replyStallTime
+// while input was buffered.
+func (a *readAhead) hasStalled(progress uint32) bool {
+	if progress != a.progress || a.size == 0 {
+		a.progress, a.progressAt = progress, time.Now()
+	}
+	return time.Since(a.progressAt) >= replyStallTime
 }
 
 // fill buffers one step of the input from read, which must not wait for the client. It ignores
@@ -91,10 +105,11 @@ func (o *output) awaitOrReadAhead() {
 	o.await()
 	timer.Stop()
 
-	if due && o.claimed && o.sent == sent {
+	if due && o.claimed && o.sent == sent && o.dead == nil {
+		progress := o.progress()
 		o.mu.Unlock()
 		defer o.mu.Lock()
-		o.conn.readAhead()
+		o.conn.readAhead(progress)
 	}
 }
 
@@ -106,11 +121,16 @@ func (c *conn) bufferedInput() *readAhead {
 	return nil
 }
 
-// readAhead buffers one step of the connection's input.
-func (c *conn) readAhead() {
+// readAhead buffers one step of the connection's input. progress is that of output.progress.
+func (c *conn) readAhead(progress uint32) {
 	l := c.lease.Load()
 	if l.ahead == nil {
 		l.ahead = &readAhead{memory: &c.srv.memory}
+	}
+	if l.ahead.hasStalled(progress) && c.srv.memory.isHalfUsed() {
+		l.ahead.progressAt = time.Now() // the connection closes in the background
+		c.srv.closeEvicted([]*conn{c})
+		return
 	}
 	if c.stream == nil {
 		l.ahead.fill(func(p []byte) (int, error) { return readNow(uintptr(c.event.fd), p) })

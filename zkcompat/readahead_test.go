@@ -80,3 +80,28 @@ func TestReadAheadIsBoundedAndKeepsDeleteWaiting(t *testing.T) {
 		}
 	})
 }
+
+func TestStalledClientsDoNotKeepAllReadAheadMemory(t *testing.T) {
+	t.Parallel()
+	onFakeTime(t, func(t *testing.T, a *agentServer, connect func() *rawClient) {
+		connect().do(create("/item", "value"), jute.CodeOK)
+		for range 2 {
+			c := connect()
+			c.pipeline(requestOf(get("/item", false)), requestOf(remove("/item")))
+			if err := c.nc.SetWriteDeadline(time.Now().Add(time.Second)); err != nil {
+				t.Fatal(err)
+			}
+			large := requestOf(set("/", strings.Repeat("x", flowValueSize)))
+			_, _ = c.nc.Write(c.frames(readsToExceed, large)) // blocks at the client's limit
+		}
+
+		<-time.After(2 * time.Second)
+		if got := a.server.UsedMemory(); got < flowMemory/2 {
+			t.Errorf("within five seconds, %d bytes are in use, want both clients' %d", got, flowMemory/2)
+		}
+		<-time.After(4 * time.Second)
+		if got := a.server.UsedMemory(); got == 0 || got >= flowMemory/2 {
+			t.Errorf("after five seconds, %d bytes are in use, want one client's %d", got, flowMemory/4)
+		}
+	})
+}
