@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/testkit/faketime"
 	"github.com/strata-coord/strata/internal/testkit/faults/sessionorder"
+	"github.com/strata-coord/strata/internal/testkit/seeded"
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/jute"
@@ -24,7 +25,7 @@ import (
 // newElectionSimulation returns three members with ACL inheritance, and for each an agent that
 // caches /services.
 func newElectionSimulation(t *testing.T) simulation {
-	c := coordtest.NewCluster(t, 3,
+	c := seeded.NewCluster(t, 3,
 		coordtest.Configure(func(_ int, cfg *coord.Config) { cfg.InitialACLInherit = true }))
 	member := 0
 	s := simulate(t, sessionorder.Scenario{Members: 3, Agents: 3, Mirror: []string{"/services"}}, c,
