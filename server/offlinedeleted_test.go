@@ -62,7 +62,7 @@ func TestOfflineAgentReportsNoFalseEventAfterLoweringZxid(t *testing.T) {
 		o.put(o.t, member, removedPath, "")
 		<-time.After(time.Second)
 		o.outrunCache()
-		wantCode(o.t, o.conn, jute.NodeOp{Op: jute.OpDelete, Path: removedPath, Version: -1}, jute.CodeOK)
+		mustDo(o.t, "delete "+removedPath, o.Node(member).Delete(o.t.Context(), removedPath))
 		wantCode(o.t, o.conn, watchedRead(jute.OpExists, removedPath), jute.CodeNoNode)
 		wantCode(o.t, o.conn, watchedRead(jute.OpGetChildren, addedPath), jute.CodeOK)
 		before := wantCode(o.t, o.conn, watchedRead(jute.OpGetData, addedPath), jute.CodeOK)

@@ -232,10 +232,17 @@ func TestHolderReadsItsEventualWriteAtOfflineAgent(t *testing.T) {
 		held, a := o.acquire(func() {}), o.Agent(o.agent)
 		o.put(o.t, o.memberOf(o.agent), instancePath+"-sibling", "")
 		synctest.Wait()
-		if _, err := a.Put(held, instancePath, []byte("new")); err != nil {
+		// If the cache has any watch, the result waits for the feed, so the members fail first.
+		written := make(chan error)
+		go func() {
+			_, err := a.Put(held, instancePath, []byte("new"))
+			written <- err
+		}()
+		<-time.After(100 * time.Microsecond)
+		o.killAll()
+		if err := <-written; err != nil {
 			o.t.Fatalf("set %s: %v", instancePath, err)
 		}
-		o.killAll()
 		o.wantAtAgent(o.t, o.agent, instancePath, "old")
 		if value, _, err := a.Get(held, instancePath); err == nil {
 			o.t.Errorf("get %s under the lock = %q, want an error", instancePath, value)
