@@ -309,6 +309,31 @@ func TestWithdrawalDefeatsConcurrentUpdate(t *testing.T) {
 	}
 }
 
+// Persistent znodes share one record, so the loser's tombstone competes with a later create.
+func TestWithdrawalSparesSuccessorOfWinner(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		const path = "/services/x"
+		c := newContenders(t, 2, func(cfg *Config) { cfg.SyncInterval = time.Hour })
+		loser, winner := c.members[0], c.members[1]
+		c.net.SetDelay(100*time.Millisecond, 100*time.Millisecond)
+		lost := loser.contend(t, path, tiers.Persistent)
+		time.Sleep(2 * time.Millisecond)
+		winner.contend(t, path, tiers.Ephemeral)
+
+		// The loser's exchange has been answered, but the response is still in flight.
+		time.Sleep(150 * time.Millisecond)
+		winner.do(t, 0, tiers.Op{Kind: tiers.OpDelete, Path: path, Version: tiers.AnyVersion})
+		successor := create(path, tiers.Persistent)
+		successor.Data = []byte("successor")
+		winner.do(t, 0, successor)
+		if won(t, lost) {
+			t.Fatal("earlier create = nil, want ErrNodeExists")
+		}
+		time.Sleep(time.Second)
+		c.wantEverywhere(path, "successor")
+	})
+}
+
 // reconnect replaces the connection from one member to another, and waits for its first sync.
 func (c *cluster) reconnect(from, to *member) {
 	p := c.peerOf(from, to)
