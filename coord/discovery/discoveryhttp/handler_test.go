@@ -381,6 +381,12 @@ func TestPrometheusDiscoveryListsTargetsWithLabels(t *testing.T) {
 			"?service=api&port=metrics":          `[{"targets":["a:9100"],` + labels + `]`,
 			"?port=metrics&service=web":          `[]`,
 			"?service=" + strings.Repeat("x", 9): `[]`,
+
+			"?meta=version=2":                `[{"targets":["a:1"],` + labels + `]`,
+			"?meta=version=3":                `[]`,
+			"?meta=team.name=x&meta=zone=c":  `[]`,
+			"?meta=team.name=x&port=metrics": `[{"targets":["a:9100"],` + labels + `]`,
+			"?meta=version=2&service=web":    `[]`,
 		} {
 			if text := f.wantResponse(200, "", "GET", "/v1/http_sd"+query, ""); text != want+"\n" {
 				t.Errorf("GET /v1/http_sd with %q = %s, want %s", query, text, want)

@@ -265,6 +265,13 @@ paths:
           in: query
           description: The name of the port to scrape. Instances without it are omitted.
           schema: {type: string}
+        - name: meta
+          in: query
+          description: >-
+            Selects the instances whose metadata has this value, as KEY=VALUE, with the same rules
+            as the lookup of a service.
+          schema: {type: array, maxItems: 16, items: {type: string}}
+          example: [version=2]
       responses:
         "200":
           description: A target group for each instance.

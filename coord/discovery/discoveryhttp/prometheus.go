@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"net/http"
 	"regexp"
 	"slices"
@@ -26,16 +27,20 @@ type target struct {
 const servicesAtOnce = 32
 
 // targets serves GET /v1/http_sd. It lists all instances of the selected services, including those
-// that are not ready. With port=NAME, it lists only the instances that have that named port, and
-// uses it in their addresses. Unreadable services are skipped and counted in a header, because
-// Prometheus defines the body.
+// that are not ready. The meta parameters select instances, as in a lookup. With port=NAME, it
+// lists only the instances that have that named port, and uses it in their addresses. Unreadable
+// services are skipped and counted in a header, because Prometheus defines the body.
 func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
+	selected, err := parseView(r, "")
+	if err != nil {
+		fail(w, err)
+		return
+	}
 	q := r.URL.Query()
 	names, port := q["service"], q.Get("port")
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
 
-	var err error
 	if len(names) == 0 {
 		if names, err = h.directory.Names(ctx); err != nil {
 			fail(w, err)
@@ -50,6 +55,7 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 
+	selection := selected.selection.String()
 	found, errs := make([][]byte, len(names)), make([]error, len(names))
 	slots := make(chan struct{}, servicesAtOnce)
 	var work sync.WaitGroup
@@ -61,8 +67,10 @@ func (h *Handler) targets(w http.ResponseWriter, r *http.Request) {
 			var release func()
 			if watcher, release, errs[n] = h.directory.Use(ctx, name); errs[n] == nil {
 				set := watcher.Set()
-				found[n] = h.bodies.get(bodyKey{service: name, targets: true, port: port}, set,
-					func() []byte { return encodeTargets(targetsOf(name, port, set)) })
+				key := bodyKey{service: name, selection: selection, targets: true, port: port}
+				found[n] = h.bodies.get(key, set, func() []byte {
+					return encodeTargets(targetsOf(name, port, selected.instances(set)))
+				})
 				release()
 			}
 		})
@@ -105,8 +113,8 @@ func encodeTargets(all []target) []byte {
 // invalidLabelChars matches the characters that Prometheus does not allow in label names.
 var invalidLabelChars = regexp.MustCompile(`[^a-zA-Z0-9_]`)
 
-func targetsOf(service, port string, s *discovery.Set) (all []target) {
-	for i := range s.All() {
+func targetsOf(service, port string, instances iter.Seq[*discovery.Instance]) (all []target) {
+	for i := range instances {
 		addr := i.AddrOf(port)
 		if discovery.CheckAddr(addr) != nil {
 			continue

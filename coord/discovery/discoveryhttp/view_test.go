@@ -86,6 +86,7 @@ func TestInvalidSelectionIsRefused(t *testing.T) {
 			maxBytes + "v":       "too large",
 		} {
 			f.wantResponse(400, want, "GET", api+"?"+query, "")
+			f.wantResponse(400, want, "GET", "/v1/http_sd?"+query, "")
 		}
 	})
 }
