@@ -4,8 +4,8 @@ import (
 	"net/http"
 
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -35,7 +35,7 @@ func (h handler) endSession(w http.ResponseWriter, r *http.Request) {
 	case !confirmed(w, r, "end-session", "the session's client loses its locks and registrations"):
 		return
 	}
-	end, err := h.cfg.EndSession(r.Context(), id, httpwrite.Bool(r, "wait"))
+	end, err := h.cfg.EndSession(r.Context(), id, httpinput.Bool(r, "wait"))
 	if err != nil {
 		httpjson.Error(w, err, httpjson.Mapping{Err: tiers.ErrSessionExpired, Status: http.StatusGone})
 		return

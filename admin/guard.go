@@ -2,9 +2,10 @@ package admin
 
 import (
 	"net/http"
+	"strings"
 
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
@@ -19,9 +20,10 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 			"cross-origin request rejected: it was sent by a page of another site")
 		return
 	}
-	// The method does not suffice, because AdminServer commands read or write with any method.
-	if role == Changes || role != Reads && r.Method != http.MethodGet && r.Method != http.MethodHead {
-		next = httpwrite.Guard(next)
+	if strings.HasPrefix(r.URL.Path, "/v1/") {
+		next = httpinput.Guard(next)
+	} else if role == Changes { // AdminServer commands read or write with any method
+		next = httpinput.GuardCommand(next)
 	}
 	who, no := h.admit(r, role)
 	if (role == Changes || role == Registers) && who.name != "" {

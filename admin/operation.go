@@ -3,8 +3,8 @@ package admin
 import (
 	"net/http"
 
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/httpwrite"
 )
 
 // confirmHeader is required on destructive requests and must name the operation. It guards against
@@ -55,4 +55,4 @@ func confirmed(w http.ResponseWriter, r *http.Request, want, effect string) bool
 	return false
 }
 
-func forced(r *http.Request) bool { return httpwrite.Bool(r, "force") }
+func forced(r *http.Request) bool { return httpinput.Bool(r, "force") }

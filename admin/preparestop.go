@@ -4,14 +4,14 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/strata-coord/strata/internal/api/httpwrite"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/plannedstop"
 )
 
 // prepareStop implements POST /v1/prepare-stop.
 func (h handler) prepareStop(r *http.Request) error {
 	ctx := r.Context()
-	if httpwrite.Bool(r, "demote") {
+	if httpinput.Bool(r, "demote") {
 		ctx = plannedstop.WithDemotion(ctx)
 	}
 	return h.cfg.PrepareStop(ctx)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/getkin/kin-openapi/openapi3"
+
+	"github.com/strata-coord/strata/internal/api/httpinput"
 )
 
 var update = flag.Bool("update", false, "regenerate docs/reference/http-api.md")
@@ -30,10 +32,11 @@ Members and agents serve these endpoints on the admin listener ('--admin-listen'
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See
   [rate limiting](../traffic.md#rate-limits).
-- **Writes** honor or refuse the query parameters 'dry', 'dry-run' and 'seen', and the header 'If-Match'. An endpoint that does
-  not list one responds with 400 and changes nothing, unless the parameter is empty or a false boolean. A write's booleans
-  also accept 'True', '1' and the other forms of Go's 'strconv.ParseBool'. Empty is false, and other text gets 400.
-  The restores check their parameters more strictly.
+- **Input is honored or refused.** Below '/v1', a request gets status 400 and changes nothing if it has a query parameter or
+  a body that its endpoint does not list. The parameter '_' is always accepted, to bypass caches. A write also gets 400 for
+  an 'If-Match' or 'If-None-Match' header that it does not list. Booleans are 'true', 'false', 'True', '1' or another form of
+  Go's 'strconv.ParseBool'. Probes, metrics and AdminServer commands ignore unknown parameters, but a command that changes
+  state refuses those that would limit the change, such as 'dry-run'.
 - **Errors** have one line of plain text as their body. Status 501 means that the process does not provide the endpoint, for
   example because it is an agent. Status 503 means that the cluster is unavailable or the outcome of a write is unknown.
 - **JSON responses** may gain fields in later releases. Existing fields keep their names and meanings.
@@ -76,7 +79,7 @@ var endpoints = [][2]string{
 	{"GET /v1/backup", "Streams a backup of the replicated tree and the persistent znodes of eventual routes. 'stale=true' uses the local replica without contacting a quorum."},
 	{"POST /v1/backup/stored", "Records that the caller has verified and stored a backup, in the metric 'strata_last_backup_timestamp_seconds'."},
 	{"GET /v1/restore", "Returns the number of lock holders that a restore would wait for, and the 1,000 with the longest session timeouts."},
-	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body, after waiting for the leases of all lock holders ('wait=all', the default). The response can therefore take as long as the longest session timeout of a holder. 'wait=none' skips that wait. Requires the header 'Strata-Confirm: restore'. It rejects the parameters of a subtree restore."},
+	{"POST /v1/restore", "Replaces the replicated tree with the backup in the request body, after waiting for the leases of all lock holders ('wait=all', the default). The response can therefore take as long as the longest session timeout of a holder. 'wait=none' skips that wait. Requires the header 'Strata-Confirm: restore'."},
 	{"POST /v1/restore/subtree", "Restores the subtree at 'path' from the backup in the request body, and reports the znodes and ACLs. 'overwrite=true' also replaces existing znodes that differ. Check the field 'failed', which counts the znodes that the cluster has rejected. Requires the header 'Strata-Confirm: restore-subtree', unless 'dry-run=true' requests only a preview."},
 	{"GET /v1/outcome", "Reports whether a write was applied. Identify it with 'write=ID', or with 'session=0x...' and 'xid=N'. 'within=10m' states how recently it was sent."},
 	{"POST /v1/outcome", "Reports the outcome like GET, and also guarantees that a write that has not been applied never will be."},
@@ -84,7 +87,7 @@ var endpoints = [][2]string{
 	{"Traffic analysis and rate limits"},
 	{"GET /v1/traffic", "Returns the request statistics and advice of this process. 'last' is the period (default 1m, up to 1h), and 'rows' is the size of each table (default 10, up to 128)."},
 	{"GET /v1/traffic/cluster", "Like '/v1/traffic', for all members. The field 'via' of a row names its members and agents, and 'coverage' names the members that did not respond. 'agent_clients' has the address of each client behind an agent, by session. 'rows=0' returns only totals. An agent covers only itself, and says so in 'coverage'."},
-	{"GET /v1/traffic/requests", "Streams the requests of this process as one JSON object per line. The filters are 'path', 'client', 'op', 'tag', 'identity' and 'slower' (a minimum latency). The stream ends if its user loses access."},
+	{"GET /v1/traffic/requests", "Streams the requests of this process as one JSON object per line. The parameters are filters, and 'slower' is a minimum latency. The stream ends if its user loses access."},
 	{"GET /v1/limits", "Lists the rate limits and the requests that they throttled at this process."},
 	{"GET /v1/limits/cluster", "Returns 'limits' and 'coverage'. The field 'cluster' of each limit has its statistics at all members."},
 	{"PUT /v1/limits", "Sets a rate limit. The selectors are 'client', 'session', 'identity', 'tag', 'path' and 'op'. The maximums are 'rate', 'bytes', 'concurrent', 'watches' and 'sessions'. 'for=1h' makes the limit expire."},
@@ -98,7 +101,7 @@ var endpoints = [][2]string{
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits empty znodes."},
 	{"DELETE /v1/tree", "Deletes the znode 'path' if it has the 'version' and the optional 'changed_zxid' from 'GET /v1/tree'. Otherwise the status is 409. A version is negative after an overflow, and -1 does not mean any version. 'If-Match' and 'If-None-Match' are also compared with the ETag of 'GET /v1/tree/value', and fail with status 412. On an eventual route, the comparisons are not atomic with the delete. 'below=true' also deletes its descendants. A recursive delete is never atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. If there are more, the locks of shards are omitted first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},
-	{"GET /v1/sessions", "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. The filters are 'id', 'client', 'agent', 'identity', 'tag', 'member' and 'path'. 'limit' is 100 by default and at most 1,000, and 'count' includes the omitted sessions. 'coverage' names the members that did not respond."},
+	{"GET /v1/sessions", "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. 'limit' is 100 by default and at most 1,000, and 'count' includes the omitted sessions. The other parameters are filters. 'coverage' names the members that did not respond."},
 	{"GET /v1/shards", "Lists the shard groups, running ones first. 'stopped' repeats those without instances. 'health=true' adds the numbers of 'shards', 'served' shards and ['failed' shards](../sharding.md#monitor-a-group) of the first 100 groups, and that of 'underreplicated' shards unless it is 0. With 'path', returns that group's instances, owners and pending moves."},
 
 	{"ZooKeeper AdminServer"},
@@ -114,10 +117,13 @@ type referenceWriter struct {
 	t            *testing.T
 	mux          *http.ServeMux
 	undocumented map[string]bool
+	inputs       map[string]httpinput.Input // of the endpoints that have not been written yet
 }
 
 func newReferenceWriter(t *testing.T) *referenceWriter {
-	w := &referenceWriter{t: t, mux: http.NewServeMux(), undocumented: make(map[string]bool)}
+	w := &referenceWriter{
+		t: t, mux: http.NewServeMux(), undocumented: make(map[string]bool), inputs: httpinput.Endpoints(),
+	}
 	for _, p := range (handler{}).paths(http.NotFoundHandler()) {
 		w.undocumented[p.Pattern] = true
 		w.mux.HandleFunc(p.Pattern, func(rw http.ResponseWriter, r *http.Request) {
@@ -150,7 +156,12 @@ func (w *referenceWriter) writeEndpoints() {
 		if e[1] == "" {
 			fmt.Fprintf(w, "\n## %s\n\n| Endpoint | Role | Description |\n|---|---|---|\n", e[0])
 		} else {
-			fmt.Fprintf(w, "| `%s` | %s | %s |\n", e[0], w.role(e[0]), backquote(e[1]))
+			if _, ok := w.inputs[e[0]]; !ok && strings.Contains(e[0], " /v1/") {
+				w.t.Errorf("%s is missing from the table in package httpinput", e[0])
+			}
+			fmt.Fprintf(w, "| `%s` | %s | %s%s |\n", e[0], w.role(e[0]), backquote(e[1]),
+				listParameters(w.inputs[e[0]]))
+			delete(w.inputs, e[0])
 		}
 	}
 	w.WriteString("\n| Command | Aliases | Role |\n|---|---|---|\n")
@@ -163,6 +174,42 @@ func (w *referenceWriter) writeEndpoints() {
 		}
 		fmt.Fprintf(w, "| `%s` | %s | %s |\n", name, strings.Join(others, ", "),
 			w.role("POST /commands/"+name))
+	}
+}
+
+// listParameters returns a sentence that lists an endpoint's parameters, or "" if it has none.
+func listParameters(in httpinput.Input) string {
+	if len(in.Parameters()) == 0 {
+		return ""
+	}
+	return " Parameters: `" + strings.Join(in.Parameters(), "`, `") + "`."
+}
+
+// compareInput checks that an OpenAPI operation describes the input that the server accepts.
+func (w *referenceWriter) compareInput(
+	endpoint string, op *openapi3.Operation, parameters openapi3.Parameters,
+) {
+	in, ok := w.inputs[endpoint]
+	if !ok {
+		w.t.Errorf("%s is missing from the table in package httpinput", endpoint)
+	}
+	delete(w.inputs, endpoint)
+
+	var described []string
+	for _, p := range parameters {
+		if p.Value.In == openapi3.ParameterInQuery {
+			described = append(described, p.Value.Name)
+		}
+	}
+	slices.Sort(described)
+	if accepted := slices.Sorted(slices.Values(in.Parameters())); !slices.Equal(described, accepted) {
+		w.t.Errorf("%s: described parameters = %q, want %q", endpoint, described, accepted)
+	}
+	if got := op.RequestBody != nil; got != in.Body {
+		w.t.Errorf("%s: describes a body = %v, want %v", endpoint, got, in.Body)
+	}
+	if got := parameters.GetByInAndName("header", "If-Match") != nil; got != in.Conditions {
+		w.t.Errorf("%s: describes If-Match = %v, want %v", endpoint, got, in.Conditions)
 	}
 }
 
@@ -189,6 +236,7 @@ func (w *referenceWriter) writeOpenAPI(title, file string) {
 func (w *referenceWriter) writeOperation(
 	endpoint string, op *openapi3.Operation, parameters openapi3.Parameters,
 ) {
+	w.compareInput(endpoint, op, parameters)
 	fmt.Fprintf(w, "\n### `%s`\n\n%s\n\n- Required admin role: %s\n", endpoint,
 		strings.TrimSpace(op.Summary+". "+op.Description), w.role(endpoint))
 	for _, ref := range parameters {
@@ -223,6 +271,9 @@ func TestHTTPReference(t *testing.T) {
 	w.writeOpenAPI("Service discovery", "coord/discovery/discoveryhttp/openapi.yaml")
 	for pattern := range w.undocumented {
 		t.Errorf("route %s is undocumented: add it to endpoints or to an OpenAPI file", pattern)
+	}
+	for endpoint := range w.inputs {
+		t.Errorf("%s is in the table of package httpinput, but is undocumented", endpoint)
 	}
 	if *update {
 		if err := os.WriteFile(file, []byte(w.String()), 0o600); err != nil {

@@ -1,13 +1,11 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
-	"strings"
 
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/audit"
 	"github.com/strata-coord/strata/internal/logqueue"
@@ -20,9 +18,10 @@ func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request) {
 		h.notImplemented(w, "this member does not allow restores through the admin API")
 		return
 	}
-	options, err := parseSubtreeOptions(r.URL.RawQuery)
-	if err != nil {
-		httpjson.Text(w, http.StatusBadRequest, err.Error())
+	options := api.SubtreeOptions{Path: r.URL.Query().Get("path"),
+		DryRun: httpinput.Bool(r, "dry-run"), Overwrite: httpinput.Bool(r, "overwrite")}
+	if options.Path == "" {
+		httpjson.Text(w, http.StatusBadRequest, "no subtree specified: use ?path=PREFIX")
 		return
 	}
 	if !options.DryRun && !confirmed(w, r, "restore-subtree", "a restore writes znodes and ACLs") {
@@ -44,49 +43,4 @@ func (h handler) restoreSubtree(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	httpjson.WriteIndented(w, report)
-}
-
-// parseSubtreeOptions rejects every query that it does not understand completely, so that a
-// misspelled dry run writes nothing.
-func parseSubtreeOptions(rawQuery string) (options api.SubtreeOptions, err error) {
-	query, err := url.ParseQuery(rawQuery)
-	if err != nil {
-		return options, fmt.Errorf("invalid query: %w", err)
-	}
-	flags := map[string]*bool{"dry-run": &options.DryRun, "overwrite": &options.Overwrite}
-	for name, values := range query {
-		switch flag, value := flags[name], values[0]; {
-		case len(values) > 1:
-			return options, fmt.Errorf("the parameter %.64q is repeated", name)
-		case name == "path":
-			options.Path = value
-		case flag == nil:
-			return options, fmt.Errorf("unknown parameter %.64q: want path, dry-run or overwrite", name)
-		case value != "true" && value != "false":
-			return options, fmt.Errorf("%s=%.64q: want true or false", name, value)
-		default:
-			*flag = value == "true"
-		}
-	}
-	if options.Path == "" {
-		return options, errors.New("no subtree specified: use ?path=PREFIX")
-	}
-	return options, nil
-}
-
-// rejectSubtreeOptions returns ErrBadRequest if the query of a full restore has a parameter that
-// suggests a subtree or a dry run. Other unknown parameters are ignored.
-func rejectSubtreeOptions(rawQuery string) error {
-	query, err := url.ParseQuery(rawQuery)
-	if err != nil { // the malformed parameter may be one of them
-		return fmt.Errorf("%w: invalid query: %w", ErrBadRequest, err)
-	}
-	for name := range query {
-		switch strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(name)) {
-		case "path", "prefix", "dry", "dryrun", "overwrite":
-			return fmt.Errorf("%w: this request replaces the data of the entire cluster, and has no parameter %.64q: use POST /v1/restore/subtree",
-				ErrBadRequest, name)
-		}
-	}
-	return nil
 }

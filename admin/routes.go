@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/httpwrite"
 )
 
 // RoutesAnswer is the response of /v1/routes. Fields may be added.
@@ -93,9 +93,9 @@ func (h handler) routes(w http.ResponseWriter, r *http.Request) {
 // request with dry=true only reports the effects, and needs no confirmation.
 func (h handler) changeRoutes(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: httpwrite.Bool(r, "hide"),
-		Move: httpwrite.Bool(r, "move"), Dry: httpwrite.Bool(r, "dry"),
-		DiscardHidden: httpwrite.Bool(r, "discard-hidden")}
+	c := RouteChange{Set: q["set"], Remove: q["remove"], Hide: httpinput.Bool(r, "hide"),
+		Move: httpinput.Bool(r, "move"), Dry: httpinput.Bool(r, "dry"),
+		DiscardHidden: httpinput.Bool(r, "discard-hidden")}
 	switch {
 	case h.cfg.ChangeRoutes == nil:
 		h.notImplemented(w, "route changes are not supported by this server")

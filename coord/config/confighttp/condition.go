@@ -41,26 +41,6 @@ func parseCondition(r *http.Request) (c condition, err error) {
 	return c, err
 }
 
-// refuseUnsupported rejects the parameters of PUT /v1/config/value that restrict a write in other
-// endpoints or in other stores. Ignoring one would make a change that the client has ruled out.
-func refuseUnsupported(r *http.Request) error {
-	const useSeen = "for a conditional write, pass seen=VERSION or the header If-Match"
-	query := r.URL.Query()
-	for _, p := range []struct{ name, remedy string }{
-		{"version", useSeen},
-		{"cas", useSeen},
-		{"ttl", "a configuration value does not expire, so omit the parameter"},
-	} {
-		for _, text := range query[p.name] {
-			if text != "" {
-				return fmt.Errorf("%w: PUT /v1/config/value does not support %s=%.100q: %s",
-					tiers.ErrBadArguments, p.name, text, p.remedy)
-			}
-		}
-	}
-	return nil
-}
-
 // write makes a change if the condition holds. If seen is not nil, change must fail with a
 // *config.ChangedError unless that is the current version.
 func (c condition) write(change func(seen *int64) error) error {

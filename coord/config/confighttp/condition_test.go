@@ -28,10 +28,18 @@ func newFixture(t *testing.T) *fixture {
 	return &fixture{t, tree, confighttp.New(confighttp.Config{Node: node{tree}})}
 }
 
-// send makes a request for valuePath. The target has the form "ROUTE?QUERY".
+// send makes a request for valuePath, unless the target has a path. The target has the form
+// "ROUTE?QUERY".
 func (f *fixture) send(method, target, header string) *httptest.ResponseRecorder {
-	r := httptest.NewRequestWithContext(f.t.Context(), method,
-		"/v1/config/"+target+"&path="+valuePath, strings.NewReader("data"))
+	if !strings.Contains(target, "path=") {
+		target += "&path=" + valuePath
+	}
+	body := ""
+	if method == http.MethodPut && strings.HasPrefix(target, "value?") {
+		body = "data"
+	}
+	r := httptest.NewRequestWithContext(f.t.Context(), method, "/v1/config/"+target,
+		strings.NewReader(body))
 	if name, value, found := strings.Cut(header, ":"); found {
 		r.Header.Set(name, value)
 	}
@@ -96,9 +104,9 @@ func TestConditionalHeadersGuardWrites(t *testing.T) {
 		{"put", "value?ttl=30s", "", 400},
 		{"put", "value?dry=true", "", 400},
 		{"put", "value?dry=True", "", 400},
-		{"put", "value?dry=false", "", 200},
-		{"put", "value?version=&cas=&ttl=&dry=&other=1", "", 200},
-		{"put put", "rollback?version=0&cas=0&ttl=1s", "", 200},
+		{"put", "value?dry=false", "", 400},
+		{"put", "value?version=", "", 400},
+		{"put put", "rollback?version=0&cas=0", "", 400},
 		{"", "value?", `If-None-Match: *`, 200},
 		{"put delete", "value?seen=-1", `If-None-Match: *`, 200},
 		{"put delete", "value?seen=0", `If-None-Match: *`, 409},

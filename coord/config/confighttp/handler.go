@@ -16,7 +16,6 @@ import (
 	"io"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -25,8 +24,8 @@ import (
 	"github.com/strata-coord/strata/coord/config/rollout"
 	"github.com/strata-coord/strata/coord/internal/versions"
 	"github.com/strata-coord/strata/internal/api/etag"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -73,10 +72,7 @@ func New(cfg Config) *Handler {
 		h.cfg.Caller = func(*http.Request) []tiers.Identity { return nil }
 	}
 	for pattern, answer := range h.routes() {
-		if !strings.HasPrefix(pattern, "GET ") {
-			answer = httpwrite.Guard(answer)
-		}
-		h.mux.HandleFunc(pattern, answer)
+		h.mux.HandleFunc(pattern, httpinput.Guard(answer))
 	}
 	return h
 }
@@ -217,9 +213,6 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	}
 	cond, err := parseCondition(r)
 	if err != nil {
-		return nil, err
-	}
-	if err := refuseUnsupported(r); err != nil {
 		return nil, err
 	}
 

@@ -88,7 +88,7 @@ func TestHandlerResponsesMatchOpenAPISpec(t *testing.T) {
 		{200, `"size":1,"value_base64":"/w=="}`, "GET", "values?path=/config", ""},
 		{404, "does not exist", "GET", "values?path=/none", ""},
 		{400, "want a path like", "GET", "values?path=", ""},
-		{400, "a prefix has no versions", "GET", "values?path=/config&version=1", ""},
+		{400, "unknown parameter", "GET", "values?path=/config&version=1", ""},
 		{409, `current version is 3, expected 2`, "PUT", "value" + at + "&seen=2", "c\n"},
 		{409, `has changed since it was read`, "PUT", "rollback" + at + "&seen=2&version=0", ""},
 		{200, `"version":4}`, "PUT", "value" + at + "&seen=3", "c\n"},
@@ -122,6 +122,7 @@ func TestHandlerResponsesMatchOpenAPISpec(t *testing.T) {
 	} {
 		if c.body == "\xff" {
 			get("PUT", "/v1/config/value"+at, c.body)
+			c.body = ""
 		}
 		if strings.HasSuffix(c.url, "most=1") {
 			apply(t, node{tree})

@@ -23,7 +23,10 @@ import (
 
 func getRoute(x *largetest.Tree, route string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
-	r := httptest.NewRequest(http.MethodGet, "/v1/config/"+route+"?path="+largetest.Path, nil)
+	if !strings.HasPrefix(route, "releases/") {
+		route += "?path=" + largetest.Path
+	}
+	r := httptest.NewRequest(http.MethodGet, "/v1/config/"+route, nil)
 	confighttp.New(confighttp.Config{Node: x}).ServeHTTP(w, r)
 	return w
 }

@@ -83,9 +83,6 @@ paths:
         default: {$ref: "#/components/responses/Error"}
     put:
       summary: Create or update a value
-      description: >-
-        A request with a nonempty `version`, `cas` or `ttl` parameter is refused with status 400,
-        because this endpoint cannot honor them.
       operationId: putValue
       parameters:
         - {$ref: "#/components/parameters/message"}

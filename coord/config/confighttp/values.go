@@ -41,10 +41,6 @@ func (h *Handler) values(w http.ResponseWriter, r *http.Request) {
 // serveListing implements values. If it returns an error, it has sent nothing.
 func (h *Handler) serveListing(w http.ResponseWriter, r *http.Request) error {
 	prefix := queryParam(r, "path")
-	if queryParam(r, "version") != "" {
-		return fmt.Errorf("%w: a prefix has no versions: omit version, or use /v1/config/value",
-			tiers.ErrBadArguments)
-	}
 	if err := h.checkPrefix(prefix); err != nil {
 		return err
 	}

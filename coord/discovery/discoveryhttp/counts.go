@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -49,7 +50,7 @@ func (h *Handler) listServices(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	answer.Hidden = h.countUnreadable(ctx, answer.Services)
-	if r.URL.Query().Get("counts") == "true" {
+	if httpinput.Bool(r, "counts") {
 		answer.Counts = h.count(ctx, answer.Services[:min(len(answer.Services), maxCounts)])
 	}
 	sendJSON(w, answer)

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
@@ -102,10 +102,7 @@ func New(cfg Config) (*Handler, error) {
 	}
 	h.running, h.stop = context.WithCancel(context.Background())
 	for pattern, answer := range h.routes() {
-		if !strings.HasPrefix(pattern, "GET ") {
-			answer = httpwrite.Guard(answer)
-		}
-		h.mux.HandleFunc(pattern, answer)
+		h.mux.HandleFunc(pattern, httpinput.Guard(answer))
 	}
 	h.mux.HandleFunc("/", h.unknown)
 	return h, nil

@@ -21,7 +21,7 @@ func TestCachedListingsFollowChangesAndACLs(t *testing.T) {
 		}
 		for _, address := range []string{"first:1", "second:1"} {
 			wantListed(address, false)
-			f.wantResponse(201, "", "PUT", api+"/"+address+"?ttl=1h", "")
+			f.wantResponse(201, "", "PUT", api+"/"+address, `{"ttl": "1h"}`)
 			advance(time.Second)
 			wantListed(address, true)
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/internal/servicedir"
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/httpwrite"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -31,7 +31,7 @@ func (h *Handler) mark(w http.ResponseWriter, r *http.Request) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	opts := discovery.MarkOptions{Why: r.URL.Query().Get("why"), Force: httpwrite.Bool(r, "force")}
+	opts := discovery.MarkOptions{Why: r.URL.Query().Get("why"), Force: httpinput.Bool(r, "force")}
 	if h.caller != nil {
 		opts.By = h.caller(r)
 	}

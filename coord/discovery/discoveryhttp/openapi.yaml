@@ -47,6 +47,7 @@ paths:
                         rule: {type: string, description: See the rule property of the Service schema.}
                         index: {type: integer, format: int64, description: See the index property of the Service schema.}
                         error: {type: string, description: The error if the service could not be read.}
+        "400": {$ref: "#/components/responses/Bad"}
         "503": {$ref: "#/components/responses/Later"}
   /v1/services/{service}:
     parameters:
@@ -197,6 +198,8 @@ paths:
         The drained instance receives calls again, provided that it is registered and healthy. You
         can also lift the drain of an instance that is not currently registered.
       operationId: undrainInstance
+      parameters:
+        - {name: why, in: query, description: "The reason, for the audit log.", schema: {type: string}}
       responses:
         "200": {$ref: "#/components/responses/Marked"}
         "400": {$ref: "#/components/responses/Bad"}
@@ -305,6 +308,7 @@ paths:
           content:
             application/yaml:
               schema: {type: object}
+        "400": {$ref: "#/components/responses/Bad"}
 components:
   parameters:
     service:

@@ -3,7 +3,6 @@ package discoveryhttp
 import (
 	"iter"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"github.com/strata-coord/strata/coord/discovery"
@@ -19,13 +18,8 @@ type view struct {
 
 // parseView returns the view of a service that the request's meta parameters select.
 func parseView(r *http.Request, service string) (view, error) {
-	// Parsing drops a malformed parameter, which would widen the selection.
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil && strings.Contains(r.URL.RawQuery, "meta=") {
-		return view{}, bad("invalid query: %v: percent-encode the keys and values in meta=KEY=VALUE", err)
-	}
 	v := view{service: service, selection: make(selection.Selection)}
-	for _, pair := range query["meta"] {
+	for _, pair := range r.URL.Query()["meta"] {
 		key, value, _ := strings.Cut(pair, "=")
 		if err := v.selection.Add(key, value); err != nil {
 			return view{}, bad("invalid parameter meta=KEY=VALUE: %v", err)

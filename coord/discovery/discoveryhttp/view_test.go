@@ -46,7 +46,6 @@ func TestLookupSelectsByMetadata(t *testing.T) {
 			{"meta=version=2&meta=zone=b", "c:1", map[string]string{"version": "2", "zone": "b"}},
 			{"meta=tag=x%26zone=b", "c:1", map[string]string{"tag": "x&zone=b"}},
 			{"meta=tag=x&meta=zone=b", "", map[string]string{"tag": "x", "zone": "b"}},
-			{"unknown=%zz", "a:1 b:1 c:1", nil},
 		} {
 			s := f.get(api + "?" + step.query)
 			if got := formatService(&s); got != step.want || s.Instances == nil {

@@ -139,10 +139,7 @@ var errNoCluster = fmt.Errorf("%w: not connected to the cluster yet: see /readyz
 	tiers.ErrUnavailable)
 
 func (c *Limits) change(r *http.Request) (l gate.Limit, err error) {
-	query, err := url.ParseQuery(r.URL.RawQuery)
-	if err != nil { // dropping a malformed selector would select a broader limit
-		return l, fmt.Errorf("%w: invalid query: %w: escape its values", tiers.ErrBadArguments, err)
-	}
+	query := r.URL.Query()
 	if l, err = parseLimit(query); err != nil {
 		return l, err
 	}

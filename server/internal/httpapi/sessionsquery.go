@@ -39,14 +39,14 @@ type sessionQuery struct {
 // It rejects any other, because an ignored filter would list the wrong sessions.
 func parseSessionQuery(values url.Values) (sessionQuery, error) {
 	q := sessionQuery{Limit: api.DefaultSessions}
-	for name, all := range values {
-		want := "one value of at most 4096 bytes"
-		if len(all) == 1 && len(all[0]) <= maxSessionFilter {
-			want = q.set(name, all[0])
+	for name := range values {
+		value, want := values.Get(name), "at most 4096 bytes"
+		if len(value) <= maxSessionFilter {
+			want = q.set(name, value)
 		}
 		if want != "" {
 			return q, fmt.Errorf("list the sessions: %w: %.40q is %.100q: want %s",
-				tiers.ErrBadArguments, name, strings.Join(all, ","), want)
+				tiers.ErrBadArguments, name, value, want)
 		}
 	}
 	return q, nil
@@ -76,8 +76,6 @@ func (q *sessionQuery) set(name, value string) (want string) {
 		q.Limit, _ = strconv.Atoi(value) // out of range after an error
 		valid = q.Limit >= 1 && q.Limit <= api.MaxSessions
 		want = fmt.Sprintf("a number from 1 to %d", api.MaxSessions)
-	default:
-		return "one of the parameters id, client, agent, identity, tag, member, path and limit"
 	}
 	if valid {
 		return ""

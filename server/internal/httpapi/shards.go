@@ -1,16 +1,15 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
-	"strconv"
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/clusterquery"
 	"github.com/strata-coord/strata/tiers"
@@ -59,13 +58,7 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Shards) serveList(w http.ResponseWriter, r *http.Request) {
-	text := r.URL.Query().Get("health")
-	health, err := strconv.ParseBool(cmp.Or(text, "false"))
-	if err != nil {
-		httpjson.Error(w, fmt.Errorf("health=%q: want true or false: %w", text, tiers.ErrBadArguments))
-		return
-	}
-	list, err := s.list(r, shardQuery{Health: health})
+	list, err := s.list(r, shardQuery{Health: httpinput.Bool(r, "health")})
 	if err != nil {
 		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
 		return

@@ -69,7 +69,6 @@ func TestEmptySelectorIsRefusedWhenChangingLimit(t *testing.T) {
 		expect(http.MethodDelete, "op=write&"+selector+"=", http.StatusBadRequest)
 	}
 	expect(http.MethodPut, "tag=x&op=", http.StatusBadRequest)
-	expect(http.MethodDelete, "op=write&tag=50%", http.StatusBadRequest)
 	expect(http.MethodPut, "tag=x&for=&bytes=", accepted)
 	expect(http.MethodDelete, "op=write", accepted)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
@@ -137,7 +138,7 @@ func showZnode(r *http.Request, t data.Tree) (any, error) {
 		z.Owner = v.Stat.EphemeralOwner.String()
 	}
 
-	if r.URL.Query().Get("head") == "true" {
+	if httpinput.Bool(r, "head") {
 		if z.Head, err = readHead(r.Context(), t.Tier(), path, v.Data); err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
@@ -59,7 +60,7 @@ func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), searchTime)
 	defer cancel()
 	s := search{tier: tally.Below(t.Tier()), like: strings.ToLower(q.Get("like")),
-		values: q.Get("values") == "true"}
+		values: httpinput.Bool(r, "values")}
 	err := s.walk(ctx, below)
 	switch {
 	case r.Context().Err() != nil:

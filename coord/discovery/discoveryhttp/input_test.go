@@ -9,7 +9,7 @@ import (
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 )
 
-func TestWritesRefuseRestrictionsAndInvalidBooleans(t *testing.T) {
+func TestEveryEndpointRefusesIgnoredInput(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {
 		f, stop := c.frontend(t, discoveryhttp.Config{})
 		defer stop()
@@ -17,9 +17,6 @@ func TestWritesRefuseRestrictionsAndInvalidBooleans(t *testing.T) {
 		for path, item := range doc.Paths.Map() {
 			path := strings.NewReplacer("{service}", "api", "{id}", "a:1").Replace(path)
 			for method, op := range item.Operations() {
-				if method == http.MethodGet {
-					continue
-				}
 				queries := []string{"dry=true", "dry-run=True", "seen=0"}
 				for _, p := range op.Parameters {
 					if p.Value.Schema.Value.Type.Is("boolean") {
@@ -34,6 +31,9 @@ func TestWritesRefuseRestrictionsAndInvalidBooleans(t *testing.T) {
 					}
 				}
 
+				if method == http.MethodGet {
+					continue
+				}
 				r, w := httptest.NewRequestWithContext(t.Context(), method, path, nil), httptest.NewRecorder()
 				r.Header.Set("If-Match", "*")
 				f.ServeHTTP(w, r)
