@@ -382,8 +382,7 @@ func TestHTTPChangesAreAuditedOnce(t *testing.T) {
 			c.request(t, "boss", http.MethodDelete,
 				"/v1/tree?below=true&version=0&path="+url.QueryEscape(root), "")
 		}
-		c.request(t, "boss", http.MethodPut, "/v1/config/value?path=/config/db&token="+auditSecret,
-			auditSecret)
+		c.request(t, "boss", http.MethodPut, "/v1/config/value?path=/config/db", auditSecret)
 		c.request(t, "boss", http.MethodPut, "/v1/limits?tag=report&rate=5", "")
 		for range 2 { // the second request is a renewal
 			c.request(t, "app", http.MethodPut, "/v1/services/api/10.0.0.5:80", `{"ttl": "10m"}`)
