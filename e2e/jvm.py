@@ -272,6 +272,7 @@ def sasl(start, kill=False):
     users = os.path.join(here, "users.yaml")
     with open(users, "w") as f:
         f.writelines("%s: %s\n" % u for u in PASSWORDS.items())
+    os.chmod(users, 0o600)
     cluster = leader_first(start("--sasl-users", users))
 
     def all_versions(user, *args):

@@ -186,6 +186,7 @@ def sasl_users():
     users = os.path.join(scratch("users"), "users.yaml")
     with open(users, "w") as f:
         f.write(USERS)
+    os.chmod(users, 0o600)
     m = single("--sasl-users", users, "--sasl-super-user", "root", "--super-digest", SUPER)[0]
     with Client(m.zk, **sasl("bob", "a good password")) as bob, Client(m.zk, **sasl("alice", "geheim")) as alice, Client(m.zk) as nobody:
         bob.create("/bobs", b"1", acl=[make_acl("sasl", "bob", all=True)])
@@ -215,6 +216,7 @@ def sasl_users():
     assert wrong("bob", "wrong") and wrong("eve", "geheim")
     with open(users + ".new", "w") as f:
         f.write(USERS.replace("a good", "another") + "eve: hers\n")
+    os.chmod(users + ".new", 0o600)
     os.rename(users + ".new", users)
     m.process.p.send_signal(signal.SIGHUP)
     until("the new users are taken over", lambda: "reloaded changed files" in m.tail())
@@ -229,6 +231,7 @@ def only_who_authenticates():
     users = os.path.join(scratch("users"), "users.yaml")
     with open(users, "w") as f:
         f.write(USERS)
+    os.chmod(users, 0o600)
     a = Authority()
     m = single(*flags(a, "--tls-ca", a.ca, "--tls-client-auth", "want", "--sasl-users", users, "--enforce-auth-schemes", "sasl,x509"))[0]
     with Client(m.zk, **sasl("alice", "geheim")) as alice, Client(tls_address(m), **tls(a, "bob")) as bob:
@@ -254,6 +257,7 @@ def with_the_leader_killed():
     users = os.path.join(scratch("users"), "users.yaml")
     with open(users, "w") as f:
         f.write(USERS)
+    os.chmod(users, 0o600)
     cluster = three(*flags(a, "--tls-ca", a.ca, "--sasl-users", users))
     lead = leader(cluster)
     rest = [m for m in cluster if m is not lead]

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/internal/auth/authfile"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/sys/reload"
@@ -46,9 +45,7 @@ func loadAdminAuth(c *Config, log *slog.Logger) (a *adminAuth, err error) {
 	if a.cfg.UsersFile == "" {
 		return a, nil
 	}
-	// If the last user is removed from the file, substitute one without credentials. An empty list
-	// would give local clients access without authentication.
-	a.users, err = authfile.Follow(a.cfg.UsersFile, readAdminUsers, []admin.User{{}}, log)
+	a.users, err = followAdminUsers(a.cfg.UsersFile, log)
 	if err != nil {
 		return nil, fmt.Errorf("Config.Admin.UsersFile: %w", err)
 	}

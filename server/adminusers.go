@@ -3,135 +3,103 @@ package server
 import (
 	"errors"
 	"fmt"
-	"os"
+	"log/slog"
 	"slices"
 
-	"github.com/goccy/go-yaml"
 	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/parser"
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/auth/authfile"
 	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
-const wantAdminUsers = "want lines like alice: {role: change, token: SECRET}"
+const exampleAdminUser = "alice: {role: change, token: SECRET}"
 
-// readAdminUsers reads AdminConfig.UsersFile. Its errors contain no token. It also returns the users
-// if the error is an authfile.Ignored.
-func readAdminUsers(path string) ([]admin.User, error) {
-	if err := authfile.CheckPrivate(path); err != nil {
-		return nil, err
-	}
-	src, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	users, err := parseAdminUsers(src)
-	if err != nil {
-		return users, fmt.Errorf("%s: %w", path, err)
-	}
-	return users, nil
-}
-
-func parseAdminUsers(src []byte) ([]admin.User, error) {
-	file, err := parser.ParseBytes(authfile.Normalize(src), 0)
-	if err != nil {
-		var at yaml.Error // do not return its message, which may quote a token
-		if errors.As(err, &at) && at.GetToken() != nil {
-			return nil, fmt.Errorf("line %d is not YAML: %s", at.GetToken().Position.Line,
-				wantAdminUsers)
-		}
-		return nil, errors.New("the file is not valid YAML: " + wantAdminUsers)
-	}
-
-	var users []admin.User
-	var ignored authfile.Ignored
-	for _, doc := range file.Docs {
-		entries, err := confparse.YAMLEntries(doc)
-		if err != nil {
-			return nil, errors.New(wantAdminUsers)
-		}
-		for _, e := range entries {
-			u, err := adminUser(e.MappingValueNode)
-			if e.Err != nil && err != nil {
-				return nil, fmt.Errorf("line %d: %w", e.Line, e.Err)
-			} else if e.Err != nil {
-				ignored.Add(e.Line, e.Err)
-				continue
-			}
-			if err == nil {
-				err = checkDuplicate(users, &u)
-			}
+// followAdminUsers follows AdminConfig.UsersFile. A user with several tokens has one element for
+// each. Users may share a certificate, and thus an ACL identity, if they have the same role.
+func followAdminUsers(path string, log *slog.Logger) (*reload.Value[[]admin.User], error) {
+	format := authfile.Format[admin.User]{
+		Example: exampleAdminUser,
+		Parse: func(name string, value ast.Node) ([]admin.User, error) {
+			users, err := parseAdminUser(name, value)
 			if err != nil {
-				return nil, fmt.Errorf("line %d: user %q: %w", e.Line, u.Name, err)
+				return nil, fmt.Errorf("user %q: %w", name, err)
 			}
-			users = append(users, u)
+			return users, nil
+		},
+		Claims: func(u admin.User) []authfile.Claim {
+			return []authfile.Claim{
+				{Conflict: "the same token", Key: u.Token, Value: u.Name},
+				{Conflict: "the same certificate but different roles", Key: u.Subject, Value: u.Role},
+			}
+		},
+	}
+	return authfile.Follow(path, format, func(users []admin.User) []admin.User {
+		if len(users) == 0 {
+			// An empty list would give local clients access without authentication.
+			return []admin.User{{}}
 		}
-	}
-
-	if len(users) == 0 {
-		return nil, errors.Join(
-			fmt.Errorf("the file has %w: %s", authfile.ErrNoUsers, wantAdminUsers), ignored.Err())
-	}
-	return users, ignored.Err()
+		return users
+	}, log)
 }
 
-// checkDuplicate rejects a user who shares a name, token or certificate with an earlier one.
-func checkDuplicate(users []admin.User, u *admin.User) error {
-	for _, o := range users {
-		switch {
-		case o.Name == u.Name:
-			return errors.New("defined twice")
-		case o.Token != "" && o.Token == u.Token:
-			return fmt.Errorf("has the same token as user %s", o.Name)
-		case o.Subject != "" && o.Subject == u.Subject:
-			return fmt.Errorf("has the same certificate as user %s", o.Name)
-		}
-	}
-	return nil
-}
-
-func adminUser(e *ast.MappingValueNode) (admin.User, error) {
-	u := admin.User{Name: e.Key.GetToken().Value}
-	fields, err := confparse.YAMLMapping(e.Value)
+// parseAdminUser returns one user for each token of an entry, or one without a token.
+func parseAdminUser(name string, value ast.Node) (users []admin.User, err error) {
+	fields, err := confparse.YAMLMapping(value)
 	if err != nil || len(fields) == 0 {
-		return u, errors.New(wantAdminUsers)
+		return nil, errors.New("want lines like " + exampleAdminUser)
 	}
 
+	u, tokens := admin.User{Name: name}, []string{""}
+	seen := make(map[string]bool)
 	for _, f := range fields {
 		key := f.Key.GetToken().Value
 		values, list, err := confparse.YAMLScalars(f.Value)
-		if err != nil || list || values[0] == "" {
-			return u, fmt.Errorf("setting %s: want one value", key)
-		}
-		switch key {
-		case "role":
-			roles := []admin.Role{admin.Reads, admin.Registers, admin.App, admin.BacksUp, admin.Changes}
-			i := slices.IndexFunc(roles, func(r admin.Role) bool { return r.String() == values[0] })
-			if i < 0 {
-				return u, fmt.Errorf("unknown role %q: want read, register, app, backup or change",
-					values[0])
+		switch {
+		case err == nil && !list && values[0] == "":
+			// Do not quote the key, because it may be a token that lacks its key.
+			return nil, errors.New("a key has no value: want role, token or certificate, each with a value")
+		case seen[key]:
+			return nil, fmt.Errorf("the key %s is repeated", key)
+		case key == "token":
+			if tokens, err = authfile.Tokens(f.Value); err != nil {
+				return nil, err
 			}
-			u.Role = roles[i]
-		case "token":
-			u.Token = values[0]
-			if err := authfile.CheckToken(u.Token); err != nil {
-				return u, err
+		case key != "role" && key != "certificate":
+			return nil, fmt.Errorf("unknown key %q: want role, token or certificate", key)
+		case err != nil || list:
+			return nil, fmt.Errorf("setting %s: want one value", key)
+		case key == "role":
+			if u.Role, err = parseRole(values[0]); err != nil {
+				return nil, err
 			}
-		case "certificate":
-			u.Subject = identity.NormalizeSubject(values[0])
 		default:
-			return u, fmt.Errorf("unknown key %q: want role, token or certificate", key)
+			u.Subject = identity.NormalizeSubject(values[0])
 		}
+		seen[key] = true
 	}
 
 	switch {
 	case u.Role == 0:
-		return u, errors.New("has no role: want read, register, app, backup or change")
-	case u.Token == "" && u.Subject == "":
-		return u, errors.New("has neither a token nor a certificate")
+		return nil, errors.New("has no role: want read, register, app, backup or change")
+	case !seen["token"] && u.Subject == "":
+		return nil, errors.New("has neither a token nor a certificate")
 	}
-	return u, nil
+	for _, token := range tokens {
+		u.Token = token
+		users = append(users, u)
+	}
+	return users, nil
+}
+
+func parseRole(name string) (admin.Role, error) {
+	roles := []admin.Role{admin.Reads, admin.Registers, admin.App, admin.BacksUp, admin.Changes}
+	i := slices.IndexFunc(roles, func(r admin.Role) bool { return r.String() == name })
+	if i < 0 {
+		// Quote only the start, because the token follows if the comma after the role is missing.
+		return 0, fmt.Errorf("unknown role %.10q: want read, register, app, backup or change", name)
+	}
+	return roles[i], nil
 }

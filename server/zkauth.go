@@ -39,8 +39,7 @@ func loadZKAuth(c *Config, log *slog.Logger) (a *zkAuth, err error) {
 		}
 	}
 	if c.ZK.SASLUsersFile != "" {
-		if a.users, err = authfile.Follow(c.ZK.SASLUsersFile, authfile.ReadUsers, nil,
-			log); err != nil {
+		if a.users, err = authfile.FollowPasswords(c.ZK.SASLUsersFile, log); err != nil {
 			return nil, fmt.Errorf("Config.ZK.SASLUsersFile: %w", err)
 		}
 	}

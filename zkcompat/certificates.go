@@ -2,8 +2,6 @@ package zkcompat
 
 import (
 	"crypto/tls"
-	"crypto/x509"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -13,7 +11,8 @@ import (
 	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
-// CertificateFiles names the PEM files for a TLS listener.
+// CertificateFiles names the PEM files for a TLS listener. They may start with a byte-order mark,
+// which can also indicate UTF-16.
 type CertificateFiles struct {
 	Cert string // the server's certificate, followed by any intermediate certificates
 	Key  string // the private key for Cert
@@ -63,7 +62,7 @@ type loadedTLS struct {
 // yet, or lacks the extended key usage serverAuth. If log is nil, slog.Default() is used.
 //
 // A part of the CA file that has no effect, such as a truncated CRL, is an error. In a changed
-// file, it causes a warning, and the earlier revocations stay in effect.
+// file, [Certificates.ReloadErr] reports it, and the earlier revocations stay in effect.
 func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, error) {
 	if log == nil {
 		log = slog.Default()
@@ -75,8 +74,8 @@ func LoadCertificates(f CertificateFiles, log *slog.Logger) (*Certificates, erro
 	var guard certs.RevocationGuard
 	var inUse *loadedTLS
 	v, err := reload.New(names, func() (*loadedTLS, error) {
-		next, err := f.load(inUse, &guard, log)
-		if err == nil {
+		next, err := f.load(inUse, &guard)
+		if next != nil {
 			inUse = next
 		}
 		return next, err
@@ -116,9 +115,10 @@ func (c *Certificates) Expiry() (cert, ca time.Time) {
 	return v.certExpiry, v.caExpiry
 }
 
-// load reads the files. inUse is nil for the first load.
+// load reads the files. inUse is nil for the first load. After an error, the result is nil unless
+// the error is a reload.Partial.
 func (f *CertificateFiles) load(
-	inUse *loadedTLS, guard *certs.RevocationGuard, log *slog.Logger,
+	inUse *loadedTLS, guard *certs.RevocationGuard,
 ) (*loadedTLS, error) {
 	readKeys, readCA := os.ReadFile, os.ReadFile
 	if f.Reader != nil {
@@ -147,17 +147,11 @@ func (f *CertificateFiles) load(
 	if err != nil {
 		return nil, fmt.Errorf("read the client CA file: %w", err)
 	}
-	config.ClientCAs = x509.NewCertPool()
-	if !config.ClientCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("client CA file %s: %w", f.CA, errNoPEM)
-	}
-	revoked, err := certs.ParseRevocations(pem)
+	roots, revoked, err := certs.ParseCA(pem)
 	if err != nil {
 		return nil, fmt.Errorf("client CA file %s: %w", f.CA, err)
 	}
-	if err := guard.Apply(&revoked, log, f.CA); err != nil {
-		return nil, fmt.Errorf("client CA file %s: %w", f.CA, err)
-	}
+	config.ClientCAs = roots
 	_, config.caExpiry = certs.Expiry(nil, pem)
 	config.VerifyConnection = revoked.Verify
 	config.ClientAuth = tls.RequireAndVerifyClientCert
@@ -167,6 +161,9 @@ func (f *CertificateFiles) load(
 	// Disable session resumption, because a ticket issued before a CA change would admit a client
 	// that the new CA rejects.
 	config.SessionTicketsDisabled = true
+	if err := guard.Apply(&revoked); err != nil {
+		return config, fmt.Errorf("client CA file %s: %w", f.CA, err)
+	}
 	return config, nil
 }
 
@@ -181,5 +178,3 @@ func (f *CertificateFiles) loadPair(read func(string) ([]byte, error)) (tls.Cert
 	}
 	return certs.KeyPair(cert, key)
 }
-
-var errNoPEM = errors.New("no PEM certificate found")

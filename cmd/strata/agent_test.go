@@ -11,7 +11,6 @@ import (
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/e2e/ports"
 	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
@@ -131,21 +130,6 @@ func TestAgentCredentialsAreCheckedAndErrorsExplained(t *testing.T) {
 			[]string{"mutually exclusive"}},
 	} {
 		expectFailure(t, c.words, c.args...)
-	}
-	if _, err := settings.ReadAgentTokens(file("tokens.yaml")); err != nil {
-		t.Error(err)
-	}
-	for text, want := range map[string]string{
-		"web: short": "16 printable", "a b: token-of-16-letters": "invalid certificate name",
-		"web: token-of-16-letters\ndb: token-of-16-letters": "the same token",
-	} {
-		write(t, file("bad"), text)
-		if _, err := settings.ReadAgentTokens(file("bad")); err == nil ||
-			!strings.Contains(err.Error(), want) ||
-			strings.Contains(err.Error(), "token-of") {
-			t.Errorf("ReadAgentTokens(%q) = %v, want an error with %q and no token",
-				text, err, want)
-		}
 	}
 	if code, _, stderr := runCheck(t, "", "--agent-tokens", file("tokens.yaml")); code != 1 ||
 		!strings.Contains(stderr, "needs --member-tls-cert") {

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // runCheck runs "strata serve --check" on a configuration file with the given text, and checks that
@@ -151,7 +151,7 @@ func FuzzConfigFile(f *testing.F) {
 	f.Add([]byte("tickTime=2000\ndataDir=/gr\xf6\xdfer # x\n"))
 	f.Add([]byte("a: &a [*a]\n<<: *a\n"))
 	f.Fuzz(func(t *testing.T, src []byte) {
-		src, err := confparse.NormalizeText(src)
+		src, err := textfile.Normalize(src)
 		if err != nil || settings.IsZooCfg(src) { // FuzzZooCfg covers that format
 			return
 		}

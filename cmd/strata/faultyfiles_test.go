@@ -5,9 +5,12 @@ import (
 	"crypto/x509"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/text/encoding/unicode"
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/testkit/certtest"
@@ -63,4 +66,31 @@ func TestFaultyFileFailsStartAndCheck(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestCommandReadsCredentialsSavedAsUTF16(t *testing.T) {
+	t.Chdir(t.TempDir())
+	expectCommand(t, "ca --dir . --member one=127.0.0.1 --agent web", 0, "")
+	const token = "token-of-the-user-alice"
+	write(t, "token", token+"\n")
+	write(t, "users", "alice: {role: change, token: "+token+"}\n")
+	write(t, "login", "alice:secret\n")
+	for _, pattern := range []string{"token", "users", "login", "one/*", "web/*"} {
+		files, _ := filepath.Glob(pattern) // the pattern is valid
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err == nil {
+				text, err = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(text)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			write(t, file, string(text))
+		}
+	}
+
+	m := startMember(t, "one", t.TempDir(), splitCommand(`--tls-dir one --admin-users users
+		--admin-tls-cert one/cert.pem --admin-tls-key one/key.pem --admin-tls-ca one/ca.pem`)...)
+	expectCommand(t, "ls / --tls-dir web --login login --members "+m.addrs["members"], 0, "")
+	expectCommand(t, "status --tls-dir web --admin-token-file token --admin https://"+m.addrs["admin"], 0, "")
 }

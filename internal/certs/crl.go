@@ -11,9 +11,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
 // crl is a certificate revocation list. Its signature is checked when it is used, because the
@@ -97,19 +98,24 @@ func (r *Revocations) addCRL(der []byte) error {
 // derSequence is the tag with which a CRL, and its first element, begin.
 const derSequence = 0x30
 
+// startsDER reports whether b starts with a sequence that has a multi-byte length. The tag is also
+// the character 0, so only such a length, which is not valid text, proves that DER was intended.
+func startsDER(b []byte) bool {
+	return len(b) >= 2 && b[0] == derSequence && b[1] >= 0x81 && b[1] <= 0x84
+}
+
 // addDER adds the CRLs in DER, which is how CAs publish them, from anywhere in a file. It blanks
 // them out in left.
 //
 // It tries every offset, because a truncated list states a length that includes whatever follows
-// it. The tag is also the character 0, so only a multi-byte length, which is not valid text, proves
-// that a list was intended.
+// it.
 func (r *Revocations) addDER(file []byte, left unparsed) {
 	end, corrupt := 0, false // end is the offset after the lists that have been added
 	for i := 0; i+2 <= len(file); i++ {
 		if file[i] != derSequence {
 			continue
 		}
-		binary := file[i+1] >= 0x81 && file[i+1] <= 0x84
+		binary := startsDER(file[i:])
 		if !binary && (i+2 == len(file) || file[i+2] != derSequence) {
 			continue
 		}
@@ -174,32 +180,24 @@ func (r *Revocations) Check() error {
 	return errors.New(strings.Join(r.problems, "; "))
 }
 
-// RevocationGuard handles CA files that fail [Revocations.Check], such as a partial download. It
-// rejects such a file at the first load. At a reload, it only keeps the file from readmitting
-// revoked certificates, because a rejection would also block new revocations and the renewal of
-// certificates. The zero value is ready for the first load. It is not safe for concurrent use.
+// RevocationGuard handles CA files that fail [Revocations.Check], such as a partial download. Such
+// a file fails the first load. At a reload, the guard only keeps it from readmitting revoked
+// certificates, because a rejection would also block new revocations and the renewal of
+// certificates. The zero value is ready to use. It is not safe for concurrent use.
 type RevocationGuard struct {
 	intact []*pem.Block // the revocations of the last version of the file that had no fault
-	loaded bool
 }
 
-// Apply checks r, the revocations that were just loaded from path. If a reloaded file has a fault,
-// Apply logs a warning and adds the earlier revocations to r. Only the first load can fail.
-func (g *RevocationGuard) Apply(r *Revocations, log *slog.Logger, path string) error {
-	switch err := r.Check(); {
-	case err == nil:
-		g.intact, g.loaded = r.blocks, true
+// Apply checks r, the revocations that were just loaded. If their file has a fault, Apply adds the
+// earlier revocations to r, and returns a [reload.Partial].
+func (g *RevocationGuard) Apply(r *Revocations) error {
+	err := r.Check()
+	if err == nil {
+		g.intact = r.blocks
 		return nil
-	case !g.loaded:
-		return err
-	}
-
-	for _, problem := range r.problems {
-		log.Warn("part of a CA file is ignored, so revoked certificates may be accepted: fix it, or the next start will fail",
-			"file", path, "problem", problem)
 	}
 	for _, block := range g.intact {
 		_ = r.add(block) // cannot fail, because the block has been parsed before
 	}
-	return nil
+	return reload.Partial{Err: err}
 }

@@ -150,6 +150,10 @@ func TestReloadOfTruncatedDERListKeepsRevocations(t *testing.T) {
 			if want := size > 0; got != want {
 				t.Errorf("with %d of the list's %d bytes: revoked = %v, want %v", size, len(der), got, want)
 			}
+			if err, want := source.ReloadErr(), size > 0 && size < len(der); (err != nil) != want {
+				t.Errorf("with %d of the list's %d bytes: ReloadErr = %v, want an error: %v",
+					size, len(der), err, want)
+			}
 		}
 	})
 }

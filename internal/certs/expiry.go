@@ -22,7 +22,7 @@ func Expiry(chain [][]byte, bundle []byte) (cert, ca time.Time) {
 		}
 	}
 	var issuer time.Time
-	for block, rest := pem.Decode(bundle); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(decodeText(bundle)); block != nil; block, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			continue // skip other PEM blocks, such as revoked keys

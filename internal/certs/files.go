@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/sys/reload"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // ErrFile indicates that a credential file is unreadable, invalid, or accessible to other users.
@@ -58,12 +59,8 @@ func (f Files) Read(role Role) (*Pair, error) {
 	if err != nil {
 		return wrong("%w: %s", err, howToMake)
 	}
-	p := &Pair{CA: x509.NewCertPool()}
-	if !p.CA.AppendCertsFromPEM(ca) {
-		return wrong("%s contains no PEM certificate: want the certificates of the cluster's CA",
-			f.CA)
-	}
-	if p.Revoked, err = ParseRevocations(ca); err != nil {
+	p := new(Pair)
+	if p.CA, p.Revoked, err = ParseCA(ca); err != nil {
 		return wrong("%s: %w", f.CA, err)
 	}
 	if f.Token != "" {
@@ -119,6 +116,9 @@ func readToken(path string) (string, error) {
 	b, err := readPrivate(path)
 	if err != nil {
 		return "", err
+	}
+	if b, err = textfile.Normalize(b); err != nil {
+		return "", fmt.Errorf("%w: %s: %w", ErrFile, path, err)
 	}
 	token := strings.TrimSpace(string(b))
 	if token == "" || len(token) > MaxToken || strings.ContainsAny(token, "\r\n") {
@@ -200,8 +200,8 @@ func Follow(f Files, role Role, log *slog.Logger) (*Source, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := guard.Apply(&p.Revoked, log, f.CA); err != nil {
-			return nil, fmt.Errorf("%w: %s: %w", ErrFile, f.CA, err)
+		if err := guard.Apply(&p.Revoked); err != nil {
+			return p, fmt.Errorf("%w: %s: %w", ErrFile, f.CA, err)
 		}
 		return p, nil
 	}, log)

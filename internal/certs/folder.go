@@ -74,7 +74,7 @@ func NewFolder(dir string, lifetime time.Duration, clusterKey []byte) (*Folder, 
 // files are invalid.
 func OpenFolder(dir string) (*Folder, error) {
 	f := &Folder{Dir: dir}
-	cert, err := os.ReadFile(f.CertFile(caFolder))
+	cert, err := readPEM(f.CertFile(caFolder))
 	if err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func (f *Folder) ignoresCase(name, other string) bool {
 
 // read loads the certificate of the named member or agent.
 func (f *Folder) read(name string) (*x509.Certificate, error) {
-	b, err := os.ReadFile(f.CertFile(name))
+	b, err := readPEM(f.CertFile(name))
 	if err != nil {
 		return nil, err
 	}

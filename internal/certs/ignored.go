@@ -46,8 +46,9 @@ var unparsedForms = []struct {
 	pattern *regexp.Regexp
 	problem string
 }{
-	{regexp.MustCompile(`(?:[ -~]\x00){8}`), "is in UTF-16: convert it to UTF-8"},
-	{regexp.MustCompile(`[\x00-\x08\x0e-\x19]`), "is binary, but not a CRL in DER: convert it to PEM"},
+	// U+FFFE is the mark of appended text with the other byte order.
+	{regexp.MustCompile(`[\x00-\x08\x0e-\x19\x{fffe}]`),
+		"is neither text in the file's encoding nor a CRL in DER: convert it to PEM, and save the file as UTF-8"},
 	{regexp.MustCompile(`(?im)^[^#\n]*?(-{3}|[–—]) ?(BEGIN|END) `),
 		"is a PEM block that is incomplete, not base64, or not at the start of a line: replace it"},
 	// The shortest revocation, an Ed25519 key, has 60 characters. Like all DER sequences, it starts

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/hex"
-	"log/slog"
+	"errors"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
 // widen converts ASCII to UTF-16 with the given bytes around each character.
@@ -25,10 +27,10 @@ func TestContentWithoutEffectIsReported(t *testing.T) {
 	lines := bytes.SplitAfter(list, []byte("\n"))
 	body := bytes.Join(lines[1:len(lines)-2], nil)
 	for name, c := range map[string]struct{ appended, want string }{
-		"UTF-16LE with a mark":   {"\xff\xfe" + string(widen(list, "", "\x00")), "UTF-16"},
-		"UTF-16BE":               {string(widen(list, "\x00", "")), "UTF-16"},
-		"UTF-32":                 {string(widen(list, "", "\x00\x00\x00")), "binary"},
-		"gzip":                   {"\x1f\x8b\x08\x00", "binary"},
+		"UTF-16LE with a mark":   {"\xff\xfe" + string(widen(list, "", "\x00")), "save the file as UTF-8"},
+		"UTF-16BE":               {string(widen(list, "\x00", "")), "save the file as UTF-8"},
+		"UTF-32":                 {string(widen(list, "", "\x00\x00\x00")), "neither text"},
+		"gzip":                   {"\x1f\x8b\x08\x00", "neither text"},
 		"base64":                 {bare(der), "base64"},
 		"base64 in lines":        {strings.ReplaceAll(string(body), "\n", "\r\n"), "base64"},
 		"base64 of PEM":          {bare(list), "base64"},
@@ -76,8 +78,8 @@ func TestOnlyIntactFileWithdrawsRevocation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := guard.Apply(&r, slog.New(slog.DiscardHandler), "ca.pem"); err != nil {
-			t.Errorf("%s: Apply = %v, want nil", step.name, err)
+		if err := guard.Apply(&r); errors.As(err, new(reload.Partial)) != (r.Check() != nil) {
+			t.Errorf("%s: Apply = %v, want a reload.Partial for the fault %v", step.name, err, r.Check())
 		}
 		if got := len(r.serials["1"]) > 0; got != step.revoked {
 			t.Errorf("%s: revoked = %v, want %v", step.name, got, step.revoked)

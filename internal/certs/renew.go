@@ -61,7 +61,7 @@ func (f *Folder) renewHolder(
 
 	var chain bundle
 	if old.CheckSignatureFrom(f.CA.Cert) == nil { // another CA's chain does not apply to c
-		file, err := os.ReadFile(f.CertFile(name))
+		file, err := readPEM(f.CertFile(name))
 		if err != nil {
 			return nil, err
 		}
@@ -79,7 +79,7 @@ func (f *Folder) renewHolder(
 // updateCAFile adds the revocations to a holder's CA file, and the folder's CA unless the file
 // already trusts c through its chain.
 func (f *Folder) updateCAFile(path string, c *x509.Certificate, chain bundle) error {
-	file, err := os.ReadFile(path)
+	file, err := readPEM(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -112,7 +112,7 @@ func (f *Folder) prepareCA(lifetime time.Duration) error {
 		return nil
 	}
 
-	file, err := os.ReadFile(path)
+	file, err := readPEM(path)
 	if err != nil {
 		return err
 	}

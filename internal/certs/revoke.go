@@ -52,7 +52,7 @@ func (f *Folder) Revoke(name string) (*x509.Certificate, error) {
 // appendRevocations adds missing revocations to a CA file, if it exists. It preserves the rest,
 // which may include a second CA during a rotation.
 func (f *Folder) appendRevocations(path string) error {
-	file, err := os.ReadFile(path)
+	file, err := readPEM(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
@@ -81,7 +81,7 @@ func (f *Folder) loadRevocations() error {
 	}
 	var all []byte
 	for _, path := range paths {
-		file, err := os.ReadFile(path)
+		file, err := readPEM(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}

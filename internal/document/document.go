@@ -14,7 +14,7 @@ import (
 	"fmt"
 	"regexp"
 
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // Format identifies the syntax of a document.
@@ -70,7 +70,7 @@ func Parse(data []byte, f Format) (d *Document, err error) {
 		f = detect(text)
 	}
 	d, err = parseText(text, f)
-	if err == nil && (d.Root.Kind == Null || confparse.IsBlank(text)) {
+	if err == nil && (d.Root.Kind == Null || textfile.IsBlank(text)) {
 		return nil, &Error{Err: ErrEmpty}
 	}
 	return d, err
@@ -107,11 +107,11 @@ func unknownFormat(f Format) error {
 
 // ReadText converts data to UTF-8 with LF line endings. Invalid input yields an *Error.
 func ReadText(data []byte) ([]byte, error) {
-	text, err := confparse.NormalizeText(data)
+	text, err := textfile.Normalize(data)
 	if err == nil {
-		err = confparse.CheckUTF8(text)
+		err = textfile.CheckUTF8(text)
 	}
-	if at, ok := errors.AsType[*confparse.EncodingError](err); ok {
+	if at, ok := errors.AsType[*textfile.EncodingError](err); ok {
 		return nil, &Error{Line: at.Line, Err: at.Err}
 	} else if err != nil {
 		return nil, &Error{Err: err}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 type jsonParser struct {
@@ -40,7 +40,7 @@ func parseJSON(d *Document) (err error) {
 		offset, e.Err = int(syntax.ByteOffset), syntax.Err
 		e.Key = KeyPath(slices.Collect(syntax.JSONPointer.Tokens()))
 	}
-	e.Line = confparse.LineAt(d.text, min(offset, end))
+	e.Line = textfile.LineAt(d.text, min(offset, end))
 	return e
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
 
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // tableOrigin records how a TOML table was defined, which determines how it may be extended.
@@ -65,7 +65,7 @@ func parseTOML(d *Document) (err error) {
 		if len(e.Highlight) > 0 {
 			offset = int(syntax.Range(e.Highlight).Offset)
 		}
-		return &Error{Line: confparse.LineAt(d.text, offset), Err: e}
+		return &Error{Line: textfile.LineAt(d.text, offset), Err: e}
 	}
 	return syntax.Error()
 }

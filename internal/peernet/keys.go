@@ -9,6 +9,8 @@ import (
 	"os"
 	"runtime"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // Keys is an immutable list of cluster keys, each of 16, 24 or 32 bytes. The first is used for
@@ -60,15 +62,6 @@ func ReadKeys(path string) (Keys, error) {
 	return keys, nil
 }
 
-// withoutByteOrderMark converts the encodings that Windows' shells and editors write. Keys are
-// ASCII, so their UTF-16 form differs only by zero bytes.
-func withoutByteOrderMark(text string) string {
-	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") {
-		return strings.ReplaceAll(text[2:], "\x00", "")
-	}
-	return strings.TrimPrefix(text, "\ufeff")
-}
-
 // ParseKeys parses the contents of a key file: one base64 key per line. Empty lines and lines that
 // start with # are ignored.
 func ParseKeys(b []byte) (keys Keys, err error) {
@@ -76,8 +69,11 @@ func ParseKeys(b []byte) (keys Keys, err error) {
 		return nil, fmt.Errorf("the file is larger than %d bytes: want one key per line",
 			maxKeyFile)
 	}
+	if b, err = textfile.Normalize(b); err != nil {
+		return nil, err
+	}
 	line := 0
-	for text := range strings.Lines(withoutByteOrderMark(string(b))) {
+	for text := range strings.Lines(string(b)) {
 		line++
 		if text = strings.TrimSpace(text); text == "" || text[0] == '#' {
 			continue

@@ -7,148 +7,76 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/parser"
+	"github.com/goccy/go-yaml/ast"
 
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
-var ErrNoUsers = errors.New("no users")
-
-// Ignored describes the entries of a credentials file that were left out, because they cannot be
-// read as their author intended. As an error, it accompanies the file's other entries, which are
-// valid. See [Loader].
-type Ignored []string
-
-func (e Ignored) Error() string { return strings.Join(e, "; ") }
-
-// Add records the cause for ignoring an entry.
-func (e *Ignored) Add(line int, cause error) {
-	*e = append(*e, fmt.Sprintf("line %d: %v", line, cause))
+// Format describes a YAML file that maps the names of users to credentials of type C.
+type Format[C comparable] struct {
+	// Example is a valid line, for error messages.
+	Example string
+	// Parse returns the credentials of one entry. Its errors must not contain a secret.
+	Parse func(name string, value ast.Node) ([]C, error)
+	// Claims, if not nil, returns the claims of a credential.
+	Claims func(C) []Claim
 }
 
-// Err returns e, or nil if e is empty.
-func (e Ignored) Err() error {
-	if len(e) == 0 {
-		return nil
-	}
-	return e
+// Claim associates a key, such as a token, with a value, such as its user. Entries conflict if
+// their claims have the same Conflict and Key, but different values.
+type Claim struct {
+	// Conflict describes what two conflicting users have, as in "the same token".
+	Conflict string
+	// Key may be secret. A claim with an empty key never conflicts.
+	Key   string
+	Value any
 }
 
-// Loader returns a function that loads the credentials file at path. Its calls must not be
-// concurrent.
+// Follow loads a file of credentials, and reloads it when it changes. index converts the
+// credentials, of which there may be none, to the form in which the caller looks them up.
 //
-// The first load fails if read returns an [Ignored]. A reload logs it and applies the file's other
-// entries, because keeping the previous contents would also keep the users that were removed.
-func Loader[T any](path string, read func(string) (T, error), log *slog.Logger) func() (T, error) {
-	first := true
-	return func() (T, error) {
-		strict := first
-		first = false
-
-		users, err := read(path)
-		ignored, ok := errors.AsType[Ignored](err)
-		switch {
-		case !ok:
-			return users, err
-		case strict:
-			return users, fmt.Errorf("%s: %w", path, ignored)
-		}
-
-		for _, problem := range ignored {
-			log.Warn("an entry of the credentials file is ignored, so it authenticates no client: fix it, or the next start will fail",
-				"file", path, "problem", problem)
-		}
-		if errors.Is(err, ErrNoUsers) {
-			return users, err
-		}
-		return users, nil
-	}
-}
-
-// Normalize removes a byte-order mark from a credentials file, and converts UTF-16 with such a mark
-// to UTF-8. It leaves other files to the parser.
-func Normalize(src []byte) []byte {
-	if text, err := confparse.NormalizeText(src); err == nil {
-		return text
-	}
-	return src
-}
-
-// Follow loads a credentials file, and reloads it when it changes. A file without users yields the
-// value none, so that removing the last user revokes that user.
-func Follow[T any](
-	path string, read func(string) (T, error), none T, log *slog.Logger,
+// Any fault fails the first load. A reload always applies removals, so that a mistake in the same
+// edit cannot keep a removed user's access:
+//
+//   - An entry with a mistake is left out, and so are all entries that conflict with each other.
+//   - A file that other users can access only removes credentials. It adds and changes none.
+//   - A file that is missing, unreadable or not a YAML mapping shows no removal. The previous
+//     credentials stay, because locking out every client would end their registrations.
+func Follow[C comparable, T any](
+	path string, format Format[C], index func([]C) T, log *slog.Logger,
 ) (*reload.Value[T], error) {
-	load := Loader(path, read, log)
-	return reload.New([]string{path}, func() (T, error) {
-		users, err := load()
-		if errors.Is(err, ErrNoUsers) {
-			log.Warn("the credentials file has no users, so it authenticates no client", "file", path)
-			return none, nil
-		}
-		return users, err
-	}, log)
-}
-
-// ReadUsers reads a YAML file with lines of the form "USER: PASSWORD". Its errors never contain a
-// password. It also returns the users if the error is an [Ignored].
-func ReadUsers(path string) (map[string]string, error) {
-	src, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	file, err := parser.ParseBytes(Normalize(src), 0)
-	if err != nil {
-		var at yaml.Error // use only its position, because its text may quote a password
-		if errors.As(err, &at) && at.GetToken() != nil {
-			return nil, fmt.Errorf("%s:%d: invalid YAML: want lines of USER: PASSWORD", path,
-				at.GetToken().Position.Line)
-		}
-		return nil, fmt.Errorf("%s: invalid YAML: want lines of USER: PASSWORD", path)
-	}
-
-	users := make(map[string]string)
-	var ignored Ignored
-	for _, doc := range file.Docs {
-		entries, err := confparse.YAMLEntries(doc)
+	var current map[C]bool
+	return reload.New([]string{path}, func() (none T, err error) {
+		unsafeMode := CheckPrivate(path)
+		src, err := os.ReadFile(path)
 		if err != nil {
-			return nil, fmt.Errorf("%s: want lines of USER: PASSWORD", path)
+			return none, err
 		}
-		for _, e := range entries {
-			if e.Err != nil {
-				ignored.Add(e.Line, e.Err)
-				continue
-			}
-			user := e.Key.GetToken().Value
-			at := fmt.Sprintf("%s:%d: user %q", path, e.Line, user)
-			password, list, err := confparse.YAMLScalars(e.Value)
-			_, twice := users[user]
-			switch {
-			case err != nil || list:
-				return nil, fmt.Errorf("%s: want one password", at)
-			case password[0] == "":
-				return nil, fmt.Errorf("%s has no password", at)
-			case twice:
-				return nil, fmt.Errorf("%s is listed twice", at)
-			case user == "" || strings.ContainsAny(user, "/@"):
-				return nil, fmt.Errorf("%s: a name must not be empty or contain a slash or an at sign", at)
-			case strings.ContainsAny(user+password[0], "\x00\ufffd"): // the parser replaces invalid bytes
-				ignored.Add(e.Line, errors.New("the entry is not valid UTF-8: save the file as UTF-8"))
-				continue
-			}
-			users[user] = password[0]
+		credentials, mistakes, err := format.parse(src)
+		if err != nil {
+			return none, fmt.Errorf("%s: %w", path, err)
 		}
-	}
 
-	if len(users) == 0 {
-		return nil, errors.Join(
-			fmt.Errorf("%s has %w: want lines of USER: PASSWORD", path, ErrNoUsers), ignored.Err())
-	}
-	return users, ignored.Err()
+		var faults confparse.Errors
+		faults.AddIf(len(mistakes) > 0, "%s: %w", path, mistakes)
+		if unsafeMode != nil {
+			faults.Add(unsafeMode)
+			credentials = slices.DeleteFunc(credentials, func(c C) bool { return !current[c] })
+		}
+		current = make(map[C]bool, len(credentials))
+		for _, c := range credentials {
+			current[c] = true
+		}
+
+		if len(faults) > 0 {
+			return index(credentials), reload.Partial{Err: faults}
+		}
+		return index(credentials), nil
+	}, log)
 }
 
 // minTokenLength makes tokens infeasible to guess.
@@ -169,8 +97,23 @@ func CheckPrivate(path string) error {
 	return nil
 }
 
-// CheckToken rejects a token that is too short, or that cannot be sent in an HTTP header.
-func CheckToken(token string) error {
+// Tokens returns the token in value, or those of a list, with which a token can be rotated without
+// a gap.
+func Tokens(value ast.Node) ([]string, error) {
+	tokens, _, err := confparse.YAMLScalars(value)
+	if err != nil || len(tokens) == 0 {
+		return nil, errors.New("want a token or a list of tokens")
+	}
+	for _, token := range tokens {
+		if err := checkToken(token); err != nil {
+			return nil, err
+		}
+	}
+	return tokens, nil
+}
+
+// checkToken rejects a token that is too short, or that cannot be sent in an HTTP header.
+func checkToken(token string) error {
 	if len(token) < minTokenLength || strings.ContainsFunc(token,
 		func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return fmt.Errorf("want a token of at least %d printable characters: generate one with \"strata key\"",

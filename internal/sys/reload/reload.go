@@ -58,6 +58,19 @@ type Value[T any] struct {
 	checking  chan struct{} // closed when the running check returns; nil if there is none
 }
 
+// Partial is the error of a load that has left out the faulty parts of its files, and whose value
+// is safe to use. [New] fails with it. A reload uses the value and reports the error, because the
+// previous value may admit credentials that the files have since revoked.
+type Partial struct{ Err error }
+
+func (p Partial) Error() string { return p.Err.Error() }
+func (p Partial) Unwrap() error { return p.Err }
+
+func isPartial(err error) bool {
+	_, ok := errors.AsType[Partial](err)
+	return ok
+}
+
 // stamp identifies a version of a file without reading it. Replacing a file by a rename changes the
 // stamp.
 type stamp struct {
@@ -102,7 +115,7 @@ func (v *Value[T]) Get() T {
 }
 
 // Reload loads the files immediately, even if they are unchanged. On error, the previous value is
-// kept.
+// kept. A [Partial] is only logged.
 func (v *Value[T]) Reload() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -110,7 +123,10 @@ func (v *Value[T]) Reload() error {
 		v.startCheck(true)
 		v.awaitCheck(reloadTimeout)
 	}
-	return v.errLocked()
+	if err := v.errLocked(); !isPartial(err) {
+		return err
+	}
+	return nil
 }
 
 // Err returns why the value may be out of date: the last attempt to load the files has failed, or
@@ -174,7 +190,8 @@ func (v *Value[T]) check(forced bool) {
 	if changed || err == nil {
 		v.causes = nil
 	}
-	if err != nil && !errors.Is(err, errPipe) {
+	usable := err == nil || isPartial(err)
+	if !usable && !errors.Is(err, errPipe) {
 		v.retryAt = now.Add(retryDelay(stamps, err))
 	}
 
@@ -183,7 +200,10 @@ func (v *Value[T]) check(forced bool) {
 		v.log.Info("reloaded changed files", "files", v.files)
 	case len(v.causes) < maxCauses && !slices.Contains(v.causes, err.Error()):
 		v.causes = append(v.causes, err.Error())
-		if !forced { // the caller of Reload reports its error
+		if usable {
+			v.log.Warn("reloaded changed files without their faulty parts: fix them, or the next start will fail",
+				"err", err)
+		} else if !forced { // the caller of Reload reports its error
 			v.log.Warn(
 				"failed to reload changed files; the previous contents stay in use until the files are fixed",
 				"err", err,
@@ -194,7 +214,7 @@ func (v *Value[T]) check(forced bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.err = err
-	if err == nil {
+	if usable {
 		v.value = value
 	}
 }

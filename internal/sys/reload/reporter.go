@@ -22,5 +22,8 @@ func (v *Value[T]) ReloadErr() error {
 	if err == nil || errors.Is(err, errPipe) {
 		return nil
 	}
+	if isPartial(err) {
+		return fmt.Errorf("failed to reload parts of files, so they have no effect and a restart would fail: %w", err)
+	}
 	return fmt.Errorf("failed to reload files, so their previous contents stay in use and a restart could fail: %w", err)
 }

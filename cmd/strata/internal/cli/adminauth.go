@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // token returns the bearer token that the user has configured, or "" if there is none.
@@ -28,6 +29,9 @@ func (c *AdminClient) token() (string, error) {
 		return "", nil
 	}
 	b, err := readCredential(file)
+	if err == nil {
+		b, err = textfile.Normalize(b)
+	}
 	if err != nil {
 		return "", fmt.Errorf("--admin-token-file: %w", err)
 	}
@@ -84,14 +88,7 @@ func (c *AdminClient) transport(host string) (*http.Transport, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--admin-ca: %w", err)
 	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("--admin-ca %s: no PEM certificate found", f.CA)
-	}
-	revoked, err := certs.ParseRevocations(pem)
-	if err == nil {
-		err = revoked.Check()
-	}
+	roots, revoked, err := certs.ParseIntactCA(pem)
 	if err != nil {
 		return nil, fmt.Errorf("--admin-ca %s: %w", f.CA, err)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/textfile"
 	"github.com/strata-coord/strata/session"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat/reload"
@@ -32,7 +32,7 @@ func LoginFlag(f *pflag.FlagSet, file *string) {
 func ReadLogin(file string) (who tiers.Identity, password string, err error) {
 	text, err := ReadSecret(file)
 	if err == nil {
-		text, err = confparse.NormalizeText(text)
+		text, err = textfile.Normalize(text)
 	}
 	if err != nil {
 		return who, "", err

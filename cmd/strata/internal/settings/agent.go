@@ -17,6 +17,7 @@ import (
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
+	"github.com/strata-coord/strata/internal/textfile"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -110,7 +111,7 @@ func (s *Agent) readFile(path string, flags *pflag.FlagSet) error {
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
 	}
-	if src, err = confparse.NormalizeText(src); err != nil {
+	if src, err = textfile.Normalize(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	return s.ReadYAML(path, src, flags)

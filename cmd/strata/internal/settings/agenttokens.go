@@ -2,45 +2,43 @@ package settings
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"log/slog"
 
+	"github.com/goccy/go-yaml/ast"
+
 	"github.com/strata-coord/strata/internal/auth/authfile"
 	"github.com/strata-coord/strata/internal/certs"
-	"github.com/strata-coord/strata/zkcompat/reload"
+	"github.com/strata-coord/strata/internal/sys/reload"
 )
 
 // agentTokens maps token hashes to agent names. Hashing keeps lookup times from leaking tokens.
 type agentTokens map[[sha256.Size]byte]string
 
-// ReadAgentTokens reads a possibly empty YAML file of NAME: TOKEN entries. Its errors never include
-// a token. It also returns the tokens if the error is an authfile.Ignored.
-func ReadAgentTokens(path string) (agentTokens, error) {
-	if err := authfile.CheckPrivate(path); err != nil {
+// agentToken is one of an agent's tokens.
+type agentToken struct{ name, token string }
+
+// parseAgentTokens parses an entry NAME: TOKEN, or NAME: [TOKEN, ...].
+func parseAgentTokens(name string, value ast.Node) (parsed []agentToken, err error) {
+	if err := certs.CheckName(name); err != nil {
 		return nil, err
 	}
-	users, err := authfile.ReadUsers(path)
-	var ignored authfile.Ignored
-	if !errors.As(err, &ignored) && err != nil && !errors.Is(err, authfile.ErrNoUsers) {
-		return nil, err
+	tokens, err := authfile.Tokens(value)
+	if err != nil {
+		return nil, fmt.Errorf("agent %s: %w", name, err)
 	}
-	tokens := make(agentTokens, len(users))
-	for name, token := range users {
-		if err := certs.CheckName(name); err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		if err := authfile.CheckToken(token); err != nil {
-			return nil, fmt.Errorf("%s: %s: %w", path, name, err)
-		}
-		hash := sha256.Sum256([]byte(token))
-		if other, twice := tokens[hash]; twice {
-			return nil, fmt.Errorf("%s: agents %s and %s have the same token", path, min(name, other),
-				max(name, other))
-		}
-		tokens[hash] = name
+	for _, token := range tokens {
+		parsed = append(parsed, agentToken{name, token})
 	}
-	return tokens, ignored.Err()
+	return parsed, nil
+}
+
+func indexAgentTokens(all []agentToken) agentTokens {
+	tokens := make(agentTokens, len(all))
+	for _, t := range all {
+		tokens[sha256.Sum256([]byte(t.token))] = t.name
+	}
+	return tokens
 }
 
 // AgentTokenFile is a file of agent tokens that is reloaded when it changes.
@@ -51,7 +49,12 @@ func FollowAgentTokens(path string, log *slog.Logger) (*AgentTokenFile, error) {
 	if path == "" {
 		return nil, nil
 	}
-	v, err := reload.New([]string{path}, authfile.Loader(path, ReadAgentTokens, log), log)
+	v, err := authfile.Follow(path, authfile.Format[agentToken]{
+		Example: "NAME: TOKEN", Parse: parseAgentTokens,
+		Claims: func(t agentToken) []authfile.Claim {
+			return []authfile.Claim{{Conflict: "the same token", Key: t.token, Value: t.name}}
+		},
+	}, indexAgentTokens, log)
 	if err != nil {
 		return nil, fmt.Errorf("--agent-tokens: %w", err)
 	}

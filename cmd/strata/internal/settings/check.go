@@ -1,7 +1,6 @@
 package settings
 
 import (
-	"crypto/x509"
 	"fmt"
 	"io"
 	"log/slog"
@@ -99,14 +98,7 @@ func checkAgentCA(path string) error {
 	if err != nil {
 		return fmt.Errorf("--member-tls-ca: %w", err)
 	}
-	if !x509.NewCertPool().AppendCertsFromPEM(text) {
-		return fmt.Errorf("--member-tls-ca %s: no PEM certificate found", path)
-	}
-	revoked, err := certs.ParseRevocations(text)
-	if err == nil {
-		err = revoked.Check()
-	}
-	if err != nil {
+	if _, _, err := certs.ParseIntactCA(text); err != nil {
 		return fmt.Errorf("--member-tls-ca %s: %w", path, err)
 	}
 	return nil

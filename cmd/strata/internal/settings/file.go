@@ -16,6 +16,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // readFile sets the flags that are not on the command line from a YAML file whose keys are flag
@@ -26,7 +27,7 @@ func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)
 	}
-	if src, err = confparse.NormalizeText(src); err != nil {
+	if src, err = textfile.Normalize(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	if IsZooCfg(src) {
@@ -42,7 +43,7 @@ func (s *Member) readFile(path string, flags *pflag.FlagSet) error {
 // ReadYAML sets the flags that are not on the command line from src, the content of a YAML file.
 // The caller must then call checkUnapplied.
 func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
-	if err := confparse.CheckUTF8(src); err != nil {
+	if err := textfile.CheckUTF8(src); err != nil {
 		return fmt.Errorf("%s: %w", path, err)
 	}
 	// Without a final newline, the parser would silently drop a tag at the end of the file.
@@ -62,7 +63,7 @@ func (s *Common) ReadYAML(path string, src []byte, flags *pflag.FlagSet) error {
 	}
 	switch {
 	case len(s.file.entries) > 0:
-	case bytes.Count(src, []byte("---")) > 1 && !confparse.IsBlank(src):
+	case bytes.Count(src, []byte("---")) > 1 && !textfile.IsBlank(src):
 		// The parser stops at an empty document.
 		s.Notes = append(s.Notes, `the configuration file's first YAML document contains no settings, and the rest is ignored: remove the lines "---"`)
 	default:

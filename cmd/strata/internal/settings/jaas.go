@@ -11,9 +11,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
-// maxJavaFile is the maximum size of a JAAS file or krb5.conf in bytes.
+// maxJavaFile is the maximum size of a JAAS file, krb5.conf or password file in bytes.
 const maxJavaFile = 1 << 20
 
 // loginModule is one entry in a section of a JAAS file.
@@ -24,7 +26,7 @@ type loginModule struct {
 
 // applyJAAS fills in the Kerberos settings that have no value from the JAAS file.
 func (s *kerberosSettings) applyJAAS(hasUsers bool) error {
-	text, err := readLimited(s.jaasFile, maxJavaFile)
+	text, err := readJavaText(s.jaasFile)
 	if err != nil {
 		return err
 	}
@@ -131,7 +133,7 @@ var defaultRealmLine = regexp.MustCompile(`(?m)^[ \t]*default_realm[ \t]*=[ \t]*
 // include directives.
 func systemRealm() (string, error) {
 	for _, path := range filepath.SplitList(cmp.Or(os.Getenv("KRB5_CONFIG"), "/etc/krb5.conf")) {
-		text, err := readLimited(path, maxJavaFile)
+		text, err := readJavaText(path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return "", fmt.Errorf("find the default realm: %w: set --kerberos-realm", err)
 		}
@@ -140,6 +142,19 @@ func systemRealm() (string, error) {
 		}
 	}
 	return "", nil
+}
+
+// readJavaText reads a JAAS file, krb5.conf or password file.
+func readJavaText(path string) (string, error) {
+	raw, err := readLimited(path, maxJavaFile)
+	if err != nil {
+		return "", err
+	}
+	text, err := textfile.Normalize([]byte(raw))
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	return string(text), nil
 }
 
 // readLimited reads a file of at most limit bytes.

@@ -62,10 +62,10 @@ func readStore(path string, p storePassword, flag string, jks, p12 storeDecoder)
 		decode = p12
 	}
 	if p.file != "" {
-		if p.text, err = readLimited(p.file, maxJavaFile); err != nil {
+		if p.text, err = readJavaText(p.file); err != nil {
 			return nil, fmt.Errorf("%s: %w", flag, err)
 		}
-		p.text = strings.TrimSuffix(strings.TrimSuffix(p.text, "\n"), "\r")
+		p.text = strings.TrimSuffix(p.text, "\n")
 	}
 	converted, err := decode([]byte(text), p.text)
 	if err != nil {
@@ -81,7 +81,12 @@ func appendPEM(b []byte, kind string, der []byte) []byte {
 
 func loadJKS(store []byte, password string) (keystore.KeyStore, error) {
 	ks := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
-	return ks, ks.Load(bytes.NewReader(store), []byte(password))
+	r := bytes.NewReader(store)
+	err := ks.Load(r, []byte(password))
+	if rest := store[len(store)-r.Len():]; err == nil && len(bytes.TrimSpace(rest)) > 0 {
+		err = errors.New("the data after the store, such as a revocation list, would have no effect")
+	}
+	return ks, err
 }
 
 func jksKey(store []byte, password string) ([]byte, error) {

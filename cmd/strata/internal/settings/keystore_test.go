@@ -3,6 +3,8 @@ package settings
 import (
 	"bytes"
 	"crypto/tls"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -14,7 +16,7 @@ func TestJavaStoresAreRead(t *testing.T) {
 		keys, trust := "testdata/keys."+format, "testdata/trust."+format
 		zooCfg := "secureClientPort=2281\nssl.keyStore.location=" + keys +
 			"\nssl.trustStore.location=" + trust + "\nssl.keyStore.password=secret\n"
-		s, _, err := parse(t, zooCfg+"ssl.trustStore.passwordPath="+tempFile(t, "secret\n"))
+		s, _, err := parse(t, zooCfg+"ssl.trustStore.passwordPath="+tempFile(t, "\ufeffsecret\r\n"))
 		if err == nil {
 			err = s.CheckFiles()
 		}
@@ -36,6 +38,23 @@ func TestJavaStoresAreRead(t *testing.T) {
 			!strings.Contains(err.Error(), "--tls-ca-password-file") {
 			t.Errorf("%s with a wrong password = %v, want the password flag and no password",
 				trust, err)
+		}
+	}
+}
+
+func TestListAppendedToTrustStoreIsRefused(t *testing.T) {
+	stores := keyStores{trust: storePassword{text: "secret"}}
+	for _, format := range []string{"jks", "p12"} {
+		store, err := os.ReadFile("testdata/trust." + format)
+		if err != nil {
+			t.Fatal(err)
+		}
+		path := filepath.Join(t.TempDir(), "store")
+		if err := os.WriteFile(path, append(store, "0\x81\x01\x00"...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := stores.ReadTrustStore(path); err == nil {
+			t.Errorf("%s: ReadTrustStore = nil, want an error for the appended DER", format)
 		}
 	}
 }

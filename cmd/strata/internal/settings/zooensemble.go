@@ -15,8 +15,8 @@ import (
 
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/coord/ensemble"
-	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 // ZooKeeper describes the server that a zoo.cfg configures.
@@ -31,7 +31,7 @@ type ZooKeeper struct {
 func ReadZooKeeper(path string) (*ZooKeeper, error) {
 	src, err := os.ReadFile(path)
 	if err == nil {
-		src, err = confparse.NormalizeText(src)
+		src, err = textfile.Normalize(src)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--config: %w", err)

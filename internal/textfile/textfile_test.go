@@ -1,4 +1,4 @@
-package confparse
+package textfile
 
 import (
 	"errors"
@@ -14,13 +14,13 @@ func TestTextIsNormalizedAndEncodingErrorsNameTheLine(t *testing.T) {
 		"caf\xe9":               "caf\xe9", // Latin-1: only CheckUTF8 rejects it
 		"":                      "",
 	} {
-		if got, err := NormalizeText([]byte(in)); err != nil || string(got) != want {
-			t.Errorf("NormalizeText(%q) = %q, %v, want %q", in, got, err, want)
+		if got, err := Normalize([]byte(in)); err != nil || string(got) != want {
+			t.Errorf("Normalize(%q) = %q, %v, want %q", in, got, err, want)
 		}
 	}
 	var at *EncodingError
-	if _, err := NormalizeText([]byte("a\nb\x00")); !errors.As(err, &at) || at.Line != 2 {
-		t.Errorf("NormalizeText(NUL byte) = %v, want an error at line 2", err)
+	if _, err := Normalize([]byte("a\nb\x00")); !errors.As(err, &at) || at.Line != 2 {
+		t.Errorf("Normalize(NUL byte) = %v, want an error at line 2", err)
 	}
 	if err := CheckUTF8([]byte("ä\n\n\xe4")); !errors.As(err, &at) || at.Line != 3 {
 		t.Errorf("CheckUTF8(Latin-1) = %v, want an error at line 3", err)

@@ -1,4 +1,6 @@
-package confparse
+// Package textfile decodes the text files that people write, such as settings, certificates, keys
+// and tokens, whichever editor or shell has saved them.
+package textfile
 
 import (
 	"bytes"
@@ -19,11 +21,11 @@ type EncodingError struct {
 func (e *EncodingError) Error() string { return fmt.Sprintf("line %d: %v", e.Line, e.Err) }
 func (e *EncodingError) Unwrap() error { return e.Err }
 
-// NormalizeText removes any byte-order mark and converts line endings to "\n". If the mark
-// indicates UTF-16, as Windows editors may write, the text is converted to UTF-8. Other encodings
-// are left unchanged; see [CheckUTF8]. It returns an *EncodingError for a NUL byte, and an error
-// for invalid UTF-16.
-func NormalizeText(data []byte) ([]byte, error) {
+// Normalize removes any byte-order mark and converts line endings to "\n". If the mark indicates
+// UTF-16, as Windows editors may write, the text is converted to UTF-8. Other encodings are left
+// unchanged; see [CheckUTF8]. It returns an *EncodingError for a NUL byte, and an error for invalid
+// UTF-16.
+func Normalize(data []byte) ([]byte, error) {
 	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
 	if err != nil {
 		return nil, fmt.Errorf("the file has a UTF-16 byte-order mark but is not valid UTF-16: %w: save it as UTF-8",

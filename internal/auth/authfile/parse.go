@@ -1,0 +1,103 @@
+package authfile
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/goccy/go-yaml"
+	"github.com/goccy/go-yaml/parser"
+
+	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/textfile"
+)
+
+// entry is one user's entry in a file.
+type entry[C comparable] struct {
+	name        string
+	line        int
+	credentials []C
+	mistake     error
+}
+
+// parse returns the credentials of the valid entries, and the mistakes of the others. It fails if
+// the file cannot be split into entries.
+func (f Format[C]) parse(src []byte) (valid []C, mistakes confparse.Errors, err error) {
+	text, err := textfile.Normalize(src)
+	if err != nil {
+		return nil, nil, err
+	}
+	// A repeated key is a mistake of its entries, which must not fail the whole file.
+	file, err := parser.ParseBytes(text, 0, parser.AllowDuplicateMapKey())
+	if err != nil {
+		// Use only the error's position, because its text may quote a secret.
+		if at, ok := errors.AsType[yaml.Error](err); ok && at.GetToken() != nil {
+			return nil, nil, fmt.Errorf("line %d is not YAML: want lines like %s",
+				at.GetToken().Position.Line, f.Example)
+		}
+		return nil, nil, fmt.Errorf("the file is not YAML: want lines like %s", f.Example)
+	}
+
+	var entries []*entry[C]
+	for _, doc := range file.Docs {
+		pairs, err := confparse.YAMLEntries(doc)
+		if err != nil {
+			mistakes.Add(fmt.Errorf("line %d: want lines like %s",
+				doc.Body.GetToken().Position.Line, f.Example))
+		}
+		for _, pair := range pairs {
+			e := &entry[C]{name: pair.Key.GetToken().Value, line: pair.Line, mistake: pair.Err}
+			if e.mistake == nil {
+				e.credentials, e.mistake = f.Parse(e.name, pair.Value)
+			}
+			entries = append(entries, e)
+		}
+	}
+	if len(entries) == 0 {
+		return nil, nil, mistakes.Err()
+	}
+
+	f.markConflicts(entries)
+	for _, e := range entries {
+		if e.mistake == nil {
+			valid = append(valid, e.credentials...)
+		} else {
+			mistakes.Add(fmt.Errorf("line %d: %w", e.line, e.mistake))
+		}
+	}
+	return valid, mistakes, nil
+}
+
+// markConflicts sets the mistake of every entry that is part of a conflict. Keeping one of them
+// would let the order of the lines decide on a client's permissions.
+func (f Format[C]) markConflicts(entries []*entry[C]) {
+	type key struct{ conflict, key string }
+	type claimant struct {
+		*entry[C]
+		value any
+	}
+	claimants := make(map[key][]claimant)
+	for _, e := range entries {
+		claims := []Claim{{Conflict: "the same name", Key: e.name, Value: e}}
+		for _, c := range e.credentials {
+			if f.Claims != nil {
+				claims = append(claims, f.Claims(c)...)
+			}
+		}
+		for _, c := range claims {
+			if k := (key{c.Conflict, c.Key}); c.Key != "" {
+				claimants[k] = append(claimants[k], claimant{e, c.Value})
+			}
+		}
+	}
+
+	for k, all := range claimants {
+		for _, a := range all {
+			i := slices.IndexFunc(all, func(b claimant) bool { return b.value != a.value })
+			if i >= 0 && a.mistake == nil {
+				a.mistake = fmt.Errorf("user %q and the user at line %d have %s", a.name, all[i].line,
+					k.conflict)
+			}
+		}
+	}
+}

@@ -1,0 +1,43 @@
+package authfile
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/goccy/go-yaml/ast"
+
+	"github.com/strata-coord/strata/internal/confparse"
+	"github.com/strata-coord/strata/internal/sys/reload"
+)
+
+type login struct{ user, password string }
+
+// FollowPasswords follows a file of "USER: PASSWORD" lines, as [Follow] does. The value maps users
+// to their passwords.
+func FollowPasswords(path string, log *slog.Logger) (*reload.Value[map[string]string], error) {
+	format := Format[login]{Example: "USER: PASSWORD", Parse: parseLogin}
+	return Follow(path, format, func(logins []login) map[string]string {
+		passwords := make(map[string]string, len(logins))
+		for _, l := range logins {
+			passwords[l.user] = l.password
+		}
+		return passwords
+	}, log)
+}
+
+func parseLogin(user string, value ast.Node) ([]login, error) {
+	password, list, err := confparse.YAMLScalars(value)
+	switch {
+	case err != nil || list:
+		return nil, fmt.Errorf("user %q: want one password", user)
+	case password[0] == "": // the name is not quoted, because "bob:secret:" is one name
+		return nil, errors.New("the user has no password")
+	case user == "" || strings.ContainsAny(user, "/@"):
+		return nil, fmt.Errorf("user %q: a name must not be empty or contain a slash or an at sign", user)
+	case strings.ContainsAny(user+password[0], "\x00\ufffd"): // the parser replaces invalid bytes
+		return nil, errors.New("the entry is not valid UTF-8: save the file as UTF-8")
+	}
+	return []login{{user, password[0]}}, nil
+}
