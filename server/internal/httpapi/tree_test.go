@@ -3,6 +3,7 @@ package httpapi
 import (
 	"fmt"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -58,7 +59,7 @@ func TestTreeEndpointsReadSearchAndDelete(t *testing.T) {
 		{"GET", "/value?path=/none", "404 "},
 		{"GET", "/value?path=a", "400 "},
 		{"GET", "/find?like=limits", `"count":2,"whole":true}`},
-		{"GET", "/find?like=limits&values=true", `{"znodes":[{"path":"/a/x/limits","changed":"20`},
+		{"GET", "/find?below=/a/x&like=limits&values=true", `{"znodes":[{"path":"/a/x/limits","changed":"20`},
 		{"GET", "/find?below=/b", `"count":2,"whole":true}`},
 		{"GET", "/find?below=/none", `{"znodes":[],"count":0,"whole":true}`},
 		{"GET", "/find?below=b", "400 "},
@@ -83,5 +84,51 @@ func TestTreeEndpointsReadSearchAndDelete(t *testing.T) {
 	if err != nil || len(v.History[0].Who) == 0 || v.History[0].Who[0] != tiers.Tag("@192.0.2.1") {
 		t.Errorf("history = %+v, %v, want the deletion attributed to the caller's address",
 			v.History, err)
+	}
+}
+
+func TestFindListsEmptyValuesButNoDirectories(t *testing.T) {
+	t.Parallel()
+	tier := memtier.New(memtier.Options{})
+	defer tier.Close()
+	create := func(path, data string) tiers.Op {
+		return tiers.Op{Kind: tiers.OpCreate, Path: path, Data: []byte(data), ACL: tiers.OpenACL}
+	}
+	for _, op := range []tiers.Op{
+		create("/unused", ""), create("/c", ""), create("/c/created-empty", ""),
+		create("/c/emptied", "x"), create("/c/emptied/child", "x"),
+		{Kind: tiers.OpSetData, Path: "/c/emptied", Version: tiers.AnyVersion},
+		create("/c/dir", ""), create("/c/dir/deleted", "x"),
+		{Kind: tiers.OpDelete, Path: "/c/dir/deleted", Version: tiers.AnyVersion},
+	} {
+		if _, err := tiers.Do(t.Context(), tier, tiers.Txn{Ops: []tiers.Op{op}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var z Tree
+	z.Start(treeNode{tier})
+	for below, want := range map[string][]string{
+		"/c": {"/c/created-empty", "/c/emptied", "/c/emptied/child"}, "/unused": nil,
+	} {
+		found, err := z.find(httptest.NewRequestWithContext(t.Context(), "GET",
+			"/v1/tree/find?values=true&below="+below, nil), treeNode{tier})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, x := range found.(*findings).Znodes {
+			got = append(got, x.Path)
+		}
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
+			t.Errorf("values below %s = %q, want %q", below, got, want)
+		}
+	}
+
+	w := httptest.NewRecorder()
+	z.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/tree/value?path=/c/emptied", nil))
+	v, err := tier.Read(t.Context(), tiers.Query{Path: "/c/emptied", Want: tiers.WantStat})
+	if got := w.Header().Get("Strata-Changed-Zxid"); err != nil || got != v.Stat.Mzxid.String() {
+		t.Errorf("Strata-Changed-Zxid = %q, want %v (%v)", got, v.Stat.Mzxid, err)
 	}
 }

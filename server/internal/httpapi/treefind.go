@@ -44,7 +44,7 @@ type findings struct {
 }
 
 // find serves /v1/tree/find?below=/config&like=TEXT: the znodes whose path contains TEXT, most
-// recently changed first. values=true omits empty znodes. Strata's internal znodes are skipped.
+// recently changed first. values=true omits directories. Strata's internal znodes are skipped.
 func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	q := r.URL.Query()
 	below := q.Get("below")
@@ -59,7 +59,7 @@ func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 	defer z.searching.Unlock()
 	ctx, cancel := context.WithTimeout(r.Context(), searchTime)
 	defer cancel()
-	s := search{tier: tally.Below(t.Tier()), like: strings.ToLower(q.Get("like")),
+	s := search{tier: tally.Below(t.Tier()), root: below, like: strings.ToLower(q.Get("like")),
 		values: httpinput.Bool(r, "values")}
 	err := s.walk(ctx, below)
 	switch {
@@ -82,6 +82,7 @@ func (z *Tree) find(r *http.Request, t data.Tree) (any, error) {
 type search struct {
 	findings
 	tier   tiers.Tier
+	root   string
 	like   string // in lower case
 	values bool
 }
@@ -102,7 +103,7 @@ func (s *search) walk(ctx context.Context, path string) error {
 	case err != nil:
 		return err
 	}
-	if strings.Contains(strings.ToLower(path), s.like) && (!s.values || v.Stat.DataLength > 0) {
+	if strings.Contains(strings.ToLower(path), s.like) && (!s.values || s.isValue(path, &v.Stat)) {
 		s.Count++
 		s.Znodes = append(s.Znodes, foundZnode{Path: path, Children: v.Stat.NumChildren,
 			Size: v.Stat.DataLength, Changed: time.UnixMilli(v.Stat.Mtime).UTC()})
@@ -119,6 +120,13 @@ func (s *search) walk(ctx context.Context, path string) error {
 		}
 	}
 	return nil
+}
+
+// isValue reports whether a znode is a value, as opposed to a directory. An empty znode is a value
+// if it has been written, or if it is below the root and has never had children.
+func (s *search) isValue(path string, stat *tiers.Stat) bool {
+	return stat.DataLength > 0 || stat.Version != 0 ||
+		path != s.root && stat.Cversion == 0 && stat.NumChildren == 0
 }
 
 // rank sorts the search results by modification, and discards all but the most recently changed.

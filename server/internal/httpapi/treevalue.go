@@ -20,7 +20,8 @@ const maxValueReads = 10
 
 // sendValue serves GET /v1/tree/value?path=PATH: the complete raw value. The ETag is the version
 // that PUT /v1/config/value expects in If-Match or its "seen" parameter, or
-// confighttp.UnknownVersion. If sendValue returns an error, it has sent nothing.
+// confighttp.UnknownVersion. The header Strata-Changed-Zxid also distinguishes a recreated znode. If
+// sendValue returns an error, it has sent nothing.
 func sendValue(w http.ResponseWriter, r *http.Request, t data.Tree) error {
 	path := r.URL.Query().Get("path")
 	if !tiers.ValidPath(path) {
@@ -53,6 +54,7 @@ func streamValue(w http.ResponseWriter, r *http.Request, t data.Tree, q tiers.Qu
 	header := http.Header{}
 	header.Set("Content-Disposition", "attachment")
 	header.Set("ETag", etag.Of(version))
+	header.Set("Strata-Changed-Zxid", v.Stat.Mzxid.String())
 	return httpjson.Stream(w, r, httpjson.Body{
 		ContentType: "application/octet-stream", Size: size, Header: header,
 		Write: func(body io.Writer) error {
