@@ -29,6 +29,9 @@ type Request struct {
 	Ephemeral, Sequential bool
 	// Conditional is set for a setData, setACL or delete request that expects a version.
 	Conditional bool
+	// Recipe is set for a read that Strata's own code has made, such as a lock or file sync. That code
+	// reads after a watch event or a request of its own, and its users cannot change how.
+	Recipe bool
 	// Whole is true if every request of this connection is currently reported, not just a sample.
 	Whole bool
 	// Multi describes the operations of a multi. It may be nil if they all have the same Path.

@@ -173,6 +173,9 @@ func (a *Adviser) addClipped(r *traffic.Request) {
 	}
 	at := clientPath{client, r.Path}
 	a.trackClaims(at, r)
+	if r.Recipe {
+		return
+	}
 	if r.Error != "" {
 		getOrCreate(a.failures, failure{at, r.Op, r.Error}).add(r.At)
 		return
@@ -211,7 +214,7 @@ func (a *Adviser) addClipped(r *traffic.Request) {
 // refresh handles a request from a client of which only a sample of requests is seen. Such a
 // request cannot establish an inefficient access pattern, but shows that a known one is continuing.
 func (a *Adviser) refresh(r *traffic.Request) {
-	if r.Path == "" {
+	if r.Path == "" || r.Recipe {
 		return
 	}
 	at := clientPath{clientOf(r), r.Path}

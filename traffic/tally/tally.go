@@ -232,7 +232,8 @@ func (m *Meter) read(
 		if i < len(v.Parts) {
 			result = v.Parts[i]
 		}
-		one := tiers.Query{Path: part.Path, Want: part.Want, Caller: q.Caller, Session: q.Session}
+		one := tiers.Query{Path: part.Path, Want: part.Want, Caller: q.Caller, Session: q.Session,
+			Fresh: q.Fresh, Prefix: q.Prefix}
 		m.readZnode(x, from, &one, &result.View, result.Err)
 	}
 }
@@ -242,6 +243,8 @@ func (m *Meter) readZnode(
 ) {
 	r := m.request(x, from, q.Caller, readOp(q), q.Path, err)
 	r.Session, r.Watch, r.Out = int64(q.Session), q.Watch != nil, headerSize+len(v.Data)
+	// Neither a ZooKeeper client's reads nor those of data.Get have these options.
+	r.Recipe = q.Fresh || q.Prefix || q.Contender != ""
 	for _, name := range v.Children {
 		r.Out += 4 + len(name)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
 	"github.com/strata-coord/strata/traffic"
+	"github.com/strata-coord/strata/traffic/advice"
 )
 
 // sink stores the recorded requests.
@@ -97,5 +98,34 @@ func TestLatenciesAtHistogramBoundsFallIntoCorrectBuckets(t *testing.T) {
 	if bucketOf(-1) != 0 || bucketOf(time.Hour) != Buckets-1 {
 		t.Errorf("bucketOf(-1) = %d, bucketOf(1h) = %d; want the first and last bucket",
 			bucketOf(-1), bucketOf(time.Hour))
+	}
+}
+
+// File sync rereads its znodes after each event of a persistent watch, and every "strata lock
+// --no-wait" lists the lock's queue. Neither is polling that an operator should limit.
+func TestAdviceIgnoresReadsOfRecipes(t *testing.T) {
+	queue := tiers.Query{Path: "/a", Want: tiers.WantChildren, Contender: "end"}
+	for name, c := range map[string]struct {
+		query    tiers.Query
+		findings int
+	}{
+		"an application's read":          {tiers.Query{Path: "/", Want: tiers.WantData}, 1},
+		"file sync":                      {tiers.Query{Path: "/", Want: tiers.WantData, Fresh: true}, 0},
+		"a watcher":                      {tiers.Query{Path: "/", Want: tiers.WantData, Prefix: true}, 0},
+		"a lock whose parent is missing": {queue, 0},
+		"a snapshot of configuration": {tiers.Query{Path: "/", Want: tiers.WantParts, Fresh: true,
+			Parts: []tiers.Part{{Path: "/", Want: tiers.WantData}}}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			below, live := memtier.New(memtier.Options{}), advice.Beside(new(sink))
+			defer below.Close()
+			tree := New(Config{Sink: live}).Over(below)
+			for range 50 {
+				_, _ = tree.Read(t.Context(), c.query) // errors are part of the traffic
+			}
+			if got := live.Findings(time.Minute, 10); len(got) != c.findings {
+				t.Errorf("Findings() = %+v, want %d", got, c.findings)
+			}
+		})
 	}
 }
