@@ -16,8 +16,9 @@ import (
 // These tests exercise the go-zookeeper API on one member, on three members, and during a leader
 // failure.
 
-// reconfigFlags enables reconfig and fast container cleanup. The superuser's password is "test".
-var reconfigFlags = []string{"--reconfig-enabled", "--super-digest",
+// reconfigFlags enables reconfig, all four-letter words and fast container cleanup. The superuser's
+// password is "test".
+var reconfigFlags = []string{"--reconfig-enabled", "--four-letter-words", "*", "--super-digest",
 	"super:D/InIHSb7yEEbrWz8b9l71RjZJU=", "--container-check-interval", "200ms"}
 
 // clientPair is two clients that work below root, and whose members are not killed.

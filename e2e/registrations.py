@@ -37,7 +37,7 @@ def registrars(hosts):
 
 def instances_outlive_restarts_and_pauses():
     """No session ends, and watchers at all members see nobody go, until the clients do."""
-    cluster = three()
+    cluster = three("--four-letter-words", "*")
     hosts = harness.hosts(cluster)
     probe = harness.Probe(hosts)
     probe("create", PLACE, "", False)

@@ -279,7 +279,7 @@ def attached(cluster, member):
 
 
 def zkcli_on_three_while_the_leader_is_killed():
-    cluster = three(QUOTA, advertise=True)
+    cluster = three(QUOTA, "--four-letter-words", "*", advertise=True)
     old = leader(cluster)
     rest = [m for m in cluster if m is not old]
     bereft, sid = attached(cluster, old)

@@ -32,7 +32,9 @@ func sampleSessions() []zkcompat.SessionInfo {
 
 func TestDumpListsSessionsAndEphemerals(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t, func(c *zkcompat.Config) { c.SessionList = sampleSessions })
+	ts := newTestServer(t, func(c *zkcompat.Config) {
+		c.SessionList, c.FourLetterWords = sampleSessions, []string{"dump"}
+	})
 	got := ts.fourLetterWord("dump")
 	const want = "SessionTracker dump:\nSession Sets (2)/(3):\n" +
 		"2 expire at Mon Nov 23 04:07:34 UTC 2026:\n\t0x11\n\t0x12\n1 expire at Mon Nov 23 04:07:40 UTC 2026:\n\t0x13\n" +
@@ -226,7 +228,7 @@ func TestMonitoringWhileNotServing(t *testing.T) {
 func TestDumpAcceptsTickBelowOneMillisecond(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t, func(c *zkcompat.Config) {
-		c.Tick = 500 * time.Microsecond
+		c.Tick, c.FourLetterWords = 500*time.Microsecond, []string{"dump"}
 		c.SessionList = func() []zkcompat.SessionInfo {
 			return []zkcompat.SessionInfo{{ID: 0xabc, Timeout: time.Second, Heard: time.Now()}}
 		}

@@ -55,11 +55,12 @@ const telnetInterrupt = "\xff\xf4\xff\xfd"
 // WordNames returns the names of all supported four-letter words, sorted.
 func WordNames() []string { return slices.Sorted(maps.Keys(words)) }
 
-// defaultWords returns the four-letter words that are enabled by default: all except stmk and the
-// expensive wchc and wchp.
+// defaultWords returns the four-letter words that are enabled by default. Words need no credential,
+// so these change nothing, and list neither paths nor session IDs.
 func defaultWords() []string {
-	return slices.DeleteFunc(WordNames(),
-		func(w string) bool { return w == "stmk" || w == "wchc" || w == "wchp" })
+	return []string{
+		"conf", "dirs", "envi", "gtmk", "hash", "isro", "mntr", "ruok", "srvr", "stat", "wchs",
+	}
 }
 
 // CheckWords returns an error if any of the names is neither a supported four-letter word nor "*".

@@ -3,6 +3,7 @@ package zkcompat_test
 import (
 	"net"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,9 +14,25 @@ import (
 	"github.com/strata-coord/strata/zkcompat/jute"
 )
 
-func TestFourLetterWordsMatchZooKeeperFormat(t *testing.T) {
+func enableAllWords(c *zkcompat.Config) { c.FourLetterWords = []string{"*"} }
+
+func TestWordsThatListSessionsOrChangeStateAreOffByDefault(t *testing.T) {
 	t.Parallel()
 	ts := newTestServer(t)
+	var off []string
+	for _, w := range zkcompat.WordNames() {
+		if ts.fourLetterWord(w) == w+" is not executed because it is not in the whitelist.\n" {
+			off = append(off, w)
+		}
+	}
+	if want := []string{"cons", "crst", "dump", "srst", "stmk", "wchc", "wchp"}; !slices.Equal(off, want) {
+		t.Errorf("disabled words = %q, want %q", off, want)
+	}
+}
+
+func TestFourLetterWordsMatchZooKeeperFormat(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t, enableAllWords)
 	c := ts.connect()
 	c.do(create("/a", ""), jute.CodeOK)
 	c.do(get("/a", true), jute.CodeOK)
@@ -38,11 +55,7 @@ func TestFourLetterWordsMatchZooKeeperFormat(t *testing.T) {
 			`Connections Sets \(\d\)/\(2\):\n([12] expire at .*:\n(\tip: /` + addr + ` sessionId: 0x[0-9a-f]+\n)+)+\n`},
 		{"hash", ``},
 		{"gtmk", `306`},
-		{"stmk\x00\x00\x00\x00\x00\x00\x00\x07",
-			`stmk is not executed because it is not in the whitelist\.\n`},
-		{"wchp", `wchp is not executed because it is not in the whitelist\.\n`},
 		{"\xff\xf4\xff\xfd", ``},
-		{"wchc", `wchc is not executed because it is not in the whitelist\.\n`},
 		{"ruok\n", `imok`},
 		{"xxxx", ``},
 		{"RUOK", ``},
@@ -125,7 +138,7 @@ func TestFragmentedFourLetterWordIsServedAfterHalfClose(t *testing.T) {
 
 func TestGoClientParsesFourLetterWords(t *testing.T) {
 	t.Parallel()
-	ts := newTestServer(t)
+	ts := newTestServer(t, enableAllWords)
 	c := ts.connect()
 	c.expectReply(c.send(jute.OpSync, jute.AppendString(nil, "/")), jute.CodeOK)
 	servers := []string{ts.server.Addr().String()}
