@@ -37,7 +37,7 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 
 	switch p := target.(type) {
 	case *time.Duration:
-		if n.Kind == Number && d.format != YAML {
+		if n.Kind == Number && d.format != YAML && !needsUnit(n.float()) {
 			return false, nil // nanoseconds
 		}
 		if *p, err = confparse.ParseDuration(n.Text); err != nil {
@@ -72,6 +72,18 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 		return true, d.mismatch(n, v)
 	}
 	return false, nil
+}
+
+// needsUnit reports whether a duration of this many nanoseconds must be written with a unit in JSON
+// and TOML. Go's encoders write nanoseconds, but a person who writes 30 means a larger unit.
+func needsUnit(nanoseconds float64) bool {
+	return 0 < nanoseconds && nanoseconds < float64(time.Millisecond)
+}
+
+// hasShortDuration reports whether an encoded tree contains a duration that needs a unit.
+func hasShortDuration(n *Node) bool {
+	d, _ := n.native.(time.Duration)
+	return needsUnit(float64(d)) || slices.ContainsFunc(n.Items, hasShortDuration)
 }
 
 func setTime(n *Node, t *time.Time) bool {
@@ -130,7 +142,7 @@ func (e *encoder) encodeCustom(v reflect.Value) (*Node, error) {
 	switch p := source.(type) {
 	case *time.Duration:
 		n := stringNode(p.String())
-		if e.format != YAML {
+		if e.format != YAML && !needsUnit(float64(*p)) {
 			n = unquote(stringNode(fmt.Sprint(int64(*p)))) // nanoseconds, as encoding/json writes them
 		}
 		n.native = *p

@@ -14,8 +14,10 @@ import (
 // Encode returns v as a document. DotEnv supports only map[string]string.
 func Encode(v any, f Format) (data []byte, err error) {
 	defer finish(&f, &err)
-	switch f {
-	case JSON:
+	n, err := toTree(v, f, nil)
+	switch {
+	case err == nil && hasShortDuration(n): // the libraries would write it without a unit
+	case f == JSON:
 		data, err = json.Marshal(v)
 		if string(data) == "null" { // would be rejected as an empty document
 			switch reflect.ValueOf(v).Kind() {
@@ -26,11 +28,9 @@ func Encode(v any, f Format) (data []byte, err error) {
 			}
 		}
 		return data, err
-	case TOML:
+	case f == TOML:
 		return toml.Marshal(v)
-	}
-	n, err := toTree(v, f, nil)
-	if err != nil {
+	case err != nil:
 		return nil, err
 	}
 	return (&Document{Syntax: f, format: f}).render(merger{format: f}.prune(n))
@@ -173,7 +173,11 @@ func (e *encoder) encodeStruct(v reflect.Value) (*Node, error) {
 			}
 			continue
 		case e.isQuoted(f, value.Type()) && item.Kind != Null:
-			item = stringNode(string(appendJSON(nil, item)))
+			quoted := stringNode(string(appendJSON(nil, item)))
+			if hasShortDuration(item) {
+				quoted.native = item.native
+			}
+			item = quoted
 		}
 		item.omittable, item.flow = omittable, f.has("flow")
 		n.set(f.name, item)
