@@ -37,6 +37,10 @@ const (
 type Check struct {
 	// CEL is an expression that must evaluate to true. It can use the variables value (the parsed
 	// document), text (the raw document) and path (the znode's path).
+	//
+	// Unlike in standard CEL, arithmetic accepts an integer with a double, and a division by a
+	// number of the document keeps its fraction. "x != CONSTANT" is also false if x differs from the
+	// constant only by quotes, or if x is null and the constant is zero or empty.
 	CEL string `json:"cel"`
 	// Message is the error text for a failed check. If it is empty, the expression is shown
 	// instead.

@@ -29,6 +29,7 @@ func (e *evaluation) call(c *countedCall, args []ref.Val) ref.Val {
 		return c.callLibrary(args)
 	}
 
+	promote(c, args)
 	e.spend(e.predictWork(c.name, args))
 	result := c.callLibrary(args)
 	if c.name == "slice" || c.name == "flatten" || c.name == "lists.range" {
@@ -47,7 +48,7 @@ func (e *evaluation) search(c *countedCall, args []ref.Val) ref.Val {
 	case operators.Equals:
 		return types.Bool(e.equal(args[0], args[1]))
 	case operators.NotEquals:
-		return types.Bool(!e.equal(args[0], args[1]))
+		return types.Bool(e.notEqual(c, args))
 	case overloads.Matches:
 		return e.matches(args[0], args[1], c.pattern)
 	}

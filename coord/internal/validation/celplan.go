@@ -3,8 +3,10 @@ package validation
 import (
 	"slices"
 
+	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/decls"
 	"cel.dev/cel-go/common/functions"
+	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/overloads"
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
@@ -19,6 +21,17 @@ type celNode = interpreter.InterpretableV2
 type celPlanner struct {
 	functions map[string]*decls.FunctionDecl
 	budget    *Budget // nil for a stored rule
+	checked   *ast.AST
+	// promotable holds the IDs of the arithmetic calls on a document's numbers. The type checker
+	// considers "value.x * 2" an int, but the result may be a double; see promote.
+	promotable map[int64]bool
+}
+
+func (p celPlanner) isPromotable(node celNode) bool { return p.promotable[node.ID()] }
+
+// isDynamic reports whether the type of a node's result depends on the document.
+func (p celPlanner) isDynamic(node celNode) bool {
+	return p.isPromotable(node) || p.checked.GetType(node.ID()).Kind() == types.DynKind
 }
 
 // decorate runs before the library's optimizer. It keeps the nodes that the optimizer turns into
@@ -50,6 +63,12 @@ func isComputed(node celNode) bool {
 func (p celPlanner) planCall(node interpreter.InterpretableCall) (celNode, error) {
 	c := &countedCall{id: node.ID(), name: node.Function(), overload: node.OverloadID(),
 		args: node.Args()}
+	p.promotable[c.id] = isArithmetic(c.name) && slices.ContainsFunc(c.args, p.isDynamic)
+	c.exactQuotient = c.name == operators.Divide && p.isDynamic(c.args[1])
+	if slices.ContainsFunc(c.args, p.isPromotable) {
+		c.overload = "" // select it by the actual types
+	}
+
 	bindings, err := p.functions[c.name].Bindings()
 	if err != nil {
 		return nil, err
@@ -97,6 +116,7 @@ type countedCall struct {
 	args           []celNode
 	binding        *functions.Overload // the library's implementation; may be nil
 	pattern        *pattern            // the constant argument of matches(), if any
+	exactQuotient  bool                // the call divides by a number of the document
 }
 
 func (c *countedCall) ID() int64 { return c.id }
