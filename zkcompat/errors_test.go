@@ -23,3 +23,15 @@ func TestNoSpaceErrorIsLoggedOnce(t *testing.T) {
 	}
 	ts.tier.SetUnavailable(nil)
 }
+
+func TestRejectedValueIsNotLogged(t *testing.T) {
+	t.Parallel()
+	ts := newTestServer(t)
+	c := ts.connect()
+	ts.tier.SetUnavailable(&tiers.ValueError{Rule: "/db", Line: 3, Key: "secret-key", Reason: `"secret-value" is too short`})
+	c.do(jute.NodeOp{Op: jute.OpSetData, Path: "/db/a", Version: -1}, jute.CodeBadArguments)
+	if log := ts.log.String(); strings.Contains(log, "secret-") || !strings.Contains(log, "rule=/db line=3") {
+		t.Errorf("log = %q, want the rule and the line, but no content", log)
+	}
+	ts.tier.SetUnavailable(nil)
+}

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/strata-coord/strata/internal/document"
 )
@@ -34,6 +35,10 @@ func (v *Value[T]) decode(data []byte, into *T) (err error) {
 // empty, null or contains only comments, or if a value does not fit its field. The error is a
 // [*FieldError] if the line is known.
 //
+// A time.Duration is written with a unit, such as "30s". JSON and TOML also accept nanoseconds
+// without a unit, except from 1 to 999,999, which rarely means nanoseconds. Durations in that range
+// are encoded as strings.
+//
 // YAML may use anchors and merge keys. A string field receives 1.10 as written, not as 1.1. A
 // numeric field may accept a quoted number, such as "5000".
 //
@@ -58,7 +63,7 @@ func (v *Value[T]) decode(data []byte, into *T) (err error) {
 type Format string
 
 const (
-	// JSON uses the tags and marshalers of encoding/json. Durations may also be strings like "30s".
+	// JSON uses the tags and marshalers of encoding/json.
 	JSON Format = "json"
 	// YAML reads a single YAML document and uses the struct tags of github.com/goccy/go-yaml. The
 	// node unmarshalers of yaml.v3, UnmarshalYAML(*yaml.Node), are not called. Implement
@@ -117,7 +122,8 @@ type strict struct{ Format }
 
 func (s strict) Decode(data []byte, into any) error { return s.read(data, into, true) }
 
-// DecodeError indicates that the data of a znode could not be decoded.
+// DecodeError indicates that the data of a znode could not be decoded. Its text may quote the data,
+// but log/slog receives only the path, the version and the line.
 type DecodeError struct {
 	Path    string
 	Version int32 // the znode's data version
@@ -128,6 +134,15 @@ func (e *DecodeError) Error() string {
 	return fmt.Sprintf("decode %s at version %d: %v", e.Path, e.Version, e.Err)
 }
 func (e *DecodeError) Unwrap() error { return e.Err }
+
+// LogValue implements slog.LogValuer. It omits the cause and the key, which may reveal a secret.
+func (e *DecodeError) LogValue() slog.Value {
+	cause, ok := document.Redact(e.Err)
+	if !ok {
+		cause = "invalid document"
+	}
+	return slog.StringValue(fmt.Sprintf("decode %s at version %d: %s", e.Path, e.Version, cause))
+}
 
 // FieldError describes an error at a specific location in a document.
 type FieldError struct {

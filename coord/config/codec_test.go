@@ -2,10 +2,16 @@ package config_test
 
 import (
 	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/strata-coord/strata/coord/config"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // panickingCodec panics when it decodes the number 0.
@@ -44,5 +50,78 @@ func TestPanicInCodecIsDecodeError(t *testing.T) {
 
 		op.put(path, "2")
 		wantInt(t, v, 2, nil)
+	})
+}
+
+func TestLoggedDecodeErrorQuotesNoValue(t *testing.T) {
+	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
+		op.put(path, "a: 1")
+		v := must(config.Bind[map[string]int](t.Context(), reader{app}, path, config.YAML))
+		defer v.Close()
+		op.put(path, "a: 1\nsecret-key: secret-value")
+		synctest.Wait()
+
+		var log strings.Builder
+		slog.New(slog.NewTextHandler(&log, nil)).Warn("invalid", "err", v.Err())
+		if text := log.String(); strings.Contains(text, "secret") || !strings.Contains(text, "line 2") {
+			t.Errorf("log = %q, want the line without its content", text)
+		}
+	})
+}
+
+type timeouts struct {
+	Read    time.Duration            `json:"read" toml:"read"`
+	ByName  map[string]time.Duration `json:"by_name,omitempty" toml:"by_name,omitempty"`
+	Quoted  time.Duration            `json:"quoted,string,omitempty" toml:"quoted,omitempty"`
+	Retries []time.Duration          `json:"retries,omitempty" toml:"retries,omitempty"`
+}
+
+func TestShortDurationNeedsUnit(t *testing.T) {
+	const refused = time.Duration(-2)
+	for number, want := range map[string]time.Duration{
+		"0": 0, "-1": -1, "1000000": time.Millisecond, "30000000000": 30 * time.Second, `"30ns"`: 30,
+		"1": refused, "30": refused, "30.0": refused, "3e1": refused, "0.5": refused, "999999": refused,
+	} {
+		for format, layout := range map[config.Format]string{config.JSON: `{"read": %s}`, config.TOML: "read = %s"} {
+			var got timeouts
+			text := fmt.Sprintf(layout, number)
+			err := format.Decode([]byte(text), &got)
+			if want == refused && !strings.Contains(fmt.Sprint(err), "with a unit") {
+				t.Errorf("Decode(%s) = %v, %v, want a request for a unit", text, got.Read, err)
+			}
+			if want != refused && (err != nil || got.Read != want) {
+				t.Errorf("Decode(%s) = %v, %v, want %v", text, got.Read, err, want)
+			}
+		}
+	}
+}
+
+func TestOnlyShortDurationsAreWrittenAsStrings(t *testing.T) {
+	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
+		for _, format := range []config.Format{config.JSON, config.TOML} {
+			path := "/config/" + string(format)
+			v := must(config.Bind[timeouts](t.Context(), reader{app}, path, format))
+			defer v.Close()
+			for _, c := range []struct {
+				value timeouts
+				text  string
+			}{
+				{timeouts{Read: time.Millisecond}, "1000000"},
+				{timeouts{Read: 999_999}, "999.999µs"},
+				{timeouts{Read: time.Second, Retries: []time.Duration{1}}, "1000000000"},
+				{timeouts{ByName: map[string]time.Duration{"a": 30}}, "30ns"},
+				{timeouts{Quoted: 40}, "40ns"},
+			} {
+				expect := func(call string, err error) {
+					stored := must(app.Read(t.Context(), tiers.Query{Path: path, Want: tiers.WantData})).Data
+					if err != nil || !reflect.DeepEqual(v.Load(), c.value) || !strings.Contains(string(stored), c.text) {
+						t.Errorf("%s(%+v) = %v, and stored %s, want %s", call, c.value, err, stored, c.text)
+					}
+				}
+				expect("Set", v.Set(t.Context(), c.value))
+				op.put(path, string(must(format.Encode(timeouts{Read: time.Hour}))))
+				expect("Update", v.Update(t.Context(), func(x *timeouts) error { *x = c.value; return nil }))
+			}
+		}
 	})
 }
