@@ -1,9 +1,11 @@
 package config
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -19,7 +21,7 @@ const Never int64 = -1
 // the caller read it. It wraps strata.ErrBadVersion.
 type ChangedError struct {
 	Path string
-	Seen int64 // the version that the caller expected, or Never
+	Seen int64 // the version or zxid that the caller expected, or Never
 	// Is describes the value's current version, including its author and time if the path keeps a
 	// version history. If the path has no value, Is describes its deletion or, if no history
 	// records one, has the Number [Never].
@@ -34,6 +36,8 @@ func (e *ChangedError) Error() string {
 		text = e.Path + " has been deleted since it was read"
 	case e.Seen == Never:
 		text = e.Path + " has been created since it was last checked"
+	case e.Seen == e.Is.Number, e.Seen > math.MaxInt32: // the zxid differs
+		text = e.Path + " has changed, or was deleted and recreated, since it was read"
 	}
 	var who []string
 	for _, id := range e.Is.Who {
@@ -53,7 +57,8 @@ func (e *ChangedError) Unwrap() error { return tiers.ErrBadVersion }
 
 // PutIf is like [Put], but writes only if the value still has the version number that the caller
 // passes as seen. Pass the Number of a tiers.Revision, or [Never] to create the value. If the path
-// keeps no version history, pass the znode's Stat.Version.
+// keeps no version history, pass the znode's Stat.Mzxid. Its Stat.Version is accepted too, but
+// repeats when the znode is deleted and recreated.
 //
 // PutIf fails with a [*ChangedError] if the version differs, and with strata.ErrContract on an
 // eventual route, which cannot compare versions.
@@ -68,7 +73,8 @@ func PutIf(
 			return tiers.Stat{}, err
 		}
 		missing := is.Number == Never || is.Deleted
-		if is.Number != seen && (!is.Deleted || seen != Never) {
+		matches := seen == is.Number || missing && seen == Never || !missing && seen == int64(is.Zxid)
+		if !matches {
 			return tiers.Stat{}, &ChangedError{Path: path, Seen: seen, Is: is}
 		}
 		op := tiers.Op{Kind: tiers.OpSetData, Path: path, Data: slices.Clone(value),
@@ -91,7 +97,8 @@ func PutIf(
 	}
 }
 
-// currentVersion returns the current version of path.
+// currentVersion returns the current version of path. If the znode exists, the Zxid is its Mzxid,
+// which differs from the zxid in the history after a restore.
 func currentVersion(
 	ctx context.Context, node Node, path string, as []tiers.Identity,
 ) (tiers.Revision, tiers.Stat, error) {
@@ -106,7 +113,9 @@ func currentVersion(
 	v, err := versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantHistory, Caller: as})
 	// The history omits an ephemeral znode, and so can end with the deletion of its predecessor.
 	if err == nil && len(v.History) > 0 && v.Stat.EphemeralOwner == 0 {
-		return v.History[0], v.Stat, nil
+		current := v.History[0]
+		current.Zxid = cmp.Or(v.Stat.Mzxid, current.Zxid)
+		return current, v.Stat, nil
 	}
 	if err == nil || errors.Is(err, tiers.ErrNoHistory) || errors.Is(err, tiers.ErrContract) {
 		v, err = versions.ReadLatest(ctx, node, tiers.Query{Path: path, Want: tiers.WantStat, Caller: as})
@@ -114,7 +123,7 @@ func currentVersion(
 	if errors.Is(err, tiers.ErrNoNode) {
 		return tiers.Revision{Number: Never}, tiers.Stat{}, nil
 	}
-	return tiers.Revision{Number: int64(v.Stat.Version)}, v.Stat, err
+	return tiers.Revision{Number: int64(v.Stat.Version), Zxid: v.Stat.Mzxid}, v.Stat, err
 }
 
 // RollbackIf is like [Rollback], but fails with a [*ChangedError] unless the value still has the

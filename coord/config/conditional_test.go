@@ -32,3 +32,20 @@ func TestPutIfSeesEphemeralZnodeThatReplacedDeletedValue(t *testing.T) {
 		}
 	})
 }
+
+func TestPutIfWithMzxidDetectsRecreatedValue(t *testing.T) {
+	clustertest.Run(t, memtier.Options{}, func(t *testing.T, c *clustertest.Cluster) {
+		n := c.NewNode()
+		defer n.Leave()
+		first := must(config.Put(t.Context(), n, "/a", []byte("1"), ""))
+		operator{t, n}.remove("/a")
+		second := must(config.Put(t.Context(), n, "/a", []byte("2"), ""))
+
+		if _, err := config.PutIf(t.Context(), n, "/a", nil, int64(first.Mzxid), ""); !errors.Is(err, tiers.ErrBadVersion) {
+			t.Errorf("PutIf with the zxid of the deleted znode = %v, want ErrBadVersion", err)
+		}
+		if _, err := config.PutIf(t.Context(), n, "/a", nil, int64(second.Mzxid), ""); err != nil {
+			t.Errorf("PutIf with the current zxid = %v, want nil", err)
+		}
+	})
+}

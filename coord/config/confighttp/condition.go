@@ -15,7 +15,8 @@ import (
 
 // condition is what a write requires of the value's current version. All its parts must hold.
 type condition struct {
-	seen    *int64 // the query parameter, or nil
+	seen    *int64      // the query parameter, or nil
+	zxid    *tiers.Zxid // the expected Stat.Mzxid, or nil
 	headers etag.Condition
 }
 
@@ -41,10 +42,24 @@ func parseCondition(r *http.Request) (c condition, err error) {
 	return c, err
 }
 
+// parseZxid returns the parameter changed_zxid, or nil if it is absent.
+func parseZxid(r *http.Request) (*tiers.Zxid, error) {
+	if !r.URL.Query().Has("changed_zxid") {
+		return nil, nil
+	}
+	text := queryParam(r, "changed_zxid")
+	zxid, err := strconv.ParseInt(text, 0, 64)
+	if err != nil {
+		return nil, fmt.Errorf("%w: changed_zxid=%.100q: want a zxid like 0x1f, as GET /v1/tree returns it",
+			tiers.ErrBadArguments, text)
+	}
+	return new(tiers.Zxid(zxid)), nil
+}
+
 // write makes a change if the condition holds. If seen is not nil, change must fail with a
 // *config.ChangedError unless that is the current version.
 func (c condition) write(change func(seen *int64) error) error {
-	if !c.headers.IsSet() {
+	if !c.headers.IsSet() && c.zxid == nil {
 		return change(c.seen)
 	}
 
@@ -61,6 +76,9 @@ func (c condition) write(change func(seen *int64) error) error {
 			return err
 		}
 		expected = changed.Is.Number
+		if c.zxid != nil { // without a history, a recreated znode can have the same number
+			expected = int64(*c.zxid)
+		}
 	}
 }
 
@@ -69,6 +87,9 @@ func (c condition) check(path string, current *tiers.Revision) error {
 	exists := current.Number != config.Never && !current.Deleted
 	if err := c.headers.Check("write", path, current.Number, exists); err != nil {
 		return err
+	}
+	if c.zxid != nil && (!exists || *c.zxid != current.Zxid) {
+		return &config.ChangedError{Path: path, Seen: current.Number, Is: *current}
 	}
 	if c.seen == nil || *c.seen == current.Number || *c.seen == config.Never && !exists {
 		return nil

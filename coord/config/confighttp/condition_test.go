@@ -1,6 +1,7 @@
 package confighttp_test
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -145,6 +146,52 @@ func TestIfMatchIsAtomicWithConcurrentWrites(t *testing.T) {
 		all.Wait()
 		if got := succeeded.Load(); got != want {
 			t.Errorf("%s: %d writes succeeded, want %d", header, got, want)
+		}
+	}
+}
+
+func TestChangedZxidDetectsRecreatedValue(t *testing.T) {
+	for _, c := range []struct {
+		name, since, query string
+		want               int
+	}{
+		{"unchanged", "", "", 200},
+		{"unchanged with its version", "", "&seen=0", 200},
+		{"unchanged with another version", "", "&seen=7", 409},
+		{"changed", "put", "", 409},
+		{"deleted", "delete", "", 409},
+		{"recreated", "delete put", "&seen=0", 409},
+	} {
+		for _, histories := range []int{0, 10} {
+			t.Run(fmt.Sprintf("%s, %d versions", c.name, histories), func(t *testing.T) {
+				tree := memtier.New(memtier.Options{Histories: histories})
+				defer tree.Close()
+				f := &fixture{t, tree, confighttp.New(confighttp.Config{Node: node{tree}})}
+				zxid := func() tiers.Zxid {
+					v, _ := tree.Read(t.Context(), tiers.Query{Path: valuePath, Want: tiers.WantStat})
+					return v.Stat.Mzxid
+				}
+				f.change("put")
+				target := fmt.Sprintf("value?changed_zxid=%#x%s", int64(zxid()), c.query)
+				f.change(c.since)
+
+				before := zxid()
+				if w := f.send(http.MethodPut, target, ""); w.Code != c.want {
+					t.Errorf("PUT %s = %d %s, want %d", target, w.Code, w.Body, c.want)
+				}
+				if written := zxid() != before; written != (c.want == 200) {
+					t.Errorf("PUT %s wrote the value: %v, want %v", target, written, !written)
+				}
+			})
+		}
+	}
+}
+
+func TestInvalidChangedZxidIsRefused(t *testing.T) {
+	f := newFixture(t)
+	for _, target := range []string{"value?changed_zxid=", "value?changed_zxid=new"} {
+		if w := f.send(http.MethodPut, target, ""); w.Code != http.StatusBadRequest {
+			t.Errorf("PUT %s = %d, want 400", target, w.Code)
 		}
 	}
 }

@@ -215,6 +215,9 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cond.zxid, err = parseZxid(r); err != nil {
+		return nil, err
+	}
 
 	// Start a new timeout, so that the upload time does not count against it.
 	ctx, cancel := context.WithTimeout(r.Context(),

@@ -87,6 +87,14 @@ paths:
       parameters:
         - {$ref: "#/components/parameters/message"}
         - {$ref: "#/components/parameters/seen"}
+        - name: changed_zxid
+          in: query
+          description: >-
+            Makes the write conditional. Pass the `changed_zxid` from GET /v1/tree. If the znode has
+            been changed, deleted or recreated since, nothing is written and the status is 409. Use
+            it for a path without a version history, where a recreated znode reuses its versions.
+          schema: {type: string}
+          example: "0x1f"
         - {$ref: "#/components/parameters/ifMatch"}
         - {$ref: "#/components/parameters/ifNoneMatch"}
       requestBody:

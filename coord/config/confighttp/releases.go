@@ -38,6 +38,16 @@ func releaseOf(r *release.Record) Release {
 		Changes: append([]release.Changed{}, r.Changes...)}
 }
 
+// latestRollback returns the name of the first release in log that rolled back the named one, or "".
+func latestRollback(log []release.Record, name string) string {
+	for i := range log {
+		if log[i].Undid == name {
+			return log[i].Name
+		}
+	}
+	return ""
+}
+
 func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	limit := defaultReleases
 	if text := queryParam(r, "most"); text != "" {
@@ -50,16 +60,11 @@ func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	list, undone := []Release{}, make(map[string]string)
-	for i := range all {
+	list := []Release{}
+	for i := range min(limit, len(all)) {
 		x := releaseOf(&all[i])
-		x.Undone = undone[x.Name]
-		if x.Undid != "" && undone[x.Undid] == "" {
-			undone[x.Undid] = x.Name
-		}
-		if i < limit {
-			list = append(list, x)
-		}
+		x.Undone = latestRollback(all, x.Name)
+		list = append(list, x)
 	}
 	staged, err := h.staged(ctx)
 	return struct {
@@ -96,6 +101,12 @@ func (h *Handler) release(ctx context.Context, r *http.Request) (any, error) {
 		return nil, err
 	}
 	d := ReleaseDetails{Release: releaseOf(&x), Who: []string{}, Since: []Since{}}
+	all, err := release.Log(ctx, h.cfg.Node)
+	if err != nil {
+		return nil, err
+	}
+	d.Undone = latestRollback(all, x.Name)
+
 	changed, err := release.Compare(ctx, h.cfg.Node, &x)
 	if err != nil {
 		return nil, err
