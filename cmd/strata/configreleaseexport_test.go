@@ -75,7 +75,7 @@ func TestRecursiveDraftExportsPersistentValues(t *testing.T) {
 		code int
 		want string
 	}{
-		"/config/app" + alice: {0, "warning: /config/app/secret is restricted"},
+		"/config/app" + alice: {1, "draft /config/app/secret: restricted by an ACL"},
 		"/config/app":         {1, "read /config/app/secret: "},
 		"/config/app/tmp":     {1, "found no values"},
 		"/config/missing":     {3, "/config/missing"},
@@ -121,21 +121,44 @@ func TestExportWithoutNameIsAppliedRepeatedly(t *testing.T) {
 	}
 
 	const staged = " --stage 10% --detach"
-	start := func(color string) (name string) {
-		_, name, _ = strings.Cut(expectCommand(t, edited(color)+staged, 0, "rolling out "), "rolling out ")
-		return strings.Fields(name)[0]
+	expectCommand(t, edited("green")+staged, 1, "a staged release needs a name")
+	expectCommand(t, edited("green")+staged+" --dry-run", 1, "a staged release needs a name")
+	expectCommand(t, edited("green")+staged+" --name green", 0, "started")
+	expectCommand(t, edited("green")+staged+" --name green --dry-run", 0, "+green")
+	expectCommand(t, edited("black")+staged+" --name black", 4, "blocked by an unfinished staged release: green")
+}
+
+func TestReleaseCommandsPrintProtectedValueOnlyOnRequest(t *testing.T) {
+	t.Setenv("STRATA_MEMBERS", startMember(t, "one", t.TempDir()).addrs["members"])
+	alice := loginArgs(t, "alice")
+	expectCommand(t, "set /config/open public-1", 0, "")
+	expectCommand(t, "set /config/db secret-1"+alice, 0, "")
+	expectCommand(t, "set /config/old secret-2"+alice, 0, "")
+	change := func(name, text string) string { return writeRelease(t, "name: "+name+"\n"+text) + alice }
+	both := change("both", "values: {/config/db: secret-3, /config/open: public-2}\ndelete: [/config/old]")
+
+	for _, c := range []struct {
+		command string
+		code    int
+		want    string
+	}{
+		{"config release draft /config/db --no-versions" + alice, 1, "--include-protected"},
+		{"config release draft /config --recursive" + alice, 1, "/config/db, /config/old: restricted"},
+		{"config release draft /config/open /config/missing --no-versions", 0, "public-1"},
+		{both + " --dry-run", 0, "+public-2"},
+		{both, 0, "/config/db: protected value changes\n"},
+		{"config release rollback both" + alice, 0, "/config/old: protected value changes\n"},
+		{change("new", "values: {/config/new: secret-4}"), 0, "/config/new: protected value changes\n"},
+		{change("gone", "delete: [/config/new]"), 0, "/config/new: protected value is deleted\n"},
+		{change("staged", "values: {/config/db: secret-5}") + " --stage 10% --detach", 0, "/config/db: protected"},
+	} {
+		code, stdout, stderr := runStrata(splitCommand(c.command)...)
+		if out := stdout + stderr; code != c.code || !strings.Contains(out, c.want) || strings.Contains(out, "secret-") {
+			t.Errorf("%s = %d, %q, want %d, %q and no secret", c.command, code, out, c.code, c.want)
+		}
 	}
-	expectCommand(t, writeRelease(t, "values: {/config/other: 1}")+staged, 0, "rolling out ")
-	first := start("green")
-	if again := start("green"); again != first {
-		t.Errorf("the repeated command follows %s, want %s", again, first)
-	}
-	expectCommand(t, edited("green")+staged+" --dry-run", 0, "+green")
-	expectCommand(t, edited("black")+staged, 4, "blocked by an unfinished staged release: "+first)
-	expectCommand(t, "config release rollback "+first, 0, "rolled back")
-	if next := start("green"); next == first {
-		t.Errorf("the rollout after a rollback is named %s, want a new name", next)
-	}
+	expectCommand(t, "config release draft /config/db"+alice, 0, "secret-1")
+	expectCommand(t, "config release draft /config -r --no-versions --include-protected"+alice, 0, "secret-1")
 }
 
 func TestDryRunReportsTakenNameLikeApply(t *testing.T) {
@@ -162,7 +185,8 @@ func TestDryRunReportsTakenNameLikeApply(t *testing.T) {
 		{apply("running", "2") + staged, 1, taken},
 		{apply("running", "1") + staged + " --for 1h", 1, taken},
 		{apply("withdrawn", "1") + staged, 4, taken},
-		{apply("withdrawn", "1"), 0, ""},
+		{apply("withdrawn", "1"), 1, taken},
+		{apply("running", "1"), 1, taken},
 	} {
 		expectCommand(t, c.command+" --dry-run", c.code, c.want)
 		expectCommand(t, c.command, c.code, c.want)

@@ -49,6 +49,11 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 		return Record{}, fmt.Errorf("release %s: %w", p.Name, err)
 	}
 	var checks []tiers.Op
+	// Only the release that completes a rollout, and so updates its record, may share its name.
+	rollout := rolloutPath(p.Name)
+	if !slices.ContainsFunc(p.Also, func(op tiers.Op) bool { return op.Path == rollout }) {
+		checks = append(checks, tiers.Op{Kind: tiers.OpCheckMissing, Path: rollout})
+	}
 	for i := range p.Steps {
 		if s := &p.Steps[i]; s.Exists {
 			checks = append(checks, s.Unchanged())
@@ -69,6 +74,8 @@ func (p *Plan) apply(ctx context.Context) (Record, error) {
 				return record, err
 			}
 			return record, steps.KeepUnknown(lost, attempts.Explain(ctx, err))
+		case errors.Is(err, tiers.ErrNodeExists) && pathOf(err) == rollout:
+			return Record{}, fmt.Errorf("release %s: a rollout has used the name: %w", p.Name, ErrNameTaken)
 		case errors.Is(err, tiers.ErrNodeExists) && len(p.Also) == 0:
 			// Another client may have created a missing parent, which is no conflict. Each retry
 			// has fewer operations, so the retries end. A plan with additional operations is not

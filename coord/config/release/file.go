@@ -1,12 +1,17 @@
 package release
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/internal/document"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // releaseFile is the schema of a release file. V represents an inline value.
@@ -40,7 +45,8 @@ type releaseFile[V any] struct {
 //
 // The file may also contain rollout settings; see rollout.ParseHow.
 //
-// Inline documents are stored as YAML, unless the file is JSON or specifies "format: json".
+// The key "format" selects json or yaml for inline documents. Without it, they have the syntax of
+// the file, but [Prepare] converts a document to JSON if its znode holds a JSON object or array.
 func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err error) {
 	var d releaseFile[*document.Node]
 	doc, err := document.Parse(text, document.YAML)
@@ -65,7 +71,9 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 		if err != nil {
 			return r, fmt.Errorf("line %d: %s: %w", node.Line, path, err)
 		}
-		r.Changes = append(r.Changes, Change{Path: path, Value: value})
+		isDocument := node.Kind == document.Map || node.Kind == document.List
+		r.Changes = append(r.Changes,
+			Change{Path: path, Value: value, followsZnode: isDocument && d.Format == ""})
 	}
 	for _, path := range slices.Sorted(maps.Keys(d.Files)) {
 		value, err := open(d.Files[path])
@@ -104,6 +112,34 @@ func valueOf(n *document.Node, asJSON bool) ([]byte, error) {
 		return n.JSON()
 	}
 	return n.YAML()
+}
+
+// keepJSON converts an inline YAML document to JSON if it replaces a JSON document, whose readers
+// would reject YAML.
+func (s *Step) keepJSON(ctx context.Context, t tiers.Tier) error {
+	if !s.followsZnode || !s.Exists || isJSONDocument(s.Value) {
+		return nil
+	}
+	current, err := large.Read(ctx, t, s.Path, s.Was, nil)
+	if err != nil || !isJSONDocument(current) {
+		return err
+	}
+
+	doc, err := document.Parse(s.Value, document.YAML)
+	if err == nil {
+		s.Value, err = valueOf(doc.Root, true)
+	}
+	if err != nil {
+		return fmt.Errorf("convert the value to JSON, which the znode holds: %w", err)
+	}
+	return nil
+}
+
+// isJSONDocument reports whether data is a JSON object or array.
+func isJSONDocument(data []byte) bool {
+	text, err := document.ReadText(data)
+	text = bytes.TrimSpace(text)
+	return err == nil && json.Valid(text) && (text[0] == '{' || text[0] == '[')
 }
 
 // Format returns a release file from which Parse recovers every value byte for byte. Values that

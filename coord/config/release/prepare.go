@@ -101,6 +101,9 @@ func Prepare(ctx context.Context, t Tree, r Release) (*Plan, error) {
 	for i, c := range r.Changes {
 		s := &p.Steps[i]
 		s.Change, s.ACL = c, revert.CreatorACL(r.As)
+		if err := s.keepJSON(ctx, p.asCaller()); err != nil {
+			return nil, fmt.Errorf("release %s: %s: %w", r.Name, s.Path, err)
+		}
 		s.reuseManifest(ctx, p.tier)
 		if c.Base != nil && *c.Base != s.Before.Number {
 			changed.Changes = append(changed.Changes, Difference{c.Path, *c.Base, s.Before})

@@ -10,18 +10,21 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/coord/internal/stage"
 	"github.com/strata-coord/strata/coord/internal/steps"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
 const (
-	recordsPath = tiers.OwnPath + "/releases"
+	recordsPath = stage.ReleasesPath
 	// keptRecords is the number of recent release records that the cluster retains.
 	keptRecords = 1000
 )
 
 func recordPath(name string) string { return recordsPath + "/" + name }
+
+func rolloutPath(name string) string { return stage.RolloutsPath + "/" + name }
 
 // Record is the stored description of an applied release.
 type Record struct {

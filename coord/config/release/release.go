@@ -15,8 +15,8 @@ import (
 // Tree provides access to the znode tree. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
 
-// Release is a named set of changes that are applied atomically. The name must be unique within the
-// cluster.
+// Release is a named set of changes that are applied atomically. Its name must differ from those of
+// the cluster's other releases and rollouts.
 type Release struct {
 	Name    string // letters, digits, dots, dashes and underscores
 	Message string // stored in the history of every changed path
@@ -35,6 +35,9 @@ type Change struct {
 	// has this version. It is the Number of a tiers.Revision, or [None] if the path must have no
 	// value and no version history.
 	Base *int64
+
+	// followsZnode marks an inline document of a release file that specifies no format.
+	followsZnode bool
 }
 
 // None is the version number of a path that has no value and no version history.
@@ -85,7 +88,7 @@ func checkName(name string) error {
 }
 
 var (
-	// ErrNameTaken indicates that a release with the same name already exists.
+	// ErrNameTaken indicates that a release or a rollout with the same name already exists.
 	ErrNameTaken = ctxerr.NewResult("a release with this name already exists: choose another name")
 	// ErrNothing indicates that every path already has the value that the release would set.
 	ErrNothing = ctxerr.NewResult("the release changes nothing: all values already match")

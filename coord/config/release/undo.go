@@ -175,8 +175,13 @@ func undoName(ctx context.Context, t Tree, name string) (string, error) {
 		candidate := revert.Name(name, i)
 		_, err := Get(ctx, t, candidate)
 		if errors.Is(err, ErrNoRelease) {
-			return candidate, nil
-		} else if err != nil && !errors.Is(err, errMalformed) {
+			_, err = t.Tier().Read(ctx,
+				tiers.Query{Path: rolloutPath(candidate), Want: tiers.WantStat, Fresh: true})
+			if errors.Is(err, tiers.ErrNoNode) {
+				return candidate, nil
+			}
+		}
+		if err != nil && !errors.Is(err, errMalformed) {
 			return "", err
 		}
 	}

@@ -21,7 +21,7 @@ import (
 // Tree provides access to the znode tree. *coord.Node and *agent.Agent implement it.
 type Tree tiers.Provider
 
-const recordsPath = tiers.OwnPath + "/rollouts"
+const recordsPath = stage.RolloutsPath
 
 func recordPath(name string) string { return recordsPath + "/" + name }
 

@@ -22,32 +22,23 @@ const readersWait = 5 * time.Second
 // Find returns the unfinished rollout that the same release and How have started, or [ErrNoRollout]
 // if there is none. It writes nothing.
 //
-// If the release has a name, Find considers only the rollout of that name, and fails like [Begin]
-// with release.ErrNameTaken or release.ErrNothing. Otherwise it considers all unfinished rollouts.
+// Find considers only the rollout with the release's name, and fails like [Begin] with
+// release.ErrNameTaken or release.ErrNothing.
 func Find(ctx context.Context, t Tree, r release.Release, how How) (Record, error) {
+	if r.Name == "" {
+		return Record{}, fmt.Errorf("%w: a staged release needs a name", tiers.ErrBadArguments)
+	}
 	if err := how.check(); err != nil {
 		return Record{}, err
 	}
-	named, candidates := r.Name != "", []Record{{Name: r.Name}}
-	if !named {
-		all, err := List(ctx, t)
-		if err != nil {
-			return Record{}, err
-		}
-		candidates = slices.DeleteFunc(all, func(x Record) bool { return x.State.Ended() })
+	switch found, err := findRepeated(ctx, t, r, &how); {
+	case err != nil:
+		return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
+	case found == nil:
+		return Record{}, ErrNoRollout
+	default:
+		return *found, nil
 	}
-
-	for i := range candidates {
-		r.Name = candidates[i].Name
-		found, err := findRepeated(ctx, t, r, &how)
-		if found != nil {
-			return *found, nil
-		}
-		if err != nil && (named || !errors.Is(err, release.ErrNameTaken)) {
-			return Record{}, fmt.Errorf("release %s: %w", r.Name, err)
-		}
-	}
-	return Record{}, ErrNoRollout
 }
 
 // findRepeated returns the unfinished rollout that the same release and How have started. It

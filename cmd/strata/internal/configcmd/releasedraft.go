@@ -24,7 +24,7 @@ const draftHint = `save the value with "strata get" and list the file under "fil
 
 func newReleaseDraft() *cobra.Command {
 	c := &configCommand{}
-	name, recursive, noVersions := "", false, false
+	name, recursive, noVersions, includeProtected := "", false, false, false
 	cmd := c.Register(&cobra.Command{
 		Use:   "draft PATH...",
 		Short: "Print a release file with the current values, to edit or export",
@@ -41,8 +41,8 @@ values, of which those under 1 MiB may total 4 MiB.
 
 With --no-versions, the release overwrites any version, so you can keep the file in Git and apply it
 to another cluster. The file then has no name, unless you pass --name. A release file has no ACLs.
-With --recursive or --no-versions, the command therefore warns about values that are not
-world-readable.`,
+With --recursive or --no-versions, the command therefore refuses values that are not world-readable,
+unless you pass --include-protected.`,
 		Example: `  strata config release draft /config/limits /config/features --name sale > sale.yaml
   vi sale.yaml
   strata config release apply sale.yaml
@@ -58,8 +58,8 @@ world-readable.`,
 			} else {
 				r, err = draftRelease(ctx, t, name, args, nil)
 			}
-			if err == nil && (recursive || noVersions) {
-				err = warnRestricted(ctx, t, &r, cmd.ErrOrStderr())
+			if err == nil && (recursive || noVersions) && !includeProtected {
+				err = refuseProtected(ctx, t, &r)
 			}
 			if err != nil {
 				return err
@@ -88,6 +88,8 @@ world-readable.`,
 		"include the values of all descendants")
 	cmd.Flags().BoolVar(&noVersions, "no-versions", false,
 		"omit the versions, so that the file can be applied to another cluster")
+	cmd.Flags().BoolVar(&includeProtected, "include-protected", false,
+		"also export values that are not world-readable, without their ACLs")
 	return cmd
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
@@ -92,5 +94,25 @@ func TestRecursiveDraftIsLimitedToOneRelease(t *testing.T) {
 				t.Errorf("draft = %v, want %q", err, c.want)
 			}
 		})
+	}
+}
+
+func TestMissingZnodeIsAsProtectedAsItsAncestor(t *testing.T) {
+	m := newTree(t)
+	put(t, m, "/open/a", "1")
+	owner := tiers.ACL{Perms: tiers.PermAll, Who: tiers.Identity{Scheme: "digest", ID: "ann:hash"}}
+	for path, anyone := range map[string]tiers.Perm{"/private": tiers.PermCreate, "/readable": tiers.PermRead} {
+		create := tiers.Op{Kind: tiers.OpCreate, Path: path, ACL: []tiers.ACL{owner, {Perms: anyone, Who: tiers.Anyone}}}
+		if _, err := tiers.Do(t.Context(), m.tier, tiers.Txn{Ops: []tiers.Op{create}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := map[string]bool{
+		"/open/a": false, "/open/b": false, "/none/a": false, "/readable": false, "/readable/a": false,
+		"/private": true, "/private/a": true, "/private/b/c": true,
+	}
+	got, err := findProtected(t.Context(), m.tier, slices.Collect(maps.Keys(want)))
+	if err != nil || !maps.Equal(got, want) {
+		t.Errorf("findProtected = %v, %v, want %v", got, err, want)
 	}
 }

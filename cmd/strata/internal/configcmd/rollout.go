@@ -1,7 +1,6 @@
 package configcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,8 +63,8 @@ func (f *stageFlags) rolloutOptions(file rollout.How) (h rollout.How, err error)
 	if f.stageDuration != 0 {
 		h.For = f.stageDuration
 	}
-	if len(h.Stages) == 0 && (len(h.Services) > 0 || len(h.While) > 0 || f.detach) {
-		return h, errors.New("--watch-service, --while and --detach require --stage")
+	if len(h.Stages) == 0 && (h.For != 0 || len(h.Services) > 0 || len(h.While) > 0 || f.detach) {
+		return h, errors.New("--for, --watch-service, --while and --detach require --stage, and so do their keys in a release file: add a stage, or remove them to release to all hosts together")
 	}
 	return h, nil
 }
@@ -76,11 +75,13 @@ func (c *configCommand) applyInStages(
 	ctx context.Context, cmd *cobra.Command, t data.Tree, r release.Release, how rollout.How,
 	dry, detach bool,
 ) error {
-	unnamed := r.Name == ""
+	if r.Name == "" {
+		return errors.New(`a staged release needs a name, so that repeating the command cannot deliver it after a rollback: pass --name, or set "name" in the release file`)
+	}
+
 	var p *release.Plan
 	earlier, err := rollout.Find(ctx, t, r, how)
 	repeated := err == nil
-	r.Name = cmp.Or(r.Name, earlier.Name, newReleaseName())
 	if errors.Is(err, rollout.ErrNoRollout) {
 		p, err = rollout.Prepare(ctx, t, r)
 	} else if repeated && dry {
@@ -90,16 +91,13 @@ func (c *configCommand) applyInStages(
 
 	unapplied := releaseRecord{Name: r.Name, Message: r.Message, Changes: []release.Changed{}}
 	if p != nil && c.Output == "text" {
-		err = cli.PrintText(cmd.OutOrStdout(), planText(p))
+		err = printPlan(ctx, cmd.OutOrStdout(), p)
 	} else if p != nil && dry {
 		unapplied.Changes = p.Changed()
 		err = cli.PrintJSONLine(cmd.OutOrStdout(), unapplied)
 	}
 	if err == nil && !dry && !repeated {
 		_, err = rollout.Begin(ctx, t, r, how)
-	}
-	if err == nil && !dry && unnamed && c.Output == "text" {
-		err = cli.PrintText(cmd.OutOrStdout(), "rolling out "+oneLine(r.Name)+"\n")
 	}
 
 	if errors.Is(err, release.ErrNothing) {
