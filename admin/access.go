@@ -14,16 +14,19 @@ import (
 	"github.com/strata-coord/strata/tiers"
 )
 
-// Role is a set of permissions on the admin API. Every role includes [Reads], and [Changes]
+// Role is a set of permissions on the admin API. Every role may view the status, and [Changes]
 // includes every role. The numbers imply no order.
+//
+// [Reads], [BacksUp] and [Changes] are the roles of operators. Only they may view traffic, sessions
+// and dumps, which name znodes regardless of ACLs.
 type Role int
 
 const (
-	Reads   Role = 1 + iota // may view the status of the member and its cluster
+	Reads   Role = 1 + iota // may view the status, traffic and sessions
 	BacksUp                 // may also read all data, including password digests in backups
 	Changes                 // may also modify data, membership, routes and rate limits
-	// Registers may view the status, like [Reads], and register service instances. The role
-	// [BacksUp] does not include it.
+	// Registers may view the status and register service instances. The role [BacksUp] does not
+	// include it.
 	Registers
 	// App is the role for applications that read configuration. It includes [Registers], and may
 	// read the znodes and configuration values that ACLs permit. It cannot fetch backups.
@@ -49,14 +52,6 @@ func (r Role) admitted() []Role {
 
 // satisfies reports whether r may use an endpoint that requires need. An unknown role may use none.
 func (r Role) satisfies(need Role) bool { return slices.Contains(need.admitted(), r) }
-
-// requirement names the least privileged roles that satisfy r, in quotes.
-func (r Role) requirement() string {
-	if r == App { // neither role includes the other
-		return fmt.Sprintf("%q or %q", App, BacksUp)
-	}
-	return fmt.Sprintf("%q", r)
-}
 
 func (r Role) String() string {
 	switch r {
@@ -90,14 +85,16 @@ type User struct {
 // Access is the authorization policy of the admin API. /healthz, /readyz and /metrics never require
 // authorization.
 //
-// While no users are defined, remote clients have the role in the Strangers field, and loopback
-// clients have full access unless LocalToken is set. Once a user exists, every client must
-// authenticate, and remote clients must use TLS.
+// Once a user exists, every client must authenticate, and remote clients must use TLS. Until then,
+// remote clients have the role in the Strangers field. Loopback clients without a credential may
+// view the status, and use the handlers that must apply ACLs: Services, Configuration, Tree, Locks
+// and Shards in [Config]. TrustLoopback gives them more, and LocalToken less.
 type Access struct {
 	// Users returns the current users. It is called concurrently for each request. If nil, no users
 	// are defined.
 	Users func() []User
 	// Strangers is the role of remote clients while no users are defined. Zero denies them access.
+	// Without a credential, [Reads] does not include traffic, sessions and dumps.
 	Strangers Role
 	// Discovery is the role that callers without credentials get on the service discovery
 	// endpoints, even if users are defined. [Reads] lets them look up services, and [Registers]
@@ -109,8 +106,14 @@ type Access struct {
 	Hosts []string
 	// LocalToken, if not empty, makes loopback clients authenticate even while no users are
 	// defined. A loopback client that sends this token has the role [Changes]. LocalTokenFile names
-	// the file that contains it, and is reported to loopback clients that fail to authenticate.
+	// the file that contains it, and is reported to loopback clients that have not authenticated.
 	LocalToken, LocalTokenFile string
+	// LocalTokenOptional lets loopback clients that do not send LocalToken keep the access that
+	// they would have if it were empty.
+	LocalTokenOptional bool
+	// TrustLoopback gives the role [Changes] to every loopback client, and so to every user and
+	// proxy on the host. It has no effect if there are users or a LocalToken.
+	TrustLoopback bool
 	// TrustedNetwork also accepts LocalToken from remote clients, even without TLS, while no users
 	// are defined. Connections to a container's published port are remote.
 	TrustedNetwork bool
@@ -124,9 +127,8 @@ const localUser = "local-admin"
 
 // refusal is the HTTP status and message for a request that is denied.
 type refusal struct {
-	code      int
-	text      string
-	tokenFile string // see Access.LocalTokenFile
+	code int
+	text string
 }
 
 func refuse(code int, format string, args ...any) *refusal {
@@ -141,9 +143,9 @@ func (a *Access) currentUsers() []User {
 	return a.Users()
 }
 
-// authorize checks that the caller has the required role. It may identify the caller even if the
-// request is denied.
-func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
+// authorize checks that the caller has the required privilege. It may identify the caller even if
+// the request is denied.
+func (a *Access) authorize(r *http.Request, need privilege) (caller, *refusal) {
 	if a == nil {
 		return caller{name: "anybody", role: Changes}, nil
 	}
@@ -153,28 +155,33 @@ func (a *Access) authorize(r *http.Request, need Role) (caller, *refusal) {
 	if !here && a.TrustedNetwork && len(users) == 0 {
 		_, here = identify(r, []User{local})
 	}
-	if here && a.LocalToken != "" {
-		users = append(slices.Clip(users), local)
-	}
+	_, hasToken := bearerToken(r)
+	stranger := caller{name: "stranger", role: a.Strangers}
 
 	switch {
-	case len(users) == 0 && here:
-		return caller{name: "local", role: Changes}, a.checkHost(r)
-	case len(users) == 0 && a.Strangers.satisfies(need):
-		return caller{name: "stranger", role: a.Strangers}, nil
-	case len(users) == 0:
-		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires TLS and admin users: connect over loopback on the server's host (--admin-listen must include loopback), or start the server with --admin-users, --admin-tls-cert and --admin-tls-key")
-	case r.TLS == nil && !here:
+	case len(users) > 0 && !here && r.TLS == nil:
 		return caller{}, refuse(http.StatusForbidden,
 			"remote clients must send credentials over TLS: use https")
+	case len(users) > 0:
+	case !here && need.admits(stranger):
+		return stranger, nil
+	case !here:
+		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires TLS and admin users: connect over loopback on the server's host (--admin-listen must include loopback), or start the server with --admin-users, --admin-tls-cert and --admin-tls-key")
+	case a.LocalToken == "" && a.TrustLoopback:
+		return caller{name: "local", role: Changes}, a.checkHost(r)
+	case (a.LocalToken == "" || a.LocalTokenOptional) && need.local && !hasToken:
+		return caller{name: "local"}, a.checkHost(r)
 	}
 
+	if here {
+		users = append(slices.Clip(users), local) // an empty token matches no request
+	}
 	u, found := identify(r, users)
 	if !found {
 		return caller{}, a.unauthenticated(r)
 	}
 	c := caller{name: u.Name, role: u.Role, signedIn: true}
-	if !u.Role.satisfies(need) {
+	if !need.admits(c) {
 		return c, refuse(http.StatusForbidden,
 			"permission denied: user %s has role %q, but this request requires role %s",
 			u.Name, u.Role, need.requirement())
@@ -193,12 +200,18 @@ func (a *Access) unauthenticated(r *http.Request) *refusal {
 	} else if c := certificate(r); c != nil {
 		text = fmt.Sprintf("authentication failed: no user has the certificate %q", subject(c))
 	}
-	no := &refusal{code: http.StatusUnauthorized, text: text}
-	if isLocal(r) && a.LocalTokenFile != "" && a.checkHost(r) == nil {
-		no.tokenFile = a.LocalTokenFile
-		no.text += fmt.Sprintf("; root can read a token from %s", no.tokenFile)
+	if file := a.tokenFileFor(r); file != "" {
+		text += "; the server's user and root can read a token from " + file
 	}
-	return no
+	return &refusal{code: http.StatusUnauthorized, text: text}
+}
+
+// tokenFileFor returns LocalTokenFile if the caller is local, and otherwise "".
+func (a *Access) tokenFileFor(r *http.Request) string {
+	if a == nil || !isLocal(r) || a.checkHost(r) != nil {
+		return ""
+	}
+	return a.LocalTokenFile
 }
 
 // admitsAnonymous reports whether Access.Discovery allows a request without credentials.
@@ -245,10 +258,9 @@ func (a *Access) checkHost(r *http.Request) *refusal {
 
 // identify returns the user whose token or certificate the request presents.
 func identify(r *http.Request, users []User) (u User, found bool) {
-	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"),
-		" "); strings.EqualFold(scheme, "Bearer") {
+	if token, ok := bearerToken(r); ok {
 		// Compare fixed-size digests with every user, so that timing reveals nothing about tokens.
-		given := sha256.Sum256([]byte(strings.TrimSpace(token)))
+		given := sha256.Sum256([]byte(token))
 		for i := range users {
 			own := sha256.Sum256([]byte(users[i].Token))
 			if subtle.ConstantTimeCompare(given[:], own[:]) == 1 && users[i].Token != "" {
@@ -265,6 +277,12 @@ func identify(r *http.Request, users []User) (u User, found bool) {
 		}
 	}
 	return User{}, false
+}
+
+// bearerToken returns the token in the request's Authorization header.
+func bearerToken(r *http.Request) (token string, ok bool) {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	return strings.TrimSpace(token), strings.EqualFold(scheme, "Bearer")
 }
 
 // certificate returns the request's verified client certificate, or nil if there is none.

@@ -80,7 +80,7 @@ const (
 )
 
 func TestWithoutUsersOnlyLoopbackIsServed(t *testing.T) {
-	h, log := guardedHandler(t, &Access{Hosts: []string{"db1"}})
+	h, log := guardedHandler(t, &Access{Hosts: []string{"db1"}, TrustLoopback: true})
 	for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
 		if code, text := (testRequest{method: "GET", path: path, from: remoteIP, to: "10.0.0.1",
 			host: "anything.example"}).status(t, h); code != 200 {
@@ -135,7 +135,7 @@ func TestAnonymousReadRoleAllowsOnlyReads(t *testing.T) {
 	for _, c := range []struct {
 		method, path string
 		want         int
-	}{{"GET", "/v1/status", 200}, {"GET", settlePath, 200}, {"GET", "/v1/backup", 403}, {"POST",
+	}{{"GET", "/v1/status", 200}, {"GET", settlePath, 403}, {"GET", "/v1/backup", 403}, {"POST",
 		settlePath,
 		403}, {"GET", "/commands/srst", 403}} {
 		if code, text := (testRequest{method: c.method, path: c.path, from: remoteIP,
@@ -146,7 +146,7 @@ func TestAnonymousReadRoleAllowsOnlyReads(t *testing.T) {
 }
 
 func TestCrossOriginChangesAreRejected(t *testing.T) {
-	for name, access := range map[string]*Access{"guarded": {}, "without access control": nil} {
+	for name, access := range map[string]*Access{"guarded": {TrustLoopback: true}, "without access control": nil} {
 		h, _ := guardedHandler(t, access)
 		for _, header := range []map[string]string{{"Origin": "http://page.example"},
 			{"Origin": "null"}, {"Origin": "http://localhost:3000"},
@@ -181,9 +181,6 @@ func TestRolesAuthorizeEndpoints(t *testing.T) {
 				Subject: "CN=boss,C=DE"}, {Name: "program", Role: Registers,
 				Token: "token-of-program"}}
 	}})
-	bearer := func(token string) map[string]string {
-		return map[string]string{"Authorization": "Bearer " + token}
-	}
 	for _, c := range []struct {
 		name string
 		testRequest

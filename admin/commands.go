@@ -58,22 +58,6 @@ func (h handler) commandList(w http.ResponseWriter, _ *http.Request) {
 	httpjson.Send(w, http.StatusOK, "text/html; charset=utf-8", b.Bytes())
 }
 
-// roleFor returns the role that an AdminServer command requires. Some commands modify state even
-// when they are sent with GET.
-func roleFor(r *http.Request) Role {
-	switch aliases[r.PathValue("name")] {
-	case "snapshot":
-		return BacksUp
-	case "restore":
-		if r.Method == http.MethodPost {
-			return Changes
-		}
-	case "set_trace_mask", "stat_reset", "connection_stat_reset", "observer_connection_stat_reset":
-		return Changes
-	}
-	return Reads
-}
-
 // serveCommand runs an AdminServer command. As in ZooKeeper, a command that fails still has status
 // 200, and reports the failure in the "error" field.
 func (h handler) serveCommand(w http.ResponseWriter, r *http.Request) {

@@ -10,11 +10,14 @@ import (
 )
 
 // guard wraps next with authorization and writes an audit record for requests that modify state.
-func (h handler) guard(need func(*http.Request) Role, next http.HandlerFunc) http.HandlerFunc {
+func (h handler) guard(need func(*http.Request) privilege, next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) { h.guarded(need(r), next, w, r) }
 }
 
-func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter, r *http.Request) {
+func (h handler) guarded(
+	need privilege, next http.HandlerFunc, w http.ResponseWriter, r *http.Request,
+) {
+	role := need.role
 	if crossSite(r, role) {
 		httpjson.Text(w, http.StatusForbidden,
 			"cross-origin request rejected: it was sent by a page of another site")
@@ -25,7 +28,10 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 	} else if role == Changes { // AdminServer commands read or write with any method
 		next = httpinput.GuardCommand(next)
 	}
-	who, no := h.admit(r, role)
+	who, no := h.admit(r, need)
+	if file := h.cfg.Access.tokenFileFor(r); file != "" && !who.signedIn {
+		w.Header().Set(localtoken.Header, file)
+	}
 	if (role == Changes || role == Registers) && who.name != "" {
 		var record func()
 		w, r, record = h.auditChange(w, r, who, role)
@@ -35,7 +41,7 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 	switch {
 	case no != nil:
 	case isStream(r), respondsLate(r):
-		no, started = h.serveReauthorized(role, next, w, withCaller(r, who))
+		no, started = h.serveReauthorized(need, next, w, withCaller(r, who))
 	default:
 		next(w, withCaller(r, who))
 	}
@@ -46,17 +52,14 @@ func (h handler) guarded(role Role, next http.HandlerFunc, w http.ResponseWriter
 		if no.code == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="strata"`)
 		}
-		if no.tokenFile != "" {
-			w.Header().Set(localtoken.Header, no.tokenFile)
-		}
 		httpjson.Text(w, no.code, no.text)
 	}
 }
 
 // admit is like Access.authorize, but also admits the callers that need no credentials.
-func (h handler) admit(r *http.Request, role Role) (caller, *refusal) {
-	who, no := h.cfg.Access.authorize(r, role)
-	if no != nil && role != Changes && h.cfg.Access.admitsAnonymous(r) {
+func (h handler) admit(r *http.Request, need privilege) (caller, *refusal) {
+	who, no := h.cfg.Access.authorize(r, need)
+	if no != nil && need.role != Changes && h.cfg.Access.admitsAnonymous(r) {
 		return caller{name: "anonymous"}, nil
 	}
 	return who, no

@@ -25,7 +25,7 @@ type operation struct {
 
 // operation returns the endpoint for op, which requires the role Changes.
 func (h handler) operation(pattern string, op operation) path {
-	return operators(pattern, always(Changes), func(w http.ResponseWriter, r *http.Request) {
+	return operators(pattern, always(administer), func(w http.ResponseWriter, r *http.Request) {
 		if !op.enabled {
 			h.notImplemented(w, op.lacking)
 			return

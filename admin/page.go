@@ -51,5 +51,5 @@ func (h handler) root(w http.ResponseWriter, r *http.Request) {
 		h.requireAllowedHost(http.HandlerFunc(h.serveConsole)).ServeHTTP(w, r)
 		return
 	}
-	h.guarded(Reads, h.index, w, r)
+	h.guarded(viewStatus, h.index, w, r)
 }

@@ -24,20 +24,20 @@ func Paths() (all []Path) {
 	return all
 }
 
-// path is an HTTP endpoint together with its required role and its handler.
+// path is an HTTP endpoint together with its required privilege and its handler.
 type path struct {
 	Path
-	need func(*http.Request) Role // nil if the route needs no role or checks it itself
+	need func(*http.Request) privilege // nil if the route needs none or checks it itself
 	next http.HandlerFunc
 }
 
-// always returns a function that requires the same role for every request to an endpoint.
-func always(role Role) func(*http.Request) Role {
-	return func(*http.Request) Role { return role }
+// always returns a function that requires the same privilege for every request.
+func always(need privilege) func(*http.Request) privilege {
+	return func(*http.Request) privilege { return need }
 }
 
-func byMethod(reads, changes Role) func(*http.Request) Role {
-	return func(r *http.Request) Role {
+func byMethod(reads, changes privilege) func(*http.Request) privilege {
+	return func(r *http.Request) privilege {
 		if r.Method == http.MethodGet || r.Method == http.MethodHead {
 			return reads
 		}
@@ -49,11 +49,11 @@ func open(pattern string, next http.HandlerFunc) path {
 	return path{Path{pattern, false}, nil, next}
 }
 
-func operators(pattern string, need func(*http.Request) Role, next http.HandlerFunc) path {
+func operators(pattern string, need func(*http.Request) privilege, next http.HandlerFunc) path {
 	return path{Path{pattern, false}, need, next}
 }
 
-func public(pattern string, need func(*http.Request) Role, next http.HandlerFunc) path {
+func public(pattern string, need func(*http.Request) privilege, next http.HandlerFunc) path {
 	return path{Path{pattern, true}, need, next}
 }
 
@@ -71,27 +71,27 @@ func (h handler) paths(metrics http.Handler) []path {
 		open("OPTIONS /readyz", h.readyz),
 		open("GET /metrics", metrics.ServeHTTP),
 
-		operators("POST /page/diff", always(BacksUp), previewEdit),
-		operators("GET /v1/access", always(Reads), h.access),
-		operators("GET /v1/security", always(Reads), h.security),
-		operators("GET /v1/disk", always(Reads), h.disk),
-		operators("GET /v1/status", always(Reads), h.status),
-		operators("GET /v1/debug", always(BacksUp), h.debug),
-		operators("GET /debug/pprof/{$}", always(BacksUp), h.profileList),
-		operators("GET /debug/pprof/{name}", always(BacksUp), h.profile),
-		operators("GET /v1/backup", always(BacksUp), h.backup),
-		operators("POST /v1/backup/stored", always(BacksUp), h.backupStored),
-		operators("GET /v1/verify", always(BacksUp), h.verify),
-		operators("GET /v1/outcome", always(Reads), h.outcome),
-		operators("POST /v1/outcome", always(Changes), h.outcome),
-		operators("GET /v1/restore", always(Reads), h.restorePlan),
-		operators("POST /v1/restore", always(Changes), h.restore),
-		operators("POST /v1/restore/subtree", always(Changes), h.restoreSubtree),
-		operators("GET /v1/routes", always(Reads), h.routes),
-		operators("POST /v1/routes", always(Changes), h.changeRoutes),
-		operators("GET /v1/upgrade", always(Reads), h.upgrade),
-		operators("GET /v1/members", always(Reads), h.members),
-		operators("DELETE /v1/sessions/{id}", always(Changes), h.endSession),
+		operators("POST /page/diff", always(backUp), previewEdit),
+		operators("GET /v1/access", always(viewAccess), h.access),
+		operators("GET /v1/security", always(inspect), h.security),
+		operators("GET /v1/disk", always(viewStatus), h.disk),
+		operators("GET /v1/status", always(viewStatus), h.status),
+		operators("GET /v1/debug", always(backUp), h.debug),
+		operators("GET /debug/pprof/{$}", always(backUp), h.profileList),
+		operators("GET /debug/pprof/{name}", always(backUp), h.profile),
+		operators("GET /v1/backup", always(backUp), h.backup),
+		operators("POST /v1/backup/stored", always(backUp), h.backupStored),
+		operators("GET /v1/verify", always(backUp), h.verify),
+		operators("GET /v1/outcome", always(inspect), h.outcome),
+		operators("POST /v1/outcome", always(administer), h.outcome),
+		operators("GET /v1/restore", always(inspect), h.restorePlan),
+		operators("POST /v1/restore", always(administer), h.restore),
+		operators("POST /v1/restore/subtree", always(administer), h.restoreSubtree),
+		operators("GET /v1/routes", always(viewStatus), h.routes),
+		operators("POST /v1/routes", always(administer), h.changeRoutes),
+		operators("GET /v1/upgrade", always(viewStatus), h.upgrade),
+		operators("GET /v1/members", always(viewStatus), h.members),
+		operators("DELETE /v1/sessions/{id}", always(administer), h.endSession),
 		h.operation("POST /v1/members/{name}", operation{
 			confirm: "members", effect: "this request changes the cluster membership",
 			enabled: h.cfg.ChangeMember != nil, done: "done",
@@ -128,36 +128,36 @@ func (h handler) paths(metrics http.Handler) []path {
 			lacking: "migrations are not supported by this server",
 			run:     func(r *http.Request) error { return h.cfg.Finalize(r.Context()) },
 		}),
-		operators("GET /v1/traffic", always(Reads), traffic),
-		operators("GET /v1/traffic/", always(Reads), traffic),
-		operators("/v1/limits", byMethod(Reads, Changes), limits),
-		operators("/v1/limits/", byMethod(Reads, Changes), limits),
-		operators("GET /v1/sessions", always(Reads), h.optional(h.cfg.Sessions,
+		operators("GET /v1/traffic", always(inspect), traffic),
+		operators("GET /v1/traffic/", always(inspect), traffic),
+		operators("/v1/limits", byMethod(inspect, administer), limits),
+		operators("/v1/limits/", byMethod(inspect, administer), limits),
+		operators("GET /v1/sessions", always(inspect), h.optional(h.cfg.Sessions,
 			"the session API is not enabled on this server")),
-		operators("GET /commands", always(Reads), h.commandList),
-		operators("GET /commands/{$}", always(Reads), h.commandList),
-		operators("/commands/{name}", roleFor, h.serveCommand),
+		operators("GET /commands", always(viewStatus), h.commandList),
+		operators("GET /commands/{$}", always(viewStatus), h.commandList),
+		operators("/commands/{name}", commandPrivilege, h.serveCommand),
 
-		public("GET /v1/tree", always(App), tree),
-		public("GET /v1/tree/find", always(App), tree),
-		public("GET /v1/tree/value", always(App), tree),
-		public("DELETE /v1/tree", always(Changes), tree),
-		public("GET /v1/locks", always(Reads), h.optional(h.cfg.Locks,
+		public("GET /v1/tree", always(readData), tree),
+		public("GET /v1/tree/find", always(readData), tree),
+		public("GET /v1/tree/value", always(readData), tree),
+		public("DELETE /v1/tree", always(changeData), tree),
+		public("GET /v1/locks", always(viewStatus), h.optional(h.cfg.Locks,
 			"the lock API is not enabled")),
-		public("GET /v1/shards", always(Reads), h.optional(h.cfg.Shards,
+		public("GET /v1/shards", always(viewStatus), h.optional(h.cfg.Shards,
 			"the shard API is not enabled")),
-		public("/v1/config/", byMethod(App, Changes),
+		public("/v1/config/", byMethod(readData, changeData),
 			h.optional(h.cfg.Configuration, "the configuration API is not enabled on this server")),
-		public("/v1/services", byMethod(Reads, Registers), services),
-		public("/v1/services/", byMethod(Reads, Registers), services),
-		public("/v1/http_sd", byMethod(Reads, Registers), services),
-		public("/v1/openapi.yaml", byMethod(Reads, Registers), services),
+		public("/v1/services", byMethod(viewStatus, register), services),
+		public("/v1/services/", byMethod(viewStatus, register), services),
+		public("/v1/http_sd", byMethod(viewStatus, register), services),
+		public("/v1/openapi.yaml", byMethod(viewStatus, register), services),
 		// These endpoints require the operator role, Changes, so that an application that may
 		// register instances cannot take other instances out of service.
-		public("PUT /v1/services/{service}/{id}/drain", always(Changes), services),
-		public("DELETE /v1/services/{service}/{id}/drain", always(Changes), services),
-		public("PUT /v1/services/{service}/-/policy", always(Changes), services),
-		public("DELETE /v1/services/{service}", always(Changes), services),
+		public("PUT /v1/services/{service}/{id}/drain", always(changeData), services),
+		public("DELETE /v1/services/{service}/{id}/drain", always(changeData), services),
+		public("PUT /v1/services/{service}/-/policy", always(changeData), services),
+		public("DELETE /v1/services/{service}", always(changeData), services),
 	}
 }
 

@@ -41,10 +41,10 @@ func respondsLate(r *http.Request) bool {
 // receive data that was written afterward. If it returns a refusal and started is false, it has
 // sent nothing.
 func (h handler) serveReauthorized(
-	role Role, next http.HandlerFunc, w http.ResponseWriter, r *http.Request,
+	need privilege, next http.HandlerFunc, w http.ResponseWriter, r *http.Request,
 ) (no *refusal, started bool) {
 	gated := &gatedWriter{ResponseWriter: w, access: h.cfg.Access, authorize: func() *refusal {
-		now, no := h.admit(r, role)
+		now, no := h.admit(r, need)
 		lost := func(id tiers.Identity) bool { return !slices.Contains(now.identities, id) }
 		if no == nil && slices.ContainsFunc(IdentitiesOf(r), lost) {
 			return refuse(http.StatusForbidden,

@@ -24,11 +24,10 @@ const referenceIntro = `# HTTP API reference
 
 Members and agents serve these endpoints on the admin listener ('--admin-listen').
 
-- **Roles.** Each endpoint lists the admin role that its caller needs.
-  Every role includes 'read', 'app' includes 'register', and 'change'
-  includes all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client certificate. Without
-  '--admin-users', loopback clients have every role,
-  unless '--trust-loopback=false' is set. See [security](../security.md).
+- **Roles.** Each endpoint lists the admin role that its caller needs. Where it lists only 'read', every role suffices.
+  'app' includes 'register', and 'change' includes all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client
+  certificate. With [default settings](../security.md#shared-hosts), loopback callers need no credential for the endpoints
+  marked "or local", and ACLs apply to them. The response header 'Strata-Token-File' names the local admin token's file.
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See
   [rate limiting](../traffic.md#rate-limits).
@@ -131,6 +130,9 @@ func newReferenceWriter(t *testing.T) *referenceWriter {
 			rw.Header().Set("Role", "none")
 			if p.need != nil {
 				rw.Header().Set("Role", strings.ReplaceAll(p.need(r).requirement(), `"`, "`"))
+			}
+			if p.need != nil && p.need(r).local {
+				rw.Header().Set("Role", rw.Header().Get("Role")+", or local")
 			}
 		})
 	}

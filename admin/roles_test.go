@@ -8,23 +8,30 @@ import (
 	"testing"
 )
 
-// endpointsByRoles lists every endpoint under the roles that may use it, so that a new route or
-// role needs a decision here.
+// endpointsByRoles lists every endpoint under the callers that may use it, so that a new route or
+// role needs a decision here. Two callers have no credential: "local" connects over loopback with
+// default settings, and "stranger" connects from another host while Access.Strangers is Reads.
 var endpointsByRoles = map[string][]string{
-	"unknown read register app backup change": {
+	"local stranger unknown read register app backup change": {
 		"GET /page/style.css", "GET /healthz", "GET /readyz", "GET /metrics",
 		"OPTIONS /healthz", "OPTIONS /readyz",
 	},
-	"read register app backup change": {
-		"GET /", "GET /v1/access", "GET /v1/security", "GET /v1/disk", "GET /v1/status",
-		"GET /v1/outcome", "GET /v1/restore", "GET /v1/routes", "GET /v1/upgrade", "GET /v1/members",
-		"GET /v1/traffic", "GET /v1/traffic/requests", "GET /v1/limits", "GET /v1/limits/trial",
-		"GET /v1/sessions", "GET /commands", "GET /commands/", "GET /commands/dump", "GET /v1/locks",
+	"local stranger read register app backup change": {
+		"GET /", "GET /v1/disk", "GET /v1/status", "GET /v1/routes", "GET /v1/upgrade",
+		"GET /v1/members", "GET /commands", "GET /commands/", "GET /commands/mntr",
+		"GET /commands/ruok", "GET /commands/srvr", "GET /commands/none", "GET /v1/locks",
 		"GET /v1/shards", "GET /v1/services", "GET /v1/services/api", "GET /v1/http_sd",
 		"GET /v1/openapi.yaml",
 	},
-	"register app change": {"PUT /v1/services/api/a", "DELETE /v1/services/api/a"},
-	"app backup change": {
+	"stranger read register app backup change": {"GET /v1/access"},
+	"read backup change": {
+		"GET /v1/security", "GET /v1/outcome", "GET /v1/restore", "GET /v1/traffic",
+		"GET /v1/traffic/requests", "GET /v1/limits", "GET /v1/limits/trial", "GET /v1/sessions",
+		"GET /commands/dump", "GET /commands/cons", "GET /commands/stat", "GET /commands/wchc",
+		"GET /commands/wchp", "GET /commands/restore",
+	},
+	"local register app change": {"PUT /v1/services/api/a", "DELETE /v1/services/api/a"},
+	"local app backup change": {
 		"GET /v1/tree", "GET /v1/tree/find", "GET /v1/tree/value", "GET /v1/config/value",
 		"HEAD /v1/config/value", "GET /v1/config/values", "GET /v1/config/releases/sale/diff",
 	},
@@ -37,7 +44,10 @@ var endpointsByRoles = map[string][]string{
 		"POST /v1/outcome", "POST /v1/restore", "POST /v1/restore/subtree", "POST /v1/routes",
 		"DELETE /v1/sessions/1", "POST /v1/members/two", "POST /v1/prepare-stop", "POST /v1/leave",
 		"POST /v1/upgrade", "POST /v1/finalize", "PUT /v1/limits", "DELETE /v1/limits",
-		"POST /commands/restore", "GET /commands/stat_reset", "DELETE /v1/tree",
+		"POST /commands/restore", "GET /commands/stat_reset",
+	},
+	"local change": {
+		"DELETE /v1/tree",
 		"PUT /v1/config/value", "PUT /v1/config/rollback", "PUT /v1/config/releases/sale/pause",
 		"PUT /v1/services/api/a/drain", "DELETE /v1/services/api/a/drain",
 		"PUT /v1/services/api/-/policy", "DELETE /v1/services/api",
@@ -50,6 +60,9 @@ func TestEveryEndpointAdmitsExactlyItsRoles(t *testing.T) {
 		users = append(users, User{Name: role.String(), Role: role, Token: role.String()})
 	}
 	h, _ := guardedHandler(t, &Access{Users: func() []User { return users }})
+	byDefault, _ := guardedHandler(t, &Access{Strangers: Reads})
+	withToken, _ := guardedHandler(t,
+		&Access{Strangers: Reads, LocalToken: "local", LocalTokenOptional: true})
 	routes, untested := http.NewServeMux(), make(map[string]bool)
 	for _, p := range (handler{}).paths(http.NotFoundHandler()) {
 		routes.Handle(p.Pattern, http.NotFoundHandler())
@@ -61,19 +74,65 @@ func TestEveryEndpointAdmitsExactlyItsRoles(t *testing.T) {
 			method, path, _ := strings.Cut(endpoint, " ")
 			_, pattern := routes.Handler(httptest.NewRequest(method, path, nil))
 			delete(untested, pattern)
-			for _, u := range users {
-				code, text := testRequest{method: method, path: path, from: loopbackIP, to: loopbackIP,
-					header: map[string]string{"Authorization": "Bearer " + u.Token}}.status(t, h)
+			check := func(name string, h http.Handler, r testRequest) {
+				r.method, r.path, r.to, r.host = method, path, r.from, "localhost"
+				code, text := r.status(t, h)
 				admitted := code != http.StatusForbidden && code != http.StatusUnauthorized
-				if want := slices.Contains(strings.Fields(roles), u.Name); admitted != want {
-					t.Errorf("%s as %s = %d %.100s, want admitted = %v", endpoint, u.Name, code, text, want)
+				if want := slices.Contains(strings.Fields(roles), name); admitted != want {
+					t.Errorf("%s as %s = %d %.100s, want admitted = %v", endpoint, name, code, text, want)
 				}
 			}
+			for _, u := range users {
+				check(u.Name, h, testRequest{from: loopbackIP, header: bearer(u.Token)})
+			}
+			for _, h := range []http.Handler{byDefault, withToken} {
+				check("local", h, testRequest{from: loopbackIP})
+				check("stranger", h, testRequest{from: remoteIP})
+				check("unknown", h, testRequest{from: loopbackIP, header: bearer("stale")})
+			}
+			check("change", withToken, testRequest{from: loopbackIP, header: bearer("local")})
 		}
 	}
 	for pattern, guarded := range untested {
 		if guarded {
 			t.Errorf("route %s is missing from endpointsByRoles", pattern)
 		}
+	}
+}
+
+func bearer(token string) map[string]string {
+	return map[string]string{"Authorization": "Bearer " + token}
+}
+
+func TestAccessOfLoopbackCallerWithoutCredential(t *testing.T) {
+	users := func() []User { return []User{{Name: "alice", Role: Changes, Token: "other"}} }
+	for name, x := range map[string]struct {
+		access                 Access
+		host                   string
+		wantStatus, wantBackup int
+	}{
+		"default":          {Access{}, "localhost", 200, 401},
+		"rebound name":     {Access{}, "page.example", 403, 401},
+		"optional token":   {Access{LocalToken: "t", LocalTokenOptional: true}, "localhost", 200, 401},
+		"token":            {Access{LocalToken: "t"}, "localhost", 401, 401},
+		"trusted":          {Access{TrustLoopback: true}, "localhost", 200, 200},
+		"trusted, token":   {Access{TrustLoopback: true, LocalToken: "t"}, "localhost", 401, 401},
+		"trusted, users":   {Access{TrustLoopback: true, Users: users}, "localhost", 401, 401},
+		"optional, users":  {Access{LocalToken: "t", LocalTokenOptional: true, Users: users}, "localhost", 401, 401},
+		"remote role only": {Access{Strangers: Changes, LocalToken: "t"}, "localhost", 401, 401},
+	} {
+		h, _ := guardedHandler(t, &x.access)
+		for path, want := range map[string]int{"/v1/status": x.wantStatus, "/v1/backup": x.wantBackup} {
+			r := testRequest{method: "GET", path: path, from: loopbackIP, to: loopbackIP, host: x.host}
+			if code, text := r.status(t, h); code != want {
+				t.Errorf("%s: GET %s = %d %.100s, want %d", name, path, code, text, want)
+			}
+		}
+	}
+}
+
+func TestZeroPrivilegeAdmitsNobody(t *testing.T) {
+	if (privilege{}).admits(caller{role: Changes, signedIn: true}) {
+		t.Error("the zero privilege admits the role change, want nobody")
 	}
 }

@@ -12,9 +12,15 @@ type callerKey struct{}
 // caller describes the client of an authorized request.
 type caller struct {
 	name       string
-	role       Role
+	role       Role // zero if the caller is admitted only to certain endpoints
 	signedIn   bool
 	identities []tiers.Identity
+}
+
+// isOperator reports whether the caller may see paths and session IDs regardless of ACLs. The role
+// Reads permits that only with a credential.
+func (c caller) isOperator() bool {
+	return c.role.satisfies(BacksUp) || c.role == Reads && c.signedIn
 }
 
 func callerOf(r *http.Request) caller {
@@ -37,3 +43,7 @@ func SignedIn(r *http.Request) bool { return callerOf(r).signedIn }
 // IdentitiesOf returns the ACL identities that Access.Identities has assigned to the caller. The
 // result is empty for a caller without credentials, and must not be modified.
 func IdentitiesOf(r *http.Request) []tiers.Identity { return callerOf(r).identities }
+
+// IsOperator reports whether the caller may see paths and session IDs regardless of ACLs, as in the
+// responses of /v1/traffic and /v1/sessions.
+func IsOperator(r *http.Request) bool { return callerOf(r).isOperator() }

@@ -176,7 +176,7 @@ def a_busy_znode_drives_nobody():
 
 
 def callers_over_http_are_told_to_come_again():
-    (member,) = single()
+    (member,) = single("--trust-loopback")
 
     def code(path):
         try:

@@ -78,10 +78,12 @@ type adminFrontend struct {
 //	mux.Handle("/strata/", http.StripPrefix("/strata", srv.AdminHandler()))
 //
 // Config.Admin controls access, as on the admin listener. Requests that a reverse proxy forwards
-// over loopback count as local, so set AdminConfig.UsersFile in that case. The handler responds
-// with 503 before a node is being opened and after Close.
+// over loopback count as local, so set AdminConfig.UsersFile in that case. Commands do not know
+// the application's port, so pass them the local admin token with --admin-token-file. The handler
+// responds with 503 before a node is being opened and after Close.
 func (s *Server) AdminHandler() http.Handler {
 	s.admin.mounted.Store(true)
+	s.adminAuth.local.mount(s.log)
 	return &s.admin
 }
 
@@ -96,10 +98,16 @@ func (a *adminFrontend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // startAdmin creates the backends and starts the admin API, unless an earlier attempt to open the
 // node has done so. The self argument describes a coord.Node, and is nil for an agent.Agent. The
 // members argument lists the addresses to which an agent connects.
-func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) error {
+func (s *Server) startAdmin(
+	self *admin.Status, asAgent bool, members []string, node nodeFacts,
+) error {
 	if s.admin.handler.Load() != nil {
 		if (self != nil) != (s.member != nil) || asAgent != (s.agent != nil) {
 			return fmt.Errorf("open node: %w: an earlier attempt to open this server used a different role",
+				tiers.ErrBadArguments)
+		}
+		if node.hasCredentials && !s.adminAuth.local.required && s.adminAuth.local.token != nil {
+			return fmt.Errorf("open node: %w: an earlier attempt to open this server had no credentials: use a new server",
 				tiers.ErrBadArguments)
 		}
 		return nil
@@ -112,7 +120,7 @@ func (s *Server) startAdmin(self *admin.Status, asAgent bool, members []string) 
 	if asAgent {
 		s.agent = &agentBackend{srv: s, members: slices.Clone(members)}
 	}
-	if err := s.adminAuth.issueLocalToken(s.admin.listener, s.log); err != nil {
+	if err := s.adminAuth.local.issue(&s.cfg, s.admin.listener, node, s.log); err != nil {
 		return fmt.Errorf("start the admin API: %w", err)
 	}
 	h, err := admin.Handler(s.adminConfig())

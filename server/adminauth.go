@@ -10,7 +10,6 @@ import (
 
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/zkcompat"
@@ -27,7 +26,7 @@ type adminAuth struct {
 	certs *zkcompat.Certificates      // nil without TLS
 	users *reload.Value[[]admin.User] // nil without a users file
 	super identity.SuperUsers
-	local *localtoken.Token // nil unless loopback clients need a token; see issueLocalToken
+	local localAdmin
 }
 
 func loadAdminAuth(c *Config, log *slog.Logger) (a *adminAuth, err error) {
@@ -71,31 +70,6 @@ func (a *adminAuth) reload() error {
 	return errors.Join(errs...)
 }
 
-// issueLocalToken creates the token for local clients of the listener l, if one is configured. If
-// the token cannot be stored, local clients lose their access but the server still starts, because
-// the cause may be a full disk.
-func (a *adminAuth) issueLocalToken(l net.Listener, log *slog.Logger) (err error) {
-	if a.cfg.LocalTokenDir == "" {
-		return nil
-	}
-	a.local, err = localtoken.New(a.cfg.LocalTokenDir, l.Addr().(*net.TCPAddr).AddrPort())
-	if err != nil {
-		return err
-	}
-	if err := a.local.Write(); err != nil {
-		log.Error("failed to write the local admin token: local commands cannot authenticate until a retry succeeds",
-			"err", err)
-	}
-	return nil
-}
-
-// close deletes the local token.
-func (a *adminAuth) close() {
-	if a.local != nil {
-		_ = a.local.Remove() // a token that remains on disk is no longer valid
-	}
-}
-
 // currentUsers returns the users of the file, followed by the super users' certificates.
 func (a *adminAuth) currentUsers() (users []admin.User) {
 	if a.users != nil {
@@ -119,7 +93,7 @@ func (a *adminAuth) allIdentities() (all [][]tiers.Identity) {
 	for _, u := range a.currentUsers() {
 		all = append(all, a.identitiesOf(u))
 	}
-	if a.local != nil {
+	if a.local.token != nil {
 		all = append(all, a.identitiesOf(admin.User{Role: admin.Changes}))
 	}
 	return all
@@ -130,7 +104,7 @@ func (a *adminAuth) allIdentities() (all [][]tiers.Identity) {
 func (a *adminAuth) access(isMember bool) *admin.Access {
 	access := &admin.Access{
 		Hosts: slices.Clone(a.cfg.Hosts), Discovery: discoveryRoles[a.cfg.OpenDiscovery],
-		Users: a.currentUsers,
+		Users: a.currentUsers, TrustLoopback: a.cfg.Loopback == "all",
 	}
 	if a.cfg.RemoteReads {
 		access.Strangers, access.TrustedNetwork = admin.Reads, true
@@ -138,8 +112,9 @@ func (a *adminAuth) access(isMember bool) *admin.Access {
 	if host, err := os.Hostname(); err == nil {
 		access.Hosts = append(access.Hosts, host)
 	}
-	if a.local != nil {
-		access.LocalToken, access.LocalTokenFile = a.local.Value, a.local.File
+	if t := a.local.token; t != nil {
+		access.LocalToken, access.LocalTokenFile = t.Value, t.File
+		access.LocalTokenOptional = !a.local.required
 	}
 	if isMember {
 		access.Identities = a.identitiesOf
@@ -166,7 +141,7 @@ func (a *adminAuth) warnIfRestricted(addr net.Addr, log *slog.Logger) {
 	}
 	served := "only /healthz, /readyz and /metrics"
 	if a.cfg.RemoteReads {
-		served = "read-only endpoints, excluding backups,"
+		served = "the status, services, locks and shards"
 	}
 	if discoveryRoles[a.cfg.OpenDiscovery] != 0 {
 		served = "service discovery and " + served

@@ -73,7 +73,7 @@ func (c *servedCluster) open(i int) (*Server, *coord.Node) {
 }
 
 func (c *servedCluster) listen() *Server {
-	srv, err := Listen(Config{Logger: slog.New(slog.DiscardHandler)})
+	srv, err := Listen(Config{Admin: AdminConfig{Loopback: "all"}})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -338,7 +338,7 @@ func TestTrafficReportNamesMembersThatCountLess(t *testing.T) {
 			}
 		}
 		wantNoServer()
-		srv := start(t, node, Config{Logger: slog.New(slog.DiscardHandler)})
+		srv := start(t, node, Config{Admin: AdminConfig{Loopback: "all"}})
 		r := c.get(c.servers[0], "/v1/traffic/cluster")
 		if !r.Coverage.Complete() || len(r.Notes) == 0 || !strings.HasPrefix(r.Notes[0], "Member m1 counts only") {
 			t.Errorf("coverage = %+v with the notes %q, want both members and a note on m1", r.Coverage, r.Notes)

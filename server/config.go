@@ -101,15 +101,25 @@ type ZKConfig struct {
 
 // AdminConfig configures access to the admin API. Changed files are reloaded automatically.
 //
-// By default, loopback clients have full access, and other hosts can reach only /healthz, /readyz
-// and /metrics.
+// By default, other hosts can reach only /healthz, /readyz and /metrics, and loopback clients need
+// the local admin token to bypass ACLs. That token has the role "change". At each start, the server
+// writes it to the private file admin-PORT.token in the node's directory, or in a temporary
+// directory if the node has none. The strata command uses the token if it can read the file.
 type AdminConfig struct {
 	// UsersFile is a YAML file of users with a role and a token or certificate. With it, every
 	// client must authenticate, and remote clients must use TLS.
 	UsersFile string
-	// LocalTokenDir, if not empty, makes loopback clients authenticate. The server writes a token
-	// with the role "change" to the private file admin-PORT.token in this directory, which may be
-	// the node's. The strata command uses that token if it can read the file.
+	// Loopback is the access of loopback clients without a credential:
+	//
+	//   - "": the status, registrations and the other endpoints that apply ACLs, with the
+	//     permissions of world:anyone. It means "none" with Config.ZK.EnforceAuthSchemes, and for
+	//     an agent with its own credentials, whose permissions these clients would share.
+	//   - "none": only probes, metrics and OpenDiscovery.
+	//   - "all": every endpoint, including backups. The server then has no local admin token.
+	//
+	// With admin users or LocalTokenDir, these clients always have the access of "none".
+	Loopback string
+	// LocalTokenDir, if not empty, is the directory of the local admin token.
 	LocalTokenDir string
 	// CertFile and KeyFile enable TLS on Config.AdminListen. CAFile holds the CAs that sign the
 	// users' certificates.
@@ -120,8 +130,8 @@ type AdminConfig struct {
 	// OpenDiscovery is the access to HTTP service discovery without credentials: "none" (the
 	// default), "read" or "register".
 	OpenDiscovery string
-	// RemoteReads gives other hosts the read role while there is no UsersFile, and then also
-	// accepts the local admin token from them.
+	// RemoteReads lets other hosts view the status, services, locks and shards while there is no
+	// UsersFile, and then also accepts the local admin token from them.
 	RemoteReads bool
 	// DisableBackup and DisableRestore turn off /v1/backup and /v1/restore.
 	DisableBackup, DisableRestore bool

@@ -14,7 +14,7 @@ import (
 // Agents and the server's clients must share one gate, or the member would allow twice the rate.
 func TestStartSharesDefaultGateOfMember(t *testing.T) {
 	node := openNode(t, memberConfig(t))
-	srv := start(t, node, Config{AdminListen: "127.0.0.1:0"})
+	srv := start(t, node, Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
 	if srv.api.limits.Gate != defaultGateOf(node) {
 		t.Error("the server and the member use different gates")
 	}

@@ -86,7 +86,7 @@ func TestServerWithoutLoggerAuditsToNodeLogger(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var log lockedText
-			srv, err := Listen(Config{AdminListen: "127.0.0.1:0"})
+			srv, err := Listen(Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
 			mustDo(t, "listen", err)
 			defer srv.Close()
 			cfg := memberConfig(t)

@@ -45,7 +45,7 @@ func (s *Server) OpenNode(ctx context.Context, cfg coord.Config) (*coord.Node, e
 	if len(cfg.Routes) > 0 {
 		self.Routes = adminRoutes(cfg.Routes)
 	}
-	if err := s.startEarlyListeners(&self, !isMember, cfg.Join); err != nil {
+	if err := s.startEarlyListeners(&self, !isMember, cfg.Join, factsOfConfig(&cfg)); err != nil {
 		return nil, err
 	}
 	s.completeNodeConfig(&cfg)
@@ -94,7 +94,7 @@ func (s *Server) OpenAgent(ctx context.Context, cfg agent.Config) (*agent.Agent,
 		return nil, err
 	}
 	defer end()
-	if err := s.startEarlyListeners(nil, true, cfg.Members); err != nil {
+	if err := s.startEarlyListeners(nil, true, cfg.Members, factsOfAgentConfig(&cfg)); err != nil {
 		return nil, err
 	}
 	cfg.Traffic, cfg.Logger = s.api.requests.Sink, s.logs.loggerForNode(cfg.Logger)
@@ -134,8 +134,10 @@ func (s *Server) beginOpen(ctx context.Context) (_ context.Context, end func(), 
 
 // startEarlyListeners starts the admin API and DNS, which respond while the node is opening. Its
 // arguments are those of startAdmin.
-func (s *Server) startEarlyListeners(self *admin.Status, asAgent bool, members []string) error {
-	if err := s.startAdmin(self, asAgent, members); err != nil {
+func (s *Server) startEarlyListeners(
+	self *admin.Status, asAgent bool, members []string, node nodeFacts,
+) error {
+	if err := s.startAdmin(self, asAgent, members, node); err != nil {
 		return err
 	}
 	return s.startDNS()
@@ -153,14 +155,14 @@ func (s *Server) adopt(node Node) error {
 		}
 		status := n.Status()
 		self := admin.Status{Member: n.Name(), Role: string(status.Role), Address: status.Address}
-		if err := s.startEarlyListeners(&self, agentconn.Of(n) != nil, nil); err != nil {
+		if err := s.startEarlyListeners(&self, agentconn.Of(n) != nil, nil, factsOfNode(n)); err != nil {
 			return err
 		}
 		return s.attachNode(n)
 	}
 	if a, ok := node.(*agent.Agent); ok && a != nil {
 		s.logs.nodeOutput.Store(entryOf(a).Log.Output)
-		if err := s.startEarlyListeners(nil, true, nil); err != nil {
+		if err := s.startEarlyListeners(nil, true, nil, factsOfNode(a)); err != nil {
 			return err
 		}
 		return s.attachAgent(a)

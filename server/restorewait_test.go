@@ -19,7 +19,7 @@ import (
 func TestRestoreOverHTTPWaitsForLockHolderWithLongSession(t *testing.T) {
 	const sessionTimeout = 3 * time.Minute
 	withSimulatedNetwork(t, func(t *testing.T, network *simnet.Net) {
-		s, err := Listen(Config{})
+		s, err := Listen(Config{Admin: AdminConfig{Loopback: "all"}})
 		mustDo(t, "create a server", err)
 		defer s.Close()
 		host := network.Host("127.0.0.1")

@@ -135,7 +135,7 @@ func TestStartServesEveryRole(t *testing.T) {
 				t.Fatal(err)
 			}
 			await(t, base+"/v1/locks", "^200.*/locks/"+c.name)
-			await(t, base+"/commands/stats", `^200.*"node_count" ?: ?[1-9]`)
+			await(t, base+"/commands/srvr", `^200.*"node_count" ?: ?[1-9]`)
 		})
 	}
 }

@@ -63,7 +63,7 @@ func (c *describedCluster) Write(b []byte) (int, error) {
 func (c *describedCluster) serve(i int, node func() Node) {
 	network, addr := c.Network(i), c.Host(i)+simulatedClientPort
 	c.Go(i, func(ctx context.Context) {
-		s, err := Listen(Config{})
+		s, err := Listen(Config{Admin: AdminConfig{Loopback: "all"}})
 		if err == nil {
 			defer s.Close()
 			s.zkListener, err = network.Listen(addr)
@@ -378,7 +378,8 @@ func TestAutoInstanceListsItsOwnSession(t *testing.T) {
 	cfg := memberConfig(t)
 	cfg.Role, cfg.Voters, cfg.Tag = coord.Auto, 1, "fleet"
 	node := openNode(t, cfg)
-	base := "http://" + start(t, node, Config{AdminListen: "127.0.0.1:0"}).Addrs().Admin.String()
+	srv := start(t, node, Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
+	base := "http://" + srv.Addrs().Admin.String()
 	held, err := lock.New(node, "/locks/auto").Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)

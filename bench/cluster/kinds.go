@@ -86,7 +86,7 @@ func StrataWithAgents(binary string, members int) Kind {
 				args = append(args, "--insecure-members", "--admin-listen", strataAdminAddr)
 			}
 			if c.kind.admin {
-				args = append(args, "--admin-listen", c.addr(i, portAdmin))
+				args = append(args, "--admin-listen", c.addr(i, portAdmin), "--trust-loopback")
 			}
 			if c.kind.tick > 0 {
 				args = append(args, "--tick", c.kind.tick.String())

@@ -72,7 +72,7 @@ func (g *garbageReader) Read(b []byte) (int, error) {
 
 func TestRestoreRejectsInvalidBackupAtItsFirstBytes(t *testing.T) {
 	t.Parallel()
-	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
+	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"), "--trust-loopback")
 	var sent garbageReader
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
 		"http://"+m.addrs["admin"]+"/v1/restore", &sent)

@@ -129,28 +129,11 @@ func TestUntrustedLoopbackProtectsPeerPort(t *testing.T) {
 
 func TestConflictingSecuritySettingsAreRejected(t *testing.T) {
 	for line, want := range map[string]string{
-		"serve --check --super-user admin":                           "--super-user: entry 1",
-		"serve --check --super-user sasl:ops --trust-loopback":       "cannot be combined",
-		"serve --check --tls-dir missing":                            "missing",
-		"agent --check --members 127.0.0.1:1 --trust-loopback=false": "needs --dir",
+		"serve --check --super-user admin":                     "--super-user: entry 1",
+		"serve --check --super-user sasl:ops --trust-loopback": "cannot be combined",
+		"serve --check --tls-dir missing":                      "missing",
 	} {
 		expectCommand(t, line, 1, want)
-	}
-}
-
-func TestInstallationThatTrustsLoopbackIsWarned(t *testing.T) {
-	for config, want := range map[string]bool{
-		"name: one": true, "trust-loopback: true": false, "trust-loopback: false": false,
-	} {
-		s, _, err := parse(t, config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var log strings.Builder
-		s.WarnIfLoopbackTrusted(s.Logger(&log))
-		if got := strings.Contains(log.String(), "set trust-loopback to false"); got != want {
-			t.Errorf("configuration %q: log = %q, want a warning: %v", config, log.String(), want)
-		}
 	}
 }
 

@@ -66,7 +66,7 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 	root := t.TempDir()
 	oneAddr, twoAddr, twoAdmin, twoZK := unusedAddress(t), unusedAddress(t), unusedAddress(t), unusedAddress(t)
 	twoFlags := []string{"--bind", twoAddr, "--role", "replica", "--join", oneAddr,
-		"--admin-listen", twoAdmin, "--zk-listen", twoZK}
+		"--admin-listen", twoAdmin, "--zk-listen", twoZK, "--trust-loopback"}
 	startOne := func(fork string) *member {
 		return startMember(t, "one", filepath.Join(root, fork, "one"), "--bind", oneAddr,
 			"--zk-listen", "127.0.0.1:0")

@@ -6,11 +6,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -90,9 +89,11 @@ func TestAgentOfEarlierReleasesStillRequiresLocalToken(t *testing.T) {
 
 func (w *workspace) expectCredentialRequired(s *launch.Server) {
 	w.t.Helper()
-	_, err := s.Get("/v1/status")
-	if !strings.Contains(fmt.Sprint(err), "401 Unauthorized") {
-		w.t.Errorf("local request without a credential = %v, want status 401", err)
+	response, err := http.Get("http://" + s.Admin + "/v1/status") // s.Get would find the token
+	check(w.t, err)
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusUnauthorized {
+		w.t.Errorf("local request without a credential = %s, want status 401", response.Status)
 	}
 }
 

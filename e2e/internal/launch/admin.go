@@ -8,15 +8,25 @@ import (
 	"net"
 	"net/http"
 	"strings"
+
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
 
 // Request sends a request to the admin listener, and returns the response's body. A status other
 // than 200 for GET, or 2xx for other methods, is also an error. The connection is not reused,
-// because the server would count it.
+// because the server would count it. If the server requires its local admin token, Request repeats
+// the request with that.
 func (s *Server) Request(method, target, confirm, body string) (string, error) {
+	return s.request(method, target, confirm, body, "")
+}
+
+func (s *Server) request(method, target, confirm, body, token string) (string, error) {
 	request, err := http.NewRequest(method, "http://"+s.Admin+target, strings.NewReader(body))
 	if err != nil {
 		return "", err
+	}
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
 	}
 	if confirm != "" {
 		request.Header.Set("Strata-Confirm", confirm)
@@ -32,6 +42,11 @@ func (s *Server) Request(method, target, confirm, body string) (string, error) {
 		return "", err
 	}
 	defer response.Body.Close()
+	if response.StatusCode == http.StatusUnauthorized && token == "" {
+		if t, err := localtoken.Read(response.Header.Get(localtoken.Header)); err == nil {
+			return s.request(method, target, confirm, body, t.Value)
+		}
+	}
 	content, err := io.ReadAll(response.Body)
 	ok := response.StatusCode == http.StatusOK ||
 		method != http.MethodGet && response.StatusCode/100 == 2

@@ -26,7 +26,7 @@ func Find(dir string) (*Token, error) {
 		}
 	}
 	if newest == nil {
-		return nil, fmt.Errorf("find the local admin token in %s: %w: specify the data directory of a running process with an admin listener and --trust-loopback=false", dir, fs.ErrNotExist)
+		return nil, fmt.Errorf("find the local admin token in %s: %w: specify the data directory of a running process that has an admin listener, and does not have --trust-loopback", dir, fs.ErrNotExist)
 	}
 	return Read(filepath.Join(dir, newest.Name()))
 }

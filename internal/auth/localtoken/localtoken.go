@@ -42,6 +42,7 @@ type Token struct {
 	File  string
 	addr  netip.AddrPort
 
+	createdDir   bool   // Write has created the directory of File
 	stopRetrying func() // nil unless Write has failed
 }
 
@@ -75,7 +76,9 @@ func IsFile(name string) bool {
 // If Write fails, as it does on a full disk, it keeps retrying in the background until Remove is
 // called. The retries do not create the directory. Write may be called only once.
 func (t *Token) Write() error {
-	err := errors.Join(os.MkdirAll(filepath.Dir(t.File), 0o700), t.writeFile())
+	_, err := os.Lstat(filepath.Dir(t.File))
+	t.createdDir = errors.Is(err, fs.ErrNotExist)
+	err = errors.Join(os.MkdirAll(filepath.Dir(t.File), 0o700), t.writeFile())
 	if err == nil {
 		return nil
 	}
@@ -110,12 +113,18 @@ func (t *Token) writeFile() error {
 	return errors.Join(err, f.Close())
 }
 
-// Remove stops the retries of Write, and deletes the token's file if it exists.
+// Remove stops the retries of Write, and deletes the token's file if it exists. It also deletes a
+// directory that Write has created and that is now empty, so that neither a temporary directory nor
+// that of a refused start remains.
 func (t *Token) Remove() error {
 	if t.stopRetrying != nil {
 		t.stopRetrying()
 	}
-	return t.removeFile()
+	err := t.removeFile()
+	if t.createdDir {
+		_ = os.Remove(filepath.Dir(t.File)) // fails if the directory has other files
+	}
+	return err
 }
 
 func (t *Token) removeFile() error {

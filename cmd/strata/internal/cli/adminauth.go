@@ -132,10 +132,12 @@ func verifyServer(
 }
 
 // localTokenFor returns the local admin token that a server has named in its response to a request
-// without credentials. It returns nil if the server has no such token.
+// without credentials. It returns nil if the server has no such token, or if the request may have
+// changed something and must not be repeated. A successful GET is worth repeating, because its
+// response omits what ACLs hide.
 func localTokenFor(r *http.Request, response *http.Response) (*localtoken.Token, error) {
 	file := response.Header.Get(localtoken.Header)
-	if response.StatusCode != http.StatusUnauthorized || file == "" {
+	if file == "" || response.StatusCode != http.StatusUnauthorized && r.Method != http.MethodGet {
 		return nil, nil
 	}
 	token, err := localtoken.Read(file)

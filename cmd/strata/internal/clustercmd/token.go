@@ -13,8 +13,9 @@ func NewToken() *cobra.Command {
 		Use:   "token DIR",
 		Short: "Print the local admin token, to sign in to the console",
 		Long: `Print the local admin token of the running member or agent whose data directory is
-DIR. The token has the role change, and is valid until the process exits. A process has one only
-with --trust-loopback=false.`,
+DIR. The token has the role change, and is valid until the process exits. A process with
+--trust-loopback has none. An agent without --dir keeps it in a temporary directory, which its
+responses with status 401 name.`,
 		Example: `  strata token /var/lib/strata`,
 		Args:    cli.Args(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -22,7 +22,6 @@ func StartMember(
 		return nil, nil, fmt.Errorf("start the member: %w", settings.WithFlagNames(err))
 	}
 	p.log = p.srv.Logger()
-	s.WarnIfLoopbackTrusted(p.log)
 	if node, err = p.openMember(ctx, s, routes); err != nil {
 		return nil, nil, errors.Join(err, p.close())
 	}

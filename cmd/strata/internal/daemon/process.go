@@ -67,7 +67,6 @@ func runProcess(
 		return settings.WithFlagNames(err)
 	}
 	p.log = p.srv.Logger()
-	s.WarnIfLoopbackTrusted(p.log)
 	p.systemd = sdnotify.New(p.log)
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.files.open(s.Sync, s.SyncFile, s.SyncAgain, p.log); err != nil {

@@ -155,7 +155,6 @@ func (p *process) openMember(
 	if err != nil {
 		return nil, settings.ExplainMemberError(err, s)
 	}
-	s.RecordDefaults(p.log)
 	return node, nil
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -39,14 +38,6 @@ func (h *host) checkListeners(ctx context.Context) error {
 			host, _, _ := net.SplitHostPort(*addr)
 			*addr = net.JoinHostPort(host, "0")
 		}
-	}
-	if c.Admin.LocalTokenDir != "" { // the token must not create the member's data directory
-		dir, err := os.MkdirTemp(h.zoo.DataDir, "strata-token")
-		if err != nil {
-			return fmt.Errorf("check the admin listener: %w", err)
-		}
-		defer func() { _ = os.RemoveAll(dir) }() // a leftover token is valid for no listener
-		c.Admin.LocalTokenDir = dir
 	}
 	s, err := server.Listen(c)
 	if err != nil {

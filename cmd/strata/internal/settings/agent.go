@@ -82,7 +82,7 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 	}
 	errs.AddIf(s.sessionTimeout <= 0, "--session-timeout %v: must be positive", s.sessionTimeout)
 	errs.AddIf(s.failoverTimeout <= 0, "--failover-timeout %v: must be positive", s.failoverTimeout)
-	errs.Add(s.completeAgentTrust(flags))
+	s.completeTrust(flags, s.Dir, false)
 	s.applyListenerDefaults(flags)
 	s.fitClientMemory(flags)
 	s.mirrorBytes = s.fitMemory(flags, "mirror-bytes", s.mirrorBytes, 4)

@@ -38,7 +38,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 		errs.Add(err)
 		return nil, errs
 	}
-	s.applyMigratedDefaults(flags)
+	s.applyMigratedDefaults()
 	errs.Add(s.completeSecurity(flags))
 	if s.zoo != nil {
 		s.classifyZooKeys()

@@ -6,7 +6,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -49,68 +48,56 @@ func readAgent(t *testing.T, args ...string) *Common {
 	return &s.Common
 }
 
-func expectTrust(t *testing.T, what string, s *Common, wantToken bool, wantWarning string) {
+// markDir makes dir look like that of a process of release 0.11.0 with protected data.
+func markDir(t *testing.T, dir string) string {
 	t.Helper()
-	if got := s.listeners.Admin.LocalTokenDir != ""; got != wantToken {
-		t.Errorf("%s: local users need a token = %v, want %v", what, got, wantToken)
+	if err := os.WriteFile(filepath.Join(dir, localtoken.RequiredFile), nil, 0o600); err != nil {
+		t.Fatal(err)
 	}
-	var log strings.Builder
-	s.WarnIfLoopbackTrusted(s.Logger(&log))
-	if got := log.String(); (got == "") != (wantWarning == "") || !strings.Contains(got, wantWarning) {
-		t.Errorf("%s: log = %q, want %q", what, got, wantWarning)
-	}
+	return dir
 }
 
-func TestLocalUsersAreDistrustedWhateverTheDirectorysAge(t *testing.T) {
+func TestAccessOfLocalUsersFollowsMemberSettings(t *testing.T) {
+	const yaml = "name: one\n"
+	zoo, marked := "clientPort=2181\ndataDir="+t.TempDir()+"\n", markDir(t, t.TempDir())
 	for name, x := range map[string]struct {
-		read  func(t *testing.T, dir string, flags ...string) *Common
-		store func(t *testing.T, dir string)
+		config string
+		flags  []string
+		want   string
 	}{
-		"agent with --tls-dir": {func(t *testing.T, dir string, flags ...string) *Common {
-			return readAgent(t, append(flags, "--tls-dir", "web", "--dir", dir)...)
-		}, storeCache},
-		"agent with STRATA_TLS_DIR": {func(t *testing.T, dir string, flags ...string) *Common {
-			t.Setenv("STRATA_TLS_DIR", "web")
-			return readAgent(t, append(flags, "--dir", dir)...)
-		}, storeCache},
-		"member with a zoo.cfg": {func(t *testing.T, dir string, flags ...string) *Common {
-			s, _, err := parse(t, "clientPort=2181\ndataDir="+t.TempDir()+"\n",
-				append(flags, "--data-dir", dir)...)
-			if err != nil {
-				t.Fatal(err)
-			}
-			return &s.Common
-		}, storeMember},
+		"default":          {yaml, nil, ""},
+		"trusted":          {yaml, []string{"--trust-loopback"}, "all"},
+		"trusted in file":  {"trust-loopback: true\n", nil, "all"},
+		"distrusted":       {yaml, []string{"--trust-loopback=false"}, "none"},
+		"false in file":    {"trust-loopback: false\n", nil, "none"},
+		"TLS directory":    {yaml, []string{"--tls-dir=one"}, "none"},
+		"super user":       {yaml, []string{"--super-user=sasl:ops"}, "none"},
+		"zoo.cfg":          {zoo, nil, "none"},
+		"trusted zoo.cfg":  {zoo, []string{"--trust-loopback"}, "all"},
+		"marked directory": {yaml, []string{"--data-dir", marked}, "none"},
+		"trusted, marked":  {yaml, []string{"--data-dir", marked, "--trust-loopback"}, "all"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			dir := filepath.Join(t.TempDir(), "new")
-			expectTrust(t, "new directory", x.read(t, dir), true, "")
-
-			x.store(t, mkdir(t, dir))
-			s := x.read(t, dir)
-			expectTrust(t, "directory with data", s, true, "")
-			expectTrust(t, "--trust-loopback", x.read(t, dir, "--trust-loopback"), false, "")
-
-			s.RecordDefaults(s.Logger(t.Output()))
-			if !localtoken.IsRequired(dir) {
-				t.Error("RecordDefaults did not mark the directory")
-			}
-			expectTrust(t, "marked directory", x.read(t, dir), true, "")
-		})
+		s, _, err := parse(t, x.config, x.flags...)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		if got := s.ServerConfig().Admin.Loopback; got != x.want {
+			t.Errorf("%s: Admin.Loopback = %q, want %q", name, got, x.want)
+		}
 	}
 }
 
-func TestMarkedDirectoryDistrustsLocalUsersWithAnySettings(t *testing.T) {
-	dir := t.TempDir()
-	if err := localtoken.Require(dir); err != nil {
-		t.Fatal(err)
+func TestAccessOfLocalUsersFollowsAgentSettings(t *testing.T) {
+	for flag, want := range map[string]string{
+		"--dir=" + t.TempDir():             "",
+		"--trust-loopback":                 "all",
+		"--trust-loopback=false":           "none",
+		"--dir=" + markDir(t, t.TempDir()): "none",
+	} {
+		if got := readAgent(t, flag).ServerConfig().Admin.Loopback; got != want {
+			t.Errorf("%s: Admin.Loopback = %q, want %q", flag, got, want)
+		}
 	}
-	expectTrust(t, "agent", readAgent(t, "--dir", dir), true, "")
-	s, _, err := parse(t, "name: one\n", "--data-dir", dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	expectTrust(t, "member", &s.Common, true, "")
 }
 
 func TestFailedStartStoresNoAgentData(t *testing.T) {
@@ -126,11 +113,6 @@ func TestFailedStartStoresNoAgentData(t *testing.T) {
 	if hasAgentData(dir) {
 		t.Error("hasAgentData after a failed start = true, want false")
 	}
-}
-
-func TestAgentWithoutDirOrCredentialsTrustsLocalUsers(t *testing.T) {
-	expectTrust(t, "no --dir", readAgent(t, "--tls-dir", "web"), false, "set --dir")
-	expectTrust(t, "no credentials", readAgent(t, "--dir", t.TempDir()), false, "")
 }
 
 func TestDefaultOfNewMemberLeavesPeerPortOpen(t *testing.T) {

@@ -4,29 +4,20 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/spf13/pflag"
-
-	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/migration"
 )
 
-// applyMigratedDefaults changes the defaults of a member that replaces a ZooKeeper server, where
-// local users cannot bypass ACLs.
-func (s *Member) applyMigratedDefaults(flags *pflag.FlagSet) {
-	if s.zoo != nil || s.Migrating || localtoken.IsRequired(s.DataDir) {
-		s.distrustLoopbackByDefault(flags, s.DataDir)
-	}
+// isMigrated reports whether the member replaces a ZooKeeper server, or is about to.
+func (s *Member) isMigrated() bool {
 	_, err := os.Stat(filepath.Join(s.DataDir, migration.MarkerFile))
-	if err != nil && !s.Migrating {
-		return
-	}
-	if !cli.FlagGiven(flags.Lookup("trust-loopback")) {
-		s.security.trustLoopback, s.security.adminOnly = false, false
-	}
-	// Unlike ZooKeeper, a member needs its admin API for the status and for backups. The
-	// AdminServer is often disabled because another application needs its port, so take a free one.
-	if s.zoo != nil && s.zoo.adminDisabled && !s.security.trustLoopback {
+	return err == nil || s.Migrating
+}
+
+// applyMigratedDefaults gives a migrated member an admin listener. Unlike ZooKeeper, a member needs
+// it for the status and for backups. The AdminServer is often disabled because another application
+// needs its port, so the member takes a free one.
+func (s *Member) applyMigratedDefaults() {
+	if s.zoo != nil && s.zoo.adminDisabled && !s.security.trustLoopback && s.isMigrated() {
 		s.listeners.AdminListen = "127.0.0.1:0"
 	}
 }

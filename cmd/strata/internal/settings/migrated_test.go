@@ -19,7 +19,7 @@ func TestMigratedMemberHasAdminAPIThatNeedsToken(t *testing.T) {
 	}{
 		"migrated":            {true, "", nil, "127.0.0.1:8080", true},
 		"no AdminServer":      {true, disabled, nil, "127.0.0.1:0", true},
-		"disabled by flag":    {true, disabled, []string{"--admin-listen="}, "", false},
+		"disabled by flag":    {true, disabled, []string{"--admin-listen="}, "", true},
 		"trust, but disabled": {true, disabled, []string{"--trust-loopback"}, "", false},
 		"only a zoo.cfg":      {false, "", nil, "127.0.0.1:8080", true},
 	} {
@@ -38,7 +38,7 @@ func TestMigratedMemberHasAdminAPIThatNeedsToken(t *testing.T) {
 		if got := s.listeners.AdminListen; got != x.wantListen {
 			t.Errorf("%s: admin listener = %q, want %q", desc, got, x.wantListen)
 		}
-		if got := s.listeners.Admin.LocalTokenDir != ""; got != x.wantToken {
+		if got := s.listeners.Admin.Loopback == "none"; got != x.wantToken {
 			t.Errorf("%s: local users need a token = %v, want %v", desc, got, x.wantToken)
 		}
 	}

@@ -85,9 +85,9 @@ func (s *Common) mustStayUnset(name string) bool {
 	case "zk-listen": // only the default also binds ::1
 		return true
 	case "trust-loopback":
-		// An explicit true silences a warning, and an explicit false can close the peer port. A
-		// false that only a zoo.cfg implies must be explicit, or the admin API would be open.
-		return s.security.trustLoopback || s.security.adminOnly && s.security.dirToMark == ""
+		// Neither value equals the default. A false that only a zoo.cfg implies must be explicit, or
+		// the printed settings would open the admin API.
+		return s.listeners.Admin.Loopback != "none" || s.security.markedDir
 	}
 	return false
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
-	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/migration"
 	"github.com/strata-coord/strata/internal/testkit/platform"
@@ -203,9 +202,7 @@ func (c command) effects(t *testing.T) map[string]any {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return map[string]any{
-			"agent": cfg, "server": s.ServerConfig(), "warning": s.security.trustsByDefault,
-		}
+		return map[string]any{"agent": cfg, "server": s.ServerConfig()}
 	}
 	s := c.printable.(*Member)
 	routes, err := parseRoutes(s.routes)
@@ -216,9 +213,7 @@ func (c command) effects(t *testing.T) map[string]any {
 	if hasMemberData(s.DataDir) {
 		node.InitialRoutes = nil
 	}
-	return map[string]any{
-		"node": node, "server": s.MemberServerConfig(), "warning": s.security.trustsByDefault,
-	}
+	return map[string]any{"node": node, "server": s.MemberServerConfig()}
 }
 
 func TestPrintedSettingsHaveSameEffect(t *testing.T) {
@@ -226,9 +221,7 @@ func TestPrintedSettingsHaveSameEffect(t *testing.T) {
 	for _, dir := range []string{"old", "marked", "migrated"} {
 		storeMember(t, mkdir(t, dir))
 	}
-	if err := localtoken.Require("marked"); err != nil {
-		t.Fatal(err)
-	}
+	markDir(t, "marked")
 	if err := os.WriteFile(filepath.Join("migrated", migration.MarkerFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

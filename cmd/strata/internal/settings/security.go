@@ -2,7 +2,6 @@ package settings
 
 import (
 	"cmp"
-	"log/slog"
 	"path/filepath"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/confparse"
 	"github.com/strata-coord/strata/tiers"
@@ -24,20 +24,16 @@ type securitySettings struct {
 	trustHashes   bool     // members only; accepted only if false, which packages and charts set
 	aclInherit    bool     // members only
 
-	// trustsByDefault is set for an installation that trusts loopback without having chosen to.
-	trustsByDefault bool
-	// adminOnly is set if trustLoopback is false only because of distrustLoopbackByDefault. That
-	// default does not close the peer port, which would lock out agents and joining members.
-	adminOnly bool
-	// dirToMark is the directory in which RecordDefaults must store the default, if any.
-	dirToMark string
-	// needsDir is set for an agent that has credentials, but no directory for a local admin token.
-	needsDir bool
+	// protectsPeerPort is set if --trust-loopback=false is explicit, or follows from --tls-dir,
+	// --super-user or a migration. Its other defaults apply only to the admin API.
+	protectsPeerPort bool
+	// markedDir is set if the process's directory has a localtoken.RequiredFile.
+	markedDir bool
 }
 
 func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
-	f.BoolVar(&s.trustLoopback, "trust-loopback", true,
-		"give every user on this host full access to the admin API. If false, they need a credential, and root finds a token in the data directory automatically. The default is false for a migrated member, and for a data directory that is or was used with --tls-dir or a zoo.cfg")
+	f.BoolVar(&s.trustLoopback, "trust-loopback", false,
+		"give every user on this host full access to the admin API. If unset, local callers without a credential have only the status and the endpoints that apply ACLs. If false, they have only probes and metrics, which is also the default with --admin-users, --tls-dir, --enforce-auth-schemes, a zoo.cfg, a migration or an agent's credentials")
 }
 
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {
@@ -51,36 +47,16 @@ func (s *securitySettings) registerMember(f *pflag.FlagSet) {
 		"`IDENTITY` of an administrator, such as x509:CN=admin or sasl:ops, who bypasses ACLs on every listener and has the admin role change; repeatable; implies --trust-loopback=false")
 }
 
-// completeTrust applies --trust-loopback. dir is the directory for the local admin token.
-// secured is set for an agent with credentials, whose permissions local users would share.
-func (s *Common) completeTrust(flags *pflag.FlagSet, dir string, secured bool) error {
-	a := &s.listeners.Admin
-	if s.listeners.AdminListen == "" {
-		return nil
-	}
-	if s.security.trustLoopback {
-		// A process without a configuration file that listens only on loopback is a developer's.
-		installed := flags.Lookup("config").Value.String() != "" ||
-			isPublicIP(s.listeners.AdminListen)
-		s.security.trustsByDefault = (installed || secured) && a.UsersFile == "" &&
-			!cli.FlagGiven(flags.Lookup("trust-loopback"))
-		return nil
-	}
-	a.LocalTokenDir = dir
-	var errs confparse.Errors
-	errs.AddIf(dir == "" && a.UsersFile == "",
-		"--trust-loopback=false needs --dir for the local admin token, or --admin-users")
-	return errs.Err()
-}
-
-// WarnIfLoopbackTrusted logs a warning for an installation that trusts local users by default.
-func (s *Common) WarnIfLoopbackTrusted(log *slog.Logger) {
+// completeTrust applies --trust-loopback to the admin API. dir is the process's directory, and
+// strict makes the flag default to false. The server itself derives that default from its own
+// configuration and from an agent's credentials.
+func (s *Common) completeTrust(flags *pflag.FlagSet, dir string, strict bool) {
+	s.security.markedDir = localtoken.IsRequired(dir)
 	switch {
-	case !s.security.trustsByDefault:
-	case s.security.needsDir:
-		log.Warn("every user and proxy on this host has full access to the admin API: set --dir, and set trust-loopback to false; root then needs no extra steps")
-	default:
-		log.Warn("every user and proxy on this host has full access to the admin API: set trust-loopback to false; root then needs no extra steps")
+	case s.security.trustLoopback:
+		s.listeners.Admin.Loopback = "all"
+	case strict, s.security.markedDir, cli.FlagGiven(flags.Lookup("trust-loopback")):
+		s.listeners.Admin.Loopback = "none"
 	}
 }
 
@@ -97,12 +73,12 @@ func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	if s.security.tlsDir != "" {
 		s.useTLSDir()
 	}
-	if s.security.tlsDir != "" || len(s.security.superUsers) > 0 {
-		errs.AddIf(s.security.trustLoopback && cli.FlagGiven(flags.Lookup("trust-loopback")),
-			"--trust-loopback cannot be combined with --tls-dir or --super-user: remove it")
-		s.security.trustLoopback, s.security.adminOnly = false, false
-	}
-	errs.Add(s.completeTrust(flags, s.DataDir, false))
+	secured := s.security.tlsDir != "" || len(s.security.superUsers) > 0
+	errs.AddIf(secured && s.security.trustLoopback,
+		"--trust-loopback cannot be combined with --tls-dir or --super-user: remove it")
+	s.security.protectsPeerPort = !s.security.trustLoopback &&
+		(secured || s.isMigrated() || cli.FlagGiven(flags.Lookup("trust-loopback")))
+	s.completeTrust(flags, s.DataDir, s.security.protectsPeerPort || s.zoo != nil)
 	return errs.Err()
 }
 
@@ -127,7 +103,7 @@ func (s *Member) useTLSDir() {
 // protectPeerPort extends --trust-loopback=false to the peer port of a single member that has no
 // cluster key.
 func (s *Member) protectPeerPort(c *coord.Config) {
-	if !s.security.trustLoopback && !s.security.adminOnly && s.isAloneWithoutKey() {
+	if s.security.protectsPeerPort && s.isAloneWithoutKey() {
 		c.Standalone, c.Join = true, nil
 	}
 }
