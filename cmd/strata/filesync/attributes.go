@@ -70,6 +70,8 @@ func (a attributes) withMode(mode fs.FileMode) attributes {
 	return a
 }
 
+func (a attributes) isWorldReadable() bool { return a.mode&0o004 != 0 }
+
 // groupMatters reports whether changing the file's group could change a user's rights.
 func (a attributes) groupMatters() bool {
 	group, others := a.mode>>3&a.acl.rights(tagGroup), a.mode&0o7

@@ -20,6 +20,10 @@ const (
 
 var errStopping = errors.New("the command was interrupted because file sync is stopping")
 
+// withholdsOutput reports whether the output of hooks could quote a protected value. That is also
+// so for a reload that a previous process has left pending, until the values have been read.
+func (s *Syncer) withholdsOutput() bool { return s.protected || !s.rendered }
+
 // runHook runs a check or reload command in a shell. It kills the command's process group after
 // Config.HookTimeout, or when ctx is done.
 func (s *Syncer) runHook(ctx context.Context, command string, output io.Writer, env ...string) error {
@@ -29,6 +33,9 @@ func (s *Syncer) runHook(ctx context.Context, command string, output io.Writer, 
 	c.Env = append(os.Environ(), env...)
 	c.WaitDelay = time.Second // then kill the shell itself, in case it has left its group
 	killGroupOnCancel(c)
+	if s.withholdsOutput() {
+		output = io.Discard
+	}
 	err := runWithOutput(c, output)
 	switch {
 	case err == nil:
@@ -37,6 +44,8 @@ func (s *Syncer) runHook(ctx context.Context, command string, output io.Writer, 
 		err = errStopping
 	case limited.Err() != nil:
 		err = fmt.Errorf("the command timed out after %v: raise --hook-timeout if it needs longer", s.cfg.HookTimeout)
+	case s.withholdsOutput():
+		err = fmt.Errorf("%w (the output could quote a protected value: to read it, redirect it to a file)", err)
 	}
 	return fmt.Errorf("%s: %w", command, err)
 }

@@ -114,14 +114,42 @@ func restoreBackup(file string) error {
 	return err
 }
 
+// restrictBackup keeps a world-readable backup from undoing a chmod of its file. A backup can last
+// as long as a stage, during which its values can become protected.
+func restrictBackup(file string) error {
+	backup, err := openEntry(sidecarPath(file, backupSidecar))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer backup.Close()
+	info, err := backup.Stat()
+	if err != nil || info.Mode()&0o004 == 0 {
+		return err
+	}
+
+	allowed := fs.FileMode(0o600)
+	if current, err := os.Stat(file); err == nil {
+		allowed = current.Mode()
+	}
+	return backup.Chmod(info.Mode().Perm() & allowed)
+}
+
 // recoverInterrupted rolls back a file update that a crash interrupted. The service may have loaded
 // either version, so it is marked as needing a reload.
 func (s *Syncer) recoverInterrupted() error {
 	var files []string
 	for _, f := range s.files {
-		if hasBackup(f.File) {
-			files = append(files, f.File)
+		if !hasBackup(f.File) {
+			continue
 		}
+		if f.protected && s.cfg.Mode == 0 {
+			if err := restrictBackup(f.File); err != nil {
+				return updateError(f.File, fmt.Errorf("restrict the mode of the backup: %w", err))
+			}
+		}
+		files = append(files, f.File)
 	}
 	if err := markReloadPending(files); err != nil {
 		return err

@@ -3,55 +3,78 @@ package filesync
 import (
 	"encoding/json"
 	"fmt"
-	"io"
+	"math"
 	"reflect"
-	"slices"
+	"regexp"
+	"strconv"
 	"strings"
-	"text/template"
+
+	"github.com/strata-coord/strata/internal/document"
+)
+
+const (
+	errNotNumber  usageError = "want a decimal number without a unit"
+	errFraction   usageError = `want an integer, got a fraction: use a function such as "mulf", or truncate it with "int"`
+	errOutOfRange usageError = "the number is out of range"
 )
 
 // spelledNumber is a number, such as 1.10 or 000415, that prints as it was written but computes and
 // compares by value.
 type spelledNumber struct {
 	text  string
+	json  string // empty if JSON cannot keep the number
 	value any
 }
 
 func (n spelledNumber) String() string { return n.text }
 
-func (n spelledNumber) Format(f fmt.State, verb rune) {
-	arg := n.value
-	if strings.ContainsRune("vsq", verb) {
-		arg = n.text
-	}
-	fmt.Fprintf(f, fmt.FormatString(f, verb), arg)
+func (n spelledNumber) MarshalJSON() ([]byte, error) {
+	return []byte(n.json), require(n.json != "",
+		"JSON has no number with a leading zero or plus sign, and no infinity: quote it in the document")
 }
 
-func (n spelledNumber) MarshalJSON() ([]byte, error) { return json.Marshal(n.value) }
+func (n spelledNumber) MarshalYAML() (any, error) {
+	if _, err := toFloat(n); err != nil { // TOML's inf and nan would be strings in YAML
+		return n.value, nil
+	}
+	return json.Number(n.text), nil
+}
 
-func (n spelledNumber) MarshalYAML() (any, error) { return n.value, nil }
-
-// addSpellings replaces the numbers in a decoded document, in place, with spelledNumbers that print
-// as they were written. Zero stays a plain number, because a struct is always true in a template
-// condition.
-func addSpellings(value, spelled any) any {
-	switch spelled := spelled.(type) {
-	case json.Number:
-		if nonzero, _ := template.IsTrue(value); nonzero {
-			return spelledNumber{string(spelled), value}
-		}
+// addSpellings replaces the numbers in the value of node, in place, with spelledNumbers if they
+// would not otherwise be printed and encoded as they were written.
+func addSpellings(value any, node *document.Node) any {
+	switch v := value.(type) {
 	case []any:
-		list, _ := value.([]any)
-		for i := range list {
-			list[i] = addSpellings(list[i], spelled[i])
+		for i, item := range node.Items {
+			v[i] = addSpellings(v[i], item)
 		}
 	case map[string]any:
-		dict, _ := value.(map[string]any)
-		for key := range dict {
-			dict[key] = addSpellings(dict[key], spelled[key])
+		for i, key := range node.Keys {
+			v[key] = addSpellings(v[key], node.Items[i])
+		}
+	case int64, uint64, float64:
+		if node.Text != fmt.Sprint(v) || strings.Contains(node.Text, "e") {
+			encoded, err := node.JSON()
+			if err != nil {
+				encoded = nil // fails only if the template encodes this number
+			}
+			return spelledNumber{node.Text, string(encoded), v}
 		}
 	}
 	return value
+}
+
+// spellFloat keeps a float, such as 1600000, from being printed with an exponent. It returns any
+// other value unchanged.
+func spellFloat(v any) any {
+	switch x, ok := v.(float64); {
+	case ok && x == 0:
+		return 0.0 // and not -0
+	case ok && strings.Contains(fmt.Sprint(x), "e"):
+		text := strconv.FormatFloat(x, 'f', -1, 64)
+		return spelledNumber{text, text, x}
+	}
+	return v
 }
 
 func stripSpelling(v any) any {
@@ -61,117 +84,54 @@ func stripSpelling(v any) any {
 	return v
 }
 
-// adaptNumberFunctions makes the template functions for arithmetic and comparison accept integers,
-// floats and spelledNumbers alike.
-func adaptNumberFunctions(f template.FuncMap) {
-	for name := range strings.FieldsSeq("int int64 float64 add add1 sub mul div mod addf add1f subf mulf divf biggest max min maxf minf ceil floor round kindOf kindIs typeOf typeIs") {
-		f[name] = withPlainArguments(reflect.ValueOf(f[name]))
+// stripZero prepares v for a test by package template, for which every struct is true.
+func stripZero(v any) any {
+	if isTrue(v) {
+		return v
 	}
-	for _, name := range []string{"ne", "lt", "le", "gt", "ge"} {
-		f[name] = newComparison(name)
-	}
-	f["has"], f["mustHas"] = hasItem, hasItem
-	f["without"], f["mustWithout"] = omitItems, omitItems
-	f["printf"] = formatNumbers
-	equal := newComparison("eq")
-	f["eq"] = func(a, b any, more ...any) (bool, error) {
-		for _, other := range append([]any{b}, more...) {
-			if ok, err := equal(a, other); ok || err != nil {
-				return ok, err
-			}
-		}
-		return false, nil
-	}
+	return stripSpelling(v)
 }
 
-// equalItems is reflect.DeepEqual, except that two numbers compare by value.
-func equalItems(a, b any) bool {
-	a, b = stripSpelling(a), stripSpelling(b)
-	if x, y := reflect.ValueOf(a), reflect.ValueOf(b); x.CanInt() && y.CanInt() {
-		return x.Int() == y.Int()
+var decimalNumber = regexp.MustCompile(`^[-+]?(\d+\.?\d*|\.\d+)([eE][-+]?\d+)?$`)
+
+// toFloat converts a finite number, or a string with a decimal one.
+func toFloat(v any) (x float64, err error) {
+	switch n := reflect.ValueOf(stripSpelling(v)); {
+	case n.CanInt() || n.CanUint() || n.CanFloat():
+		x = n.Convert(reflect.TypeFor[float64]()).Float()
+	case n.Kind() != reflect.String:
+		return 0, wrongType("a number", v)
+	case !decimalNumber.MatchString(strings.TrimSpace(n.String())):
+		return 0, errNotNumber
+	default:
+		x, _ = strconv.ParseFloat(strings.TrimSpace(n.String()), 64) // infinite if out of range
 	}
-	return reflect.DeepEqual(promoteInteger(a, b), promoteInteger(b, a))
+	return x, require(!math.IsInf(x, 0) && !math.IsNaN(x), errOutOfRange)
 }
 
-func hasItem(item, list any) (bool, error) {
-	if list == nil {
-		return false, nil
+// truncate is like toFloat, but returns the integer part, and whether that is the whole number.
+func truncate(v any) (n int64, whole bool, err error) {
+	if x := reflect.ValueOf(stripSpelling(v)); x.CanInt() {
+		return x.Int(), true, nil
+	} else if x.Kind() == reflect.String {
+		if n, err := strconv.ParseInt(strings.TrimSpace(x.String()), 10, 64); err == nil {
+			return n, true, nil
+		}
 	}
-	rest, err := omitItems(list, item)
-	return err == nil && len(rest) < reflect.ValueOf(list).Len(), err
+	x, err := toFloat(v)
+	if math.Abs(x) >= 1<<53 { // its last digits may have been lost
+		return 0, false, errOutOfRange
+	}
+	return int64(x), x == math.Trunc(x), err
 }
 
-func omitItems(list any, omit ...any) ([]any, error) {
-	items := reflect.ValueOf(list)
-	if items.Kind() != reflect.Slice && items.Kind() != reflect.Array {
-		return nil, fmt.Errorf("the template function needs a list, but got %T", stripSpelling(list))
+// toInteger is like truncate, but refuses a fraction.
+func toInteger(v any) (int64, error) {
+	n, whole, err := truncate(v)
+	if err != nil {
+		return 0, err
 	}
-	rest := []any{}
-	for i := range items.Len() {
-		item := items.Index(i).Interface()
-		if !slices.ContainsFunc(omit, func(other any) bool { return equalItems(item, other) }) {
-			rest = append(rest, item)
-		}
-	}
-	return rest, nil
-}
-
-// formatNumbers is fmt.Sprintf, except that float verbs accept integers. Users' stored templates
-// print integers with "%.0f", because JSON numbers are floats in most template engines.
-func formatNumbers(format string, args ...any) string {
-	verbs, probes := make([]verbRecorder, len(args)), make([]any, len(args))
-	for i := range probes {
-		probes[i] = &verbs[i]
-	}
-	fmt.Fprintf(io.Discard, format, probes...)
-	for i, verb := range verbs {
-		if strings.ContainsRune("eEfFgG", rune(verb)) {
-			args[i] = promoteInteger(stripSpelling(args[i]), 0.0)
-		}
-	}
-	return fmt.Sprintf(format, args...)
-}
-
-// verbRecorder is a fmt.Formatter that records which verb, such as %d or %f, it is formatted with.
-type verbRecorder rune
-
-func (r *verbRecorder) Format(_ fmt.State, verb rune) { *r = verbRecorder(verb) }
-
-// withPlainArguments wraps fn so that spelledNumber arguments are converted to plain numbers.
-func withPlainArguments(fn reflect.Value) any {
-	return reflect.MakeFunc(fn.Type(), func(args []reflect.Value) []reflect.Value {
-		if last := len(args) - 1; fn.Type().IsVariadic() {
-			rest := args[last]
-			args = args[:last]
-			for i := range rest.Len() {
-				args = append(args, rest.Index(i))
-			}
-		}
-		for i, arg := range args {
-			if n, ok := arg.Interface().(spelledNumber); ok {
-				args[i] = reflect.ValueOf(n.value)
-			}
-		}
-		return fn.Call(args)
-	}).Interface()
-}
-
-// newComparison wraps the named text/template comparison, such as lt, so that it can compare an
-// integer with a float: a configuration value may change from 1 to 1.5. The wrapper executes a
-// small template, because text/template does not export its built-in functions.
-func newComparison(name string) func(a, b any) (bool, error) {
-	var builtin *template.Template
-	return func(a, b any) (_ bool, err error) {
-		if builtin == nil {
-			if builtin, err = template.New(name).Parse("{{" + name + " .A .B}}"); err != nil {
-				return false, err
-			}
-		}
-		a, b = stripSpelling(a), stripSpelling(b)
-		var out strings.Builder
-		err = builtin.Execute(&out, struct{ A, B any }{promoteInteger(a, b), promoteInteger(b, a)})
-		return out.String() == "true", err
-	}
+	return n, require(whole, errFraction)
 }
 
 // promoteInteger converts v to a float if it is an integer and other is a float.

@@ -12,6 +12,10 @@ import (
 	"github.com/strata-coord/strata/internal/linediff"
 )
 
+// errWorldReadable fails the pass, because tightening the mode could lock out a service that runs
+// as another user.
+var errWorldReadable = errors.New(`the file is world-readable, but its content comes from a znode that an ACL protects: run "chmod o-r" on the file, or set --mode to 0600, or to 0644 to publish the content`)
+
 // managedFile is a file that a Syncer keeps up to date, together with the state that it retains
 // between syncs.
 type managedFile struct {
@@ -24,8 +28,11 @@ type managedFile struct {
 	lastGood   *content // content from the last successful pass, or nil
 	lastStable *content // the latest lastGood without staged values, or nil
 
+	// protected is true if the latest rendering of the file has read a protected value. It also
+	// applies to lastGood and to backups, whose values may have been public when they were read.
+	protected bool
+
 	verified verification
-	warned   bool     // the warning about a world-readable file has been logged
 	swept    bool     // abandoned shadow trees have been removed
 	lock     *os.File // the locked lockSidecar, or nil
 }
@@ -99,13 +106,13 @@ func (s *Syncer) planFile(ctx context.Context, f *managedFile, desired content) 
 			return nil, err
 		}
 	}
-	c.to = s.desiredAttributes(f, desired)
-	if desired.protected && s.cfg.Mode == 0 && c.to.mode&0o004 != 0 && !f.warned {
-		// Keep the existing mode, because tightening it could lock out a service that runs as
-		// another user.
-		f.warned = true
-		s.cfg.Logger.Warn("the file is world-readable, but its znode is protected by an ACL: chmod the file or set --mode",
-			"file", f.File)
+	c.to = s.desiredAttributes(f)
+	if (desired.protected || f.protected) && s.cfg.Mode == 0 {
+		if c.from == nil && (f.attrs == nil || c.to.isWorldReadable()) {
+			c.to = c.to.withMode(0o600)
+		} else if c.to.isWorldReadable() {
+			return nil, errWorldReadable
+		}
 	}
 	if same && *c.from == c.to {
 		return nil, nil
@@ -125,12 +132,10 @@ func checkReadable(file string) error {
 
 // desiredAttributes returns the file's last known attributes, or those of a new file, as modified
 // by Config.Mode and Config.Owner.
-func (s *Syncer) desiredAttributes(f *managedFile, desired content) attributes {
+func (s *Syncer) desiredAttributes(f *managedFile) attributes {
 	attrs := attributes{ownership: ownership{-1, -1}, mode: 0o644, inheritACL: true}
 	if f.attrs != nil {
 		attrs = *f.attrs
-	} else if desired.protected {
-		attrs.mode = 0o600
 	}
 	if s.cfg.Mode != 0 {
 		attrs = attrs.withMode(s.cfg.Mode)

@@ -35,7 +35,11 @@ func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 			if s.watches == nil || ctx.Err() != nil {
 				return err
 			}
-			if added, watchErr := s.watches.update(r.used); watchErr != nil || !added {
+			added, watchErr := s.watches.update(r.used)
+			if watchErr != nil && s.protected { // a template can build a path from a value
+				watchErr = &redactedError{"cannot watch a znode that a template reads", watchErr}
+			}
+			if watchErr != nil || !added {
 				return errors.Join(err, watchErr)
 			}
 		}
@@ -43,6 +47,7 @@ func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 	if err != nil {
 		return replayed, err // desired may mix several states
 	}
+	s.rendered = true
 	return desired, nil
 }
 
@@ -59,11 +64,13 @@ func (s *Syncer) renderFiles(r *renderer) (desired []content, err error) {
 }
 
 func (s *Syncer) renderFile(r *renderer, f *managedFile) (content, error) {
-	r.protected = false
+	r.protected = r.replay && f.protected // a replay's ACLs may be outdated
 	c, err := r.renderTarget(f.Target, s.cfg.Render)
+	// A failed read or template does not show that the file's values have become public.
+	f.protected = r.protected || errors.Is(err, tiers.ErrNoAuth) || err != nil && f.protected
 	c.protected, c.staged = r.protected, s.lastRead.TakeStaged()
 	c.reads, c.acls = r.reads, r.acls
-	s.protected = s.protected || r.protected
+	s.protected = s.protected || f.protected
 	if err == nil && c.size() == 0 && !s.cfg.AllowEmpty {
 		err = errors.New("the synced file would be empty: use --allow-empty to accept that")
 	}
@@ -102,14 +109,14 @@ func (r *renderer) renderTarget(t Target, valueIsTemplate bool) (c content, err 
 		c.data, err = r.execute(t.Template, string(text), true)
 		return c, err
 	}
-	data, err := r.readData(t.Path)
+	v, err := r.readContent(t.Path, tiers.WantData)
 	if err != nil {
 		return c, err
 	}
-	if _, ok := large.Size(t.Path, data); ok && !valueIsTemplate {
-		return content{data: data, largePath: t.Path}, nil
+	if _, ok := large.Size(t.Path, v.Data); ok && !valueIsTemplate {
+		return content{data: v.Data, largePath: t.Path}, nil
 	}
-	c.data, err = large.Read(r.ctx, r.tree.Tier(), t.Path, data, nil)
+	c.data, err = large.Read(r.ctx, r.tree.Tier(), t.Path, v.Data, nil)
 	if err == nil && valueIsTemplate {
 		c.data, err = r.execute(t.Path, string(c.data), false)
 	}
@@ -138,38 +145,61 @@ func (r *renderer) read(path string, want tiers.Want) (tiers.View, error) {
 	return v, err
 }
 
-// readData returns a znode's data, and records whether its ACL restricts reading.
-func (r *renderer) readData(path string) ([]byte, error) {
-	v, err := r.read(path, tiers.WantData)
+// readContent is like read, but also records whether the znode's ACL restricts reading.
+func (r *renderer) readContent(path string, want tiers.Want) (tiers.View, error) {
+	v, err := r.read(path, want)
 	if err != nil {
-		return nil, err
+		return v, err
 	}
+	return v, r.recordACL(path, v.Stat, func() (tiers.View, error) { return r.read(path, tiers.WantACL) })
+}
+
+// recordACL records whether a znode's ACL restricts reading. It calls readACL unless the previous
+// pass saw the same stat.
+func (r *renderer) recordACL(path string, stat tiers.Stat, readACL func() (tiers.View, error)) error {
 	// A zero Stat means that the value comes from a configuration rollout in progress, which has
 	// not created the znode yet.
-	stagedOnly := v.Stat == tiers.Stat{}
+	stagedOnly := stat == tiers.Stat{}
 	state, ok := r.previousACLs[path]
-	if !ok || state.stat != v.Stat || stagedOnly {
-		state = aclState{stat: v.Stat}
-		switch acl, err := r.read(path, tiers.WantACL); {
+	if !ok || state.stat != stat || stagedOnly {
+		state = aclState{stat: stat}
+		switch acl, err := readACL(); {
 		case err == nil:
 			state.protected = !slices.ContainsFunc(acl.ACL, func(a tiers.ACL) bool {
 				return a.Who == tiers.Anyone && a.Perms&tiers.PermRead != 0
 			})
 		case !stagedOnly || !errors.Is(err, tiers.ErrNoNode):
-			return nil, err
+			return err
 		}
 	}
 	r.acls[path] = state
 	r.protected = r.protected || state.protected
-	return v.Data, nil
+	return nil
+}
+
+// recordServiceACL is recordACL for a service. Like the list of instances, it needs no quorum.
+func (r *renderer) recordServiceACL(ctx context.Context, path string) error {
+	t := r.tree.Tier()
+	v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantStat})
+	if err == nil {
+		// Agents do not cache ACLs, so ignore the parts of the Stat that change with the instances.
+		stat := tiers.Stat{Czxid: v.Stat.Czxid, Aversion: v.Stat.Aversion}
+		err = r.recordACL(path, stat, func() (tiers.View, error) {
+			return t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL})
+		})
+	}
+	if errors.Is(err, tiers.ErrNoNode) {
+		return nil
+	}
+	return err
 }
 
 func (r *renderer) value(path string) (string, error) {
-	data, err := r.readData(path)
+	v, err := r.readContent(path, tiers.WantData)
 	if err != nil {
 		return "", err
 	}
-	value, err := large.Read(r.ctx, r.tree.Tier(), path, data, nil)
+	value, err := large.Read(r.ctx, r.tree.Tier(), path, v.Data, nil)
 	return string(value), err
 }
 
@@ -182,12 +212,12 @@ func (r *renderer) exists(path string) (bool, error) {
 }
 
 func (r *renderer) children(path string) ([]string, error) {
-	v, err := r.read(path, tiers.WantChildren)
+	v, err := r.readContent(path, tiers.WantChildren)
 	return slices.Clone(v.Children), err
 }
 
 // services returns the instances that accept requests, sorted by ID.
-func (r *renderer) services(path string) ([]*discovery.Instance, error) {
+func (r *renderer) services(path string) (ready []instance, err error) {
 	r.used[dependency{path, tiers.ScopeRecursive}] = struct{}{}
 	// Also watch the service's settings, which record the instances that an operator is draining.
 	r.used[dependency{tiers.OwnPath + "/services", tiers.ScopeRecursive}] = struct{}{}
@@ -202,5 +232,22 @@ func (r *renderer) services(path string) ([]*discovery.Instance, error) {
 		return nil, err
 	}
 	defer w.Close()
-	return slices.Collect(w.Set().Ready()), w.Err()
+	for i := range w.Set().Ready() {
+		if i := (instance{i}); i.fitsOnOneLine() {
+			ready = append(ready, i)
+		}
+	}
+	if err := w.Err(); err != nil {
+		return nil, err
+	}
+
+	// An unavailable ACL must not keep a replay from removing or replacing instances.
+	if r.replay && len(ready) == 0 {
+		return nil, nil
+	}
+	err = r.recordServiceACL(ctx, path)
+	if _, known := r.previousACLs[path]; r.replay && known && isUnavailable(err) {
+		err = nil
+	}
+	return ready, err
 }

@@ -39,7 +39,7 @@ func (s *Syncer) replayFiles(r *renderer, cause error) (desired []content, err e
 		}
 		r.reads, r.previousACLs = f.lastGood.reads, f.lastGood.acls
 		c, err := s.renderFile(r, f)
-		if retry.Transient(err) || errors.Is(err, context.DeadlineExceeded) {
+		if isUnavailable(err) {
 			c = *f.lastGood
 		} else if err != nil {
 			return nil, errors.Join(cause, updateError(f.File, err))
@@ -48,6 +48,11 @@ func (s *Syncer) replayFiles(r *renderer, cause error) (desired []content, err e
 		desired = append(desired, c)
 	}
 	return desired, cause
+}
+
+// isUnavailable reports whether a read has failed because of an outage, or has hit replayTimeout.
+func isUnavailable(err error) bool {
+	return retry.Transient(err) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // applyReplayed installs the result of replayFiles, and returns the files that it has updated. It

@@ -45,7 +45,8 @@ type Config struct {
 	Targets []Target
 	Render  bool // treat znode values as templates
 	// Mode is the mode of all files. If zero, existing files keep their mode and new files get
-	// 0644, or 0600 if they are rendered from a znode that is not world-readable.
+	// 0644, or 0600 if they are rendered from a znode that is not world-readable. A pass then
+	// fails if the existing file for such content is world-readable.
 	Mode fs.FileMode
 	// Owner is USER or USER:GROUP. If empty, existing files keep their owner if the process may set
 	// it. An update fails if it cannot keep a group whose rights differ from those of others. On
@@ -66,7 +67,9 @@ type Config struct {
 	// most a minute.
 	HookTimeout time.Duration
 
-	Output io.Writer    // receives command output; if nil, it is discarded
+	// Output receives the output of Check and Exec. That is discarded if Output is nil, or once the
+	// Syncer has read a znode that is not world-readable.
+	Output io.Writer
 	Logger *slog.Logger // receives warnings; if nil, they are discarded
 }
 
@@ -94,7 +97,8 @@ type Syncer struct {
 	watches *watchSet // nil unless Follow is running
 
 	acls      map[string]aclState // ACL state of the znodes read by the last pass
-	protected bool                // a value that is not world-readable has been read
+	protected bool                // a value that is not world-readable has ever been read
+	rendered  bool                // a pass has rendered all files, so protected is meaningful
 	lastRead  stagedread.View     // the view from which the last pass has read; nil before the first
 	reverted  bool                // no pass has succeeded since revertStage restored the files
 	reloaded  bool                // the current pass has attempted a reload
@@ -146,10 +150,6 @@ func New(c Config) (*Syncer, error) {
 	}
 	return s, s.owner.parse(c.Owner)
 }
-
-// Protected reports whether the Syncer has ever read a value that is not world-readable. If so,
-// command output may quote a secret and must not be published.
-func (s *Syncer) Protected() bool { return s.protected }
 
 // Diff returns the changes that Sync would make, as unified diffs.
 func (s *Syncer) Diff(ctx context.Context) (string, error) {

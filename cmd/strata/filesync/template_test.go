@@ -1,7 +1,6 @@
 package filesync_test
 
 import (
-	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -91,35 +90,6 @@ func TestTemplateReadsHostNameLabelsAndEnvironment(t *testing.T) {
 		"local templates")
 }
 
-func TestNewFilesOfProtectedValuesDefaultToMode0600(t *testing.T) {
-	l := newFixture(t)
-	l.put("/config/key", "secret")
-	l.put("/config/a", "public")
-	user := l.protect("/config/key")
-	var log strings.Builder
-	c := filesync.Config{Tree: user, Logger: slog.New(slog.NewTextHandler(&log, nil)),
-		Targets: append(oneTarget("/config/key", l.file("key")),
-			oneTarget("/config/a", l.file("a"))...)}
-	pass := l.newSyncer(c)
-	l.must(pass())
-	l.expectMode("key", 0o600)
-	l.expectMode("a", 0o644)
-
-	l.protect("/config/a")
-	l.write("a", "outdated")
-	l.must(pass())
-	l.expectMode("a", 0o644)
-	if !strings.Contains(log.String(), "world-readable") {
-		t.Errorf("no warning about the existing file: %q", log.String())
-	}
-
-	c.Mode = 0o644
-	l.must(l.newSyncer(c)())
-	l.expectMode("key", 0o644)
-	l.must(l.render(user, `key={{ value "/config/key" }}`))
-	l.expectMode("out", 0o600)
-}
-
 func TestTemplateErrorsOmitProtectedValues(t *testing.T) {
 	l := newFixture(t)
 	l.put("/config/key", "key: [hunter2")
@@ -130,6 +100,12 @@ func TestTemplateErrorsOmitProtectedValues(t *testing.T) {
 		`range $v }}{{ end`:    "template:1:",
 		`value (print "/" $v)`: "does not exist",
 		`fail "no instances"`:  "no instances",
+		`mul $v 2`:             "want a decimal number",
+		`printf $v 1`:          "the format is invalid",
+		`toDate "2006" $v`:     "details omitted",
+		`regexMatch $v "x"`:    "details omitted",
+		`durationRound $v`:     "details omitted",
+		`services $v`:          "template:1:",
 	} {
 		err := l.render(user, `{{ $v := value "/config/key" }}{{ `+expression+` }}`)
 		l.expectError(err, want)

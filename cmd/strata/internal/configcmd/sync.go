@@ -51,13 +51,14 @@ one command are updated together: if one cannot be rendered or fails --check, no
 --exec or --signal fails, the previous files are restored and the service is reloaded again.
 Failures are retried at least once a minute. Without quorum, the files are kept.
 
-Templates have the deterministic functions of sprig, and these:
+Templates have the deterministic functions of sprig, which fail on an argument that they cannot use,
+and these:
 
   value "/config/limits"     a znode's value; parse it with fromJson, fromYaml, fromToml, fromDotenv
   exists "/config/limits"    whether the znode exists
   children "/config"         sorted child names
-  services "/services/api"   available instances: .ID .Addr .Meta .Weight .Zone .Version; if the
-                             last ones have expired, they are returned with .Retained set
+  services "/services/api"   available instances: .ID .Addr .Port .Meta .Weight .Zone .Version; if
+                             the last ones have expired, they are returned with .Retained set
   hostname, label "zone"     this host's name and labels ($STRATA_HOST, $STRATA_LABELS)
   env "PORT"                 an environment variable; only in @TEMPLATE
   fail "no instances"        abort and keep the current files
@@ -66,7 +67,8 @@ The --check command validates a file's new content before it is installed. $STRA
 path of a temporary file with that content and the same name. That file is below $TMPDIR or /tmp,
 even if it holds a secret. The --exec command runs after a change, and $STRATA_FILES lists the paths
 of the changed files. Both commands run in sh, and fail after --hook-timeout. A shutdown stops
---check immediately, and waits at most a minute for --exec.
+--check immediately, and waits at most a minute for --exec. Their output is discarded if a file
+holds a protected value.
 
 If one synced file includes the others, as nginx.conf may, make it the first argument and use
 relative include paths. An included file usually fails --check on its own, so it is validated

@@ -198,14 +198,7 @@ func (x *fileSetSyncer) follow(ctx context.Context, node discovery.Reader) error
 	if err != nil {
 		return err
 	}
-	s.Follow(ctx, func(changed []string, err error) {
-		if s.Protected() { // command output may quote a secret: keep it out of the status
-			x.mu.Lock()
-			x.output = ""
-			x.mu.Unlock()
-		}
-		x.report(changed, err)
-	})
+	s.Follow(ctx, x.report)
 	return nil
 }
 

@@ -31,7 +31,7 @@ type SyncFlags struct {
 // Register adds the file sync options to f.
 func (s *SyncFlags) Register(f *pflag.FlagSet) {
 	f.BoolVar(&s.Render, "template", false, "render znode values as Go templates")
-	f.StringVar(&s.mode, "mode", "", "octal file `MODE`, such as 0640 (default: keep the existing mode; new files get 0644, or 0600 if the znode is not world-readable)")
+	f.StringVar(&s.mode, "mode", "", "octal file `MODE`, such as 0640 (default: keep the existing mode, and give new files 0644; for a protected value, refuse a world-readable file, and give new files 0600)")
 	f.StringVar(&s.Owner, "owner", "",
 		"file owner, as `USER[:GROUP]` (default: keep the existing owner)")
 	f.BoolVar(&s.AllowEmpty, "allow-empty", false, "allow a synced file to be empty")
