@@ -43,7 +43,8 @@ func TestChartValidatesValues(t *testing.T) {
 		"--set tls.certManager.issuerRef.nme=ca":        "nme",
 		"--set members.resources.limit.cpu=1":           "'limit'",
 		"--set networkPolicy.clients[0].podSelectr.a=b": "podSelectr",
-		"--set-string networkPolicy.enabled=false":      "want boolean",
+		"--set-string networkPolicy.enabled=false":      "want null or boolean",
+		"--is-upgrade":                                  "networkPolicy.enabled=false",
 		"--set image.tag=20261226":                      "want string",
 		"--set-json image.tag=1.10":                     "want string",
 		"--set image.tag=null":                          "tag",
@@ -51,6 +52,10 @@ func TestChartValidatesValues(t *testing.T) {
 		m.expectFailure(template+flags, want)
 	}
 	for flags, want := range map[string]string{
+		"--show-only templates/networkpolicy.yaml":                   "kind: NetworkPolicy",
+		"--is-upgrade --set networkPolicy.enabled=true":              "kind: NetworkPolicy",
+		"--is-upgrade --set networkPolicy.enabled=false":             "kind: StatefulSet",
+		"--set backup.enabled=true":                                  "action: FailJob",
 		"--set-string image.tag=1.10":                                "image: strata:1.10",
 		"--set-string tls.memberSecret=123":                          `secretName: "123"`,
 		`--set 'members.podAnnotations.prometheus\.io/scrape=false'`: `prometheus.io/scrape: "false"`,
@@ -91,6 +96,7 @@ func testManifests(t *testing.T, g *guide.Page) {
 	const takeOver = "helm install strata" + chart + "--take-ownership --server-side=false "
 	k.expectFailure(takeOver, "5 replicas (members.replicas)")
 	k.expectFailure(takeOver, "--admin-open-discovery=read (agents.openDiscovery)")
+	k.expectFailure(takeOver+"--set members.replicas=5,agents.openDiscovery=read", "has no network policy")
 	k.write("/root/values.yaml", []byte(g.Block(t, "openDiscovery: read")))
 	// The annotation that records members.replicas is the only expected difference.
 	k.run("kubectl annotate --overwrite statefulset/strata strata-replicas=5")
@@ -98,6 +104,9 @@ func testManifests(t *testing.T, g *guide.Page) {
 	k.expectFailure(takeOver+"-f values.yaml --set image.tag=other", "the image strata:latest")
 	k.apply(g.Block(t, "--take-ownership"))
 	k.expect("kubectl get statefulset/strata -o jsonpath={.spec.replicas}", "5")
+
+	// An upgrade that forgets the choice does not add the policy.
+	k.expectFailure("helm upgrade strata"+chart+"--reset-values", "has no network policy")
 
 	// It backs up with the existing member certificate.
 	k.expect("kubectl get pdb strata-members -o jsonpath={.spec.maxUnavailable}", "1")
@@ -124,11 +133,14 @@ func testChart(t *testing.T, g *guide.Page) {
 	k.defineResource("PodMonitor", "monitoring.coreos.com")
 	k.run(g.Block(t, "--agent node"))
 	k.apply(g.Block(t, "secret generic strata-agent"))
-	for _, key := range []string{
-		"image.repository=strata", "backup.enabled=true", "networkPolicy.enabled", "podMonitor.enabled",
-	} {
+	k.apply(g.Block(t, "image.repository=strata"))
+	k.apply("helm upgrade strata" + chart + "--reset-values")
+	k.run("kubectl get networkpolicy/strata-member networkpolicy/strata-agent")
+	k.write("/root/clients.yaml", []byte(g.Block(t, "metadata.name: shop")))
+	for _, key := range []string{"backup.enabled=true", "-f clients.yaml", "podMonitor.enabled"} {
 		k.apply(g.Block(t, key))
 	}
+	k.expect("kubectl get networkpolicy/strata-agent -o jsonpath={.spec.ingress}", `"shop"`)
 	k.startPods("statefulset/strata", "strata-0", "strata-1", "strata-2")
 	k.startPods("daemonset/strata-agent", "agent")
 	k.await(podmanExec(g.Block(t, "-- strata status")), "")
@@ -163,7 +175,7 @@ func testChart(t *testing.T, g *guide.Page) {
 
 	// A second release has its own objects and selectors. Without peers, its policies admit no
 	// client, and uninstalling it keeps its backups.
-	k.apply("helm install other" + chart + "--set backup.enabled=true,networkPolicy.enabled=true --set-json networkPolicy.clients=[] --set-json networkPolicy.monitoring=[] --set podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=null --set members.adminUsersSecret=users,members.nodeSelector.disk=ssd,image.tag=v1")
+	k.apply("helm install other" + chart + "--set backup.enabled=true --set-json networkPolicy.clients=[] --set-json networkPolicy.monitoring=[] --set podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=null --set members.adminUsersSecret=users,members.nodeSelector.disk=ssd,image.tag=v1")
 	k.expect("kubectl get statefulset/other-strata -o jsonpath={.spec.selector}", `"other-strata"`)
 	k.run(`test -z "$(kubectl get networkpolicy/other-strata-agent -o jsonpath={.spec.ingress})"`)
 	k.run("helm uninstall other; kubectl get pvc/other-strata-backups")

@@ -95,7 +95,9 @@ backup:
   tolerations: []
 
 networkPolicy:
-  enabled: false
+  # Unless this is true or false, a new installation gets the policy, and an upgrade keeps it. An
+  # upgrade of a release without a policy then fails, so that it cuts off no client.
+  enabled: null
   # The peers that may connect as clients, with any protocol. The default is the release's
   # namespace. An empty list admits none.
   clients:

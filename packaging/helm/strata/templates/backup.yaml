@@ -12,7 +12,15 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      # Retry only a pod that was evicted or killed. A command that exits with 1 may have stored an
+      # incomplete backup, and each retry would delete another complete one.
       backoffLimit: 4
+      podFailurePolicy:
+        rules:
+          - action: Count
+            onPodConditions: [{type: DisruptionTarget, status: "True"}]
+          - action: FailJob
+            onExitCodes: {containerName: strata, operator: In, values: [1]}
       # A job that hangs must not block the following ones.
       activeDeadlineSeconds: 3600
       template:

@@ -1,6 +1,7 @@
 {{- /*
-Creates no object. It fails a takeover that would silently reset the settings of a workload.
-"helm template" cannot see the running objects.
+Creates no object. It fails a takeover that would silently reset the settings of a workload, and an
+upgrade or takeover that would silently cut off clients. "helm template" cannot see the running
+objects.
 */}}
 {{- $name := include "strata.name" . }}
 {{- $workloads := dict "members.yaml" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
@@ -37,4 +38,11 @@ Creates no object. It fails a takeover that would silently reset the settings of
 {{- end }}
 {{- with uniq $resets }}
 {{- fail (printf "taking over %s would reset its settings: %s. Set the values in parentheses to match, and make changes with a later helm upgrade" $name (join "; " .)) }}
+{{- end }}
+
+{{- $running := or .Release.IsUpgrade (get $workloads "members.yaml") }}
+{{- if and $running (not (kindIs "bool" .Values.networkPolicy.enabled)) }}
+{{- if not (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace (printf "%s-member" $name)) }}
+{{- fail (printf "%s has no network policy, and adding the default one would cut off clients in other namespaces: list them in networkPolicy.clients and set networkPolicy.enabled=true, or set networkPolicy.enabled=false" $name) }}
+{{- end }}
 {{- end }}

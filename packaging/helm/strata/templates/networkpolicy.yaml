@@ -1,4 +1,5 @@
-{{- if .Values.networkPolicy.enabled }}
+{{- /* If the value is not set, guards.yaml fails unless the policy is safe to apply. */}}
+{{- if ne (toString .Values.networkPolicy.enabled) "false" }}
 {{- $name := include "strata.name" . }}
 {{- $components := list "member" }}
 {{- if .Values.agents.enabled }}{{ $components = append $components "agent" }}{{ end }}
