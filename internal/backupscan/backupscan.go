@@ -37,3 +37,7 @@ type Summary struct {
 	Settings []byte    // the encoded cluster settings; empty in a backup of feature level 0
 	Taken    time.Time // the start of the backup
 }
+
+// OverLimit starts the description of the omitted data in a backup whose eventual znodes have
+// exceeded their limit. Backups store this text, so it must not change.
+const OverLimit = "the znodes of eventual routes that no ACL protects"
