@@ -29,6 +29,12 @@ import (
 // draining instance run to completion, as do those to one that stops [Matching]. If Base itself
 // retries a request and cannot connect, Transport trusts that the retry was safe.
 //
+// For https://api/, an instance at an IP address needs a certificate for the name "api", unless
+// Base sets a ServerName or VerifyAddress is set. An instance at a host name needs one for that
+// host. To verify the service's name, Transport uses a copy of Base with its own connections, which
+// belong to the Watcher. Base must then be an *http.Transport without DialTLSContext or an https://
+// proxy, or a shard or fence transport with such a Base. Otherwise the request fails unsent.
+//
 // With TLS 1.3, an instance rejects the caller's certificate only after the request has been sent.
 // That counts as a failed connection, but only an idempotent request fails over.
 //
@@ -55,12 +61,19 @@ type Transport struct {
 	// Instance.Addr is used.
 	Port string
 	// Base sends the requests to the chosen instances. If it is nil, http.DefaultTransport is used.
-	// For HTTPS, set ServerName in its TLSClientConfig, unless the certificates are issued for the
-	// instances' addresses. Through an HTTP proxy, the Host header is the instance's address.
+	// Through an HTTP proxy, the Host header is the instance's address.
 	Base http.RoundTripper
+	// VerifyAddress leaves the verification of certificates to Base, which by default verifies the
+	// instance's address. Set it if the certificates name only IP addresses. Any server with a
+	// trusted certificate for a reused address can then receive the service's requests.
+	VerifyAddress bool
 
+	nestable
 	outliers outlier.Tracker
 }
+
+// nestable lets an outer transport verify a service's name through this one.
+type nestable = roundtrip.Nestable
 
 // maxTries limits the attempts for one request.
 const maxTries = 5
@@ -87,6 +100,9 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		send := roundtrip.Attempt{Addr: i.AddrOf(t.Port)}
+		if !t.VerifyAddress {
+			send.Pools = &t.Service.pools
+		}
 		if call.Replayable() {
 			send.Guard = func(cancel context.CancelCauseFunc) func() { return t.guard(i, cancel) }
 		}
@@ -143,5 +159,8 @@ func endpointOf(i *Instance) outlier.Endpoint {
 	return outlier.Endpoint{Addr: i.Addr, Since: i.Since, Weight: i.Weight, Zone: i.Zone}
 }
 
-// CloseIdleConnections closes the idle connections of Base.
-func (t *Transport) CloseIdleConnections() { roundtrip.CloseIdleConnections(t.Base) }
+// CloseIdleConnections closes the idle connections of Base and of the service.
+func (t *Transport) CloseIdleConnections() {
+	t.Service.pools.CloseIdleConnections()
+	roundtrip.CloseIdleConnections(t.Base)
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/internal/roundtrip"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -34,6 +35,7 @@ type Watcher struct {
 	events    *events    // the watch on the service and its settings
 	confirmer *confirmer // nil without Confirm
 	contexts  instanceContexts
+	pools     roundtrip.Pools // the HTTPS connections of all Transports for the service
 
 	// The following fields need no lock: only Follow uses them at first, and then only the run
 	// goroutine.
@@ -304,4 +306,5 @@ func (w *Watcher) Changed() <-chan struct{} { return w.changed }
 func (w *Watcher) Close() {
 	w.stop()
 	<-w.done
+	w.pools.CloseIdleConnections()
 }

@@ -22,11 +22,12 @@ type Call struct {
 	base    http.RoundTripper
 	request *http.Request
 
-	bodyUsed    bool      // an attempt has consumed request.Body
-	bodyLost    bool      // GetBody has failed
-	unsent      bool      // the last attempt was certainly not executed
-	unconnected bool      // the last attempt ended for lack of a connection
-	rejection   rejection // of the last attempt
+	bodyUsed     bool      // an attempt has consumed request.Body
+	bodyLost     bool      // GetBody has failed
+	unsent       bool      // the last attempt was certainly not executed
+	unconnected  bool      // the last attempt ended for lack of a connection
+	unverifiable bool      // the base transport cannot verify the service's name
+	rejection    rejection // of the last attempt
 	*history
 }
 
@@ -67,6 +68,9 @@ func CloseIdleConnections(base http.RoundTripper) {
 type Attempt struct {
 	// Addr replaces the host in the URL. The Host header is kept unless a proxy would route by it.
 	Addr string
+	// Pools, if set along with Addr, makes an HTTPS request to an IP address verify the name that
+	// Addr replaces.
+	Pools *Pools
 	// Header replaces the request's headers that have the same canonical names. A name without
 	// values removes the header.
 	Header http.Header
@@ -109,10 +113,11 @@ func (c *Call) Send(a Attempt) (*http.Response, error) {
 		if a.Guard != nil {
 			defer a.Guard(cancel)()
 		}
-		return c.base.RoundTrip(sent)
+		return send(c.base, sent)
 	}()
 
 	cause := context.Cause(ctx)
+	c.unverifiable = errors.Is(err, errCannotVerify)
 	_, direct := c.base.(*http.Transport)
 	nestedUnsent := c.attempts.Load() > number && c.deliveries.Load() == delivered
 	standard := direct || nestedUnsent
@@ -164,7 +169,7 @@ func (c *Call) prepare(ctx context.Context, body io.ReadCloser, a Attempt) *http
 			delete(r.Header, name)
 		}
 	}
-	return address(c.base, r, a.Addr)
+	return address(c.base, r, a)
 }
 
 func (c *Call) nextBody() (io.ReadCloser, error) {
@@ -211,7 +216,10 @@ func (c *Call) Replayable() bool { return c.rewindable() && idempotent(c.request
 // CanRetry reports whether another attempt may follow a failed one. The caller must limit the
 // attempts that are not executed.
 func (c *Call) CanRetry() bool {
-	if c.unsent {
+	switch {
+	case c.unverifiable:
+		return false
+	case c.unsent:
 		return !c.bodyUsed || c.rewindable()
 	}
 	return c.Replayable() && c.deliveries.Load() < maxDeliveries

@@ -9,26 +9,55 @@ import (
 )
 
 // destination records in a request's context that its URL was changed to addr, so that a nested
-// transport, which is closer to the network, can choose the Host header again.
-type destination struct{ addr, host string }
+// transport, which is closer to the network, can choose the Host header again and verify the
+// service's name.
+type destination struct {
+	addr, host string
+	serverName string // the name that pools verifies; empty if the base transport decides
+	pools      *Pools
+}
 
 type destinationKey struct{}
 
+// destinationOf returns the destination that a transport has given to r, if there is one.
+func destinationOf(r *http.Request) (destination, bool) {
+	if d, ok := r.Context().Value(destinationKey{}).(destination); ok && d.addr == r.URL.Host {
+		return d, true
+	}
+	return destination{}, false
+}
+
 // serviceHost returns the Host header that r had before any transport changed it.
 func serviceHost(r *http.Request) (host string, readdressed bool) {
-	d, ok := r.Context().Value(destinationKey{}).(destination)
-	if ok && d.addr == r.URL.Host && (r.Host == d.addr || r.Host == d.host) {
+	if d, ok := destinationOf(r); ok && (r.Host == d.addr || r.Host == d.host) {
 		return d.host, true
 	}
 	return cmp.Or(r.Host, r.URL.Host), false
 }
 
-// address directs r, which it may modify, to addr. If addr is empty, the destination is unchanged.
-func address(base http.RoundTripper, r *http.Request, addr string) *http.Request {
+// serviceName returns the name that r's URL had before any transport changed it. It returns "" if
+// that was an IP address, or if an outer transport leaves the verification to its base.
+func serviceName(r *http.Request) string {
+	if d, ok := destinationOf(r); ok {
+		return d.serverName
+	}
+	if name := r.URL.Hostname(); !isIP(name) {
+		return name
+	}
+	return ""
+}
+
+// address directs r, which it may modify, to a.Addr. If that is empty, the destination is
+// unchanged.
+func address(base http.RoundTripper, r *http.Request, a Attempt) *http.Request {
 	host, readdressed := serviceHost(r)
-	if addr != "" {
-		r = r.WithContext(context.WithValue(r.Context(), destinationKey{}, destination{addr, host}))
-		r.URL.Host = addr
+	if a.Addr != "" {
+		d := destination{addr: a.Addr, host: host, pools: a.Pools}
+		if a.Pools != nil {
+			d.serverName = serviceName(r)
+		}
+		r = r.WithContext(context.WithValue(r.Context(), destinationKey{}, d))
+		r.URL.Host = a.Addr
 	} else if !readdressed {
 		return r
 	}
@@ -71,10 +100,10 @@ func restoreLocation(sent *http.Request, response *http.Response) {
 func Forward(base http.RoundTripper, r *http.Request) (*http.Response, error) {
 	base = Base(base)
 	if _, readdressed := serviceHost(r); !readdressed {
-		return base.RoundTrip(r)
+		return send(base, r)
 	}
-	r = address(base, r.WithContext(r.Context()), "")
-	response, err := base.RoundTrip(r)
+	r = address(base, r.WithContext(r.Context()), Attempt{})
+	response, err := send(base, r)
 	if err == nil {
 		restoreLocation(r, response)
 	}

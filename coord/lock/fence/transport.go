@@ -22,7 +22,12 @@ type Source interface {
 type Transport struct {
 	Held Source
 	Base http.RoundTripper // if nil, http.DefaultTransport is used
+
+	nestable
 }
+
+// nestable lets an outer transport verify a service's name through this one.
+type nestable = roundtrip.Nestable
 
 // RoundTrip implements [http.RoundTripper].
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {

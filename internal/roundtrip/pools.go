@@ -1,0 +1,158 @@
+package roundtrip
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"sync"
+)
+
+// Pools makes HTTPS requests to a service's instances verify the service's name. The zero value is
+// ready to use, and its methods may be called concurrently.
+//
+// net/http verifies the host in the URL, which a transport has replaced with an instance's address.
+// IP addresses are reused, so a certificate for one does not identify the service. net/http can
+// verify another name only for a whole http.Transport, which shares its connections by address.
+// Pools therefore keeps one copy of the base transport for each name. The copy has that ServerName
+// and its own connections, so a connection never serves a name for which it was not verified.
+//
+// The transport that chooses the address records the name and its Pools in the request's
+// destination. The innermost of the nested transports, whose base is not [Nestable], makes the
+// copy. If it cannot, it fails the request.
+type Pools struct {
+	mu     sync.Mutex
+	copies map[poolKey]*http.Transport // guarded by mu
+}
+
+type poolKey struct {
+	base       *http.Transport
+	serverName string
+}
+
+// maxPools limits the copies in one Pools, because a shard.Transport accepts any host in a URL, and
+// an application may create a base transport for each request.
+const maxPools = 64
+
+// Nestable marks, by being embedded, a transport that sends all requests through this package.
+type Nestable struct{}
+
+func (Nestable) nestable() {}
+
+var errCannotVerify = errors.New("cannot verify the service's name in the instance's certificate")
+
+func cannotVerify(name, cause string) error {
+	return fmt.Errorf("request to https://%s: %w, because %s; to leave the verification to Base, set the Transport's VerifyAddress",
+		name, errCannotVerify, cause)
+}
+
+// send passes r to base, or to the copy of base that verifies the name of r's service.
+func send(base http.RoundTripper, r *http.Request) (*http.Response, error) {
+	d, _ := destinationOf(r)
+	_, nested := base.(interface{ nestable() })
+	if nested || d.serverName == "" || r.URL.Scheme != "https" || !isIP(r.URL.Hostname()) {
+		return base.RoundTrip(r)
+	}
+	verifying, err := d.pools.transportFor(base, d.serverName)
+	if err != nil {
+		if r.Body != nil {
+			_ = r.Body.Close() // as a RoundTripper must
+		}
+		return nil, err
+	}
+	return verifying.RoundTrip(r)
+}
+
+func isIP(host string) bool {
+	_, err := netip.ParseAddr(host)
+	return err == nil
+}
+
+// transportFor returns the transport that sends the requests for a service in place of base.
+func (p *Pools) transportFor(base http.RoundTripper, serverName string) (*http.Transport, error) {
+	standard, ok := base.(*http.Transport)
+	if !ok {
+		return nil, cannotVerify(serverName, fmt.Sprintf("Base is a %T: make it an *http.Transport, and put any wrapper around the Transport", base))
+	}
+
+	p.mu.Lock()
+	key := poolKey{standard, serverName}
+	if t := p.copies[key]; t != nil {
+		p.mu.Unlock()
+		return t, nil
+	}
+	t, err := copyWithServerName(standard, serverName)
+	var evicted *http.Transport
+	if err == nil {
+		evicted = p.add(key, t)
+	}
+	p.mu.Unlock()
+
+	if evicted != nil {
+		evicted.CloseIdleConnections() // writes to the connections, so p.mu must not be held
+	}
+	return t, err
+}
+
+// add stores a copy. If p is full, it evicts and returns a random one. The caller holds p.mu.
+func (p *Pools) add(key poolKey, t *http.Transport) (evicted *http.Transport) {
+	if p.copies == nil {
+		p.copies = make(map[poolKey]*http.Transport)
+	}
+	if len(p.copies) == maxPools {
+		for other, t := range p.copies {
+			evicted = t
+			delete(p.copies, other)
+			break
+		}
+	}
+	p.copies[key] = t
+	return evicted
+}
+
+// copyWithServerName returns a copy of base that verifies serverName and shares no connections with
+// base. It returns base itself if that has a ServerName.
+func copyWithServerName(base *http.Transport, serverName string) (*http.Transport, error) {
+	t := base.Clone() // first, because it waits until base has finished writing its own fields
+	t.TLSClientConfig = cmp.Or(t.TLSClientConfig, new(tls.Config))
+	switch {
+	case t.TLSClientConfig.ServerName != "":
+		return base, nil
+	case t.DialTLSContext != nil || t.DialTLS != nil: //nolint:staticcheck // net/http still calls it
+		return nil, cannotVerify(serverName, "Base makes its own TLS connections: use DialContext and TLSClientConfig instead of DialTLSContext")
+	}
+	t.TLSClientConfig.ServerName = serverName
+
+	// Let net/http set up HTTP/2 anew. A copied hook would add connections to the pool of base, and
+	// a copy without a hook would offer the protocol but be unable to use it.
+	if base.TLSNextProto["h2"] != nil {
+		t.TLSNextProto, t.ForceAttemptHTTP2 = nil, true
+	}
+
+	if choose := t.Proxy; choose != nil {
+		t.Proxy = func(r *http.Request) (*url.URL, error) {
+			proxy, err := choose(r)
+			if proxy != nil && proxy.Scheme == "https" {
+				return nil, cannotVerify(serverName, "Base connects to its proxy over TLS, and would require that name of the proxy too")
+			}
+			return proxy, err
+		}
+	}
+	return t, nil
+}
+
+// CloseIdleConnections closes the idle connections of all copies.
+func (p *Pools) CloseIdleConnections() {
+	p.mu.Lock()
+	copies := maps.Clone(p.copies)
+	p.mu.Unlock()
+	for key, t := range copies {
+		if t != key.base {
+			t.CloseIdleConnections()
+		}
+	}
+}
