@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -28,7 +29,8 @@ var errWildcard = errors.New("invalid instance address: want a host that callers
 
 // CheckAddr returns an error that wraps strata.ErrBadArguments unless callers can connect to addr.
 // A usable address is HOST:PORT, where HOST is a host name or a unicast IP address and PORT is a
-// number from 1 to 65535. CheckAddr does not use the network.
+// number from 1 to 65535. An IPv6 zone consists of letters, digits, dots, hyphens and underscores.
+// CheckAddr does not use the network.
 func CheckAddr(addr string) error {
 	if err := checkAddr(addr); err != nil {
 		return fmt.Errorf("unusable address %q: %w: %w", addr, err, tiers.ErrBadArguments)
@@ -47,14 +49,17 @@ func checkAddr(addr string) error {
 		return errors.New("invalid instance address: want a port from 1 to 65535")
 	}
 	ip, err := netip.ParseAddr(host)
+	zone := ip.Zone() // ParseAddr accepts any text, including line breaks
 	ip = ip.WithZone("").Unmap()
 	switch {
 	case host == "" || ip.IsUnspecified():
 		return errWildcard
 	case ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 		return errors.New("invalid instance address: want a host, not a multicast or broadcast address")
-	case ip.Is6() && ip.IsLinkLocalUnicast() && !strings.Contains(host, "%"):
+	case ip.Is6() && ip.IsLinkLocalUnicast() && zone == "":
 		return errors.New("a link-local IPv6 address needs a zone, such as eth0")
+	case len(zone) > maxLabel || strings.ContainsFunc(zone, invalidInZone):
+		return errors.New("invalid IPv6 zone: want an interface's name or index, in at most 63 letters, digits, dots, hyphens and underscores")
 	case err != nil && !isHostName(host):
 		return errors.New("invalid instance address: want a host name or an IP address")
 	}
@@ -84,6 +89,8 @@ func invalidInLabel(r rune) bool {
 	return r != '-' && r != '_' && !unicode.In(r, unicode.Letter, unicode.Digit, unicode.Mark)
 }
 
+func invalidInZone(r rune) bool { return r != '.' && invalidInLabel(r) }
+
 // isHostOnly reports whether the instance's address is a unicast IP address or a qualified host
 // name without a port. DNS clients can use such an instance at a well-known port. If the address
 // was taken from the znode's name, because the data format is unknown, it must be an IP address.
@@ -109,7 +116,7 @@ func (i *Instance) resolveAddr(node Node) error {
 	if err := CheckAddr(i.Addr); !errors.Is(err, errWildcard) {
 		return err
 	}
-	local, err := localAddrs()
+	local, err := localAddrs(node)
 	if err != nil {
 		return fmt.Errorf("resolve wildcard address %q: %w", i.Addr, err)
 	}
@@ -156,8 +163,12 @@ func clusterFacingAddr(node Node) netip.Addr {
 	return netip.Addr{}
 }
 
-// localAddrs returns the addresses of the running network interfaces, in interface order.
-func localAddrs() ([]netip.Addr, error) {
+// localAddrs returns the addresses of the running network interfaces of node's machine, in
+// interface order.
+func localAddrs(node Node) ([]netip.Addr, error) {
+	if host := simhook.HostOf(node.Tier()); host != nil {
+		return []netip.Addr{host.IP}, nil
+	}
 	interfaces, err := net.Interfaces()
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ func TestCheckAddrAcceptsOnlyDialableAddresses(t *testing.T) {
 	for _, addr := range []string{
 		"10.0.0.5:1", "127.0.0.1:65535", "[::1]:80", "[2001:db8::1]:80", "[fe80::1%eth0]:80", "a:1",
 		"db_1.example.com.:80", "bücher.example:80", "123456789012:80", "1.example:80",
+		"[fe80::1%br-0_A.100]:80", "[fe80::1%12]:80", "[fe80::1%" + strings.Repeat("a", 63) + "]:80",
 	} {
 		if err := CheckAddr(addr); err != nil {
 			t.Error(err)
@@ -26,7 +27,9 @@ func TestCheckAddrAcceptsOnlyDialableAddresses(t *testing.T) {
 			"255.255.255.255:80"},
 		"port from": {"a:0", "a:65536", "a:-1", "a:", "a:http", "0.0.0.0:0"},
 		"HOST:PORT": {"", "a", "10.0.0.5", "::1:80", "http://a:80", "[::1:80"},
-		"zone":      {"[fe80::1]:80"},
+		"zone": {"[fe80::1]:80", "[fe80::1%a\nb]:80", "[fe80::1%a b]:80", "[2001:db8::1%a;]:80",
+			"[::ffff:10.0.0.5%a\rb]:80", "[fe80::1%a\u2028]:80", "[fe80::1%a%b]:80",
+			"[fe80::1%" + strings.Repeat("a", 64) + "]:80"},
 		"host name": {"0:80", "0x0:80", "0.0:80", "0x0.0:80", "000.0.0.0:80", "10.0.0.256:80",
 			"a b:80", "a..b:80",
 			".:80", "*:80", "u@a:80", "${HOST}:80", "\xff:80", strings.Repeat("a", 64) + ":80",
@@ -84,7 +87,7 @@ func TestDecodeFlagsUnusableAddresses(t *testing.T) {
 	}
 	for _, e := range []endpoint{
 		{"0.0.0.0", 80}, {"::", 80}, {"", 80}, {"a", 0}, {"a", 65536}, {"a", -1}, {"ff02::1", 80},
-		{"a b", 80},
+		{"a b", 80}, {"fe80::1%a; b #", 80},
 	} {
 		for _, form := range forms {
 			check("x", fmt.Sprintf(form, e.Host, e.Port))
@@ -96,6 +99,9 @@ func TestDecodeFlagsUnusableAddresses(t *testing.T) {
 	}
 	check("0.0.0.0:80", `{"addr":"","id":"0.0.0.0:80"}`)
 	check("0.0.0.0", "")
+	check("x", `{"addr":"[fe80::1%a;\nb #]:80"}`)
+	check("x", `{"addr":"fe80::1%a;\nb #"}`)
+	check("fe80::1%a; b", "text")
 	check("notes.txt", "")
 	for name, data := range map[string]string{
 		"x": `{"addr":"","id":"x"}`, "opaque": "text",

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/resolver"
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -95,6 +96,16 @@ func (c *Check) timeout(floor time.Duration) time.Duration {
 
 // none reports whether c is the zero Check, which performs no checks.
 func (c *Check) none() bool { return c.Probe == nil && c.Ask == nil && c.TTL == 0 }
+
+// probeContext returns the context for the probes of a check that runs at a node with the tier t.
+// Its resolver lets lookups outlive a probe. In coordtest, it also selects the simulated network.
+func probeContext(ctx context.Context, t tiers.Tier) (_ context.Context, closeResolver func()) {
+	ctx, closeResolver = resolver.NewContext(ctx, resolver.System)
+	if host := simhook.HostOf(t); host != nil {
+		resolver.FromContext(ctx).Simulated = host.Dial
+	}
+	return ctx, closeResolver
+}
 
 // probeFor returns the function that probes the given instance.
 func (c *Check) probeFor(i *Instance) func(context.Context) error {
@@ -212,6 +223,7 @@ func get(ctx context.Context, url string, config *tls.Config, header http.Header
 		DisableKeepAlives: true, TLSClientConfig: config,
 		DialContext: new(resolver.Dialer).DialContext, ForceAttemptHTTP2: config == nil,
 	}
+	defer transport.CloseIdleConnections() // cancels a dial, which would outlive the request
 	response, err := transport.RoundTrip(request)
 	if err != nil {
 		return fmt.Errorf("check %s: %w", url, err)

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/strata-coord/strata/internal/notify"
-	"github.com/strata-coord/strata/internal/resolver"
 	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
 )
 
 // Confirm makes the watcher run its own health check against every instance, because an instance
@@ -37,6 +37,7 @@ const (
 // reach. See [Confirm].
 type confirmer struct {
 	check Check
+	tier  tiers.Tier // see probeContext
 	set   func() *Set
 	wake  notify.Signal // signaled when found has new results
 	work  sync.WaitGroup
@@ -68,7 +69,7 @@ func (a *confirmer) take() map[string]string {
 
 // run probes the instances until ctx is done, and then waits for the probes in flight.
 func (a *confirmer) run(ctx context.Context) {
-	ctx, closeResolver := resolver.NewContext(ctx, resolver.System) // lookups outlive a probe
+	ctx, closeResolver := probeContext(ctx, a.tier)
 	defer closeResolver()
 	defer a.work.Wait()
 	known := make(map[string]*probeState)

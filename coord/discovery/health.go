@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"time"
-
-	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // initialProbeInterval is the first interval between probes of an instance that has not yet passed
@@ -16,7 +14,7 @@ const initialProbeInterval = 250 * time.Millisecond
 
 // probe runs the health check periodically and updates the registration, until ctx is done.
 func (r *Registration) probe(ctx context.Context, p *prober) {
-	ctx, closeResolver := resolver.NewContext(ctx, resolver.System) // lookups outlive a probe
+	ctx, closeResolver := probeContext(ctx, r.tier)
 	defer closeResolver()
 	defer p.end()
 	check, early := &r.check, initialProbeInterval

@@ -89,7 +89,7 @@ func Follow(ctx context.Context, node Reader, dir string, opts ...Option) (*Watc
 			return nil, fmt.Errorf("watch %s: Confirm requires a check that probes the instance's own address (Check.Ask): %w", dir, tiers.ErrBadArguments)
 		}
 		o.confirm.setDefaults()
-		w.confirmer = &confirmer{check: o.confirm, set: w.Set, wake: notify.NewSignal()}
+		w.confirmer = &confirmer{check: o.confirm, tier: w.tier, set: w.Set, wake: notify.NewSignal()}
 	}
 	// Set the watches before the first read, so that no change is missed in between.
 	err := w.addWatches()

@@ -170,9 +170,12 @@ func isDialable(addr string) bool {
 		return false
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
-		return !ip.Unmap().IsUnspecified()
+		return !ip.Unmap().IsUnspecified() && !strings.ContainsFunc(ip.Zone(), invalidInName)
 	}
-	return host != "" && !strings.ContainsFunc(host, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-._", r)
-	})
+	return host != "" && !strings.ContainsFunc(host, invalidInName)
+}
+
+// invalidInName reports whether r cannot be part of a host name or an IPv6 zone.
+func invalidInName(r rune) bool {
+	return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-._", r)
 }

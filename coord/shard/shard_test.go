@@ -312,9 +312,9 @@ func TestJoinRejectsInvalidAddr(t *testing.T) {
 		node := g.node("a")
 		defer node.Leave()
 		for want, addrs := range map[error][]string{
-			nil: {"", "db-1.example.com:80", "10.0.0.5:9090", "[fe80::1%eth0]:1"},
+			nil: {"", "db-1.example.com:80", "10.0.0.5:9090", "[fe80::1%eth0]:1", "[::1]:1"},
 			tiers.ErrBadArguments: {"http://a:1", "http://a", ":9090", "a", "a:", "a:0", "a:65536",
-				"a:1/x", "0.0.0.0:1", "[::]:1", " a:1", "u@a:1"},
+				"a:1/x", "0.0.0.0:1", "[::]:1", " a:1", "u@a:1", "[fe80::1%a;\nb]:1"},
 		} {
 			for _, addr := range addrs {
 				in, err := shard.Join(t.Context(), node, path, shard.Config{Spec: g.spec, Addr: addr})

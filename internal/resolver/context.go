@@ -33,6 +33,9 @@ func (d *Dialer) DialContext(ctx context.Context, network, addr string) (net.Con
 		r = New(System)
 		defer r.Close()
 	}
+	if r.Simulated != nil {
+		return r.Simulated(ctx, addr)
+	}
 	return r.Dial(ctx, addr, func(ctx context.Context, addr string) (net.Conn, error) {
 		return (*net.Dialer)(d).DialContext(ctx, network, addr)
 	})

@@ -60,6 +60,10 @@ func System(ctx context.Context, host string) (ips []string, err error) {
 // Resolver looks up names in the background, and caches the results. It is safe for concurrent use,
 // and runs goroutines only while lookups are in flight.
 type Resolver struct {
+	// Simulated, if not nil, replaces the system's network for every [Dialer] that uses the
+	// Resolver. It receives host names unresolved. Set it before the first use.
+	Simulated DialFunc
+
 	lookup LookupFunc
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/resolver"
 )
 
 // Health returns a check that passes if the instance reports SERVING through the gRPC health
@@ -31,7 +33,15 @@ func Health(service string, every time.Duration, opts ...grpc.DialOption) discov
 }
 
 func checkHealth(ctx context.Context, addr, service string, opts []grpc.DialOption) (err error) {
-	opts = append([]grpc.DialOption{grpc.WithNoProxy()}, opts...)
+	// Connect as the other checks do: without a proxy, and on the network that ctx selects. gRPC
+	// dials with a context of its own.
+	dial := func(dialing context.Context, addr string) (net.Conn, error) {
+		probing, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(dialing, cancel)()
+		return new(resolver.Dialer).DialContext(probing, "tcp", addr)
+	}
+	opts = append([]grpc.DialOption{grpc.WithNoProxy(), grpc.WithContextDialer(dial)}, opts...)
 	conn, err := grpc.NewClient("passthrough:///"+addr, opts...)
 	if err != nil {
 		return err

@@ -3,8 +3,10 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 
+	"github.com/strata-coord/strata/internal/simhook"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -55,6 +57,12 @@ func (m *Machine) InterceptTier(t tiers.Tier) tiers.Tier {
 type lossyTier struct {
 	tiers.Tier
 	machine *Machine
+}
+
+// SimulatedHost serves simhook.HostOf.
+func (t *lossyTier) SimulatedHost() *simhook.Host {
+	ip, _ := netip.ParseAddr(t.machine.IP) // simulated machines have valid addresses
+	return &simhook.Host{IP: ip, Dial: t.machine.Dial}
 }
 
 func (t *lossyTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
