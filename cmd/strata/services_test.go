@@ -99,6 +99,17 @@ func TestServicesCommandsRegisterListAndDrain(t *testing.T) {
 	expect(0, "true    ops  not yet", "drains", "web")
 	expect(0, "false   ops", "drains", "web")
 	expect(0, `"policy":"fail-open","drains":[{"id":"c",`, "drains", "web", "-o", "json")
+	// A caller that may write the instance, but not the service, cannot store a durable drain.
+	for _, args := range [][]string{
+		{"set", "/services/locked/f", `{"addr":"f:1"}`},
+		{"acl", "set", "/services/locked", "world:anyone:r"},
+	} {
+		if code, _, errs := runWithStdin("", args...); code != 0 {
+			t.Fatal(errs)
+		}
+	}
+	expect(1, "f is draining: it receives no new calls, but the change is not durable", "drain", "locked", "f")
+	expect(0, "f   f:1      draining", "locked")
 	expect(0, "fail-closed", "policy", "web", "fail-closed")
 	expect(0, "fail-closed", "policy", "web")
 	expect(1, "still has registered instances", "remove", "web")

@@ -113,11 +113,22 @@ func TestCommandCheckMapsExitStatusToState(t *testing.T) {
 	if err := run(time.Minute, `test "$1" = '$(exit 3); *'`, `$(exit 3); *`); err != nil {
 		t.Errorf("Probe() = %v, want arguments to be passed without shell expansion", err)
 	}
-	err := run(time.Minute, "echo 91% full; exit 1")
-	if !errors.Is(err, discovery.ErrWarning) || !strings.Contains(err.Error(), "91% full") {
-		t.Errorf("Probe() with exit status 1 = %v, want ErrWarning with the output", err)
+	for script, warns := range map[string]bool{
+		"echo DISK WARNING - 91% full; exit 1":          true,
+		"printf '91%% full %0300d WARNING' 0; exit 1":   true,
+		"echo 91% full; exit 1":                         false,
+		"echo 91% full: warning; exit 1":                false,
+		"echo 91% full; echo WARNING; exit 1":           false,
+		"echo 91% full, which is above WARNING; exit 2": false,
+	} {
+		err := run(time.Minute, script)
+		if err == nil || errors.Is(err, discovery.ErrWarning) != warns ||
+			!strings.Contains(err.Error(), "91% full") {
+			t.Errorf("Probe() of %q = %v, want an error with the output, and warning = %t",
+				script, err, warns)
+		}
 	}
-	err = run(time.Minute, "yes | head -c 1000000; exit 2")
+	err := run(time.Minute, "yes | head -c 1000000; exit 2")
 	if err == nil || errors.Is(err, discovery.ErrWarning) || len(err.Error()) > 300 {
 		t.Errorf("Probe() with exit status 2 = %v, want a short error other than ErrWarning", err)
 	}

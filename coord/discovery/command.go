@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/internal/ctxerr"
@@ -16,11 +17,16 @@ import (
 // process outside the command's process group holds the output open.
 const outputGrace = 100 * time.Millisecond
 
-// Command returns a check that runs a program, without a shell. As in Nagios and Consul, exit
-// status 0 passes, 1 is a warning and any other status fails. An instance with a warning still
-// receives calls, so wrap programs that report failure with status 1:
+// maxOutputBytes limits how much of a command's output is examined. It is the limit of Nagios.
+const maxOutputBytes = 4 << 10
+
+// Command returns a check that runs a program, without a shell. Exit status 0 passes, and any other
+// status fails:
 //
-//	Command(every, "sh", "-c", "pg_isready -h 10.0.0.6 || exit 2")
+//	Command(every, "pg_isready", "-h", "10.0.0.6")
+//
+// Status 1 is only a warning if the first line of the output contains "WARNING", as that of a
+// Nagios plugin does. An instance with a warning still receives calls.
 //
 // The error includes the start of the program's output.
 //
@@ -30,13 +36,14 @@ const outputGrace = 100 * time.Millisecond
 func Command(every time.Duration, name string, args ...string) Check {
 	return Check{Every: every, Probe: func(ctx context.Context) error {
 		output, err := runCommand(ctx, name, args)
+		firstLine, _, _ := strings.Cut(string(output), "\n")
 		var exit *exec.ExitError
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
 			return fmt.Errorf("check %s: killed: %w", name, ctxerr.Of(ctx))
-		case errors.As(err, &exit) && exit.ExitCode() == 1:
+		case errors.As(err, &exit) && exit.ExitCode() == 1 && strings.Contains(firstLine, "WARNING"):
 			err = ErrWarning
 		}
 		return fmt.Errorf("check %s: %w: %s", name, err, short(string(output), maxExcerptBytes))
@@ -44,7 +51,7 @@ func Command(every time.Duration, name string, args ...string) Check {
 }
 
 // runCommand runs a program until it exits or ctx is done, and then kills its remaining children.
-// It returns the first maxWhy bytes of the combined output.
+// It returns the first maxOutputBytes of the combined output.
 func runCommand(ctx context.Context, name string, args []string) ([]byte, error) {
 	// With a pipe created by os/exec, Wait would also wait for children that inherit it.
 	reader, writer, err := os.Pipe()
@@ -63,7 +70,7 @@ func runCommand(ctx context.Context, name string, args []string) ([]byte, error)
 	output := make(chan []byte, 1)
 	go func() {
 		// A read error only truncates the output. The exit status decides the result.
-		head, _ := io.ReadAll(io.LimitReader(reader, maxWhy))
+		head, _ := io.ReadAll(io.LimitReader(reader, maxOutputBytes))
 		_, _ = io.Copy(io.Discard, reader)
 		output <- head
 	}()

@@ -161,7 +161,22 @@ func parseForms(data []byte) (x anyForm) {
 	if err := json.Unmarshal(data, &x); err != nil && !errors.As(err, &mismatch) {
 		return anyForm{}
 	}
+	if mismatch != nil {
+		x.readNumericWeight(data)
+	}
 	return x
+}
+
+// readNumericWeight adds a weight that data has as a JSON number, although metadata are strings.
+func (x *anyForm) readNumericWeight(data []byte) {
+	var untyped struct{ Meta, Metadata map[string]any }
+	_ = json.Unmarshal(data, &untyped) // data is valid JSON, and a mismatch affects only its field
+	if w, ok := untyped.Meta[metaWeight].(float64); ok {
+		x.Meta[metaWeight] = strconv.FormatFloat(w, 'g', -1, 64)
+	}
+	if w, ok := untyped.Metadata[metaWeight].(float64); ok {
+		x.Metadata[metaWeight] = strconv.FormatFloat(w, 'g', -1, 64)
+	}
 }
 
 // setEndpoint sets the instance's address from a registration format with separate host and port

@@ -34,8 +34,9 @@ type Instance struct {
 	// Ports holds additional named ports on the same host, such as "admin"; see [Instance.AddrOf].
 	// It is shared and must not be modified.
 	Ports map[string]int
-	// Weight is the instance's relative share of the requests, from 0.001 to 1000. The default is
-	// 1. It is mirrored in Meta["weight"].
+	// Weight is the instance's relative share of the requests, from 0.001 to 1000. If it is
+	// unset in a new registration, it is 1. It is mirrored in Meta["weight"]. Setting either to 0
+	// is refused, and a 0 that another client has stored is read as 0.001.
 	Weight float64
 	// Zone is the instance's location, such as an availability zone, for callers that use [InZone].
 	// It is mirrored in Meta["zone"].
@@ -176,17 +177,19 @@ func (i *Instance) syncMeta(old *Instance) error {
 	}
 	settled(&i.Zone, &old.Zone, metaZone)
 	settled(&i.Version, &old.Version, metaVersion)
-	switch {
-	case i.Weight == old.Weight:
-		i.Weight = weightOf(i.Meta[metaWeight])
-		return nil
-	case i.Weight == 0:
-		i.Weight = 1
-	case !(i.Weight >= minWeight && i.Weight <= maxWeight):
+	mirrored := parseWeight(i.Meta[metaWeight])
+	if i.Weight == old.Weight {
+		i.Weight = mirrored
+		if mirrored > 0 {
+			i.Weight = clampWeight(mirrored)
+			return nil
+		}
+	}
+	if !(i.Weight >= minWeight && i.Weight <= maxWeight) {
 		return fmt.Errorf("the weight of instance %q is %v: want %v to %v; to stop requests to an instance, drain it: %w", i.ID, i.Weight, minWeight, maxWeight,
 			tiers.ErrBadArguments)
 	}
-	if i.Weight != weightOf(i.Meta[metaWeight]) {
+	if i.Weight != mirrored {
 		i.setMeta(metaWeight, strconv.FormatFloat(i.Weight, 'g', -1, 64))
 	}
 	return nil
@@ -205,23 +208,24 @@ func (i *Instance) setMeta(name, value string) {
 	}
 }
 
-// weightOf parses a weight from Meta and clamps it to the valid range. A missing or invalid weight
-// is 1.
-func weightOf(text string) float64 {
+// parseWeight parses a weight from Meta. It returns 1 if text is empty or is not a number.
+func parseWeight(text string) float64 {
 	if text == "" {
 		return 1
 	}
-	w, err := strconv.ParseFloat(text, 64)
-	if err != nil || !(w > 0) {
+	w, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
+	if err != nil || math.IsNaN(w) {
 		return 1
 	}
-	return min(max(w, minWeight), maxWeight)
+	return w
 }
+
+func clampWeight(w float64) float64 { return min(max(w, minWeight), maxWeight) }
 
 // loadMetaFields sets Zone, Version and Weight from Meta after decoding.
 func (i *Instance) loadMetaFields() {
 	i.Zone, i.Version = i.Meta[metaZone], i.Meta[metaVersion]
-	i.Weight = weightOf(i.Meta[metaWeight])
+	i.Weight = clampWeight(parseWeight(i.Meta[metaWeight]))
 }
 
 // clone returns a copy of i that the caller may modify.

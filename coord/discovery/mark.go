@@ -60,7 +60,9 @@ func fetchInstance(
 // The state is also written to the instance's znode, for readers that do not know settings. That
 // copy lasts until the instance's process sets another state or registers anew. For states other
 // than Draining, Mark writes only this copy. It also falls back to the copy if the settings cannot
-// be written for another reason than their size: use [MarkWith] to detect that case.
+// be written for another reason than their size, such as a missing quorum. It then returns an error
+// that wraps the reason, unless the tier has no settings at all. Use [MarkWith] to distinguish that
+// case from a failure.
 //
 // Mark retries until ctx ends. It fails with strata.ErrNoNode if the instance is unknown, and with
 // strata.ErrBadArguments if the state can be stored neither in the settings nor in the instance's
@@ -68,7 +70,11 @@ func fetchInstance(
 func Mark(
 	ctx context.Context, node Reader, dir, id string, state State, by, why string,
 ) error {
-	_, err := MarkWith(ctx, node, dir, id, state, MarkOptions{By: by, Why: why})
+	result, err := MarkWith(ctx, node, dir, id, state, MarkOptions{By: by, Why: why})
+	if cause := result.NotDurable; cause != nil && !errors.Is(cause, tiers.ErrContract) {
+		return fmt.Errorf("mark instance %s/%s: its state has changed, but the change is not durable: repeat the call once this is resolved: %w",
+			dir, id, cause)
+	}
 	return err
 }
 

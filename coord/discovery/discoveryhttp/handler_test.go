@@ -296,6 +296,8 @@ func TestInvalidRequestsAreRejectedWithExplanation(t *testing.T) {
 			{400, `must be a whole number`, "PUT", api + "/a", `{"ports": {"a": 1.5}}`},
 			{400, `want 1 to 65535`, "PUT", api + "/a:1", `{"ports": {"a": 70000}}`},
 			{400, `"state": "draining"`, "PUT", api + "/a:1", `{"weight": 0}`},
+			{400, `"state": "draining"`, "PUT", api + "/a:1", `{"metadata": {"weight": "0.0"}}`},
+			{400, "IPv6 zone", "PUT", api + "/a", `{"address": "[fe80::1%a;\nb]:80"}`},
 			{400, `want passing`, "PUT", api + "/a:1", `{"state": "fine"}`},
 			{400, `from 1s to 24h`, "PUT", api + "/a:1", `{"ttl": "30"}`},
 			{400, `from 1s to 24h`, "PUT", api + "/a:1", `{"ttl": "1ms"}`},

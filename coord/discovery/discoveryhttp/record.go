@@ -73,6 +73,9 @@ func decodeRecord(data []byte, now timestamp) (*record, error) {
 		return nil, errors.New("invalid service name or instance ID")
 	}
 	r.Request.Load, r.remaining = l.Load, l.remainingAt(now)
+	if r.Request.Weight == nil && r.Request.nonPositiveMetaWeight() != nil {
+		r.Request.Weight = new(float64(minWeight)) // earlier releases accepted such a request
+	}
 	return &r, r.Request.complete(r.Request.ID)
 }
 

@@ -2,6 +2,7 @@ package discoveryhttp
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -144,9 +145,9 @@ func (q *request) complete(id string) error {
 			return bad("port %q is %d: want 1 to 65535", name, port)
 		}
 	}
-	if q.Weight != nil && !(*q.Weight >= minWeight && *q.Weight <= maxWeight) {
-		return bad(`invalid weight %v: want %v to %v; to stop traffic, set "state": `+
-			`"draining"`, *q.Weight, minWeight, maxWeight)
+	if w := cmp.Or(q.Weight, q.nonPositiveMetaWeight()); w != nil && !(*w >= minWeight && *w <= maxWeight) {
+		return bad(`invalid weight %v: want %v to %v; to stop traffic, set "state": "draining"`,
+			*w, minWeight, maxWeight)
 	}
 	if q.Load < 0 {
 		return bad("invalid load %v: want 0 (idle) or more, where 1 is full capacity", q.Load)
@@ -162,6 +163,15 @@ func (q *request) complete(id string) error {
 		if q.ttl, err = confparse.ParseDuration(q.TTL); err != nil || q.ttl < minTTL || q.ttl > maxTTL {
 			return bad("invalid ttl %q: want a duration from 1s to 24h, like 30s", q.TTL)
 		}
+	}
+	return nil
+}
+
+// nonPositiveMetaWeight returns the weight in the request's metadata if that is 0 or less, and
+// otherwise nil.
+func (q *request) nonPositiveMetaWeight() *float64 {
+	if w, err := strconv.ParseFloat(strings.TrimSpace(q.Metadata[metaWeight]), 64); err == nil && w <= 0 {
+		return &w
 	}
 	return nil
 }

@@ -85,3 +85,18 @@ func TestStalledRequestBodyTimesOut(t *testing.T) {
 		ours.Close()
 	})
 }
+
+// Earlier releases accepted and stored such a request.
+func TestStoredRegistrationWithZeroWeightGetsSmallestWeight(t *testing.T) {
+	q := &request{ID: "a:1", Metadata: map[string]string{metaWeight: "0"}}
+	file := append(encodeLine(lease{}, leaseSize), encodeLine(record{Service: "api", Request: q}, 0)...)
+	r, err := decodeRecord(file, timestamp{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var i discovery.Instance
+	r.Request.applyTo(&i)
+	if got := i.Meta[metaWeight]; got != "0.001" {
+		t.Errorf("restored weight = %q, want 0.001", got)
+	}
+}

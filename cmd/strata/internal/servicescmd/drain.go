@@ -38,9 +38,10 @@ as a flag in the instance's znode. Clients that use Curator or Finagle's ServerS
 the flag, which is lost when the instance rewrites its znode.
 
 The durable record of a drain requires a quorum. Without one, the command only sets the flag in the
-instance's znode, and warns that the change is not durable.
+instance's znode, and exits with 1: repeat it once the quorum is back.
 
-Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
+Exit codes: 0, 3 if the instance is unknown, 1 if the change is not durable or for any other
+failure.`,
 		Example: `  strata services drain api 10.0.0.5:9090 --force --why "disk replacement"
   strata services drain api 10.0.0.5:9090 --undo`,
 		Args: cli.Args(2, 2),
@@ -67,9 +68,8 @@ Exit codes: 0, 3 if the instance is unknown, 1 for any other failure.`,
 				case err != nil:
 					return err
 				case result.NotDurable != nil:
-					cli.PrintError(cmd.ErrOrStderr(),
-						fmt.Errorf("the change is not durable, and a restart or health change of the instance can revert it: %w",
-							result.NotDurable))
+					return fmt.Errorf("%s %s, but the change is not durable, and a restart or health change of the instance can revert it: repeat the command once this is resolved: %v",
+						id, done, result.NotDurable)
 				case result.Forced:
 					done += "\nThe drain ends only when you lift it with --undo."
 				case !undo:

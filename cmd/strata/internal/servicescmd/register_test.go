@@ -167,3 +167,28 @@ func TestCheckTimeoutDefaultsToInterval(t *testing.T) {
 		}
 	}
 }
+
+func TestWeightFlagRefusesZeroAndDefersToMetaIfUnset(t *testing.T) {
+	for _, tc := range []struct {
+		args    string
+		weight  float64
+		refused bool
+	}{
+		{args: "--weight=0", refused: true},
+		{args: "--weight=-0.0", refused: true},
+		{args: "--weight=0.5", weight: 0.5},
+		{args: "--weight=1 --meta=weight=2", weight: 1},
+		{args: "--meta=weight=0", weight: 0}, // discovery.Register reads the metadata
+	} {
+		r, flags := new(registration), pflag.NewFlagSet("", pflag.ContinueOnError)
+		r.register(flags)
+		if err := flags.Parse(strings.Fields(tc.args)); err != nil {
+			t.Fatal(err)
+		}
+		err := r.read("a:1", flags)
+		if (err != nil) != tc.refused || r.instance.Weight != tc.weight {
+			t.Errorf("%s: weight = %v, %v, want %v and refused = %t", tc.args, r.instance.Weight, err,
+				tc.weight, tc.refused)
+		}
+	}
+}
