@@ -54,7 +54,7 @@ func wantReaped(t *testing.T, pid int) {
 func TestCommandIgnoresAndKillsBackgroundChild(t *testing.T) {
 	adoptOrphans(t)
 	for status := range 3 {
-		check, child := scriptCheck(t, `sleep 600 & echo $! >"$1"; exit `+strconv.Itoa(status))
+		check, child := scriptCheck(t, `sleep 600 & echo $! >"$1"; echo WARNING; exit `+strconv.Itoa(status))
 		err := check.Probe(t.Context())
 		if (err == nil) != (status == 0) || errors.Is(err, discovery.ErrWarning) != (status == 1) {
 			t.Errorf("Probe() with exit status %d = %v, want nil for 0, a warning for 1, and an error for 2",

@@ -68,7 +68,7 @@ failure.`,
 				case err != nil:
 					return err
 				case result.NotDurable != nil:
-					return fmt.Errorf("%s %s, but the change is not durable, and a restart or health change of the instance can revert it: repeat the command once this is resolved: %v",
+					return fmt.Errorf("%s %s, but the change is not durable, and a restart or health change of the instance can revert it: repeat the command once this is resolved: %w",
 						id, done, result.NotDurable)
 				case result.Forced:
 					done += "\nThe drain ends only when you lift it with --undo."
@@ -79,7 +79,7 @@ failure.`,
 			})
 		},
 	}
-	cmd.Flags().StringVar(&opts.Why, "why", "", "`REASON` for the drain, visible to all clients")
+	cmd.Flags().StringVar(&opts.Why, "why", "", "`REASON` for the drain, visible to all clients; empty gives none")
 	cmd.Flags().BoolVar(&undo, "undo", false, "lift the drain, so that the instance receives calls again")
 	cmd.Flags().BoolVar(&opts.Force, "force", false, "drain the ID even if it is not registered, and keep the drain until it is lifted")
 	return cmd

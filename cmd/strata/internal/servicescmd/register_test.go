@@ -185,7 +185,7 @@ func TestWeightFlagRefusesZeroAndDefersToMetaIfUnset(t *testing.T) {
 		if err := flags.Parse(strings.Fields(tc.args)); err != nil {
 			t.Fatal(err)
 		}
-		err := r.read("a:1", flags)
+		err := r.readWeight(flags)
 		if (err != nil) != tc.refused || r.instance.Weight != tc.weight {
 			t.Errorf("%s: weight = %v, %v, want %v and refused = %t", tc.args, r.instance.Weight, err,
 				tc.weight, tc.refused)
