@@ -2,13 +2,11 @@ package coord
 
 import (
 	"cmp"
-	"net"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
-	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/peernet"
 	"github.com/strata-coord/strata/internal/savedstate"
 	"github.com/strata-coord/strata/internal/turns"
@@ -104,34 +102,4 @@ func (p *probedQuarantines) merge(names []string) []string {
 	}
 	slices.Sort(names)
 	return slices.Compact(names)
-}
-
-// identifyAgent returns the identity of the agent on connection c. An agent without credentials is
-// trusted if the cluster trusts every host that can reach the peer port. At a standalone member, it
-// has only the identity of its address, and is a super user if it presents the local admin token.
-func (m *member) identifyAgent(c net.Conn) (remote.Agent, error) {
-	subject, anonymous, err := peernet.AgentOf(c)
-	if err != nil {
-		return remote.Agent{}, err
-	}
-	a := remote.Agent{Relayed: peernet.Relayed(c)}
-	host, _, err := net.SplitHostPort(c.RemoteAddr().String())
-	if anonymous && !m.cfg.Standalone {
-		a.Trusted = true
-		if !a.Relayed {
-			a.Name = host
-		}
-		return a, nil
-	}
-	a.From = host
-	if !anonymous {
-		a.Identities = identity.SuperUsers(m.cfg.SuperUsers).Resolve(identity.Subject(subject))
-	}
-	if peernet.IsLocalAdmin(c) {
-		a.Identities = append(a.Identities, identity.Super())
-	}
-	if !a.Relayed { // a relayed connection has the relay's IP address
-		a.Identities = append(a.Identities, identity.Address(host))
-	}
-	return a, err
 }

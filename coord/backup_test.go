@@ -132,7 +132,7 @@ func testRestoreDirCreatesNewCluster(t *testing.T, w *testNetwork) {
 	if err != nil || done.Zxid <= old.Zxid() {
 		t.Fatalf("RestoreDir = %+v, %v, want a zxid above %v", done, err, old.Zxid())
 	}
-	n := openNode(t, cfg)
+	n := w.open(cfg, "10.0.0.1")
 	ready(t, n)
 	if n.member().affiliation.ClusterID() == old.member().affiliation.ClusterID() {
 		t.Error("the restored cluster has the original cluster's ID, want a new one")

@@ -65,8 +65,7 @@ func (w *testNetwork) open(cfg Config, ip string) *Node {
 
 // tryOpen is like open, but returns the error instead of failing the test.
 func (w *testNetwork) tryOpen(cfg Config, ip string) (*Node, error) {
-	cfg.Bind, cfg.Network = ip+":7400", w.net.Host(ip)
-	n, err := Open(w.t.Context(), cfg)
+	n, err := Open(w.t.Context(), w.place(cfg, ip))
 	if err == nil {
 		w.t.Cleanup(func() { n.Close() })
 	}
@@ -78,8 +77,16 @@ func (w *testNetwork) addNode(cfg Config) *Node {
 	w.t.Helper()
 	w.allocated++
 	ip := fmt.Sprintf("10.1.0.%d", w.allocated)
+	return openNode(w.t, w.place(cfg, ip))
+}
+
+// place returns cfg for a node at ip. A first member lists itself in Join, so that others can join.
+func (w *testNetwork) place(cfg Config, ip string) Config {
 	cfg.Bind, cfg.Network = ip+":7400", w.net.Host(ip)
-	return openNode(w.t, cfg)
+	if len(cfg.Join) == 0 && !cfg.Standalone && (cfg.Role == "" || cfg.Role == Voter) {
+		cfg.Join = []string{cfg.Bind}
+	}
+	return cfg
 }
 
 // startVoters starts a cluster of n voters, each with a client address, and waits until it is

@@ -37,8 +37,7 @@ func (c *Config) keys() (peernet.Keys, error) {
 	switch {
 	case reachable && !c.InsecureMembers:
 		return nil, fmt.Errorf("coord: Config.Bind %s: %w: set Config.KeyFile to the same key on all members", c.Bind, ErrNoKey)
-	case c.Standalone: // generate a key that no other process has
-		return peernet.ParseKeys([]byte(NewKey()))
+	case c.Standalone: // it needs no key, because no process can join it
 	case reachable || c.customNetworkMayBeReachable():
 		c.Logger.Warn("the peer port is unauthenticated and other machines can reach it: use it only on a trusted network, or configure a cluster key", "address", c.Bind)
 	}
@@ -54,11 +53,14 @@ func (c *Config) customNetworkMayBeReachable() bool {
 		!net.ParseIP(host).IsLoopback()
 }
 
-// checkAccess validates Standalone and SuperUsers.
+// checkAccess validates Standalone, RefuseAnonymous and SuperUsers.
 func (c *Config) checkAccess() error {
 	if c.Standalone && (c.Role != Voter || c.KeyFile != "" || c.TLS != TLS{} || len(c.Join) > 0 ||
 		c.InsecureMembers) {
 		return errors.New("coord: Config.Standalone requires the role Voter, and excludes KeyFile, TLS, Join and InsecureMembers")
+	}
+	if c.RefuseAnonymous && c.Role == Auto && c.admitsAnonymous() {
+		return errAnonymousFleet
 	}
 	if err := identity.SuperUsers(c.SuperUsers).Check(); err != nil {
 		return fmt.Errorf("coord: Config.SuperUsers: %w", err)

@@ -73,7 +73,7 @@ func TestWipedFirstMemberWithoutJoinRejoins(t *testing.T) {
 		t.Run(downtime.String(), func(t *testing.T) {
 			withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 				c := newPodCluster(w, 3, "plain")
-				c.base = Config{}
+				c.base = Config{InsecureMembers: true}
 				c.start("m0")
 				c.base.Join = []string{"m0:7400"}
 				c.awaitRecovery()
@@ -160,7 +160,7 @@ func TestWipedFounderDoesNotElectItselfWhileReplaying(t *testing.T) {
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
 		join := c.base.Join
-		c.base = Config{}
+		c.base = Config{InsecureMembers: true}
 		c.start("m0")
 		ready(t, c.node("m0"))
 		for range 600 { // more than one batch of entries precedes the second configuration

@@ -93,7 +93,7 @@ func TestSecondClusterOfWipedFounderIsReportedOnBothSides(t *testing.T) {
 	t.Parallel()
 	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
 		c := newPodCluster(w, 3, "plain")
-		c.base = Config{}
+		c.base = Config{InsecureMembers: true}
 		c.start("m0")
 		c.base.Join = []string{"m0:7400"}
 		c.awaitRecovery()

@@ -157,7 +157,7 @@ func TestOpenRejectsUnusableDirectoryNameOrAddress(t *testing.T) {
 	write(filepath.Join(foreign, "letter.txt"), "dear")
 	write(filepath.Join(corrupt, datadir.MetaFile), "{")
 	dir := t.TempDir()
-	one := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0"})
+	one := openNode(t, Config{Name: "one", Dir: dir, Bind: "127.0.0.1:0", InsecureMembers: true})
 	addr := one.Addr().String()
 	for _, c := range []struct {
 		cfg  Config

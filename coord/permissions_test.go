@@ -315,8 +315,12 @@ func TestConfigHTTPAPIEnforcesPermissionMatrix(t *testing.T) {
 				if user < minUser {
 					want = http.StatusForbidden
 				}
+				body := "{}"
+				if strings.HasSuffix(target, "/rollback") {
+					body = ""
+				}
 				handler.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "/v1/config/"+target,
-					strings.NewReader("{}")))
+					strings.NewReader(body)))
 				if w.Code != want || strings.Contains(w.Body.String(), user.digest().ID) {
 					t.Errorf("%v: %s: got %d %s, want %d", user, target, w.Code, w.Body, want)
 				}

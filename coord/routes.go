@@ -38,7 +38,7 @@ type Route struct {
 	// History is the number of previous versions to keep for each znode, up to MostHistory; see
 	// tiers.Revision. It applies to strong and readonly routes. If it is 0, no versions are kept.
 	// In a RouteChange, 0 keeps the current setting, and a negative value disables the history and
-	// deletes the stored versions.
+	// deletes the stored versions. Config.InitialRoutes use these values in the same way.
 	History int
 	// HistoryAge is how long a version is kept after it was replaced. If it is 0, there is no age
 	// limit.
@@ -64,7 +64,7 @@ func SameTrees(a, b []Route) bool { return routing.SameTrees(internalRoutes(a), 
 // path in a different place than the cluster's routes, so that its clients would see different
 // znodes. See [SameTrees].
 type RoutesError struct {
-	// Told holds the routes in the member's Config, and Cluster holds the cluster's routes.
+	// Told holds the routes that the member's Config requires, and Cluster holds the cluster's.
 	Told, Cluster []Route
 	// By names the member that reported the cluster's routes. It is empty if they were read from
 	// this member's data directory.

@@ -24,7 +24,7 @@ func roles(s launch.Status) map[string]string {
 
 func TestReplicaServesWithoutAVote(t *testing.T) {
 	t.Parallel()
-	voter := startOne(t)
+	voter := startOne(t, joinable)
 	writer := connect(t, 4*time.Second, voter)
 	writer.makePath(t, "/config/color")
 	replica := newMember(t, "replica", "--bind", freePort(t), "--join", voter.Bind, "--role", "replica")
@@ -58,7 +58,7 @@ func TestReplicaServesWithoutAVote(t *testing.T) {
 
 func TestClusterGrowsWhileItServes(t *testing.T) {
 	t.Parallel()
-	first := startOne(t)
+	first := startOne(t, joinable)
 	c := connect(t, 4*time.Second, first)
 	c.makePath(t, "/a/b/c")
 	grown := cluster{first}

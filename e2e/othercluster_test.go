@@ -20,7 +20,7 @@ func TestMemberRefusesToJoinAnotherCluster(t *testing.T) {
 	longtest.Require(t)
 	t.Parallel()
 	for round := range 2 {
-		first := startOne(t)
+		first := startOne(t, joinable)
 		second := newMember(t, "two", "--bind", freePort(t))
 		second.StartForTest(t)
 		second.waitReady(t)

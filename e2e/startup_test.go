@@ -189,7 +189,7 @@ func TestStartRejectsZooKeeperDataDirectory(t *testing.T) {
 
 func TestJoinRejectsDuplicateMemberName(t *testing.T) {
 	t.Parallel()
-	m := startOne(t)
+	m := startOne(t, joinable)
 	duplicate := newMember(t, "one", "--bind", freePort(t), "--join", m.Bind)
 	expectStartupError(t, duplicate, "one", "--name")
 	if err := connect(t, 4*time.Second, m).checkExists("/", true)(); err != nil {

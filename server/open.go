@@ -70,6 +70,7 @@ func (s *Server) completeNodeConfig(cfg *coord.Config) {
 	}
 	cfg.Logger = s.logs.loggerForNode(cfg.Logger)
 	cfg.SuperUsers = slices.Concat(cfg.SuperUsers, s.cfg.SuperUsers)
+	cfg.RefuseAnonymous = cfg.RefuseAnonymous || len(s.cfg.ZK.EnforceAuthSchemes) > 0
 	cfg.MaxTxn = cmp.Or(cfg.MaxTxn, 2*int(s.cfg.ZK.MaxFrame))
 	if l := s.admin.listener; l != nil && cfg.AdminURL == "" {
 		cfg.AdminURL = "http://" + l.Addr().String()
@@ -149,6 +150,11 @@ func (s *Server) adopt(node Node) error {
 	defer s.lifecycle.Unlock()
 	s.api.requests.ListenersOnly.Store(true)
 	if n, ok := node.(*coord.Node); ok && n != nil {
+		if port, ok := entryOf(n).Startup.(apptier.PeerPort); ok && len(s.cfg.ZK.EnforceAuthSchemes) > 0 {
+			if err := port.RefuseAnonymous(); err != nil {
+				return fmt.Errorf("start server: Config.ZK.EnforceAuthSchemes: %w", err)
+			}
+		}
 		s.logs.nodeOutput.Store(entryOf(n).Log.Output)
 		if g := defaultGateOf(n); g != nil {
 			s.api.limits.Share(g)

@@ -8,7 +8,7 @@ import (
 
 func TestLeaveCommandRemovesMemberUnlessItIsLastVoter(t *testing.T) {
 	t.Parallel()
-	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
+	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"), joinable)
 	dir := filepath.Join(t.TempDir(), "d")
 	two := startMember(t, "two", dir, "--join", m.addrs["members"])
 	expectFailureOnLastLine(t, "--yes", "leave", "--admin", two.addrs["admin"])

@@ -9,7 +9,7 @@ import (
 
 func TestMembersAndStatusCommandsShowAndChangeMembership(t *testing.T) {
 	t.Parallel()
-	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"))
+	m := startMember(t, "one", filepath.Join(t.TempDir(), "d"), joinable)
 	two := startMember(t, "two", filepath.Join(t.TempDir(), "d"), "--join", m.addrs["members"],
 		"--role", "replica")
 	adminFlag := []string{"--admin", two.addrs["admin"]}

@@ -87,30 +87,32 @@ func TestMovePlanNamesDisabledRules(t *testing.T) {
 func TestMemberRestartsWithOutdatedRouteFlags(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	flags := []string{"--route", "/services=eventual", "--log-level", "warn"}
+	flags := []string{"--route", "/services=eventual", "--log-level", "warn", joinable}
 	var log clustertest.LogBuffer
-	const warning = "--route differs from the cluster's routes"
+	const warning = "a configured route differs from the cluster's"
 	m := startMemberWithLog(t, &log, "one", dir, flags...)
 	polltest.Until(t, "the routes are stored", 20*time.Millisecond, time.Minute, func() bool {
 		_, out, _ := runStrata("routes", "--admin", m.addrs["admin"])
 		return strings.Contains(out, "since ")
 	})
-	expectCommand(t, "routes set /services/app=strong --move --yes --admin "+m.addrs["admin"], 0,
+	expectCommand(t, "routes set /services=strong --move --yes --admin "+m.addrs["admin"], 0,
 		"routes changed")
 	m.stop()
 
 	m = startMemberWithLog(t, &log, "one", dir, flags...)
-	expectCommand(t, "routes --admin "+m.addrs["admin"], 0, "/services/app")
+	if _, out, _ := runStrata("routes", "--admin", m.addrs["admin"]); strings.Contains(out, "eventual") {
+		t.Errorf("routes after the restart = %q, want the cluster's, of which none is eventual", out)
+	}
 
 	// A new member is refused, even at its second attempt.
 	joining := append([]string{"serve", "--name", "two", "--data-dir", t.TempDir(), "--bind", "127.0.0.1:0",
-		"--zk-listen", "", "--admin-listen", "", "--join", m.addrs["members"]}, flags...)
+		"--zk-listen", "", "--admin-listen", "", "--join", m.addrs["members"]}, flags[:4]...)
 	for range 2 {
 		expectFailureOnLastLine(t, "the configured routes differ from the cluster's", joining...)
 	}
 
 	m.stop()
-	if got := log.String(); strings.Count(got, warning) != 1 || !strings.Contains(got, "/services/app=strong") {
+	if got := log.String(); strings.Count(got, warning) != 1 || !strings.Contains(got, "/services=strong") {
 		t.Errorf("log = %q, want one warning with the cluster's routes", got)
 	}
 }

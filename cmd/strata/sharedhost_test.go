@@ -91,42 +91,6 @@ func TestCommandsFindLocalToken(t *testing.T) {
 	}
 }
 
-func TestUntrustedLoopbackProtectsPeerPort(t *testing.T) {
-	t.Parallel()
-	for _, trusted := range []bool{true, false} {
-		m := startMember(t, "one", t.TempDir(), fmt.Sprint("--trust-loopback=", trusted))
-		members, login := " --members "+m.addrs["members"], loginArgs(t, "alice")
-		expectCommand(t, "set /secret 7"+members+login, 0, "")
-		expectCommand(t, "get /secret"+members+login, 0, "7")
-		expectCommand(t, "acl set / world:anyone:r auth::cdrwa"+members, 1, "requires --login")
-
-		a, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer a.Close()
-		_, err = a.Tier().Read(t.Context(), tiers.Query{Path: "/secret", Want: tiers.WantData,
-			Caller: []tiers.Identity{identity.Super()}})
-		if (err == nil) != trusted {
-			t.Errorf("trusted=%v: read as a super user without credentials: %v", trusted, err)
-		}
-		if trusted {
-			expectCommand(t, "status --admin "+m.addrs["admin"], 0, "set --trust-loopback=false")
-			continue
-		}
-		replica, err := coord.Open(t.Context(), coord.Config{Name: "two", Dir: t.TempDir(),
-			Bind: "127.0.0.1:0", Role: coord.Replica, Join: []string{m.addrs["members"]}})
-		if err == nil {
-			defer replica.Close()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			if replica.Ready(ctx) == nil {
-				t.Error("a replica without credentials has joined")
-			}
-		}
-	}
-}
-
 func TestConflictingSecuritySettingsAreRejected(t *testing.T) {
 	for line, want := range map[string]string{
 		"serve --check --super-user admin":                     "--super-user: entry 1",

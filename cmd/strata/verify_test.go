@@ -69,7 +69,7 @@ func TestDivergedMemberIsReportedAndRepaired(t *testing.T) {
 		"--admin-listen", twoAdmin, "--zk-listen", twoZK, "--trust-loopback"}
 	startOne := func(fork string) *member {
 		return startMember(t, "one", filepath.Join(root, fork, "one"), "--bind", oneAddr,
-			"--zk-listen", "127.0.0.1:0")
+			"--join", oneAddr, "--zk-listen", "127.0.0.1:0")
 	}
 	runCopy := func(fork, through string, commands ...string) {
 		one := startOne(fork)

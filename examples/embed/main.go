@@ -65,6 +65,7 @@ func configureAndStop(ctx context.Context, dir string) (cfg coord.Config, err er
 	}()
 	for _, name := range []string{"one", "two", "three"} {
 		cfg = coord.Config{Name: name, Dir: filepath.Join(dir, name), Bind: "127.0.0.1:0"}
+		cfg.Join = []string{cfg.Bind} // a member without Join accepts no others
 		if len(instances) > 0 {
 			cfg.Join = []string{instances[0].node.Addr().String()}
 		}

@@ -123,7 +123,3 @@ func CheckRoutePrefix(p string) error {
 	}
 	return nil
 }
-
-// ErrOutdatedRoutes accompanies a coord.RoutesError if the member has already run with routes that
-// its cluster has committed. "strata serve" then follows the cluster's routes instead of --route.
-var ErrOutdatedRoutes = errors.New("the member's configuration is outdated")

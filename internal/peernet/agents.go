@@ -32,6 +32,8 @@ func (r *Refusal) Error() string { return r.Text }
 var (
 	// errAgent indicates that a Port could not authenticate an agent.
 	errAgent = errors.New("agent connection rejected")
+	// ErrAnonymous is the reason for a refusal under Options.RefusesAnonymous.
+	ErrAnonymous = errors.New(`this member enforces authentication, and refuses anonymous agents and commands: run a command on its host as root or as the member's user, or create certificates with "strata ca" for the member and its agents`)
 	// ErrNoTLS indicates that the dialed member has no TLS certificates.
 	ErrNoTLS = errors.New("the member has no TLS certificates: configure them, and keep TLS optional until all members have theirs")
 	// ErrNoHandshake indicates that the dialed member closed the connection instead of responding
@@ -59,7 +61,7 @@ const (
 // *Refusal, ErrCertificate or a network error.
 func DialAgent(ctx context.Context, n Network, addr string, own *certs.Source) (net.Conn, error) {
 	if local, ok := n.(localAdminNetwork); ok && own == nil {
-		if c, err := dialLocalAdmin(ctx, local.Network, addr); err == nil {
+		if c, err := local.dialWithToken(ctx, addr); err == nil {
 			return c, nil
 		}
 	}
@@ -109,10 +111,13 @@ func (p *Port) admitAgent(stream net.Conn, first Protocol) (net.Conn, error) {
 	inside, certified := insideTLS(stream), p.opts.Certificates != nil
 	// Accept agents without credentials if the cluster has no cluster key and does not require TLS,
 	// because it then trusts every peer.
-	anybody := len(p.opts.Keys) == 0 && (!certified || p.opts.Mixed) && first != agentToken
+	keyless := len(p.opts.Keys) == 0 || p.opts.NoMembers
+	anybody := !inside && keyless && (!certified || p.opts.Mixed) && first != agentToken
 	var reason string
 	switch {
-	case !inside && (anybody || p.opts.AnonymousAgents && first != agentToken):
+	case anybody && p.opts.RefusesAnonymous != nil && p.opts.RefusesAnonymous():
+		reason = ErrAnonymous.Error()
+	case anybody:
 		return stream, nil
 	case !inside && !certified:
 		reason = msgNoCertificates

@@ -50,6 +50,13 @@ func failure(call uint64, e *RemoteError) frame {
 	return frame{call: call, method: replyError, body: append([]byte{e.Code}, e.Text...)}
 }
 
+// appendTo appends the encoding of f to b.
+func (f frame) appendTo(b []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(frameHeader+len(f.body)))
+	b = binary.BigEndian.AppendUint64(b, f.call)
+	return append(append(b, f.method), f.body...)
+}
+
 func (f frame) remoteError() error {
 	if len(f.body) == 0 {
 		return fmt.Errorf("%w: the peer sent an error response with no message", ErrFrame)
@@ -176,11 +183,7 @@ func (w *writer) send(f frame) bool {
 }
 
 // add queues a frame. Callers hold mu.
-func (w *writer) add(f frame) {
-	w.queue = binary.BigEndian.AppendUint32(w.queue, uint32(frameHeader+len(f.body)))
-	w.queue = binary.BigEndian.AppendUint64(w.queue, f.call)
-	w.queue = append(append(w.queue, f.method), f.body...)
-}
+func (w *writer) add(f frame) { w.queue = f.appendTo(w.queue) }
 
 // push starts writing the queued frames. If first is set, meaning that no earlier frame is waiting
 // for the background goroutine, and no write is in progress, it writes what it can on the calling

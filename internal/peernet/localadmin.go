@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
@@ -14,7 +15,7 @@ import (
 // to read a token file; see package localtoken. Their [Agents] stream starts as follows, with sizes
 // in bytes:
 //
-//	dialer    'L'
+//	dialer    'L' for LocalAdmin, or 'U' for LocalLogin
 //	listener  length (2), name of the token file
 //	dialer    length (2), token
 //	listener  length (2), reason for the rejection; an empty reason accepts the agent
@@ -23,39 +24,72 @@ import (
 
 var errNoLocalToken = errors.New("no local admin token applies to this connection")
 
-// AsLocalAdmin returns a view of n on which DialAgent, if it has no other credentials, presents the
-// local admin token of a member on this host, provided that the process can read it.
-func AsLocalAdmin(n Network) Network { return localAdminNetwork{n} }
+// LocalRole is the purpose for which an agent presents the local admin token.
+type LocalRole Protocol
 
-type localAdminNetwork struct{ Network }
+const (
+	// NoLocalRole is the role of an agent that has not presented the token.
+	NoLocalRole LocalRole = 0
+	// LocalAdmin requests the privileges that the member gives to the token.
+	LocalAdmin = LocalRole(localAdmin)
+	// LocalLogin only passes Options.RefusesAnonymous, for a command that acts as a digest user.
+	LocalLogin = LocalRole(localLogin)
+)
 
-// IsLocalAdmin reports whether the agent on an accepted stream has presented the local admin token.
-func IsLocalAdmin(c net.Conn) bool {
-	_, ok := c.(localAdminConn)
-	return ok
+// WithLocalToken returns a view of n on which DialAgent, if it has no other credentials, presents
+// the local admin token of a member on this host, provided that the process can read it.
+func WithLocalToken(n Network, role LocalRole) Network { return localAdminNetwork{n, role} }
+
+type localAdminNetwork struct {
+	Network
+
+	role LocalRole
 }
 
-type localAdminConn struct{ net.Conn }
+// LocalRoleOf returns the role of the agent on an accepted stream.
+func LocalRoleOf(c net.Conn) LocalRole {
+	local, _ := c.(localAdminConn)
+	return local.role
+}
 
-// issueLocalToken writes the Port's token, if one is configured. A failure does not stop the
-// member, because the cause may be a full disk.
-func (p *Port) issueLocalToken() {
+type localAdminConn struct {
+	net.Conn
+
+	role LocalRole
+}
+
+// issueLocalToken generates the Port's token, if one is configured. It writes the token only into an
+// existing directory, because a member that refuses to start must not create one.
+func (p *Port) issueLocalToken() (err error) {
 	addr, ok := p.tcp.Addr().(*net.TCPAddr)
 	if !ok || p.opts.LocalTokenDir == "" {
+		return nil
+	}
+	if p.localToken, err = localtoken.NewForPeerPort(p.opts.LocalTokenDir, addr.AddrPort()); err != nil {
+		return err
+	}
+	if _, err := os.Stat(p.opts.LocalTokenDir); err == nil {
+		p.WriteLocalToken()
+	}
+	return nil
+}
+
+// WriteLocalToken writes the Port's token, unless Open has done so. A failure does not stop the
+// member, because the cause may be a full disk.
+func (p *Port) WriteLocalToken() {
+	if p.localToken == nil {
 		return
 	}
-	token, err := localtoken.NewForPeerPort(p.opts.LocalTokenDir, addr.AddrPort())
-	if err == nil {
-		p.localToken, err = token, token.Write()
-	}
-	if err != nil {
-		p.log.Error("failed to write the local admin token of the peer port: ACLs apply to root's commands until a retry succeeds",
-			"err", err)
-	}
+	p.tokenWritten.Do(func() {
+		if err := p.localToken.Write(); err != nil {
+			p.log.Error("failed to write the local admin token of the peer port: root's commands are anonymous until a retry succeeds",
+				"err", err)
+		}
+	})
 }
 
 // admitLocalAdmin performs the listener's side of the handshake, after the first byte.
-func (p *Port) admitLocalAdmin(c net.Conn) (net.Conn, error) {
+func (p *Port) admitLocalAdmin(c net.Conn, role LocalRole) (net.Conn, error) {
 	if p.localToken == nil || Relayed(c) {
 		return nil, errNoLocalToken
 	}
@@ -70,26 +104,27 @@ func (p *Port) admitLocalAdmin(c net.Conn) (net.Conn, error) {
 		refuse(c, encodeText(unknownToken))
 		return nil, fmt.Errorf("%w: %s", errAgent, unknownToken)
 	}
-	return localAdminConn{c}, nil
+	return localAdminConn{c, role}, nil
 }
 
-// dialLocalAdmin opens an [Agents] stream with the local admin token of the member at addr.
-func dialLocalAdmin(ctx context.Context, n Network, addr string) (net.Conn, error) {
-	if reachable(ctx, n, addr) {
+// dialWithToken opens an [Agents] stream with the local admin token of the member at addr.
+func (n localAdminNetwork) dialWithToken(ctx context.Context, addr string) (net.Conn, error) {
+	if reachable(ctx, n.Network, addr) {
 		return nil, errNoLocalToken
 	}
 	c, err := n.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
-	if err := withHandshakeTimeout(ctx, c, func() error { return presentLocalToken(c) }); err != nil {
+	err = withHandshakeTimeout(ctx, c, func() error { return presentLocalToken(c, n.role) })
+	if err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
 }
 
-func presentLocalToken(c net.Conn) error {
-	if _, err := c.Write([]byte{byte(localAdmin)}); err != nil {
+func presentLocalToken(c net.Conn, role LocalRole) error {
+	if _, err := c.Write([]byte{byte(role)}); err != nil {
 		return err
 	}
 	file, err := readText(c)

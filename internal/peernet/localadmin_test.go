@@ -19,7 +19,7 @@ func openWithLocalToken(t *testing.T, dir string) *Port {
 }
 
 func TestLocalAdminNeedsTheTokenFile(t *testing.T) {
-	expect := func(name string, p *Port, n Network, want bool) {
+	expect := func(name string, p *Port, n Network, want LocalRole) {
 		t.Helper()
 		c, err := DialAgent(t.Context(), n, p.Addr().String(), nil)
 		if err != nil {
@@ -31,25 +31,26 @@ func TestLocalAdminNeedsTheTokenFile(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		defer accepted.Close()
-		if got := IsLocalAdmin(accepted); got != want {
-			t.Errorf("%s: IsLocalAdmin = %v, want %v", name, got, want)
+		if got := LocalRoleOf(accepted); got != want {
+			t.Errorf("%s: LocalRoleOf = %v, want %v", name, got, want)
 		}
 	}
-	p, admin := openWithLocalToken(t, t.TempDir()), AsLocalAdmin(System())
-	expect("readable token", p, admin, true)
-	expect("ordinary agent", p, System(), false)
-	expect("member without a token", openWithLocalToken(t, ""), admin, false)
+	p, admin := openWithLocalToken(t, t.TempDir()), WithLocalToken(System(), LocalAdmin)
+	expect("readable token", p, admin, LocalAdmin)
+	expect("login", p, WithLocalToken(System(), LocalLogin), LocalLogin)
+	expect("ordinary agent", p, System(), NoLocalRole)
+	expect("member without a token", openWithLocalToken(t, ""), admin, NoLocalRole)
 
 	wrong := *p.localToken
 	wrong.Value += "x"
 	if err := wrong.Write(); err != nil {
 		t.Fatal(err)
 	}
-	expect("wrong token", p, admin, false)
+	expect("wrong token", p, admin, NoLocalRole)
 	if err := wrong.Remove(); err != nil {
 		t.Fatal(err)
 	}
-	expect("unreadable token", p, admin, false)
+	expect("unreadable token", p, admin, NoLocalRole)
 }
 
 func TestLocalTokenIsSentOnlyToItsPort(t *testing.T) {
@@ -69,7 +70,7 @@ func TestLocalTokenIsSentOnlyToItsPort(t *testing.T) {
 			received <- b
 		}
 	}()
-	_, err = dialLocalAdmin(t.Context(), System(), other.Addr().String())
+	_, err = localAdminNetwork{System(), LocalAdmin}.dialWithToken(t.Context(), other.Addr().String())
 	if got := <-received; !errors.Is(err, errNoLocalToken) || string(got) != "L" {
 		t.Errorf("dial another port: sent %q, %v; want no token", got, err)
 	}

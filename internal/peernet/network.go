@@ -41,6 +41,7 @@ const (
 	identified   Protocol = 'I'  // the identity handshake follows: see DialMember
 	agentToken   Protocol = 'T'  // the [Agents] protocol with token authentication
 	localAdmin   Protocol = 'L'  // the [Agents] protocol with the local admin token
+	localLogin   Protocol = 'U'  // like localAdmin, but without the token's privileges
 	locateAdmin  Protocol = 'W'  // a request for the admin listener's address; see LocateAdmin
 	forwarded    Protocol = 'V'  // the preamble of a stream that a Relay forwards
 	tlsHandshake Protocol = 0x16 // a TLS handshake; the protocol byte follows inside TLS

@@ -144,6 +144,9 @@ func (s *Server) EachAgent(f func(t tiers.Tier, sessions, watches int)) {
 	(*server.Server)(s).EachAgent(f)
 }
 
+// DisconnectAll closes the current connections, so that Host.Who judges each agent again.
+func (s *Server) DisconnectAll() { (*server.Server)(s).DisconnectAll() }
+
 // Close closes the listener and all connections. The agents' sessions stay alive.
 func (s *Server) Close() error { return (*server.Server)(s).Close() }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -137,6 +138,8 @@ func (n *Notices) classify(err error) (why string, persistent bool) {
 		return err.Error(), true
 	case errors.Is(err, peernet.ErrKey):
 		return peernet.ErrKey.Error(), true
+	case strings.HasSuffix(err.Error(), peernet.ErrNoMembers.Error()):
+		return peernet.ErrNoMembers.Error(), true
 	case errors.Is(err, peernet.ErrNoTLS):
 		return peernet.ErrNoTLS.Error(), true
 	case errors.Is(err, peernet.ErrNoHandshake):

@@ -4,8 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
-
-	"github.com/strata-coord/strata/internal/api"
 )
 
 func encodedSettings(t *testing.T, revision uint64, tierOfApp string) []byte {
@@ -40,28 +38,31 @@ type noCluster struct{}
 func (noCluster) AnnouncedID() string { return "" }
 func (noCluster) HasState() bool      { return false }
 
-func TestConflictingRoutesAreOutdatedOnlyAfterCommittedSettings(t *testing.T) {
+func TestNamedRoutesBindOnlyNewMembers(t *testing.T) {
 	configured := testSettings(0, Route{Prefix: "/app", Tier: TierEventual})
+	named := []Route{{Prefix: "/app", Tier: TierEventual}}
 	peer := Offers{[]offer{offerOf("peer", "joined", "5", "/app=strong")}}
 	for name, c := range map[string]struct {
-		stored   []byte
-		offers   Offers
-		outdated bool
+		stored []byte
+		offers Offers
+		starts bool
 	}{
 		"stored the change":        {encodedSettings(t, 5, TierStrong), Offers{}, true},
 		"stopped before a change":  {encodedSettings(t, 1, TierEventual), peer, true},
 		"new member":               {nil, peer, false},
 		"never had committed ones": {encodedSettings(t, 0, TierEventual), peer, false},
 	} {
-		a := newTestAgreement(t, AgreementConfig{
+		cfg := AgreementConfig{
 			Explicit: configured, Initial: configured, Stored: c.stored, Cluster: noCluster{},
-		})
-		err := a.Start(c.offers)
-		if _, refused := errors.AsType[*MismatchError](err); !refused {
-			t.Errorf("%s: Start = %v, want a MismatchError", name, err)
 		}
-		if errors.Is(err, api.ErrOutdatedRoutes) != c.outdated {
-			t.Errorf("%s: Start = %v, want ErrOutdatedRoutes: %v", name, err, c.outdated)
+		err := newTestAgreement(t, cfg).Start(c.offers)
+		if _, refused := errors.AsType[*MismatchError](err); !refused {
+			t.Errorf("%s: Start with exact routes = %v, want a MismatchError", name, err)
+		}
+		cfg.Explicit, cfg.Named = Settings{}, named
+		err = newTestAgreement(t, cfg).Start(c.offers)
+		if _, refused := errors.AsType[*MismatchError](err); refused == c.starts || c.starts && err != nil {
+			t.Errorf("%s: Start with named routes = %v, want a start: %v", name, err, c.starts)
 		}
 	}
 

@@ -24,8 +24,29 @@ type offer struct {
 	// Told holds only the settings that the operator configured explicitly on the member, without
 	// defaults.
 	Told Settings `json:"told"`
+	// Named is AgreementConfig.Named. Release 0.11.0 ignores it, and so lets its own routes prevail.
+	Named []Route `json:"named,omitempty"`
 	// EvenVoters is the result of Agreement.EvenVoters.
 	EvenVoters bool `json:"even_voters,omitempty"`
+}
+
+// wanted returns the routes that the member's configuration asks of a cluster with the given ones.
+func (x *offer) wanted(cluster []Route) []Route {
+	if len(x.Told.Routes) > 0 {
+		return x.Told.Routes
+	}
+	return override(cluster, x.Named)
+}
+
+// checkRoutes returns a *MismatchError if the member must not use the cluster's routes, which the
+// member named by has reported. Named routes bind a member only until it has used committed ones,
+// because it must be able to restart after a route change.
+func (x *offer) checkRoutes(cluster []Route, by string) error {
+	wanted := x.wanted(cluster)
+	if SameTrees(wanted, cluster) || len(x.Told.Routes) == 0 && x.Runs.Revision > 0 {
+		return nil
+	}
+	return &MismatchError{Told: wanted, Cluster: cluster, By: by}
 }
 
 // decide returns the settings that the member described by me must use. In order of precedence,
@@ -64,8 +85,8 @@ func decide(me *offer, others []offer) (Settings, error) {
 	if from == me {
 		by = ""
 	}
-	if len(me.Told.Routes) > 0 && len(differences(me.Told.Routes, s.Routes, sameTree)) > 0 {
-		return s, &MismatchError{Told: me.Told.Routes, Cluster: s.Routes, By: by}
+	if err := me.checkRoutes(s.Routes, by); err != nil {
+		return s, err
 	}
 	if s.Revision > 0 || !me.Joined {
 		return s, nil
@@ -79,19 +100,25 @@ func decide(me *offer, others []offer) (Settings, error) {
 }
 
 // mergeExplicit combines the settings that operators configured on the members that are
-// bootstrapping a cluster.
+// bootstrapping a cluster. Exact routes take precedence over named ones, which they must satisfy.
+// Without exact routes, all members that name routes must arrive at the same trees.
 func (s *Settings) mergeExplicit(all []offer) error {
-	first := "" // the first member with explicit routes
+	first := slices.IndexFunc(all, func(x offer) bool { return len(x.Told.Routes) > 0 })
+	exact := first >= 0
+	if exact {
+		s.Routes = slices.Clone(all[first].Told.Routes)
+	} else if first = slices.IndexFunc(all, func(x offer) bool { return len(x.Named) > 0 }); first >= 0 {
+		s.Routes = slices.Clone(all[first].Alone.Routes)
+	}
 	for i := range all {
-		switch x := &all[i]; {
-		case len(x.Told.Routes) == 0:
-		case first == "":
-			first, s.Routes = x.Member, slices.Clone(x.Told.Routes)
-		default:
-			if ds := differences(s.Routes, x.Told.Routes, sameTree); len(ds) > 0 {
-				return &ConflictError{Members: [2]string{first, x.Member},
-					Routes: [2][]Route{s.Routes, x.Told.Routes}}
-			}
+		x := &all[i]
+		wanted := x.wanted(s.Routes)
+		if !exact && len(x.Named) > 0 {
+			wanted = x.Alone.Routes
+		}
+		if !SameTrees(s.Routes, wanted) {
+			return &ConflictError{Members: [2]string{all[first].Member, x.Member},
+				Routes: [2][]Route{s.Routes, wanted}}
 		}
 	}
 	if i := slices.IndexFunc(all,

@@ -93,6 +93,28 @@ func configRoute(prefix string) Route {
 		History: defaultHistory, HistoryAge: defaultHistoryAge}
 }
 
+// AddToDefaults returns the routes of a new cluster for which the given ones are configured. They
+// override Defaults, or replace them if they include "/".
+func AddToDefaults(routes []Route) []Route {
+	if slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == "/" }) {
+		return override(nil, routes)
+	}
+	return override(Defaults(), routes)
+}
+
+// override returns base with the given routes added or replaced, in no particular order. As in a
+// route change, each of those keeps the history of its paths unless it specifies one.
+func override(base, routes []Route) []Route {
+	all := slices.DeleteFunc(slices.Clone(base), func(b Route) bool {
+		return slices.ContainsFunc(routes, func(r Route) bool { return r.Prefix == b.Prefix })
+	})
+	for _, r := range routes {
+		r.keepHistory(Lookup(base, r.Prefix))
+		all = append(all, r)
+	}
+	return all
+}
+
 // Complete validates routes and returns a sorted copy that has a route for "/". If routes is empty,
 // it returns Defaults.
 func Complete(routes []Route) ([]Route, error) {

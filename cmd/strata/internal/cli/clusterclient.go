@@ -105,10 +105,11 @@ func (c *ClusterClient) Connect(ctx context.Context) (*agent.Agent, error) {
 		return nil, err
 	}
 	config.Tag = LocalUser().ID
-	config.Network = Network(ctx)
-	if login := c.flags.Lookup("login"); login == nil || login.Value.String() == "" {
-		config.Network = peernet.AsLocalAdmin(config.Network)
+	role := peernet.LocalAdmin
+	if flagValue(c.flags, "login") != "" {
+		role = peernet.LocalLogin
 	}
+	config.Network = peernet.WithLocalToken(Network(ctx), role)
 
 	// Fail now if every address refuses connections, instead of retrying until the timeout.
 	at := strings.Join(config.Members, ", ")

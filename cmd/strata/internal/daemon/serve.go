@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -15,7 +14,6 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/migrate/cutover"
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/sys/freespace"
 	"github.com/strata-coord/strata/internal/sys/netlisten"
 )
@@ -36,8 +34,9 @@ sync settings. Under systemd, use Type=notify.
 
 If --data-dir is not set and the working directory is a data directory, the member uses it.
 
---config reads settings from a ZooKeeper zoo.cfg, warning about unsupported keys, or from a YAML
-file whose keys are the flag names:
+--config reads settings from a ZooKeeper zoo.cfg, or from a YAML file. An unsupported key in a
+zoo.cfg prevents the start if ignoring it would weaken security, and otherwise causes a warning.
+The keys of a YAML file are the flag names:
 
   name: one
   bind: 10.0.0.1:7400
@@ -143,16 +142,7 @@ func (p *process) openMember(
 		cfg.AgentByToken = tokens.AgentByToken
 		p.srv.ReportReloadErr(tokens.ReloadErr)
 	}
-	node, err = p.srv.OpenNode(ctx, cfg)
-	// A running member follows a change of the routes, so its restart must not fail because of one.
-	// Open normally reports the conflict before it loads any data.
-	if conflict, ok := errors.AsType[*coord.RoutesError](err); ok && errors.Is(err, api.ErrOutdatedRoutes) {
-		p.log.Warn("--route differs from the cluster's routes, which take precedence: update or remove that setting, or change the routes with \"strata routes set\"",
-			"configured", fmt.Sprint(conflict.Told), "cluster", fmt.Sprint(conflict.Cluster))
-		cfg.Routes = nil
-		node, err = p.srv.OpenNode(ctx, cfg)
-	}
-	if err != nil {
+	if node, err = p.srv.OpenNode(ctx, cfg); err != nil {
 		return nil, settings.ExplainMemberError(err, s)
 	}
 	return node, nil

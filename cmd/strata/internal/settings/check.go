@@ -42,6 +42,7 @@ func (s *Member) Read(flags *pflag.FlagSet) ([]coord.Route, error) {
 	errs.Add(s.completeSecurity(flags))
 	if s.zoo != nil {
 		s.classifyZooKeys()
+		errs.Add(s.checkFindings())
 	}
 	s.applyListenerDefaults(flags)
 	s.fitClientMemory(flags)
@@ -140,8 +141,7 @@ func reportAll(stderr io.Writer, errs confparse.Errors) error {
 	return cli.ExitCode(1)
 }
 
-// parseRoutes parses the --route flags, and adds "/" as strong if no route names it. The result is
-// sorted by prefix.
+// parseRoutes parses the --route flags. The result is sorted by prefix.
 func parseRoutes(specs []string) ([]coord.Route, error) {
 	var routes []coord.Route
 	for _, spec := range specs {
@@ -157,9 +157,6 @@ func parseRoutes(specs []string) ([]coord.Route, error) {
 				spec, r.Prefix)
 		}
 		routes = append(routes, coord.Route(r))
-	}
-	if !slices.ContainsFunc(routes, func(o coord.Route) bool { return o.Prefix == "/" }) {
-		routes = append(routes, coord.Route{Prefix: "/", Tier: coord.TierStrong})
 	}
 	slices.SortFunc(routes, func(a, b coord.Route) int { return strings.Compare(a.Prefix, b.Prefix) })
 	return routes, nil

@@ -125,8 +125,7 @@ func TestFlagsOverrideConfigurationFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Name != "three" || s.tick != time.Second ||
-		!slices.Equal(routes, []coord.Route{{Prefix: "/", Tier: coord.TierStrong},
-			{Prefix: "/x", Tier: coord.TierStrong}}) {
+		!slices.Equal(routes, []coord.Route{{Prefix: "/x", Tier: coord.TierStrong}}) {
 		t.Errorf("settings = %+v, routes = %v, want the flags' name, tick and routes", s, routes)
 	}
 	if s.DataDir != "/var/lib/strata" || s.Bind != "10.0.0.2:7400" || s.bootstrapExpect != 2 ||
@@ -142,8 +141,8 @@ func TestFlagsOverrideConfigurationFile(t *testing.T) {
 	}
 	if s.Name != "two" || len(s.join) != 2 || !slices.Contains(routes,
 		coord.Route{Prefix: "/config", Tier: coord.TierReadonly,
-			MaxStaleness: 30 * time.Second}) || len(routes) != 3 {
-		t.Errorf("settings = %+v, routes = %v, want the file's name, two join addresses and three routes",
+			MaxStaleness: 30 * time.Second}) || len(routes) != 2 {
+		t.Errorf("settings = %+v, routes = %v, want the file's name, two join addresses and two routes",
 			s, routes)
 	}
 	if _, _, err = parse(t, "# nothing but a comment\n"); err != nil {
@@ -227,7 +226,7 @@ func TestInvalidSettingsAreNamedInErrors(t *testing.T) {
 }
 
 func TestPrintRoutesShowsMaxStaleness(t *testing.T) {
-	_, routes, err := parse(t, "", "--route", "/config=readonly,max-staleness=30s")
+	_, routes, err := parse(t, "", "--route", "/config=readonly,max-staleness=30s", "--route", "/=strong")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -125,10 +125,15 @@ func readZooCfg(path string, src []byte, flags *pflag.FlagSet) (*zooFile, error)
 	if len(errs) > 0 {
 		return nil, errs
 	}
-	// Unless --route is given, route all paths to the strong tier, because users of a zoo.cfg
+	// Route to the strong tier all paths that --route does not name, because users of a zoo.cfg
 	// expect ZooKeeper's consistency guarantees everywhere.
-	if f := flags.Lookup("route"); !f.Changed {
-		if err := f.Value.(pflag.SliceValue).Replace([]string{"/=strong"}); err != nil {
+	var routes []string
+	list := flags.Lookup("route").Value.(pflag.SliceValue)
+	if flags.Changed("route") {
+		routes = list.GetSlice()
+	}
+	if !slices.ContainsFunc(routes, func(r string) bool { return strings.HasPrefix(r, "/=") }) {
+		if err := list.Replace(append(routes, "/=strong")); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 	}

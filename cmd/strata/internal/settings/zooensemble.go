@@ -146,6 +146,10 @@ func (z *zooFile) setMembers() error {
 		role, expect = string(coord.Replica), 1
 	}
 
+	if len(servers) == 1 {
+		join = nil // an address in --join would open the peer port to other members
+	}
+
 	values := [][2]string{
 		{"name", "server." + strconv.FormatInt(me.ID, 10)}, {"bind", bind}, {"advertise", advertise},
 		{"join", strings.Join(join, ",")}, {"bootstrap-expect", strconv.Itoa(expect)}, {"role", role},

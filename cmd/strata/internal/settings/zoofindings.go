@@ -2,9 +2,11 @@ package settings
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/confparse"
 )
 
 // Severity determines how a Finding affects a migration.
@@ -16,12 +18,25 @@ const (
 	Fatal                    // prevents a cutover
 )
 
-// Finding is a way in which a member differs from a ZooKeeper server with the same zoo.cfg. It
-// never prevents "strata serve" from starting.
+// Finding is a way in which a member differs from a ZooKeeper server with the same zoo.cfg.
 type Finding struct {
 	Key      string
 	Reason   string // includes the remedy, if there is one, but never a secret
 	Severity Severity
+	// weakens is set if the member would have weaker authentication, authorization or encryption
+	// than ZooKeeper. Only such a finding prevents "strata serve" from starting.
+	weakens bool
+}
+
+// checkFindings returns an error for each finding that weakens security, unless the operator has
+// accepted it. A migration reports its findings itself, before the cutover.
+func (s *Member) checkFindings() error {
+	var errs confparse.Errors
+	for _, f := range s.Findings {
+		errs.AddIf(f.weakens && !s.Migrating && !slices.Contains(s.Accepted, f.Key),
+			"%s: %q: %s; to start regardless, pass --accept %[2]q", s.ConfigFile, f.Key, f.Reason)
+	}
+	return errs.Err()
 }
 
 // classifyZooKeys sets Findings, and adds the harmless and the blocking keys to Notes. It must run
@@ -39,9 +54,10 @@ func (s *Member) classifyZooKeys() {
 	}
 	zk := &s.listeners.ZK
 	if hasTLS(s.zoo) && zk.ClientAuth == "" && zk.CAFile == "" {
-		s.Findings = append(s.Findings, Finding{"ssl.clientAuth",
-			"ZooKeeper requires client certificates by default, but Strata has no trust store and would admit clients without one: set --tls-ca or, if ZooKeeper does not require them, --tls-client-auth none",
-			Blocking})
+		s.Findings = append(s.Findings, Finding{
+			Key: "ssl.clientAuth", Severity: Blocking, weakens: true,
+			Reason: "ZooKeeper requires client certificates by default, but Strata has no trust store and would admit clients without one: set --tls-ca or, if ZooKeeper does not require them, --tls-client-auth none",
+		})
 	}
 	if len(harmless) > 0 {
 		s.Notes = append(s.Notes,
@@ -65,23 +81,26 @@ func (s *Member) classifyZooKeys() {
 func (s *Member) classify(key string) Finding {
 	bare, prefixed := strings.CutPrefix(key, zooPrefix)
 	rule, value := ruleFor(bare), s.zoo.peek(key)
+	f := Finding{Key: key, Severity: Blocking}
 	switch {
 	case rule == nil:
-		return Finding{key, "Strata does not know this key, and ignores it", Blocking}
+		f.Reason = "Strata does not know this key, and ignores it"
 	case prefixed && rule.guards && s.zoo.used[key]:
-		return Finding{key, `ZooKeeper ignores a key with the prefix "zookeeper.", but Strata applies this one: remove the key or its prefix`, Blocking}
+		f.Reason = `ZooKeeper ignores a key with the prefix "zookeeper.", but Strata applies this one: remove the key or its prefix`
+		admitsNone := slices.Contains([]string{"", "false", "need"}, strings.ToLower(value))
+		f.weakens = !admitsNone && !s.zoo.flags.Changed(rule.flag)
 	case prefixed:
-		return Finding{}
 	case rule.problem != nil:
-		reason := rule.problem(s, value)
-		if reason == "" {
-			return Finding{}
-		} else if rule.fatal {
-			return Finding{key, reason, Fatal}
+		f.Reason = rule.problem(s, value)
+		f.weakens = rule.weakens != nil && rule.weakens(s, value)
+		if rule.fatal {
+			f.Severity = Fatal
 		}
-		return Finding{key, reason, Blocking}
-	case strings.EqualFold(value, "false"):
+	case !strings.EqualFold(value, "false"):
+		f.Reason, f.Severity = rule.caveat, Caveat
+	}
+	if f.Reason == "" {
 		return Finding{}
 	}
-	return Finding{key, rule.caveat, Caveat}
+	return f
 }

@@ -20,6 +20,8 @@ type zooRule struct {
 	problem func(s *Member, value string) string
 	fatal   bool   // the operator cannot accept the problem
 	caveat  string // a warning for a migration, unless the value is false
+	// weakens, if not nil, reports whether the problem leaves the member less protected.
+	weakens func(s *Member, value string) bool
 
 	// strict makes the wrong case an error, and lets the key set its flag despite a "zookeeper."
 	// prefix. It must not be added to keys, because files that have such mistakes must keep working.
@@ -91,7 +93,7 @@ var zooRules = []zooRule{
 	{keys: "group* weight* oraclePath", fatal: true,
 		problem: always("only majority quorums are supported: remove the key from the ensemble")},
 	{keys: "skipACL", problem: ifValue("yes", "Strata always enforces ACLs: check that all clients have the permissions they need")},
-	{keys: "DigestAuthenticationProvider.enabled",
+	{keys: "DigestAuthenticationProvider.enabled", weakens: regardless,
 		problem: unlessValue("true", "Strata always offers digest authentication")},
 	{keys: "SASLAuthenticationProvider.superPassword",
 		problem: always(`the password is not read: add the user "super" to --sasl-users, and set --sasl-super-user`)},
@@ -101,26 +103,36 @@ var zooRules = []zooRule{
 		problem: ifValue("true", "Strata disconnects a client whose SASL authentication fails")},
 	{keys: "ensembleAuthName",
 		problem: always("Strata disconnects a client that authenticates with an ensemble name")},
-	{keys: "ssl.authProvider",
+	{keys: "ssl.authProvider", weakens: withClientCertificates,
 		problem: unlessValue("x509", "Strata authenticates certificates only with the x509 scheme")},
-	{keys: "ssl.context.supplier.class", problem: always("Strata cannot load Java classes")},
-	{keys: "ssl.crl ssl.ocsp", isSwitch: true,
+	{keys: "ssl.context.supplier.class", weakens: withTLS,
+		problem: always("Strata cannot load Java classes")},
+	{keys: "ssl.crl ssl.ocsp", isSwitch: true, weakens: withClientCertificates,
 		problem: ifValue("true", "Strata does not fetch revocations: append the revocation lists to a PEM file for --tls-ca")},
-	{keys: "ssl.clientHostnameVerification", isSwitch: true,
+	{keys: "ssl.clientHostnameVerification", isSwitch: true, weakens: withClientCertificates,
 		problem: ifValue("true", "Strata does not compare a client's certificate with its address")},
 	{keys: "ssl.enabledProtocols", problem: func(_ *Member, list string) string {
 		if slices.Contains(splitList(list), "TLSv1.2") {
 			return ""
 		}
 		return "Strata always accepts TLS 1.2 and 1.3, and no other version"
+	}, weakens: func(s *Member, list string) bool {
+		return hasTLS(s.zoo) && slices.Equal(splitList(list), []string{"TLSv1.3"})
 	}},
-	{keys: "sslQuorum", isSwitch: true, problem: func(s *Member, value string) string {
+	{keys: "quorum.auth.serverRequireSasl", weakens: regardless, problem: func(s *Member, value string) string {
+		authenticates := s.keyFile != "" || s.memberTLS.Cert != "" && !s.memberTLS.Optional
+		if authenticates || len(s.join) == 0 || !strings.EqualFold(value, "true") {
+			return ""
+		}
+		return "members would not authenticate each other: set --key-file"
+	}},
+	{keys: "sslQuorum", isSwitch: true, weakens: regardless, problem: func(s *Member, value string) string {
 		if s.memberTLS.Cert != "" || !strings.EqualFold(value, "true") {
 			return ""
 		}
 		return `members would not use TLS with each other: create certificates with "strata ca", and set --member-tls-cert`
 	}},
-	{keys: "admin.forceHttps admin.needClientAuth", isSwitch: true, problem: func(s *Member, value string) string {
+	{keys: "admin.forceHttps admin.needClientAuth", isSwitch: true, weakens: regardless, problem: func(s *Member, value string) string {
 		c := &s.listeners
 		if c.AdminListen == "" || c.Admin.CertFile != "" || !strings.EqualFold(value, "true") {
 			return ""
@@ -187,6 +199,16 @@ func hasKerberos(z *zooFile) bool {
 }
 
 func hasSASL(z *zooFile) bool { return hasKerberos(z) || z.flagValue("sasl-users") != "" }
+
+// The values of zooRule.weakens.
+
+func regardless(*Member, string) bool { return true }
+
+func withTLS(s *Member, _ string) bool { return hasTLS(s.zoo) }
+
+func withClientCertificates(s *Member, _ string) bool {
+	return hasTLS(s.zoo) && s.listeners.ZK.ClientAuth != "none"
+}
 
 func always(reason string) func(*Member, string) string {
 	return func(*Member, string) string { return reason }

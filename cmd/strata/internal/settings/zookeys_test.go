@@ -1,6 +1,7 @@
 package settings
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,7 +39,7 @@ func TestUnknownAndUnsupportedZooCfgKeysAreReported(t *testing.T) {
 		{lines: tls, flags: "--tls-ca=ca.pem"},
 		{lines: tls, flags: "--tls-client-auth=none"},
 	} {
-		s, _, err := parse(t, "clientPort=2181\n"+c.lines, strings.Fields(c.flags)...)
+		s, _, err := parse(t, "clientPort=2181\n"+c.lines, strings.Fields(c.flags+" --accept="+cmp.Or(c.blocking, "none"))...)
 		var blocking []string
 		for _, f := range s.Findings {
 			if f.Severity != Caveat {
@@ -76,7 +77,7 @@ func TestFlagsOverrideInvalidZooKeys(t *testing.T) {
 }
 
 func TestZooCfgWithOnlyATLSPortHasNoPlaintextPort(t *testing.T) {
-	s, _, err := parse(t, "secureClientPort=2281\nssl.keyStore.location=k.pem\n")
+	s, _, err := parse(t, "secureClientPort=2281\nssl.keyStore.location=k.pem\nssl.clientAuth=none\n")
 	if err != nil || s.listeners.ZKListen != "" {
 		t.Errorf("--zk-listen = %q, error %v; want none", s.listeners.ZKListen, err)
 	}
@@ -122,6 +123,76 @@ func TestPublishedFormatsServerListLikeZooKeeper(t *testing.T) {
 		}
 		if got := c.Published(); got != want {
 			t.Errorf("%q: Published() = %q, want %q", lines, got, want)
+		}
+	}
+}
+
+func TestOnlyFindingsThatWeakenSecurityPreventStart(t *testing.T) {
+	const (
+		port = "secureClientPort=2281\nssl.keyStore.location=k.jks\n"
+		tls  = port + "ssl.trustStore.location=t.jks\n"
+	)
+	for _, c := range []struct{ lines, flags, refused string }{
+		{lines: port, refused: "ssl.clientAuth"},
+		{lines: "sslQuorum=true", refused: "sslQuorum"},
+		{lines: "admin.forceHttps=true", refused: "admin.forceHttps"},
+		{lines: "admin.needClientAuth=true", refused: "admin.needClientAuth"},
+		{lines: "DigestAuthenticationProvider.enabled=false", refused: "DigestAuthenticationProvider.enabled"},
+		{lines: "zookeeper.reconfigEnabled=true", refused: "zookeeper.reconfigEnabled"},
+		{lines: tls + "zookeeper.ssl.clientAuth=want", refused: "zookeeper.ssl.clientAuth"},
+		{lines: tls + "ssl.crl=true", refused: "ssl.crl"},
+		{lines: tls + "ssl.ocsp=true", refused: "ssl.ocsp"},
+		{lines: tls + "ssl.clientHostnameVerification=true", refused: "ssl.clientHostnameVerification"},
+		{lines: tls + "ssl.authProvider=mine", refused: "ssl.authProvider"},
+		{lines: tls + "ssl.context.supplier.class=Mine", refused: "ssl.context.supplier.class"},
+		{lines: tls + "ssl.enabledProtocols=TLSv1.3", refused: "ssl.enabledProtocols"},
+		{lines: "quorum.auth.serverRequireSasl=true", flags: "--join=127.0.0.1:1",
+			refused: "quorum.auth.serverRequireSasl"},
+
+		{lines: "quorum.auth.serverRequireSasl=true", flags: "--join=127.0.0.1:1 --key-file=k"},
+		{lines: "quorum.auth.serverRequireSasl=true"},
+		{lines: "mystery=1\nskipACL=yes\nweight.1=2\nsuperUser=ops\nauthProvider.1=Mine\nsslQuorum=false"},
+		{lines: "ssl.crl=true\nssl.enabledProtocols=TLSv1.3\nssl.context.supplier.class=Mine"},
+		{lines: "zookeeper.reconfigEnabled=false"},
+		{lines: tls + "zookeeper.ssl.clientAuth=need\nssl.enabledProtocols=TLSv1.1\nssl.crl=false"},
+		{lines: tls + "zookeeper.ssl.clientAuth=want", flags: "--tls-client-auth=need"},
+		{lines: port + "ssl.clientAuth=none\nssl.crl=true"},
+	} {
+		file, flags := "clientPort=2181\n"+c.lines, strings.Fields(c.flags)
+		_, _, err := parse(t, file, append(flags, "--accept=other")...)
+		if c.refused == "" {
+			if err != nil {
+				t.Errorf("Read(%q) = %v, want nil", c.lines, err)
+			}
+			continue
+		}
+		if want := `--accept "` + c.refused + `"`; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Read(%q) = %v, want an error with %s", c.lines, err, want)
+		}
+		if _, _, err := parse(t, file, append(flags, "--accept="+c.refused)...); err != nil {
+			t.Errorf("Read(%q) with --accept = %v, want nil", c.lines, err)
+		}
+	}
+}
+
+func TestRouteFlagWithZooCfgAddsNoDefaults(t *testing.T) {
+	_, routes, err := parse(t, "clientPort=2181", "--route=/jobs=eventual")
+	want := []coord.Route{{Prefix: "/", Tier: coord.TierStrong}, {Prefix: "/jobs", Tier: coord.TierEventual}}
+	if err != nil || !slices.Equal(routes, want) {
+		t.Errorf("routes = %v, %v, want %v", routes, err, want)
+	}
+}
+
+func TestZooCfgWithOneServerAcceptsNoMembers(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "myid"), []byte("1"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const observer = "\nserver.2=127.0.0.1:2889:3889:observer"
+	for others, want := range map[string]int{"": 0, observer: 1} {
+		s, routes, err := parse(t, "dataDir="+dir+"\nserver.1=127.0.0.1:2888:3888"+others)
+		if got := s.NodeConfig(routes).Join; err != nil || len(got) != want {
+			t.Errorf("Join with %q = %q, %v, want %d addresses", others, got, err, want)
 		}
 	}
 }

@@ -92,6 +92,19 @@ func (r *authorizer) callers(
 	return all, clients, nil
 }
 
+// markReporter adds an address that belongs to no host to a transaction with rollout health
+// reports, if the agent is untrusted and has no identity. The control plane would otherwise take
+// the sender for a member, whose reports need no permission.
+func (r *authorizer) markReporter(txn *tiers.Txn) {
+	if r.agent.Trusted || len(r.agent.Identities) > 0 || tiers.IsAnyone(txn.Caller) {
+		return
+	}
+	isReport := func(op tiers.Op) bool { return tiers.AtOrBelow(op.Path, tiers.OwnPath+"/reports") }
+	if slices.ContainsFunc(txn.Ops, isReport) {
+		txn.Caller = append(txn.Caller, identity.Address("0.0.0.0"))
+	}
+}
+
 // expandAuthACLs replaces "auth" entries in the ACLs of ops with authenticated identities. It uses
 // the client's credentials if there are any, rather than the agent's, which all its clients share.
 // Without any, it keeps the entries, so that the tier rejects the ACL.

@@ -67,7 +67,7 @@ func TestAgentHasPriorityOnlyWhileALeaseRuns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.disconnectAll()
+		s.DisconnectAll()
 		expect("without an ephemeral znode", time.Second, false)
 		_, err = tiers.Do(t.Context(), c, tiers.Txn{Session: lease.ID, Ops: []tiers.Op{
 			{Kind: tiers.OpCreate, Path: "/lock", Mode: tiers.Ephemeral, ACL: tiers.OpenACL},
@@ -78,7 +78,7 @@ func TestAgentHasPriorityOnlyWhileALeaseRuns(t *testing.T) {
 		// The holder alternates with the other agents, although they have arrived later. Any that has
 		// left must get no turn, and the rest must be served.
 		release := turntest.Occupy(t, s.turns.Handshakes)
-		s.disconnectAll()
+		s.DisconnectAll()
 		time.Sleep(time.Second)
 		var others []*protocol.Link
 		for range 10 {

@@ -172,7 +172,7 @@ const quotaPruneInterval = time.Minute
 // addConn counts a new connection and returns the agent's quota. It returns tiers.ErrUnavailable if
 // the agent has too many connections.
 func (s *quotaTable) addConn(who *Agent) (*quota, error) {
-	if who.Trusted {
+	if who.Trusted || len(who.Identities) == 0 { // nothing associates their connections
 		return &quota{conns: 1}, nil
 	}
 	var name strings.Builder

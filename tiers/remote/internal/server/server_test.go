@@ -36,7 +36,7 @@ func TestSlowCloseDelaysNoOtherAgent(t *testing.T) {
 		var work sync.WaitGroup
 		defer work.Wait()
 		defer close(release)
-		work.Go(s.disconnectAll)
+		work.Go(s.DisconnectAll)
 		synctest.Wait()
 		if len(closing) != agents {
 			t.Errorf("%d connections are being closed, want %d", len(closing), agents)
