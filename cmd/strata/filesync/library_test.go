@@ -243,9 +243,10 @@ func TestEveryFunctionRefusesUnusableArguments(t *testing.T) {
 	}
 }
 
-func TestFunctionsCheckTheirArgumentCount(t *testing.T) {
+func TestErrorsDescribeWrongArguments(t *testing.T) {
 	e := newEvaluator(t)
 	e.expectFailures("arguments", `sub 1`, `sub 3 2 1`, `mul`, `hello 1`, `seq`, `seq 1 2 3 4`)
+	e.expectFailures("argument 2: want string, got int", `trimAll "a" 1`)
 	e.expectFailures("no value", `dict "a" 1 "b"`)
 	e.expectFailures("not defined", `randAlpha 4000000000`, `randBytes 4000000000`)
 }
@@ -324,6 +325,7 @@ func TestFallbacksKeepFalseAndZero(t *testing.T) {
 		null + ` | int64 | default 5`:               "5",
 		`"0" | int | default 5`:                     "0",
 		`coalesce "" | default 5`:                   "5",
+		`fromYaml "# empty" | default 5`:            "5",
 		`default 5`:                                 "5",
 		`merge (fromYaml "a: {b: 1}") (fromYaml "{a: {b: 2, c: 3}, d: }")`:   "map[a:map[b:1 c:3]]",
 		`mergeOverwrite (fromYaml "a: {b: 1, c: 2}") (fromYaml "a: {b: 0}")`: "map[a:map[b:0 c:2]]",
@@ -445,6 +447,7 @@ func TestHugeCountsFailTheTemplate(t *testing.T) {
 		`{{ $s := `+megabyte+` }}{{ range 100 }}{{ $s }}{{ end }}`,
 		`{{ $s := `+megabyte+` }}{{ range 40 }}{{ $s = cat $s $s }}{{ end }}`,
 		`{{ $l := `+megabyte+` }}{{ range 40 }}{{ $l = list $l $l }}{{ end }}{{ toJson $l }}`,
+		`{{ $s := `+megabyte+` }}{{ $l := list }}{{ range 100 }}{{ $l = append $l $s }}{{ end }}{{ $_ := deepCopy $l }}`,
 		`{{ $d := dict }}{{ $_ := set $d "self" $d }}`,
 	)
 	e.expectResults(map[string]string{

@@ -1,6 +1,7 @@
 package filesync_test
 
 import (
+	"context"
 	"os"
 	"strings"
 	"testing"
@@ -72,6 +73,12 @@ func TestProtectedValueIsNotWrittenToWorldReadableFile(t *testing.T) {
 			l.expectFile("file", "secret")
 			l.expectMode("file", 0o640)
 
+			pass := l.newSyncer(cfg)
+			l.must(pass())
+			l.remove("file")
+			l.must(pass())
+			l.expectMode("file", 0o640)
+
 			cfg.Mode = 0o644
 			l.must(l.newSyncer(cfg)())
 			l.expectMode("file", 0o644)
@@ -124,6 +131,49 @@ func TestReplayDoesNotRewriteWorldReadableFileOfProtectedValue(t *testing.T) {
 		_ = o.expectPass("x")
 		o.expectMode("x", 0o600)
 	})
+}
+
+func TestReplayFollowsServiceWhoseACLIsUnavailable(t *testing.T) {
+	withOutageSite(t, func(_ *testing.T, o *outageSite) {
+		o.isAgent = true
+		o.put("/services/db", "")
+		o.start(filesync.Config{}, o.template("x", limitAndAPI+`{{ range services "/services/api" }}`+
+			`{{ if eq .Addr "b:1" }}{{ len (services "/services/db") }}{{ end }}{{ end }}`))
+		o.submit(0, tiers.Op{Kind: tiers.OpSetACL, Path: apiDir, Version: tiers.AnyVersion,
+			ACL: tiers.OpenACL}) // invalidates the cached ACL
+		o.loseQuorum()
+		_ = o.expectPass("x")
+		o.expectFile("x", "1 b:1;0")
+	})
+}
+
+// unwatchable is a tier that refuses to watch the znodes below /keys.
+type unwatchable struct{ tiers.Tier }
+
+func (u unwatchable) AddWatch(path string, scope tiers.Scope, w tiers.Watcher) error {
+	if tiers.AtOrBelow(path, "/keys") {
+		return &tiers.OpError{Op: "watch", Path: path, Err: tiers.ErrNoAuth}
+	}
+	return u.Tier.AddWatch(path, scope, w)
+}
+
+func TestWatchErrorOmitsPathBuiltFromProtectedValue(t *testing.T) {
+	l := newFixture(t)
+	l.put("/config/a", "hunter2")
+	l.write("template", `{{ value "/config/a" | print "/keys/" | exists }}`)
+	s, err := filesync.New(filesync.Config{Tree: tree{unwatchable{l.protect("/config/a").tier}},
+		Targets: []filesync.Target{{Template: l.file("template"), File: l.file("out")}}})
+	l.must(err)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	s.Follow(ctx, func(_ []string, failure error) {
+		err = failure
+		stop()
+	})
+	l.expectError(err, tiers.ErrNoAuth.Error())
+	if err != nil && strings.Contains(err.Error(), "hunter2") {
+		t.Errorf("error = %v, want one without the value", err)
+	}
 }
 
 func TestRestoredBackupOfProtectedValueDoesNotUndoChmod(t *testing.T) {

@@ -36,8 +36,9 @@ func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 				return err
 			}
 			added, watchErr := s.watches.update(r.used)
-			if watchErr != nil && s.protected { // a template can build a path from a value
-				watchErr = &redactedError{"cannot watch a znode that a template reads", watchErr}
+			if op, ok := errors.AsType[*tiers.OpError](watchErr); ok && s.protected {
+				// Omit the path, which a template can build from a value.
+				watchErr = fmt.Errorf("watch a znode for file sync: %w", op.Err)
 			}
 			if watchErr != nil || !added {
 				return errors.Join(err, watchErr)

@@ -35,6 +35,7 @@ type outageSite struct {
 	*fixture
 
 	down      atomic.Bool // see Read
+	isAgent   bool        // ACLs are unavailable during an outage, because an agent does not cache them
 	templates string      // the directory of the templates
 	syncer    *filesync.Syncer
 }
@@ -45,7 +46,7 @@ func (o *outageSite) Read(ctx context.Context, q tiers.Query) (tiers.View, error
 		<-ctx.Done()
 		return tiers.View{}, ctx.Err()
 	}
-	if o.down.Load() && (q.Fresh || q.Path == "/services/strong") {
+	if o.down.Load() && (q.Fresh || q.Path == "/services/strong" || o.isAgent && q.Want == tiers.WantACL) {
 		return tiers.View{}, tiers.ErrUnavailable
 	}
 	return o.Tier.Read(ctx, q)
