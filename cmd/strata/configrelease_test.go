@@ -127,6 +127,7 @@ func TestReleaseCommandsStartAndWithdrawStagedRelease(t *testing.T) {
 		{"apply|" + file + "|--stage|0%", 1, "", "above 0%"},
 		{"apply|" + file + "|--stage|1%,10%,100%|--detach", 1, "", "--stage 1% --stage 10%"},
 		{"apply|" + file + "|--for|1m|--dry-run", 1, "", "require --stage"},
+		{"apply|" + file + "|--for|0s", 1, "", "too short"},
 		{"apply|" + file + "|--dry-run", 0, "+500", ""},
 		{"apply|" + file + "|--watch-service|/services/a", 1, "", "--stage"},
 		{"apply|" + file + "|--stage|10%|--while|errors", 1, "", "such as errors<0.01"},

@@ -144,6 +144,15 @@ func (e *DecodeError) LogValue() slog.Value {
 	return slog.StringValue(fmt.Sprintf("decode %s at version %d: %s", e.Path, e.Version, cause))
 }
 
+// wrapReadError adds the name of an operation to err. It returns a *DecodeError unwrapped, because
+// log/slog would otherwise print its full text.
+func wrapReadError(operation string, err error) error {
+	if invalid, ok := errors.AsType[*DecodeError](err); ok {
+		return invalid
+	}
+	return fmt.Errorf("%s: %w", operation, err)
+}
+
 // FieldError describes an error at a specific location in a document.
 type FieldError struct {
 	Line int    // starts at 1; 0 if unknown

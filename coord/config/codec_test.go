@@ -56,15 +56,23 @@ func TestPanicInCodecIsDecodeError(t *testing.T) {
 func TestLoggedDecodeErrorQuotesNoValue(t *testing.T) {
 	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
 		op.put(path, "a: 1")
-		v := must(config.Bind[map[string]int](t.Context(), reader{app}, path, config.YAML))
+		group := config.NewGroup(reader{app})
+		v := must(config.Bind[map[string]int](t.Context(), group, path, config.YAML))
 		defer v.Close()
 		op.put(path, "a: 1\nsecret-key: secret-value")
 		synctest.Wait()
 
-		var log strings.Builder
-		slog.New(slog.NewTextHandler(&log, nil)).Warn("invalid", "err", v.Err())
-		if text := log.String(); strings.Contains(text, "secret") || !strings.Contains(text, "line 2") {
-			t.Errorf("log = %q, want the line without its content", text)
+		_, bindErr := config.Bind[map[string]int](t.Context(), reader{app}, path, config.YAML)
+		_, snapshotErr := group.Snapshot(t.Context())
+		for call, err := range map[string]error{
+			"Err": v.Err(), "Bind": bindErr, "Snapshot": snapshotErr,
+			"Update": v.Update(t.Context(), func(*map[string]int) error { return nil }),
+		} {
+			var log strings.Builder
+			slog.New(slog.NewTextHandler(&log, nil)).Warn("invalid", "err", err)
+			if text := log.String(); strings.Contains(text, "secret") || !strings.Contains(text, "line 2") {
+				t.Errorf("logged error of %s = %q, want the line without its content", call, text)
+			}
 		}
 	})
 }

@@ -48,7 +48,7 @@ func (v *Value[T]) In(s *Snapshot) T {
 // remain usable. A staged value is returned only after it has passed its [WithHealth] check.
 func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
 	if err := ctxerr.Of(ctx); err != nil {
-		return nil, fmt.Errorf("snapshot: %w", err)
+		return nil, wrapReadError("snapshot", err)
 	}
 	var s *Snapshot
 	err := retry.Do(ctx, retry.Transient, func() (err error) {
@@ -56,7 +56,7 @@ func (g *Group) Snapshot(ctx context.Context) (*Snapshot, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("snapshot: %w", err)
+		return nil, wrapReadError("snapshot", err)
 	}
 	return s, nil
 }

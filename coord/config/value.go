@@ -103,7 +103,7 @@ func Bind[T any](
 	if err := v.initialRead(ctx); err != nil {
 		v.cancelDownload()
 		v.tier.Unwatch(v.watcher, "", tiers.ScopeAny)
-		return nil, fmt.Errorf("bind: %w", err)
+		return nil, wrapReadError("bind", err)
 	}
 	v.expire() // a saved state or an agent's cache can already be too old
 	if v.group != nil {

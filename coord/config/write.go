@@ -122,7 +122,7 @@ func (c Change[T]) attempt(ctx context.Context, f func(*T) error) (done bool, er
 		err = &DecodeError{Path: v.path, Version: view.Stat.Version, Err: err}
 	}
 	if err != nil {
-		return false, fmt.Errorf("update: %w", err)
+		return false, wrapReadError("update", err)
 	}
 	data, err := v.edit(doc, missing, next, f)
 	if err != nil {

@@ -45,6 +45,9 @@ func ParseHow(text []byte) (h How, err error) {
 		if h.For, err = confparse.ParseDuration(d.For); err != nil {
 			return h, fmt.Errorf("for: %w", err)
 		}
+		if h.For == 0 { // would mean that the key is absent
+			return h, fmt.Errorf("for: stage duration 0s is too short: want at least %v", minFor)
+		}
 	}
 	return h, nil
 }

@@ -29,3 +29,9 @@ func TestOnlyStoredStageMayHaveSeveralPercentages(t *testing.T) {
 		}
 	})
 }
+
+func TestParseHowRefusesZeroBakeTime(t *testing.T) {
+	if how, err := rollout.ParseHow([]byte("for: 0s")); err == nil {
+		t.Errorf("ParseHow = %+v, want an error", how)
+	}
+}
