@@ -2,16 +2,19 @@
 """The page of the admin listener in a real browser, by clicks."""
 import contextlib
 import os
+import re
 import subprocess
 import sys
 import threading
 import time
+import urllib.error
+import urllib.request
 from pathlib import Path
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import ConnectionClosedError
 from selenium import webdriver
-from selenium.common.exceptions import StaleElementReferenceException, WebDriverException
+from selenium.common.exceptions import WebDriverException
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
@@ -29,21 +32,35 @@ class Browser:
                      "--user-data-dir=" + scratch("chromium")):
             options.add_argument(flag)
         options.binary_location = "/usr/bin/chromium"
-        options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
+        options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
+        options.add_experimental_option("perfLoggingPrefs", {"enableNetwork": False, "enablePage": True})
         self.driver = webdriver.Chrome(options=options)
+        self.messages = []
+        self.expected_400s = []  # regular expressions for URLs
 
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
-        self.driver.quit()
+    def __exit__(self, error, *_):
+        try:
+            if not error:
+                refused = [x["message"] for x in self.log() if "status of 400" in x["message"]
+                           and not any(re.search(url, x["message"]) for url in self.expected_400s)]
+                assert not refused, "the console sent invalid requests: %s" % refused
+        finally:
+            self.driver.quit()
+
+    def log(self):
+        """All messages of the browser so far."""
+        self.messages += self.driver.get_log("browser")
+        return self.messages
 
     def text(self, name):
         found = self.driver.find_elements(By.ID, name)
         assert found, "there is no %s" % name
         try:
             return found[0].text
-        except StaleElementReferenceException as e:
+        except WebDriverException as e:
             raise AssertionError("it is being drawn again") from e
 
     def shows(self, name, *texts):
@@ -85,9 +102,25 @@ class Browser:
         self.write("token", tokens[name] + Keys.ENTER)
         self.shows("who", name)
 
+    def open_as_admin(self, server, place=""):
+        """Opens the console of a server without users, and signs in with its local token."""
+        self.driver.get("http://%s/#/%s" % (server.admin, place))
+        self.click("who", "Sign in")
+        self.write("local-token", local_token(server) + Keys.ENTER)
+        self.shows("who", "local-admin")
+
     def errors(self):
         """What the browser complains about, but for answers of the member."""
-        return [x for x in self.driver.get_log("browser") if x["level"] == "SEVERE" and x["source"] != "network"]
+        return [x for x in self.log() if x["level"] == "SEVERE" and x["source"] != "network"]
+
+
+def local_token(server):
+    """The token in the file that the server names to a caller without one."""
+    try:
+        urllib.request.urlopen("http://%s/v1/access" % server.admin, timeout=30).close()
+    except urllib.error.HTTPError as e:
+        return Path(e.headers["Strata-Token-File"]).read_text().strip()
+    raise AssertionError("%s requires no token" % server.name)
 
 
 def run(*args):
@@ -119,7 +152,7 @@ def the_cluster_at_a_glance():
     for _ in range(20):
         client.get("/config/app")
     with Browser(1280, 1000) as page:
-        page.driver.get("http://%s/" % cluster[0].admin)
+        page.open_as_admin(cluster[0])
         page.shows("health", "healthy")
         page.shows("members", "one", "two", "three", "leader", "up to date")
         page.shows("by-paths", "/config/app", "Requests/s", "p99 latency")
@@ -178,13 +211,13 @@ def the_overview_separates_the_cluster_from_the_process():
     agent = Agent(cluster).start().ready()
     with Browser(1280, 1000) as page:
         for member, connections in (cluster[0], 0), (cluster[1], 1):
-            page.driver.get("http://%s/" % member.admin)
+            page.open_as_admin(member)
             page.shows("cluster", "as seen by member " + member.name, "Failure tolerance", "Leader", "Znodes", "Members", "Services")
             page.shows("local", "This member: " + member.name, "Requests per second", "Client connections\n%d\n" % connections,
                        "Free disk space", "budget 192 MiB", "Traffic by path")
             assert "connections" not in page.text("cluster"), page.text("cluster")
             assert "Znodes" not in page.text("local"), page.text("local")
-        page.driver.get("http://%s/" % agent.admin)
+        page.open_as_admin(agent)
         page.shows("cluster", "as seen by this agent", "Agents do not list members")
         page.shows("local", "This agent", "Client connections")
         assert "sessions" not in page.text("clients"), "an agent does not count its sessions"
@@ -282,7 +315,7 @@ def traffic_covers_every_member():
         forwarded.exists("/jobs/forwarded")
     run("limit", "--path", "/slow", "--rate", "5", "--admin", cluster[0].admin)
     with Browser(1280, 1000) as page:
-        page.driver.get("http://%s/#/traffic" % cluster[0].admin)
+        page.open_as_admin(cluster[0], "traffic")
         page.click("period", "Last hour")
         page.shows("coverage", "Covers all 3 members: one, three, two.")
         page.shows("by-paths", "/jobs/direct", "at three", "/jobs/forwarded", "at two through agent at 127.0.0.1")
@@ -303,7 +336,7 @@ def traffic_covers_every_member():
         page.shows("coverage", "Covers 2 of 3 members", "Member three did not respond (down)")
         page.shows("limits", "Member three did not respond")
         assert page.driver.execute_script("return document.documentElement.scrollWidth <= innerWidth")
-        page.driver.get("http://%s/#/traffic" % agent.admin)
+        page.open_as_admin(agent, "traffic")
         page.shows("coverage", "Covers only the clients of this agent")
         assert page.driver.title == "Strata", page.driver.title
         assert not page.errors(), page.errors()

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The console's overview, rollouts and sign-in, in a real browser."""
+"""The console's overview and rollouts, in a real browser."""
 import contextlib
 import json
 import os
@@ -80,7 +80,7 @@ def check_rendering(page):
 
 
 def routes_show_what_works_during_an_outage():
-    routes = "/locks=strong", "/configs=readonly", "/services=eventual", f"/{TAG}=readonly,max-staleness=3s"
+    routes = "/=strong", "/locks=strong", "/configs=readonly", "/services=eventual", f"/{TAG}=readonly,max-staleness=3s"
     cluster = three(*("--route=" + route for route in routes))
     member = cluster[0]
     agent = Agent([member]).start().ready()
@@ -264,22 +264,6 @@ def long_releases_and_lists_report_their_ends():
     run("config", "release", "diff", "many", "--members", member.bind)  # as the page advises
 
 
-def sign_in_advice_works_for_a_plain_server():
-    member = single()[0]
-    with Browser(1280, 1000) as page:
-        page.driver.get(f"http://{member.admin}/")
-        page.click("who", "Read-only")
-        page.shows("dialog", "--trust-loopback=false", "strata token")
-
-        member.process.stop()
-        member.flags.append("--trust-loopback=false")
-        page.driver.get(f"http://{member.start().ready().admin}/")
-        page.shows("sign-in", "--trust-loopback=false")
-        token = subprocess.check_output([binary(), "token", member.dir], text=True)
-        page.write("token", token.strip() + Keys.ENTER)
-        page.shows("who", "local-admin")
-
-
 if __name__ == "__main__":
     sys.exit(harness.run([
         routes_show_what_works_during_an_outage,
@@ -287,5 +271,4 @@ if __name__ == "__main__":
         overview_warns_only_about_problems,
         rollout_is_shown_and_controlled_by_role,
         long_releases_and_lists_report_their_ends,
-        sign_in_advice_works_for_a_plain_server,
     ], sys.argv[1:]))

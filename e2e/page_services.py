@@ -231,8 +231,10 @@ def unserved_shards_are_reported():
 
         client.delete("/group/shard-coordinator", recursive=True)
         page.shows("shards", "no running instance")
+        page.expected_400s.append(r"/v1/shards\?path=%2Fgroup ")
         client.delete("/group", recursive=True)
         page.shows("health", "healthy")
+        until("the deleted group is no longer shown", lambda: "shards served" not in page.text("main"))
 
 
 def missing_secondaries_are_reported():

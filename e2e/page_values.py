@@ -14,7 +14,7 @@ from page import EVIL, TELEPHONE, Browser
 from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 
-ROUTES = ("/config=readonly,history=300", "/services=eventual", "/apps/shop/live=eventual")
+ROUTES = ("/=strong", "/config=readonly,history=300", "/services=eventual", "/apps/shop/live=eventual")
 
 
 def token_of(role):
@@ -86,6 +86,7 @@ def console():
 
 def members_and_agents_show_tiers_and_refuse_impossible_changes():
     with console() as (member, client, page):
+        page.expected_400s.append(r"/v1/tree\?path=%2F(services|apps)&version=")
         kept = ("/services/" + EVIL, "/apps/other", "/apps/shop", "/config")
         for path in kept:
             client.create(path, EVIL.encode(), makepath=True)

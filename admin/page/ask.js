@@ -7,51 +7,125 @@ export class Refusal extends Error {
   }
 }
 
-// The token of a user lives as long as this tab of the browser.
+// NoResponse means that a request failed in transit. The server may have received it.
+export class NoResponse extends Error {}
+
+// isDenial reports whether the caller's credential does not permit a request.
+export const isDenial = (error) => error instanceof Refusal && [401, 403].includes(error.status);
+
+// isTransient reports whether an error says nothing about the requested object.
+export const isTransient = (error) =>
+  !(error instanceof Refusal) || error.status === 429 || error.status >= 500;
+
+// The token of a user lives as long as this tab of the browser. A page reads it only once, so that
+// it never uses the token of a later page's user.
 export const token = {
-  get: () => sessionStorage.getItem("token"),
-  set: (text) =>
-    text ? sessionStorage.setItem("token", text) : sessionStorage.removeItem("token"),
+  get: () => current,
+  set(text) {
+    if (text) sessionStorage.setItem("token", text);
+    else if (token.stored()) sessionStorage.removeItem("token");
+    current = text;
+  },
+  stored() {
+    try {
+      const text = sessionStorage.getItem("token") ?? "";
+      return token.isWellFormed(text) ? text : "";
+    } catch {
+      return ""; // the browser blocks storage
+    }
+  },
+  // fetch throws if a header has certain other characters.
+  isWellFormed: (text) => /^[ -~]+$/.test(text),
 };
+let current = token.stored();
+
+let tokenFile = ""; // from the last response with status 401
+
+// localTokenFile returns the file of the server's local token, or "" if that is unknown.
+export const localTokenFile = () => tokenFile;
+
+let requests = new AbortController();
+const denials = new Map(); // by endpoint; see askUntilDenied
+
+// suspendRequests aborts the requests in flight, and fails all others until resumeRequests.
+export const suspendRequests = () => requests.abort();
+
+export function resumeRequests() {
+  requests = new AbortController();
+  denials.clear();
+}
 
 const patience = 15000; // ms
 
 // patient is for requests that move a large value.
 export const patient = () => ({signal: AbortSignal.timeout(600000)});
 
-async function request(path, options) {
+// request sends a request, and returns what read makes of a successful response.
+async function request(path, {bearer, ...options}, read) {
   // What the page reads is no traffic.
   const headers = {"Strata-Look": "true", ...options.headers};
-  if (token.get()) headers.Authorization = "Bearer " + token.get();
+  if (bearer) headers.Authorization = "Bearer " + bearer;
+  const noResponse = new NoResponse(
+    ["PUT", "DELETE"].includes(options.method)
+      ? "The server did not respond, so the change may or may not have been applied."
+      : "The server did not respond.",
+  );
+  const lost = () => Promise.reject(noResponse);
+
   // The path is relative to the handler, which an application may mount under a prefix.
-  const answer = await fetch(new URL(".." + path, import.meta.url), {
-    redirect: "error",
-    signal: AbortSignal.timeout(patience),
-    ...options,
-    headers,
-  });
-  if (!answer.ok)
-    throw new Refusal(answer.status, (await answer.text()).trim() || answer.statusText);
-  return answer;
+  const url = new URL(".." + path, import.meta.url);
+  const answer = await fetch(url, {redirect: "error", ...options, headers}).catch(lost);
+  if (answer.ok) return read(answer).catch(lost);
+  if ([502, 504].includes(answer.status)) return lost(); // only a proxy sends these
+  if (answer.status === 401) {
+    const bytes = Uint8Array.from(answer.headers.get("Strata-Token-File") ?? "", (c) => c.charCodeAt(0));
+    tokenFile = new TextDecoder().decode(bytes);
+  }
+  throw new Refusal(answer.status, (await answer.text().catch(lost)).trim() || answer.statusText);
 }
 
+// asOwner adds the page's token to the options of a request, and lets suspendRequests abort it.
+const asOwner = ({signal = AbortSignal.timeout(patience), ...options}) => ({
+  ...options,
+  bearer: current,
+  signal: AbortSignal.any([signal, requests.signal]),
+});
+
+const readBody = (answer) =>
+  answer.headers.get("Content-Type")?.startsWith("application/json") ? answer.json() : answer.text();
+
 // ask returns the answer: an object if it is JSON, else its text. It throws a Refusal with what the
-// member says, and another error if that does not answer.
-export async function ask(path, options = {}) {
-  const answer = await request(path, options),
-    text = await answer.text();
-  const json = (answer.headers.get("Content-Type") || "").startsWith("application/json");
-  return json ? JSON.parse(text) : text;
+// member says, and a NoResponse if that does not answer.
+export const ask = (path, options = {}) => request(path, asOwner(options), readBody);
+
+// probe is like ask, but sends the given token, even while requests are suspended.
+export const probe = (path, bearer) =>
+  request(path, {bearer, signal: AbortSignal.timeout(patience)}, readBody);
+
+// askUntilDenied is like ask, but does not repeat a request to an endpoint that has denied one.
+// The page's role does not change, and its polls would fill the audit log.
+export async function askUntilDenied(path) {
+  const [endpoint] = path.split("?");
+  if (denials.has(endpoint)) throw denials.get(endpoint);
+  try {
+    return await ask(path);
+  } catch (error) {
+    if (isDenial(error)) denials.set(endpoint, error);
+    throw error;
+  }
 }
 
 // The server reports this version while it cannot read a value's history. No write accepts it.
 export const unknownVersion = -2;
 
-// whole returns the value of a znode, as a Blob, and its version, which can be unknownVersion.
-export async function whole(path) {
-  const answer = await request(query("/v1/tree/value", {path}), patient());
-  return {blob: await answer.blob(), version: Number(answer.headers.get("ETag").slice(1, -1))};
-}
+// whole returns the value of a znode, as a Blob, its version, which can be unknownVersion, and the
+// zxid of its last change. Without a history, only the zxid identifies a recreated znode.
+export const whole = (path) =>
+  request(query("/v1/tree/value", {path}), asOwner(patient()), async (answer) => ({
+    blob: await answer.blob(),
+    version: Number(answer.headers.get("ETag").slice(1, -1)),
+    zxid: answer.headers.get("Strata-Changed-Zxid"),
+  }));
 
 // query adds parameters to a path.
 export const query = (path, values) => path + "?" + new URLSearchParams(values);

@@ -66,6 +66,19 @@ export function lacksQuorum(status) {
 }
 
 /**
+ * Returns the reason why the server's view of sessions, and so of locks and shards, may be out of
+ * date, or "" if there is none.
+ * @param {Status} status
+ */
+export function staleViewCause(status) {
+  if (status.hangs?.length) return "this server is stalled";
+  if (lacksQuorum(status)) return "this server cannot reach a quorum";
+  if (status.lagging) return "this member is lagging";
+  if (isQuarantined(status)) return "this member is quarantined";
+  return status.ready ? "" : "this server is not ready";
+}
+
+/**
  * Judges the requests that need the leader: strong reads, and writes to the replicated tree.
  * @param {Status} status
  */

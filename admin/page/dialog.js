@@ -14,6 +14,12 @@ export function confirm(question) {
   page.draw();
 }
 
+// dismiss removes the dialog and the last message.
+export function dismiss() {
+  open = undefined;
+  said = "";
+}
+
 export function say(text) {
   said = text;
   clearTimeout(quiet);
@@ -38,7 +44,10 @@ async function act(e) {
     page.look();
   } catch (why) {
     question.why = why;
-    if (open !== question) say(why.message); // the dialog was closed during the request
+    // The dialog was closed during the request. Unlike a message, another one cannot be missed.
+    if (!open) confirm({title: question.title, why});
+    else if (open !== question) say(why.message);
+    page.look(); // the change may have been applied, or the token may have been refused
   }
   question.busy = false;
   page.draw();

@@ -1,6 +1,7 @@
 // Writing a value: as text, or from a file, which may be long and need not be text.
-import {ask, patient, query, unknownVersion, whole} from "./ask.js";
+import {ask, isTransient, patient, query, unknownVersion, whole} from "./ask.js";
 import {confirm} from "./dialog.js";
+import {drafts} from "./drafts.js";
 import {link, page} from "./page.js";
 import {button, diff, h, nothing} from "./parts.js";
 import {bytes} from "./text.js";
@@ -8,11 +9,13 @@ import {editableText, formatJSON, isJSONDocument} from "./valuetext.js";
 import {jsonWarning, rolloutWarnings} from "./valuewarnings.js";
 import {nearestContract, saveRestriction} from "./znodetier.js";
 
-// What is being written: path, message, the version that was seen, and either text or file. was is
-// the former text. lineEnd is that of its lines. below is set for a new value.
-let draft;
+// In addition to the fields of a Draft, this module uses:
+//   - seen and zxid: the version that the draft replaces, and the zxid of that version
+//   - lineEnd: the line ending of the stored text
+//   - busy: a review or a save is in flight, which would miss any further input
+//   - unconfirmed: the outcome of a save is unknown
 
-const taken = new Map(); // the versions of the values that were downloaded here, by path
+const taken = new Map(); // the version and zxid of the values that were downloaded here, by path
 
 const mostCompared = 8 << 20; // bytes: what is longer is not shown as lines that change
 const mostSent = 64 << 20; // that is what the member takes
@@ -28,8 +31,8 @@ async function textOf(blob) {
 }
 
 export async function download(path) {
-  const {blob, version} = await whole(path);
-  taken.set(path, version);
+  const {blob, version, zxid} = await whole(path);
+  taken.set(path, {version, zxid});
   const url = URL.createObjectURL(blob);
   Object.assign(document.createElement("a"), {
     href: url,
@@ -42,20 +45,23 @@ export async function download(path) {
 
 // edit begins to change a value. Text that is shown whole and its version come from one answer, so
 // that nobody's change is lost. For others, version is the one that is shown.
-export async function edit({path, cut, binary, size}, version) {
+export async function edit({path, cut, binary, size, changed_zxid}, version) {
   const present = cut || binary ? undefined : await whole(path),
     editable = present && editableText(await textOf(present.blob));
+  if (drafts.has(path)) return; // an earlier click has opened it meanwhile
   if (present?.version === unknownVersion)
     throw new Error(`Cannot edit ${path}: its version is unknown while no quorum is reachable.`);
-  if (!editable && taken.get(path) === unknownVersion)
+  if (!editable && taken.get(path)?.version === unknownVersion)
     throw new Error(`Cannot edit ${path}: the downloaded version is unknown. Download it again.`);
   if (editable) {
-    draft = {path, size, ...editable, was: editable.text, seen: present.version, message: ""};
+    const {version: seen, zxid} = present;
+    drafts.set(path, {path, size, ...editable, was: editable.text, seen, zxid, message: ""});
   } else {
     const reason = cut
       ? "This value is too large for the text editor."
       : "The text editor would alter this value, which is binary or has irregular line endings.";
-    draft = {path, size, reason, seen: taken.get(path) ?? version, message: ""};
+    const {version: seen, zxid} = taken.get(path) ?? {version, zxid: changed_zxid};
+    drafts.set(path, {path, size, reason, seen, zxid, downloaded: taken.has(path), message: ""});
   }
   page.draw();
   document.getElementById("draft")?.focus();
@@ -64,7 +70,7 @@ export async function edit({path, cut, binary, size}, version) {
 // create begins a new value below a path.
 export function create(below) {
   const path = (below === "/" ? "" : below) + "/";
-  draft = {path, below, size: 0, text: "", was: "", lineEnd: "\n", seen: -1, message: ""};
+  drafts.set(below, {path, below, size: 0, text: "", was: "", lineEnd: "\n", seen: -1, message: ""});
   page.draw();
   document.getElementById("draft-path")?.focus();
 }
@@ -81,7 +87,7 @@ async function compare(from, to) {
 }
 
 // change tells what the draft does to the value.
-async function change() {
+async function change(draft) {
   const {path, below, file, size, text, was} = draft;
   if (!file) return [jsonWarning(was, text), await compare(was, text)];
   const sizes = `${file.name}, ${bytes(file.size)}` + (below ? "" : `, replaces ${bytes(size)}.`);
@@ -93,67 +99,112 @@ async function change() {
   return [jsonWarning(old, fresh), h("p", {}, sizes), lines];
 }
 
-async function review() {
-  const {path, below, file, text, lineEnd, seen, message} = draft;
+// whileBusy makes the editor read-only while f runs.
+async function whileBusy(draft, f) {
+  draft.busy = true;
+  page.draw();
+  try {
+    return await f(draft);
+  } finally {
+    draft.busy = false;
+    page.draw();
+  }
+}
+
+const isCurrent = (draft) => drafts.get(draft.below ?? draft.path) === draft;
+
+const discard = (draft) => isCurrent(draft) && drafts.delete(draft.below ?? draft.path);
+
+// isStored reports whether a znode is known to have this value.
+async function isStored(path, value) {
+  const stored = (await whole(path).catch(() => undefined))?.blob;
+  if (stored?.size !== value.size) return false;
+  const [a, b] = await Promise.all([stored, value].map(async (v) => new Uint8Array(await v.arrayBuffer())));
+  return a.every((byte, i) => byte === b[i]);
+}
+
+async function save(draft) {
+  const {path, below, file, text, lineEnd, seen, zxid, message} = draft;
+  const body = file || new Blob([text.replaceAll("\n", lineEnd)]);
+  const target = query("/v1/config/value", {path, seen, message, ...(!below && {changed_zxid: zxid})});
+  let result;
+  try {
+    const done = await ask(target, {method: "PUT", body, ...patient()});
+    result = done.version === unknownVersion ? `Saved ${path}` : `Saved ${path} as version ${done.version}`;
+  } catch (error) {
+    if (isTransient(error) && error.status !== 429) draft.unconfirmed = true;
+    if (error.status !== 409) throw error;
+
+    // A save whose response was lost conflicts with its own repetition, which browsers also send by
+    // themselves.
+    if (!(await isStored(path, body))) {
+      if (!below) error.message += ". Copy your changes, cancel this edit, and then edit the current version.";
+      throw error;
+    }
+    result = `${path} already has this value`;
+  }
+
+  taken.delete(path);
+  if (discard(draft) && below) location.hash = link("znodes", path);
+  return result;
+}
+
+async function review(draft) {
+  const {path, below, file} = draft;
   if (file?.size > mostSent) {
     throw new Error(`${file.name} is too large (${bytes(file.size)}): use "strata set" for values
       over ${bytes(mostSent)}`);
   }
   const restriction = below && saveRestriction(await nearestContract(path));
   if (restriction) return confirm({title: "Cannot create " + path, body: () => nothing(restriction)});
-  const what = await Promise.all([rolloutWarnings(path), change()]);
+  const what = await Promise.all([rolloutWarnings(path), change(draft)]);
+  if (!isCurrent(draft)) return;
   confirm({
     title: (below ? "Create " : "Update ") + path + "?",
     word: "Save",
     body: () => [what, nothing("All clients that use this value receive the change immediately.")],
-    act: async () => {
-      const done = await ask(query("/v1/config/value", {path, seen, message}), {
-        method: "PUT",
-        body: file || text.replaceAll("\n", lineEnd),
-        ...patient(),
-      }).catch((error) => {
-        if (error.status === 409 && !below)
-          error.message += ". Copy your changes, cancel this edit, and then edit the current version.";
-        throw error;
-      });
-      taken.delete(path);
-      draft = undefined;
-      if (below) location.hash = link("znodes", path);
-      return `Saved ${path} as version ${done.version}`;
-    },
+    act: () => whileBusy(draft, save),
   });
 }
 
 // isOpen tells whether the value at a path, or a new one below it, is being written.
-export const isOpen = (path) => draft && (draft.below || draft.path) === path;
+export const isOpen = (path) => drafts.has(path);
 
-export function editor() {
+export function editor(at) {
+  const draft = drafts.get(at);
   const set = (name) => (e) => {
     draft[name] = e.target.value;
     page.draw();
   };
-  const {path, below, file, text, was, seen, message} = draft;
+  const {path, below, file, text, was, seen, message, busy} = draft;
   return h(
     "form",
     {
       id: "editor",
+      key: at,
       onSubmit: (e) => {
         e.preventDefault();
-        review().catch((why) => page.say(why.message));
+        whileBusy(draft, review).catch((why) => page.say(why.message));
       },
     },
+    draft.unconfirmed &&
+      h(
+        "p",
+        {class: "caution"},
+        "The last save was not confirmed, but may have been applied. It is safe to save again, because a save never overwrites a newer value.",
+      ),
     below &&
       h(
         "label",
         {},
         "Path",
-        h("input", {id: "draft-path", value: path, onInput: set("path"), spellcheck: false}),
+        h("input", {id: "draft-path", value: path, onInput: set("path"), readOnly: busy, spellcheck: false}),
       ),
     draft.reason && h("p", {}, draft.reason + " Upload a file to replace it."),
     text === undefined &&
       nothing(
         `The upload succeeds only if version ${seen}, which you ` +
-          `${taken.has(path) ? "downloaded" : "viewed"}, is still the current version.`,
+          `${draft.downloaded ? "downloaded" : "viewed"}, is still the current version.`,
       ),
     text !== undefined &&
       !file &&
@@ -165,12 +216,14 @@ export function editor() {
           id: "draft",
           value: text,
           onInput: set("text"),
+          readOnly: busy,
           rows: Math.min(24, Math.max(6, text.split("\n").length + 1)),
           spellcheck: false,
         }),
       ),
     text !== undefined &&
       !file &&
+      !busy &&
       isJSONDocument(text) &&
       button("Format JSON", () => {
         draft.text = formatJSON(text);
@@ -183,26 +236,29 @@ export function editor() {
       h("input", {
         id: "draft-file",
         type: "file",
+        disabled: busy,
         onChange: (e) => {
           draft.file = e.target.files[0];
           page.draw();
         },
       }),
     ),
+    // The input forgets its file when another page is shown.
+    file && nothing(`The new value is the file ${file.name}, ${bytes(file.size)}.`),
     h(
       "label",
       {},
       "Change message (stored if the route keeps a history)",
-      h("input", {id: "draft-message", value: message, onInput: set("message"), maxLength: 500}),
+      h("input", {id: "draft-message", value: message, onInput: set("message"), readOnly: busy, maxLength: 500}),
     ),
     h(
       "p",
       {class: "actions"},
       button("Cancel", () => {
-        draft = undefined;
+        discard(draft);
         page.draw();
       }),
-      h("button", {class: "main", disabled: !file && !below && text === was}, "Review"),
+      h("button", {class: "main", disabled: busy || (!file && !below && text === was)}, "Review"),
     ),
   );
 }

@@ -1,20 +1,20 @@
 // Limits: which clients are held back, and the way to set and remove limits.
-import {Refusal, ask, query} from "./ask.js";
+import {ask, askUntilDenied, query} from "./ask.js";
 import {Coverage} from "./coverage.js";
 import {confirm} from "./dialog.js";
 import {mayChange, seldom} from "./page.js";
 import {button, h, nothing, panel, soft} from "./parts.js";
 import {age, bytes, count, few, number, span} from "./text.js";
 
-let limits = []; // from /v1/limits or /v1/limits/cluster
+let limits; // from /v1/limits or /v1/limits/cluster; undefined if they are unknown
 let coverage; // undefined if the statistics are those of this process
 
 const read = seldom(1500, async (cluster) => {
   try {
-    if (cluster) ({limits, coverage} = await ask("/v1/limits/cluster"));
-    else [limits, coverage] = [await ask("/v1/limits"), undefined];
+    if (cluster) ({limits, coverage} = await askUntilDenied("/v1/limits/cluster"));
+    else [limits, coverage] = [await askUntilDenied("/v1/limits"), undefined];
   } catch (why) {
-    if (!(why instanceof Refusal) || why.status === 503) throw why;
+    if (![404, 501].includes(why.status)) throw why;
     limits = []; // this process has none
   }
 });
@@ -118,7 +118,7 @@ function remove(l) {
 // way offers a limit for who is named in a table or in advice, or tells that there is one. who is a
 // name, if there are several.
 export function way(of, asks, who = "") {
-  const held = limits.some((l) => whom.every((k) => !l[k] || l[k] === of[k]));
+  const held = limits?.some((l) => whom.every((k) => !l[k] || l[k] === of[k]));
   if (held) return soft(`(${who}${who && " "}rate-limited)`);
   return mayChange() && button(("Limit " + who).trim(), () => set(of, asks), "quiet");
 }
@@ -153,6 +153,7 @@ const row = (l) =>
   );
 
 export const list = () =>
+  limits &&
   panel(
     "limits",
     "Rate limits",

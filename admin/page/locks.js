@@ -1,5 +1,6 @@
 // Who holds which lock, and who waits since when.
 import {ask, query} from "./ask.js";
+import {staleViewCause} from "./availability.js";
 import {Coverage} from "./coverage.js";
 import {endSessionButton, endSessionHint} from "./endsession.js";
 import {shorten} from "./longlist.js";
@@ -83,6 +84,7 @@ function lock(l) {
 }
 
 export function view() {
+  const stale = staleViewCause(now.status);
   return panel(
     "locks",
     "Locks",
@@ -90,12 +92,14 @@ export function view() {
       wanted = text;
       search();
     }),
+    stale && h("p", {class: "caution"}, `The current holders are unknown: ${stale}. This is the last known state.`),
     answer?.count > 0 && endSessionHint(),
     answer && h("ul", {class: "locks"}, answer.locks.map(lock)),
     answer && more(answer.count - answer.locks.length, "use the search box to find them"),
     answer &&
       !answer.count &&
       !answer.hidden &&
+      !stale &&
       nothing(wanted ? "No locks match the search." : "No locks are held or requested."),
     hidden(answer?.hidden, "znode"),
     answer?.note && nothing(answer.note),

@@ -1,5 +1,7 @@
 // The overview: the warnings, the state of the cluster, and the metrics of the serving process.
-import {ask} from "./ask.js";
+import {ask, askUntilDenied} from "./ask.js";
+import {lacksQuorum, staleViewCause} from "./availability.js";
+import {Checks} from "./checks.js";
 import {describeOutage, renderLongWaits, summarizeServices, summarizeShards} from "./findings.js";
 import {isAgent, link, now, seldom} from "./page.js";
 import {h, nothing, panel, soft, state} from "./parts.js";
@@ -14,23 +16,30 @@ export const title = "Overview";
 
 let members = [];
 let security = []; // the warnings of /v1/security
+let paused = []; // the rollouts that wait for an operator
+
+const checks = new Checks();
 
 // Gossip reports a clean shutdown as "left", although the member still belongs to the cluster.
 const stateText = (m) => (m.state === "left" ? "stopped" : m.state || "not seen by gossip");
 
-const others = seldom(5000, async () => {
-  // Who may not see one of them sees the rest.
-  await Promise.allSettled([services.load(), locks.load()]);
+const loadServices = seldom(5000, () => services.load());
+const loadLocks = seldom(5000, () => locks.load());
+
+// The tabs of these two lists may have left the results of a search.
+addEventListener("hashchange", () => {
+  loadServices.soon();
+  loadLocks.soon();
 });
 
 // The check of the ACLs takes up to 200 reads, so it runs less often than the rest.
 const loadSecurity = seldom(15000, async () => {
-  try {
-    security = (await ask("/v1/security")).warnings;
-  } catch (why) {
-    security = [`the security warnings are unavailable: ${why.message}`];
-    loadSecurity.soon();
-  }
+  security = (await askUntilDenied("/v1/security")).warnings;
+});
+
+const loadRollouts = seldom(5000, async () => {
+  const {staged} = await askUntilDenied("/v1/config/releases?most=1");
+  paused = staged.filter((r) => r.state === "paused");
 });
 
 async function loadMembers() {
@@ -38,25 +47,43 @@ async function loadMembers() {
   members = isAgent() ? [] : await ask("/v1/members");
 }
 
-export async function load(place) {
-  // A stalled process would block the security check, so "strata status" skips it too.
-  const results = await Promise.allSettled([
-    loadMembers(),
-    loadRoutes(now.status),
-    now.status.hangs?.length || loadSecurity(),
-    traffic.load(place),
-    others(),
-  ]);
-  const failed = results.find((r) => r.status === "rejected");
-  if (failed) throw failed.reason;
+// failIf throws the cause, unless it is empty.
+function failIf(cause) {
+  if (cause) throw new Error(cause);
 }
+
+export const load = (place) =>
+  checks.run({
+    members: loadMembers,
+    routes: () => loadRoutes(now.status),
+    services: loadServices,
+    locks: loadLocks,
+    "shard groups": async () => failIf(await shards.settledDoubt()),
+    // Without a quorum, the request would only time out.
+    rollouts: () => {
+      failIf(staleViewCause(now.status));
+      return loadRollouts();
+    },
+    // A stalled process would block the security check, so "strata status" skips it too.
+    security: () => {
+      failIf(now.status.hangs?.length && "this server is stalled");
+      return loadSecurity();
+    },
+    traffic: () => traffic.load(place),
+  });
+
+// ifRead returns a list, unless the latest request for it has failed.
+const ifRead = (name, list) => (checks.hasFailed(name) ? [] : list);
+
+const serviceCounts = () => ifRead("services", services.counts());
+const hasTraffic = () => traffic.known() && !checks.hasFailed("traffic");
 
 const lag = (m) =>
   m.behind === null
     ? state("bad", "not responding")
     : m.behind > 1000
       ? state("warn", number(m.behind) + " log entries behind")
-      : soft("up to date");
+      : soft(lacksQuorum(now.status) ? "responding" : "up to date");
 
 const kinds = {alive: "good", suspect: "warn"};
 
@@ -89,20 +116,22 @@ function needs() {
     all.push(
       h("li", {key: text}, h("span", {class: "state " + kind}, href ? h("a", {href}, text) : text)),
     );
-  const outage = describeOutage(s, services.counts());
+  const outage = describeOutage(s, serviceCounts());
   if (outage) add("bad", outage);
   for (const text of [s.disk, ...(s.hangs || []), ...(s.notices || [])]) if (text) add("bad", text);
   for (const text of s.warnings || []) add("bad", text);
   for (const f of s.files || []) if (f.problem) add("warn", `${f.file} may be stale: ${f.problem}`);
-  for (const m of members)
+  for (const m of ifRead("members", members))
     if (m.state !== "alive" && !unavailable(m))
       add("bad", `${m.name} is ${stateText(m)}`);
   const unserved = summarizeShards(shards.counts());
   if (unserved) add("bad", unserved.text, unserved.href);
+  for (const {name, why} of ifRead("rollouts", paused))
+    add("warn", `rollout ${name} waits to be resumed or rolled back: ${why}`, link("release", name));
   for (const text of s.notes || []) add("warn", text);
-  for (const text of security) add("warn", text);
-  for (const w of summarizeServices(services.counts())) add(w.kind, w.text, w.href);
-  return [...all, ...traffic.advice()];
+  for (const text of ifRead("security", security)) add("warn", text);
+  for (const w of summarizeServices(serviceCounts())) add(w.kind, w.text, w.href);
+  return [...all, ...ifRead("traffic", traffic.advice())];
 }
 
 const lines = (first, second) => [first, h("br", {}), second];
@@ -153,7 +182,7 @@ const scope = (id, title, note, tiles, ...panels) =>
 
 function cluster() {
   const s = now.status,
-    list = services.counts();
+    list = serviceCounts();
   return scope(
     "cluster",
     "Cluster",
@@ -178,7 +207,7 @@ function cluster() {
             "Agents do not list members. Open the console of " +
               (s.member ? `member ${s.member}.` : "a member."),
           )
-        : h("ul", {class: "rows"}, members.map(member)),
+        : h("ul", {class: "rows"}, ifRead("members", members).map(member)),
     ),
     renderRoutes(s),
     panel(
@@ -186,12 +215,14 @@ function cluster() {
       "Services",
       list.length
         ? h("ul", {class: "rows"}, list.slice(0, 8).map(services.row))
-        : nothing("No services are registered."),
+        : checks.hasFailed("services")
+          ? nothing("The services could not be read.")
+          : services.absence(),
       services.unasked(),
       list.length > 8 &&
         h("p", {}, h("a", {href: link("services")}, `and ${number(list.length - 8)} more: All services`)),
     ),
-    renderLongWaits(locks.waits()),
+    renderLongWaits(ifRead("locks", locks.waits())),
   );
 }
 
@@ -225,8 +256,8 @@ function local() {
     isAgent() ? "This agent" : `This member: ${s.member}`,
     "only this process and its clients",
     [
-      traffic.rate(),
-      traffic.delay(),
+      hasTraffic() && traffic.rate(),
+      hasTraffic() && traffic.delay(),
       clients(s),
       disk?.reserve_bytes > 0 &&
         tile(
@@ -238,8 +269,8 @@ function local() {
       s.memory_budget && memory(s.memory_budget),
       s.certificates && expiry(s.certificates),
     ],
-    traffic.known() && traffic.table("paths", 6),
-    traffic.known() && traffic.table("clients", 6),
+    hasTraffic() && traffic.table("paths", 6),
+    hasTraffic() && traffic.table("clients", 6),
   );
 }
 
@@ -249,7 +280,8 @@ export function view() {
     panel(
       "needs",
       ["Warnings ", soft(isAgent() ? "from this agent" : `from member ${now.status.member}`)],
-      found.length ? h("ul", {class: "advice"}, found) : nothing("No problems detected."),
+      found.length > 0 && h("ul", {class: "advice"}, found),
+      checks.render(found.length === 0 && now.status.ready && !now.silent),
     ),
     h("div", {class: "grid"}, cluster(), local()),
   ];

@@ -4,11 +4,16 @@ export const now = {
   place: {tab: "overview", rest: ""}, // what the address says
   access: undefined, // the answer of /v1/access
   status: undefined, // that of /v1/status
+  silent: undefined, // the error of the last request for the status, which is then out of date
   rates: [], // of the last minutes: time, requests a second, and ms within which 99 % were answered
 };
 
 // mayChange: by looking alone, nobody changes anything.
 export const mayChange = () => now.access?.signed_in && now.access.role === "change";
+
+// identityOf returns a key that differs between any two identities, given a response of /v1/access.
+export const identityOf = (access) =>
+  access?.signed_in ? `user ${access.role} ${access.user}` : `anonymous ${access?.role}`;
 
 export const isAgent = () => now.status?.role === "agent";
 
@@ -29,11 +34,11 @@ export function readPlace() {
 }
 
 // script.js sets them: draw shows what is known, look asks again and draws, say tells what was done
-// or has failed.
-export const page = {draw: () => {}, look: () => {}, say: () => {}};
+// or has failed, and signIn opens the dialog for a token.
+export const page = {draw: () => {}, look: () => {}, say: () => {}, signIn: () => {}};
 
 // seldom returns f, which then runs at most once in so many ms for the same arguments, unless its
-// soon was called meanwhile.
+// soon was called meanwhile. A failed run does not count, so it cannot pass for a success.
 export function seldom(ms, f) {
   let last = 0,
     of = "";
@@ -41,7 +46,12 @@ export function seldom(ms, f) {
     const key = JSON.stringify(args);
     if (key === of && Date.now() - last < ms) return;
     [last, of] = [Date.now(), key];
-    await f(...args);
+    try {
+      await f(...args);
+    } catch (error) {
+      run.soon();
+      throw error;
+    }
   };
   run.soon = () => {
     last = 0;

@@ -1,6 +1,7 @@
 // @ts-check
 // The position in a list of children. The browser's history entry stores it, so that Back, Forward
 // and a reload return to the same page and search.
+import {identityOf, now} from "./page.js";
 import {h} from "./parts.js";
 import {number} from "./text.js";
 
@@ -10,11 +11,16 @@ import {number} from "./text.js";
  * @property {string} search
  */
 
-/** @returns {Position} */
-export const savedPosition = () => history.state?.children ?? {cursors: [], search: ""};
+/**
+ * Returns the position of this history entry, unless another identity has saved it.
+ * @returns {Position}
+ */
+export const savedPosition = () =>
+  history.state?.owner === identityOf(now.access) ? history.state.children : {cursors: [], search: ""};
 
 /** @param {Position} position */
-export const savePosition = (position) => history.replaceState({children: position}, "");
+export const savePosition = (position) =>
+  history.replaceState({owner: identityOf(now.access), children: position}, "");
 
 /**
  * Returns the paging controls, unless all children fit on one page.

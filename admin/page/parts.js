@@ -40,7 +40,15 @@ export const button = (text, act, kind = "") =>
     text,
   );
 
+// signInHint states what requires a credential, and offers to sign in.
+export const signInHint = (text) =>
+  h("p", {class: "soft sign-in-hint"}, text, " ", button("Sign in", page.signIn, "quiet"));
+
 export const problem = (e) => e && h("p", {class: "problem", role: "alert"}, e.message);
+
+// readFailure is like problem, for a request that may only lack a credential.
+export const readFailure = (e) =>
+  e?.status === 401 ? signInHint("This requires a token.") : problem(e);
 
 export const nothing = (text) => h("p", {class: "soft"}, text);
 

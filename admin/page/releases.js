@@ -1,8 +1,8 @@
 // Releases: how far they are, what they have changed, and the way back.
-import {Refusal, ask} from "./ask.js";
+import {Refusal, ask, askUntilDenied, isTransient} from "./ask.js";
 import {confirm} from "./dialog.js";
-import {link, mayChange, now, page, seldom} from "./page.js";
-import {button, h, more, nothing, panel, problem, soft, state, when} from "./parts.js";
+import {link, mayChange, page, seldom} from "./page.js";
+import {button, h, more, nothing, panel, readFailure, soft, state, when} from "./parts.js";
 import * as rollout from "./rolloutview.js";
 import {count, who} from "./text.js";
 
@@ -10,24 +10,13 @@ let known; // the answer of /v1/config/releases
 let release; // the one that is looked at
 let failed; // why nothing is known
 let limit = 20; // the number of applied releases, and of rolled-back rollouts, in the list
-let reader; // the user for whom the state above was loaded
-
-// A diff can contain protected values, so one user's must not be shown to the next.
-function forgetPreviousUser() {
-  const user = JSON.stringify(now.access);
-  if (user === reader) return;
-  reader = user;
-  known = release = failed = undefined;
-  rollout.forgetDiff();
-  read.soon();
-}
 
 const read = seldom(10000, async () => {
   try {
-    [known, failed] = [await ask("/v1/config/releases?most=" + limit), undefined];
+    [known, failed] = [await askUntilDenied("/v1/config/releases?most=" + limit), undefined];
   } catch (why) {
     if (!(why instanceof Refusal)) throw why;
-    failed = why;
+    [known, failed] = [undefined, why];
   }
 });
 
@@ -35,13 +24,20 @@ const at = (name) => "/v1/config/releases/" + encodeURIComponent(name);
 
 // load reads them, and the one of that name.
 export async function load(name) {
-  forgetPreviousUser();
-  if (name && rollout.isUnfinished(release)) read.soon();
+  if ((failed && isTransient(failed)) || (name && rollout.isUnfinished(release))) read.soon();
   await read(name); // a new name forces a request, because its rollout may have just started
+  if (!name) return;
+  // Only the list has the rollouts, so without it, a rollout would appear not to exist.
+  if (failed && isTransient(failed)) throw failed;
   // A rollout that has completed must not appear to run, even if the user may not read its release.
   if (release?.state && !known?.staged.some((r) => r.name === release.name)) release = undefined;
-  if (name) release = known?.staged.find((r) => r.name === name) || (await ask(at(name)));
-  if (name && rollout.isUnfinished(release)) rollout.loadDiff(release);
+  try {
+    release = known?.staged.find((r) => r.name === name) || (await ask(at(name)));
+  } catch (error) {
+    if (!isTransient(error)) release = undefined;
+    throw error;
+  }
+  if (rollout.isUnfinished(release)) rollout.loadDiff(release);
 }
 
 const kinds = {paused: "warn", back: "warn"};
@@ -135,6 +131,7 @@ const since = (s) =>
 
 const applied = (r) => [
   head(r, who(r.who)),
+  r.undone && h("p", {}, "The release ", h("a", {href: link("release", r.undone)}, r.undone), " rolled it back."),
   r.since.map((s) => h("p", {key: s.path, class: "problem"}, since(s))),
   r.diffs.map((d, i) =>
     h(
@@ -150,7 +147,6 @@ const applied = (r) => [
 
 // details shows the one of that name, once it is read.
 export function details(name) {
-  forgetPreviousUser();
   return (
     release?.name === name &&
     panel("release", name, release.state ? staged(release) : applied(release))
@@ -194,7 +190,7 @@ export const list = () =>
   panel(
     "releases",
     "Releases",
-    problem(failed),
+    readFailure(failed),
     known && renderRows(),
     known &&
       !known.count &&

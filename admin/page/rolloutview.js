@@ -36,18 +36,13 @@ const urlOf = (rollout, action) =>
 /** @param {{state?: string} | undefined} release A rollout or an applied release. */
 export const isUnfinished = (release) => Boolean(release?.state) && release?.state !== "back";
 
-/** Discards the diff, which the next user may not be allowed to read. */
-export function forgetDiff() {
-  loaded = undefined;
-}
-
 /**
  * Fetches an unfinished rollout's diff if necessary, and redraws the page. It never rejects.
  * @param {Rollout} rollout
  */
 export async function loadDiff(rollout) {
   if (loaded?.key !== keyOf(rollout)) loaded = {key: keyOf(rollout), retryAt: 0};
-  const entry = loaded; // a late response must not reach another rollout or user
+  const entry = loaded; // a late response must not reach another rollout
   if (Date.now() < entry.retryAt) return;
 
   entry.retryAt = Infinity;

@@ -1,5 +1,5 @@
 // Services with the health of their instances.
-import {ask, query, serviceAt} from "./ask.js";
+import {ask, isTransient, query, serviceAt} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {filterInstances, renderAttributes} from "./instances.js";
 import {shorten} from "./longlist.js";
@@ -14,12 +14,14 @@ const shownRows = 100;
 let wanted = "",
   among = ""; // what is looked for: a service, an instance
 let answer; // that of /v1/services
+let searched; // the search that answer is the result of
 let directories = new Set(); // the names in answer that only contain nested services
 let service; // the one that is looked at
 let settings; // its policy and drains; undefined if they could not be read
 
 const read = seldom(1500, async (like) => {
   answer = await ask(query("/v1/services", {counts: true, like}));
+  searched = like;
   directories = findDirectories(answer);
 });
 
@@ -50,9 +52,16 @@ export async function load(place = {rest: ""}) {
   readSettings(name);
   const known = answer.counts?.find((c) => c.service === name);
   if (service?.service === name && known?.index === service.index) return; // nothing has changed
-  const found = await ask(serviceAt(name));
+  const found = await ask(serviceAt(name)).catch((error) => {
+    if (!isTransient(error)) service = undefined;
+    throw error;
+  });
   if (now.place.rest === name) service = found;
 }
+
+// absence explains an empty list of services, once that has been read.
+export const absence = () =>
+  searched === "" && (hidden(answer.hidden, "service") || nothing("No services are registered."));
 
 // unasked tells that there are more services than the member counts.
 export function unasked() {
@@ -112,6 +121,7 @@ export const row = (c) =>
 
 function drain(i, undo) {
   const name = service.service;
+  const path = serviceAt(name, i.id) + "/drain";
   let why = "";
   confirm({
     title: undo ? `Undrain ${i.id}?` : `Drain ${i.id}?`,
@@ -137,7 +147,7 @@ function drain(i, undo) {
               }),
             ),
           ],
-    act: () => change(query(serviceAt(name, i.id) + "/drain", {why}), undo ? "DELETE" : "PUT"),
+    act: () => (undo ? change(path, "DELETE") : change(query(path, {why}), "PUT")),
   });
 }
 

@@ -1,7 +1,8 @@
 // The Shards tab: the groups, and the instances, errors, moves and owners of the selected one.
-import {ask, query} from "./ask.js";
+import {ask, isTransient, query} from "./ask.js";
+import {staleViewCause} from "./availability.js";
 import {shorten} from "./longlist.js";
-import {link, page, seldom} from "./page.js";
+import {link, now, page, seldom} from "./page.js";
 import {finder, h, hidden, nothing, panel, soft, state} from "./parts.js";
 import {count, number} from "./text.js";
 
@@ -20,12 +21,22 @@ const kinds = {
 };
 
 let groups; // the paths from /v1/shards, with the failing groups first
-let omitted = {}; // its fields "hidden" and "note"
+let omitted = {}; // its fields "hidden", "note" and "stale"
 let stopped = []; // the groups that have no running instance
 let health = []; // the counts of the first groups' shards
 let listing = Promise.resolve(); // the latest request for the groups
 let loaded; // the path and status of the group that was read last
+let listError; // why the latest request for the groups failed
+let groupError; // the same for the selected group
 let filter = "";
+
+// doubt returns the reason why it is unknown which shards are served, or "". A server without a
+// quorum still has the last routing table, whose owners may have stopped long ago.
+const doubt = () =>
+  (now.silent && "the server is not responding") ||
+  staleViewCause(now.status) ||
+  listError?.message.replace(/\.$/, "") ||
+  (omitted.stale ? "the last list was read without a quorum" : "");
 
 const selected = (place) => (place.rest ? "/" + place.rest : groups?.[0]);
 
@@ -40,8 +51,9 @@ async function readGroups() {
   try {
     ({groups, stopped = [], health = [], ...omitted} = await ask("/v1/shards?health=true"));
     groups?.sort((a, b) => severity(b) - severity(a));
+    listError = undefined;
   } catch (error) {
-    health = []; // a warning must not outlast its evidence
+    listError = error;
     throw error;
   }
 }
@@ -54,10 +66,24 @@ const listAgain = seldom(5000, () => {
 // watch is called on every tab, for the header's warning. It does not delay the other requests.
 export const watch = () => void listAgain();
 
-export const counts = () => health;
+// settledDoubt returns the result of doubt once the groups have been read.
+export async function settledDoubt() {
+  if (!staleViewCause(now.status)) await listing.catch(() => {});
+  return doubt();
+}
+
+// A warning must not outlast its evidence.
+export const counts = () => (doubt() ? [] : health);
 
 const readStatus = seldom(3000, async (path) => {
-  loaded = {path, status: await ask(query("/v1/shards", {path}))};
+  try {
+    loaded = {path, status: await ask(query("/v1/shards", {path}))};
+    groupError = undefined;
+  } catch (error) {
+    groupError = error;
+    if (!isTransient(error)) loaded = undefined;
+    throw error;
+  }
 });
 
 export async function load(place) {
@@ -92,7 +118,7 @@ const instance = (i) =>
         .filter(Boolean)
         .join(" · "),
     ),
-    state(kinds[i.state], i.state),
+    state(doubt() ? "" : kinds[i.state], i.state),
   );
 
 const move = (m) =>
@@ -143,8 +169,10 @@ const servedCount = ({served, shards, failed}) =>
     `${number(served)} of ${count(shards, "shard")} served`,
   );
 
+const unknownCount = () => state("warn", "state unknown");
+
 function missingSecondaries(path) {
-  const n = healthOf(path)?.underreplicated;
+  const n = !doubt() && healthOf(path)?.underreplicated;
   return n > 0 && state("warn", `${count(n, "shard lacks", "shards lack")} a secondary`);
 }
 
@@ -152,9 +180,9 @@ function groupRow(path) {
   const counted = healthOf(path);
   return row(
     h("a", {href: link("shards", path)}, path),
-    stopped.includes(path) && state("bad", "no running instance"),
+    !doubt() && stopped.includes(path) && state("bad", "no running instance"),
     missingSecondaries(path),
-    counted && servedCount(counted),
+    doubt() ? unknownCount() : counted && servedCount(counted),
   );
 }
 
@@ -163,18 +191,21 @@ function group({path, status}) {
   const isServed = (r) => r.token > 0 && !starting.has(r.shard);
   const served = status.routes.filter(isServed),
     unserved = status.routes.filter((r) => !isServed(r)),
-    failed = healthOf(path)?.failed;
+    failed = healthOf(path)?.failed,
+    unknown = doubt() || groupError || status.stale;
   return panel(
     "shard-group",
     path,
     h(
       "p",
       {},
-      servedCount({served: served.length, shards: status.routes.length, failed}),
+      unknown ? unknownCount() : servedCount({served: served.length, shards: status.routes.length, failed}),
       " ",
       missingSecondaries(path),
     ),
-    stopped.includes(path) &&
+    unknown && nothing("The lists below show the last known state."),
+    !unknown &&
+      stopped.includes(path) &&
       nothing(
         'This group has no running instance. Start one. If the group is no longer needed, retire it by deleting its znodes with "strata rm -r PATH".',
       ),
@@ -192,8 +223,9 @@ export function view(place) {
     panel(
       "shards",
       "Shard groups",
+      doubt() && h("p", {class: "caution"}, `It is unknown which shards are served: ${doubt()}.`),
       h("ul", {class: "rows"}, groups?.map(groupRow)),
-      groups?.length === 0 && nothing("No shard group was found."),
+      groups?.length === 0 && !doubt() && nothing("No shard group was found."),
       hidden(omitted.hidden, "znode"),
       omitted.note && nothing(omitted.note),
       loaded &&

@@ -1,6 +1,6 @@
 // Request statistics. The Traffic tab covers all members or this process. The overview uses the
 // exported parts, and covers only this process.
-import {ask, query} from "./ask.js";
+import {askUntilDenied, query} from "./ask.js";
 import {Coverage} from "./coverage.js";
 import {isAgent, link, now, page} from "./page.js";
 import * as limits from "./limits.js";
@@ -14,11 +14,12 @@ const lasts = {"1m": "Last minute", "10m": "Last 10 minutes", "1h": "Last hour"}
 let last = "1m";
 let scope = "cluster"; // the selection on the Traffic tab: "cluster" or "local"
 const reports = {}; // the responses of /v1/traffic/cluster and /v1/traffic, by scope
+const periods = {}; // the period of each report
 const clusterRates = []; // like now.rates; recorded only while the tab shows the cluster
 
 // shown returns the scope that a page shows.
 const shown = (place = now.place) => (place.tab === "traffic" ? scope : "local");
-const current = () => reports[shown()];
+const current = () => (periods[shown()] === last ? reports[shown()] : undefined);
 const rates = () => (shown() === "cluster" ? clusterRates : now.rates);
 
 // A table has up to maxRows. One more is requested, to detect that it is incomplete.
@@ -26,19 +27,21 @@ const maxRows = 50;
 
 export async function load(place, rows = maxRows + 1) {
   const of = shown(place),
+    period = last,
     cluster = of === "cluster";
   [reports[of]] = await Promise.all([
-    ask(query(cluster ? "/v1/traffic/cluster" : "/v1/traffic", {last, rows})),
+    askUntilDenied(query(cluster ? "/v1/traffic/cluster" : "/v1/traffic", {last, rows})),
     limits.load(cluster),
     cluster && sample("/v1/traffic/cluster?last=10s&rows=0", clusterRates),
   ]);
+  periods[of] = period;
 }
 
 const seconds = (r) => Math.max(1, (new Date(r.to) - new Date(r.from)) / 1000);
 
 // sample appends the current request rate and latency to a series.
 async function sample(path, series) {
-  const r = await ask(path),
+  const r = await askUntilDenied(path),
     fresh = new Date(r.at) - new Date(r.to) < 15000;
   series.push([Date.now(), fresh ? r.total.requests / seconds(r) : 0, fresh ? r.total.p99_ms : 0]);
   if (series.length > 300) series.shift();
@@ -112,9 +115,12 @@ export function table(of, rows) {
 }
 
 // Each way to see how it goes: a number, and a picture of the last minutes.
-const latest = (column) => few(rates().at(-1)?.[column] || 0);
-export const rate = () => figure("rate", "Requests per second", latest(1), 1);
-export const delay = () => figure("delay", "p99 latency", latest(2) + " ms", 2);
+function latest(column, unit = "") {
+  const point = rates().at(-1);
+  return point && Date.now() - point[0] < 30000 ? few(point[column] || 0) + unit : "unknown";
+}
+export const rate = () => known() && figure("rate", "Requests per second", latest(1), 1);
+export const delay = () => known() && figure("delay", "p99 latency", latest(2, " ms"), 2);
 
 const figure = (id, name, text, column) =>
   h(
@@ -129,6 +135,9 @@ const figure = (id, name, text, column) =>
   );
 
 const shownAlike = 3; // habits of one kind that are shown
+
+// A rate limit is no remedy for these habits: they need another route, or have no single culprit.
+const unlimitable = ["refused", "one-lock"];
 
 // culprits offers a limit for each client that a habit names.
 const culprits = (who) =>
@@ -153,7 +162,7 @@ export function advice() {
             f.what + ", last seen ",
             when(f.last),
             f.member ? ` at member ${f.member}.` : ".",
-            culprits(f.who || []),
+            !unlimitable.includes(f.habit) && culprits(f.who || []),
           ),
         ),
       more(found.length - shownAlike, "same pattern elsewhere"),
@@ -195,6 +204,7 @@ export function view() {
   const report = current(),
     t = report?.total,
     found = advice();
+  if (!Object.keys(reports).length) return undefined; // still loading, or denied
   const scopes = {cluster: "All members", local: isAgent() ? "This agent" : "This member"};
   return [
     choice("period", "Time period", lasts, last, (value) => (last = value)),

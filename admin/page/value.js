@@ -1,10 +1,10 @@
 // One znode: its value, its versions, and the ways to change it.
-import {Refusal, ask, patient, query} from "./ask.js";
+import {NoResponse, Refusal, ask, patient, query} from "./ask.js";
 import {confirm} from "./dialog.js";
 import {download, edit, editor, isOpen} from "./edit.js";
 import {endSessionButton} from "./endsession.js";
 import {mayChange, now, page} from "./page.js";
-import {button, diff, h, nothing, problem, soft, when} from "./parts.js";
+import {button, diff, h, nothing, readFailure, soft, when} from "./parts.js";
 import {Preview} from "./preview.js";
 import {bytes, count, who} from "./text.js";
 import {lockWarning, refreshRollouts, rolloutNotices, rolloutWarnings} from "./valuewarnings.js";
@@ -40,6 +40,7 @@ export async function load(path, children = {}) {
 export const maySave = (path) =>
   mayChange() &&
   shown.path === path &&
+  !isOpen(path) &&
   Boolean(shown.znode || shown.why) &&
   !isVersionUnknown() &&
   !saveRestriction(shown.contract);
@@ -137,7 +138,7 @@ async function remove() {
         headers: {"Strata-Confirm": "delete"},
         ...patient(),
       }).catch((error) => {
-        if (error instanceof Refusal) throw error;
+        if (!(error instanceof NoResponse)) throw error;
         const outcome = below ? "partly or completely deleted" : "deleted";
         throw new Error(`The server did not respond, so ${path} may be ${outcome}.`);
       });
@@ -208,10 +209,10 @@ const acl = (entries) => [
   h("ul", {id: "acl", class: "rows"}, entries.map(aclEntry)),
 ];
 
-// These roles may read znodes, so only an ACL can have refused them.
+// These roles, and a local caller without one, may read znodes, so only an ACL can have refused them.
 const aclAdvice = (error) =>
   error?.status === 403 &&
-  ["app", "backup", "change"].includes(now.access?.role) &&
+  ["", "app", "backup", "change"].includes(now.access?.role) &&
   nothing(`To read a protected znode, sign in to a member's console with the "change" role.`);
 
 // view shows what load has read.
@@ -219,8 +220,8 @@ export const view = (path) => shown.path === path && [rolloutNotices(path), deta
 
 function details() {
   const {path, znode, log, why, preview} = shown;
-  if (isOpen(path)) return editor();
-  if (!znode) return [problem(why), aclAdvice(why), log && history()];
+  if (isOpen(path)) return editor(path);
+  if (!znode) return [readFailure(why), aclAdvice(why), log && history()];
   const version = log?.[0].version ?? znode.version,
     unknown = isVersionUnknown(),
     facts = [bytes(znode.size), "version " + (unknown ? "unknown" : version)],
