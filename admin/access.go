@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -108,6 +109,9 @@ type Access struct {
 	// defined. A loopback client that sends this token has the role [Changes]. LocalTokenFile names
 	// the file that contains it, and is reported to loopback clients that have not authenticated.
 	LocalToken, LocalTokenFile string
+	// StoreLocalToken, if not nil, is called before a loopback request is refused for lack of a
+	// credential. It returns the file to report instead of LocalTokenFile, which may be lost.
+	StoreLocalToken func(*http.Request) (file string)
 	// LocalTokenOptional lets loopback clients that do not send LocalToken keep the access that
 	// they would have if it were empty.
 	LocalTokenOptional bool
@@ -127,8 +131,9 @@ const localUser = "local-admin"
 
 // refusal is the HTTP status and message for a request that is denied.
 type refusal struct {
-	code int
-	text string
+	code      int
+	text      string
+	tokenFile string // see Access.StoreLocalToken
 }
 
 func refuse(code int, format string, args ...any) *refusal {
@@ -152,10 +157,13 @@ func (a *Access) authorize(r *http.Request, need privilege) (caller, *refusal) {
 
 	users := a.currentUsers()
 	here, local := isLocal(r), User{Name: localUser, Role: Changes, Token: a.LocalToken}
+	token, hasToken := bearerToken(r)
+	if localtoken.IsCopy(token, a.LocalToken) {
+		local.Token = token
+	}
 	if !here && a.TrustedNetwork && len(users) == 0 {
 		_, here = identify(r, []User{local})
 	}
-	_, hasToken := bearerToken(r)
 	stranger := caller{name: "stranger", role: a.Strangers}
 
 	switch {
@@ -200,10 +208,14 @@ func (a *Access) unauthenticated(r *http.Request) *refusal {
 	} else if c := certificate(r); c != nil {
 		text = fmt.Sprintf("authentication failed: no user has the certificate %q", subject(c))
 	}
-	if file := a.tokenFileFor(r); file != "" {
+	file := a.tokenFileFor(r)
+	if file != "" && a.StoreLocalToken != nil {
+		file = a.StoreLocalToken(r)
+	}
+	if file != "" {
 		text += "; the server's user and root can read a token from " + file
 	}
-	return &refusal{code: http.StatusUnauthorized, text: text}
+	return &refusal{code: http.StatusUnauthorized, text: text, tokenFile: file}
 }
 
 // tokenFileFor returns LocalTokenFile if the caller is local, and otherwise "".

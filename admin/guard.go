@@ -52,6 +52,9 @@ func (h handler) guarded(
 		if no.code == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="strata"`)
 		}
+		if no.tokenFile != "" {
+			w.Header().Set(localtoken.Header, no.tokenFile)
+		}
 		httpjson.Text(w, no.code, no.text)
 	}
 }

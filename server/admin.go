@@ -78,9 +78,8 @@ type adminFrontend struct {
 //	mux.Handle("/strata/", http.StripPrefix("/strata", srv.AdminHandler()))
 //
 // Config.Admin controls access, as on the admin listener. Requests that a reverse proxy forwards
-// over loopback count as local, so set AdminConfig.UsersFile in that case. Commands do not know
-// the application's port, so pass them the local admin token with --admin-token-file. The handler
-// responds with 503 before a node is being opened and after Close.
+// over loopback count as local, so set AdminConfig.UsersFile in that case. The handler responds
+// with 503 before a node is being opened and after Close.
 func (s *Server) AdminHandler() http.Handler {
 	s.admin.mounted.Store(true)
 	s.adminAuth.local.mount(s.log)

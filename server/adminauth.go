@@ -115,6 +115,7 @@ func (a *adminAuth) access(isMember bool) *admin.Access {
 	if t := a.local.token; t != nil {
 		access.LocalToken, access.LocalTokenFile = t.Value, t.File
 		access.LocalTokenOptional = !a.local.required
+		access.StoreLocalToken = a.local.store
 	}
 	if isMember {
 		access.Identities = a.identitiesOf

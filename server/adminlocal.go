@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -56,12 +57,21 @@ func factsOfNode(node Node) nodeFacts {
 //
 // The token is stored once it exists and can be used: on the admin listener, or through
 // [Server.AdminHandler], which the application may call before or after it opens the node.
+//
+// Commands learn the token's file from a refusal. The server names a copy instead in two cases:
+//
+//   - The file is missing or incomplete. The data directory may be full, or deleted, and a backup
+//     of the member's memory is then the only way to save its data.
+//   - There is no admin listener. Commands send a token only to the address that it contains, and
+//     only a request reveals the address of the application's HTTP server.
 type localAdmin struct {
-	// token and required are constant once the admin handler is published.
+	// These fields are constant once the admin handler is published.
 	token    *localtoken.Token // nil if loopback clients have full access
+	addr     netip.AddrPort    // its port is 0 without an admin listener
 	required bool              // without a credential, they have only probes and metrics
 
-	mu      sync.Mutex // guards the fields below, and the assignment of token
+	mu      sync.Mutex        // guards the fields below, and the assignment of token
+	spare   *localtoken.Token // the latest copy, or nil
 	usable  bool
 	written bool
 	closed  bool
@@ -77,19 +87,21 @@ func (a *localAdmin) issue(c *Config, l net.Listener, node nodeFacts, log *slog.
 		return nil
 	}
 
-	// The port of the application's own HTTP server is unknown, so commands need the token's file.
-	addr := netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+	a.addr = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 	if l != nil {
-		addr, a.usable = l.Addr().(*net.TCPAddr).AddrPort(), true
+		a.addr, a.usable = l.Addr().(*net.TCPAddr).AddrPort(), true
 	}
-	// No other user can guess the temporary directory's name before Write has created it.
-	dir := cmp.Or(c.Admin.LocalTokenDir, node.dir, filepath.Join(os.TempDir(), "strata-"+rand.Text()))
-	if a.token, err = localtoken.New(dir, addr); err != nil {
+	dir := cmp.Or(c.Admin.LocalTokenDir, node.dir, newTempName())
+	if a.token, err = localtoken.New(dir, a.addr); err != nil {
 		return err
 	}
 	a.writeIfUsable(log)
 	return nil
 }
+
+// newTempName returns the name of a temporary directory. No other user can guess it, so it is
+// private once Token.Write has created it.
+func newTempName() string { return filepath.Join(os.TempDir(), "strata-"+rand.Text()) }
 
 // mount records that the application serves the admin API.
 func (a *localAdmin) mount(log *slog.Logger) {
@@ -106,16 +118,51 @@ func (a *localAdmin) writeIfUsable(log *slog.Logger) {
 	}
 	a.written = true
 	if err := a.token.Write(); err != nil {
-		log.Error("failed to write the local admin token: local commands cannot authenticate until a retry succeeds",
+		log.Error("failed to write the local admin token: until a retry succeeds, local commands need a copy in the temporary directory",
 			"err", err)
 	}
 }
 
-// close deletes the token's file.
+// store implements admin.Access.StoreLocalToken.
+func (a *localAdmin) store(r *http.Request) (file string) {
+	addr, reached := a.addr, a.addr
+	if tcp, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && addr.Port() == 0 {
+		reached = tcp.AddrPort()
+	}
+	dir := filepath.Dir(a.token.File)
+	if !a.token.IsStored() {
+		dir = newTempName()
+	} else if reached == addr {
+		return a.token.File
+	}
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	spare, err := a.token.Copy(dir, reached)
+	if err != nil || a.closed {
+		return a.token.File
+	}
+	if a.spare != nil {
+		if a.spare.Value == spare.Value && a.spare.IsStored() {
+			return a.spare.File
+		}
+		_ = a.spare.Remove() // at worst, a private file remains
+	}
+	a.spare = spare
+	if spare.Write() != nil {
+		return a.token.File // the failure to write that is logged, and is being retried
+	}
+	return spare.File
+}
+
+// close deletes the token's files.
 func (a *localAdmin) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.closed = true
+	if a.spare != nil {
+		_ = a.spare.Remove()
+	}
 	if a.written {
 		_ = a.token.Remove() // a token that remains on disk is no longer valid
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -243,12 +244,59 @@ func TestTokenIsStoredOnceAdminHandlerIsMounted(t *testing.T) {
 	if got := requestLocally(t, web.URL, "GET /v1/backup", token.Value); got.code != http.StatusOK {
 		t.Errorf("GET /v1/backup with the token = %d, want 200", got.code)
 	}
+	if dir := filepath.Dir(backUpAsCommand(t, web.URL)); dir != cfg.Dir {
+		t.Errorf("directory of the token for the application's port = %s, want %s", dir, cfg.Dir)
+	}
 
 	if err := srv.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := localtoken.Find(cfg.Dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("Find after Close = %v, want no token", err)
+	}
+}
+
+// backUpAsCommand requests a backup with the token that a refusal names, and returns its file.
+func backUpAsCommand(t *testing.T, base string) (file string) {
+	t.Helper()
+	token, err := localtoken.Read(requestLocally(t, base, "GET /v1/backup", "").tokenFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !token.IsFor(netip.MustParseAddrPort(strings.TrimPrefix(base, "http://"))) {
+		t.Errorf("the token in %s is not for %s", token.File, base)
+	}
+	if got := requestLocally(t, base, "GET /v1/backup", token.Value); got.code != http.StatusOK {
+		t.Errorf("GET /v1/backup with the token in %s = %d, want 200", token.File, got.code)
+	}
+	if got := requestLocally(t, base, "GET /v1/backup", token.Value+"X"); got.code != http.StatusUnauthorized {
+		t.Errorf("GET /v1/backup with a wrong secret = %d, want 401", got.code)
+	}
+	return token.File
+}
+
+func TestLostTokenIsStoredAgainInTemporaryDirectory(t *testing.T) {
+	t.Parallel()
+	cfg := memberConfig(t)
+	srv := start(t, openNode(t, cfg), Config{AdminListen: "127.0.0.1:0"})
+	original := backUpAsCommand(t, adminURL(srv))
+	write(t, original, "") // as on a full disk
+	first := backUpAsCommand(t, adminURL(srv))
+	if again := backUpAsCommand(t, adminURL(srv)); again != first || first == original {
+		t.Errorf("token files = %s, then %s; want one copy of %s", first, again, original)
+	}
+	if err := os.Remove(first); err != nil { // as a cleaner of temporary files does
+		t.Fatal(err)
+	}
+	second := backUpAsCommand(t, adminURL(srv))
+
+	if err := srv.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range []string{first, second} {
+		if _, err := os.Stat(filepath.Dir(file)); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("directory of %s after Close: %v, want it deleted", file, err)
+		}
 	}
 }
 

@@ -70,7 +70,8 @@ type ZKConfig struct {
 	AlsoIPv6Loopback bool
 	// PortUnification also accepts TLS on Config.ZKListen.
 	PortUnification bool
-	// SASLUsersFile is a YAML file of "USER: PASSWORD" lines for SASL DIGEST-MD5.
+	// SASLUsersFile is a YAML file of "USER: PASSWORD" lines for SASL DIGEST-MD5. Other users of the
+	// host must not have access to it.
 	SASLUsersFile string
 	// Kerberos, if not nil, enables SASL GSSAPI. It is called with the server's logger to load the
 	// service's keys. Set it to the Load method of a Config from package zkcompat/kerberos.

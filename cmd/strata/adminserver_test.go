@@ -102,8 +102,9 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	users := ca.path("users.yaml")
 	write(t, users, "alice: {role: read, token: a-token-of-alice}\nbob:\n  role: change\n"+
 		"  certificate: CN=bob,O=Example\n")
+	// With --trust-loopback, there is no local admin token that the commands could find.
 	address := startAdminListener(t, "--admin-users", users, "--admin-tls-cert", ca.path("server.pem"),
-		"--admin-tls-key", ca.path("server.key"), "--admin-tls-ca", ca.path("ca.pem"))
+		"--trust-loopback", "--admin-tls-key", ca.path("server.key"), "--admin-tls-ca", ca.path("ca.pem"))
 	for path, want := range map[string]int{"/healthz": 200, "/readyz": 503, "/metrics": 200,
 		"/v1/status": 401} {
 		a, err := http.Get("http://" + address + path)

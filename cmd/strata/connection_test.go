@@ -2,6 +2,7 @@ package main
 
 import (
 	"net"
+	"net/http"
 	"testing"
 )
 
@@ -35,7 +36,11 @@ func TestEmptyUsersFilesAllowStartAndAdmitNoClient(t *testing.T) {
 	write(t, "users", "")
 	m := startMember(t, "one", t.TempDir(), "--admin-users", "users", "--sasl-users", "users",
 		"--zk-listen", "127.0.0.1:0")
-	expectCommand(t, "status --admin "+m.addrs["admin"], 1, "authentication required")
+	url := "http://" + m.addrs["admin"] + "/v1/status"
+	if got, _ := httpStatus(t, http.DefaultClient, "GET", url, "", ""); got != http.StatusUnauthorized {
+		t.Errorf("GET /v1/status without a credential = %d, want 401", got)
+	}
+	expectCommand(t, "status --admin "+m.addrs["admin"], 0, "") // with the local admin token
 }
 
 func TestLoginFileMayHaveBlankLines(t *testing.T) {

@@ -129,8 +129,8 @@ func TestMoveDeletesHiddenZnodesOnlyOnRequest(t *testing.T) {
 	expectCommand(t, "routes set /jobs=eventual --hide --yes", 0, "")
 	expectCommand(t, "routes set /jobs=strong --move --yes", 1, "--discard-hidden")
 	url := "http://" + m.addrs["admin"] + "/v1/routes?set=/jobs=strong&move=true&dry=true"
-	if _, body := httpStatus(t, http.DefaultClient, http.MethodPost, url, "", ""); !strings.Contains(
-		body, "would delete 2 znodes") {
+	_, body := httpStatus(t, http.DefaultClient, http.MethodPost, url, localTokenOf(t, m), "")
+	if !strings.Contains(body, "would delete 2 znodes") {
 		t.Errorf("dry run over HTTP = %s, want an obstacle", body)
 	}
 	expectCommand(t, "routes set /jobs=strong --hide --yes", 0, "")

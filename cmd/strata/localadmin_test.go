@@ -1,9 +1,12 @@
 package main
 
 import (
+	"net/http"
 	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/testkit/platform"
 )
 
@@ -32,4 +35,35 @@ func TestLocalAdminRepairsACLsOfSingleMember(t *testing.T) {
 	}
 	expectCommand(t, "get /x"+members, 0, "2")
 	expectCommand(t, "acl set / world:anyone:cdrwa"+members, 1, "permission denied")
+}
+
+func TestCommandsFindTokenOfDefaultMemberAndAgent(t *testing.T) {
+	t.Parallel()
+	m := startMember(t, "one", t.TempDir())
+	agentAddrs, stop := startAgent(t, "--members", m.addrs["members"])
+	defer stop()
+	for _, addr := range []string{m.addrs["admin"], agentAddrs["admin"]} {
+		if got, _ := httpStatus(t, http.DefaultClient, "GET", "http://"+addr+"/v1/debug", "", ""); got != 401 {
+			t.Errorf("GET /v1/debug at %s without a credential = %d, want 401", addr, got)
+		}
+		expectCommand(t, "status --debug --admin "+addr, 0, "memory")
+	}
+	at, backup := " --admin "+m.addrs["admin"], filepath.Join(t.TempDir(), "backup")
+	expectCommand(t, "backup "+backup+at, 0, "znodes")
+	expectCommand(t, "restore "+backup+" --yes"+at, 0, "") // a request with a body
+}
+
+// localTokenOf returns the local admin token that the member names to a caller without one.
+func localTokenOf(t *testing.T, m *member) string {
+	t.Helper()
+	response, err := http.Get("http://" + m.addrs["admin"] + "/v1/access")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	token, err := localtoken.Read(response.Header.Get(localtoken.Header))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token.Value
 }

@@ -10,6 +10,7 @@ package localtoken
 import (
 	"context"
 	"crypto/rand"
+	"crypto/subtle"
 	"errors"
 	"fmt"
 	"io"
@@ -63,6 +64,37 @@ func generate(dir, filePrefix string, addr netip.AddrPort) (*Token, error) {
 	}
 	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
 	return &Token{Value: prefix + addr.String() + "/" + rand.Text(), File: file, addr: addr}, nil
+}
+
+// Copy returns a token with the same secret for the admin listener at addr, to be stored in dir.
+func (t *Token) Copy(dir string, addr netip.AddrPort) (*Token, error) {
+	c, err := New(dir, addr)
+	if err == nil {
+		c.Value = prefix + c.addr.String() + "/" + secretOf(t.Value)
+	}
+	return c, err
+}
+
+// IsCopy reports whether value is the token original or a copy of it. It takes constant time.
+func IsCopy(value, original string) bool {
+	secret := secretOf(original)
+	return secret != "" && subtle.ConstantTimeCompare([]byte(secretOf(value)), []byte(secret)) == 1
+}
+
+// secretOf returns the secret of a token, or "" if value has another form.
+func secretOf(value string) string {
+	rest, ok := strings.CutPrefix(value, prefix)
+	if !ok {
+		return ""
+	}
+	_, secret, _ := strings.Cut(rest, "/")
+	return secret
+}
+
+// IsStored reports whether the token's file has its value.
+func (t *Token) IsStored() bool {
+	stored, err := Read(t.File)
+	return err == nil && stored.Value == t.Value
 }
 
 // IsFile reports whether a directory entry has the name of a token file.

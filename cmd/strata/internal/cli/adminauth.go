@@ -13,11 +13,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/textfile"
 )
+
+// optionalTokenTimeout bounds the read of a local admin token that a request can do without.
+const optionalTokenTimeout = time.Second
 
 // token returns the bearer token that the user has configured, or "" if there is none.
 func (c *AdminClient) token() (string, error) {
@@ -140,7 +144,13 @@ func localTokenFor(r *http.Request, response *http.Response) (*localtoken.Token,
 	if file == "" || response.StatusCode != http.StatusUnauthorized && r.Method != http.MethodGet {
 		return nil, nil
 	}
-	token, err := localtoken.Read(file)
+	ctx := r.Context()
+	if response.StatusCode != http.StatusUnauthorized { // the status must not wait for a hung disk
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, optionalTokenTimeout)
+		defer cancel()
+	}
+	token, err := awaitInput(ctx, func() (*localtoken.Token, error) { return localtoken.Read(file) })
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("authentication required at %s: run this command as root or as the service's user, or see --admin-token-file and --admin-cert (%w)",

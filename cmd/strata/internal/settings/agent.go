@@ -41,7 +41,7 @@ func (s *Agent) Register(f *pflag.FlagSet) {
 	f.SortFlags = false
 	s.Cluster.Register(f)
 	f.StringVar(&s.Listen, "listen", "",
-		"act as a relay, accepting other agents on `HOST:PORT` (default: disabled)")
+		"act as a relay, accepting other agents on `HOST:PORT`; empty disables the relay")
 	f.StringVar(&s.Dir, "dir", "", "`DIR` for the disk cache of readonly and eventual routes, which is served if no member is reachable at startup; also persists HTTP registrations across restarts")
 	f.StringSliceVar(&s.Mirror, "mirror", nil,
 		"comma-separated `PATHS` whose subtrees are preloaded into the cache")

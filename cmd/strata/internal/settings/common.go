@@ -72,7 +72,7 @@ func (s *Common) registerLimits(f *pflag.FlagSet) {
 	s.registerMemory(f)
 	s.registerZKAuth(f)
 	f.StringSliceVar(&s.listeners.ZK.FourLetterWords, "four-letter-words", nil,
-		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; srvr is always enabled (default: all but stmk, wchc, wchp)")
+		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; empty enables only srvr, which is always enabled (default: all but stmk, wchc, wchp)")
 }
 
 func (s *Common) registerLog(f *pflag.FlagSet) {
@@ -95,7 +95,7 @@ func (s *Common) Logger(w io.Writer) *slog.Logger {
 
 func (s *Common) registerZKAuth(f *pflag.FlagSet) {
 	f.StringVar(&s.listeners.ZKTLSListen, "zk-tls-listen", "",
-		"`HOST:PORT` for ZooKeeper clients that use TLS (secureClientPort) (default: disabled)")
+		"`HOST:PORT` for ZooKeeper clients that use TLS (secureClientPort); empty disables the listener")
 	f.StringVar(&s.listeners.ZK.CertFile, "tls-cert", "",
 		"PEM, PKCS12 or JKS `FILE` of the certificate chain presented to ZooKeeper clients; reloaded on change")
 	f.StringVar(&s.listeners.ZK.KeyFile, "tls-key", "",
