@@ -90,7 +90,7 @@ func TestMemberRestartsWithOutdatedRouteFlags(t *testing.T) {
 	flags := []string{"--route", "/services=eventual", "--log-level", "warn", joinable}
 	var log clustertest.LogBuffer
 	const warning = "a configured route differs from the cluster's"
-	m := startMemberWithLog(t, &log, "one", dir, flags...)
+	m := startMember(t, "one", dir, flags...)
 	polltest.Until(t, "the routes are stored", 20*time.Millisecond, time.Minute, func() bool {
 		_, out, _ := runStrata("routes", "--admin", m.addrs["admin"])
 		return strings.Contains(out, "since ")

@@ -99,7 +99,7 @@ func (s *Member) remarkOn(name string) string {
 		name == "tls-ca-password-file" && s.stores.trust.isInline():
 		return "set this to a file with the password in zoo.cfg, which is not printed"
 	case name == "trust-loopback" && !s.security.trustLoopback && s.isAloneWithoutKey():
-		return "if set to false without key-file, no other member can join"
+		return "if set to false without key-file, no other member can join, and commands with the local token bypass ACLs"
 	}
 	return s.describeZeroValue(name)
 }
