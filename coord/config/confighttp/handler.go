@@ -88,11 +88,11 @@ func (h *Handler) routes() map[string]http.HandlerFunc {
 		"PUT /v1/config/rollback": jsonHandler(h.rollback),
 		"GET /v1/config/releases": jsonHandler(h.releases),
 
-		"GET /v1/config/releases/{name}":          jsonHandler(h.release),
-		"PUT /v1/config/releases/{name}/rollback": jsonHandler(h.rollbackRelease),
-		"GET /v1/config/releases/{name}/diff":     jsonHandler(h.diffRollout),
-		"PUT /v1/config/releases/{name}/pause":    jsonHandler(h.pause),
-		"PUT /v1/config/releases/{name}/resume":   jsonHandler(h.resume),
+		"GET /v1/config/releases/{name}":          h.ifVisible(h.release),
+		"PUT /v1/config/releases/{name}/rollback": h.ifVisible(h.rollbackRelease),
+		"GET /v1/config/releases/{name}/diff":     h.ifVisible(h.diffRollout),
+		"PUT /v1/config/releases/{name}/pause":    h.ifVisible(h.pause),
+		"PUT /v1/config/releases/{name}/resume":   h.ifVisible(h.resume),
 		"GET /v1/config/openapi.yaml": func(w http.ResponseWriter, _ *http.Request) {
 			httpjson.Send(w, http.StatusOK, "application/yaml", description)
 		},

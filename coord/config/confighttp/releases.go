@@ -1,10 +1,12 @@
 package confighttp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -60,18 +62,20 @@ func (h *Handler) releases(ctx context.Context, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	visible := h.visibilityFor(r)
+	all = slices.DeleteFunc(all, func(x release.Record) bool { return visible.hidesRelease(ctx, &x) })
 	list := []Release{}
 	for i := range min(limit, len(all)) {
 		x := releaseOf(&all[i])
 		x.Undone = latestRollback(all, x.Name)
 		list = append(list, x)
 	}
-	staged, err := h.staged(ctx)
+	staged, err := h.staged(ctx, visible)
 	return struct {
 		Staged   []Staged  `json:"staged"` // rollouts that have not reached all hosts
 		Releases []Release `json:"releases"`
 		Count    int       `json:"count"` // total number of retained releases
-	}{staged, list, len(all)}, err
+	}{staged, list, len(all)}, cmp.Or(err, visible.err)
 }
 
 // ReleaseDetails describes a release, its changes and any later changes to the same values.

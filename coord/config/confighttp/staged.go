@@ -42,13 +42,13 @@ func stagedOf(r *rollout.Record) Staged {
 	return x
 }
 
-// staged returns all unfinished and rolled-back rollouts. The list needs no limit of its own,
+// staged returns the visible unfinished and rolled-back rollouts. The list needs no limit of its own,
 // because the cluster retains a limited number of records.
-func (h *Handler) staged(ctx context.Context) ([]Staged, error) {
+func (h *Handler) staged(ctx context.Context, visible *visibility) ([]Staged, error) {
 	all, err := rollout.List(ctx, h.cfg.Node)
 	list := []Staged{}
 	for i := range all {
-		if all[i].State != rollout.Released {
+		if all[i].State != rollout.Released && !visible.hidesRollout(ctx, &all[i]) {
 			list = append(list, stagedOf(&all[i]))
 		}
 	}

@@ -114,3 +114,35 @@ func TestListingIncludesEveryRollout(t *testing.T) {
 		t.Errorf("the listing has %d rollouts, want %d", n, rollouts)
 	}
 }
+
+func TestReleaseIsMissingForCallerFromWhomACLsHideItsPath(t *testing.T) {
+	x := newRolloutTree(t)
+	ann, joe := config.Digest("ann", "1"), config.Digest("joe", "2")
+	private := []tiers.ACL{{Perms: tiers.PermAll, Who: ann}}
+	_, err := tiers.Do(t.Context(), x.tier, tiers.Txn{Caller: []tiers.Identity{ann}, Ops: []tiers.Op{
+		{Kind: tiers.OpCreate, Path: "/config/ann", ACL: private},
+		{Kind: tiers.OpCreate, Path: "/config/ann/key", ACL: private},
+		{Kind: tiers.OpCreate, Path: "/config/ann/shared", ACL: tiers.OpenACL},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, path := range map[string]string{
+		"existing": "/config/ann/key", "created": "/config/ann/new/key",
+		"readable": "/config/ann/shared", "listable": "/config/new/key",
+	} {
+		x.begin(name, []release.Change{{Path: path, Value: []byte("1")}}, ann)
+	}
+
+	list := x.expect("GET", "", `"name":"readable"`, joe)
+	x.expect("GET", "", `"name":"listable"`, joe)
+	for _, name := range []string{"existing", "created"} {
+		if strings.Contains(list, name) {
+			t.Errorf("joe's list = %s, want it without the release %s", list, name)
+		}
+		x.expect("GET", "/"+name+"/diff", "no such release", joe)
+		x.expect("PUT", "/"+name+"/pause", "no such release", joe)
+		x.expect("GET", "", `"name":"`+name, ann)
+		x.expect("PUT", "/"+name+"/pause", "paused by ann", ann)
+	}
+}

@@ -139,7 +139,9 @@ func (l *listing) collect(tier tiers.Tier, view *tiers.View) error {
 	var size int64
 	for i, path := range view.Children {
 		part := &view.Parts[i]
-		if errors.Is(part.Err, tiers.ErrNoAuth) {
+		// Strata's own znodes are not configuration, and name paths regardless of their ACLs.
+		own := tiers.AtOrBelow(path, tiers.OwnPath) && !tiers.AtOrBelow(l.prefix, tiers.OwnPath)
+		if own || errors.Is(part.Err, tiers.ErrNoAuth) {
 			continue
 		} else if part.Err != nil {
 			return part.Err
