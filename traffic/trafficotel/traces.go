@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/strata-coord/strata/internal/clip"
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -49,6 +50,9 @@ func (t tracer) Begin(
 	carrier := propagation.MapCarrier{}
 	propagation.TraceContext{}.Inject(ctx, carrier)
 	return carrier[header], func(at time.Time, err error) {
+		if errors.Is(err, tiers.ErrBadValue) {
+			err = tiers.ErrBadValue // the reason can quote a protected value
+		}
 		if err != nil {
 			err = clipError(err)
 			span.RecordError(err, trace.WithTimestamp(at))

@@ -2,7 +2,9 @@ package trafficotel
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/traffic"
 )
 
@@ -52,5 +55,18 @@ func TestTracerLinksClientAndServerSpans(t *testing.T) {
 	_, end := x.Begin(t.Context(), &traffic.Step{Parent: id, Name: "strata create", Begin: start})
 	if end(time.Now(), nil); len(spans.Ended()) != 2 {
 		t.Errorf("a child of the unsampled span %q was recorded", id)
+	}
+}
+
+func TestSpanDoesNotQuoteRejectedValue(t *testing.T) {
+	spans := tracetest.NewSpanRecorder()
+	x := Tracer(sdk.NewTracerProvider(sdk.WithSpanProcessor(spans)))
+	_, end := x.Begin(t.Context(), &traffic.Step{Name: "strata setData", Begin: time.Now()})
+	end(time.Now(), &tiers.ValueError{Reason: "hunter2"})
+
+	span := spans.Ended()[0]
+	got := span.Status().Description + fmt.Sprint(span.Events()[0].Attributes)
+	if strings.Contains(got, "hunter2") || !strings.Contains(got, tiers.ErrBadValue.Error()) {
+		t.Errorf("status and event = %s, want the rejection without its reason", got)
 	}
 }
