@@ -303,8 +303,11 @@ func (h handler) healthz(w http.ResponseWriter, _ *http.Request) {
 	httpjson.Text(w, http.StatusOK, "ok")
 }
 
-func (h handler) status(w http.ResponseWriter, _ *http.Request) {
+func (h handler) status(w http.ResponseWriter, r *http.Request) {
 	s := h.monitor.report()
+	if !IsOperator(r) {
+		s.redact(time.Now())
+	}
 	if s.Members == nil {
 		s.Members = []Member{}
 	}

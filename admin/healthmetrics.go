@@ -63,7 +63,7 @@ func newHealthMetrics() *healthMetrics {
 		refusals: desc("route_refusals_total",
 			"Writes that this member refused because an eventual route does not support them."),
 		recentRefusals: desc("route_refusals_recent",
-			"Writes that eventual routes refused at any member. A series disappears after an idle hour, or when its route changes. Run \"strata status\" for the clients and the remedy.",
+			"Writes that eventual routes refused at any member, by the prefix of the route. A write is counted until its directory has had none for an hour, or its route changes. Run \"strata status\" for the directories, the clients and the remedy.",
 			"directory", "operation"),
 	}
 }
@@ -124,10 +124,8 @@ func (m *healthMetrics) collect(ch chan<- prometheus.Metric, s *Status) {
 	if s.Role != RoleAgent {
 		ch <- prometheus.MustNewConstMetric(m.refusals, prometheus.CounterValue, float64(s.RefusalsTotal))
 	}
-	for _, r := range s.Refusals {
-		if !r.Tolerated {
-			gauge(m.recentRefusals, float64(r.Requests), r.Directory, r.Operation)
-		}
+	for labels, n := range refusalsByRoute(s) {
+		gauge(m.recentRefusals, float64(n), labels[:]...)
 	}
 
 	d := s.Storage

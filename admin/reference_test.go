@@ -55,7 +55,7 @@ var endpoints = [][2]string{
 	{"GET /metrics", "Returns the [Prometheus metrics](metrics.md)."},
 
 	{"Status and diagnostics"},
-	{"GET /v1/status", "Returns the status of the process and its cluster ('admin.Status')."},
+	{"GET /v1/status", "Returns the status of the process and its cluster ('admin.Status'). Only operators receive 'refusals', and the sources and problems of 'files'."},
 	{"GET /v1/access", "Returns the caller's user name and role."},
 	{"GET /v1/security", "Returns warnings about what is open to clients without credentials."},
 	{"GET /v1/disk", "Returns the free disk space and fsync latency, or 'null' if unknown."},
@@ -96,12 +96,12 @@ var endpoints = [][2]string{
 
 	{"Znodes and locks"},
 	{"GET /v1/tree", "Returns the metadata, tier, ACL, children and first 64 KiB of the znode 'path'. 'like' filters the children by a substring. 'limit' (at most 10,000) and 'after=NAME' select a page of them. 'head=true' adds the first 512 bytes in hexadecimal."},
-	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version, or -2 while its history cannot be read. No write accepts that ETag."},
+	{"GET /v1/tree/value", "Returns the raw value of the znode 'path'. The ETag is its version, or -2 while its history cannot be read. No write accepts that ETag. The header 'Strata-Changed-Zxid' has the znode's 'changed_zxid'."},
 	{"GET /v1/tree/find", "Returns up to 100 znodes under 'below' whose paths contain 'like', most recently changed first. 'values=true' omits directories."},
 	{"DELETE /v1/tree", "Deletes the znode 'path' if it has the 'version' and the optional 'changed_zxid' from 'GET /v1/tree'. Otherwise the status is 409. A version is negative after an overflow, and -1 does not mean any version. 'If-Match' and 'If-None-Match' are also compared with the ETag of 'GET /v1/tree/value', and fail with status 412. On an eventual route, the comparisons are not atomic with the delete. 'below=true' also deletes its descendants. A recursive delete is never atomic, and an error says if the subtree is partly deleted. Requires the header 'Strata-Confirm: delete'."},
 	{"GET /v1/locks", "Lists up to 100 locks with their holders and waiters, longest wait first. If there are more, the locks of shards are omitted first. 'like' filters the paths by a substring. 'coverage' names the members that did not describe their clients."},
 	{"GET /v1/sessions", "Lists the cluster's sessions by ID, with their clients and readable ephemeral znodes. 'limit' is 100 by default and at most 1,000, and 'count' includes the omitted sessions. The other parameters are filters. 'coverage' names the members that did not respond."},
-	{"GET /v1/shards", "Lists the shard groups, running ones first. 'stopped' repeats those without instances. 'health=true' adds the numbers of 'shards', 'served' shards and ['failed' shards](../sharding.md#monitor-a-group) of the first 100 groups, and that of 'underreplicated' shards unless it is 0. With 'path', returns that group's instances, owners and pending moves."},
+	{"GET /v1/shards", "Lists the shard groups, running ones first. 'stopped' repeats those without instances. 'health=true' adds the numbers of 'shards', 'served' shards and ['failed' shards](../sharding.md#monitor-a-group) of the first 100 groups, and that of 'underreplicated' shards unless it is 0. With 'path', returns that group's instances, owners and pending moves. Without a quorum, 'stale' is true and 'health' is omitted."},
 
 	{"ZooKeeper AdminServer"},
 	{"GET /commands", "Lists the AdminServer commands."},

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -20,5 +21,22 @@ func TestRefusalsYieldOneCommandPerDirectory(t *testing.T) {
 	}
 	if got := s.warnings(now); !slices.Equal(got, want) {
 		t.Errorf("warnings = %q, want %q", got, want)
+	}
+}
+
+func TestRedactedStatusReportsProblemsWithoutTheirPaths(t *testing.T) {
+	files := []File{{File: "a", From: "/secret", Problem: "read /secret"}, {File: "b", From: "/secret"}}
+	s := Status{Lagging: true, Files: files, Refusals: []Refusal{{Directory: "/services/secret"}}}
+	s.Warnings = s.warnings(time.Now())
+	s.redact(time.Now())
+
+	if want := []File{{File: "a", Problem: needsOperator}, {File: "b"}}; !slices.Equal(s.Files, want) {
+		t.Errorf("Files = %+v, want %+v", s.Files, want)
+	}
+	if len(s.Warnings) != 2 || !strings.HasSuffix(s.Warnings[1], needsOperator) {
+		t.Errorf("Warnings = %q, want one about the lag, and one about the refusals without details", s.Warnings)
+	}
+	if files[0].From != "/secret" {
+		t.Errorf("the shared Files = %+v, want them unchanged", files)
 	}
 }

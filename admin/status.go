@@ -6,7 +6,8 @@ import "time"
 const RoleAgent = "agent"
 
 // Status is the response of /v1/status. The names and meanings of its fields are stable, and fields
-// may be added.
+// may be added. A caller without an operator's credential receives no Refusals, and neither the
+// sources nor the causes of the problems of Files, because ACLs may hide those paths.
 type Status struct {
 	Member  string `json:"member"`           // this member, or the member that an agent uses
 	Version string `json:"version"`          // the Strata version of this process

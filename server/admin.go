@@ -48,6 +48,7 @@ func (a *adminAPI) init(s *Server) {
 	a.requests = httpapi.NewTraffic(s.cfg.LogSlower, s.log)
 	a.locks.Clients, a.shards.Locks = &s.clients, &a.locks
 	a.locks.Sessions, a.requests.Sessions = &a.sessions, &a.sessions
+	a.shards.Stale, a.limits.Routes = s.isStale, s.routePrefixes
 	a.sessions.Init(a.queries)
 	// Let HTTP requests that are delayed by a rate limit occupy at most an eighth of the admin
 	// connections.
@@ -154,7 +155,9 @@ func (s *Server) adminConfig() admin.Config {
 		Tree: &api.znodes, Sessions: &api.sessions,
 		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,
 		Metrics: []prometheus.Collector{
-			s.dns.metrics, &api.limits, trafficprom.New(api.requests.Recorder, api.requests.Advice),
+			s.dns.metrics, &api.limits,
+			trafficprom.New(api.requests.Recorder, api.requests.Advice,
+				trafficprom.WithRoutes(s.routePrefixes)),
 			&httpapi.ShardMetrics{Groups: api.shards.LabeledGroups},
 			&httpapi.SessionMetrics{Expired: api.sessions.Expired}, s.logs.collector(),
 		},
@@ -259,6 +262,32 @@ func (s *Server) actsAsMember() bool {
 	}
 	node := s.member.node.Load()
 	return node != nil && node.Status().Role != coord.Agent
+}
+
+// routePrefixes returns the prefixes of the cluster's routes, or nil until the node is open.
+func (s *Server) routePrefixes() (prefixes []string) {
+	switch {
+	case !s.attached.Load():
+	case s.agent != nil:
+		prefixes = s.agent.current().conn.Client.Prefixes()
+	default:
+		for _, r := range s.member.node.Load().Settings().Routes {
+			prefixes = append(prefixes, r.Prefix)
+		}
+	}
+	return prefixes
+}
+
+// isStale implements httpapi.Shards.Stale.
+func (s *Server) isStale() bool {
+	switch {
+	case !s.attached.Load():
+		return true
+	case s.agent != nil:
+		client := s.agent.current().conn.Client
+		return client.Alone() || client.ReadyErr() != nil
+	}
+	return s.member.node.Load().ReadOnly()
 }
 
 // status implements /v1/status.

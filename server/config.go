@@ -85,7 +85,8 @@ type ZKConfig struct {
 	// EnforceAuthSchemes rejects clients that authenticate with none of the listed schemes:
 	// "digest", "sasl" or "x509".
 	EnforceAuthSchemes []string
-	// FourLetterWords lists the enabled commands, or "*". The default omits stmk, wchc and wchp.
+	// FourLetterWords lists the enabled commands, or "*". The default omits those that list
+	// sessions or paths, or change state; see zkcompat.Config.FourLetterWords.
 	FourLetterWords []string
 	// MaxFrame limits the size of a request, from 1 KiB to 16 MiB. The default is 1 MiB - 1.
 	MaxFrame int64

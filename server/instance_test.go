@@ -34,9 +34,7 @@ type servedInstance struct {
 // the voters first. The caller must call stop.
 func startServedFleet(t *testing.T, network *simnet.Net) (all []servedInstance, stop func()) {
 	t.Cleanup(func() { <-time.After(time.Minute) }) // memberlist does not wait for its last probe
-	users := filepath.Join(t.TempDir(), "users")
-	write(t, users, "read: {role: read, token: token-of-16-letters-read}\n"+
-		"change: {role: change, token: token-of-16-letters-change}")
+	users := writeRoleUsers(t)
 	for i := range 4 {
 		host := fmt.Sprintf("10.0.0.%d", i+1)
 		node, err := coord.Open(t.Context(), coord.Config{
@@ -71,7 +69,7 @@ func (x servedInstance) expect(t *testing.T, user, method, target, pattern strin
 	t.Helper()
 	local := context.WithValue(t.Context(), http.LocalAddrContextKey, new(net.UnixAddr))
 	r, w := httptest.NewRequestWithContext(local, method, "http://localhost"+target, nil), httptest.NewRecorder()
-	r.Header.Set("Authorization", "Bearer token-of-16-letters-"+user)
+	r.Header.Set("Authorization", "Bearer "+tokenPrefix+user)
 	r.Header.Set("Strata-Confirm", filepath.Base(r.URL.Path))
 	x.srv.AdminHandler().ServeHTTP(w, r)
 	if got := fmt.Sprintf("%d %s", w.Code, w.Body); !regexp.MustCompile("(?s)" + pattern).MatchString(got) {

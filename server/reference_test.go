@@ -187,7 +187,7 @@ func renderMetrics(t *testing.T) string {
 		trafficRows)
 	section("Service discovery and DNS", "A member exports these metrics for all services. An agent with a DNS listener exports them for the services that\nclients query. Only the first 100 services by name have series, and those that are not world-readable appear only in\n[totals](../monitoring.md#services). Applications can export the metrics with package `coord/discovery/discoveryprom`.", discoveryRows)
 	section("Shard groups", "Members export these metrics for the first 100 shard groups: the running ones by path, and then the\n[stopped ones](../sharding.md#monitor-a-group).\n"+
-		"The groups that not every client may read are summed under an empty `group` label.", shardRows)
+		"The groups that not every client may read are summed under an empty `group` label. A member without a quorum\nexports none of these metrics.", shardRows)
 	section("Dynamic configuration", "Applications export these metrics with package `coord/config/configprom`.", allMetricRows(t, configprom.New(group)))
 	return text
 }

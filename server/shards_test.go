@@ -39,3 +39,28 @@ func TestFleetReportsStoppedShardGroups(t *testing.T) {
 			`unavailable_shards{group=""} 2\n\w+{group="/billing/users"} 2\n`)
 	})
 }
+
+func TestShardsAreUnknownWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	faketime.Test(t, func(t *testing.T) {
+		network := simnet.New(1)
+		all, stop := startServedFleet(t, network)
+		defer stop()
+		voter := all[0]
+		in, err := shard.Join(t.Context(), voter, "/locks/users", shard.Config{Spec: shard.Spec{Shards: 2}})
+		mustDo(t, "join the group", err)
+		defer in.Close()
+		time.Sleep(10 * time.Second)
+		voter.expect(t, "read", "GET", "/v1/shards?health=true", `"served":2,"failed":0}]}`)
+		voter.expect(t, "read", "GET", "/metrics", `unavailable_shards{group="/locks/users"} 0`)
+
+		network.Down(all[1].host)
+		network.Down(all[2].host)
+		time.Sleep(30 * time.Second)
+		voter.expect(t, "read", "GET", "/v1/shards?health=true", `^200 {"groups":\["/locks/users"],"stale":true}`)
+		voter.expect(t, "read", "GET", "/v1/shards?path=/locks/users", `^200 .*"stale":true}`)
+		if groups := voter.srv.api.shards.LabeledGroups(t.Context()); len(groups) > 0 {
+			t.Errorf("groups with metrics = %v, want none", groups)
+		}
+	})
+}

@@ -54,6 +54,9 @@ type ShardGroups struct {
 	Health []ShardHealth `json:"health,omitempty"`
 	Hidden int           `json:"hidden,omitempty"` // see LockList.Hidden
 	Note   string        `json:"note,omitempty"`   // set if this process could not search every path
+	// Stale is set if the server has no quorum or lags. Which shards are served is then unknown, so
+	// Health is omitted.
+	Stale bool `json:"stale,omitempty"`
 }
 
 // ShardHealth counts the shards of one group. It can be some seconds old.

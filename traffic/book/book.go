@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/apache/datasketches-go/frequencies"
+
 	"github.com/strata-coord/strata/internal/clip"
 	"github.com/strata-coord/strata/traffic"
 )
@@ -16,6 +18,9 @@ type Book struct {
 	from, to time.Time  // times of the first and last request
 	all      *rowStats
 	tables   [dimensions]*table
+	// withPath counts the requests that have a path, and tops counts them by its first component.
+	withPath int64
+	tops     *frequencies.ItemsSketch[string]
 }
 
 // dimension is the request attribute by which a table is grouped. The values are part of a Snapshot.
@@ -38,7 +43,7 @@ func New() *Book { return newBook(reportCapacity()) }
 func reportCapacity() capacity { return capacity{rows: 512, counted: 4096} }
 
 func newBook(c capacity) *Book {
-	b := &Book{all: newRowStats()}
+	b := &Book{all: newRowStats(), tops: newSketch(c.counted)}
 	for i := range b.tables {
 		b.tables[i] = newTable(c)
 	}
@@ -57,6 +62,8 @@ func (b *Book) merge(o *Book) {
 	b.extendPeriod(o.from)
 	b.extendPeriod(o.to)
 	b.all.merge(o.all)
+	b.withPath += o.withPath
+	b.tops = mergeSketches(b.tops, o.tops)
 	for i, t := range o.tables {
 		b.tables[i].merge(t)
 	}
@@ -88,6 +95,7 @@ func (b *Book) addClipped(r *traffic.Request) {
 		return f
 	}
 	add(byOp, r.Op)
+	b.countTop(r.Path, int64(r.For))
 	for prefix := range prefixes(r.Path) {
 		add(byPath, prefix)
 	}

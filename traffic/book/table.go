@@ -27,9 +27,21 @@ type table struct {
 }
 
 func newTable(c capacity) *table {
+	return &table{capacity: c, rows: make(map[string]*rowStats), counts: newSketch(c.counted)}
+}
+
+func newSketch(size int) *frequencies.ItemsSketch[string] {
 	// The constructor fails only if the size is not a power of 2.
-	counts, _ := frequencies.NewFrequencyItemsSketchWithMaxMapSize[string](c.counted, hasher{}, nil)
-	return &table{capacity: c, rows: make(map[string]*rowStats), counts: counts}
+	s, _ := frequencies.NewFrequencyItemsSketchWithMaxMapSize[string](size, hasher{}, nil)
+	return s
+}
+
+// mergeSketches adds the counts of o to s, and returns the result.
+func mergeSketches(s, o *frequencies.ItemsSketch[string]) *frequencies.ItemsSketch[string] {
+	if merged, err := s.Merge(o); err == nil { // fails only for incompatible sketches
+		return merged
+	}
+	return s
 }
 
 // addRequests counts n requests for key. It returns the key's row, or nil if the key has none.
@@ -80,9 +92,7 @@ func (t *table) count(key string) int64 {
 // merge adds the request counts and rows of the table o to t, and keeps the busiest rows that fit.
 // It cannot use rowFor, which admits a key to a full table only after repeated attempts.
 func (t *table) merge(o *table) {
-	if merged, err := t.counts.Merge(o.counts); err == nil { // fails only for incompatible sketches
-		t.counts = merged
-	}
+	t.counts = mergeSketches(t.counts, o.counts)
 	for key, row := range o.rows {
 		if t.rows[key] == nil {
 			t.rows[key] = newRowStats()

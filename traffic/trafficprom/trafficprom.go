@@ -1,6 +1,6 @@
 // Package trafficprom exports request statistics as Prometheus metrics. The number of series is
-// bounded regardless of the number of clients and paths. docs/reference/metrics.md lists the
-// metrics.
+// bounded regardless of the number of clients and paths. Labels contain route prefixes, and never
+// other paths, which ACLs may hide. docs/reference/metrics.md lists the metrics.
 package trafficprom
 
 import (
@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// maxSeries is the number of busiest paths, and of busiest tags, that get their own series.
+	// maxSeries is the number of busiest tags that get their own series.
 	maxSeries = 10
-	// window is the period over which the path and tag request rates are computed.
+	// window is the period over which the route and tag request rates are computed.
 	window = time.Minute
 	// maxLabelLength is the maximum length of a label value, in bytes.
 	maxLabelLength = 200
@@ -29,18 +29,28 @@ const (
 type collector struct {
 	all    *book.Recorder
 	habits *advice.Live
+	routes func() []string
 
 	took, errors, in, out, paths, tags, advice *prometheus.Desc
 }
 
+// Option configures the collector that [New] returns.
+type Option func(*collector)
+
+// WithRoutes supplies the prefixes of the cluster's routes, as in coord.Node.Settings. The collector
+// calls prefixes at each scrape. Without this option, all requests are counted under "/".
+func WithRoutes(prefixes func() []string) Option {
+	return func(c *collector) { c.routes = prefixes }
+}
+
 // New returns a Prometheus collector that exports the Recorder's request statistics, and the
 // inefficient access patterns that the advice.Live detects.
-func New(all *book.Recorder, habits *advice.Live) prometheus.Collector {
+func New(all *book.Recorder, habits *advice.Live, options ...Option) prometheus.Collector {
 	desc := func(name, help, label string) *prometheus.Desc {
 		return prometheus.NewDesc("strata_"+name, help, []string{label}, nil)
 	}
-	return &collector{
-		all: all, habits: habits,
+	c := &collector{
+		all: all, habits: habits, routes: func() []string { return nil },
 		took: desc("request_duration_seconds",
 			"Server-side latency of client requests, by operation.",
 			"op"),
@@ -51,11 +61,15 @@ func New(all *book.Recorder, habits *advice.Live) prometheus.Collector {
 		out: desc("response_bytes_total", "Total size of responses to clients, by operation.",
 			"op"),
 		paths: desc("traffic_path_requests_per_second",
-			"Request rate over the last minute for each of the 10 busiest subtrees.", "path"),
+			"Request rate over the last minute for each route, by its prefix. Run \"strata top\" for the paths.", "path"),
 		tags: desc("traffic_tag_requests_per_second",
 			"Request rate over the last minute for each of the 10 busiest client tags.", "tag"),
 		advice: desc("traffic_habits", "Number of inefficient access patterns detected, by kind. Run \"strata top\" for the clients and advice.", "habit"),
 	}
+	for _, apply := range options {
+		apply(c)
+	}
+	return c
 }
 
 // Describe implements prometheus.Collector.
@@ -81,10 +95,17 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 			ch <- prometheus.MustNewConstMetric(x.desc, prometheus.CounterValue, float64(x.n), op)
 		}
 	}
+
+	// The statistics may cover a few seconds more than window.
+	byRoute, seconds := c.all.RequestsByRoute(window, c.routes())
+	var routes []book.Row
+	for prefix, n := range byRoute {
+		routes = append(routes, book.Row{Name: prefix, Requests: n})
+	}
+	collectRates(ch, c.paths, routes, max(window.Seconds(), seconds))
 	r := c.all.Report(window, maxSeries)
-	length := max(window.Seconds(), r.Seconds()) // a report may cover a few extra seconds
-	collectRates(ch, c.paths, r.Paths, length)
-	collectRates(ch, c.tags, r.Tags, length)
+	collectRates(ch, c.tags, r.Tags, max(window.Seconds(), r.Seconds()))
+
 	found := make(map[advice.Habit]int)
 	for _, f := range c.habits.Findings(window, maxFindings) {
 		found[f.Habit]++

@@ -2,6 +2,7 @@ package trafficprom
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -43,9 +44,38 @@ func TestRateIsAveragedOverObservedPeriod(t *testing.T) {
 			all.Record(&traffic.Request{For: 10, At: time.Now(), Path: "/a"})
 			time.Sleep(time.Second)
 		}
-		rate := series(t, c)["strata_traffic_path_requests_per_second /a"]
+		rate := series(t, c)["strata_traffic_path_requests_per_second /"]
 		if rate < 9.8 || rate > 10.2 {
 			t.Errorf("%v requests a second, want 10", rate)
+		}
+	})
+}
+
+func TestTrafficIsLabeledWithRoutesInsteadOfPaths(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		all := book.NewRecorder()
+		routes := []string{"/", "/config", "/config/a/b", "/config/a/b/c", "/idle"}
+		c := New(all, advice.Beside(all), WithRoutes(func() []string { return routes }))
+		for path, perSecond := range map[string]int{
+			"": 1000, "/": 1, "/secret": 2, "/configured/secret": 4,
+			"/config": 8, "/config/secret": 16, "/config/a/secret": 32,
+			"/config/a/b": 64, "/config/a/b/secret": 128, "/config/a/b/c/secret": 256,
+		} {
+			all.Record(&traffic.Request{For: 60 * perSecond, At: time.Now(), Op: "getData", Path: path})
+			time.Sleep(3 * time.Second) // so that the scrape merges several intervals
+		}
+
+		got := make(map[string]float64)
+		for name, rate := range series(t, c) {
+			if label, ok := strings.CutPrefix(name, "strata_traffic_path_requests_per_second "); ok {
+				got[label] = rate
+			}
+		}
+		want := map[string]float64{
+			"/": 7, "/config": 56, "/config/a/b": 192, "/config/a/b/c": 256, "/idle": 0,
+		}
+		if !maps.Equal(got, want) {
+			t.Errorf("rates = %v, want %v", got, want)
 		}
 	})
 }
@@ -53,7 +83,7 @@ func TestRateIsAveragedOverObservedPeriod(t *testing.T) {
 func TestCollectorExportsBoundedSeries(t *testing.T) {
 	all := book.NewRecorder()
 	adviser := advice.Beside(all)
-	c := New(all, adviser)
+	c := New(all, adviser, WithRoutes(func() []string { return []string{"/", "/config"} }))
 	for range 60 {
 		adviser.Record(&traffic.Request{For: 20, At: time.Now(), Took: 3 * time.Millisecond,
 			Op:   "getData",
@@ -63,9 +93,9 @@ func TestCollectorExportsBoundedSeries(t *testing.T) {
 	for name, want := range map[string]float64{
 		"strata_request_duration_seconds getData": 1200, "strata_request_errors_total getData": 0,
 		"strata_request_bytes_total getData": 12000, "strata_response_bytes_total getData": 24000,
-		"strata_traffic_path_requests_per_second /config/app": 20,
-		"strata_traffic_tag_requests_per_second shop":         20,
-		"strata_traffic_habits polling":                       1,
+		"strata_traffic_path_requests_per_second /config": 20,
+		"strata_traffic_tag_requests_per_second shop":     20,
+		"strata_traffic_habits polling":                   1,
 	} {
 		if n, ok := got[name]; !ok || n != want {
 			t.Errorf("%s is %v, want %v", name, n, want)

@@ -213,7 +213,9 @@ paths:
   /v1/config/releases:
     get:
       summary: List releases
-      description: A release is an atomic change of several configuration values.
+      description: >-
+        A release is an atomic change of several configuration values. If the caller may read neither one of
+        its znodes nor that znode's parent, the release is omitted, and its own endpoints respond with 404.
       operationId: listReleases
       parameters:
         - name: most

@@ -36,6 +36,10 @@ func (c *Config) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, errNoCluster)
 		return
 	}
+	if err := checkMetadataAccess(r); err != nil {
+		httpjson.Error(w, err)
+		return
+	}
 	if longpoll.Requested(r) {
 		ctx, cancel := context.WithCancelCause(r.Context())
 		defer cancel(nil)

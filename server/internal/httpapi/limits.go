@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/strata-coord/strata/coord/limits"
 	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -35,10 +33,12 @@ const (
 type Limits struct {
 	Gate     *gate.Gate
 	Requests *Traffic
-	log      *slog.Logger
-	held     chan struct{}         // semaphore for throttled HTTP requests
-	shared   bool                  // see Share
-	queries  *clusterquery.Service // nil before Connect
+	// Routes returns the prefixes of the routes, for the labels of metrics. It may be nil.
+	Routes  func() []string
+	log     *slog.Logger
+	held    chan struct{}         // semaphore for throttled HTTP requests
+	shared  bool                  // see Share
+	queries *clusterquery.Service // nil before Connect
 
 	tree atomic.Pointer[limits.Tree] // nil before Start
 	stop context.CancelFunc          // nil unless Start is watching the limits
@@ -244,27 +244,4 @@ func (c *Limits) try(
 	}
 	a.Seconds, a.Clients, a.Dropped = time.Since(start).Seconds(), trial.Victims(), f.Dropped()
 	return a, nil
-}
-
-var (
-	limitedRequests = prometheus.NewDesc("strata_limited_requests_total",
-		"Total requests throttled by each rate limit.", []string{"limit"}, nil)
-	limitedSeconds = prometheus.NewDesc("strata_limited_seconds_total",
-		"Total time for which each rate limit has delayed requests.", []string{"limit"}, nil)
-)
-
-// Describe implements prometheus.Collector.
-func (c *Limits) Describe(ch chan<- *prometheus.Desc) {
-	ch <- limitedRequests
-	ch <- limitedSeconds
-}
-
-// Collect implements prometheus.Collector.
-func (c *Limits) Collect(ch chan<- prometheus.Metric) {
-	for _, x := range c.Gate.Counts(time.Now()) {
-		ch <- prometheus.MustNewConstMetric(limitedRequests, prometheus.CounterValue,
-			float64(x.Held), x.Name())
-		ch <- prometheus.MustNewConstMetric(limitedSeconds, prometheus.CounterValue,
-			x.HeldFor.Seconds(), x.Name())
-	}
 }

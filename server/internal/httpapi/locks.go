@@ -228,7 +228,7 @@ func (l *Locks) survey(
 	tier := tiers.As(candidates.tier, caller...)
 	found, err := lock.Survey(ctx, tier, slices.Values(candidates.paths))
 	if err != nil {
-		return api.LockList{}, err
+		return api.LockList{}, withoutPath("list the locks", err)
 	}
 	found, hidden, err := filterReadableLocks(ctx, tier, found)
 	if err != nil {

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"encoding/json"
 	"net/http/httptest"
 	"strings"
@@ -79,5 +80,40 @@ func TestAgentListsLocksUnderSearchedPrefix(t *testing.T) {
 			want != "" && list.Locks[0].Path != want {
 			t.Errorf("GET ?like=%s = %d %s, want lock %q", like, code, body, want)
 		}
+	}
+}
+
+// unavailableTier fails the reads of one kind with an error that names their path.
+type unavailableTier struct {
+	tiers.Tier
+	fails tiers.Want
+}
+
+func (u unavailableTier) Read(_ context.Context, q tiers.Query) (tiers.View, error) {
+	if q.Want != u.fails {
+		return tiers.View{}, nil
+	}
+	cause := &tiers.OpError{Op: "forward", Path: q.Path, Err: tiers.ErrUnavailable}
+	return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: cause}
+}
+
+func TestFailedSearchForLocksNamesNoPath(t *testing.T) {
+	t.Parallel()
+	for name, fails := range map[string]tiers.Want{"contender": tiers.WantData, "ACL": tiers.WantStat} {
+		t.Run(name, func(t *testing.T) {
+			tier := memtier.New(memtier.Options{})
+			defer tier.Close()
+			l := newLocalLocks()
+			l.Start(ContenderFinder{at: func(context.Context, string) (*contenders, error) {
+				return &contenders{tier: unavailableTier{tier, fails},
+					paths: []string{"/secret/x__lock__0000000001"}}, nil
+			}})
+			w := httptest.NewRecorder()
+			l.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", "/v1/locks", nil))
+			if body := w.Body.String(); w.Code != 503 || strings.Contains(body, " /") ||
+				!strings.Contains(body, tiers.ErrUnavailable.Error()) {
+				t.Errorf("GET /v1/locks = %d %s, want 503 with the cause and without a path", w.Code, body)
+			}
+		})
 	}
 }

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/strata-coord/strata/coord/lock"
@@ -26,7 +27,7 @@ func filterReadableLocks(
 			if result = errors.Is(readErr, tiers.ErrNoAuth); result {
 				hidden++
 			} else if readErr != nil && !errors.Is(readErr, tiers.ErrNoNode) {
-				err = readErr
+				err = withoutPath("check the ACLs", readErr)
 			}
 		}
 		denied[path] = result
@@ -44,4 +45,16 @@ func filterReadableLocks(
 		return nil, 0, err
 	}
 	return readable, hidden, nil
+}
+
+// withoutPath returns the error of a read without its path, which the caller may not be allowed to
+// know.
+func withoutPath(operation string, err error) error {
+	for {
+		read, ok := errors.AsType[*tiers.OpError](err)
+		if !ok {
+			return fmt.Errorf("%s: %w", operation, err)
+		}
+		err = read.Err
+	}
 }

@@ -136,11 +136,11 @@ func (m *ShardMetrics) addGroups(path string, groups []*shard.Status) {
 
 // LabeledGroups returns the status of the running and stopped groups for [ShardMetrics]. A group
 // that every client may read is labeled with its path. The others share the empty label, because
-// metrics need no credentials. It omits the groups that it cannot read in time. On an agent, which
-// would have to fetch them, it returns none.
+// metrics need no credentials. It omits the groups that it cannot read in time. It returns none on
+// an agent, which would have to fetch them, and without a quorum, when their state is unknown.
 func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
 	found, tree, err := s.memberGroups(ctx)
-	if err != nil {
+	if err != nil || s.isStale() {
 		return nil
 	}
 	privileged := &bareTree{tiers.As(tree, identity.Super())}

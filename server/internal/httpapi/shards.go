@@ -17,7 +17,10 @@ import (
 
 // Shards serves /v1/shards. Set Locks before use.
 type Shards struct {
-	Locks *Locks                   // provides the member, and finds the groups on an agent
+	Locks *Locks // provides the member, and finds the groups on an agent
+	// Stale reports whether this server has no quorum or lags. Primaries may then have lost their
+	// leases, although its replica still lists them. If Stale is nil, the server is never stale.
+	Stale func() bool
 	tree  atomic.Pointer[bareTree] // nil before Start
 
 	registry shardRegistry
@@ -54,15 +57,22 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, err)
 		return
 	}
-	httpjson.Write(w, status)
+	httpjson.Write(w, struct {
+		*shard.Status
+		Stale bool `json:"stale,omitempty"` // see api.ShardGroups.Stale
+	}{status, s.isStale()})
 }
 
+func (s *Shards) isStale() bool { return s.Stale != nil && s.Stale() }
+
 func (s *Shards) serveList(w http.ResponseWriter, r *http.Request) {
-	list, err := s.list(r, shardQuery{Health: httpinput.Bool(r, "health")})
+	stale := s.isStale()
+	list, err := s.list(r, shardQuery{Health: httpinput.Bool(r, "health") && !stale})
 	if err != nil {
 		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
 		return
 	}
+	list.Stale = stale
 	httpjson.Write(w, list)
 }
 

@@ -77,6 +77,10 @@ func (z *Tree) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		httpjson.Error(w, errNoCluster)
 		return
 	}
+	if err := checkMetadataAccess(r); err != nil {
+		httpjson.Error(w, err)
+		return
+	}
 	t := asCaller(r, *tree)
 	if r.URL.Path == "/v1/tree/value" {
 		if err := sendValue(w, r, t); err != nil {

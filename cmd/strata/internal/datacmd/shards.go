@@ -53,9 +53,13 @@ a subtree to search it.`,
 			var response struct {
 				*api.ShardGroups
 				*shard.Status
+				Stale bool `json:"stale,omitempty"` // both responses have it
 			}
 			if err := cli.DecodeResponse(body, "/v1/shards", &response); err != nil {
 				return err
+			}
+			if response.Stale {
+				fmt.Fprintln(cmd.ErrOrStderr(), "strata: the server has no quorum or lags, so which shards are served is unknown: this is its last known state")
 			}
 			switch {
 			case output == "json":

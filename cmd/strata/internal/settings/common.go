@@ -72,7 +72,7 @@ func (s *Common) registerLimits(f *pflag.FlagSet) {
 	s.registerMemory(f)
 	s.registerZKAuth(f)
 	f.StringSliceVar(&s.listeners.ZK.FourLetterWords, "four-letter-words", nil,
-		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; empty enables only srvr, which is always enabled (default: all but stmk, wchc, wchp)")
+		"`LIST` of enabled ZooKeeper four-letter commands, or * for all; empty enables only srvr, which is always enabled (default: all but cons, crst, dump, srst, stmk, wchc, wchp)")
 }
 
 func (s *Common) registerLog(f *pflag.FlagSet) {

@@ -1,0 +1,24 @@
+package httpapi
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+
+	"github.com/strata-coord/strata/admin"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// checkMetadataAccess returns an error if a caller who is not an operator requests Strata's own
+// znodes. They are world-readable, because every agent needs them, but name the paths of drains,
+// rules, rate limits and releases regardless of their ACLs.
+func checkMetadataAccess(r *http.Request) error {
+	q := r.URL.Query()
+	path := cmp.Or(q.Get("path"), q.Get("below"))
+	// A deletion of these znodes is refused for every caller, with its own reason.
+	if !tiers.AtOrBelow(path, tiers.OwnPath) || admin.IsOperator(r) || r.Method == http.MethodDelete {
+		return nil
+	}
+	return fmt.Errorf("access %q: %w: Strata's own znodes need an operator's credential", path,
+		tiers.ErrNoAuth)
+}
