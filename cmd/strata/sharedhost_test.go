@@ -3,22 +3,15 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/strata-coord/strata/admin"
-	"github.com/strata-coord/strata/agent"
-	"github.com/strata-coord/strata/coord"
-	"github.com/strata-coord/strata/internal/auth/identity"
 	"github.com/strata-coord/strata/internal/auth/localtoken"
-	"github.com/strata-coord/strata/tiers"
 )
 
 // With --trust-loopback=false, the rest of the admin API requires a credential even from local
