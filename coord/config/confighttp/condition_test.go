@@ -1,6 +1,7 @@
 package confighttp_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -193,5 +194,36 @@ func TestInvalidChangedZxidIsRefused(t *testing.T) {
 		if w := f.send(http.MethodPut, target, ""); w.Code != http.StatusBadRequest {
 			t.Errorf("PUT %s = %d, want 400", target, w.Code)
 		}
+	}
+}
+
+// statHook is a tier that calls a function after each read of a Stat.
+type statHook struct {
+	tiers.Tier
+	after func()
+}
+
+func (h statHook) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if q.Want == tiers.WantStat {
+		defer h.after()
+	}
+	return h.Tier.Read(ctx, q)
+}
+
+func TestChangedZxidDetectsRecreationDuringRequest(t *testing.T) {
+	tree := memtier.New(memtier.Options{})
+	defer tree.Close()
+	other := &fixture{t, tree, confighttp.New(confighttp.Config{Node: node{tree}})}
+	other.change("put")
+	v, err := tree.Read(t.Context(), tiers.Query{Path: valuePath, Want: tiers.WantStat})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	racing := statHook{tree, sync.OnceFunc(func() { other.change("delete put") })}
+	f := &fixture{t, tree, confighttp.New(confighttp.Config{Node: node{racing}})}
+	w := f.send(http.MethodPut, fmt.Sprintf("value?seen=0&changed_zxid=%d", int64(v.Stat.Mzxid)), "")
+	if w.Code != http.StatusConflict || !strings.Contains(w.Body.String(), "recreated") {
+		t.Errorf("PUT = %d %s, want a conflict with the recreated value", w.Code, w.Body)
 	}
 }
