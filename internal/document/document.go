@@ -164,17 +164,6 @@ func (d *Document) Effort() (nodes, bytes int) {
 // string, []any and map[string]any values. Dates and dotenv values are strings.
 func (d *Document) Value() any { return d.Root.convert(func(n *Node) any { return n.value }) }
 
-// TemplateValue is like Value, but a number that would not print as written, such as 1.10 or
-// 000415, is a json.Number with the original spelling.
-func (d *Document) TemplateValue() any {
-	return d.Root.convert(func(n *Node) any {
-		if n.Kind == Number && fmt.Sprint(n.value) != n.Text {
-			return json.Number(n.Text)
-		}
-		return n.value
-	})
-}
-
 // lineCounter converts non-decreasing offsets to line numbers in linear total time.
 type lineCounter struct {
 	text             []byte

@@ -80,7 +80,7 @@ starts with a dash: strata config set /config/offset -- -1`,
 }
 
 func messageFlag(cmd *cobra.Command, to *string) {
-	cmd.Flags().StringVarP(to, "message", "m", "", "`MESSAGE` to record in the version history")
+	cmd.Flags().StringVarP(to, "message", "m", "", "`MESSAGE` to record in the version history; empty records none")
 }
 
 func newConfigGet() *cobra.Command {

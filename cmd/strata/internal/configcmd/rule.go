@@ -80,7 +80,7 @@ and "path" (the znode's path).`,
 	fs.StringArrayVar(&f.checks, "check", nil,
 		"CEL `CONDITION` that values must satisfy; repeatable")
 	fs.StringArrayVar(&f.messages, "message", nil,
-		"error `TEXT` for a failed check; the nth --message belongs to the nth --check")
+		"error `TEXT` for a failed check; the nth --message belongs to the nth --check; empty selects the default text")
 	fs.StringVar(&f.format, "format", "", "document `FORMAT`: json, yaml, toml, dotenv, or text to disable parsing (default: detected for each value)")
 	fs.BoolVar(&f.keep, "keep", false,
 		"set the rule even if existing values violate it; it applies to their next write")
