@@ -55,7 +55,7 @@ func TestRestorePathUndoesRecursiveDelete(t *testing.T) {
 		"":                         "--path PREFIX",
 		"--yes --dry-run":          "require --path",
 		"--yes --overwrite":        "require --path",
-		"--yes --path ''":          "absolute path",
+		"--yes --path ''":          "--path is empty",
 		"--path /":                 "--yes",
 		"--path /app/ --overwrite": "ends with a slash",
 		"--path /other":            "no persistent znode",
