@@ -71,7 +71,8 @@ func TestListAppendedInAnotherEncodingIsHonoredOrRefused(t *testing.T) {
 	der := newCRL(t, ca, 0, serial)
 	list := encode(crlBlock, der)
 	for editor, save := range editors() {
-		cert := save(encode("CERTIFICATE", ca.Cert.Raw))
+		// The comment has the byte 0x81, which is also the second byte of DER.
+		cert := save(append([]byte("# Ё\n"), encode("CERTIFICATE", ca.Cert.Raw)...))
 		for name, c := range map[string]struct {
 			appended []byte
 			usable   bool
