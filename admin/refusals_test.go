@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -38,5 +39,16 @@ func TestRedactedStatusReportsProblemsWithoutTheirPaths(t *testing.T) {
 	}
 	if files[0].From != "/secret" {
 		t.Errorf("the shared Files = %+v, want them unchanged", files)
+	}
+}
+
+func TestMetricsSumRefusalsByRoute(t *testing.T) {
+	got := refusalsByRoute(&Status{Routes: []Route{{Prefix: "/"}, {Prefix: "/services"}}, Refusals: []Refusal{
+		{Directory: "/services/a", Operation: "multi", Requests: 1},
+		{Directory: "/services/b", Operation: "multi", Requests: 2},
+		{Directory: "/services/b", Operation: "lock", Requests: 4, Tolerated: true},
+	}})
+	if want := map[[2]string]int64{{"/services", "multi"}: 3}; !maps.Equal(got, want) {
+		t.Errorf("refusalsByRoute() = %v, want %v", got, want)
 	}
 }

@@ -54,7 +54,7 @@ func TestRateIsAveragedOverObservedPeriod(t *testing.T) {
 func TestTrafficIsLabeledWithRoutesInsteadOfPaths(t *testing.T) {
 	faketime.Test(t, func(t *testing.T) {
 		all := book.NewRecorder()
-		routes := []string{"/", "/config", "/config/a/b", "/config/a/b/c", "/idle"}
+		routes := []string{"/config/a/b/c", "/config/a/b", "/config", "/idle", "/"} // as at an agent
 		c := New(all, advice.Beside(all), WithRoutes(func() []string { return routes }))
 		for path, perSecond := range map[string]int{
 			"": 1000, "/": 1, "/secret": 2, "/configured/secret": 4,

@@ -1,6 +1,7 @@
 package confighttp_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -144,5 +145,28 @@ func TestReleaseIsMissingForCallerFromWhomACLsHideItsPath(t *testing.T) {
 		x.expect("PUT", "/"+name+"/pause", "no such release", joe)
 		x.expect("GET", "", `"name":"`+name, ann)
 		x.expect("PUT", "/"+name+"/pause", "paused by ann", ann)
+	}
+}
+
+// unavailableConfig is a tier on which reads below /config fail.
+type unavailableConfig struct{ tiers.Tier }
+
+func (u unavailableConfig) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	if tiers.AtOrBelow(q.Path, "/config") {
+		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrUnavailable}
+	}
+	return u.Tier.Read(ctx, q)
+}
+
+func TestReleasesFailWithoutPathIfACLsCannotBeChecked(t *testing.T) {
+	x := newRolloutTree(t)
+	x.begin("keys", []release.Change{{Path: "/config/secret/key", Value: []byte("1")}})
+	handler := confighttp.New(confighttp.Config{Node: node{unavailableConfig{x.tier}}})
+	for _, target := range []string{"/v1/config/releases", "/v1/config/releases/keys/diff"} {
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, httptest.NewRequest("GET", target, nil))
+		if w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "secret") {
+			t.Errorf("GET %s = %d %s, want 503 without the path", target, w.Code, w.Body)
+		}
 	}
 }
