@@ -62,3 +62,12 @@ func TestInstanceWithStoredZeroRegistersWithSmallestWeight(t *testing.T) {
 		t.Errorf("data = %s, %v, want %s", i.Data, err, want)
 	}
 }
+
+func TestPositiveWeightInMetaIsClamped(t *testing.T) {
+	for text, want := range map[string]float64{"0.0001": minWeight, "2": 2, "5000": maxWeight} {
+		i := Instance{Addr: "a:1", Meta: map[string]string{metaWeight: text}}
+		if err := i.complete(&Instance{}, "api", registeredAt); err != nil || i.Weight != want {
+			t.Errorf("weight for %q in Meta = %v, %v, want %v", text, i.Weight, err, want)
+		}
+	}
+}

@@ -157,6 +157,16 @@ func TestHTTPSKeepsProtocolsOfBase(t *testing.T) {
 		disabled.TLSNextProto = map[string]func(string, *tls.Conn) http.RoundTripper{}
 		wantPost(t, w.client("discovery", disabled), "https://users/", "200 HTTP/1.1")
 
+		// Without a TLS configuration, the system's CAs apply.
+		wantPost(t, w.client("discovery", w.direct()), "https://users/", "tls: failed to verify")
+
+		// Like http.DefaultTransport, this one has a Proxy function that chooses no proxy. It enables
+		// HTTP/2 on its first use, which Transport.Clone does not preserve.
+		implicit := &http.Transport{Proxy: http.ProxyURL(nil)}
+		implicit.CloseIdleConnections()
+		implicit.DialContext, implicit.TLSClientConfig.RootCAs = w.direct().DialContext, s.roots
+		wantPost(t, w.client("discovery", implicit), "https://users/", "200 HTTP/2.0")
+
 		// As with x/net's http2.ConfigureTransport, the hook leads to another transport's pool.
 		owner := w.trusting(s)
 		owner.ForceAttemptHTTP2 = true
@@ -176,7 +186,12 @@ func TestHTTPSLeavesVerificationToBaseOnRequest(t *testing.T) {
 		s := w.serveTLS("10.0.0.1", "pool")
 		named := w.trusting(s)
 		named.TLSClientConfig.ServerName = "pool"
-		wantPost(t, w.client("discovery", named), "https://users/", "200 HTTP/1.1 pool")
+		for _, stack := range []string{"discovery", "shard"} {
+			client := w.client(stack, named)
+			wantPost(t, client, "https://users/", "200 HTTP/1.1 pool")
+			client.CloseIdleConnections()
+			s.wantOpen(t, "of Base after CloseIdleConnections", 0)
+		}
 
 		base := wrapper{w.trusting(s)}
 		wantPost(t, w.client("shard", base), "https://10.9.9.9/", "200") // names no service
@@ -192,6 +207,13 @@ func TestHTTPSLeavesVerificationToBaseOnRequest(t *testing.T) {
 	})
 }
 
+func TestPlainHTTPAcceptsAnyBase(t *testing.T) {
+	forEachStack(t, func(t *testing.T, w *web, stack string) {
+		w.serve(primaryAddr, describe("primary"))
+		wantPost(t, w.client(stack, wrapper{w.direct()}), "http://users/", "200 primary")
+	})
+}
+
 type trackedBody struct {
 	io.Reader
 	closed bool
@@ -202,11 +224,13 @@ func (b *trackedBody) Close() error { b.closed = true; return nil }
 func TestHTTPSFailsBeforeSendingIfBaseCannotVerifyName(t *testing.T) {
 	forEachStack(t, func(t *testing.T, w *web, stack string) {
 		s := w.serveTLS("users", "10.0.0.1")
-		dialing, proxied := w.trusting(s), w.trusting(s)
+		dialing, legacy, proxied := w.trusting(s), w.trusting(s), w.trusting(s)
+		legacy.DialTLS = func(_, _ string) (net.Conn, error) { return nil, net.ErrClosed } //nolint:staticcheck // applications may still set it
 		dialing.DialTLSContext = dialing.DialContext
 		proxied.Proxy = http.ProxyURL(&url.URL{Scheme: "https", Host: primaryAddr})
 		for name, base := range map[string]http.RoundTripper{
-			"wrapper": wrapper{w.trusting(s)}, "DialTLSContext": dialing, "HTTPS proxy": proxied,
+			"wrapper": wrapper{w.trusting(s)}, "DialTLSContext": dialing, "DialTLS": legacy,
+			"HTTPS proxy": proxied,
 		} {
 			for _, method := range []string{http.MethodGet, http.MethodPost} {
 				body, start := &trackedBody{Reader: strings.NewReader("secret")}, time.Now()
