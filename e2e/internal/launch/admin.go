@@ -14,8 +14,8 @@ import (
 
 // Request sends a request to the admin listener, and returns the response's body. A status other
 // than 200 for GET, or 2xx for other methods, is also an error. The connection is not reused,
-// because the server would count it. If the server requires its local admin token, Request repeats
-// the request with that.
+// because the server would count it. If the server requires its local admin token, or shows more
+// of its status with that, Request repeats the request with the token.
 func (s *Server) Request(method, target, confirm, body string) (string, error) {
 	return s.request(method, target, confirm, body, "")
 }
@@ -31,7 +31,10 @@ func (s *Server) request(method, target, confirm, body, token string) (string, e
 	if confirm != "" {
 		request.Header.Set("Strata-Confirm", confirm)
 	}
-	transport := &http.Transport{DisableKeepAlives: true}
+	if body != "" {
+		request.Header.Set("Expect", "100-continue") // a refusal would interrupt the upload
+	}
+	transport := &http.Transport{DisableKeepAlives: true, ExpectContinueTimeout: s.timeout()}
 	if s.Dial != nil {
 		transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
 			return s.Dial(ctx, addr)
@@ -42,7 +45,7 @@ func (s *Server) request(method, target, confirm, body, token string) (string, e
 		return "", err
 	}
 	defer response.Body.Close()
-	if response.StatusCode == http.StatusUnauthorized && token == "" {
+	if token == "" && (response.StatusCode == http.StatusUnauthorized || target == "/v1/status") {
 		if t, err := localtoken.Read(response.Header.Get(localtoken.Header)); err == nil {
 			return s.request(method, target, confirm, body, t.Value)
 		}
