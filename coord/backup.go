@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/strata-coord/strata/coord/internal/datadir"
 	"github.com/strata-coord/strata/coord/internal/routing"
 	"github.com/strata-coord/strata/internal/auth/aclinherit"
 	"github.com/strata-coord/strata/internal/auth/identity"
+	"github.com/strata-coord/strata/internal/backupscan"
 	"github.com/strata-coord/strata/internal/restorewait"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -40,6 +42,10 @@ type BackupInfo = strong.BackupInfo
 // read.
 var ErrBackup = strong.ErrBackup
 
+// ErrBackupIncomplete indicates that the znodes of eventual routes exceed 700 MiB, so that a backup
+// has only those that an ACL protects. The backup is valid, and worth keeping for its other data.
+var ErrBackupIncomplete = errors.New("the backup is incomplete")
+
 // Backup writes a point-in-time copy of the replicated tree to w, while the cluster continues to
 // serve requests. The backup contains every write that any member acknowledged before the call,
 // which requires a quorum. If stale is true, Backup instead writes this member's local state
@@ -51,8 +57,18 @@ var ErrBackup = strong.ErrBackup
 // directory.
 //
 // Backup returns strata.ErrUnavailable if there is no quorum or a prefix changes its tier
-// meanwhile, or the error of ctx or w.
+// meanwhile, or the error of ctx or w. It returns [ErrBackupIncomplete] together with the
+// BackupInfo, after it has written the backup.
 func (n *Node) Backup(ctx context.Context, w io.Writer, stale bool) (BackupInfo, error) {
+	info, err := n.writeBackup(ctx, w, stale)
+	if err == nil && strings.Contains(info.Omitted, backupscan.OverLimit) {
+		err = fmt.Errorf("coord: %w: it omits %s", ErrBackupIncomplete, info.Omitted)
+	}
+	return info, err
+}
+
+// writeBackup is like Backup, but an incomplete backup is not an error.
+func (n *Node) writeBackup(ctx context.Context, w io.Writer, stale bool) (BackupInfo, error) {
 	if n.forwards() {
 		r, err := n.forward(ctx, forwardRequest{Op: forwardBackup, Stale: stale},
 			func(ctx context.Context, v *voterConn) error { return v.download(ctx, w) })

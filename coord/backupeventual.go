@@ -13,6 +13,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/internal/membership"
 	"github.com/strata-coord/strata/coord/internal/routing"
+	"github.com/strata-coord/strata/internal/backupscan"
 	"github.com/strata-coord/strata/internal/wire"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/eventual"
@@ -82,8 +83,7 @@ func (m *member) collectEventual(routes []routing.Route) *eventualBackup {
 	b := &eventualBackup{znodes: importer.Persistent()}
 	if estimateSavedSize(b.znodes) > maxEventualBytes {
 		b.znodes = importer.Protected()
-		b.omit("the znodes of eventual routes that no ACL protects, because they exceed %d MiB",
-			maxEventualBytes>>20)
+		b.omit("%s, because they exceed %d MiB", backupscan.OverLimit, maxEventualBytes>>20)
 	}
 	stored := len(b.znodes)
 	b.znodes = slices.DeleteFunc(b.znodes, func(z eventual.Imported) bool {

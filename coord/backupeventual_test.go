@@ -227,3 +227,23 @@ func TestRestoreOnNewRouteIsExemptFromValidationRules(t *testing.T) {
 		awaitRestoredValue(t, n, "/app/hosts/a", "not JSON")
 	})
 }
+
+func TestBackupOverEventualLimitIsWrittenButFails(t *testing.T) {
+	longtest.Require(t)
+	withNetwork(t, 1, func(t *testing.T, w *testNetwork) {
+		n := w.addNode(Config{Name: "source", Dir: t.TempDir()})
+		ready(t, n)
+		value := strings.Repeat("x", 1_000_000)
+		for i := range maxEventualBytes/len(value) + 1 {
+			do(t, n.Tier(), 0, createOp(fmt.Sprint("/services/", i), value))
+		}
+
+		var raw bytes.Buffer
+		if _, err := n.Backup(t.Context(), &raw, false); !errors.Is(err, ErrBackupIncomplete) {
+			t.Errorf("Backup = %v, want ErrBackupIncomplete", err)
+		}
+		if _, err := ReadBackup(&raw); err != nil {
+			t.Errorf("ReadBackup = %v, want a valid backup", err)
+		}
+	})
+}

@@ -106,7 +106,7 @@ func (s *forwardServer) execute(
 	case forwardBackup:
 		w := s.pipe(ctx).w
 		defer w.Close()
-		r.Backup, err = n.Backup(ctx, w, q.Stale)
+		r.Backup, err = n.writeBackup(ctx, w, q.Stale)
 	case forwardRestore:
 		in := s.pipe(ctx).r
 		defer in.Close()

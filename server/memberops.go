@@ -32,6 +32,9 @@ func (v *memberBackend) backup(ctx context.Context, w io.Writer, stale bool) err
 		return err
 	}
 	info, err := node.Backup(ctx, w, stale)
+	if errors.Is(err, coord.ErrBackupIncomplete) {
+		err = nil // an error would abort the transfer, and the backup itself describes what it omits
+	}
 	if err == nil {
 		v.srv.log.Info("wrote a backup", "zxid", info.Zxid, "bytes", info.Bytes, "stale", stale)
 	}
