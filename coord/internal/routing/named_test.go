@@ -88,3 +88,21 @@ func TestFirstCommitIsCheckedAgainstNamedRoutes(t *testing.T) {
 		}
 	}
 }
+
+func TestAssumedRoutesYieldToExplicitAndCommittedOnes(t *testing.T) {
+	explicit := testSettings(0, Route{Prefix: "/app", Tier: TierStrong})
+	for name, c := range map[string]struct {
+		cfg  AgreementConfig
+		want string
+	}{
+		"initial":   {AgreementConfig{Initial: testSettings(0)}, "[/=strong /app=eventual]"},
+		"explicit":  {AgreementConfig{Explicit: explicit, Initial: explicit}, "[/=strong /app=strong]"},
+		"committed": {AgreementConfig{Stored: encodedSettings(t, 1, TierStrong)}, "[/=strong /app=strong]"},
+	} {
+		a := newTestAgreement(t, c.cfg)
+		mustSucceed(t, a.AssumeRoutes([]Route{{Prefix: "/app", Tier: TierEventual}}))
+		if got := fmt.Sprint(a.Current().Routes); got != c.want {
+			t.Errorf("%s: routes = %s, want %s", name, got, c.want)
+		}
+	}
+}

@@ -196,3 +196,18 @@ func TestZooCfgWithOneServerAcceptsNoMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestMigrationStartsDespiteFindingsAndReportsTheirSeverity(t *testing.T) {
+	s, _, _ := parse(t, "clientPort=2181\nsslQuorum=true\nweight.1=2\nlocalSessionsEnabled=true")
+	var got []Severity
+	for _, f := range s.Findings {
+		got = append(got, f.Severity)
+	}
+	if want := []Severity{Blocking, Fatal, Caveat}; !slices.Equal(got, want) {
+		t.Errorf("severities = %v, want %v", got, want)
+	}
+	s.Migrating = true
+	if err := s.checkFindings(); err != nil {
+		t.Errorf("checkFindings of a migration = %v, want nil", err)
+	}
+}
