@@ -88,11 +88,12 @@ func (c condition) check(path string, current *tiers.Revision) error {
 	if err := c.headers.Check("write", path, current.Number, exists); err != nil {
 		return err
 	}
+	// The version comes first, because its error is more specific.
+	if c.seen != nil && *c.seen != current.Number && (*c.seen != config.Never || exists) {
+		return &config.ChangedError{Path: path, Seen: *c.seen, Is: *current}
+	}
 	if c.zxid != nil && (!exists || *c.zxid != current.Zxid) {
 		return &config.ChangedError{Path: path, Seen: current.Number, Is: *current}
 	}
-	if c.seen == nil || *c.seen == current.Number || *c.seen == config.Never && !exists {
-		return nil
-	}
-	return &config.ChangedError{Path: path, Seen: *c.seen, Is: *current}
+	return nil
 }
