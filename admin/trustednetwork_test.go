@@ -1,6 +1,10 @@
 package admin
 
-import "testing"
+import (
+	"net/http"
+	"strings"
+	"testing"
+)
 
 func TestRemoteClientsMayUseLocalTokenOnlyOnTrustedNetwork(t *testing.T) {
 	users := func() []User { return []User{{Name: "alice", Role: Changes, Token: "other"}} }
@@ -21,6 +25,29 @@ func TestRemoteClientsMayUseLocalTokenOnlyOnTrustedNetwork(t *testing.T) {
 		}.status(t, h)
 		if code != x.want {
 			t.Errorf("%s: GET /v1/backup = %d %s, want %d", desc, code, text, x.want)
+		}
+	}
+}
+
+func TestOnlyLocalCallersLearnTokenFile(t *testing.T) {
+	h, _ := guardedHandler(t, &Access{
+		LocalToken: "local", LocalTokenFile: "lost.token",
+		StoreLocalToken: func(*http.Request) string { return "stored.token" },
+		Users:           func() []User { return []User{{}} },
+	})
+	for name, x := range map[string]struct {
+		from, host string
+		want       bool
+	}{
+		"local":        {loopbackIP, "localhost", true},
+		"rebound name": {loopbackIP, "page.example", false},
+		"remote":       {remoteIP, "localhost", false},
+	} {
+		code, text := testRequest{
+			method: "GET", path: "/v1/backup", from: x.from, to: x.from, host: x.host, secure: true,
+		}.status(t, h)
+		if code != http.StatusUnauthorized || strings.Contains(text, "stored.token") != x.want {
+			t.Errorf("%s: GET /v1/backup = %d %s, want 401 that names the file: %v", name, code, text, x.want)
 		}
 	}
 }

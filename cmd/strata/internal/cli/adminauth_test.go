@@ -27,6 +27,9 @@ func TestLocalTokenIsSentOnlyToItsListenerAndRepeatsNoChange(t *testing.T) {
 		"refused change": {"POST /closed", false, []string{"POST /closed false", "POST /closed true"}, ""},
 		"body":           {"POST /closed x", false, []string{"GET /v1/access false", "POST /closed truex"}, ""},
 		"forwarded read": {"GET /open", true, []string{"GET /open false"}, ""},
+		"forwarded body": {
+			"POST /closed x", true, []string{"GET /v1/access false"}, "belongs to another listener",
+		},
 		"forwarded, refused": {
 			"GET /closed", true, []string{"GET /closed false"}, "belongs to another listener",
 		},

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/spf13/pflag"
+
 	"github.com/strata-coord/strata/internal/migration"
 )
 
@@ -41,5 +43,19 @@ func TestMigratedMemberHasAdminAPIThatNeedsToken(t *testing.T) {
 		if got := s.listeners.Admin.Loopback == "none"; got != x.wantToken {
 			t.Errorf("%s: local users need a token = %v, want %v", desc, got, x.wantToken)
 		}
+	}
+}
+
+func TestMemberBeingMigratedRequiresLocalToken(t *testing.T) {
+	s, flags := &Member{Migrating: true}, pflag.NewFlagSet("run", pflag.ContinueOnError)
+	s.Register(flags)
+	if err := flags.Parse([]string{"--data-dir", t.TempDir()}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Read(flags); err != nil {
+		t.Fatal(err)
+	}
+	if got := s.ServerConfig().Admin.Loopback; got != "none" {
+		t.Errorf("Admin.Loopback = %q, want none", got)
 	}
 }
