@@ -128,8 +128,6 @@ func (s *importSettings) run(cmd *cobra.Command) (err error) {
 	switch {
 	case s.from == "":
 		return errors.New("--from is required: specify ZooKeeper's dataDir")
-	case s.fromLog == "" && cmd.Flags().Changed("from-log"):
-		return errors.New("--from-log is empty: specify ZooKeeper's dataLogDir, or omit the flag")
 	case s.dataDir == "" && !s.dry:
 		return errors.New("--data-dir is required: specify an empty directory, or use --dry-run")
 	case s.name == "":

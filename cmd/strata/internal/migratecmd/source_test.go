@@ -68,7 +68,6 @@ func TestImportRejectsMissingTransactionLogs(t *testing.T) {
 	check(t, execute(t, NewExport(), "--data-dir", data, "--to", export))
 	check(t, dry(export))
 	wantError(t, dry(export, "--from-log", empty), "no transaction logs")
-	wantError(t, dry(export, "--from-log", ""), "--from-log is empty")
 	// A server that starts from the export rewrites the snapshot, and may log elsewhere.
 	snapshots, err := filepath.Glob(filepath.Join(filesIn(export), "snapshot.*"))
 	check(t, err)
