@@ -259,7 +259,7 @@ func TestFleetDoesNotBootstrapIfSeedIsMember(t *testing.T) {
 	withFleet(t, 7, 3, func(t *testing.T, s *testFleet) {
 		s.tune = func(i int, c *Config) {
 			if i == 0 {
-				c.Role, c.Join = Voter, nil
+				c.Role, c.Join = Voter, []string{c.Bind}
 			}
 		}
 		s.start(0)

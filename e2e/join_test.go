@@ -22,6 +22,9 @@ func roles(s launch.Status) map[string]string {
 	return r
 }
 
+// joinable lets other members join the member of startOne, whose --bind it repeats.
+const joinable = "--join=127.0.0.1:0"
+
 func TestReplicaServesWithoutAVote(t *testing.T) {
 	t.Parallel()
 	voter := startOne(t, joinable)

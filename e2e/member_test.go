@@ -159,9 +159,6 @@ func startOne(t *testing.T, args ...string) *member {
 	return m
 }
 
-// joinable lets other members join the member of startOne, whose --bind it repeats.
-const joinable = "--join=127.0.0.1:0"
-
 func readText(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
