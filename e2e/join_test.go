@@ -106,9 +106,9 @@ func TestFlagsOverrideConfigurationFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.Member != "one" || len(s.Routes) != 2 || s.Routes[1].Prefix != "/anything" ||
+	if s.Member != "one" || len(s.Routes) != 6 || s.Routes[1].Prefix != "/anything" ||
 		s.Routes[1].Tier != "eventual" {
-		t.Errorf("status = %+v, want the name from the flag and the route from the file", s)
+		t.Errorf("status = %+v, want the name from the flag, and the file's route among the defaults", s)
 	}
 	if !strings.Contains(m.Stdout.String(), "/anything") {
 		t.Errorf("stdout lacks the route /anything:\n%s", m.Stdout.String())

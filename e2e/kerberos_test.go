@@ -137,7 +137,9 @@ func TestJavaAndKazooClientsAuthenticateWithKerberos(t *testing.T) {
 		return startAgent(t, cluster{m}, append(args, "--kerberos-keytab", k.file(keytab))...)
 	}
 	short := []string{"--kerberos-remove-host", "--kerberos-remove-realm"}
-	agent, stale := agentWith(m, "zk.keytab", short...), agentWith(m, "stale.keytab")
+	// Only a member that trusts its whole host accepts the principals that an agent forwards.
+	open := start("open", nil, "--insecure-members")
+	agent, stale := agentWith(open, "zk.keytab", short...), agentWith(open, "stale.keytab")
 	// Members do not accept the Kerberos identities of an agent that has credentials.
 	memberFlags, agentFlags := tlsFlags(t)
 	restricted := agentWith(start("secured", agentFlags, memberFlags...), "zk.keytab",
