@@ -306,8 +306,8 @@ class Agent(Member):
 
     def __init__(self, cluster, flags=()):
         self.name, self.ns, self.log = "agent", None, os.path.join(scratch("agent"), "stderr")
-        self.flags = ["--members", ",".join(m.bind for m in cluster), "--zk-listen", "127.0.0.1:0",
-                      "--admin-listen", "127.0.0.1:0", *flags]
+        listed = ["--members", ",".join(m.bind for m in cluster)] if cluster else []
+        self.flags = [*listed, "--zk-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0", *flags]
         self.process = self.zk = self.tls = self.admin = None
 
     def status(self):
