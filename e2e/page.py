@@ -208,7 +208,7 @@ def the_overview_separates_the_cluster_from_the_process():
     cluster = three("--memory-limit", "512MiB")
     client = KazooClient(cluster[1].zk)
     client.start()
-    agent = Agent(cluster).start().ready()
+    agent = Agent(cluster, ["--admin-open-discovery", "register"]).start().ready()
     with Browser(1280, 1000) as page:
         for member, connections in (cluster[0], 0), (cluster[1], 1):
             page.open_as_admin(member)
@@ -224,7 +224,7 @@ def the_overview_separates_the_cluster_from_the_process():
         for process in agent, cluster[0]:
             page.driver.get("http://%s/" % process.admin)
             # A slow disk causes a warning that changes, so only the security warnings are compared.
-            warnings = [w for w in status_warnings(process) if w.startswith("every ")]
+            warnings = [w for w in status_warnings(process) if w.startswith(("every ", "clients without "))]
             assert warnings, "the process has no security warning"
             page.shows("needs", *warnings)
             page.shows("health", "healthy")

@@ -138,7 +138,8 @@ func TestEveryPythonSuiteBelongsToALevel(t *testing.T) {
 	}
 	helpers := []string{
 		"e2e/harness.py", "e2e/kubenodes.py", "e2e/prometheus.py", "e2e/turns.py", "e2e/zkcli.py",
-		"e2e/faults/blackbox/drivers", "e2e/migration/load.py", "e2e/programs", "e2e/testdata",
+		"e2e/faults/blackbox/drivers", "e2e/migration/load.py", "e2e/page_proxy.py",
+		"e2e/programs", "e2e/testdata",
 	}
 	err := fs.WalkDir(os.DirFS("."), "e2e", func(name string, _ fs.DirEntry, err error) error {
 		suite, isPython := strings.CutSuffix(strings.TrimPrefix(name, "e2e/"), ".py")
