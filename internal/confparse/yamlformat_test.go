@@ -7,6 +7,8 @@ import (
 
 	"github.com/goccy/go-yaml/parser"
 	yamlv3 "go.yaml.in/yaml/v3"
+
+	"github.com/strata-coord/strata/internal/textfile"
 )
 
 func TestOrdinaryTextIsFormattedWithoutQuotes(t *testing.T) {
@@ -28,7 +30,7 @@ func FuzzFormatYAMLString(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		src := []byte("key: " + FormatYAMLString(text) + "\n")
 		if !utf8.ValidString(text) {
-			if CheckUTF8(src) == nil {
+			if textfile.CheckUTF8(src) == nil {
 				t.Errorf("%q is valid UTF-8, so it cannot mean %q", src, text)
 			}
 			return
