@@ -81,6 +81,11 @@ func (s *Member) classifyZooKeys() {
 func (s *Member) classify(key string) Finding {
 	bare, prefixed := strings.CutPrefix(key, zooPrefix)
 	rule, value := ruleFor(bare), s.zoo.peek(key)
+	var problem string
+	if rule != nil && rule.problem != nil {
+		problem = rule.problem(s, value)
+	}
+
 	f := Finding{Key: key, Severity: Blocking}
 	switch {
 	case rule == nil:
@@ -90,8 +95,8 @@ func (s *Member) classify(key string) Finding {
 		admitsNone := slices.Contains([]string{"", "false", "need"}, strings.ToLower(value))
 		f.weakens = !admitsNone && !s.zoo.flags.Changed(rule.flag)
 	case prefixed:
-	case rule.problem != nil:
-		f.Reason = rule.problem(s, value)
+	case problem != "":
+		f.Reason = problem
 		f.weakens = rule.weakens != nil && rule.weakens(s, value)
 		if rule.fatal {
 			f.Severity = Fatal

@@ -19,7 +19,7 @@ type zooRule struct {
 	// problem returns how Strata, with the settings s, would differ from ZooKeeper, and the remedy.
 	problem func(s *Member, value string) string
 	fatal   bool   // the operator cannot accept the problem
-	caveat  string // a warning for a migration, unless the value is false
+	caveat  string // a warning for a migration, unless there is a problem or the value is false
 	// weakens, if not nil, reports whether the problem leaves the member less protected.
 	weakens func(s *Member, value string) bool
 
@@ -39,7 +39,8 @@ var zooRules = []zooRule{
 	// Honored by the methods of zooFile.
 	{strict: true, keys: `dataDir dynamicConfigFile clientPort clientPortAddress secureClientPort
 		secureClientPortAddress admin.enableServer admin.serverPort admin.serverAddress
-		ssl.keyStore.location sessionRequireClientSASLAuth enforce.auth.enabled enforce.auth.schemes`},
+		ssl.keyStore.location sessionRequireClientSASLAuth enforce.auth.enabled`},
+	{strict: true, keys: zooSchemes, weakens: regardless, problem: checkEnforcedSchemes},
 	{keys: `server.* quorumListenOnAllIPs ssl.keyStore.password ssl.trustStore.password`},
 
 	// Honored through a flag.
@@ -108,9 +109,12 @@ var zooRules = []zooRule{
 	{keys: "ssl.context.supplier.class", weakens: withTLS,
 		problem: always("Strata cannot load Java classes")},
 	{keys: "ssl.crl ssl.ocsp", isSwitch: true, weakens: withClientCertificates,
-		problem: ifValue("true", "Strata does not fetch revocations: append the revocation lists to a PEM file for --tls-ca")},
+		problem: checkRevocations, caveat: "Strata does not fetch revocations: keep the lists in --tls-ca up to date"},
 	{keys: "ssl.clientHostnameVerification", isSwitch: true, weakens: withClientCertificates,
-		problem: ifValue("true", "Strata does not compare a client's certificate with its address")},
+		problem: checkClientHostnames},
+	{keys: "ssl.protocol", weakens: regardless, problem: checkProtocol},
+	{keys: "ssl.ciphersuites", weakens: regardless, problem: checkCipherSuites,
+		caveat: "Strata uses the default cipher suites of Go"},
 	{keys: "ssl.enabledProtocols", problem: func(_ *Member, list string) string {
 		if slices.Contains(splitList(list), "TLSv1.2") {
 			return ""
@@ -126,26 +130,15 @@ var zooRules = []zooRule{
 		}
 		return "members would not authenticate each other: set --key-file"
 	}},
-	{keys: "sslQuorum", isSwitch: true, weakens: regardless, problem: func(s *Member, value string) string {
-		if s.memberTLS.Cert != "" || !strings.EqualFold(value, "true") {
-			return ""
-		}
-		return `members would not use TLS with each other: create certificates with "strata ca", and set --member-tls-cert`
-	}},
-	{keys: "admin.forceHttps admin.needClientAuth", isSwitch: true, weakens: regardless, problem: func(s *Member, value string) string {
-		c := &s.listeners
-		if c.AdminListen == "" || c.Admin.CertFile != "" || !strings.EqualFold(value, "true") {
-			return ""
-		}
-		return "the admin API would not use TLS: set --admin-tls-cert and --admin-tls-key"
-	}},
+	{keys: "sslQuorum", isSwitch: true, weakens: regardless, problem: checkQuorumTLS},
+	{keys: "admin.forceHttps", isSwitch: true, weakens: regardless, problem: checkAdminTLS},
+	{keys: "admin.needClientAuth", isSwitch: true, weakens: regardless, problem: checkAdminClientAuth},
 
 	// Harmless, with a caveat.
 	{keys: "localSessionsEnabled", caveat: "local sessions are not on disk, and will expire"},
 	{keys: "readonlymode.enabled", caveat: "a server that misses the cutover can serve old data"},
 	{keys: "metricsProvider.className", caveat: "Strata serves its metrics at /metrics on --admin-listen"},
 	{keys: "admin.commandURL", caveat: "Strata serves the commands at /commands"},
-	{keys: "ssl.ciphersuites", caveat: "Strata uses the default cipher suites of Go"},
 
 	// Harmless: replication, and authentication between servers, which the cluster key replaces.
 	{keys: `initLimit syncLimit connectToLearnerMasterLimit electionAlg electionPortBindRetry peerType
@@ -170,7 +163,7 @@ var zooRules = []zooRule{
 	// Harmless: diagnostics, and details of the admin server and of Java's TLS and SASL.
 	{keys: `metricsProvider.* audit.impl.class jvm.pause.* jmx.log4j.* pathStats.* messageTracker.*
 		traceFile admin.idleTimeout admin.httpVersion admin.portUnification admin.rateLimiterIntervalInMS
-		ssl.protocol ssl.keyStore.type ssl.trustStore.type ssl.hostnameVerification ssl.sslProvider
+		ssl.keyStore.type ssl.trustStore.type ssl.hostnameVerification ssl.sslProvider
 		ssl.allowReverseDnsLookup ssl.handshakeDetectionTimeoutMillis client.certReload fips-mode
 		kerberos.minReLoginTimeMs kinit`},
 	// Harmless: keys that are common in servers' files, although servers do not read them.

@@ -23,8 +23,9 @@ func TestUnknownAndUnsupportedZooCfgKeysAreReported(t *testing.T) {
 		{lines: "mystery=secret", blocking: "mystery"},
 		{lines: "SnapCount=9", blocking: "SnapCount"},
 		{lines: "skipACL=yes", blocking: "skipACL"},
-		{lines: "sslQuorum=true", blocking: "sslQuorum"},
-		{lines: "sslQuorum=true", flags: "--member-tls-cert=c.pem"},
+		{lines: "sslQuorum=true"},
+		{lines: "sslQuorum=true", flags: "--join=127.0.0.1:1", blocking: "sslQuorum"},
+		{lines: "sslQuorum=true", flags: "--join=127.0.0.1:1 --member-tls-cert=c.pem"},
 		{lines: "authProvider.1=com.example.SASLAuthenticationProvider", flags: "--sasl-users=u",
 			blocking: "authProvider.1"},
 		{lines: provider + "SASLAuthenticationProvider", blocking: "authProvider.1"},
@@ -131,12 +132,25 @@ func TestOnlyFindingsThatWeakenSecurityPreventStart(t *testing.T) {
 	const (
 		port = "secureClientPort=2281\nssl.keyStore.location=k.jks\n"
 		tls  = port + "ssl.trustStore.location=t.jks\n"
+		gcm  = "ssl.ciphersuites=TLS_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256"
+		sasl = "sessionRequireClientSASLAuth=true\nenforce.auth.enabled=true\nenforce.auth.schemes="
+
+		adminMutual = "admin.forceHttps=true\nadmin.needClientAuth=true"
+		adminTLS    = "--admin-tls-cert=c.pem --admin-tls-key=k.pem"
+		optionalTLS = "--join=127.0.0.1:1 --key-file=k --member-tls-cert=c.pem --member-tls-optional"
 	)
+	withoutCRL := "--tls-ca=" + tempFile(t, "-----BEGIN CERTIFICATE-----\n")
+	withCRL := "--tls-ca=" + tempFile(t, "-----BEGIN X509 CRL-----\n")
 	for _, c := range []struct{ lines, flags, refused string }{
 		{lines: port, refused: "ssl.clientAuth"},
-		{lines: "sslQuorum=true", refused: "sslQuorum"},
+		{lines: "sslQuorum=true", flags: "--join=127.0.0.1:1", refused: "sslQuorum"},
+		{lines: "sslQuorum=true", flags: optionalTLS, refused: "sslQuorum"},
 		{lines: "admin.forceHttps=true", refused: "admin.forceHttps"},
-		{lines: "admin.needClientAuth=true", refused: "admin.needClientAuth"},
+		{lines: adminMutual, flags: adminTLS + " --trust-loopback", refused: "admin.needClientAuth"},
+		{lines: sasl + "digest", flags: "--sasl-users=u", refused: "enforce.auth.schemes"},
+		{lines: tls + "ssl.crl=true", flags: withoutCRL, refused: "ssl.crl"},
+		{lines: tls + "ssl.protocol=TLSv1.3", refused: "ssl.protocol"},
+		{lines: tls + gcm, refused: "ssl.ciphersuites"},
 		{lines: "DigestAuthenticationProvider.enabled=false", refused: "DigestAuthenticationProvider.enabled"},
 		{lines: "zookeeper.reconfigEnabled=true", refused: "zookeeper.reconfigEnabled"},
 		{lines: tls + "zookeeper.ssl.clientAuth=want", refused: "zookeeper.ssl.clientAuth"},
@@ -151,6 +165,19 @@ func TestOnlyFindingsThatWeakenSecurityPreventStart(t *testing.T) {
 
 		{lines: "quorum.auth.serverRequireSasl=true", flags: "--join=127.0.0.1:1 --key-file=k"},
 		{lines: "quorum.auth.serverRequireSasl=true"},
+		{lines: "sslQuorum=true"},
+		{lines: "sslQuorum=true\nportUnification=true", flags: optionalTLS},
+		{lines: "admin.needClientAuth=true", flags: "--trust-loopback"},
+		{lines: adminMutual, flags: adminTLS},
+		{lines: sasl + "sasl", flags: "--sasl-users=u"},
+		{lines: sasl + "digest", flags: "--enforce-auth-schemes=digest"},
+		{lines: tls + "ssl.crl=true\nssl.ocsp=true", flags: withCRL},
+		{lines: tls + "ssl.clientHostnameVerification=true\nssl.hostnameVerification=false"},
+		{lines: tls + "ssl.protocol=TLSv1.2"},
+		{lines: tls + "ssl.protocol=TLSv1.3\nssl.enabledProtocols=TLSv1.2,TLSv1.3"},
+		{lines: tls + gcm + ",TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA"},
+		{lines: tls + "ssl.ciphersuites="},
+		{lines: "ssl.protocol=TLSv1.3\n" + gcm},
 		{lines: "mystery=1\nskipACL=yes\nweight.1=2\nsuperUser=ops\nauthProvider.1=Mine\nsslQuorum=false"},
 		{lines: "ssl.crl=true\nssl.enabledProtocols=TLSv1.3\nssl.context.supplier.class=Mine"},
 		{lines: "zookeeper.reconfigEnabled=false"},
@@ -198,7 +225,7 @@ func TestZooCfgWithOneServerAcceptsNoMembers(t *testing.T) {
 }
 
 func TestMigrationStartsDespiteFindingsAndReportsTheirSeverity(t *testing.T) {
-	s, _, _ := parse(t, "clientPort=2181\nsslQuorum=true\nweight.1=2\nlocalSessionsEnabled=true")
+	s, _, _ := parse(t, "clientPort=2181\nadmin.forceHttps=true\nweight.1=2\nssl.ciphersuites=A")
 	var got []Severity
 	for _, f := range s.Findings {
 		got = append(got, f.Severity)
