@@ -22,13 +22,7 @@ const exampleAdminUser = "alice: {role: change, token: SECRET}"
 func followAdminUsers(path string, log *slog.Logger) (*reload.Value[[]admin.User], error) {
 	format := authfile.Format[admin.User]{
 		Example: exampleAdminUser,
-		Parse: func(name string, value ast.Node) ([]admin.User, error) {
-			users, err := parseAdminUser(name, value)
-			if err != nil {
-				return nil, fmt.Errorf("user %q: %w", name, err)
-			}
-			return users, nil
-		},
+		Parse:   parseAdminUser,
 		Claims: func(u admin.User) []authfile.Claim {
 			return []authfile.Claim{
 				{Conflict: "the same token", Key: u.Token, Value: u.Name},
@@ -59,7 +53,6 @@ func parseAdminUser(name string, value ast.Node) (users []admin.User, err error)
 		values, list, err := confparse.YAMLScalars(f.Value)
 		switch {
 		case err == nil && !list && values[0] == "":
-			// Do not quote the key, because it may be a token that lacks its key.
 			return nil, errors.New("a key has no value: want role, token or certificate, each with a value")
 		case seen[key]:
 			return nil, fmt.Errorf("the key %s is repeated", key)
@@ -68,7 +61,7 @@ func parseAdminUser(name string, value ast.Node) (users []admin.User, err error)
 				return nil, err
 			}
 		case key != "role" && key != "certificate":
-			return nil, fmt.Errorf("unknown key %q: want role, token or certificate", key)
+			return nil, errors.New("unknown key: want role, token or certificate")
 		case err != nil || list:
 			return nil, fmt.Errorf("setting %s: want one value", key)
 		case key == "role":
@@ -83,9 +76,9 @@ func parseAdminUser(name string, value ast.Node) (users []admin.User, err error)
 
 	switch {
 	case u.Role == 0:
-		return nil, errors.New("has no role: want read, register, app, backup or change")
+		return nil, errors.New("the user has no role: want read, register, app, backup or change")
 	case !seen["token"] && u.Subject == "":
-		return nil, errors.New("has neither a token nor a certificate")
+		return nil, errors.New("the user has neither a token nor a certificate")
 	}
 	for _, token := range tokens {
 		u.Token = token
@@ -98,8 +91,7 @@ func parseRole(name string) (admin.Role, error) {
 	roles := []admin.Role{admin.Reads, admin.Registers, admin.App, admin.BacksUp, admin.Changes}
 	i := slices.IndexFunc(roles, func(r admin.Role) bool { return r.String() == name })
 	if i < 0 {
-		// Quote only the start, because the token follows if the comma after the role is missing.
-		return 0, fmt.Errorf("unknown role %.10q: want read, register, app, backup or change", name)
+		return 0, errors.New("unknown role: want read, register, app, backup or change")
 	}
 	return roles[i], nil
 }

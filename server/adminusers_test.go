@@ -29,12 +29,19 @@ func readAdminUsers(t *testing.T, text string) ([]admin.User, error) {
 func TestInvalidAdminUsersAreRejectedWithoutLeakingTokens(t *testing.T) {
 	for text, want := range map[string]string{
 		"alice": "want lines", "alice: {": "line 1",
-		"alice: secret-secret-secret":                      "alice",
+		"alice: secret-secret-secret":                      "line 1: want lines",
 		"alice: {role: read}":                              "neither a token",
 		"alice: {token: secret-secret-secret}":             "no role",
-		"alice: {role: root, token: secret-secret-secret}": `"root"`,
+		"alice: {role: root, token: secret-secret-secret}": "unknown role",
 		"alice: {role: read, token: secret}":               "16",
-		"alice: {role: read, tokn: secret-secret-secret}":  `"tokn"`,
+		"alice: {role: read, tokn: secret-secret-secret}":  "unknown key",
+		"bob:{token:secret-secret-secret, role: change}":   "line 1",
+		"secret-secret-secret:":                            "line 1",
+		"secret-secret-secret: {role: read, certificate: CN=a}\n" +
+			"b: {role: app, certificate: CN=a}": "line 1",
+		"alice: {role: secret-secret-secret}":            "unknown role",
+		"alice: {token:secret-secret-secret role: read}": "line 1",
+		"alice: {role: read, secret-secret-secret: x}":   "unknown key",
 		"alice: {role: read, token: secret-secret-secret}\n" +
 			"bob: {role: read, token: secret-secret-secret}": "line 2",
 		"a: {role: read, certificate: CN=a}\n" +

@@ -20,7 +20,9 @@ import (
 type Format[C comparable] struct {
 	// Example is a valid line, for error messages.
 	Example string
-	// Parse returns the credentials of one entry. Its errors must not contain a secret.
+	// Parse returns the credentials of one entry. Its errors must not quote the file, not even the
+	// name or a key: after a typo such as "bob:{token:SECRET, role: read}", any text can be a secret.
+	// The caller adds the line number.
 	Parse func(name string, value ast.Node) ([]C, error)
 	// Claims, if not nil, returns the claims of a credential.
 	Claims func(C) []Claim
@@ -74,6 +76,9 @@ func Follow[C comparable, T any](
 
 		if len(faults) > 0 {
 			return index(credentials), reload.Partial{Err: faults}
+		}
+		if len(credentials) == 0 {
+			log.Warn("the credentials file has no users, so it authenticates no client", "file", path)
 		}
 		return index(credentials), nil
 	}, log)

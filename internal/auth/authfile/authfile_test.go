@@ -28,9 +28,11 @@ func TestPasswordFileIsParsedWithoutLeakingPasswords(t *testing.T) {
 		"- bob: hunter2\n": "USER: PASSWORD",
 		"bob hunter2\n":    "USER: PASSWORD", "bob:\n": "no password",
 		"bob: hunter2\nbob: hunter2\n": "same name", "bob: [hunter2]\n": "one password",
-		"bob/x: hunter2\n": "bob/x", "bob@R: hunter2\n": "at sign", "bob: \"hunter2": "line 1",
-		"'': hunter2\n":          "must not be empty",
-		"bob: hunter2\n  x: y\n": "", "bob:hunter2:\n": "no password",
+		"bob/x: hunter2\n": "slash", "bob@R: hunter2\n": "at sign", "bob: \"hunter2": "line 1",
+		"bob:hunter2@x: y\n": "line 1", "bob:hunter2: [x]\n": "line 1",
+		"bob:hunter2: x\nbob:hunter2: y\n": "same name",
+		"'': hunter2\n":                    "must not be empty",
+		"bob: hunter2\n  x: y\n":           "", "bob:hunter2:\n": "no password",
 	} {
 		if _, err := read(text); err == nil || !strings.Contains(err.Error(), want) ||
 			!strings.Contains(err.Error(), file) || strings.Contains(err.Error(), "hunter2") {

@@ -95,8 +95,7 @@ func (f Format[C]) markConflicts(entries []*entry[C]) {
 		for _, a := range all {
 			i := slices.IndexFunc(all, func(b claimant) bool { return b.value != a.value })
 			if i >= 0 && a.mistake == nil {
-				a.mistake = fmt.Errorf("user %q and the user at line %d have %s", a.name, all[i].line,
-					k.conflict)
+				a.mistake = fmt.Errorf("this user and the user at line %d have %s", all[i].line, k.conflict)
 			}
 		}
 	}

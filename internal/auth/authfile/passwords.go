@@ -2,7 +2,6 @@ package authfile
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"strings"
 
@@ -31,11 +30,11 @@ func parseLogin(user string, value ast.Node) ([]login, error) {
 	password, list, err := confparse.YAMLScalars(value)
 	switch {
 	case err != nil || list:
-		return nil, fmt.Errorf("user %q: want one password", user)
-	case password[0] == "": // the name is not quoted, because "bob:secret:" is one name
+		return nil, errors.New("want one password")
+	case password[0] == "":
 		return nil, errors.New("the user has no password")
 	case user == "" || strings.ContainsAny(user, "/@"):
-		return nil, fmt.Errorf("user %q: a name must not be empty or contain a slash or an at sign", user)
+		return nil, errors.New("a user name must not be empty or contain a slash or an at sign")
 	case strings.ContainsAny(user+password[0], "\x00\ufffd"): // the parser replaces invalid bytes
 		return nil, errors.New("the entry is not valid UTF-8: save the file as UTF-8")
 	}

@@ -84,6 +84,30 @@ func TestFileWithUnsafeModeOnlyRemovesUsers(t *testing.T) {
 	}
 }
 
+func TestFileWithoutUsersIsLoggedAtStartAndReload(t *testing.T) {
+	const warning = "the credentials file has no users"
+	path, _ := followFile(t, "# none\n")
+	var log strings.Builder
+	v, err := FollowPasswords(path, slog.New(slog.NewTextHandler(&log, nil)))
+	if err != nil || strings.Count(log.String(), warning) != 1 {
+		t.Fatalf("FollowPasswords = %v with the log %q, want nil and one warning", err, &log)
+	}
+
+	for _, step := range []struct {
+		text            string
+		users, warnings int
+	}{{"bob: x\n", 1, 0}, {"# none\n", 0, 1}} {
+		log.Reset()
+		writeFile(t, path, step.text)
+		if err := v.Reload(); err != nil || v.ReloadErr() != nil || len(v.Get()) != step.users {
+			t.Errorf("%q: Reload = %v with the users %q, want nil and %d", step.text, err, v.Get(), step.users)
+		}
+		if got := strings.Count(log.String(), warning); got != step.warnings {
+			t.Errorf("%q: log = %q, want %d warnings", step.text, &log, step.warnings)
+		}
+	}
+}
+
 func TestFaultyEntryFailsStartAndIsIgnoredByReload(t *testing.T) {
 	type users = map[string]string
 	for text, want := range map[string]struct {
@@ -97,7 +121,6 @@ func TestFaultyEntryFailsStartAndIsIgnoredByReload(t *testing.T) {
 		"# Z\xfcrich\nbob: x\n":            {users{"bob": "x"}, ""},
 		"ann: x\nbob: !ENV hunter2\n":      {users{"ann": "x"}, "line 2: the YAML tag"},
 		"bob: &hunter2\nann: x\n":          {users{"ann": "x"}, "line 1: the YAML anchor"},
-		"# none\n":                         {nil, ""},
 		"ann: x\nbob:\n":                   {users{"ann": "x"}, "line 2: the user has no password"},
 		"bob: [hunter2]\nann: x\n":         {users{"ann": "x"}, "want one password"},
 		"bob@R: hunter2\nann: x\n":         {users{"ann": "x"}, "at sign"},

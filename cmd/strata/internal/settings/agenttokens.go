@@ -2,6 +2,7 @@ package settings
 
 import (
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"log/slog"
 
@@ -20,12 +21,12 @@ type agentToken struct{ name, token string }
 
 // parseAgentTokens parses an entry NAME: TOKEN, or NAME: [TOKEN, ...].
 func parseAgentTokens(name string, value ast.Node) (parsed []agentToken, err error) {
-	if err := certs.CheckName(name); err != nil {
-		return nil, err
+	if certs.CheckName(name) != nil { // its error quotes the name
+		return nil, errors.New(`invalid agent name: want a name that "strata ca --agent" accepts, of letters, digits and -_.@`)
 	}
 	tokens, err := authfile.Tokens(value)
 	if err != nil {
-		return nil, fmt.Errorf("agent %s: %w", name, err)
+		return nil, err
 	}
 	for _, token := range tokens {
 		parsed = append(parsed, agentToken{name, token})

@@ -9,7 +9,9 @@ import (
 
 func TestInvalidAgentTokensAreRejectedWithoutLeakingTokens(t *testing.T) {
 	for text, want := range map[string]string{
-		"web: short": "16 printable", "a b: token-of-16-letters": "invalid certificate name",
+		"web: short": "16 printable", "a b: token-of-16-letters": "line 1: invalid agent name",
+		"web:token-of-16-letters: x": "invalid agent name", "token-of-16-letters:": "line 1",
+		"token-of-16-letters: short":                        "16 printable",
 		"web: token-of-16-letters\ndb: token-of-16-letters": "the same token",
 		"web: {token: token-of-16-letters}":                 "want a token",
 	} {
