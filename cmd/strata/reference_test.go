@@ -74,7 +74,7 @@ keeps waiting. To limit the wait, pass ''--timeout'', or ''--wait'' for ''strata
 | 3 | The znode, release, service or instance does not exist. For ''status'': the process is not ready, is stalled, or has no quorum. |
 | 4 | A validation rule or a concurrent change rejected the operation, or a rollout was paused or rolled back. |
 
-[''strata lock''](#strata-lock), [''strata outcome''](#strata-outcome) and [''strata verify''](#strata-verify) have their own exit codes.
+[''strata backup --detailed-exit-code''](#strata-backup), [''strata lock''](#strata-lock), [''strata outcome''](#strata-outcome) and [''strata verify''](#strata-verify) have their own exit codes.
 
 `
 

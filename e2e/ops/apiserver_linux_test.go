@@ -216,3 +216,13 @@ func (k kubernetes) runBackupJob() {
 	k.await("podman run --rm"+k.podCommand("backup", k.podSpec("cronjob/strata-backup")),
 		"backup: /backups/strata-")
 }
+
+// expectFailedBackupIsRetried runs the CronJob's pod while no member is running, and checks that
+// its exit code does not fail the Job.
+func (k kubernetes) expectFailedBackupIsRetried() {
+	k.t.Helper()
+	k.expect("podman run --rm"+k.podCommand("backup", k.podSpec("cronjob/strata-backup"))+
+		` || echo "exit code $?"`, "exit code 75")
+	const codes = "{.spec.jobTemplate.spec.podFailurePolicy.rules[*].onExitCodes}"
+	k.expect("kubectl get cronjob/strata-backup -o 'jsonpath="+codes+"'", `"operator":"In","values":[1]`)
+}

@@ -141,6 +141,7 @@ func testChart(t *testing.T, g *guide.Page) {
 		k.apply(g.Block(t, key))
 	}
 	k.expect("kubectl get networkpolicy/strata-agent -o jsonpath={.spec.ingress}", `"shop"`)
+	k.expectFailedBackupIsRetried()
 	k.startPods("statefulset/strata", "strata-0", "strata-1", "strata-2")
 	k.startPods("daemonset/strata-agent", "agent")
 	k.await(podmanExec(g.Block(t, "-- strata status")), "")

@@ -3,6 +3,7 @@ package clustercmd
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -11,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 )
 
 // Release 0.11.0 wrote the backup in testdata, at a member with 740 MB of eventual znodes.
@@ -30,7 +33,7 @@ func TestBackupOverEventualLimitIsStoredButFails(t *testing.T) {
 		var stdout bytes.Buffer
 		cmd := NewBackup()
 		cmd.SilenceUsage = true
-		cmd.SetArgs(append(args, "--admin", member.URL))
+		cmd.SetArgs(append(args, "--detailed-exit-code", "--admin", member.URL))
 		cmd.SetOut(&stdout)
 		cmd.SetErr(io.Discard)
 		if err := cmd.ExecuteContext(t.Context()); err == nil || !strings.Contains(err.Error(), "700 MiB") {
@@ -59,5 +62,46 @@ func TestBackupOverEventualLimitIsStoredButFails(t *testing.T) {
 	}
 	if kept, err := os.ReadDir(dir); err != nil || len(kept) != 1 || kept[0].Name() == earlier {
 		t.Errorf("the directory has %v, %v, want only the new backup", kept, err)
+	}
+}
+
+func TestDetailedExitCodeMarksBackupThatWasNotStored(t *testing.T) {
+	backup, err := os.ReadFile("testdata/overlimit.strata")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, handler := range map[string]http.HandlerFunc{
+		"lost connection": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"no quorum": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "no quorum", http.StatusServiceUnavailable)
+		},
+		"broken download": func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = w.Write(backup[:len(backup)/2]) // the command verifies the content
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			member := httptest.NewServer(handler)
+			defer member.Close()
+			run := func(flags ...string) (string, error) {
+				var stderr strings.Builder
+				cmd := NewBackup()
+				cmd.SilenceUsage, cmd.SilenceErrors = true, true
+				cmd.SetArgs(append(flags, t.TempDir(), "--keep=1", "--admin", member.URL))
+				cmd.SetErr(&stderr)
+				err := cmd.ExecuteContext(t.Context())
+				return stderr.String(), err
+			}
+
+			if _, err := run(); err == nil || errors.As(err, new(cli.ExitCode)) {
+				t.Errorf("backup = %v, want an error without an exit code", err)
+			}
+			stderr, err := run("--detailed-exit-code")
+			if !errors.Is(err, cli.ExitCode(75)) {
+				t.Errorf("backup --detailed-exit-code = %v, want exit code 75", err)
+			}
+			if !strings.HasPrefix(stderr, "strata: ") {
+				t.Errorf("stderr = %q, want the cause", stderr)
+			}
+		})
 	}
 }

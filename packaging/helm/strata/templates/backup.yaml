@@ -12,8 +12,8 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      # Retry only a pod that was evicted or killed. A command that exits with 1 may have stored an
-      # incomplete backup, and each retry would delete another complete one.
+      # With --detailed-exit-code, a command that has stored no backup exits with 75, and is retried.
+      # After status 1, each retry would store an incomplete backup and delete a complete one.
       backoffLimit: 4
       podFailurePolicy:
         rules:
@@ -39,6 +39,7 @@ spec:
                 - backup
                 - /backups
                 - --keep={{ int $backup.keep }}
+                - --detailed-exit-code
                 - --admin=https://{{ $name }}-admin:8080
                 - --admin-cert=/etc/strata/cert.pem
                 - --admin-key=/etc/strata/key.pem
