@@ -37,7 +37,7 @@ func (v *Value[T]) decode(data []byte, into *T) (err error) {
 //
 // A time.Duration is written with a unit, such as "30s". JSON and TOML also accept nanoseconds
 // without a unit, except from 1 to 999,999, which rarely means nanoseconds. Durations in that range
-// are encoded as strings.
+// are encoded as strings, except inside a type that has its own marshaler or UnmarshalJSON.
 //
 // YAML may use anchors and merge keys. A string field receives 1.10 as written, not as 1.1. A
 // numeric field may accept a quoted number, such as "5000".

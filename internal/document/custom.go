@@ -74,18 +74,6 @@ func (d *decoder) decodeCustom(n *Node, v reflect.Value) (handled bool, err erro
 	return false, nil
 }
 
-// needsUnit reports whether a duration of this many nanoseconds must be written with a unit in JSON
-// and TOML. Go's encoders write nanoseconds, but a person who writes 30 means a larger unit.
-func needsUnit(nanoseconds float64) bool {
-	return 0 < nanoseconds && nanoseconds < float64(time.Millisecond)
-}
-
-// hasShortDuration reports whether an encoded tree contains a duration that needs a unit.
-func hasShortDuration(n *Node) bool {
-	d, _ := n.native.(time.Duration)
-	return needsUnit(float64(d)) || slices.ContainsFunc(n.Items, hasShortDuration)
-}
-
 func setTime(n *Node, t *time.Time) bool {
 	switch local := n.native.(type) {
 	case toml.LocalTime:
@@ -142,7 +130,7 @@ func (e *encoder) encodeCustom(v reflect.Value) (*Node, error) {
 	switch p := source.(type) {
 	case *time.Duration:
 		n := stringNode(p.String())
-		if e.format != YAML && !needsUnit(float64(*p)) {
+		if e.format != YAML && (e.bareDurations || !needsUnit(float64(*p))) {
 			n = unquote(stringNode(fmt.Sprint(int64(*p)))) // nanoseconds, as encoding/json writes them
 		}
 		n.native = *p

@@ -14,11 +14,11 @@ import (
 // Encode returns v as a document. DotEnv supports only map[string]string.
 func Encode(v any, f Format) (data []byte, err error) {
 	defer finish(&f, &err)
-	n, err := toTree(v, f, nil)
-	switch {
-	case err == nil && hasShortDuration(n): // the libraries would write it without a unit
-	case f == JSON:
-		data, err = json.Marshal(v)
+	switch f {
+	case JSON:
+		if data, err = json.Marshal(v); err != nil {
+			return nil, err
+		}
 		if string(data) == "null" { // would be rejected as an empty document
 			switch reflect.ValueOf(v).Kind() {
 			case reflect.Map:
@@ -27,10 +27,15 @@ func Encode(v any, f Format) (data []byte, err error) {
 				return []byte("[]"), nil
 			}
 		}
-		return data, err
-	case f == TOML:
-		return toml.Marshal(v)
-	case err != nil:
+		return addUnits(data, v, f)
+	case TOML:
+		if data, err = toml.Marshal(v); err != nil {
+			return nil, err
+		}
+		return addUnits(data, v, f)
+	}
+	n, err := toTree(v, f, nil)
+	if err != nil {
 		return nil, err
 	}
 	return (&Document{Syntax: f, format: f}).render(merger{format: f}.prune(n))
@@ -63,6 +68,8 @@ type encoder struct {
 	fieldCache
 	depth     int
 	originals originalStrings // may be nil
+
+	bareDurations bool // the current value is inside a type with UnmarshalJSON
 }
 
 func (e *encoder) encode(v reflect.Value) (*Node, error) {
@@ -86,6 +93,10 @@ func (e *encoder) encode(v reflect.Value) (*Node, error) {
 			e.originals[n] = v.String()
 		}
 		return n, err
+	}
+	if !e.bareDurations && e.unmarshalsJSON(v.Type()) {
+		e.bareDurations = true
+		defer func() { e.bareDurations = false }()
 	}
 
 	switch kind := v.Kind(); {
@@ -173,11 +184,7 @@ func (e *encoder) encodeStruct(v reflect.Value) (*Node, error) {
 			}
 			continue
 		case e.isQuoted(f, value.Type()) && item.Kind != Null:
-			quoted := stringNode(string(appendJSON(nil, item)))
-			if hasShortDuration(item) {
-				quoted.native = item.native
-			}
-			item = quoted
+			item = stringNode(string(appendJSON(nil, item)))
 		}
 		item.omittable, item.flow = omittable, f.has("flow")
 		n.set(f.name, item)
