@@ -2,11 +2,11 @@ package discovery
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/servicedir"
+	"github.com/strata-coord/strata/internal/auth/aclcheck"
 	"github.com/strata-coord/strata/internal/notify"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -83,18 +83,10 @@ func mergeEvent(name string, n znodeUpdate, ev *tiers.Event) znodeUpdate {
 		// from null data, or an instance from the znode of a nested service.
 		ambiguous := ev.Data == nil || servicedir.HasMarker(ev.Data) ||
 			!bytes.HasPrefix(ev.Data, []byte("{")) && servicedir.MayBeNested(name)
-		n = znodeUpdate{data: ev.Data, read: ambiguous || !isWorldReadable(ev.ACL)}
+		public := len(ev.ACL) > 0 && aclcheck.IsWorldReadable(ev.ACL) // an event may lack the ACL
+		n = znodeUpdate{data: ev.Data, read: ambiguous || !public}
 	}
 	return n
-}
-
-var anybody = tiers.Identity{Scheme: "world", ID: "anyone"}
-
-// isWorldReadable reports whether the ACL lets every client read the znode.
-func isWorldReadable(acl []tiers.ACL) bool {
-	return slices.ContainsFunc(acl, func(a tiers.ACL) bool {
-		return a.Perms&tiers.PermRead != 0 && a.Who == anybody
-	})
 }
 
 // take returns and clears the pending changes. The number of known instances becomes the limit on

@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/discovery"
+	"github.com/strata-coord/strata/internal/auth/aclcheck"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
@@ -166,9 +167,7 @@ func (r *renderer) recordACL(path string, stat tiers.Stat, readACL func() (tiers
 		state = aclState{stat: stat}
 		switch acl, err := readACL(); {
 		case err == nil:
-			state.protected = !slices.ContainsFunc(acl.ACL, func(a tiers.ACL) bool {
-				return a.Who == tiers.Anyone && a.Perms&tiers.PermRead != 0
-			})
+			state.protected = len(acl.ACL) == 0 || !aclcheck.IsWorldReadable(acl.ACL)
 		case !stagedOnly || !errors.Is(err, tiers.ErrNoNode):
 			return err
 		}

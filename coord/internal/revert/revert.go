@@ -19,6 +19,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/strata-coord/strata/internal/auth/aclcheck"
 	"github.com/strata-coord/strata/internal/manifest"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -49,7 +50,7 @@ func ReadVersion(ctx context.Context, t tiers.Tier, path string, number int64) (
 // CheckOverwrite returns [tiers.ErrNoAuth] if restoring an earlier version to the existing znode at
 // path would reveal it to clients that could not read it before.
 func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tiers.View) error {
-	if worldReadable(version.ACL) {
+	if aclcheck.IsWorldReadable(version.ACL) {
 		return nil
 	}
 	current, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Fresh: true})
@@ -60,7 +61,7 @@ func CheckOverwrite(ctx context.Context, t tiers.Tier, path string, version *tie
 	// administrators can do that. They are not if the znode was deleted and recreated, which any
 	// client with access to the parent may have done.
 	recreated := version.History[0].Zxid < current.Stat.Czxid
-	if worldReadable(current.ACL) || recreated && addsReaders(version.ACL, current.ACL) {
+	if aclcheck.IsWorldReadable(current.ACL) || recreated && addsReaders(version.ACL, current.ACL) {
 		return fmt.Errorf("%w: version %d of %s is protected, and the current ACL would disclose it: restrict the ACL, or set the value explicitly", tiers.ErrNoAuth,
 			version.History[0].Number, path)
 	}
@@ -88,7 +89,7 @@ func RecreateACL(
 			return nil, err
 		}
 		stored := deletion.ACL
-		if worldReadable(stored) && !worldReadable(version.ACL) {
+		if aclcheck.IsWorldReadable(stored) && !aclcheck.IsWorldReadable(version.ACL) {
 			stored = version.ACL
 		}
 		if stored, err = requireUnredacted(path, stored); err != nil {
@@ -156,12 +157,6 @@ func RetireKey(path string, data []byte) []byte {
 	}
 	m.ACL = -1
 	return m.Encode(path)
-}
-
-func worldReadable(acl []tiers.ACL) bool {
-	return len(acl) == 0 || slices.ContainsFunc(acl, func(e tiers.ACL) bool {
-		return e.Who == tiers.Anyone && e.Perms&tiers.PermRead != 0
-	})
 }
 
 // addsReaders reports whether the new ACL grants read access to an identity that the previous ACL

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/coord/internal/steps"
+	"github.com/strata-coord/strata/internal/auth/aclcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -37,21 +38,15 @@ func (r *Release) IsPublic(ctx context.Context, t tiers.Tier, others ...string) 
 		if err != nil {
 			return !errors.Is(err, tiers.ErrNoNode)
 		}
-		return !isWorldReadable(v.ACL)
+		return !aclcheck.IsWorldReadable(v.ACL)
 	}
 	privateChange := func(c Change) bool {
 		if !c.Created {
 			return private(c.Path)
 		}
 		acl, err := steps.AncestorACL(ctx, t, c.Path)
-		return err != nil || !isWorldReadable(acl) || private(c.Path)
+		return err != nil || !aclcheck.IsWorldReadable(acl) || private(c.Path)
 	}
 	return !r.Private && !slices.ContainsFunc(others, private) &&
 		!slices.ContainsFunc(r.Changes, privateChange)
-}
-
-func isWorldReadable(acl []tiers.ACL) bool {
-	return len(acl) == 0 || slices.ContainsFunc(acl, func(a tiers.ACL) bool {
-		return a.Who == tiers.Anyone && a.Perms&tiers.PermRead != 0
-	})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/internal/auth/aclcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -30,7 +31,7 @@ func findProtected(ctx context.Context, t tiers.Tier, paths []string) (map[strin
 			missing = append(missing, path)
 			parents = append(parents, tiers.ParentPath(path))
 		case err == nil, errors.Is(err, tiers.ErrNoAuth):
-			protected[path] = err != nil || !isWorldReadable(result.View.ACL)
+			protected[path] = err != nil || !aclcheck.IsWorldReadable(result.View.ACL)
 		default:
 			return nil, fmt.Errorf("read the ACL of %s: %w", cli.Quote(path), err)
 		}
@@ -42,11 +43,4 @@ func findProtected(ctx context.Context, t tiers.Tier, paths []string) (map[strin
 		protected[path] = above[tiers.ParentPath(path)]
 	}
 	return protected, err
-}
-
-// isWorldReadable reports whether acl lets every client read. An empty one restricts nothing.
-func isWorldReadable(acl []tiers.ACL) bool {
-	return len(acl) == 0 || slices.ContainsFunc(acl, func(a tiers.ACL) bool {
-		return a.Who == tiers.Anyone && a.Perms&tiers.PermRead != 0
-	})
 }
