@@ -32,8 +32,10 @@ import (
 // For https://api/, an instance at an IP address needs a certificate for the name "api", unless
 // Base sets a ServerName or VerifyAddress is set. An instance at a host name needs one for that
 // host. To verify the service's name, Transport uses a copy of Base with its own connections, which
-// belong to the Watcher. Base must then be an *http.Transport without DialTLSContext or an https://
-// proxy, or a shard or fence transport with such a Base. Otherwise the request fails unsent.
+// belong to the Watcher. [Transport.CloseIdleConnections] closes them, but that method of Base does
+// not. Base must then be an *http.Transport without DialTLSContext, an https:// proxy or
+// http2.ConfigureTransports, or a shard or fence transport with such a Base. Otherwise the request
+// fails unsent. Configure HTTP/2 with http.Transport.HTTP2.
 //
 // With TLS 1.3, an instance rejects the caller's certificate only after the request has been sent.
 // That counts as a failed connection, but only an idempotent request fails over.

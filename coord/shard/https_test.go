@@ -18,6 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"golang.org/x/net/http2"
+
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/lock/fence"
 	"github.com/strata-coord/strata/coord/shard"
@@ -167,7 +169,14 @@ func TestHTTPSKeepsProtocolsOfBase(t *testing.T) {
 		implicit.DialContext, implicit.TLSClientConfig.RootCAs = w.direct().DialContext, s.roots
 		wantPost(t, w.client("discovery", implicit), "https://users/", "200 HTTP/2.0")
 
-		// As with x/net's http2.ConfigureTransport, the hook leads to another transport's pool.
+		// Transport.Clone copies this hook, although net/http has installed it.
+		explicit := w.trusting(s)
+		explicit.Protocols = new(http.Protocols)
+		explicit.Protocols.SetHTTP2(true)
+		explicit.TLSNextProto = map[string]func(string, *tls.Conn) http.RoundTripper{}
+		wantPost(t, w.client("discovery", explicit), "https://users/", "200 HTTP/2.0")
+
+		// This hook leads to another transport's pool.
 		owner := w.trusting(s)
 		owner.ForceAttemptHTTP2 = true
 		owner.CloseIdleConnections() // installs the hook
@@ -177,6 +186,46 @@ func TestHTTPSKeepsProtocolsOfBase(t *testing.T) {
 		wantPost(t, w.client("shard", hooked), "https://billing/", "valid for users, not billing")
 		wantPost(t, &http.Client{Transport: owner}, "https://"+primaryAddr, "doesn't contain any IP")
 	})
+}
+
+func TestHTTP2ConnectionKeepsPingsOfBaseAndClosesWithClient(t *testing.T) {
+	forEachStack(t, func(t *testing.T, w *web, stack string) {
+		base := w.trusting(w.serveTLS("users"))
+		base.ForceAttemptHTTP2 = true
+		base.HTTP2 = &http.HTTP2Config{SendPingTimeout: time.Second}
+		var writes atomic.Int32
+		dial := base.DialContext
+		base.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			conn, err := dial(ctx, network, addr)
+			return countingConn{conn, &writes}, err
+		}
+		writesWhileIdle := func() int32 {
+			time.Sleep(time.Second)
+			before := writes.Load()
+			time.Sleep(3 * time.Second)
+			return writes.Load() - before
+		}
+
+		client := w.client(stack, base)
+		wantPost(t, client, "https://users/", "200 HTTP/2.0 users")
+		if writesWhileIdle() == 0 {
+			t.Error("writes to the idle connection = 0, want pings")
+		}
+		client.CloseIdleConnections()
+		if n := writesWhileIdle(); n != 0 {
+			t.Errorf("writes after CloseIdleConnections = %d, want 0", n)
+		}
+	})
+}
+
+type countingConn struct {
+	net.Conn
+	writes *atomic.Int32
+}
+
+func (c countingConn) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(p)
 }
 
 type wrapper struct{ http.RoundTripper }
@@ -228,8 +277,17 @@ func TestHTTPSFailsBeforeSendingIfBaseCannotVerifyName(t *testing.T) {
 		legacy.DialTLS = func(_, _ string) (net.Conn, error) { return nil, net.ErrClosed } //nolint:staticcheck // applications may still set it
 		dialing.DialTLSContext = dialing.DialContext
 		proxied.Proxy = http.ProxyURL(&url.URL{Scheme: "https", Host: primaryAddr})
+		configured, configuredLate := w.trusting(s), w.trusting(s)
+		configuredLate.CloseIdleConnections() // counts as its first use
+		for _, base := range []*http.Transport{configured, configuredLate} {
+			if _, err := http2.ConfigureTransports(base); err != nil {
+				t.Fatal(err)
+			}
+		}
 		for name, base := range map[string]http.RoundTripper{
-			"wrapper": wrapper{w.trusting(s)}, "DialTLSContext": dialing, "DialTLS": legacy,
+			"x/net": configured, "x/net after the first use": configuredLate,
+			"http2.Transport": new(http2.Transport),
+			"wrapper":         wrapper{w.trusting(s)}, "DialTLSContext": dialing, "DialTLS": legacy,
 			"HTTPS proxy": proxied,
 		} {
 			for _, method := range []string{http.MethodGet, http.MethodPost} {

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"reflect"
 	"sync"
 )
 
@@ -129,7 +130,10 @@ func copyWithServerName(base *http.Transport, serverName string) (*http.Transpor
 
 	// Let net/http set up HTTP/2 anew. A copied hook would add connections to the pool of base, and
 	// a copy without a hook would offer the protocol but be unable to use it.
-	if base.TLSNextProto["h2"] != nil {
+	if hook := base.TLSNextProto["h2"]; hook != nil {
+		if !isStandardHTTP2(hook) {
+			return nil, cannotVerify(serverName, "Base has its own HTTP/2 implementation, whose settings cannot be copied: use http.Transport.HTTP2 and ForceAttemptHTTP2 instead of http2.ConfigureTransports")
+		}
 		t.TLSNextProto, t.ForceAttemptHTTP2 = nil, true
 	}
 
@@ -143,6 +147,16 @@ func copyWithServerName(base *http.Transport, serverName string) (*http.Transpor
 		}
 	}
 	return t, nil
+}
+
+// isStandardHTTP2 reports whether net/http has installed hook, which then has no settings other
+// than the fields of its http.Transport. It compares the hook's code with that of a new transport.
+// Whether Clone copies the hook does not show this: that depends only on whether TLSNextProto was
+// nil when the transport was first used.
+func isStandardHTTP2(hook func(string, *tls.Conn) http.RoundTripper) bool {
+	var standard http.Transport
+	standard.CloseIdleConnections() // installs the hook
+	return reflect.ValueOf(hook).Pointer() == reflect.ValueOf(standard.TLSNextProto["h2"]).Pointer()
 }
 
 // CloseIdleConnections closes the idle connections of all copies.
