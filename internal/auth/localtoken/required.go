@@ -1,17 +1,34 @@
 package localtoken
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+
+	"github.com/strata-coord/strata/internal/sys/atomicfile"
 )
 
-// RequiredFile is an empty file that releases up to 0.11.0 created in the directory of a process
-// with protected data. By default, a process whose directory has this file requires a credential
-// from local users for every request, so that an upgrade opens no endpoint.
+// RequiredFile is an empty file in a data directory. By default, a process whose directory has this
+// file requires a credential from local users. The admin API thus stays closed if its settings move
+// from a zoo.cfg to flags, and after a downgrade to 0.11.0, which otherwise trusts local users.
 const RequiredFile = "local-token-required"
 
 // IsRequired reports whether dir has a RequiredFile.
 func IsRequired(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, RequiredFile))
 	return dir != "" && err == nil
+}
+
+// Require durably creates the RequiredFile, and dir if necessary.
+func Require(dir string) error {
+	err := os.MkdirAll(dir, 0o700)
+	if err == nil {
+		err = errors.Join(os.WriteFile(filepath.Join(dir, RequiredFile), nil, 0o600),
+			atomicfile.SyncDir(dir))
+	}
+	if err != nil {
+		return fmt.Errorf("record in %s that local users need a credential: %w", dir, err)
+	}
+	return nil
 }

@@ -82,6 +82,7 @@ func serveAgent(ctx context.Context, s *settings.Agent, stdout, stderr io.Writer
 		if err != nil {
 			return "", err
 		}
+		s.MarkDir(p.log)
 		line = "agent members=" + strings.Join(cfg.Members, ",")
 		if a.Addr() != nil {
 			line += fmt.Sprintf(" agents=%s", a.Addr())

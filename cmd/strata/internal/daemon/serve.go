@@ -145,6 +145,7 @@ func (p *process) openMember(
 	if node, err = p.srv.OpenNode(ctx, cfg); err != nil {
 		return nil, settings.ExplainMemberError(err, s)
 	}
+	s.MarkDir(p.log)
 	return node, nil
 }
 

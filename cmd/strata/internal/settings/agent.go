@@ -83,6 +83,9 @@ func (s *Agent) Read(flags *pflag.FlagSet) error {
 	errs.AddIf(s.sessionTimeout <= 0, "--session-timeout %v: must be positive", s.sessionTimeout)
 	errs.AddIf(s.failoverTimeout <= 0, "--failover-timeout %v: must be positive", s.failoverTimeout)
 	s.completeTrust(flags, s.Dir, false)
+	if flags.Lookup("tls-dir").Value.String() != "" || os.Getenv("STRATA_TLS_DIR") != "" {
+		s.security.dirToMark = s.Dir
+	}
 	s.applyListenerDefaults(flags)
 	s.fitClientMemory(flags)
 	s.mirrorBytes = s.fitMemory(flags, "mirror-bytes", s.mirrorBytes, 4)

@@ -48,7 +48,7 @@ func readAgent(t *testing.T, args ...string) *Common {
 	return &s.Common
 }
 
-// markDir makes dir look like that of a process of release 0.11.0 with protected data.
+// markDir makes dir look like that of a process with protected data.
 func markDir(t *testing.T, dir string) string {
 	t.Helper()
 	if err := os.WriteFile(filepath.Join(dir, localtoken.RequiredFile), nil, 0o600); err != nil {
@@ -98,6 +98,32 @@ func TestAccessOfLocalUsersFollowsAgentSettings(t *testing.T) {
 			t.Errorf("%s: Admin.Loopback = %q, want %q", flag, got, want)
 		}
 	}
+}
+
+func TestDirectoryWithProtectedDataIsMarked(t *testing.T) {
+	expect := func(name string, s *Common, dir string, want bool) {
+		t.Helper()
+		s.MarkDir(s.Logger(t.Output()))
+		if got := localtoken.IsRequired(dir); got != want {
+			t.Errorf("%s: directory is marked = %v, want %v", name, got, want)
+		}
+	}
+	zoo := "clientPort=2181\ndataDir=" + t.TempDir() + "\n"
+	for config, want := range map[string]bool{zoo: true, "name: one\n": false} {
+		dir := t.TempDir()
+		s, _, err := parse(t, config, "--data-dir", dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		expect(config, &s.Common, dir, want)
+	}
+
+	dir := t.TempDir()
+	expect("plain agent", readAgent(t, "--dir", dir), dir, false)
+	expect("agent with --tls-dir", readAgent(t, "--dir", dir, "--tls-dir=web"), dir, true)
+	dir = t.TempDir()
+	t.Setenv("STRATA_TLS_DIR", "web")
+	expect("agent with STRATA_TLS_DIR", readAgent(t, "--dir", dir), dir, true)
 }
 
 func TestFailedStartStoresNoAgentData(t *testing.T) {

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"cmp"
+	"log/slog"
 	"path/filepath"
 	"strings"
 
@@ -29,6 +30,9 @@ type securitySettings struct {
 	protectsPeerPort bool
 	// markedDir is set if the process's directory has a localtoken.RequiredFile.
 	markedDir bool
+	// dirToMark is the directory that needs that file, if any: that of a member with a zoo.cfg or in
+	// a migration, or of an agent with --tls-dir.
+	dirToMark string
 }
 
 func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
@@ -60,6 +64,18 @@ func (s *Common) completeTrust(flags *pflag.FlagSet, dir string, strict bool) {
 	}
 }
 
+// MarkDir creates the localtoken.RequiredFile if the process needs it. Call it after the member or
+// agent has opened its directory, so that a refused start changes no file. A failure is only logged,
+// because the cause may be a full disk, and the next start retries.
+func (s *Common) MarkDir(log *slog.Logger) {
+	if s.security.dirToMark == "" || s.security.markedDir {
+		return
+	}
+	if err := localtoken.Require(s.security.dirToMark); err != nil {
+		log.Warn("failed to store the default of --trust-loopback: set that flag to false", "err", err)
+	}
+}
+
 // completeSecurity applies --super-user, --tls-dir and --trust-loopback.
 func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	var errs confparse.Errors
@@ -79,6 +95,9 @@ func (s *Member) completeSecurity(flags *pflag.FlagSet) error {
 	s.security.protectsPeerPort = !s.security.trustLoopback &&
 		(secured || s.isMigrated() || cli.FlagGiven(flags.Lookup("trust-loopback")))
 	s.completeTrust(flags, s.DataDir, s.security.protectsPeerPort || s.zoo != nil)
+	if s.zoo != nil || s.Migrating {
+		s.security.dirToMark = s.DataDir
+	}
 	return errs.Err()
 }
 
