@@ -33,7 +33,7 @@ var (
 	// errAgent indicates that a Port could not authenticate an agent.
 	errAgent = errors.New("agent connection rejected")
 	// ErrAnonymous is the reason for a refusal under Options.RefusesAnonymous.
-	ErrAnonymous = errors.New(`this member enforces authentication, and refuses anonymous agents and commands: run a command on its host as root or as the member's user, or create certificates with "strata ca" for the member and its agents`)
+	ErrAnonymous = errors.New(`this member enforces authentication, and refuses anonymous agents and commands: run a command on its host as root or as the member's user, with its --bind address in --members, or create certificates with "strata ca" for the member and its agents`)
 	// ErrNoTLS indicates that the dialed member has no TLS certificates.
 	ErrNoTLS = errors.New("the member has no TLS certificates: configure them, and keep TLS optional until all members have theirs")
 	// ErrNoHandshake indicates that the dialed member closed the connection instead of responding

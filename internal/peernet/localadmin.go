@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
+	"slices"
 
 	"github.com/strata-coord/strata/internal/auth/localtoken"
 )
@@ -109,7 +111,7 @@ func (p *Port) admitLocalAdmin(c net.Conn, role LocalRole) (net.Conn, error) {
 
 // dialWithToken opens an [Agents] stream with the local admin token of the member at addr.
 func (n localAdminNetwork) dialWithToken(ctx context.Context, addr string) (net.Conn, error) {
-	if reachable(ctx, n.Network, addr) {
+	if isRemote(ctx, n.Network, addr) {
 		return nil, errNoLocalToken
 	}
 	c, err := n.Dial(ctx, addr)
@@ -121,6 +123,19 @@ func (n localAdminNetwork) dialWithToken(ctx context.Context, addr string) (net.
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
+}
+
+// isRemote reports whether addr certainly names another host, to which no token can apply.
+func isRemote(ctx context.Context, n Network, addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	if !IsSystem(n) || host == "" {
+		return false
+	}
+	ips, _ := LookupHostOf(n)(ctx, host)
+	return len(ips) > 0 && !slices.ContainsFunc(ips, func(text string) bool {
+		ip, _ := netip.ParseAddr(text)
+		return ip.IsUnspecified() || localtoken.IsOwnAddress(ip)
+	})
 }
 
 func presentLocalToken(c net.Conn, role LocalRole) error {

@@ -53,6 +53,22 @@ func TestLocalAdminNeedsTheTokenFile(t *testing.T) {
 	expect("unreadable token", p, admin, NoLocalRole)
 }
 
+func TestOnlyAddressesOfOtherHostsAreRemote(t *testing.T) {
+	remote := map[string]bool{"203.0.113.77": true, "0.0.0.0": false, "": false}
+	addrs, err := net.InterfaceAddrs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, a := range addrs {
+		remote[a.(*net.IPNet).IP.String()] = false
+	}
+	for host, want := range remote {
+		if got := isRemote(t.Context(), System(), net.JoinHostPort(host, "7400")); got != want {
+			t.Errorf("isRemote(%q) = %v, want %v", host, got, want)
+		}
+	}
+}
+
 func TestLocalTokenIsSentOnlyToItsPort(t *testing.T) {
 	p := openWithLocalToken(t, t.TempDir())
 	other, err := net.Listen("tcp", "127.0.0.1:0")

@@ -80,9 +80,7 @@ func LookupHostOf(n Network) resolver.LookupFunc {
 // Reachable reports whether other machines could connect to a listener on addr, that is, whether
 // addr is a wildcard or resolves to a non-loopback address. It returns false if the name cannot be
 // resolved or the network is simulated.
-func Reachable(n Network, addr string) bool { return reachable(context.Background(), n, addr) }
-
-func reachable(ctx context.Context, n Network, addr string) bool {
+func Reachable(n Network, addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	if !IsSystem(n) || err != nil {
 		return false
@@ -90,7 +88,7 @@ func reachable(ctx context.Context, n Network, addr string) bool {
 	if host == "" {
 		return true
 	}
-	ips, _ := LookupHostOf(n)(ctx, host)
+	ips, _ := LookupHostOf(n)(context.Background(), host)
 	return slices.ContainsFunc(ips, func(text string) bool {
 		ip, _ := netip.ParseAddr(text)
 		return !ip.IsLoopback()

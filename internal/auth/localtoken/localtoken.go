@@ -15,9 +15,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -146,8 +148,7 @@ func (t *Token) writeFile() error {
 }
 
 // Remove stops the retries of Write, and deletes the token's file if it exists. It also deletes a
-// directory that Write has created and that is now empty, so that neither a temporary directory nor
-// that of a refused start remains.
+// directory that Write has created and that is now empty, so that a refused start leaves none.
 func (t *Token) Remove() error {
 	if t.stopRetrying != nil {
 		t.stopRetrying()
@@ -197,9 +198,24 @@ func Read(file string) (*Token, error) {
 }
 
 // IsFor reports whether a connection to peer reaches the listener that issued the token.
+//
+// A listener on all addresses must be reached over loopback, because the host may forward its other
+// addresses. For example, kube-proxy can assign the address of every Service to the host.
 func (t *Token) IsFor(peer netip.AddrPort) bool {
 	ip, listens := peer.Addr().Unmap(), t.addr.Addr()
 	// Go reports a listener on all IPv4 and IPv6 addresses as "::".
-	covered := listens == ip || listens.IsUnspecified() && (listens.Is6() || ip.Is4())
-	return ip.IsLoopback() && peer.Port() == t.addr.Port() && covered
+	covered := listens.IsUnspecified() && (listens.Is6() || ip.Is4()) && ip.IsLoopback()
+	return peer.Port() == t.addr.Port() && (covered || listens == ip && IsOwnAddress(ip))
+}
+
+// IsOwnAddress reports whether ip is a loopback address, or that of an interface of this host.
+func IsOwnAddress(ip netip.Addr) bool {
+	if ip.IsLoopback() {
+		return true
+	}
+	own, _ := net.InterfaceAddrs() // a failure only withholds the token
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip.AsSlice())
+	})
 }

@@ -1,6 +1,7 @@
 package localtoken
 
 import (
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -9,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestTokenMatchesOnlyLoopbackAddressesOfItsListener(t *testing.T) {
+func TestTokenMatchesOnlyItsListenerOnThisHost(t *testing.T) {
 	for _, c := range []struct {
 		listener, peer string
 		want           bool
@@ -23,6 +24,7 @@ func TestTokenMatchesOnlyLoopbackAddressesOfItsListener(t *testing.T) {
 		{"[::]:80", "127.0.0.1:80", true},
 		{"[::]:80", "[::1]:80", true},
 		{"[::]:80", "192.0.2.1:80", false},
+		{"203.0.113.77:80", "203.0.113.77:80", false}, // another host shares the file system
 	} {
 		written, err := New(filepath.Join(t.TempDir(), "new"), netip.MustParseAddrPort(c.listener))
 		if err != nil {
@@ -37,6 +39,26 @@ func TestTokenMatchesOnlyLoopbackAddressesOfItsListener(t *testing.T) {
 		}
 		if got := read.IsFor(netip.MustParseAddrPort(c.peer)); got != c.want {
 			t.Errorf("token of %s: IsFor(%s) = %v, want %v", c.listener, c.peer, got, c.want)
+		}
+	}
+}
+
+func TestTokenMatchesInterfaceAddressOnlyIfListenerIsBoundToIt(t *testing.T) {
+	addrs, err := net.InterfaceAddrs()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, a := range addrs {
+		ip := netip.MustParsePrefix(a.String()).Addr()
+		peer := netip.AddrPortFrom(ip, 80)
+		for listener, want := range map[netip.Addr]bool{ip: true, netip.IPv6Unspecified(): ip.IsLoopback()} {
+			token, err := New("dir", netip.AddrPortFrom(listener, 80))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := token.IsFor(peer); got != want {
+				t.Errorf("token of %s: IsFor(%s) = %v, want %v", listener, peer, got, want)
+			}
 		}
 	}
 }
