@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/strata-coord/strata/internal/auth/identity"
-	"github.com/strata-coord/strata/internal/auth/localtoken"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -87,9 +86,7 @@ type User struct {
 // authorization.
 //
 // Once a user exists, every client must authenticate, and remote clients must use TLS. Until then,
-// remote clients have the role in the Strangers field. Loopback clients without a credential may
-// view the status, and use the handlers that must apply ACLs: Services, Configuration, Tree, Locks
-// and Shards in [Config]. TrustLoopback gives them more, and LocalToken less.
+// the fields Strangers and Loopback define the access of clients without a credential.
 type Access struct {
 	// Users returns the current users. It is called concurrently for each request. If nil, no users
 	// are defined.
@@ -105,25 +102,33 @@ type Access struct {
 	// Hosts lists the Host headers that loopback requests may use, in addition to localhost and IP
 	// addresses. Rejecting other names prevents DNS rebinding attacks.
 	Hosts []string
-	// LocalToken, if not empty, makes loopback clients authenticate even while no users are
-	// defined. A loopback client that sends this token has the role [Changes]. LocalTokenFile names
-	// the file that contains it, and is reported to loopback clients that have not authenticated.
-	LocalToken, LocalTokenFile string
-	// StoreLocalToken, if not nil, is called before a loopback request is refused for lack of a
-	// credential. It returns the file to report instead of LocalTokenFile, which may be lost.
-	StoreLocalToken func(*http.Request) (file string)
-	// LocalTokenOptional lets loopback clients that do not send LocalToken keep the access that
-	// they would have if it were empty.
-	LocalTokenOptional bool
-	// TrustLoopback gives the role [Changes] to every loopback client, and so to every user and
-	// proxy on the host. It has no effect if there are users or a LocalToken.
-	TrustLoopback bool
+	// Loopback is the access of loopback clients without a credential while no users are defined:
+	//
+	//   - "": the status, and the handlers that must apply ACLs: Services, Configuration, Tree,
+	//     Locks and Shards in [Config].
+	//   - "all": the role [Changes], for every user and proxy on the host.
+	//   - "none", or any other value: no access.
+	Loopback string
+	// LocalToken, if not nil, gives the role [Changes] to the loopback clients that send it.
+	LocalToken LocalToken
 	// TrustedNetwork also accepts LocalToken from remote clients, even without TLS, while no users
 	// are defined. Connections to a container's published port are remote.
 	TrustedNetwork bool
 	// Identities returns the ACL identities of an authenticated user; see [IdentitiesOf]. If nil,
 	// users have none.
 	Identities func(User) []tiers.Identity
+}
+
+// LocalToken is a bearer token in a file that only root and the server's user can read. Responses
+// name that file to loopback clients that have not authenticated. The methods are called
+// concurrently.
+type LocalToken interface {
+	// Matches reports, in constant time, whether a client has sent this token.
+	Matches(token string) bool
+	// File returns the file in which the token was last stored, or "". It must not block.
+	File() string
+	// Store returns a file that now contains the token, for the client whose request r is refused.
+	Store(r *http.Request) (file string, err error)
 }
 
 // localUser is the name of the caller who presents Access.LocalToken.
@@ -133,7 +138,7 @@ const localUser = "local-admin"
 type refusal struct {
 	code      int
 	text      string
-	tokenFile string // see Access.StoreLocalToken
+	tokenFile string // see LocalToken.Store
 }
 
 func refuse(code int, format string, args ...any) *refusal {
@@ -156,14 +161,9 @@ func (a *Access) authorize(r *http.Request, need privilege) (caller, *refusal) {
 	}
 
 	users := a.currentUsers()
-	here, local := isLocal(r), User{Name: localUser, Role: Changes, Token: a.LocalToken}
 	token, hasToken := bearerToken(r)
-	if localtoken.IsCopy(token, a.LocalToken) {
-		local.Token = token
-	}
-	if !here && a.TrustedNetwork && len(users) == 0 {
-		_, here = identify(r, []User{local})
-	}
+	isLocalAdmin := hasToken && a.LocalToken != nil && a.LocalToken.Matches(token)
+	here := isLocal(r) || isLocalAdmin && a.TrustedNetwork && len(users) == 0
 	stranger := caller{name: "stranger", role: a.Strangers}
 
 	switch {
@@ -175,16 +175,16 @@ func (a *Access) authorize(r *http.Request, need privilege) (caller, *refusal) {
 		return stranger, nil
 	case !here:
 		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires TLS and admin users: connect over loopback on the server's host (--admin-listen must include loopback), or start the server with --admin-users, --admin-tls-cert and --admin-tls-key")
-	case a.LocalToken == "" && a.TrustLoopback:
+	case a.Loopback == "all":
 		return caller{name: "local", role: Changes}, a.checkHost(r)
-	case (a.LocalToken == "" || a.LocalTokenOptional) && need.local && !hasToken:
+	case a.Loopback == "" && need.local && !hasToken:
 		return caller{name: "local"}, a.checkHost(r)
 	}
 
-	if here {
-		users = append(slices.Clip(users), local) // an empty token matches no request
-	}
 	u, found := identify(r, users)
+	if here && isLocalAdmin {
+		u, found = User{Name: localUser, Role: Changes}, true
+	}
 	if !found {
 		return caller{}, a.unauthenticated(r)
 	}
@@ -208,22 +208,20 @@ func (a *Access) unauthenticated(r *http.Request) *refusal {
 	} else if c := certificate(r); c != nil {
 		text = fmt.Sprintf("authentication failed: no user has the certificate %q", subject(c))
 	}
-	file := a.tokenFileFor(r)
-	if file != "" && a.StoreLocalToken != nil {
-		file = a.StoreLocalToken(r)
+	if !a.offersLocalToken(r) {
+		return refuse(http.StatusUnauthorized, "%s", text)
 	}
-	if file != "" {
-		text += "; the server's user and root can read a token from " + file
+	file, err := a.LocalToken.Store(r)
+	if err != nil {
+		return refuse(http.StatusUnauthorized, "%s; the server failed to store its local token: %v", text, err)
 	}
+	text += "; the server's user and root can read a token from " + file
 	return &refusal{code: http.StatusUnauthorized, text: text, tokenFile: file}
 }
 
-// tokenFileFor returns LocalTokenFile if the caller is local, and otherwise "".
-func (a *Access) tokenFileFor(r *http.Request) string {
-	if a == nil || !isLocal(r) || a.checkHost(r) != nil {
-		return ""
-	}
-	return a.LocalTokenFile
+// offersLocalToken reports whether the response to r may name the file of the local token.
+func (a *Access) offersLocalToken(r *http.Request) bool {
+	return a != nil && a.LocalToken != nil && isLocal(r) && a.checkHost(r) == nil
 }
 
 // admitsAnonymous reports whether Access.Discovery allows a request without credentials.

@@ -80,7 +80,7 @@ const (
 )
 
 func TestWithoutUsersOnlyLoopbackIsServed(t *testing.T) {
-	h, log := guardedHandler(t, &Access{Hosts: []string{"db1"}, TrustLoopback: true})
+	h, log := guardedHandler(t, &Access{Hosts: []string{"db1"}, Loopback: "all"})
 	for _, path := range []string{"/healthz", "/readyz", "/metrics"} {
 		if code, text := (testRequest{method: "GET", path: path, from: remoteIP, to: "10.0.0.1",
 			host: "anything.example"}).status(t, h); code != 200 {
@@ -146,7 +146,7 @@ func TestAnonymousReadRoleAllowsOnlyReads(t *testing.T) {
 }
 
 func TestCrossOriginChangesAreRejected(t *testing.T) {
-	for name, access := range map[string]*Access{"guarded": {TrustLoopback: true}, "without access control": nil} {
+	for name, access := range map[string]*Access{"guarded": {Loopback: "all"}, "without access control": nil} {
 		h, _ := guardedHandler(t, access)
 		for _, header := range []map[string]string{{"Origin": "http://page.example"},
 			{"Origin": "null"}, {"Origin": "http://localhost:3000"},

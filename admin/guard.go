@@ -29,8 +29,10 @@ func (h handler) guarded(
 		next = httpinput.GuardCommand(next)
 	}
 	who, no := h.admit(r, need)
-	if file := h.cfg.Access.tokenFileFor(r); file != "" && !who.signedIn {
-		w.Header().Set(localtoken.Header, file)
+	if a := h.cfg.Access; !who.signedIn && a.offersLocalToken(r) {
+		if file := a.LocalToken.File(); file != "" {
+			w.Header().Set(localtoken.Header, file)
+		}
 	}
 	if (role == Changes || role == Registers) && who.name != "" {
 		var record func()

@@ -62,7 +62,7 @@ func TestEveryEndpointAdmitsExactlyItsRoles(t *testing.T) {
 	h, _ := guardedHandler(t, &Access{Users: func() []User { return users }})
 	byDefault, _ := guardedHandler(t, &Access{Strangers: Reads})
 	withToken, _ := guardedHandler(t,
-		&Access{Strangers: Reads, LocalToken: "local", LocalTokenOptional: true})
+		&Access{Strangers: Reads, LocalToken: fixedToken("local")})
 	routes, untested := http.NewServeMux(), make(map[string]bool)
 	for _, p := range (handler{}).paths(http.NotFoundHandler()) {
 		routes.Handle(p.Pattern, http.NotFoundHandler())
@@ -113,13 +113,13 @@ func TestAccessOfLoopbackCallerWithoutCredential(t *testing.T) {
 	}{
 		"default":          {Access{}, "localhost", 200, 401},
 		"rebound name":     {Access{}, "page.example", 403, 401},
-		"optional token":   {Access{LocalToken: "t", LocalTokenOptional: true}, "localhost", 200, 401},
-		"token":            {Access{LocalToken: "t"}, "localhost", 401, 401},
-		"trusted":          {Access{TrustLoopback: true}, "localhost", 200, 200},
-		"trusted, token":   {Access{TrustLoopback: true, LocalToken: "t"}, "localhost", 401, 401},
-		"trusted, users":   {Access{TrustLoopback: true, Users: users}, "localhost", 401, 401},
-		"optional, users":  {Access{LocalToken: "t", LocalTokenOptional: true, Users: users}, "localhost", 401, 401},
-		"remote role only": {Access{Strangers: Changes, LocalToken: "t"}, "localhost", 401, 401},
+		"token":            {Access{LocalToken: fixedToken("t")}, "localhost", 200, 401},
+		"none":             {Access{Loopback: "none"}, "localhost", 401, 401},
+		"unknown value":    {Access{Loopback: "true"}, "localhost", 401, 401},
+		"trusted":          {Access{Loopback: "all"}, "localhost", 200, 200},
+		"trusted, users":   {Access{Loopback: "all", Users: users}, "localhost", 401, 401},
+		"users":            {Access{LocalToken: fixedToken("t"), Users: users}, "localhost", 401, 401},
+		"remote role only": {Access{Strangers: Changes, Loopback: "none"}, "localhost", 401, 401},
 	} {
 		h, _ := guardedHandler(t, &x.access)
 		for path, want := range map[string]int{"/v1/status": x.wantStatus, "/v1/backup": x.wantBackup} {

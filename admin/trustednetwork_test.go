@@ -6,6 +6,13 @@ import (
 	"testing"
 )
 
+// fixedToken is a LocalToken whose file was lost, and is stored again on demand.
+type fixedToken string
+
+func (f fixedToken) Matches(token string) bool         { return token == string(f) }
+func (fixedToken) File() string                        { return "lost.token" }
+func (fixedToken) Store(*http.Request) (string, error) { return "stored.token", nil }
+
 func TestRemoteClientsMayUseLocalTokenOnlyOnTrustedNetwork(t *testing.T) {
 	users := func() []User { return []User{{Name: "alice", Role: Changes, Token: "other"}} }
 	for desc, x := range map[string]struct {
@@ -13,11 +20,11 @@ func TestRemoteClientsMayUseLocalTokenOnlyOnTrustedNetwork(t *testing.T) {
 		token  string
 		want   int
 	}{
-		"trusted":     {Access{LocalToken: "local", TrustedNetwork: true}, "local", 200},
-		"wrong token": {Access{LocalToken: "local", TrustedNetwork: true}, "wrong", 403},
+		"trusted":     {Access{LocalToken: fixedToken("local"), TrustedNetwork: true}, "local", 200},
+		"wrong token": {Access{LocalToken: fixedToken("local"), TrustedNetwork: true}, "wrong", 403},
 		"no token":    {Access{TrustedNetwork: true}, "", 403},
-		"untrusted":   {Access{LocalToken: "local"}, "local", 403},
-		"with users":  {Access{LocalToken: "local", TrustedNetwork: true, Users: users}, "local", 403},
+		"untrusted":   {Access{LocalToken: fixedToken("local")}, "local", 403},
+		"with users":  {Access{LocalToken: fixedToken("local"), TrustedNetwork: true, Users: users}, "local", 403},
 	} {
 		h, _ := guardedHandler(t, &x.access)
 		code, text := testRequest{method: "GET", path: "/v1/backup", from: remoteIP, to: "10.0.0.1",
@@ -31,9 +38,8 @@ func TestRemoteClientsMayUseLocalTokenOnlyOnTrustedNetwork(t *testing.T) {
 
 func TestOnlyLocalCallersLearnTokenFile(t *testing.T) {
 	h, _ := guardedHandler(t, &Access{
-		LocalToken: "local", LocalTokenFile: "lost.token",
-		StoreLocalToken: func(*http.Request) string { return "stored.token" },
-		Users:           func() []User { return []User{{}} },
+		LocalToken: fixedToken("local"),
+		Users:      func() []User { return []User{{}} },
 	})
 	for name, x := range map[string]struct {
 		from, host string

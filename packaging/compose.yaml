@@ -11,6 +11,7 @@ x-member: &member
   pull_policy: never
   restart: on-failure
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 

@@ -106,7 +106,7 @@ func (s *Server) startAdmin(
 			return fmt.Errorf("open node: %w: an earlier attempt to open this server used a different role",
 				tiers.ErrBadArguments)
 		}
-		if node.hasCredentials && !s.adminAuth.local.required && s.adminAuth.local.token != nil {
+		if node.hasCredentials && s.adminAuth.local.loopback == "" {
 			return fmt.Errorf("open node: %w: an earlier attempt to open this server had no credentials: use a new server",
 				tiers.ErrBadArguments)
 		}

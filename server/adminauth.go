@@ -104,7 +104,7 @@ func (a *adminAuth) allIdentities() (all [][]tiers.Identity) {
 func (a *adminAuth) access(isMember bool) *admin.Access {
 	access := &admin.Access{
 		Hosts: slices.Clone(a.cfg.Hosts), Discovery: discoveryRoles[a.cfg.OpenDiscovery],
-		Users: a.currentUsers, TrustLoopback: a.cfg.Loopback == "all",
+		Users: a.currentUsers, Loopback: a.local.loopback,
 	}
 	if a.cfg.RemoteReads {
 		access.Strangers, access.TrustedNetwork = admin.Reads, true
@@ -112,10 +112,8 @@ func (a *adminAuth) access(isMember bool) *admin.Access {
 	if host, err := os.Hostname(); err == nil {
 		access.Hosts = append(access.Hosts, host)
 	}
-	if t := a.local.token; t != nil {
-		access.LocalToken, access.LocalTokenFile = t.Value, t.File
-		access.LocalTokenOptional = !a.local.required
-		access.StoreLocalToken = a.local.store
+	if a.local.token != nil {
+		access.LocalToken = &a.local
 	}
 	if isMember {
 		access.Identities = a.identitiesOf

@@ -2,14 +2,14 @@ package server
 
 import (
 	"cmp"
-	"crypto/rand"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/strata-coord/strata/agent"
 	"github.com/strata-coord/strata/coord"
@@ -53,25 +53,30 @@ func factsOfNode(node Node) nodeFacts {
 	return nodeFacts{dir: conn.Dir(), hasCredentials: conn.HasCredentials()}
 }
 
-// localAdmin manages the local admin token; see [AdminConfig].
+// localAdmin manages the local admin token, and implements admin.LocalToken; see [AdminConfig].
 //
 // The token is stored once it exists and can be used: on the admin listener, or through
 // [Server.AdminHandler], which the application may call before or after it opens the node.
 //
-// Commands learn the token's file from a refusal. The server names a copy instead in two cases:
+// Commands learn the token's file from a refusal. The server names a copy instead in these cases:
 //
-//   - The file is missing or incomplete. The data directory may be full, or deleted, and a backup
-//     of the member's memory is then the only way to save its data.
+//   - The node has no directory, or the file is missing or incomplete. The data directory may be
+//     full, or deleted, and a backup of the member's memory is then the only way to save its data.
+//     The copy is in a temporary directory.
 //   - There is no admin listener. Commands send a token only to the address that it contains, and
 //     only a request reveals the address of the application's HTTP server.
 type localAdmin struct {
 	// These fields are constant once the admin handler is published.
 	token    *localtoken.Token // nil if loopback clients have full access
+	dir      string            // the node's directory; if empty, only copies of token are stored
 	addr     netip.AddrPort    // its port is 0 without an admin listener
-	required bool              // without a credential, they have only probes and metrics
+	loopback string            // AdminConfig.Loopback, with its default applied
+
+	file atomic.Pointer[string] // the latest result of store
 
 	mu      sync.Mutex        // guards the fields below, and the assignment of token
 	spare   *localtoken.Token // the latest copy, or nil
+	temp    tokenTempDir
 	usable  bool
 	written bool
 	closed  bool
@@ -81,27 +86,24 @@ type localAdmin struct {
 func (a *localAdmin) issue(c *Config, l net.Listener, node nodeFacts, log *slog.Logger) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.required = c.Admin.Loopback == "none" || c.Admin.LocalTokenDir != "" ||
-		len(c.ZK.EnforceAuthSchemes) > 0 || node.hasCredentials
-	if c.Admin.Loopback == "all" || a.token != nil {
+	a.loopback = c.Admin.Loopback
+	if len(c.ZK.EnforceAuthSchemes) > 0 || node.hasCredentials {
+		a.loopback = cmp.Or(a.loopback, "none")
+	}
+	if a.loopback == "all" || a.token != nil {
 		return nil
 	}
 
-	a.addr = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+	a.dir, a.addr = node.dir, netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 	if l != nil {
 		a.addr, a.usable = l.Addr().(*net.TCPAddr).AddrPort(), true
 	}
-	dir := cmp.Or(c.Admin.LocalTokenDir, node.dir, newTempName())
-	if a.token, err = localtoken.New(dir, a.addr); err != nil {
+	if a.token, err = localtoken.New(a.dir, a.addr); err != nil {
 		return err
 	}
 	a.writeIfUsable(log)
 	return nil
 }
-
-// newTempName returns the name of a temporary directory. No other user can guess it, so it is
-// private once Token.Write has created it.
-func newTempName() string { return filepath.Join(os.TempDir(), "strata-"+rand.Text()) }
 
 // mount records that the application serves the admin API.
 func (a *localAdmin) mount(log *slog.Logger) {
@@ -117,42 +119,73 @@ func (a *localAdmin) writeIfUsable(log *slog.Logger) {
 		return
 	}
 	a.written = true
-	if err := a.token.Write(); err != nil {
-		log.Error("failed to write the local admin token: until a retry succeeds, local commands need a copy in the temporary directory",
-			"err", err)
+	if a.dir != "" {
+		if err := a.token.Write(); err != nil {
+			log.Error("failed to write the local admin token: until a retry succeeds, local commands need a copy in the temporary directory",
+				"err", err)
+		}
+	}
+	if _, err := a.store(a.addr); err != nil {
+		log.Error("failed to store the local admin token, which local commands need", "err", err)
 	}
 }
 
-// store implements admin.Access.StoreLocalToken.
-func (a *localAdmin) store(r *http.Request) (file string) {
-	addr, reached := a.addr, a.addr
-	if tcp, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && addr.Port() == 0 {
-		reached = tcp.AddrPort()
-	}
-	dir := filepath.Dir(a.token.File)
-	if !a.token.IsStored() {
-		dir = newTempName()
-	} else if reached == addr {
-		return a.token.File
-	}
+func (a *localAdmin) Matches(token string) bool { return localtoken.IsCopy(token, a.token.Value) }
 
+func (a *localAdmin) File() string {
+	if file := a.file.Load(); file != nil {
+		return *file
+	}
+	return ""
+}
+
+func (a *localAdmin) Store(r *http.Request) (file string, err error) {
+	addr := a.addr
+	if tcp, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && addr.Port() == 0 {
+		addr = tcp.AddrPort()
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	spare, err := a.token.Copy(dir, reached)
-	if err != nil || a.closed {
-		return a.token.File
+	if a.closed {
+		return "", net.ErrClosed
+	}
+	return a.store(addr)
+}
+
+// store returns a file with the token for the listener at addr. The caller holds a.mu.
+func (a *localAdmin) store(addr netip.AddrPort) (file string, err error) {
+	defer func() { a.file.Store(&file) }()
+	if a.dir != "" && a.token.IsStored() {
+		if addr == a.addr {
+			return a.token.File, nil
+		}
+		return a.storeCopy(filepath.Dir(a.token.File), addr)
+	}
+
+	dir, err := a.temp.ensure()
+	if err != nil {
+		return "", fmt.Errorf("%w: make that temporary directory writable, or set TMPDIR", err)
+	}
+	return a.storeCopy(dir, addr)
+}
+
+// storeCopy replaces the latest copy of the token, unless it is intact. The caller holds a.mu.
+func (a *localAdmin) storeCopy(dir string, addr netip.AddrPort) (file string, err error) {
+	spare, err := a.token.Copy(dir, addr)
+	if err != nil {
+		return "", err
 	}
 	if a.spare != nil {
 		if a.spare.Value == spare.Value && a.spare.IsStored() {
-			return a.spare.File
+			return a.spare.File, nil
 		}
 		_ = a.spare.Remove() // at worst, a private file remains
 	}
 	a.spare = spare
-	if spare.Write() != nil {
-		return a.token.File // the failure to write that is logged, and is being retried
+	if err := spare.Write(); err != nil {
+		return "", err
 	}
-	return spare.File
+	return spare.File, nil
 }
 
 // close deletes the token's files.
@@ -163,7 +196,8 @@ func (a *localAdmin) close() {
 	if a.spare != nil {
 		_ = a.spare.Remove()
 	}
-	if a.written {
+	a.temp.remove()
+	if a.written && a.dir != "" {
 		_ = a.token.Remove() // a token that remains on disk is no longer valid
 	}
 }

@@ -121,7 +121,6 @@ func TestProtectiveSettingsRefuseLocalCallerWithoutCredential(t *testing.T) {
 		"member":                 {member, Config{}, 200, 401},
 		"instance":               {instance, Config{}, 200, 401},
 		"none":                   {member, Config{Admin: AdminConfig{Loopback: "none"}}, 401, 401},
-		"token directory":        {member, Config{Admin: AdminConfig{LocalTokenDir: t.TempDir()}}, 401, 401},
 		"users":                  {member, Config{Admin: AdminConfig{UsersFile: users}}, 401, 401},
 		"enforced login":         {member, Config{ZK: enforced}, 401, 401},
 		"agent with credentials": {keyedAgent, Config{}, 401, 401},
@@ -285,7 +284,7 @@ func TestLostTokenIsStoredAgainInTemporaryDirectory(t *testing.T) {
 	if again := backUpAsCommand(t, adminURL(srv)); again != first || first == original {
 		t.Errorf("token files = %s, then %s; want one copy of %s", first, again, original)
 	}
-	if err := os.Remove(first); err != nil { // as a cleaner of temporary files does
+	if err := os.RemoveAll(filepath.Dir(first)); err != nil { // as a cleaner of temporary files does
 		t.Fatal(err)
 	}
 	second := backUpAsCommand(t, adminURL(srv))
@@ -301,9 +300,7 @@ func TestLostTokenIsStoredAgainInTemporaryDirectory(t *testing.T) {
 }
 
 func TestInvalidLoopbackAccessIsRejected(t *testing.T) {
-	for _, admin := range []AdminConfig{{Loopback: "true"}, {Loopback: "all", LocalTokenDir: "dir"}} {
-		if err := (Config{Admin: admin}).Validate(); err == nil {
-			t.Errorf("Validate(%+v) = nil, want an error", admin)
-		}
+	if err := (Config{Admin: AdminConfig{Loopback: "true"}}).Validate(); err == nil {
+		t.Error(`Validate with Loopback "true" = nil, want an error`)
 	}
 }

@@ -119,10 +119,8 @@ type AdminConfig struct {
 	//   - "none": only probes, metrics and OpenDiscovery.
 	//   - "all": every endpoint, including backups. The server then has no local admin token.
 	//
-	// With admin users or LocalTokenDir, these clients always have the access of "none".
+	// With admin users, these clients always have the access of "none".
 	Loopback string
-	// LocalTokenDir, if not empty, is the directory of the local admin token.
-	LocalTokenDir string
 	// CertFile and KeyFile enable TLS on Config.AdminListen. CAFile holds the CAs that sign the
 	// users' certificates.
 	CertFile, KeyFile, CAFile string

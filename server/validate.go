@@ -144,8 +144,6 @@ func (c *Config) validateAdmin() error {
 		"Config.Admin.CAFile needs Config.Admin.UsersFile, which assigns roles to certificates")
 	wrong.AddIf(a.Loopback != "" && a.Loopback != "none" && a.Loopback != "all",
 		`Config.Admin.Loopback %q: want "none", "all", or empty for the default`, a.Loopback)
-	wrong.AddIf(a.Loopback == "all" && a.LocalTokenDir != "",
-		`Config.Admin.Loopback "all" contradicts Config.Admin.LocalTokenDir: remove one of them`)
 	wrong.AddIf(c.AdminListen == "" && a.CertFile != "",
 		"Config.Admin.CertFile needs the admin listener: set Config.AdminListen")
 	return wrong.Err()

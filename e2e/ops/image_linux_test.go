@@ -71,6 +71,8 @@ func testImage(t *testing.T, g *guide.Page) {
 		}
 	}
 
+	m.expect("stat -c %a $(podman image mount strata)/tmp", "1777")
+
 	// A bind mount of the image's own /data has the mode that Docker gives a new volume. Podman
 	// would change the owner of a volume.
 	for _, user := range []string{"1000650000:0", "4321:4321"} {

@@ -6,6 +6,7 @@ members: [127.0.0.1:7400]
 #member-tls-cert: /etc/strata/web/cert.pem
 
 # Directory of the disk cache, which the agent serves if no member is reachable at startup.
+# Commands find the local admin token there too, because the unit's /tmp is private.
 dir: /var/lib/strata-agent
 
 # Anyone can read /metrics, /healthz and /readyz. All other endpoints need a credential, even from

@@ -109,6 +109,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: ADDRESS
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            # For the local admin token if the volume is full. An emptyDir would block node drains.
+            - {name: TMPDIR, value: /dev/shm}
             # Defaults for strata commands that are run with kubectl exec.
             - {name: STRATA_MEMBERS, value: "[$(ADDRESS)]:7400"}
             - {name: STRATA_MEMBER_TLS_CERT, value: /etc/strata/cert.pem}

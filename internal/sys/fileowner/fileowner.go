@@ -25,6 +25,12 @@ func HasOtherLinks(info fs.FileInfo) bool {
 	return linked
 }
 
+// IsOwn reports whether the process's user owns a file. It returns false except on Unix.
+func IsOwn(info fs.FileInfo) bool {
+	by, _, _ := inspect(info)
+	return by.uid == os.Geteuid()
+}
+
 // Adopt calls write, which creates or changes the file or the directory tree at path. If the
 // process runs as root, Adopt then gives everything that write created there to the owner of the
 // directory: path itself, or else its nearest existing ancestor. It does so even if write fails.
