@@ -106,15 +106,15 @@ func (s *Common) registerZKAuth(f *pflag.FlagSet) {
 	f.BoolVar(&s.listeners.ZK.PortUnification, "zk-port-unification", false,
 		"accept both TLS and plaintext connections on --zk-listen (client.portUnification)")
 	f.StringVar(&s.listeners.ZK.DigestAlgorithm, "digest-algorithm", "SHA-1",
-		"`HASH` of the passwords in digest ACLs, such as SHA-256 or SHA3-256; must be the same on all members and agents (digestAlg)")
+		"`HASH` of the passwords in digest ACLs, such as SHA-256 or SHA3-256; must be the same on all members and agents, and existing digest ACLs no longer match after a change (digestAlg)")
 	f.StringVar(&s.listeners.ZK.SuperDigest, "super-digest", "", "digest credential that bypasses all ACLs, as `USER:BASE64`, where BASE64 encodes the hash of \"USER:PASSWORD\" (superDigest)")
 	f.StringVar(&s.listeners.ZK.X509SuperUser, "x509-super-user", "",
-		"certificate subject `DN` that bypasses all ACLs, in RFC 2253 form, such as CN=admin,O=Org,C=DE")
+		"certificate subject `DN` of a ZooKeeper client that bypasses all ACLs, in RFC 2253 form, such as CN=admin,O=Org,C=DE")
 	f.StringVar(&s.listeners.ZK.SASLUsersFile, "sasl-users", "",
 		"YAML `FILE` of USER: PASSWORD entries for SASL DIGEST-MD5 authentication; reloaded on change")
 	s.kerberos.register(f)
 	f.StringVar(&s.listeners.ZK.SASLSuperUser, "sasl-super-user", "",
-		"SASL `USER` that bypasses all ACLs (zookeeper.superUser)")
+		"SASL `USER` of a ZooKeeper client that bypasses all ACLs (zookeeper.superUser)")
 	f.StringSliceVar(&s.listeners.ZK.EnforceAuthSchemes, "enforce-auth-schemes", nil,
 		"require ZooKeeper clients to authenticate with a scheme in `LIST`: digest, sasl or x509 (enforce.auth.schemes)")
 }
