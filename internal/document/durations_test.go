@@ -68,6 +68,35 @@ func TestShortDurationChangesOnlyItsOwnField(t *testing.T) {
 	}
 }
 
+func TestShortDurationIsFoundInEveryKindOfType(t *testing.T) {
+	type timeout struct{ D time.Duration }
+	type chain struct {
+		Next *chain `json:",omitempty"`
+		D    time.Duration
+		Last string `json:",omitempty"`
+	}
+	type commented struct {
+		Table timeout `toml:",commented"`
+	}
+	for _, c := range []struct {
+		format Format
+		value  any
+		want   string
+	}{
+		{JSON, struct{ timeout }{timeout{1}}, `{"D":"1ns"}`},
+		{JSON, [1]time.Duration{1}, `["1ns"]`},
+		{JSON, chain{Next: &chain{D: 1}}, `{"Next":{"D":"1ns"},"D":0}`},
+		{JSON, map[int]time.Duration{0: 0, 1: 1}, `{"0":0,"1":"1ns"}`},
+		{JSON, map[time.Duration]int{1: 1, time.Millisecond: 2}, `{"1ns":1,"1000000":2}`},
+		{TOML, &pointerMarshaler{1}, "D = \"1ns\"\n"},
+		{TOML, commented{timeout{1}}, "# [Table]\n# D = 1\n"},
+	} {
+		if got, err := Encode(c.value, c.format); err != nil || string(got) != c.want {
+			t.Errorf("Encode(%T) as %s = %q, %v, want %q", c.value, c.format, got, err, c.want)
+		}
+	}
+}
+
 func TestOutputOfMarshalerGetsNoUnit(t *testing.T) {
 	got, err := Encode([]pointerMarshaler{{shortValue}}, JSON)
 	if want := `[{"D":500000}]`; err != nil || string(got) != want {
