@@ -70,7 +70,7 @@ func compileCheck(x Check, b *Budget) (*condition, error) {
 	for _, ref := range ast.NativeRep().ReferenceMap() {
 		c.document = c.document || ref.Name == "value"
 	}
-	planner := celPlanner{env.Functions(), b, ast.NativeRep(), make(map[int64]bool)}
+	planner := celPlanner{env.Functions(), b, ast.NativeRep(), make(map[int64]bool), make(map[int64]bool)}
 	c.program, err = env.Program(ast, cel.CustomDecoratorV2(planner.decorate),
 		cel.EvalOptions(cel.OptOptimize, cel.OptTrackCost))
 	return c, err

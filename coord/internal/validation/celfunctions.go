@@ -30,6 +30,9 @@ func (e *evaluation) call(c *countedCall, args []ref.Val) ref.Val {
 	}
 
 	promote(c, args)
+	if err := checkDivision(c, args); err != nil {
+		return err
+	}
 	e.spend(e.predictWork(c.name, args))
 	result := c.callLibrary(args)
 	if c.name == "slice" || c.name == "flatten" || c.name == "lists.range" {

@@ -24,7 +24,7 @@ func isArithmetic(name string) bool {
 }
 
 // promote converts the two operands of an arithmetic call to doubles if one is a double, or if
-// integer division by a document's number would drop a fraction. Any other divisor, as in
+// integer division with a document's number would drop a fraction. A constant divisor, as in
 // "value.size / 2", still truncates. Integers stay integers otherwise, so large ones remain exact.
 func promote(c *countedCall, args []ref.Val) {
 	if !isArithmetic(c.name) || len(args) != 2 || !isNumber(args[0]) || !isNumber(args[1]) {
@@ -35,6 +35,17 @@ func promote(c *countedCall, args []ref.Val) {
 		args[0] = args[0].ConvertToType(types.DoubleType)
 		args[1] = args[1].ConvertToType(types.DoubleType)
 	}
+}
+
+// checkDivision returns an error value if "/" or "%" cannot use a double, or else nil.
+func checkDivision(c *countedCall, args []ref.Val) ref.Val {
+	switch {
+	case c.name == operators.Divide && args[1] == types.Double(0): // CEL would return an infinity
+		return types.NewErr("division by zero")
+	case c.name == operators.Modulo && (args[0].Type() == types.DoubleType || args[1].Type() == types.DoubleType):
+		return types.NewErr("the operator %% needs integers: convert its operands with int()")
+	}
+	return nil
 }
 
 func isNumber(v ref.Val) bool {

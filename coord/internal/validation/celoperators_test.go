@@ -1,6 +1,9 @@
 package validation
 
-import "testing"
+import (
+	"strings"
+	"testing"
+)
 
 type verdictCase struct {
 	check, document string
@@ -27,6 +30,10 @@ func TestArithmeticJudgesIntegersAndDoublesAlike(t *testing.T) {
 			{"value.a * 0.5 == 4.5 && 0.5 + value.b == 10.5 && value.a / 2.0 == 4.5", document, true},
 			{"value.a * 5 / value.b > 4", document, true},
 			{"value.a / (value.b + 2) > 0", document, true},
+			{"value.a / size(value) > 4 && value.a / int(value.b) > 0", document, true},
+			{"value.a / (value.b - 10) > 1", document, false},
+			{"value.a / -(value.b - 10) < 1", document, false},
+			{"(value.a - 9) / (value.b - 10) != 1", document, false},
 			{"[value.a].all(x, 1 / x > 0)", document, true},
 			{"int(value.a * 5 / value.b) == 4 && double(value.a * 2) == 18.0", document, true},
 			{"math.abs(value.a - 10) == 1 && value.a * 2 in [17, 18]", document, true},
@@ -39,7 +46,8 @@ func TestIntegerArithmeticStaysExact(t *testing.T) {
 	const large = "{a: 9007199254740993, b: 1, c: 36028797018963971, d: -36028797018963971, two: 2}"
 	expectVerdicts(t, []verdictCase{
 		{"value.a / 2 + 1 == 3", "a: 5", true},
-		{"value.a / size(value.list) == 2", "{a: 5, list: [x, y]}", true},
+		{"value.a / (2 * (1 + 1)) == 1", "a: 5", true},
+		{"size(value.list) / size(value) == 1", "{a: 5, list: [x, y, z]}", true},
 		{"value.a % value.b == 1", "{a: 5, b: 2}", true},
 		{"value.a / value.b % 2 == 1", "{a: 6, b: 2}", true},
 		{"value.a / value.b > 0", "{a: 5, b: 0}", false},
@@ -50,6 +58,13 @@ func TestIntegerArithmeticStaysExact(t *testing.T) {
 		{"string(value.c / value.two) == '18014398509481985'", large, true},
 		{"string(value.d / value.two) == '-18014398509481985'", large, true},
 	})
+}
+
+func TestRemainderOfFractionNamesRemedy(t *testing.T) {
+	err := mustCompile(t, celRule("value.a / value.b % 2 == 1")).Check(valueOf("{a: 7, b: 2}"), new(Budget))
+	if err == nil || !strings.Contains(err.Error(), "int()") {
+		t.Errorf("error = %v, want one that names int()", err)
+	}
 }
 
 func TestNotEqualRejectsOtherSpellingsOfConstant(t *testing.T) {

@@ -25,9 +25,13 @@ type celPlanner struct {
 	// promotable holds the IDs of the arithmetic calls on a document's numbers. The type checker
 	// considers "value.x * 2" an int, but the result may be a double; see promote.
 	promotable map[int64]bool
+	// constant holds the IDs of the calls on constants, such as "1024 * 1024".
+	constant map[int64]bool
 }
 
 func (p celPlanner) isPromotable(node celNode) bool { return p.promotable[node.ID()] }
+
+func (p celPlanner) isVariable(node celNode) bool { return isComputed(node) && !p.constant[node.ID()] }
 
 // isDynamic reports whether the type of a node's result depends on the document.
 func (p celPlanner) isDynamic(node celNode) bool {
@@ -64,7 +68,8 @@ func (p celPlanner) planCall(node interpreter.InterpretableCall) (celNode, error
 	c := &countedCall{id: node.ID(), name: node.Function(), overload: node.OverloadID(),
 		args: node.Args()}
 	p.promotable[c.id] = isArithmetic(c.name) && slices.ContainsFunc(c.args, p.isDynamic)
-	c.exactQuotient = c.name == operators.Divide && p.isDynamic(c.args[1])
+	p.constant[c.id] = !slices.ContainsFunc(c.args, p.isVariable)
+	c.exactQuotient = c.name == operators.Divide && p.promotable[c.id] && p.isVariable(c.args[1])
 	if slices.ContainsFunc(c.args, p.isPromotable) {
 		c.overload = "" // select it by the actual types
 	}
@@ -116,7 +121,7 @@ type countedCall struct {
 	args           []celNode
 	binding        *functions.Overload // the library's implementation; may be nil
 	pattern        *pattern            // the constant argument of matches(), if any
-	exactQuotient  bool                // the call divides by a number of the document
+	exactQuotient  bool                // a division keeps its fraction; see promote
 }
 
 func (c *countedCall) ID() int64 { return c.id }
