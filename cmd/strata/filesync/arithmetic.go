@@ -18,7 +18,7 @@ func numberFunctions() template.FuncMap {
 	add, multiply := integerOperation((*big.Int).Add), integerOperation((*big.Int).Mul)
 	largest := func(n int64, more ...int64) int64 { return slices.Max(append(more, n)) }
 	roundDuration := sprig.GenericFuncMap()["durationRound"].(func(any) string)
-	f := template.FuncMap{
+	return template.FuncMap{
 		"int":       conversion(func(v any) (int, error) { return toInt(truncateOnly(v)) }),
 		"int64":     conversion(truncateOnly),
 		"atoi":      conversion(func(v any) (int, error) { return toInt(toInteger(v)) }),
@@ -51,33 +51,33 @@ func numberFunctions() template.FuncMap {
 			case time.Time:
 				return roundDuration(v), nil
 			case string:
-				d, err := time.ParseDuration(strings.TrimSpace(v))
+				d, err := time.ParseDuration(trim(v))
 				return roundDuration(int64(d)), err
 			}
 			nanoseconds, err := toInteger(v)
+			if d := time.Duration(nanoseconds); d != 0 && d.Abs() < time.Second {
+				return "", usageError(`a number counts as nanoseconds: convert seconds with "duration"`)
+			}
 			return roundDuration(nanoseconds), err
 		},
+
+		"lt": ordering(-1),
+		"le": ordering(-1, 0),
+		"gt": ordering(1),
+		"ge": ordering(1, 0),
+		"eq": equalsAny,
+		"ne": func(a, b any) (bool, error) {
+			equal, err := equals(a, b)
+			return !equal, err
+		},
 	}
-	for _, name := range []string{"ne", "lt", "le", "gt", "ge"} {
-		f[name] = newComparison(name)
-	}
-	equal := newComparison("eq")
-	f["eq"] = func(a, b any, more ...any) (bool, error) {
-		for _, other := range append([]any{b}, more...) {
-			if ok, err := equal(a, other); ok || err != nil {
-				return ok, err
-			}
-		}
-		return false, nil
-	}
-	return f
 }
 
 // conversion makes convert return null for a null or blank value. The template can then replace the
 // result with "default", but cannot use it as a number.
 func conversion[T any](convert func(any) (T, error)) converter {
 	return func(v any) (any, error) {
-		if text, ok := v.(string); v == nil || ok && strings.TrimSpace(text) == "" {
+		if text, ok := v.(string); v == nil || ok && trim(text) == "" {
 			return nil, nil
 		}
 		return convert(v)
@@ -94,7 +94,11 @@ func toInt(n int64, err error) (int, error) {
 }
 
 func parseOctal(v any) (int64, error) {
-	n, err := strconv.ParseInt(strings.TrimSpace(fmt.Sprint(v)), 8, 64)
+	v, err := toPrintable(v)
+	if err != nil {
+		return 0, err
+	}
+	n, err := strconv.ParseInt(trim(fmt.Sprint(v)), 8, 64)
 	return n, require(err == nil, "want an octal number")
 }
 
@@ -165,22 +169,4 @@ func sequenceText(args ...int) (string, error) {
 		return "", err
 	}
 	return strings.Trim(fmt.Sprint(list), "[]"), nil
-}
-
-// newComparison wraps the named text/template comparison, such as lt, so that it can compare an
-// integer with a float: a configuration value may change from 1 to 1.5. The wrapper executes a
-// small template, because text/template does not export its built-in functions.
-func newComparison(name string) func(a, b any) (bool, error) {
-	var builtin *template.Template
-	return func(a, b any) (_ bool, err error) {
-		if builtin == nil {
-			if builtin, err = template.New(name).Parse("{{" + name + " .A .B}}"); err != nil {
-				return false, err
-			}
-		}
-		a, b = stripSpelling(a), stripSpelling(b)
-		var out strings.Builder
-		err = builtin.Execute(&out, struct{ A, B any }{promoteInteger(a, b), promoteInteger(b, a)})
-		return out.String() == "true", err
-	}
 }

@@ -8,15 +8,17 @@ import (
 
 // mapScalars returns a copy of v in which convert has replaced every value other than a list or a
 // map. It fails if the copy would exceed maxRenderedSize, as it would for a map that contains
-// itself.
+// itself. "set" and "merge" can build such a map, so every argument must pass through mapScalars
+// before package fmt or an encoder receives it.
 func mapScalars(v any, convert converter) (any, error) {
-	c := copier{convert: convert}
+	c := copier{convert: convert, itemSize: itemSize}
 	return c.copy(v, 0)
 }
 
 type copier struct {
-	convert converter
-	size    int // of the values that have been reached so far
+	convert  converter
+	itemSize int
+	size     int // of the values that have been reached so far
 }
 
 func (c *copier) copy(v any, depth int) (_ any, err error) {
@@ -24,7 +26,7 @@ func (c *copier) copy(v any, depth int) (_ any, err error) {
 	_, isBytes := v.([]byte)
 	isList, isMap := x.Kind() == reflect.Slice && !isBytes, x.Kind() == reflect.Map
 	if isList || isMap {
-		c.size += x.Len() * (itemSize + depth) // the depth stands for an encoder's indentation
+		c.size += x.Len() * (c.itemSize + depth) // the depth stands for an encoder's indentation
 	} else if isBytes || x.Kind() == reflect.String {
 		c.size += x.Len()
 	}
@@ -83,36 +85,32 @@ func mergerFor(overwrite bool) func(map[string]any, ...map[string]any) (map[stri
 		if dst == nil {
 			dst = make(map[string]any)
 		}
+		m := merger{overwrite: overwrite}
 		for _, src := range sources {
-			copied, err := mapScalars(src, unchanged) // src may contain dst
-			if err != nil {
-				return nil, err
-			}
-			mergeMap(dst, copied.(map[string]any), overwrite)
+			m.merge(dst, src, 0)
 		}
-		return dst, nil
+		return dst, checkSize(m.size, 1)
 	}
 }
 
-func mergeMap(dst, src map[string]any, overwrite bool) {
+type merger struct {
+	overwrite bool
+	size      int // as in copier; it stops the merge of two maps that contain themselves
+}
+
+func (m *merger) merge(dst, src map[string]any, depth int) {
+	m.size += len(src) * (itemSize + depth)
+	if m.size > maxRenderedSize {
+		return
+	}
 	for key, item := range src {
 		to, _ := dst[key].(map[string]any)
 		if from, isMap := item.(map[string]any); isMap && to != nil {
-			mergeMap(to, from, overwrite)
-		} else if overwrite || item != nil && isUnset(dst[key]) {
+			m.merge(to, from, depth+1)
+		} else if m.overwrite || item != nil && isUnset(dst[key]) {
 			dst[key] = item
 		}
 	}
-}
-
-// setKey refuses to make a map contain itself, which would overflow the stack of other functions.
-func setKey(dict map[string]any, key string, v any) (map[string]any, error) {
-	if dict == nil {
-		return nil, errNull
-	}
-	dict[key] = v
-	_, err := mapScalars(v, unchanged)
-	return dict, err
 }
 
 func sortedKeys(dicts ...map[string]any) []string {
@@ -134,19 +132,26 @@ func sortedValues(dict map[string]any) []any {
 
 // equalItems is reflect.DeepEqual, except that two numbers compare by value.
 func equalItems(a, b any) bool {
-	a, b = stripSpelling(a), stripSpelling(b)
-	if x, y := reflect.ValueOf(a), reflect.ValueOf(b); x.CanInt() && y.CanInt() {
-		return x.Int() == y.Int()
+	if isNumber(a) && isNumber(b) {
+		equal, _ := equals(a, b) // fails only for NaN, which equals nothing
+		return equal
 	}
-	return reflect.DeepEqual(promoteInteger(a, b), promoteInteger(b, a))
+	return reflect.DeepEqual(a, b)
 }
 
 func hasItem(item, list any) (bool, error) {
+	items := reflect.ValueOf(list)
 	if list == nil {
 		return false, nil
+	} else if items.Kind() != reflect.Slice {
+		return false, wrongType("a list", list)
 	}
-	rest, err := omitItems(list, item)
-	return err == nil && len(rest) < reflect.ValueOf(list).Len(), err
+	for i := range items.Len() {
+		if equalItems(item, items.Index(i).Interface()) {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 func omitItems(list any, omit ...any) ([]any, error) {

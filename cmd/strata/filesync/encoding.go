@@ -12,6 +12,9 @@ import (
 	"github.com/strata-coord/strata/internal/document"
 )
 
+// trim removes a byte order mark and the surrounding white space.
+func trim(text string) string { return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) }
+
 func parserFor(format document.Format) func(string) (any, error) {
 	return func(text string) (any, error) {
 		doc, err := document.Parse([]byte(text), format)
@@ -20,7 +23,7 @@ func parserFor(format document.Format) func(string) (any, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		return addSpellings(doc.Value(), doc.Root), nil
+		return addSpellings(doc.Value(), doc.Root, format), nil
 	}
 }
 
@@ -47,7 +50,7 @@ func toJSONScalar(v any) (any, error) {
 
 func decoderFor(decode func(string) ([]byte, error)) func(string) (string, error) {
 	return func(text string) (string, error) {
-		data, err := decode(strings.TrimSpace(text))
+		data, err := decode(trim(text))
 		return string(data), err
 	}
 }

@@ -3,6 +3,7 @@ package filesync
 import (
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"text/template"
 	"text/template/parse"
@@ -14,18 +15,32 @@ const (
 	conditionGuard = "condition"
 	presenceGuard  = "presence"
 	loopGuard      = "loop"
+	operandGuard   = "operand"
+	andGuard       = "conjunction"
+	optionalGuard  = "optional"
 )
 
-const errOffIsTrue usageError = `the strings "off", "no" and "false" would count as true: write false without quotes in the document, compare the string with "eq", or test for its presence with "with"`
+const errOffIsTrue usageError = `the strings "off", "no" and "false" would count as true: write false without quotes in the document, compare the string with "eq" after "trim" and "lower", or test for its presence with "with"`
 
 // addGuards makes the actions of t as strict as its functions. Package template has no hooks, so
 // addGuards inserts calls of guard functions into the syntax tree.
 func addGuards(t *template.Template) {
 	iterations := 0.0 // of all loops, because nested ones can run for hours without any output
+	// sawOff holds the running calls of "and", by position, that have counted "off" as true.
+	sawOff := make(map[string]bool)
 	t.Funcs(template.FuncMap{
 		outputGuard:    toPrintable,
 		conditionGuard: toCondition,
 		presenceGuard:  stripZero,
+		optionalGuard:  addMissingKey,
+		operandGuard: func(call string, v any) any {
+			sawOff[call] = sawOff[call] || meansFalse(v)
+			return stripZero(v)
+		},
+		andGuard: func(call string, result any) (any, error) {
+			defer delete(sawOff, call)
+			return result, require(!sawOff[call] || !isTrue(result), errOffIsTrue)
+		},
 		loopGuard: func(v any) (any, error) {
 			v = stripSpelling(v)
 			switch x := reflect.ValueOf(v); {
@@ -44,15 +59,23 @@ func addGuards(t *template.Template) {
 	}
 }
 
-// toCondition refuses the strings that their writers mean as false. YAML 1.1 reads off and no as
-// booleans, and all values of znodes, dotenv files and variables are strings.
-func toCondition(v any) (any, error) {
+// meansFalse reports whether v is a string that its writer means as false. YAML 1.1 reads off and
+// no as booleans, and all values of znodes, dotenv files and variables are strings.
+func meansFalse(v any) bool {
 	text, _ := v.(string)
-	switch strings.ToLower(strings.TrimSpace(text)) {
-	case "off", "no", "false":
-		return nil, errOffIsTrue
+	text = strings.ToLower(trim(text))
+	return text == "off" || text == "no" || text == "false"
+}
+
+func toCondition(v any) (any, error) {
+	return stripZero(v), require(!meansFalse(v), errOffIsTrue)
+}
+
+func allTrue(values ...any) (bool, error) {
+	if slices.ContainsFunc(values, func(v any) bool { return !isTrue(v) }) {
+		return false, nil
 	}
-	return stripZero(v), nil
+	return true, require(!slices.ContainsFunc(values, meansFalse), errOffIsTrue)
 }
 
 func isTrue(v any) bool {
@@ -67,12 +90,12 @@ func guardActions(list *parse.ListNode) {
 	for _, node := range list.Nodes {
 		switch n := node.(type) {
 		case *parse.ActionNode:
-			guardOperands(n.Pipe, false)
+			guardPipeline(n.Pipe, asValue)
 			if len(n.Pipe.Decl) == 0 {
 				appendGuard(n.Pipe, outputGuard)
 			}
 		case *parse.TemplateNode:
-			guardOperands(n.Pipe, false)
+			guardPipeline(n.Pipe, asValue)
 		case *parse.IfNode:
 			guardBranch(&n.BranchNode, conditionGuard)
 		case *parse.WithNode:
@@ -84,51 +107,146 @@ func guardActions(list *parse.ListNode) {
 }
 
 func guardBranch(n *parse.BranchNode, guard string) {
-	guardOperands(n.Pipe, guard == conditionGuard)
+	use := asValue
+	if guard == presenceGuard {
+		use = asPresence
+	}
+	guardPipeline(n.Pipe, use)
 	appendGuard(n.Pipe, guard)
 	guardActions(n.List)
 	guardActions(n.ElseList)
 }
 
-// guardOperands guards the operands of "and" and "or" in a pipeline. Those functions evaluate their
-// operands lazily, so they cannot be replaced. An operand is a condition only if the result is
-// one: {{ if and $gzip $tls }} refuses "off", but {{ or $gzip "on" }} prints it.
-func guardOperands(pipe *parse.PipeNode, isCondition bool) {
+// resultUse describes how a template uses the result of a command.
+type resultUse int
+
+const (
+	asValue    resultUse = iota
+	asPresence           // "with" tests it, so "off" may count as true
+	asOptional           // "default" or "coalesce" replaces it, so its key may be missing
+)
+
+// operandUse returns how a function uses its operands, given the use of its result.
+func operandUse(function string, result resultUse) resultUse {
+	switch function {
+	case "default", "coalesce":
+		return asOptional
+	case "": // the command is only an operand
+		return result
+	case "int", "int64", "float64", "atoi", "toDecimal":
+		if result == asOptional {
+			return result
+		}
+	case "and", "or":
+		if result == asPresence {
+			return result
+		}
+	}
+	return asValue
+}
+
+// guardPipeline guards the commands of a pipeline, and of those nested in it.
+func guardPipeline(pipe *parse.PipeNode, use resultUse) {
 	if pipe == nil {
 		return
 	}
-	for _, cmd := range slices.Backward(pipe.Cmds) { // a command's result is an operand of the next
+	for i, cmd := range slices.Backward(pipe.Cmds) { // a command's result is an operand of the next
 		var name string
 		if function, ok := cmd.Args[0].(*parse.IdentifierNode); ok {
 			name = function.Ident
 		}
-		logical := name == "and" || name == "or"
-		_, parenthesized := cmd.Args[0].(*parse.PipeNode)
-		isCondition = name == "not" || isCondition && (logical || parenthesized)
-		guard := presenceGuard
-		if isCondition {
-			guard = conditionGuard
-		}
+		use = operandUse(name, use)
 
-		for i, arg := range cmd.Args {
+		for j, arg := range cmd.Args {
+			use := use
+			if name == "default" && j == 1 { // the fallback itself is required
+				use = asValue
+			}
 			switch n := arg.(type) {
 			case *parse.PipeNode:
-				guardOperands(n, isCondition)
+				guardPipeline(n, use)
 			case *parse.ChainNode:
 				inner, _ := n.Node.(*parse.PipeNode)
-				guardOperands(inner, false)
+				guardPipeline(inner, asValue)
 			}
-			if logical && i > 0 {
-				operand := &parse.PipeNode{NodeType: parse.NodePipe, Pos: arg.Position()}
-				appendGuard(operand, guard, arg)
-				cmd.Args[i] = operand
+			if use == asOptional {
+				cmd.Args[j] = allowMissingKey(arg)
 			}
+		}
+		if name == "and" || name == "or" {
+			guardLogical(pipe, i, name == "and" && use != asPresence)
 		}
 	}
 }
 
-func appendGuard(pipe *parse.PipeNode, guard string, args ...parse.Node) {
-	function := parse.NewIdentifier(guard).SetPos(pipe.Pos)
-	pipe.Cmds = append(pipe.Cmds, &parse.CommandNode{NodeType: parse.NodeCommand, Pos: pipe.Pos,
-		Args: append([]parse.Node{function}, args...)})
+// guardLogical guards the call of "and" or "or" at index i. Those functions evaluate their operands
+// lazily, so they cannot be replaced.
+//
+// Both return one operand, which the next condition checks. Only "and" can hide an "off", by
+// continuing with the next operand. If checkOff is set, that fails the template unless the result
+// is false anyway, as in {{ and $debug (ne $debug "false") }}.
+func guardLogical(pipe *parse.PipeNode, i int, checkOff bool) {
+	cmd := pipe.Cmds[i]
+	call := stringNode(strconv.Itoa(int(cmd.Pos)))
+	for j := 1; j < len(cmd.Args); j++ {
+		if isLast := i == 0 && j == len(cmd.Args)-1; checkOff && !isLast {
+			cmd.Args[j] = guardedOperand(cmd.Pos, operandGuard, call, cmd.Args[j])
+		} else {
+			cmd.Args[j] = guardedOperand(cmd.Pos, presenceGuard, cmd.Args[j])
+		}
+	}
+	if checkOff {
+		pipe.Cmds = slices.Insert(pipe.Cmds, i+1, guardCommand(cmd.Pos, andGuard, call))
+	}
+}
+
+// allowMissingKey rewrites $v.a.b to (optional "b" $v.a).b. It returns other nodes unchanged.
+func allowMissingKey(node parse.Node) parse.Node {
+	pos := node.Position()
+	var receiver parse.Node
+	var fields []string
+	switch n := node.(type) {
+	case *parse.FieldNode:
+		receiver, fields = &parse.DotNode{NodeType: parse.NodeDot, Pos: pos}, n.Ident
+	case *parse.VariableNode:
+		receiver = &parse.VariableNode{NodeType: parse.NodeVariable, Pos: pos, Ident: n.Ident[:1]}
+		fields = n.Ident[1:]
+	case *parse.ChainNode:
+		receiver, fields = n.Node, n.Field
+	}
+
+	last := len(fields) - 1
+	if last < 0 {
+		return node
+	} else if last > 0 {
+		receiver = &parse.ChainNode{NodeType: parse.NodeChain, Pos: pos, Node: receiver, Field: fields[:last]}
+	}
+	receiver = guardedOperand(pos, optionalGuard, stringNode(fields[last]), receiver)
+	return &parse.ChainNode{NodeType: parse.NodeChain, Pos: pos, Node: receiver, Field: fields[last:]}
+}
+
+// addMissingKey returns v, unless it is a map without the key. It then returns one with null there.
+func addMissingKey(key string, v any) any {
+	if m := reflect.ValueOf(v); m.Kind() == reflect.Map && !m.MapIndex(reflect.ValueOf(key)).IsValid() {
+		return map[string]any{key: nil}
+	}
+	return v
+}
+
+func appendGuard(pipe *parse.PipeNode, guard string) {
+	pipe.Cmds = append(pipe.Cmds, guardCommand(pipe.Pos, guard))
+}
+
+func guardedOperand(pos parse.Pos, guard string, args ...parse.Node) *parse.PipeNode {
+	return &parse.PipeNode{NodeType: parse.NodePipe, Pos: pos,
+		Cmds: []*parse.CommandNode{guardCommand(pos, guard, args...)}}
+}
+
+func guardCommand(pos parse.Pos, guard string, args ...parse.Node) *parse.CommandNode {
+	return &parse.CommandNode{NodeType: parse.NodeCommand, Pos: pos,
+		Args: append([]parse.Node{parse.NewIdentifier(guard).SetPos(pos)}, args...)}
+}
+
+func stringNode(text string) *parse.StringNode {
+	return &parse.StringNode{NodeType: parse.NodeString, Quoted: strconv.Quote(text), Text: text}
 }

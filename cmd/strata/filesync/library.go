@@ -72,6 +72,7 @@ func replacements() template.FuncMap {
 		"fromToml":   parserFor(document.TOML),
 		"fromDotenv": parserFor(document.DotEnv),
 		"toYaml":     encodeYAML,
+		"trim":       trim,
 		"b64dec":     decoderFor(base64.StdEncoding.DecodeString),
 		"b32dec":     decoderFor(base32.StdEncoding.DecodeString),
 		"decryptAES": decryptAES,
@@ -80,7 +81,6 @@ func replacements() template.FuncMap {
 		"coalesce":       coalesce,
 		"merge":          mergerFor(false),
 		"mergeOverwrite": mergerFor(true),
-		"set":            setKey,
 		"keys":           sortedKeys,
 		"values":         sortedValues,
 		"has":            hasItem,
@@ -90,6 +90,7 @@ func replacements() template.FuncMap {
 		"deepCopy":       func(v any) (any, error) { return mapScalars(v, unchanged) },
 
 		"not":      func(v any) bool { return !isTrue(v) },
+		"all":      allTrue,
 		"printf":   formatValues,
 		"print":    fmt.Sprint,
 		"println":  fmt.Sprintln,
@@ -115,16 +116,18 @@ func untypedConverters() map[string]converter {
 			all[name] = c
 		}
 	}
-	assign(unchanged, "default coalesce ternary list tuple dict set dig append push prepend concat")
+	assign(unchanged, "default coalesce all ternary list tuple dict set dig append push prepend concat")
 	assign(unchanged, "first last rest initial reverse uniq compact chunk slice has without deepCopy")
 	assign(unchanged, "int int64 float64 atoi toDecimal durationRound eq ne lt le gt ge")
 	assign(func(v any) (any, error) { return stripSpelling(v), nil },
 		"empty deepEqual kindOf kindIs typeOf typeIs typeIsLike")
 	assign(func(v any) (any, error) { return toFloat(v) },
 		"addf add1f subf mulf divf maxf minf ceil floor round")
-	assign(toCondition, "not all any")
+	assign(toCondition, "not any")
 	assign(toPrintableList, "join sortAlpha toStrings")
-	assign(func(v any) (any, error) { return mapScalars(v, toEncodable) }, "toYaml")
+	assign(func(v any) (any, error) {
+		return (&copier{convert: toEncodable, itemSize: yamlItemSize}).copy(v, 0)
+	}, "toYaml")
 	assign(func(v any) (any, error) { return mapScalars(v, toJSONScalar) },
 		"toJson toPrettyJson toRawJson")
 	return all
@@ -207,7 +210,11 @@ func wrongType(want string, got any) error {
 	if got == nil {
 		return errNull
 	}
-	return usageError(fmt.Sprintf("want %s, got %T", want, stripSpelling(got)))
+	message := fmt.Sprintf("want %s, got %T", want, stripSpelling(got))
+	if want == "string" {
+		message += `: convert it with "toString"`
+	}
+	return usageError(message)
 }
 
 // checkResultRange refuses an infinite number, and keeps a loop from growing a value without limit.

@@ -88,8 +88,8 @@ func parameters() map[string]parameter {
 		"divisor":   {`7`, append([]string{`0`}, notIntegers...)},
 		"fdivisor":  {`0.5`, append([]string{`0`}, notFloats...)},
 		"octal":     {`"0644\n"`, append([]string{`"9"`, `1.5`}, notNumbers...)},
-		"ordered":   {`1`, []string{null, `"1"`, `true`, someList}},
-		"equatable": {`1`, []string{`"1"`, `true`, someList}},
+		"ordered":   {`1`, []string{null, `"1k"`, `""`, `true`, someList}},
+		"equatable": {`1`, []string{null, `"1"`, `true`, someList}},
 		"printable": {`1`, []string{null, nullList}},
 		"items":     {someList, []string{null, nullList, someMap}},
 		"list":      {someList, []string{null, `"a"`, `7`, `(fromYaml "1.50")`, someMap}},
@@ -259,6 +259,7 @@ func TestArithmeticReadsTextAsDecimalNumbers(t *testing.T) {
 		`list (add "2.0" "1e3" 1) (sub 1 3) (add1 "1") (max 1 "3" 2) (min 2 "1")`: "[1003 -2 2 3 1]",
 		`list (div 7 2) (div -7 2) (mod -7 2) (int 2.9) (int64 -2.9) (int "2.9")`: "[3 -3 -1 2 -2 2]",
 		`add "9007199254740993" 0`:    "9007199254740993",
+		`int64 (fromJson "1e18")`:     "1000000000000000000",
 		`toDecimal (fromYaml "0644")`: "420",
 		`list (duration 90) (duration "90\n") (durationRound "25h") (durationRound 2000000001)`: "[1m30s 1m30s 1d 2s]",
 		`repeat (fromYaml "2") "ab"`:        "abab",
@@ -273,6 +274,7 @@ func TestArithmeticReadsTextAsDecimalNumbers(t *testing.T) {
 	e.expectFailures(`"mulf"`, `mul (fromYaml "0.75") 100`, `div 10 2.5`, `atoi "1.5"`)
 	e.expectFailures("out of range", `mul 4611686018427387904 2`, `add1 9223372036854775807`,
 		`sub -9223372036854775807 2`, `mulf 1e300 1e300`, `duration 10000000000`, `int 9007199254740993.0`,
+		`int64 (fromJson "1e19")`,
 		`slice (append (list 1 2) 3) 0 4`, `slice (list 1 2) 2 1`, `slice (list 1) -1`,
 		`seq -9223372036854775807 -9223372036854775808`, `derivePassword -1 "pin" "a" "b" "c"`)
 	e.expectFailures("width", `abbrev 3 "abcdef"`, `abbrevboth 1 6 "abcdefgh"`)
@@ -337,7 +339,7 @@ func TestFallbacksKeepFalseAndZero(t *testing.T) {
 
 func TestConditionsRefuseStringsThatMeanFalse(t *testing.T) {
 	e := newEvaluator(t)
-	for _, word := range []string{`"off"`, `"No"`, `"FALSE\n"`, `(fromYaml "a: off").a`} {
+	for _, word := range []string{`"off"`, `"No"`, `"FALSE\n"`, `"\ufefffalse\r\n"`, `(fromYaml "a: off").a`} {
 		for _, text := range []string{
 			`{{ if $v }}{{ end }}`,
 			`{{ if false }}{{ else if $v }}{{ end }}`,
@@ -346,6 +348,12 @@ func TestConditionsRefuseStringsThatMeanFalse(t *testing.T) {
 			`{{ if and $v true }}{{ end }}`,
 			`{{ if (or false (and $v true)) }}{{ end }}`,
 			`{{ if and $v true | or false }}{{ end }}`,
+			`{{ $on := and $v 80 }}{{ if $on }}{{ end }}`,
+			`{{ ternary "ON" "OFF" (and $v true) }}`,
+			`{{ if true | and $v }}{{ end }}`,
+			`{{ if and true $v }}{{ end }}`,
+			`{{ if and $v (and true true) }}{{ end }}`,
+			`{{ with ternary 1 0 (and $v true) }}{{ end }}`,
 			`{{ not $v }}`,
 			`{{ and $v true | not }}`,
 			`{{ (dict "a" (not (and $v true))).a }}`,
@@ -358,12 +366,89 @@ func TestConditionsRefuseStringsThatMeanFalse(t *testing.T) {
 	e.expectResults(map[string]string{
 		`{{ with "Off" }}{{ . }}{{ end }}`:          "Off",
 		`{{ with and "off" "no" }}{{ . }}{{ end }}`: "no",
-		`or "off" "on"`: "off",
-		`{{ if eq (or "off" "on") "off" }}y{{ end }}`:              "y",
-		`{{ if $x := "offline" }}{{ $x }}{{ end }}`:                "offline",
-		`{{ if and false (fail "eager") }}{{ else }}lazy{{ end }}`: "lazy",
-		`{{ if or nil "" }}{{ else }}n{{ end }}`:                   "n",
+		`or "off" "on"`:                                 "off",
+		`or (and true "off") "on"`:                      "off",
+		`{{ with or (and "off" 1) 2 }}{{ . }}{{ end }}`: "1",
+		`all "false" (ne "false" "false")`:              "false",
+		`eq ("\ufeffOff\r\n" | trim | lower) "off"`:     "true",
+		`{{ range list "false" "1" }}{{ if and . (ne . "false") }}y{{ else }}n{{ end }}{{ end }}`: "ny",
+		`{{ if eq (or "off" "on") "off" }}y{{ end }}`:                                             "y",
+		`{{ if $x := "offline" }}{{ $x }}{{ end }}`:                                               "offline",
+		`{{ if and false (fail "eager") }}{{ else }}lazy{{ end }}`:                                "lazy",
+		`{{ if or nil "" }}{{ else }}n{{ end }}`:                                                  "n",
 	})
+}
+
+func TestComparisonsUseValuesOrNameRemedy(t *testing.T) {
+	e := newEvaluator(t)
+	e.expectResults(map[string]string{
+		`list (gt "512\n" "1600000\n") (gt "8080" "900") (gt "\ufeff512\n" 100) (lt "a" "b")`: "[false true true true]",
+		`list (lt 1 1.0) (le 1 1.0) (gt 1 1.0) (ge 1 1.0) (le 1 1.5) (ge 2 1.5) (ne 1 1.0)`:   "[false true false true true true false]",
+		`list (lt "100000000000000000001" "100000000000000000002") (le "0.1" 0.1)`:            "[true true]",
+		`list (gt (fromYaml ".inf") 1) (gt (fromYaml "18446744073709551615") -1)`:             "[true true]",
+		`list (eq nil nil) (eq nil "") (eq (list) nil) (eq true true) (eq "1" "1.0")`:         "[true false false true false]",
+		`list (eq "a\n" "a" "a\n") (eq " " "") (ne "a\n" "b")`:                                "[true false true]",
+	})
+	for _, comparison := range []string{"eq", "ne", "lt", "le", "gt", "ge"} {
+		e.expectFailures(`"default"`, comparison+` (int "") 0`, comparison+` 0.5 (int "")`)
+		e.expectFailures(`"int"`, comparison+` "10k" 1`)
+	}
+	e.expectFailures(`"trim"`, `eq "off\n" "off"`, `ne "off" "\ufeffoff"`, `eq "off\n" "off" "no"`)
+	e.expectFailures("cannot compare", `eq "false" false`, `eq (list) (list)`, `lt true false`)
+}
+
+func TestFallbacksReplaceMissingKey(t *testing.T) {
+	e := newEvaluator(t)
+	e.put(apiDir+"/1", `{"addr":"10.0.0.1:80"}`)
+	const declare = `{{ $v := fromYaml "{a: {b: 0}}" }}`
+	for text, want := range map[string]string{
+		`{{ $v.x | default 5 }} {{ default 5 $v.a.x }} {{ $v.a.b | default 5 }}`:                                 "5 5 0",
+		`{{ $v.x | int | default 5 }} {{ default 5 (int ($v.a).x) }} {{ coalesce $v.x $v.y 5 }}`:                 "5 5 5",
+		`{{ range services "/services/api" }}{{ .Meta.team | default "none" }} {{ .Port | default 1 }}{{ end }}`: "none 80",
+		`{{ $v.x | default 5 }} {{ keys $v }}`:                                                                   "5 [a]",
+	} {
+		e.expectResults(map[string]string{declare + text: want})
+	}
+	for _, action := range []string{`$v.x`, `if $v.x }}{{ end`, `$v.x.y | default 5`, `$v.x | toJson | default 5`,
+		`$v.x | int | toJson`, `$v.x | or false | default 5`, `default $v.x ""`, `"" | default $v.x`} {
+		e.expectFailures(`no entry for key "x"`, declare+"{{ "+action+" }}")
+	}
+	e.expectFailures("Adr", `(first (services "/services/api")).Adr | default 5`)
+	e.expectFailures("executing", `.Values | default 5`)
+}
+
+func TestAmbiguousNumbersNameRemedy(t *testing.T) {
+	e := newEvaluator(t)
+	e.expectFailures(`"toDecimal"`, `int (fromYaml "010")`, `mulf (fromYaml "-010") 2`, `printf "%d" (fromYaml "01234")`)
+	e.expectFailures(`"duration"`, `durationRound (fromYaml "90")`)
+	e.expectFailures(`"toString"`, `fromYaml "1.10" | upper`)
+	e.expectResults(map[string]string{
+		`list (fromYaml "010" | toString | int) (fromYaml "007" | int) (fromYaml "0x10" | int)`: "[10 7 16]",
+		`list (duration 90 | durationRound) (durationRound 0) (mul "\ufeff512\r\n" 2)`:          "[1m 0s 1024]",
+	})
+}
+
+// Visiting every item of the value would exceed the size limit.
+func TestSetAndMergeDoNotTraverseValues(t *testing.T) {
+	e := newEvaluator(t)
+	const declare = `{{ $large := until 1000 }}{{ range 40 }}{{ $large = list $large $large }}{{ end }}`
+	e.expectResults(map[string]string{
+		declare + `{{ set (dict) "a" $large | len }}`:          "1",
+		declare + `{{ merge (dict) (dict "a" $large) | len }}`: "1",
+	})
+}
+
+// A stack overflow would crash the test, as it would a member.
+func TestMapThatContainsItselfCrashesNoFunction(t *testing.T) {
+	e := newEvaluator(t)
+	const declare = `{{ $d := dict "n" 1 }}{{ $_ := set $d "self" $d }}`
+	e.expectResults(map[string]string{declare + `{{ $d.self.self.n }}`: "1"})
+	e.expectFailures("64 MiB", declare+`{{ $d }}`, declare+`{{ $_ := merge $d $d }}`)
+	for _, name := range append(e.syncer.FunctionNames(), "index", "len", "call", "and", "or") {
+		for _, args := range []string{`$d`, `$d $d`, `$d $d $d`, `(list $d $d) $d`} {
+			_, _ = e.evaluate(declare + `{{ $_ := ` + name + ` ` + args + ` }}`)
+		}
+	}
 }
 
 func TestSpelledZeroIsFalse(t *testing.T) {
@@ -393,8 +478,10 @@ func TestEncodersKeepNumbersAsWritten(t *testing.T) {
 		e.expectResults(map[string]string{`fromYaml "a: ` + n + `" | toYaml`: "a: " + n})
 	}
 	e.expectResults(map[string]string{
-		`fromYaml "[0x1F, 1_000, .5]" | toJson`: "[31,1000,0.5]",
-		`fromToml "a = inf" | toYaml`:           "a: .inf",
+		`fromYaml "[0x1F, 1_000, .5]" | toJson`:                "[31,1000,0.5]",
+		`fromJson "[1e-7, 1e6, 1.5e3, 1.5e+3, 1.10]" | toYaml`: "- 1.0e-07\n- 1000000.0\n- 1500.0\n- 1.5e+3\n- 1.10",
+		`fromToml "a = [0o10, 0x1e5]" | toYaml`:                "a:\n- 8\n- 0x1e5",
+		`fromToml "a = inf" | toYaml`:                          "a: .inf",
 	})
 	e.expectFailures("quote it", `fromYaml "01234" | toJson`, `fromYaml "[0000]" | toJson`,
 		`fromYaml "a: +49" | toPrettyJson`)
@@ -448,12 +535,11 @@ func TestHugeCountsFailTheTemplate(t *testing.T) {
 		`{{ $s := `+megabyte+` }}{{ range 40 }}{{ $s = cat $s $s }}{{ end }}`,
 		`{{ $l := `+megabyte+` }}{{ range 40 }}{{ $l = list $l $l }}{{ end }}{{ toJson $l }}`,
 		`{{ $s := `+megabyte+` }}{{ $l := list }}{{ range 100 }}{{ $l = append $l $s }}{{ end }}{{ $_ := deepCopy $l }}`,
-		`{{ $d := dict }}{{ $_ := set $d "self" $d }}`,
+		`until 300000 | toYaml`,
 	)
 	e.expectResults(map[string]string{
-		`{{ range fromYaml "03" }}{{ . }}{{ end }}`:       "012",
-		`repeat 4000000000 "" | len`:                      "0",
-		`{{ $d := dict }}{{ merge $d (dict "self" $d) }}`: "map[self:map[]]",
+		`{{ range fromYaml "03" }}{{ . }}{{ end }}`: "012",
+		`repeat 4000000000 "" | len`:                "0",
 	})
 }
 

@@ -13,6 +13,8 @@ const (
 	maxRenderedSize = 64 << 20
 	// itemSize is the number of bytes that an item of a list or map counts toward that limit.
 	itemSize = 8
+	// yamlItemSize replaces itemSize for "toYaml", whose encoder needs much more memory per item.
+	yamlItemSize = 256
 
 	errTooLarge usageError = "a count or size exceeds the limit of 64 MiB for a template's output"
 )
@@ -75,6 +77,7 @@ func preconditions() map[string]func(args []any) error {
 			return require(width >= 7 || width >= 4 && offset <= 0,
 				"want a width of at least 4, or 7 with an offset")
 		},
+		"set": func(a []any) error { return require(a[0].(map[string]any) != nil, errNull) },
 		"dict": func(a []any) error {
 			for pair := range slices.Chunk(a, 2) {
 				if _, err := toPrintable(pair[0]); err != nil {

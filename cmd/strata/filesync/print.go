@@ -105,7 +105,7 @@ func convertForVerb(v any, verb rune) (any, error) {
 		return toFloat(v)
 	case !strings.ContainsRune("bcdoOUxX", verb):
 		return nil, usageError(fmt.Sprintf("the format has a verb that cannot print a %T", plain))
-	case kind == reflect.Uint64:
+	case kind == reflect.Uint64, kind == reflect.Int64 && (verb == 'o' || verb == 'O'):
 		return plain, nil
 	}
 	return toInteger(v)
