@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -147,6 +148,20 @@ func TestHTTPSRefusesAnotherServiceAtReusedAddress(t *testing.T) {
 		wantPost(t, w.client(stack, base), "https://users/", "valid for billing, not users")
 		if n := s.requests.Load() - before; n != 0 {
 			t.Errorf("requests that reached the other service = %d, want 0", n)
+		}
+	})
+}
+
+func TestHTTPSNameMismatchNamesRemedy(t *testing.T) {
+	forEachStack(t, func(t *testing.T, w *web, stack string) {
+		base := w.trusting(w.serveTLS("10.0.0.1"))
+		r, _ := http.NewRequest(http.MethodGet, "https://users/", nil)
+		_, err := w.client(stack, base).Transport.RoundTrip(r)
+		if _, ok := errors.AsType[x509.HostnameError](err); !ok {
+			t.Errorf("RoundTrip = %v, want an x509.HostnameError", err)
+		}
+		if n := strings.Count(fmt.Sprint(err), "VerifyAddress"); n != 1 {
+			t.Errorf("RoundTrip = %v, want an error that names VerifyAddress once", err)
 		}
 	})
 }

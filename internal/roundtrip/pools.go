@@ -3,6 +3,7 @@ package roundtrip
 import (
 	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
@@ -65,7 +66,12 @@ func send(base http.RoundTripper, r *http.Request) (*http.Response, error) {
 		}
 		return nil, err
 	}
-	return verifying.RoundTrip(r)
+
+	response, err := verifying.RoundTrip(r)
+	if _, mismatch := errors.AsType[x509.HostnameError](err); mismatch && verifying != base {
+		err = fmt.Errorf("%w; if this is an instance of the service, add the name %q to its certificate, or set the Transport's VerifyAddress", err, d.serverName)
+	}
+	return response, err
 }
 
 func isIP(host string) bool {
