@@ -1,11 +1,12 @@
 package certs
 
 import (
+	"bytes"
 	"crypto/x509"
+	"encoding/asn1"
 	"errors"
 	"os"
 	"regexp"
-	"slices"
 
 	"github.com/strata-coord/strata/internal/textfile"
 )
@@ -16,25 +17,58 @@ var asciiRun = regexp.MustCompile(`[ -~][ -~\r\n]{15}`)
 
 // decodeText converts the text of a PEM file as [textfile.Normalize] does.
 //
-// Operators append revocations to a CA file, so the text can be followed by DER, and UTF-16 by
-// ASCII. Decoding those parts would silently drop the revocations, so they keep their bytes. A file
-// that is not text keeps its bytes too, and [Revocations.Check] reports it.
-func decodeText(file []byte) []byte {
-	end := 0
-	for end < len(file) && !startsDER(file[end:]) {
-		end++
+// Operators join files with cat to make a chain or a bundle, or to add revocations. Each part
+// therefore has its own encoding, and may lack the final line end. A part in DER keeps its bytes.
+// So does a part that is not text, which [Revocations.Check] reports.
+func decodeText(file []byte) (decoded []byte) {
+	for len(file) > 0 {
+		part := file[:firstPartSize(file)]
+		file = file[len(part):]
+
+		if text, err := textfile.Normalize(part); err == nil && !startsDER(part) {
+			part = bytes.ReplaceAll(text, []byte("----------BEGIN "), []byte("-----\n-----BEGIN "))
+			if len(file) > 0 && !bytes.HasSuffix(part, []byte("\n")) {
+				part = append(part, '\n')
+			}
+		}
+		decoded = append(decoded, part...)
 	}
-	if isUTF16 := end > 0 && file[0] >= 0xfe; isUTF16 {
-		if at := asciiRun.FindIndex(file[:end]); at != nil {
-			end = at[0]
+	return decoded
+}
+
+// firstPartSize returns the offset at which the encoding of a file, which must not be empty, may
+// change: at a byte-order mark, at DER, or at ASCII after UTF-16.
+func firstPartSize(file []byte) int {
+	end := max(1, markSize(file))
+	if startsDER(file) { // skip its content, which may contain the bytes of a mark
+		if rest, err := asn1.Unmarshal(file, new(asn1.RawValue)); err == nil {
+			end = len(file) - len(rest)
 		}
 	}
-
-	text, err := textfile.Normalize(file[:end])
-	if err != nil {
-		return file
+	for end < len(file) && markSize(file[end:]) == 0 && !startsDER(file[end:]) {
+		end++
 	}
-	return slices.Concat(text, file[end:])
+	if isUTF16 := markSize(file) == 2; !isUTF16 {
+		return end
+	}
+
+	if at := asciiRun.FindIndex(file[:end]); at != nil {
+		end = at[0]
+	}
+	if end%2 == 1 && end < len(file) && file[end-1] == 0 {
+		end++ // the run began with the second byte of a big-endian character
+	}
+	return end - end%2 // an odd byte, such as the line end of echo, belongs to the next part
+}
+
+// markSize returns the size of the byte-order mark at the start of b, or 0 if there is none.
+func markSize(b []byte) int {
+	for _, mark := range [...]string{"\ufeff", "\xff\xfe", "\xfe\xff"} {
+		if bytes.HasPrefix(b, []byte(mark)) {
+			return len(mark)
+		}
+	}
+	return 0
 }
 
 // readPEM reads a PEM file. See decodeText.

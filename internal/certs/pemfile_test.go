@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -83,7 +84,7 @@ func TestListAppendedInAnotherEncodingIsHonoredOrRefused(t *testing.T) {
 			"truncated PEM": {list[:40], false},
 			"base64":        {[]byte(base64.StdEncoding.EncodeToString(der)), false},
 			"web page":      {[]byte("<html>\n<title>Not Found</title>"), false},
-			"second mark":   {editors()["UTF-16LE"](list), false},
+			"second mark":   {editors()["UTF-16LE"](list), true},
 		} {
 			_, revoked, err := ParseIntactCA(slices.Concat(cert, c.appended))
 			if (err == nil) != c.usable {
@@ -92,6 +93,66 @@ func TestListAppendedInAnotherEncodingIsHonoredOrRefused(t *testing.T) {
 			if c.usable && !revoked.contains(&x509.Certificate{SerialNumber: big.NewInt(serial)}, ca.Cert) {
 				t.Errorf("%s and %s: the listed certificate is valid, want it revoked", editor, name)
 			}
+		}
+	}
+}
+
+func TestCorruptListIsReportedWithLineAndRemedy(t *testing.T) {
+	_, err := ParseRevocations(append([]byte("# comment\n"), encode(crlBlock, []byte{0, 0, 0})...))
+	if want := "X509 CRL block at line 2 is corrupt or unsupported: replace it"; err == nil ||
+		!strings.Contains(err.Error(), want) {
+		t.Errorf("ParseRevocations = %v, want an error with %q", err, want)
+	}
+}
+
+func TestJoinedFilesAreReadLikeCleanOnes(t *testing.T) {
+	ca := newRevocationFolder(t).open().CA
+	const serial = 0x01fffeefbbbf // byte-order marks, which DER must keep
+	cert, der := encode("CERTIFICATE", ca.Cert.Raw), newCRL(t, ca, 0, serial)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(ca.Key)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := encode("PRIVATE KEY", keyDER)
+	formats := editors()
+	formats["LF"] = bytes.Clone
+	delete(formats, "CR") // refused after DER, where text without a mark keeps its bytes
+
+	for first, saveFirst := range formats {
+		for second, saveSecond := range formats {
+			for joint, start := range map[string][]byte{
+				"cat":                  saveFirst(cert),
+				"echo":                 append(saveFirst(cert), '\n'),
+				"no line end":          saveFirst(bytes.TrimSpace(cert)),
+				"no line end and echo": append(saveFirst(bytes.TrimSpace(cert)), '\n'),
+			} {
+				name := first + ", " + joint + ", " + second
+				chain := slices.Concat(start, saveSecond(cert), saveFirst(key))
+				if pair, err := KeyPair(chain, chain); err != nil || len(pair.Certificate) != 2 {
+					t.Errorf("%s: KeyPair = %d certificates, %v, want 2", name, len(pair.Certificate), err)
+				}
+				for _, rest := range [][]byte{
+					saveSecond(encode(crlBlock, der)), slices.Concat(der, []byte("\n"), saveSecond(cert)),
+				} {
+					_, revoked, err := ParseIntactCA(slices.Concat(start, rest))
+					if err != nil || !revoked.contains(&x509.Certificate{SerialNumber: big.NewInt(serial)}, ca.Cert) {
+						t.Errorf("%s: ParseIntactCA = %v, want success and the revocation", name, err)
+					}
+				}
+			}
+		}
+	}
+
+	for name, c := range map[string]struct {
+		appended []byte
+		usable   bool
+	}{
+		"truncated":      {cert[:100], false},
+		"without a mark": {widen(cert, "", "\x00"), false},
+		"commented out":  {append([]byte("#"), bytes.ReplaceAll(cert, []byte("\n"), []byte("\n#"))...), true},
+	} {
+		if _, err := KeyPair(slices.Concat(cert, c.appended), key); (err == nil) != c.usable {
+			t.Errorf("second certificate %s: KeyPair = %v, want success: %v", name, err, c.usable)
 		}
 	}
 }

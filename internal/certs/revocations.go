@@ -68,14 +68,14 @@ func ParseRevocations(file []byte) (r Revocations, err error) {
 			r.checkBlock(block, left, start)
 			continue
 		}
-		if err := r.add(block); err != nil {
-			return Revocations{}, fmt.Errorf("invalid %s block: %w", block.Type, err)
+		if r.add(block) != nil { // the cause is a dump of ASN.1 tags, which helps no operator
+			return Revocations{}, fmt.Errorf("the %s block at line %d is corrupt or unsupported: replace it with an intact copy", block.Type, left.line(start))
 		}
 		remaining[block.Type]--
 	}
 	for kind, n := range remaining {
 		if n != 0 {
-			return Revocations{}, fmt.Errorf("invalid %s block: truncated, not base64, or not at the start of a line", kind)
+			return Revocations{}, fmt.Errorf("invalid %s block: truncated, not base64, or not at the start of a line: replace it with an intact copy", kind)
 		}
 	}
 	before := len(r.problems)
