@@ -114,12 +114,14 @@ func TestCommandCheckMapsExitStatusToState(t *testing.T) {
 		t.Errorf("Probe() = %v, want arguments to be passed without shell expansion", err)
 	}
 	for script, warns := range map[string]bool{
-		"echo DISK WARNING - 91% full; exit 1":          true,
-		"printf '91%% full %0300d WARNING' 0; exit 1":   true,
-		"echo 91% full; exit 1":                         false,
-		"echo 91% full: warning; exit 1":                false,
-		"echo 91% full; echo WARNING; exit 1":           false,
-		"echo 91% full, which is above WARNING; exit 2": false,
+		"echo DISK WARNING - 91% full; exit 1":           true,
+		"printf '91%% full %0300d WARNING' 0; exit 1":    true,
+		"echo locale >&2; echo WARNING 91% full; exit 1": true,
+		"echo WARNING:root:91% full >&2; exit 1":         false,
+		"echo 91% full; exit 1":                          false,
+		"echo 91% full: warning; exit 1":                 false,
+		"echo 91% full; echo WARNING; exit 1":            false,
+		"echo 91% full, which is above WARNING; exit 2":  false,
 	} {
 		err := run(time.Minute, script)
 		if err == nil || errors.Is(err, discovery.ErrWarning) != warns ||

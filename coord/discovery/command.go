@@ -25,18 +25,18 @@ const maxOutputBytes = 4 << 10
 //
 //	Command(every, "pg_isready", "-h", "10.0.0.6")
 //
-// Status 1 is only a warning if the first line of the output contains "WARNING", as that of a
-// Nagios plugin does. An instance with a warning still receives calls.
+// Status 1 is only a warning if the first line of stdout contains "WARNING", as that of a Nagios
+// plugin does. An instance with a warning still receives calls.
 //
-// The error includes the start of the program's output.
+// The error includes the start of the program's stdout, followed by that of its stderr.
 //
 // On Unix, the program runs in its own process group, which is killed when the program exits, when
 // Check.Timeout expires and when the registration is closed. On other systems, only the program
 // itself is killed.
 func Command(every time.Duration, name string, args ...string) Check {
 	return Check{Every: every, Probe: func(ctx context.Context) error {
-		output, err := runCommand(ctx, name, args)
-		firstLine, _, _ := strings.Cut(string(output), "\n")
+		stdout, stderr, err := runCommand(ctx, name, args)
+		firstLine, _, _ := strings.Cut(stdout, "\n")
 		var exit *exec.ExitError
 		switch {
 		case err == nil:
@@ -46,44 +46,66 @@ func Command(every time.Duration, name string, args ...string) Check {
 		case errors.As(err, &exit) && exit.ExitCode() == 1 && strings.Contains(firstLine, "WARNING"):
 			err = ErrWarning
 		}
-		return fmt.Errorf("check %s: %w: %s", name, err, short(string(output), maxExcerptBytes))
+		return fmt.Errorf("check %s: %w: %s", name, err, short(stdout+" "+stderr, maxExcerptBytes))
 	}}
 }
 
 // runCommand runs a program until it exits or ctx is done, and then kills its remaining children.
-// It returns the first maxOutputBytes of the combined output.
-func runCommand(ctx context.Context, name string, args []string) ([]byte, error) {
-	// With a pipe created by os/exec, Wait would also wait for children that inherit it.
+// It returns the first maxOutputBytes of each output.
+func runCommand(ctx context.Context, name string, args []string) (stdout, stderr string, err error) {
+	outPipe, err := newOutputPipe()
+	if err != nil {
+		return "", "", err
+	}
+	errPipe, err := newOutputPipe()
+	if err != nil {
+		return outPipe.close(ctx), "", err
+	}
+
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Stdout, cmd.Stderr = outPipe.writer, errPipe.writer
+	setProcessGroup(cmd)
+	if err = cmd.Start(); err == nil {
+		err = cmd.Wait()
+		killProcessGroup(cmd.Process.Pid)
+	}
+	return outPipe.close(ctx), errPipe.close(ctx), err
+}
+
+// outputPipe collects one output of a command. With a pipe created by os/exec, Wait would also wait
+// for children that inherit it.
+type outputPipe struct {
+	reader, writer *os.File
+	head           chan string
+}
+
+func newOutputPipe() (*outputPipe, error) {
 	reader, writer, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	defer reader.Close()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Stdout, cmd.Stderr = writer, writer
-	setProcessGroup(cmd)
-	err = cmd.Start()
-	writer.Close()
-	if err != nil {
-		return nil, err
-	}
-	output := make(chan []byte, 1)
+	p := &outputPipe{reader, writer, make(chan string, 1)}
 	go func() {
 		// A read error only truncates the output. The exit status decides the result.
 		head, _ := io.ReadAll(io.LimitReader(reader, maxOutputBytes))
 		_, _ = io.Copy(io.Discard, reader)
-		output <- head
+		p.head <- string(head)
 	}()
-	err = cmd.Wait()
-	killProcessGroup(cmd.Process.Pid)
+	return p, nil
+}
+
+// close waits up to outputGrace for the end of the output, and returns its start.
+func (p *outputPipe) close(ctx context.Context) string {
+	p.writer.Close()
+	defer p.reader.Close()
 
 	grace, cancel := context.WithTimeout(ctx, outputGrace)
 	defer cancel()
 	select {
-	case head := <-output:
-		return head, err
+	case head := <-p.head:
+		return head
 	case <-grace.Done():
-		reader.Close()
-		return <-output, err
+		p.reader.Close()
+		return <-p.head
 	}
 }

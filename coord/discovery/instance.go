@@ -35,8 +35,9 @@ type Instance struct {
 	// It is shared and must not be modified.
 	Ports map[string]int
 	// Weight is the instance's relative share of the requests, from 0.001 to 1000. If it is
-	// unset in a new registration, it is 1. It is mirrored in Meta["weight"]. Setting either to 0
-	// is refused, and a 0 that another client has stored is read as 0.001.
+	// unset in a new registration, it is 1. It is mirrored in Meta["weight"]. Setting either to 0,
+	// or the latter to text that is not a number, is refused. A 0 that another client has stored is
+	// read as 0.001.
 	Weight float64
 	// Zone is the instance's location, such as an availability zone, for callers that use [InZone].
 	// It is mirrored in Meta["zone"].
@@ -167,23 +168,26 @@ func (i *Instance) complete(old *Instance, service string, born time.Time) error
 }
 
 // syncMeta keeps the fields Zone, Version and Weight equal to their copies in Meta. Whichever of
-// the two the update has changed wins; if it changed both, the field wins.
+// the two the update has changed wins; if it changed both, the field wins. A missing copy is
+// restored, so that an update that replaces Meta keeps the fields.
 func (i *Instance) syncMeta(old *Instance) error {
 	settled := func(field, was *string, name string) {
-		if *field == *was {
-			*field = i.Meta[name]
+		if value, ok := i.Meta[name]; ok && *field == *was {
+			*field = value
 		}
 		i.setMeta(name, *field)
 	}
 	settled(&i.Zone, &old.Zone, metaZone)
 	settled(&i.Version, &old.Version, metaVersion)
-	mirrored := parseWeight(i.Meta[metaWeight])
-	if i.Weight == old.Weight {
-		i.Weight = mirrored
-		if mirrored > 0 {
-			i.Weight = clampWeight(mirrored)
-			return nil
+
+	mirrored := i.weightInMeta()
+	if text, ok := i.Meta[metaWeight]; i.Weight == old.Weight && (ok || i.Weight == 0) {
+		if !(mirrored > 0) {
+			return fmt.Errorf("the weight in the metadata of instance %q is %q: want a number from %v to %v; to stop requests to an instance, drain it: %w", i.ID, text, minWeight, maxWeight,
+				tiers.ErrBadArguments)
 		}
+		i.Weight = clampWeight(mirrored)
+		return nil
 	}
 	if !(i.Weight >= minWeight && i.Weight <= maxWeight) {
 		return fmt.Errorf("the weight of instance %q is %v: want %v to %v; to stop requests to an instance, drain it: %w", i.ID, i.Weight, minWeight, maxWeight,
@@ -208,14 +212,15 @@ func (i *Instance) setMeta(name, value string) {
 	}
 }
 
-// parseWeight parses a weight from Meta. It returns 1 if text is empty or is not a number.
-func parseWeight(text string) float64 {
-	if text == "" {
+// weightInMeta returns the weight in Meta: 1 if there is none, and NaN if it is not a number.
+func (i *Instance) weightInMeta() float64 {
+	text, ok := i.Meta[metaWeight]
+	if !ok {
 		return 1
 	}
 	w, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
-	if err != nil || math.IsNaN(w) {
-		return 1
+	if err != nil {
+		return math.NaN()
 	}
 	return w
 }
@@ -225,7 +230,10 @@ func clampWeight(w float64) float64 { return min(max(w, minWeight), maxWeight) }
 // loadMetaFields sets Zone, Version and Weight from Meta after decoding.
 func (i *Instance) loadMetaFields() {
 	i.Zone, i.Version = i.Meta[metaZone], i.Meta[metaVersion]
-	i.Weight = clampWeight(parseWeight(i.Meta[metaWeight]))
+	i.Weight = 1
+	if w := i.weightInMeta(); !math.IsNaN(w) {
+		i.Weight = clampWeight(w)
+	}
 }
 
 // clone returns a copy of i that the caller may modify.

@@ -402,7 +402,11 @@ func TestUpdateChangesZnodeInPlace(t *testing.T) {
 				`{"addr":"a:1","meta":{"run":"1","weight":"0.1","zone":"b"}}`},
 			{func(i *discovery.Instance) { i.Meta["run"], i.Meta["zone"] = "2", "c" },
 				`{"addr":"a:1","meta":{"run":"2","weight":"0.1","zone":"c"}}`},
-			{func(i *discovery.Instance) { i.Meta, i.Weight = nil, 2 },
+			{func(i *discovery.Instance) { i.Version = "7" },
+				`{"addr":"a:1","meta":{"run":"2","version":"7","weight":"0.1","zone":"c"}}`},
+			{func(i *discovery.Instance) { i.Meta = map[string]string{"a": "b"} },
+				`{"addr":"a:1","meta":{"a":"b","version":"7","weight":"0.1","zone":"c"}}`},
+			{func(i *discovery.Instance) { i.Meta, i.Weight, i.Zone, i.Version = nil, 2, "", "" },
 				`{"addr":"a:1","meta":{"weight":"2"}}`},
 			{func(i *discovery.Instance) { i.Addr, i.State, i.Why = "a:2", discovery.Warning, "hot" },
 				`{"addr":"a:2","id":"a:1","meta":{"weight":"2"},"state":"warning","why":"hot"}`},
@@ -420,8 +424,8 @@ func TestUpdateChangesZnodeInPlace(t *testing.T) {
 			}
 		}
 		now, err := c.Read(t.Context(), tiers.Query{Path: service + "/a:1"})
-		if err != nil || now.Stat.Czxid != created.Stat.Czxid || now.Stat.Version != 4 {
-			t.Errorf("stat = %+v, %v, want the original znode at version 4", now.Stat, err)
+		if err != nil || now.Stat.Czxid != created.Stat.Czxid || now.Stat.Version != 6 {
+			t.Errorf("stat = %+v, %v, want the original znode at version 6", now.Stat, err)
 		}
 
 		down := fmt.Errorf("%w: no majority", tiers.ErrUnavailable)

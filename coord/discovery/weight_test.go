@@ -28,13 +28,12 @@ func TestStoredWeightIsReadFromStringOrNumber(t *testing.T) {
 	}
 }
 
-func TestExplicitZeroWeightIsRefused(t *testing.T) {
+func TestExplicitInvalidWeightIsRefused(t *testing.T) {
 	var created Instance
 	for _, old := range []Instance{created, {Addr: "a:1"}, {Addr: "a:1", Weight: 0.1}} {
-		changes := map[string]func(*Instance){
-			"Meta 0":   func(i *Instance) { i.setMeta(metaWeight, "0") },
-			"Meta 0.0": func(i *Instance) { i.setMeta(metaWeight, "0.0") },
-			"Meta -1":  func(i *Instance) { i.setMeta(metaWeight, "-1") },
+		changes := map[string]func(*Instance){}
+		for _, text := range []string{"0", "0.0", "-1", "0,5", "0%", "abc", "NaN", ""} {
+			changes["Meta "+text] = func(i *Instance) { i.Meta = map[string]string{metaWeight: text} }
 		}
 		if old.Addr != "" {
 			changes["Weight 0"] = func(i *Instance) { i.Weight = 0 }

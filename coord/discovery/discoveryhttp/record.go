@@ -73,8 +73,13 @@ func decodeRecord(data []byte, now timestamp) (*record, error) {
 		return nil, errors.New("invalid service name or instance ID")
 	}
 	r.Request.Load, r.remaining = l.Load, l.remainingAt(now)
-	if r.Request.Weight == nil && r.Request.nonPositiveMetaWeight() != nil {
-		r.Request.Weight = new(float64(minWeight)) // earlier releases accepted such a request
+	// Earlier releases accepted any weight in the metadata. Read it as a znode's weight is read.
+	switch w, ok := r.Request.Metadata.weight(); {
+	case !ok || r.Request.Weight != nil || w > 0:
+	case w <= 0:
+		r.Request.Weight = new(float64(minWeight))
+	default:
+		r.Request.Weight = new(1.0)
 	}
 	return &r, r.Request.complete(r.Request.ID)
 }

@@ -2,7 +2,6 @@ package discoveryhttp
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,17 +32,17 @@ const (
 
 // request is the JSON body of a registration. Its field names match those of Instance.
 type request struct {
-	ID       string            `json:"id"`
-	Address  string            `json:"address"`
-	State    string            `json:"state"`
-	Why      string            `json:"why"`
-	Ports    map[string]int    `json:"ports"`
-	Metadata map[string]string `json:"metadata"`
-	Weight   *float64          `json:"weight"`
-	Zone     string            `json:"zone"`
-	Version  string            `json:"version"`
-	Load     float64           `json:"load"`
-	TTL      string            `json:"ttl"`
+	ID       string         `json:"id"`
+	Address  string         `json:"address"`
+	State    string         `json:"state"`
+	Why      string         `json:"why"`
+	Ports    map[string]int `json:"ports"`
+	Metadata metadata       `json:"metadata"`
+	Weight   *float64       `json:"weight"`
+	Zone     string         `json:"zone"`
+	Version  string         `json:"version"`
+	Load     float64        `json:"load"`
+	TTL      string         `json:"ttl"`
 
 	// These output-only fields are accepted and ignored, so that a client can PUT an Instance that
 	// it received from GET.
@@ -53,6 +52,39 @@ type request struct {
 
 	state discovery.State
 	ttl   time.Duration
+}
+
+// metadata holds the metadata of a request. The values are strings, but the weight may be a number.
+type metadata map[string]string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (m *metadata) UnmarshalJSON(text []byte) error {
+	var values map[string]json.RawMessage
+	if err := json.Unmarshal(text, &values); err != nil || values == nil {
+		return err
+	}
+	*m = make(metadata, len(values))
+	for key, raw := range values {
+		var value string
+		if err := json.Unmarshal(raw, &value); err != nil {
+			if key != metaWeight {
+				return fmt.Errorf("the value of %q in \"metadata\" must be a string", key)
+			}
+			value = string(raw) // validated by complete
+		}
+		(*m)[key] = value
+	}
+	return nil
+}
+
+// weight returns the weight in m, or NaN if that is not a number. ok is false if there is none.
+func (m metadata) weight() (w float64, ok bool) {
+	text, ok := m[metaWeight]
+	w, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
+	if err != nil {
+		w = math.NaN()
+	}
+	return w, ok
 }
 
 // example is appended to errors about malformed request bodies.
@@ -145,9 +177,13 @@ func (q *request) complete(id string) error {
 			return bad("port %q is %d: want 1 to 65535", name, port)
 		}
 	}
-	if w := cmp.Or(q.Weight, q.nonPositiveMetaWeight()); w != nil && !(*w >= minWeight && *w <= maxWeight) {
+	if w := q.Weight; w != nil && !(*w >= minWeight && *w <= maxWeight) {
 		return bad(`invalid weight %v: want %v to %v; to stop traffic, set "state": "draining"`,
 			*w, minWeight, maxWeight)
+	}
+	if w, ok := q.Metadata.weight(); ok && q.Weight == nil && !(w > 0) {
+		return bad(`invalid weight %q in "metadata": want a number from %v to %v; to stop traffic, set "state": "draining"`,
+			q.Metadata[metaWeight], minWeight, maxWeight)
 	}
 	if q.Load < 0 {
 		return bad("invalid load %v: want 0 (idle) or more, where 1 is full capacity", q.Load)
@@ -167,15 +203,6 @@ func (q *request) complete(id string) error {
 	return nil
 }
 
-// nonPositiveMetaWeight returns the weight in the request's metadata if that is 0 or less, and
-// otherwise nil.
-func (q *request) nonPositiveMetaWeight() *float64 {
-	if w, err := strconv.ParseFloat(strings.TrimSpace(q.Metadata[metaWeight]), 64); err == nil && w <= 0 {
-		return &w
-	}
-	return nil
-}
-
 // applyTo copies the request's attributes, except for its state, to i.
 func (q *request) applyTo(i *discovery.Instance) {
 	i.Ports, i.Load, i.TTL = q.Ports, q.Load, q.ttl
@@ -189,6 +216,12 @@ func (q *request) applyTo(i *discovery.Instance) {
 	}
 	if q.Weight != nil {
 		i.Meta[metaWeight] = strconv.FormatFloat(*q.Weight, 'g', -1, 64)
+	}
+
+	// A request replaces the registration, but Update would keep the fields that Meta lacks.
+	i.Zone, i.Version = i.Meta[metaZone], i.Meta[metaVersion]
+	if _, ok := i.Meta[metaWeight]; !ok {
+		i.Weight = 1
 	}
 }
 

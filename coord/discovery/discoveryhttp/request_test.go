@@ -87,16 +87,40 @@ func TestStalledRequestBodyTimesOut(t *testing.T) {
 }
 
 // Earlier releases accepted and stored such a request.
-func TestStoredRegistrationWithZeroWeightGetsSmallestWeight(t *testing.T) {
-	q := &request{ID: "a:1", Metadata: map[string]string{metaWeight: "0"}}
-	file := append(encodeLine(lease{}, leaseSize), encodeLine(record{Service: "api", Request: q}, 0)...)
-	r, err := decodeRecord(file, timestamp{})
-	if err != nil {
-		t.Fatal(err)
+func TestStoredRegistrationWithInvalidWeightIsRestored(t *testing.T) {
+	for stored, want := range map[string]string{"0": "0.001", "abc": "1", "": "1", "5": "5"} {
+		q := &request{ID: "a:1", Metadata: metadata{metaWeight: stored}}
+		file := append(encodeLine(lease{}, leaseSize), encodeLine(record{Service: "api", Request: q}, 0)...)
+		r, err := decodeRecord(file, timestamp{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var i discovery.Instance
+		r.Request.applyTo(&i)
+		if got := i.Meta[metaWeight]; got != want {
+			t.Errorf("restored weight for %q = %q, want %s", stored, got, want)
+		}
 	}
-	var i discovery.Instance
-	r.Request.applyTo(&i)
-	if got := i.Meta[metaWeight]; got != "0.001" {
-		t.Errorf("restored weight = %q, want 0.001", got)
+}
+
+func TestRequestReplacesMirroredFields(t *testing.T) {
+	apply := func(body string) discovery.Instance {
+		q, err := readRequest(httptest.NewRecorder(),
+			httptest.NewRequest(http.MethodPut, "/", strings.NewReader(body)))
+		if err == nil {
+			err = q.complete("a:1")
+		}
+		if err != nil {
+			t.Fatalf("request %s = %v, want success", body, err)
+		}
+		i := discovery.Instance{Weight: 7, Zone: "b", Version: "2"}
+		q.applyTo(&i)
+		return i
+	}
+	if i := apply(`{}`); i.Weight != 1 || i.Zone != "" || i.Version != "" {
+		t.Errorf("instance after an empty request = %+v, want the defaults", i)
+	}
+	if i := apply(`{"metadata": {"weight": 0.5}}`); i.Meta[metaWeight] != "0.5" {
+		t.Errorf("metadata for a numeric weight = %v, want weight 0.5", i.Meta)
 	}
 }
