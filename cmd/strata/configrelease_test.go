@@ -153,8 +153,8 @@ func TestReleaseCommandsStartAndWithdrawStagedRelease(t *testing.T) {
 		{"status|sale|-o|json", 0, `"stages":["10%","zone=b"]`, ""},
 		{"rollback|sale|--dry-run", 0, "would be rolled back", ""},
 		{"rollback|sale", 0, "rolled back staged release sale\n", ""},
-		{"apply|" + file + "|--stage|10%|--stage|zone=b", 4, "", "its rollout was rolled back"},
-		{"rollback|sale", 4, "", "in state \"back\" (withdrawn by "},
+		{"apply|" + file + "|--stage|10%|--stage|zone=b", 4, "", "was rolled back, and is not delivered again"},
+		{"rollback|sale", 4, "", "already rolled back (withdrawn by "},
 		{"status|sale", 0, "  withdrawn by ", ""},
 	} {
 		args := append([]string{"config", "release"}, strings.Split(c.args, "|")...)

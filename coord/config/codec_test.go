@@ -104,6 +104,15 @@ func TestShortDurationNeedsUnit(t *testing.T) {
 	}
 }
 
+func TestDotEnvDurationNeedsUnit(t *testing.T) {
+	var got struct {
+		Timeout time.Duration `env:"TIMEOUT"`
+	}
+	if err := config.DotEnv.Decode([]byte("TIMEOUT=30"), &got); !strings.Contains(fmt.Sprint(err), "with a unit") {
+		t.Errorf("Decode(TIMEOUT=30) = %v, want a request for a unit", err)
+	}
+}
+
 func TestOnlyShortDurationsAreWrittenAsStrings(t *testing.T) {
 	withHistory(t, func(t *testing.T, op operator, app *hookedTier) {
 		for _, format := range []config.Format{config.JSON, config.TOML} {

@@ -122,8 +122,11 @@ func setVariables(
 		one := env.ParseWithOptions(reflect.New(reflect.TypeOf(into).Elem()).Interface(), opts)
 		var wrong env.ParseError
 		if errors.As(one, &wrong) {
-			return nil, &FieldError{Key: name, Err: &rewordedError{
-				fmt.Sprintf("want %v, found %.40q", wrong.Type, values[name]), wrong}}
+			text := fmt.Sprintf("want %v, found %.40q", wrong.Type, values[name])
+			if strings.HasSuffix(wrong.Type.String(), "time.Duration") { // also in a pointer, slice or map
+				text += ": use a number with a unit of ms, s, m, h or d, such as 30s"
+			}
+			return nil, &FieldError{Key: name, Err: &rewordedError{text, wrong}}
 		}
 	}
 	return nil, err

@@ -111,7 +111,7 @@ func TestHandlerResponsesMatchOpenAPISpec(t *testing.T) {
 		{404, "no such staged release", "PUT", "releases/none/pause", ""},
 		{404, "no such staged release", "GET", "releases/none/diff", ""},
 		{200, `{"name":"trial","message":"withdrawn`, "PUT", "releases/trial/rollback", ""},
-		{409, "cannot be withdrawn", "PUT", "releases/trial/rollback", ""},
+		{409, "already rolled back", "PUT", "releases/trial/rollback", ""},
 		{409, "has ended", "GET", "releases/trial/diff", ""},
 		{400, "want a number", "GET", "releases?most=x", ""},
 		{404, "version is not in the retained history", "GET", "value" + at + "&version=9", ""},

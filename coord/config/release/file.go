@@ -76,6 +76,9 @@ func Parse(text []byte, open func(file string) ([]byte, error)) (r Release, err 
 			Change{Path: path, Value: value, followsZnode: isDocument && d.Format == ""})
 	}
 	for _, path := range slices.Sorted(maps.Keys(d.Files)) {
+		if d.Files[path] == "" {
+			return r, fmt.Errorf(`%s: missing file name under "files"`, path)
+		}
 		value, err := open(d.Files[path])
 		if err != nil {
 			return r, fmt.Errorf("%s: %w", path, err)

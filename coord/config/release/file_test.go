@@ -54,3 +54,10 @@ func TestInlineDocumentWithoutFormatKeepsJSON(t *testing.T) {
 		})
 	}
 }
+
+func TestParseRefusesMissingFileName(t *testing.T) {
+	_, err := release.Parse([]byte("files: {/config/g: }"), func(string) ([]byte, error) { return nil, nil })
+	if err == nil || !strings.Contains(err.Error(), "/config/g: missing file name") {
+		t.Errorf("Parse = %v, want an error about the missing file name", err)
+	}
+}

@@ -23,7 +23,8 @@ const readersWait = 5 * time.Second
 // if there is none. It writes nothing.
 //
 // Find considers only the rollout with the release's name, and fails like [Begin] with
-// release.ErrNameTaken or release.ErrNothing.
+// release.ErrNameTaken or release.ErrNothing. If the release was rolled back, the error also matches
+// [ErrState].
 func Find(ctx context.Context, t Tree, r release.Release, how How) (Record, error) {
 	if r.Name == "" {
 		return Record{}, fmt.Errorf("%w: a staged release needs a name", tiers.ErrBadArguments)
@@ -57,7 +58,7 @@ func findRepeated(ctx context.Context, t Tree, r release.Release, how *How) (*Re
 		case err != nil:
 			return nil, err
 		case record.State == Back:
-			return nil, fmt.Errorf("its rollout was rolled back: %s: %w", record.Why, release.ErrNameTaken)
+			return nil, rolledBackError(record.Why)
 		case record.Message != r.Message || !record.How.equal(how):
 			return nil, fmt.Errorf("its rollout has other stages, conditions or another message: %w", release.ErrNameTaken)
 		}
@@ -76,9 +77,35 @@ func findRepeated(ctx context.Context, t Tree, r release.Release, how *How) (*Re
 		if err != nil {
 			return nil, fmt.Errorf("compare it with the rollout of the same name: %w", err)
 		}
+		if record.State == Released {
+			return nil, explainCompleted(ctx, t, r.Name)
+		}
 		return nil, fmt.Errorf("its rollout has other changes: %w", release.ErrNameTaken)
 	}
 }
+
+// explainCompleted returns the error for a release that differs from the current values, and whose
+// name belongs to a completed rollout.
+func explainCompleted(ctx context.Context, t Tree, name string) error {
+	applied, err := release.Log(ctx, t)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(applied, func(r release.Record) bool { return r.Undid == name }); i >= 0 {
+		return rolledBackError("undone by release " + applied[i].Name)
+	}
+	return fmt.Errorf("its rollout has completed with other changes, or the values have changed since: %w", release.ErrNameTaken)
+}
+
+// rolledBackError holds the reason for the rollback of a release that is applied again. It omits
+// the advice of release.ErrNameTaken, because another name would deliver the faulty release.
+type rolledBackError string
+
+func (e rolledBackError) Error() string {
+	return "it was rolled back, and is not delivered again: " + string(e)
+}
+
+func (rolledBackError) Unwrap() []error { return []error{release.ErrNameTaken, ErrState} }
 
 func (h *How) equal(other *How) bool {
 	sameStage := func(a, b Stage) bool { return a.String() == b.String() }

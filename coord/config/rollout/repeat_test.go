@@ -78,6 +78,19 @@ func TestBeginAcceptsOnlySameInputAgain(t *testing.T) {
 			f.Errorf("Begin after the rollout has completed = %v, want ErrNothing", err)
 		}
 		expectRefusals("after the rollout")
+
+		undo, err := release.Undo(f.Context(), f, r.Name, r.As...)
+		if err == nil {
+			_, err = undo.Apply(f.Context())
+		}
+		if err != nil {
+			f.Fatal(err)
+		}
+		_, err = rollout.Begin(f.Context(), f, r, how)
+		if !errors.Is(err, rollout.ErrState) || !strings.Contains(err.Error(), "rolled back") ||
+			strings.Contains(err.Error(), "another name") {
+			f.Errorf("Begin after Undo = %v, want ErrState that reports the rollback without advice", err)
+		}
 	})
 }
 

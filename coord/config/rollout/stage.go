@@ -27,7 +27,15 @@ func ParseStage(text string) (Stage, error) {
 	if err == nil && (percentages > 1 || omitsSigns) {
 		err = fmt.Errorf(`stage %q has several percentages: give each its own stage, as in "--stage 1%% --stage 10%%", or "stage: [1%%, 10%%]" in a release file`, text)
 	}
+	if err == nil && slices.ContainsFunc(s.Labels, lacksValue) {
+		err = fmt.Errorf("stage %q has a label without a value: want one such as zone=b", text)
+	}
 	return s, err
+}
+
+func lacksValue(label string) bool {
+	_, value, _ := strings.Cut(label, "=")
+	return value == ""
 }
 
 func isNumber(word string) bool {
@@ -72,8 +80,9 @@ func (s Stage) String() string {
 // MarshalText implements encoding.TextMarshaler.
 func (s Stage) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText implements encoding.TextUnmarshaler. It accepts several percentages and uses the
-// last, so that every stored [Record] stays readable. Use [ParseStage] for a new release.
+// UnmarshalText implements encoding.TextUnmarshaler. It accepts a label without a value, and uses
+// the last of several percentages, so that every stored [Record] stays readable. Use [ParseStage]
+// for a new release.
 func (s *Stage) UnmarshalText(text []byte) (err error) {
 	*s, _, err = parseStage(string(text))
 	return err

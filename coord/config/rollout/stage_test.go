@@ -35,3 +35,14 @@ func TestParseHowRefusesZeroBakeTime(t *testing.T) {
 		t.Errorf("ParseHow = %+v, want an error", how)
 	}
 }
+
+func TestOnlyStoredStageMayHaveLabelWithoutValue(t *testing.T) {
+	for _, text := range []string{"zone=", "zone= ", "web-1,zone=,10%"} {
+		if s, err := rollout.ParseStage(text); err == nil {
+			t.Errorf("ParseStage(%q) = %v, want an error", text, s)
+		}
+		if err := new(rollout.Stage).UnmarshalText([]byte(text)); err != nil {
+			t.Errorf("UnmarshalText(%q) = %v, want success", text, err)
+		}
+	}
+}

@@ -55,7 +55,7 @@ func readValue(stdin io.Reader) ([]byte, error) {
 		if err == io.EOF {
 			return value, nil
 		} else if err != nil {
-			return nil, fmt.Errorf("read stdin: %w", err)
+			return nil, err // names the file, which may be /dev/stdin
 		}
 	}
 	return nil, tooLong

@@ -80,7 +80,7 @@ func (c *configCommand) applyInStages(
 	}
 
 	var p *release.Plan
-	earlier, err := rollout.Find(ctx, t, r, how)
+	_, err := rollout.Find(ctx, t, r, how)
 	repeated := err == nil
 	if errors.Is(err, rollout.ErrNoRollout) {
 		p, err = rollout.Prepare(ctx, t, r)
@@ -103,10 +103,7 @@ func (c *configCommand) applyInStages(
 	if errors.Is(err, release.ErrNothing) {
 		return cli.PrintAs(cmd.OutOrStdout(), c.Output, unapplied, "no changes\n")
 	}
-	if errors.Is(err, release.ErrNameTaken) {
-		earlier, _ = rollout.Get(ctx, t, r.Name) // only selects the exit code
-	}
-	rolledBack := earlier.State == rollout.Back
+	rolledBack := errors.Is(err, rollout.ErrState)
 	if changed := (*release.ChangedError)(nil); errors.As(err, &changed) || rolledBack ||
 		errors.Is(err, tiers.ErrBadValue) || errors.Is(err, rollout.ErrBusy) {
 		cli.PrintError(cmd.ErrOrStderr(), err)
