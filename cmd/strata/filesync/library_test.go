@@ -346,6 +346,7 @@ func TestConditionsRefuseStringsThatMeanFalse(t *testing.T) {
 			`{{ if $x := $v }}{{ end }}`,
 			`{{ if $v | default true }}{{ end }}`,
 			`{{ if and $v true }}{{ end }}`,
+			`{{ if and $v 1 true }}{{ end }}`,
 			`{{ if (or false (and $v true)) }}{{ end }}`,
 			`{{ if and $v true | or false }}{{ end }}`,
 			`{{ $on := and $v 80 }}{{ if $on }}{{ end }}`,
@@ -394,7 +395,8 @@ func TestComparisonsUseValuesOrNameRemedy(t *testing.T) {
 		e.expectFailures(`"int"`, comparison+` "10k" 1`)
 	}
 	e.expectFailures(`"trim"`, `eq "off\n" "off"`, `ne "off" "\ufeffoff"`, `eq "off\n" "off" "no"`)
-	e.expectFailures("cannot compare", `eq "false" false`, `eq (list) (list)`, `lt true false`)
+	e.expectFailures("cannot compare", `eq "false" false`, `eq (list) (list)`, `lt true false`, `lt (fromYaml ".nan") 1`)
+	e.expectResults(map[string]string{`eq (fromYaml "18446744073709551615") 1`: "false"})
 }
 
 func TestFallbacksReplaceMissingKey(t *testing.T) {
