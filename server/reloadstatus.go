@@ -3,6 +3,7 @@ package server
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/zkcompat"
@@ -17,11 +18,30 @@ type reloadChecks struct {
 // ReportReloadErr includes a file that the application reloads itself in the server's status, such
 // as the tokens behind coord.Config.AgentByToken. While check returns an error, the status has a
 // warning with its text, which must not contain a secret. Probes are not affected. The server calls
-// check for each status request, possibly concurrently.
+// check every second and for each status request, possibly concurrently.
 func (s *Server) ReportReloadErr(check func() error) {
 	s.api.reloads.mu.Lock()
 	defer s.api.reloads.mu.Unlock()
 	s.api.reloads.list = append(s.api.reloads.list, check)
+}
+
+// reloadPollInterval is how often the server checks its files for changes.
+const reloadPollInterval = time.Second
+
+// pollFiles reloads changed files until the server stops, even if no client uses them. Otherwise an
+// idle server would miss the removal of a credential, and keep that credential if a later edit made
+// the file unparsable.
+func (s *Server) pollFiles() {
+	ticker := time.NewTicker(reloadPollInterval)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ticker.C:
+			s.failedReloads() // each check reloads its files, and logs its own errors
+		case <-s.running.Done():
+			return
+		}
+	}
 }
 
 // failedReloads describes the changed files of the listeners and of the application that cannot be

@@ -38,6 +38,7 @@ type process struct {
 	systemd sdnotify.Notifier
 	traces  tracing
 	files   fileSync
+	tokens  *settings.AgentTokenFile // nil without --agent-tokens
 }
 
 // openFunc opens the node of a process and waits until it is ready. It returns the start of the
@@ -102,12 +103,21 @@ func (p *process) wait(ctx context.Context, hangup <-chan os.Signal) error {
 			}
 			return nil
 		case <-hangup:
-			if err := errors.Join(p.srv.Reload(), p.files.desired.Reload()); err != nil {
+			if err := p.reload(); err != nil {
 				p.log.Warn("SIGHUP: failed to reload files; their previous content stays in use",
 					"err", err)
 			}
 		}
 	}
+}
+
+// reload rereads the files of the listeners, the sync settings and the agent tokens.
+func (p *process) reload() error {
+	err := errors.Join(p.srv.Reload(), p.files.desired.Reload())
+	if p.tokens != nil {
+		err = errors.Join(err, p.tokens.Reload())
+	}
+	return err
 }
 
 func (p *process) close() error {

@@ -29,8 +29,8 @@ func NewServe() *cobra.Command {
 The member prints its routes to stdout and, when it is serving, a line that starts with "ready" and
 lists its addresses. Logs go to stderr. On SIGTERM, it transfers leadership, closes client
 connections (their sessions can resume on other members) and exits with 0. On failure, it prints one
-line to stderr and exits with 1. SIGHUP reloads the client and admin authentication files and the
-sync settings. Under systemd, use Type=notify.
+line to stderr and exits with 1. SIGHUP reloads the client and admin authentication files, the
+agent tokens and the sync settings. Under systemd, use Type=notify.
 
 If --data-dir is not set and the working directory is a data directory, the member uses it.
 
@@ -134,13 +134,12 @@ func (p *process) openMember(
 	if cfg.Tracer, err = p.traces.open(s.TraceTo, s.Name, p.output); err != nil {
 		return nil, err
 	}
-	tokens, err := settings.FollowAgentTokens(s.AgentTokens, p.log)
-	if err != nil {
+	if p.tokens, err = settings.FollowAgentTokens(s.AgentTokens, p.log); err != nil {
 		return nil, err
 	}
-	if tokens != nil {
-		cfg.AgentByToken = tokens.AgentByToken
-		p.srv.ReportReloadErr(tokens.ReloadErr)
+	if p.tokens != nil {
+		cfg.AgentByToken = p.tokens.AgentByToken
+		p.srv.ReportReloadErr(p.tokens.ReloadErr)
 	}
 	if node, err = p.srv.OpenNode(ctx, cfg); err != nil {
 		return nil, settings.ExplainMemberError(err, s)
