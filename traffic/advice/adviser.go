@@ -173,7 +173,7 @@ func (a *Adviser) addClipped(r *traffic.Request) {
 	}
 	at := clientPath{client, r.Path}
 	a.trackClaims(at, r)
-	if r.Recipe {
+	if isOwnRead(r) {
 		return
 	}
 	if r.Error != "" {
@@ -214,7 +214,7 @@ func (a *Adviser) addClipped(r *traffic.Request) {
 // refresh handles a request from a client of which only a sample of requests is seen. Such a
 // request cannot establish an inefficient access pattern, but shows that a known one is continuing.
 func (a *Adviser) refresh(r *traffic.Request) {
-	if r.Path == "" || r.Recipe {
+	if r.Path == "" || isOwnRead(r) {
 		return
 	}
 	at := clientPath{clientOf(r), r.Path}
@@ -296,6 +296,13 @@ func (a *Adviser) trackClaims(at clientPath, r *traffic.Request) {
 func isInternal(path string) bool {
 	return tiers.AtOrBelow(path, tiers.OwnPath) && !strings.HasPrefix(path, tiers.PiecesPath+"/")
 }
+
+// consoleTag is the client tag of the web console's reads; see admin/page/ask.js. The server that
+// shows the console does not record them, but a member records those that an agent forwards.
+const consoleTag = "strata console"
+
+// isOwnRead reports whether r is a read by Strata's own code, which its users cannot change.
+func isOwnRead(r *traffic.Request) bool { return r.Recipe || r.Tag == consoleTag }
 
 // parent returns the parent of path. The root is its own parent.
 func parent(path string) string { return path[:max(strings.LastIndexByte(path, '/'), 1)] }

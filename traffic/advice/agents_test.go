@@ -51,3 +51,16 @@ func TestOwnerCheckWithoutSessionIsNotBlindClaim(t *testing.T) {
 		t.Errorf("findings = %+v, want none", found)
 	}
 }
+
+func TestConsoleAtAgentCausesNoFindings(t *testing.T) {
+	for tag, want := range map[string]int{"strata console": 0, "report": 2} {
+		feed := newFeeder()
+		for range 50 {
+			feed.send("10.0.0.5", "getData", "/a", forwarded(0, tag))
+			feed.send("10.0.0.5", "getChildren", "/deleted", missing, forwarded(0, tag))
+		}
+		if found := feed.Findings(10); len(found) != want {
+			t.Errorf("findings for tag %q = %+v, want %d", tag, found, want)
+		}
+	}
+}

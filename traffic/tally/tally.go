@@ -243,8 +243,9 @@ func (m *Meter) readZnode(
 ) {
 	r := m.request(x, from, q.Caller, readOp(q), q.Path, err)
 	r.Session, r.Watch, r.Out = int64(q.Session), q.Watch != nil, headerSize+len(v.Data)
-	// Neither a ZooKeeper client's reads nor those of data.Get have these options.
-	r.Recipe = q.Fresh || q.Prefix || q.Contender != ""
+	// Neither a ZooKeeper client's reads nor those of data.Get have these options, except that a
+	// ZooKeeper session can set Local.
+	r.Recipe = q.Fresh || q.Prefix || q.Contender != "" || q.Local && q.Session == 0
 	for _, name := range v.Children {
 		r.Out += 4 + len(name)
 	}

@@ -113,6 +113,9 @@ func TestAdviceIgnoresReadsOfRecipes(t *testing.T) {
 		"file sync":                      {tiers.Query{Path: "/", Want: tiers.WantData, Fresh: true}, 0},
 		"a watcher":                      {tiers.Query{Path: "/", Want: tiers.WantData, Prefix: true}, 0},
 		"a lock whose parent is missing": {queue, 0},
+		"the status of a shard group":    {tiers.Query{Path: "/", Want: tiers.WantData, Local: true}, 0},
+		"a read-only ZooKeeper client": {tiers.Query{Path: "/", Want: tiers.WantData, Local: true,
+			Session: 7}, 1},
 		"a snapshot of configuration": {tiers.Query{Path: "/", Want: tiers.WantParts, Fresh: true,
 			Parts: []tiers.Part{{Path: "/", Want: tiers.WantData}}}, 0},
 	} {
