@@ -386,6 +386,7 @@ def changes_are_asked_for_twice_and_audited():
         page.shows("dialog", "has changed since it was read")
         page.driver.switch_to.active_element.send_keys(Keys.ESCAPE)
         page.click("editor", "Cancel")
+        page.click("dialog", "Discard")
         page.shows("value", "limit: 99")
 
         page.click("znode", "Edit")
@@ -489,6 +490,7 @@ def long_values_go_by_file():
         page.shows("dialog", "current version is 1, expected 0")
         page.driver.switch_to.active_element.send_keys(Keys.ESCAPE)
         page.click("editor", "Cancel")
+        page.click("dialog", "Discard")
         downloaded()
         upload(change(8999, "dear"))
         page.shows("dialog", "-8999: 75", "+8999: dear")

@@ -1,12 +1,13 @@
 #!/usr/bin/python3
 """The console loses neither a user's edit nor another client's write, in a real browser."""
+import signal
 import sys
 import threading
 
 import harness
-from harness import until
+from harness import Agent, until
 from page_proxy import proxy_to
-from page_values import Console, console
+from page_values import Console, console, users_flag
 
 
 def edit(page: Console, path: str, text: str) -> None:
@@ -53,6 +54,7 @@ def a_recreated_znode_is_a_conflict() -> None:
             assert client.get(path)[0] == b"theirs", f"{path} = {client.get(path)[0]!r}, want the recreated value"
             page.click("dialog", "Cancel")
             page.click("editor", "Cancel")
+            page.click("dialog", "Discard")
 
 
 def drafts_end_only_with_a_question() -> None:
@@ -79,6 +81,53 @@ def drafts_end_only_with_a_question() -> None:
         page.click("znode", "Edit")
         expect_draft(page, "old")
         assert not reload_asks_first(page), "a reload asked about an editor without changes"
+
+
+def cancel_and_upload_ask_before_they_drop_text() -> None:
+    with console() as (_, client, page):
+        edit(page, client.create("/app", b"old"), "typed")
+        page.click("editor", "Cancel")
+        page.shows("dialog", "Discard your edit of /app?")
+        page.click("dialog", "Cancel")
+        expect_draft(page, "typed")
+
+        page.upload(b"declined")
+        page.shows("dialog", "Replace the text")
+        page.click("dialog", "Cancel")
+        expect_draft(page, "typed")
+        assert not page.field("draft-file").get_attribute("value"), "the input shows the declined file"
+
+        page.upload(b"uploaded")
+        page.click("dialog", "Replace")
+        page.shows("editor", "The new value is the file")
+        assert page.field("draft-file").get_attribute("value"), "the input does not show the accepted file"
+        save(page)
+        page.shows("value", "uploaded")
+
+        page.click("znode", "Edit")
+        page.click("editor", "Cancel")  # there is no input to lose
+        page.shows("value", "uploaded")
+        edit(page, "/app", "discarded")
+        page.click("editor", "Cancel")
+        page.click("dialog", "Discard")
+        page.shows("value", "uploaded")
+
+
+def the_dialog_and_the_editor_agree_about_a_failed_save() -> None:
+    with console() as (member, client, page):
+        page.connect(Agent([member], [users_flag()]).start().ready(), "change")
+        edit(page, client.create("/app", b"old"), "new")
+        page.click("editor", "Review")
+        page.shows("dialog", "+new")
+        member.process.p.send_signal(signal.SIGSTOP)
+        try:
+            page.click("dialog", "Save")
+            page.shows("dialog", "The change may or may not have been applied")
+            page.click("dialog", "Cancel")
+            page.shows("editor", "may have been applied")
+            page.shows("facts", "agent without a member")
+        finally:
+            member.process.p.send_signal(signal.SIGCONT)
 
 
 def a_lost_response_may_have_saved() -> None:
@@ -126,6 +175,8 @@ if __name__ == "__main__":
     sys.exit(harness.run([
         a_recreated_znode_is_a_conflict,
         drafts_end_only_with_a_question,
+        cancel_and_upload_ask_before_they_drop_text,
+        the_dialog_and_the_editor_agree_about_a_failed_save,
         a_lost_response_may_have_saved,
         a_slow_save_accepts_no_input_that_it_would_drop,
     ], sys.argv[1:]))

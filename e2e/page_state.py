@@ -2,14 +2,15 @@
 """The console reports the cluster's state as it is, or as unknown, in a real browser."""
 import subprocess
 import sys
+import threading
 from pathlib import Path
 
 import harness
-from harness import Process, binary, scratch, three, until
+from harness import Agent, Process, binary, scratch, stays, three, until
 from page import run
 from page_cluster import apply_release, connect
 from page_proxy import proxy_to
-from page_values import Console, console
+from page_values import Console, console, users_flag
 
 
 def shards_and_locks_are_unknown_without_a_quorum() -> None:
@@ -53,6 +54,45 @@ def a_failed_request_is_not_shown_as_a_result() -> None:
 
         page.driver.get(f"http://{proxy.admin}/#/constructor")
         page.shows("needs", "Warnings")
+
+
+def an_overdue_status_marks_the_page() -> None:
+    with console() as (member, _, page), proxy_to(member.admin) as proxy:
+        page.connect(proxy, "change")
+        released = threading.Event()
+
+        def delay_status(seconds: float) -> None:
+            def deliver(_: str, path: str) -> bool:
+                if path == "/v1/status":
+                    released.wait(seconds)
+                return True
+
+            proxy.deliver = deliver
+
+        delay_status(3)
+        stays("a slow server is not reported", lambda: "not responding" not in page.text("health"), 10)
+        delay_status(0)
+        stays("a fast server is not reported", lambda: "not responding" not in page.text("health"), 6)
+
+        # The request times out only after 15 seconds.
+        delay_status(60)
+        until("the page is marked", lambda: "may be out of date" in page.text("main"), 12)
+        page.shows("health", "not responding")
+        released.set()
+        until("the page is current", lambda: "out of date" not in page.text("main"))
+
+
+def only_an_existing_service_can_be_removed() -> None:
+    with console() as (member, client, page):
+        client.create("/services/empty", makepath=True)
+        page.driver.get(f"http://{member.admin}/#/services/empty")
+        page.shows("service", "Remove service")
+        page.driver.get(f"http://{member.admin}/#/services/unknown")
+        page.shows("service", "unknown", "Policy")
+        page.lacks("service", "Remove service")
+        page.click("service", "Make fail-closed")
+        page.click("dialog", "Set policy")
+        page.shows("service", "Remove service")
 
 
 def a_release_that_was_rolled_back_says_so() -> None:
@@ -116,12 +156,34 @@ def the_overview_has_no_advice_about_stratas_own_commands() -> None:
         page.lacks("needs", "/config/app", "/locks/job", "/zookeeper")
 
 
+def a_console_at_an_agent_causes_no_advice() -> None:
+    with console() as (member, client, page):
+        client.create("/app/y", b"value", makepath=True)
+        page.connect(Agent([member], [users_flag()]).start().ready(), "change")
+        page.open("/app/y")
+        page.shows("value", "value")
+        page.driver.execute_script("""return import("./page/ask.js").then(async ({ask}) => {
+            for (let i = 0; i < 60; i++) await ask("/v1/tree?path=/app/y");
+        })""")
+
+        # The advice about this client shows that the earlier requests have been analyzed.
+        client.add_auth("tag", "poller")
+        for _ in range(60):
+            client.exists("/polled")
+        page.driver.get(f"http://{member.admin}/#/overview")
+        page.shows("needs", "poller", "/polled")
+        page.lacks("needs", "/app/y")
+
+
 if __name__ == "__main__":
     sys.exit(harness.run([
         shards_and_locks_are_unknown_without_a_quorum,
         a_failed_request_is_not_shown_as_a_result,
+        an_overdue_status_marks_the_page,
+        only_an_existing_service_can_be_removed,
         a_release_that_was_rolled_back_says_so,
         an_empty_value_is_listed,
         the_overview_shows_a_rollout_that_has_paused_itself,
         the_overview_has_no_advice_about_stratas_own_commands,
+        a_console_at_an_agent_causes_no_advice,
     ], sys.argv[1:]))

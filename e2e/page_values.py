@@ -100,6 +100,7 @@ def members_and_agents_show_tiers_and_refuse_impossible_changes():
             page.shows("dialog", "Cannot create", EVIL, "eventual tier")
             page.click("dialog", "Close")
             page.click("editor", "Cancel")
+            page.click("dialog", "Discard")
 
             page.write("search", "onerror")
             page.shows("found", EVIL, "eventual")

@@ -65,8 +65,11 @@ async function request(path, {bearer, ...options}, read) {
   // What the page reads is no traffic.
   const headers = {"Strata-Look": "true", ...options.headers};
   if (bearer) headers.Authorization = "Bearer " + bearer;
+  const isChange = ["PUT", "DELETE"].includes(options.method);
+  // A member sees the reads that an agent forwards. Package advice ignores those with this tag.
+  if (!isChange) headers["Strata-Tag"] = "strata console";
   const noResponse = new NoResponse(
-    ["PUT", "DELETE"].includes(options.method)
+    isChange
       ? "The server did not respond, so the change may or may not have been applied."
       : "The server did not respond.",
   );
@@ -81,7 +84,10 @@ async function request(path, {bearer, ...options}, read) {
     const bytes = Uint8Array.from(answer.headers.get("Strata-Token-File") ?? "", (c) => c.charCodeAt(0));
     tokenFile = new TextDecoder().decode(bytes);
   }
-  throw new Refusal(answer.status, (await answer.text().catch(lost)).trim() || answer.statusText);
+  let text = (await answer.text().catch(lost)).trim() || answer.statusText;
+  if (isChange && answer.status >= 500)
+    text = text.replace(/\.?$/, ". The change may or may not have been applied.");
+  throw new Refusal(answer.status, text);
 }
 
 // asOwner adds the page's token to the options of a request, and lets suspendRequests abort it.

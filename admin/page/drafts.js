@@ -20,7 +20,7 @@ import {h} from "./parts.js";
 export const drafts = new Map();
 
 /** @param {Draft} draft */
-const hasInput = ({path, below, text, was, file, message}) =>
+export const hasInput = ({path, below, text, was, file, message}) =>
   text !== was || Boolean(file || message) || Boolean(below && path !== below.replace(/\/?$/, "/"));
 
 export const unsavedDrafts = () => [...drafts.values()].filter(hasInput);

@@ -1,7 +1,7 @@
 // Writing a value: as text, or from a file, which may be long and need not be text.
 import {ask, isTransient, patient, query, unknownVersion, whole} from "./ask.js";
 import {confirm} from "./dialog.js";
-import {drafts} from "./drafts.js";
+import {drafts, hasInput} from "./drafts.js";
 import {link, page} from "./page.js";
 import {button, diff, h, nothing} from "./parts.js";
 import {bytes} from "./text.js";
@@ -167,6 +167,39 @@ async function review(draft) {
   });
 }
 
+// cancel closes the editor, and asks first if that loses any input.
+function cancel(draft) {
+  const act = () => {
+    discard(draft);
+    page.draw();
+  };
+  if (!hasInput(draft)) return act();
+  confirm({title: `Discard your edit of ${draft.path}?`, word: "Discard", danger: true, act});
+}
+
+// chooseFile makes the input's file the new value, and asks first if that replaces typed text.
+function chooseFile(draft, input) {
+  const [file] = input.files;
+  if (!file || draft.file || draft.text === draft.was) {
+    draft.file = file;
+    return page.draw();
+  }
+
+  // The input must not show a file that the user has declined.
+  const chosen = new DataTransfer();
+  chosen.items.add(file);
+  input.value = "";
+  confirm({
+    title: `Replace the text that you typed with ${file.name}?`,
+    word: "Replace",
+    danger: true,
+    act: () => {
+      input.files = chosen.files;
+      draft.file = file;
+    },
+  });
+}
+
 // isOpen tells whether the value at a path, or a new one below it, is being written.
 export const isOpen = (path) => drafts.has(path);
 
@@ -191,7 +224,7 @@ export function editor(at) {
       h(
         "p",
         {class: "caution"},
-        "The last save was not confirmed, but may have been applied. It is safe to save again, because a save never overwrites a newer value.",
+        "A save of this edit was not confirmed, but may have been applied. It is safe to save again, because a save never overwrites a newer value.",
       ),
     below &&
       h(
@@ -237,10 +270,7 @@ export function editor(at) {
         id: "draft-file",
         type: "file",
         disabled: busy,
-        onChange: (e) => {
-          draft.file = e.target.files[0];
-          page.draw();
-        },
+        onChange: (e) => chooseFile(draft, e.target),
       }),
     ),
     // The input forgets its file when another page is shown.
@@ -254,10 +284,7 @@ export function editor(at) {
     h(
       "p",
       {class: "actions"},
-      button("Cancel", () => {
-        discard(draft);
-        page.draw();
-      }),
+      button("Cancel", () => cancel(draft)),
       h("button", {class: "main", disabled: busy || (!file && !below && text === was)}, "Review"),
     ),
   );

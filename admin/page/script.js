@@ -1,6 +1,6 @@
 // The page as a whole: its head, its parts, and the loop that keeps it up to date.
 import {render} from "./preact.js";
-import {Refusal, isTransient} from "./ask.js";
+import {NoResponse, Refusal, isTransient} from "./ask.js";
 import {dialogs, say} from "./dialog.js";
 import {renderOtherDrafts} from "./drafts.js";
 import {summarizeShards} from "./findings.js";
@@ -18,12 +18,14 @@ import * as znodes from "./znodes.js";
 
 const tabs = {overview, traffic, services, config, locks, shards, znodes};
 const every = 2000; // ms
+const minOverdue = 5000; // ms
 
 const tabOf = (place) =>
   place.tab === "release" ? "config" : Object.hasOwn(tabs, place.tab) ? place.tab : "overview";
 
 let failed; // why the present part has not been read
 let moved; // somebody has gone elsewhere, and has not been shown yet what is there
+let lastPollTime = 0; // how long the last successful request for the status took, in ms
 
 // oneAtATime returns f, which then runs once more instead of concurrently.
 function oneAtATime(f) {
@@ -53,9 +55,22 @@ const loadTab = oneAtATime(async () => {
 
 // look does not wait for the tab, whose requests are slow during an outage. The header and the
 // identity must be current even then.
+//
+// A paused server accepts requests, which then time out late. So the page is marked as out of date
+// as soon as the status is overdue: after minOverdue, or after twice the time of the last request if
+// the server is that slow. The request continues, and its response removes the mark.
 const look = oneAtATime(async () => {
+  const start = performance.now();
+  const overdue = setTimeout(
+    () => {
+      now.silent ??= new NoResponse();
+      draw();
+    },
+    Math.max(minOverdue, 2 * lastPollTime),
+  );
   try {
     const status = await pollStatus();
+    lastPollTime = performance.now() - start;
     now.silent = undefined;
     if (status) {
       now.status = status;
@@ -64,6 +79,7 @@ const look = oneAtATime(async () => {
   } catch (why) {
     now.silent = why;
   }
+  clearTimeout(overdue);
   draw();
 });
 
@@ -89,6 +105,11 @@ function health() {
 const leader = (s) =>
   s.leader === s.member ? "leader" : s.leader ? `following leader ${s.leader}` : "no leader";
 
+function describeServer(s) {
+  if (!isAgent()) return `member ${s.member} (${leader(s)})`;
+  return s.member ? "agent of member " + s.member : "agent without a member";
+}
+
 function head() {
   const [kind, text] = health(),
     open = pageState() === "open",
@@ -98,12 +119,7 @@ function head() {
     {},
     h("h1", {}, "Strata"),
     h("p", {id: "health", class: "pill " + kind, role: "status"}, text),
-    s &&
-      h(
-        "p",
-        {id: "facts", class: "soft"},
-        isAgent() ? "agent of member " + s.member : `member ${s.member} (${leader(s)})`,
-      ),
+    s && h("p", {id: "facts", class: "soft"}, describeServer(s)),
     h("p", {id: "who"}, open && renderUser()),
   );
 }

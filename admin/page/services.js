@@ -188,6 +188,15 @@ function removeInstance(i) {
   });
 }
 
+// isRemovable reports whether the service has no registered instance, but has something to remove:
+// dead instances, a znode or settings. The server returns an empty service for any unknown name.
+function isRemovable() {
+  const {service: name, instances} = service;
+  if (instances.length > 0) return instances.every((i) => i.retained);
+  if (answer.services.includes(name)) return true;
+  return settings?.service === name && (settings.drains.length > 0 || settings.policy !== "fail-open");
+}
+
 // controls shows the policy and the actions on the whole service.
 function controls() {
   const policy = settings?.service === service.service && settings.policy;
@@ -199,7 +208,7 @@ function controls() {
         "p",
         {class: "actions"},
         policy && button(`Make ${other}`, () => setPolicy(other)),
-        service.instances.every((i) => i.retained) && button("Remove service", removeService),
+        isRemovable() && button("Remove service", removeService),
       ),
   ];
 }
