@@ -120,8 +120,8 @@ type Access struct {
 }
 
 // LocalToken is a bearer token in a file that only root and the server's user can read. Responses
-// name that file to loopback clients that have not authenticated. The methods are called
-// concurrently.
+// name that file to unauthenticated clients on the server's host that could use the token. The
+// methods are called concurrently.
 type LocalToken interface {
 	// Matches reports, in constant time, whether a client has sent this token.
 	Matches(token string) bool
@@ -173,6 +173,10 @@ func (a *Access) authorize(r *http.Request, need privilege) (caller, *refusal) {
 	case len(users) > 0:
 	case !here && need.admits(stranger):
 		return stranger, nil
+	case !here && a.offersLocalToken(r):
+		return caller{}, a.unauthenticated(r)
+	case !here && a.TrustedNetwork && a.LocalToken != nil:
+		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires TLS and admin users, or this server's local admin token: run the command on the server's host, or pass the output of \"strata token DATA-DIR\" in STRATA_ADMIN_TOKEN, with --admin http://HOST:PORT")
 	case !here:
 		return caller{}, refuse(http.StatusForbidden, "remote access to this endpoint requires TLS and admin users: connect over loopback on the server's host (--admin-listen must include loopback), or start the server with --admin-users, --admin-tls-cert and --admin-tls-key")
 	case a.Loopback == "all":
@@ -221,7 +225,13 @@ func (a *Access) unauthenticated(r *http.Request) *refusal {
 
 // offersLocalToken reports whether the response to r may name the file of the local token.
 func (a *Access) offersLocalToken(r *http.Request) bool {
-	return a != nil && a.LocalToken != nil && isLocal(r) && a.checkHost(r) == nil
+	if a == nil || a.LocalToken == nil {
+		return false
+	}
+	if isLocal(r) {
+		return a.checkHost(r) == nil
+	}
+	return a.TrustedNetwork && isFromOwnAddress(r) && len(a.currentUsers()) == 0
 }
 
 // admitsAnonymous reports whether Access.Discovery allows a request without credentials.
@@ -319,4 +329,12 @@ func isLocal(r *http.Request) bool {
 		return err == nil && here.IP.IsLoopback() && net.ParseIP(host).IsLoopback()
 	}
 	return false
+}
+
+// isFromOwnAddress reports whether a request comes from the IP address at which it arrived, as when
+// a client on the server's host connects to one of its non-loopback addresses.
+func isFromOwnAddress(r *http.Request) bool {
+	here, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	host, _, err := net.SplitHostPort(r.RemoteAddr)
+	return ok && err == nil && here.IP.Equal(net.ParseIP(host))
 }

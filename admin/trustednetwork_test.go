@@ -57,3 +57,31 @@ func TestOnlyLocalCallersLearnTokenFile(t *testing.T) {
 		}
 	}
 }
+
+func TestTrustedNetworkOffersLocalTokenAtOwnAddress(t *testing.T) {
+	const own = "10.0.0.1"
+	users := func() []User { return []User{{}} }
+	for name, x := range map[string]struct {
+		access   Access
+		from     string
+		wantCode int
+		wantText string
+	}{
+		"own address":  {Access{TrustedNetwork: true}, own, 401, "stored.token"},
+		"another host": {Access{TrustedNetwork: true}, remoteIP, 403, "strata token DATA-DIR"},
+		"untrusted":    {Access{}, own, 403, "connect over loopback"},
+		"with users":   {Access{TrustedNetwork: true, Users: users}, own, 401, "send a bearer token"},
+	} {
+		x.access.LocalToken = fixedToken("local")
+		h, _ := guardedHandler(t, &x.access)
+		code, text := testRequest{
+			method: "GET", path: "/v1/backup", from: x.from, to: own, host: own, secure: true,
+		}.status(t, h)
+		if code != x.wantCode || !strings.Contains(text, x.wantText) {
+			t.Errorf("%s: GET /v1/backup = %d %s, want %d with %q", name, code, text, x.wantCode, x.wantText)
+		}
+		if x.wantText != "stored.token" && strings.Contains(text, "stored.token") {
+			t.Errorf("%s: GET /v1/backup = %s, want no token file", name, text)
+		}
+	}
+}

@@ -135,13 +135,16 @@ func verifyServer(
 	return revoked.Verify(tls.ConnectionState{VerifiedChains: verified})
 }
 
-// localTokenFor returns the local admin token that a server has named in its response to a request
-// without credentials. It returns nil if the server has no such token, or if the request may have
-// changed something and must not be repeated. A successful GET is worth repeating, because its
-// response omits what ACLs hide.
-func localTokenFor(r *http.Request, response *http.Response) (*localtoken.Token, error) {
+// localTokenFor returns the local admin token that the server at peer has named in its response to a
+// request without credentials. It returns nil if the server is on another host or has no such token,
+// or if the request may have changed something and must not be repeated. A successful GET is worth
+// repeating, because its response omits what ACLs hide.
+func localTokenFor(r *http.Request, response *http.Response, peer net.Addr) (*localtoken.Token, error) {
 	file := response.Header.Get(localtoken.Header)
 	if file == "" || response.StatusCode != http.StatusUnauthorized && r.Method != http.MethodGet {
+		return nil, nil
+	}
+	if tcp, ok := peer.(*net.TCPAddr); !ok || !localtoken.IsOwnAddress(tcp.AddrPort().Addr().Unmap()) {
 		return nil, nil
 	}
 	ctx := r.Context()
@@ -161,10 +164,13 @@ func localTokenFor(r *http.Request, response *http.Response) (*localtoken.Token,
 	return token, nil
 }
 
+// isLocalToken reports whether token has the form of a local admin token. Other strings are not a
+// copy of any token, even of themselves.
+func isLocalToken(token string) bool { return localtoken.IsCopy(token, token) }
+
 // useLocalToken authenticates r with token, and restricts t to the listener that issued it.
 func useLocalToken(r *http.Request, t *http.Transport, token *localtoken.Token) {
 	r.Header.Set("Authorization", "Bearer "+token.Value)
-	t.Proxy = nil
 	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := dialAdmin(ctx, network, addr)
 		if err == nil && !token.IsFor(conn.RemoteAddr().(*net.TCPAddr).AddrPort()) {
@@ -174,4 +180,4 @@ func useLocalToken(r *http.Request, t *http.Transport, token *localtoken.Token) 
 	}
 }
 
-var errForeignToken = errors.New("the server has named a local admin token that belongs to another listener")
+var errForeignToken = errors.New("the server has named a local admin token that belongs to another listener, or that is valid only at a loopback address")

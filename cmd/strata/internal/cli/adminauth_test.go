@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -82,5 +83,80 @@ func TestLocalTokenIsSentOnlyToItsListenerAndRepeatsNoChange(t *testing.T) {
 				t.Errorf("requests = %q, want %q", got, x.want)
 			}
 		})
+	}
+}
+
+// writeLocalToken stores a token for the listener at addr.
+func writeLocalToken(t *testing.T, addr string) *localtoken.Token {
+	t.Helper()
+	token, err := localtoken.New(t.TempDir(), netip.MustParseAddrPort(addr))
+	if err == nil {
+		err = token.Write()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return token
+}
+
+func clientOf(t *testing.T, admin string) *AdminClient {
+	t.Helper()
+	c := new(AdminClient)
+	c.Register(pflag.NewFlagSet("", pflag.ContinueOnError))
+	c.envProxy = http.ProxyURL(nil)
+	if err := c.Flags.Set("admin", admin); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestLocalTokenIsSentIfURLHasNoLoopbackAddress(t *testing.T) {
+	s := httptest.NewUnstartedServer(nil)
+	defer s.Close()
+	token := writeLocalToken(t, s.Listener.Addr().String())
+	s.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer "+token.Value {
+			w.Header().Set(localtoken.Header, token.File)
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	})
+	s.Start()
+
+	// A connection to the wildcard address reaches this test's listener over loopback.
+	wildcard := strings.Replace(s.URL, "127.0.0.1", "0.0.0.0", 1)
+	body, err := clientOf(t, wildcard).Do(t.Context(), http.MethodGet, "/v1/backup", nil, nil, nil)
+	if err != nil {
+		t.Fatalf("GET %s/v1/backup = %v, want success with the local token", wildcard, err)
+	}
+	body.Close()
+}
+
+func TestTokenFileThatAnotherHostNamesIsNotRead(t *testing.T) {
+	response := &http.Response{StatusCode: http.StatusUnauthorized, Header: http.Header{}}
+	response.Header.Set(localtoken.Header, writeLocalToken(t, "127.0.0.1:8080").File)
+	r := httptest.NewRequest(http.MethodGet, "/v1/backup", nil)
+	for ip, want := range map[string]bool{"127.0.0.1": true, "203.0.113.77": false} {
+		token, err := localTokenFor(r, response, &net.TCPAddr{IP: net.ParseIP(ip), Port: 8080})
+		if err != nil || (token != nil) != want {
+			t.Errorf("localTokenFor(peer %s) = %v, %v; want a token: %v", ip, token, err, want)
+		}
+	}
+}
+
+func TestOnlyLocalTokenIsSentUnencryptedAndOnlyToExplicitHTTPURL(t *testing.T) {
+	local := writeLocalToken(t, "203.0.113.77:8080").Value
+	for _, x := range []struct{ admin, token, wantError string }{
+		{"http://203.0.113.77:8080", local, ""},
+		{"203.0.113.77:8080", local, "use --admin http://203.0.113.77:8080"},
+		{"http://203.0.113.77:8080", "a-token-of-alice", "use --admin https://203.0.113.77:8080"},
+	} {
+		t.Setenv("STRATA_ADMIN_TOKEN", x.token)
+		r, err := clientOf(t, x.admin).request(t.Context(), http.MethodGet, "/", nil, nil, nil) // is not sent
+		if (err != nil) != (x.wantError != "") || !strings.Contains(fmt.Sprint(err), x.wantError) {
+			t.Errorf("request to %s with %s = %v, want the error %q", x.admin, x.token, err, x.wantError)
+		}
+		if err == nil && r.Header.Get("Authorization") != "Bearer "+x.token {
+			t.Errorf("request to %s has the headers %v, want the token", x.admin, r.Header)
+		}
 	}
 }
