@@ -68,7 +68,7 @@ func factsOfNode(node Node) nodeFacts {
 type localAdmin struct {
 	// These fields are constant once the admin handler is published.
 	token    *localtoken.Token // nil if loopback clients have full access
-	dir      string            // the node's directory; if empty, only copies of token are stored
+	dir      string            // the directory of token; if empty, only copies are stored
 	addr     netip.AddrPort    // its port is 0 without an admin listener
 	loopback string            // AdminConfig.Loopback, with its default applied
 
@@ -87,14 +87,18 @@ func (a *localAdmin) issue(c *Config, l net.Listener, node nodeFacts, log *slog.
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.loopback = c.Admin.Loopback
-	if len(c.ZK.EnforceAuthSchemes) > 0 || node.hasCredentials {
+	if c.Admin.LocalTokenDir != "" || len(c.SuperUsers) > 0 || len(c.ZK.EnforceAuthSchemes) > 0 ||
+		node.hasCredentials {
 		a.loopback = cmp.Or(a.loopback, "none")
 	}
-	if a.loopback == "all" || a.token != nil {
+	// "all" has no effect while admin users exist, so local commands then need the token.
+	mayHaveUsers := c.Admin.UsersFile != "" || c.Admin.CAFile != ""
+	if a.loopback == "all" && !mayHaveUsers || a.token != nil {
 		return nil
 	}
 
-	a.dir, a.addr = node.dir, netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
+	a.dir = cmp.Or(c.Admin.LocalTokenDir, node.dir)
+	a.addr = netip.AddrPortFrom(netip.IPv4Unspecified(), 0)
 	if l != nil {
 		a.addr, a.usable = l.Addr().(*net.TCPAddr).AddrPort(), true
 	}

@@ -113,6 +113,7 @@ func TestProtectiveSettingsRefuseLocalCallerWithoutCredential(t *testing.T) {
 
 	enforced := ZKConfig{EnforceAuthSchemes: []string{"digest"}}
 	trusted := AdminConfig{Loopback: "all"}
+	super := []tiers.Identity{identity.Subject("CN=admin")}
 	for name, x := range map[string]struct {
 		node                  Node
 		cfg                   Config
@@ -123,6 +124,9 @@ func TestProtectiveSettingsRefuseLocalCallerWithoutCredential(t *testing.T) {
 		"none":                   {member, Config{Admin: AdminConfig{Loopback: "none"}}, 401, 401},
 		"users":                  {member, Config{Admin: AdminConfig{UsersFile: users}}, 401, 401},
 		"enforced login":         {member, Config{ZK: enforced}, 401, 401},
+		"super user":             {member, Config{SuperUsers: super}, 401, 401},
+		"token directory":        {member, Config{Admin: AdminConfig{LocalTokenDir: t.TempDir()}}, 401, 401},
+		"trusted, with users":    {member, Config{Admin: AdminConfig{UsersFile: users, Loopback: "all"}}, 401, 401},
 		"agent with credentials": {keyedAgent, Config{}, 401, 401},
 		"trusted login":          {member, Config{ZK: enforced, Admin: trusted}, 200, 200},
 		"trusted agent":          {keyedAgent, Config{Admin: trusted}, 200, 200},
@@ -302,5 +306,37 @@ func TestLostTokenIsStoredAgainInTemporaryDirectory(t *testing.T) {
 func TestInvalidLoopbackAccessIsRejected(t *testing.T) {
 	if err := (Config{Admin: AdminConfig{Loopback: "true"}}).Validate(); err == nil {
 		t.Error(`Validate with Loopback "true" = nil, want an error`)
+	}
+}
+
+func TestLocalTokenDirConflictsWithFullLoopbackAccess(t *testing.T) {
+	for loopback, wantError := range map[string]bool{"": false, "none": false, "all": true} {
+		c := Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{LocalTokenDir: "dir", Loopback: loopback}}
+		if err := c.Validate(); (err != nil) != wantError {
+			t.Errorf("Validate with Loopback %q = %v, want an error: %v", loopback, err, wantError)
+		}
+	}
+}
+
+func TestLocalTokenDirReplacesNodeDirectory(t *testing.T) {
+	t.Parallel()
+	cfg, dir := memberConfig(t), filepath.Join(t.TempDir(), "missing")
+	srv := start(t, openNode(t, cfg), Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{LocalTokenDir: dir}})
+	token, err := localtoken.Find(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if file := backUpAsCommand(t, adminURL(srv)); file != token.File {
+		t.Errorf("token file in the refusal = %s, want %s", file, token.File)
+	}
+	if _, err := localtoken.Find(cfg.Dir); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("Find in the node's directory = %v, want no token", err)
+	}
+
+	if err := srv.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(token.File); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("token file after Close: %v, want it deleted", err)
 	}
 }

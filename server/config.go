@@ -114,13 +114,18 @@ type AdminConfig struct {
 	// Loopback is the access of loopback clients without a credential:
 	//
 	//   - "": the status, registrations and the other endpoints that apply ACLs, with the
-	//     permissions of world:anyone. It means "none" with Config.ZK.EnforceAuthSchemes, and for
-	//     an agent with its own credentials, whose permissions these clients would share.
+	//     permissions of world:anyone. It means "none" with LocalTokenDir, Config.SuperUsers or
+	//     Config.ZK.EnforceAuthSchemes, and for an agent with its own credentials, whose
+	//     permissions these clients would share.
 	//   - "none": only probes, metrics and OpenDiscovery.
-	//   - "all": every endpoint, including backups. The server then has no local admin token.
+	//   - "all": every endpoint, including backups.
 	//
-	// With admin users, these clients always have the access of "none".
+	// With admin users, these clients always have the access of "none". With "all", the server has
+	// a local admin token only if UsersFile or CAFile is set.
 	Loopback string
+	// LocalTokenDir, if not empty, makes loopback clients authenticate, and is the directory of the
+	// local admin token instead of the node's. It conflicts with the Loopback value "all".
+	LocalTokenDir string
 	// CertFile and KeyFile enable TLS on Config.AdminListen. CAFile holds the CAs that sign the
 	// users' certificates.
 	CertFile, KeyFile, CAFile string

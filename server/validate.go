@@ -144,6 +144,8 @@ func (c *Config) validateAdmin() error {
 		"Config.Admin.CAFile needs Config.Admin.UsersFile, which assigns roles to certificates")
 	wrong.AddIf(a.Loopback != "" && a.Loopback != "none" && a.Loopback != "all",
 		`Config.Admin.Loopback %q: want "none", "all", or empty for the default`, a.Loopback)
+	wrong.AddIf(a.LocalTokenDir != "" && a.Loopback == "all",
+		`Config.Admin.LocalTokenDir makes loopback clients authenticate, which conflicts with Config.Admin.Loopback "all": remove one of them`)
 	wrong.AddIf(c.AdminListen == "" && a.CertFile != "",
 		"Config.Admin.CertFile needs the admin listener: set Config.AdminListen")
 	return wrong.Err()

@@ -102,7 +102,7 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	users := ca.path("users.yaml")
 	write(t, users, "alice: {role: read, token: a-token-of-alice}\nbob:\n  role: change\n"+
 		"  certificate: CN=bob,O=Example\n")
-	// With --trust-loopback, there is no local admin token that the commands could find.
+	// Admin users override --trust-loopback, so commands still need the local admin token.
 	address := startAdminListener(t, "--admin-users", users, "--admin-tls-cert", ca.path("server.pem"),
 		"--trust-loopback", "--admin-tls-key", ca.path("server.key"), "--admin-tls-ca", ca.path("ca.pem"))
 	for path, want := range map[string]int{"/healthz": 200, "/readyz": 503, "/metrics": 200,
@@ -118,6 +118,8 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 	}
 	token := ca.path("token")
 	write(t, token, "a-token-of-alice\n")
+	wrong := ca.path("wrong-token")
+	write(t, wrong, "a-token-of-nobody\n")
 	secure := []string{"--admin", "https://" + address, "--admin-ca", ca.path("ca.pem")}
 	authority, err := os.ReadFile(ca.path("ca.pem"))
 	if err != nil {
@@ -132,7 +134,8 @@ func TestAdminCommandsAuthenticateOverTLS(t *testing.T) {
 		args [][]string
 		want string
 	}{
-		{"no credentials", [][]string{peek, secure}, "--admin-token-file"},
+		{"the local token", [][]string{peek, secure}, "starting"},
+		{"a wrong token", [][]string{peek, secure, {"--admin-token-file", wrong}}, "see --admin-token-file"},
 		{"an unknown authority", [][]string{peek, secure[:2]}, "--admin-ca"},
 		{"an unusable block", [][]string{peek, secure[:3], {faulty}}, "--admin-ca " + faulty},
 		{"a token", [][]string{peek, secure, {"--admin-token-file", token}}, "starting"},

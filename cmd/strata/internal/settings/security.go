@@ -37,7 +37,7 @@ type securitySettings struct {
 
 func (s *securitySettings) registerTrust(f *pflag.FlagSet) {
 	f.BoolVar(&s.trustLoopback, "trust-loopback", false,
-		"give every user on this host full access to the admin API. If unset, local callers without a credential have only the status and the endpoints that apply ACLs. If false, they have only probes and metrics, which is also the default with --admin-users, --tls-dir, --enforce-auth-schemes, a zoo.cfg, a migration or an agent's credentials")
+		"give every user on this host full access to the admin API, unless admin users exist. If unset, local callers without a credential have only the status and the endpoints that apply ACLs. If false, they have only probes and metrics, which is also the default with --admin-users, --tls-dir, --super-user, --enforce-auth-schemes, a zoo.cfg, a migration or an agent's credentials")
 }
 
 func (s *securitySettings) registerMember(f *pflag.FlagSet) {
