@@ -184,7 +184,7 @@ func TestDryRunReportsTakenNameLikeApply(t *testing.T) {
 		{apply("running", "1") + staged, 0, ""},
 		{apply("running", "2") + staged, 1, taken},
 		{apply("running", "1") + staged + " --for 1h", 1, taken},
-		{apply("withdrawn", "1") + staged, 4, taken},
+		{apply("withdrawn", "1") + staged, 4, "it was rolled back"},
 		{apply("withdrawn", "1"), 1, taken},
 		{apply("running", "1"), 1, taken},
 	} {
