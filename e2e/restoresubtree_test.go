@@ -16,10 +16,14 @@ func TestCommandRestoresSubtreeAtServerOfAdjacentRelease(t *testing.T) {
 		{"previous command", previous, binary},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			m := newMember(t, "one", "--bind", "127.0.0.1:0")
-			m.Program = c.server
+			// The previous release creates the cluster, because its commands refuse the backups of
+			// a newer feature level.
+			m := newMember(t, "one", "--bind", freePort(t))
+			m.Program = previous
 			m.StartForTest(t)
 			m.waitReady(t)
+			restartWith(t, m, c.server)
+
 			mustRun := func(args ...string) string {
 				t.Helper()
 				out, err := run(c.command, args...)
