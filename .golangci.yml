@@ -93,6 +93,9 @@ linters:
       # Examples use package log, as applications do.
       - path: example\w*_test\.go$
         linters: [depguard]
+      # Package roundtrip asserts the method that this embedded marker adds.
+      - text: (field|type) nestable is unused
+        linters: [unused]
       # msgpack reads the field's tag.
       - text: field _msgpack is unused
         linters: [unused]

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
+	"log/slog"
 	"math/big"
 	"net"
 	"net/http"
@@ -61,7 +61,7 @@ func (w *web) serveTLS(names ...string) *tlsServer {
 	}
 	server := &http.Server{
 		TLSConfig: &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}},
-		ErrorLog:  log.New(io.Discard, "", 0),
+		ErrorLog:  slog.NewLogLogger(slog.DiscardHandler, slog.LevelError),
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			s.requests.Add(1)
 			if to := r.URL.Query().Get("redirect"); to != "" {
@@ -295,13 +295,14 @@ func TestHTTPSFailsBeforeSendingIfBaseCannotVerifyName(t *testing.T) {
 		configured, configuredLate := w.trusting(s), w.trusting(s)
 		configuredLate.CloseIdleConnections() // counts as its first use
 		for _, base := range []*http.Transport{configured, configuredLate} {
+			//nolint:staticcheck // applications still use it
 			if _, err := http2.ConfigureTransports(base); err != nil {
 				t.Fatal(err)
 			}
 		}
 		for name, base := range map[string]http.RoundTripper{
 			"x/net": configured, "x/net after the first use": configuredLate,
-			"http2.Transport": new(http2.Transport),
+			"http2.Transport": new(http2.Transport), //nolint:staticcheck // applications still use it
 			"wrapper":         wrapper{w.trusting(s)}, "DialTLSContext": dialing, "DialTLS": legacy,
 			"HTTPS proxy": proxied,
 		} {

@@ -164,7 +164,7 @@ func TestReleasesFailWithoutPathIfACLsCannotBeChecked(t *testing.T) {
 	handler := confighttp.New(confighttp.Config{Node: node{unavailableConfig{x.tier}}})
 	for _, target := range []string{"/v1/config/releases", "/v1/config/releases/keys/diff"} {
 		w := httptest.NewRecorder()
-		handler.ServeHTTP(w, httptest.NewRequest("GET", target, nil))
+		handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
 		if w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "secret") {
 			t.Errorf("GET %s = %d %s, want 503 without the path", target, w.Code, w.Body)
 		}
