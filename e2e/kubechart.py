@@ -124,11 +124,21 @@ def operator_repairs_any_znode_and_signs_in() -> None:
     assert access["signed_in"] and access["role"] == "change", access
 
 
+def member_serves_a_backup_after_its_data_is_deleted() -> None:
+    host = get("pod", "strata-0")["spec"]["nodeName"]
+    run("find", f"{HERE}/{host}/volume", "-mindepth", "1", "-delete")
+    with open(HERE + "/rescued.strata", "wb") as file:
+        subprocess.run(["kubectl", "exec", "strata-0", "--", "strata", "backup", "--stale", "-"],
+                       stdout=file, check=True)
+    run(binary(), "backup", "verify", file.name)
+
+
 def main() -> int:
     inside()
     for case in (install_with_backups_finishes, kubectl_scale_grows_one_cluster,
                  update_waits_for_a_member_that_is_down, helm_scales_down,
-                 gitops_scales_in_both_directions, operator_repairs_any_znode_and_signs_in):
+                 gitops_scales_in_both_directions, operator_repairs_any_znode_and_signs_in,
+                 member_serves_a_backup_after_its_data_is_deleted):
         harness.members.append(Events)
         if harness.run([case]):
             return 1

@@ -175,11 +175,12 @@ func (k kubernetes) podCommand(pod string, spec podSpec) string {
 	k.t.Helper()
 	k.syncVolumes(pod, spec)
 	container, addr := spec.Containers[0], podAddresses[pod]
-	flags := []string{"--name=" + pod, "--read-only", "--cap-drop=ALL", k.connect(pod, addr),
+	flags := []string{"--name=" + pod, "--cap-drop=ALL", k.connect(pod, addr),
 		fmt.Sprintf("--user=%d", spec.SecurityContext.RunAsUser),
 		fmt.Sprintf("--group-add=%d", spec.SecurityContext.FSGroup),
 		"--add-host=strata-admin:" + podAddresses["strata-0"],
 		"--add-host=strata-members:" + podAddresses["strata-0"]}
+	flags = append(flags, readOnlyRoot...)
 	for name, addr := range podAddresses {
 		flags = append(flags, "--add-host="+name+".strata-members:"+addr)
 	}

@@ -174,6 +174,8 @@ func testChart(t *testing.T, g *guide.Page) {
 	k.expectFailure("cmp previous.pem strata-ca/strata/cert.pem", "differ")
 	k.runBackupJob()
 
+	k.expectBackupWithoutData("strata-2", "/volumes/strata-2/data")
+
 	// A second release has its own objects and selectors. Without peers, its policies admit no
 	// client, and uninstalling it keeps its backups.
 	k.apply("helm install other" + chart + "--set backup.enabled=true --set-json networkPolicy.clients=[] --set-json networkPolicy.monitoring=[] --set podSecurityContext.runAsUser=null,podSecurityContext.fsGroup=null --set members.adminUsersSecret=users,members.nodeSelector.disk=ssd,image.tag=v1")

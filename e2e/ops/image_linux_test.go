@@ -47,6 +47,19 @@ func (m *machine) connect(name, addr string) string {
 	return "--network=ns:/run/netns/" + name
 }
 
+// readOnlyRoot makes a container's root read-only as Docker and Kubernetes do. By default, podman
+// would add a writable /tmp.
+var readOnlyRoot = []string{"--read-only", "--read-only-tmpfs=false"}
+
+// expectBackupWithoutData deletes the files in the volume of a running member, and checks that a
+// command in its container can still take a backup.
+func (m *machine) expectBackupWithoutData(container, volume string) {
+	m.t.Helper()
+	m.run("find " + volume + " -mindepth 1 -delete")
+	m.run("podman exec " + container + " strata backup --stale - > rescued.strata")
+	m.run("dist/strata_linux_*/strata backup verify rescued.strata")
+}
+
 func testImage(t *testing.T, g *guide.Page) {
 	m := boot(t, "host")
 	_, build, _ := strings.Cut(g.Block(t, "docker build"), "docker build") // dist exists
@@ -93,6 +106,7 @@ func testCompose(t *testing.T, g *guide.Page) {
 		Services map[string]struct {
 			Image       string
 			Command     []string
+			Tmpfs       []string
 			Environment map[string]string
 			Volumes     []struct{ Source, Target string }
 		}
@@ -101,7 +115,7 @@ func testCompose(t *testing.T, g *guide.Page) {
 	check(t, json.Unmarshal([]byte(config), &project))
 	names := slices.Sorted(maps.Keys(project.Services))
 	address := func(i int) string { return fmt.Sprintf("10.1.0.%d", i+1) }
-	common := []string{"--detach", "--read-only", "--cap-drop=ALL"}
+	common := append([]string{"--detach", "--cap-drop=ALL"}, readOnlyRoot...)
 	for i, name := range names {
 		common = append(common, "--add-host="+name+":"+address(i))
 	}
@@ -114,6 +128,9 @@ func testCompose(t *testing.T, g *guide.Page) {
 		for _, v := range service.Volumes {
 			flags = append(flags, "--volume="+v.Source+":"+v.Target)
 		}
+		for _, dir := range service.Tmpfs {
+			flags = append(flags, "--tmpfs="+dir)
+		}
 		m.run("podman run" + quote(flags...) + quote(service.Image) + quote(service.Command...))
 	}
 	for i := range names {
@@ -124,4 +141,5 @@ func testCompose(t *testing.T, g *guide.Page) {
 	m.expect("curl -sf -H 'Authorization: Bearer "+strings.TrimSpace(token)+"' "+address(0)+
 		":8080/v1/access", "local-admin")
 	m.await("curl -sf "+address(0)+":8080/metrics", "\nstrata_voters 3\n")
+	m.expectBackupWithoutData("three", "$(podman volume inspect -f {{.Mountpoint}} three)")
 }

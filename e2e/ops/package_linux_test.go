@@ -115,6 +115,21 @@ func testBackupTimer(t *testing.T, g *guide.Page) {
 	m.run("test ! -e /etc/strata/strata.yaml; ls /var/lib/strata/strata.json /var/lib/strata-backup/*")
 }
 
+// The unit's /tmp is private, so commands need the copy of the local token in its runtime directory.
+func TestUnitServesBackupAfterItsDataIsDeleted(t *testing.T) {
+	t.Parallel()
+	m := boot(t, "one")
+	m.run(installDeb + "; systemctl start strata")
+	m.await("strata set /kept yes", "")
+
+	m.run("rm -r /var/lib/strata; strata backup --stale rescued.strata")
+	m.expectFailure(asNobody+"strata backup --stale -", "token")
+
+	m.run("systemctl restart strata")
+	m.await("strata restore --yes rescued.strata", "")
+	m.expect("strata get /kept", "yes")
+}
+
 // An upgrade from the previous release keeps the data, and both an edited and an unedited
 // configuration file. So does the way back.
 func TestPackageUpgradeKeepsConfigurationFiles(t *testing.T) {
