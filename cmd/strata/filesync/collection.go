@@ -54,6 +54,34 @@ func (c *copier) copy(v any, depth int) (_ any, err error) {
 	return c.convert(v)
 }
 
+// deepCopy keeps the types of lists and maps, unlike mapScalars, so that the copy equals v.
+func deepCopy(v any) (any, error) {
+	if _, err := mapScalars(v, unchanged); err != nil || v == nil { // checks the size
+		return nil, err
+	}
+	return cloneValue(reflect.ValueOf(v)).Interface(), nil
+}
+
+func cloneValue(x reflect.Value) reflect.Value {
+	switch {
+	case x.Kind() == reflect.Interface && !x.IsNil():
+		return cloneValue(x.Elem())
+	case x.Kind() == reflect.Slice && !x.IsNil():
+		list := reflect.MakeSlice(x.Type(), x.Len(), x.Len())
+		for i := range x.Len() {
+			list.Index(i).Set(cloneValue(x.Index(i)))
+		}
+		return list
+	case x.Kind() == reflect.Map && !x.IsNil():
+		dict := reflect.MakeMapWithSize(x.Type(), x.Len())
+		for key, item := range x.Seq2() {
+			dict.SetMapIndex(key, cloneValue(item))
+		}
+		return dict
+	}
+	return x
+}
+
 // isUnset reports whether a fallback replaces v: whether it is null, or an empty string, list or
 // map. Unlike in sprig, false and 0 are values.
 func isUnset(v any) bool {

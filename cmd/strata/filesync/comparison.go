@@ -13,35 +13,55 @@ import (
 const errWhiteSpace usageError = `the strings differ only in surrounding white space, such as a final newline: use "trim"`
 
 // ordering returns a function such as "lt", which is true for the given results of cmp.Compare.
-// Numbers are ordered by value, even if they are in text.
+// Numbers are ordered by value, even if they are in text. Two strings with the same value, such as
+// "1.1" and "1.10", are ordered as text, because "eq" distinguishes them.
 func ordering(results ...int) func(a, b any) (bool, error) {
 	return func(a, b any) (bool, error) {
-		if x, y := toExactNumber(a), toExactNumber(b); x != nil && y != nil {
-			return slices.Contains(results, x.Cmp(y)), nil
-		}
 		x, y := reflect.ValueOf(a), reflect.ValueOf(b)
-		if x.Kind() != reflect.String || y.Kind() != reflect.String {
+		areStrings := x.Kind() == reflect.String && y.Kind() == reflect.String
+		if m, n := toExactNumber(a), toExactNumber(b); m != nil && n != nil {
+			order := m.Cmp(n)
+			if order == 0 && areStrings {
+				order = strings.Compare(trim(x.String()), trim(y.String()))
+			}
+			return slices.Contains(results, order), nil
+		}
+		if !areStrings {
 			return false, comparisonError(a, b)
 		}
 		return slices.Contains(results, strings.Compare(x.String(), y.String())), nil
 	}
 }
 
-// equalsAny implements "eq". An exact match takes precedence over the error for a near match.
-func equalsAny(a, b any, more ...any) (_ bool, nearMatch error) {
+// equalsAny implements "eq". An exact match takes precedence over the error for a near match or
+// for null.
+func equalsAny(a, b any, more ...any) (_ bool, ambiguous error) {
 	for _, other := range append([]any{b}, more...) {
-		if ok, err := equals(a, other); errors.Is(err, errWhiteSpace) {
-			nearMatch = err
+		if ok, err := equals(a, other); errors.Is(err, errWhiteSpace) || errors.Is(err, errNull) {
+			ambiguous = err
 		} else if ok || err != nil {
 			return ok, err
 		}
 	}
-	return false, nearMatch
+	return false, ambiguous
+}
+
+// nilLiteral replaces the keyword nil in a call of "eq" or "ne". That call tests for presence, so
+// it accepts a number, which a null that stands for a missing number does not.
+type nilLiteral struct{}
+
+func isNil(v any) bool {
+	if x := reflect.ValueOf(v); x.Kind() == reflect.Map || x.Kind() == reflect.Slice {
+		return x.IsNil()
+	}
+	return v == nil || v == nilLiteral{}
 }
 
 func equals(a, b any) (bool, error) {
 	x, y := reflect.ValueOf(a), reflect.ValueOf(b)
 	switch {
+	case a == nilLiteral{} || b == nilLiteral{}:
+		return isNil(a) && isNil(b), nil
 	case x.Kind() == reflect.String && y.Kind() == reflect.String:
 		s, t := x.String(), y.String()
 		return s == t, require(s == t || trim(s) != trim(t) || trim(s) == "", errWhiteSpace)

@@ -18,6 +18,7 @@ const (
 	operandGuard   = "operand"
 	andGuard       = "conjunction"
 	optionalGuard  = "optional"
+	nilGuard       = "nil"
 )
 
 const errOffIsTrue usageError = `the strings "off", "no" and "false" would count as true: write false without quotes in the document, compare the string with "eq" after "trim" and "lower", or test for its presence with "with"`
@@ -33,6 +34,7 @@ func addGuards(t *template.Template) {
 		conditionGuard: toCondition,
 		presenceGuard:  stripZero,
 		optionalGuard:  addMissingKey,
+		nilGuard:       func() nilLiteral { return nilLiteral{} },
 		operandGuard: func(call string, v any) any {
 			sawOff[call] = sawOff[call] || meansFalse(v)
 			return stripZero(v)
@@ -123,7 +125,7 @@ type resultUse int
 const (
 	asValue    resultUse = iota
 	asPresence           // "with" tests it, so "off" may count as true
-	asOptional           // "default" or "coalesce" replaces it, so its key may be missing
+	asOptional           // it is replaced if null, or compared with nil, so its key may be missing
 )
 
 // operandUse returns how a function uses its operands, given the use of its result.
@@ -156,6 +158,13 @@ func guardPipeline(pipe *parse.PipeNode, use resultUse) {
 			name = function.Ident
 		}
 		use = operandUse(name, use)
+		if (name == "eq" || name == "ne") && replaceNilLiterals(cmd) {
+			use = asOptional
+		}
+		var conditions []int // must be found before the guards change the operands
+		if name == "and" && use != asPresence {
+			conditions = conditionOperands(cmd, i > 0)
+		}
 
 		for j, arg := range cmd.Args {
 			use := use
@@ -174,28 +183,65 @@ func guardPipeline(pipe *parse.PipeNode, use resultUse) {
 			}
 		}
 		if name == "and" || name == "or" {
-			guardLogical(pipe, i, name == "and" && use != asPresence)
+			guardLogical(pipe, i, conditions)
 		}
 	}
+}
+
+// replaceNilLiterals replaces each operand nil with a nilLiteral, and reports whether it found one.
+func replaceNilLiterals(cmd *parse.CommandNode) (found bool) {
+	for j, arg := range cmd.Args {
+		if arg.Type() == parse.NodeNil {
+			cmd.Args[j] = parse.NewIdentifier(nilGuard).SetPos(arg.Position())
+			found = true
+		}
+	}
+	return found
+}
+
+// conditionOperands returns the indexes of the operands in which a call of "and" can hide an "off".
+// Those are all but the last, which is the previous command's result if piped is set. An operand
+// that a later one uses again, as in {{ and $v (eq $v "off") }}, is only a test for presence.
+func conditionOperands(cmd *parse.CommandNode, piped bool) (indexes []int) {
+	for j := 1; j < len(cmd.Args); j++ {
+		later := cmd.Args[j+1:]
+		if (piped || len(later) > 0) && !containsExpression(later, cmd.Args[j].String()) {
+			indexes = append(indexes, j)
+		}
+	}
+	return indexes
+}
+
+// containsExpression reports whether an operand is, starts with or passes on the given expression.
+func containsExpression(operands []parse.Node, expression string) bool {
+	return slices.ContainsFunc(operands, func(operand parse.Node) bool {
+		if strings.HasPrefix(operand.String()+" | ", expression+" | ") {
+			return true
+		}
+		pipe, ok := operand.(*parse.PipeNode)
+		return ok && slices.ContainsFunc(pipe.Cmds, func(cmd *parse.CommandNode) bool {
+			return containsExpression(cmd.Args, expression)
+		})
+	})
 }
 
 // guardLogical guards the call of "and" or "or" at index i. Those functions evaluate their operands
 // lazily, so they cannot be replaced.
 //
 // Both return one operand, which the next condition checks. Only "and" can hide an "off", by
-// continuing with the next operand. If checkOff is set, that fails the template unless the result
-// is false anyway, as in {{ and $debug (ne $debug "false") }}.
-func guardLogical(pipe *parse.PipeNode, i int, checkOff bool) {
+// continuing with the next operand. For the operands at the indexes in conditions, that fails the
+// template unless the result is false anyway.
+func guardLogical(pipe *parse.PipeNode, i int, conditions []int) {
 	cmd := pipe.Cmds[i]
 	call := stringNode(strconv.Itoa(int(cmd.Pos)))
 	for j := 1; j < len(cmd.Args); j++ {
-		if isLast := i == 0 && j == len(cmd.Args)-1; checkOff && !isLast {
+		if slices.Contains(conditions, j) {
 			cmd.Args[j] = guardedOperand(cmd.Pos, operandGuard, call, cmd.Args[j])
 		} else {
 			cmd.Args[j] = guardedOperand(cmd.Pos, presenceGuard, cmd.Args[j])
 		}
 	}
-	if checkOff {
+	if len(conditions) > 0 {
 		pipe.Cmds = slices.Insert(pipe.Cmds, i+1, guardCommand(cmd.Pos, andGuard, call))
 	}
 }

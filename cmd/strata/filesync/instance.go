@@ -9,7 +9,8 @@ import (
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// instance is a service instance in a template.
+// instance is a service instance in a template. Its methods replace the fields in which 0 stands
+// for a missing value, because "default" keeps 0.
 type instance struct{ *discovery.Instance }
 
 // Port returns the port of the instance's address, or nil if it has none.
@@ -19,6 +20,28 @@ func (i instance) Port() any {
 		return n
 	}
 	return nil
+}
+
+// Ports returns the named ports. With a map of integers, "index" would return 0 for a missing name.
+func (i instance) Ports() map[string]any {
+	if len(i.Instance.Ports) == 0 {
+		return nil
+	}
+	ports := make(map[string]any)
+	for name, port := range i.Instance.Ports {
+		if port != 0 { // as in AddrOf
+			ports[name] = port
+		}
+	}
+	return ports
+}
+
+// TTL returns the instance's renewal deadline, or nil if it has none.
+func (i instance) TTL() any {
+	if i.Instance.TTL == 0 {
+		return nil
+	}
+	return i.Instance.TTL
 }
 
 // fields returns the documented fields, which are all that an encoder writes. Others, such as Load,

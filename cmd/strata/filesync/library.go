@@ -87,7 +87,7 @@ func replacements() template.FuncMap {
 		"without":        omitItems,
 		"compact":        compact,
 		"slice":          sliceList,
-		"deepCopy":       func(v any) (any, error) { return mapScalars(v, unchanged) },
+		"deepCopy":       deepCopy,
 
 		"not":      func(v any) bool { return !isTrue(v) },
 		"all":      allTrue,

@@ -419,6 +419,83 @@ func TestFallbacksReplaceMissingKey(t *testing.T) {
 	e.expectFailures("executing", `.Values | default 5`)
 }
 
+func TestMissingNumbersOfInstanceAreNull(t *testing.T) {
+	e := newEvaluator(t)
+	e.put(apiDir+"/1", `{"addr":"10.0.0.1:80","ports":{"admin":10,"metrics":11}}`)
+	e.put(apiDir+"/2", `{"addr":"10.0.0.2:80","ports":{"admin":20}}`)
+	e.put(apiDir+"/3", `{"addr":"10.0.0.3:80"}`)
+	forEach := func(action string) string {
+		return `{{ range services "/services/api" }}{{ ` + action + ` }};{{ end }}`
+	}
+	e.expectResults(map[string]string{
+		forEach(`index .Ports "metrics" | default 9100`):  "11;9100;9100;",
+		forEach(`coalesce (index .Ports "metrics") 9100`): "11;9100;9100;",
+		forEach(`.Ports.metrics | default 9100`):          "11;9100;9100;",
+		forEach(`hasKey .Ports "metrics"`):                "true;false;false;",
+		forEach(`ne .Ports nil`):                          "true;true;false;",
+		forEach(`.TTL | default "none"`):                  "none;none;none;",
+	})
+	e.expectFailures("null or missing", forEach(`index .Ports "metrics"`))
+}
+
+func TestComparisonWithNilTestsPresence(t *testing.T) {
+	e := newEvaluator(t)
+	const declare = `{{ $v := fromYaml "{port: 80, zero: 0, spelled: 1.10, items: [], none: null}" }}`
+	for key, want := range map[string]string{
+		"port": "true", "zero": "true", "spelled": "true", "items": "true",
+		"none": "false", "missing": "false",
+	} {
+		for _, action := range []string{`ne (index $v "KEY") nil`, `ne nil $v.KEY`, `$v.KEY | eq nil | not`} {
+			e.expectResults(map[string]string{declare + "{{ " + strings.ReplaceAll(action, "KEY", key) + " }}": want})
+		}
+	}
+	e.expectResults(map[string]string{
+		`list (eq (int "") 0 nil) (eq 0 nil 0) (eq 1 nil 0) (ne (int "") nil)`: "[true true false false]",
+	})
+	e.expectFailures("null or missing", `ne (int (env "STRATA_TEST_UNSET")) 0`, `eq (int "") 0 1`, `lt 1 nil`)
+}
+
+func TestAndAcceptsOffThatLaterOperandUses(t *testing.T) {
+	e := newEvaluator(t)
+	const declare = `{{ $x := "off" }}{{ $xy := 1 }}{{ $v := dict "a" $x "ab" 1 }}`
+	condition := func(text string) string { return declare + `{{ if ` + text + ` }}y{{ end }}` }
+	for _, text := range []string{
+		`and $x (eq $x "off")`,
+		`and $x true (ne $x "")`,
+		`and $v.a (eq (lower (trim (default "" $v.a))) "off")`,
+		`and (get $v "a") (get $v "a" | lower | eq "off")`,
+	} {
+		e.expectResults(map[string]string{condition(text): "y"})
+	}
+	for _, text := range []string{
+		`and $x (eq $xy 1)`,
+		`and $v.a (eq $v.ab 1)`,
+		`and $x $v.a (eq $x "off")`,
+		`and $x (lower $x)`,
+		`and $x $x true`,
+	} {
+		e.expectFailures(`compare the string with "eq"`, condition(text))
+	}
+}
+
+func TestOrderOfStringsAgreesWithEquality(t *testing.T) {
+	newEvaluator(t).expectResults(map[string]string{
+		`list (gt "1.10" "1.1") (le "1.10" "1.1") (lt "1.1" "1.10") (eq "1.10" "1.1")`: "[true false true false]",
+		`list (le "512\n" "512") (ge "512" "512\n") (le "1.10" 1.1) (ge 1.1 "1.10")`:   "[true true true true]",
+	})
+}
+
+func TestDeepCopyEqualsOriginal(t *testing.T) {
+	e := newEvaluator(t)
+	for _, value := range []string{`splitList "," "a,b"`, `split "," "a,b"`, `until 2`, `chunk 1 ` + nullList,
+		`dict "a" (until 2) "b" nil`, `fromYaml "[1.10]"`, `services "/services/none"`, null} {
+		e.expectResults(map[string]string{`{{ $v := ` + value + ` }}{{ deepEqual (deepCopy $v) $v }}`: "true"})
+	}
+	e.expectResults(map[string]string{
+		`{{ $v := dict "a" (list (dict)) }}{{ $_ := set (first (deepCopy $v).a) "b" 1 }}{{ $v }}`: "map[a:[map[]]]",
+	})
+}
+
 func TestAmbiguousNumbersNameRemedy(t *testing.T) {
 	e := newEvaluator(t)
 	e.expectFailures(`"toDecimal"`, `int (fromYaml "010")`, `mulf (fromYaml "-010") 2`, `printf "%d" (fromYaml "01234")`)
