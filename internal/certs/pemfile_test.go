@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/x509"
 	"encoding/base64"
+	"fmt"
 	"io/fs"
 	"math/big"
 	"os"
@@ -150,9 +151,19 @@ func TestJoinedFilesAreReadLikeCleanOnes(t *testing.T) {
 		"truncated":      {cert[:100], false},
 		"without a mark": {widen(cert, "", "\x00"), false},
 		"commented out":  {append([]byte("#"), bytes.ReplaceAll(cert, []byte("\n"), []byte("\n#"))...), true},
+		"after ;":        {append([]byte("; "), bytes.ReplaceAll(cert, []byte("\n"), []byte("\n; "))...), true},
+		"after prose":    {append([]byte("Paste from -----BEGIN CERTIFICATE----- on:\n"), cert...), true},
+		"joined to text": {append([]byte("subject=CN=ca"), cert...), false},
+		"indented":       {slices.Concat([]byte("  "), cert, cert), false},
+		"on one line":    {bytes.ReplaceAll(cert, []byte("\n"), []byte(" ")), false},
 	} {
-		if _, err := KeyPair(slices.Concat(cert, c.appended), key); (err == nil) != c.usable {
+		_, err := KeyPair(slices.Concat(cert, c.appended), key)
+		if (err == nil) != c.usable {
 			t.Errorf("second certificate %s: KeyPair = %v, want success: %v", name, err, c.usable)
+		}
+		line := fmt.Sprintf("at line %d ", 1+bytes.Count(cert, []byte("\n")))
+		if err != nil && !strings.Contains(err.Error(), line) {
+			t.Errorf("second certificate %s: KeyPair = %v, want an error with %q", name, err, line)
 		}
 	}
 }
