@@ -94,13 +94,11 @@ func checkProtocol(s *Member, value string) string {
 	return "ZooKeeper before 3.9.2 accepts only TLS 1.3 with this value, but Strata also accepts TLS 1.2: to allow that, set ssl.enabledProtocols=TLSv1.2,TLSv1.3"
 }
 
-// checkCipherSuites checks ssl.ciphersuites. The weakest of Go's default suites use CBC, so the
-// member is weaker if the list has only suites with authenticated encryption.
+// checkCipherSuites checks ssl.ciphersuites. The weakest of Go's default suites use CBC with
+// SHA-1, so the member is weaker if the list has no such suite.
 func checkCipherSuites(s *Member, list string) string {
-	notAEAD := func(suite string) bool {
-		return !strings.Contains(suite, "_GCM_") && !strings.Contains(suite, "_CHACHA20_")
-	}
-	if suites := splitList(list); !hasTLS(s.zoo) || len(suites) == 0 || slices.ContainsFunc(suites, notAEAD) {
+	isWeakest := func(suite string) bool { return strings.HasSuffix(suite, "_CBC_SHA") }
+	if suites := splitList(list); !hasTLS(s.zoo) || len(suites) == 0 || slices.ContainsFunc(suites, isWeakest) {
 		return ""
 	}
 	return "Strata accepts all default cipher suites of Go, which include TLS 1.2 suites with AES-CBC and SHA-1"
