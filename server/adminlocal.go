@@ -105,6 +105,10 @@ func (a *localAdmin) issue(c *Config, l net.Listener, node nodeFacts, log *slog.
 	if a.token, err = localtoken.New(a.dir, a.addr); err != nil {
 		return err
 	}
+	// Admin users end remote access with the token, and a reload can add them at any time.
+	if c.Admin.RemoteReads && !mayHaveUsers {
+		a.token.AllowNetwork()
+	}
 	a.writeIfUsable(log)
 	return nil
 }

@@ -340,3 +340,24 @@ func TestLocalTokenDirReplacesNodeDirectory(t *testing.T) {
 		t.Errorf("token file after Close: %v, want it deleted", err)
 	}
 }
+
+func TestLocalTokenAllowsNetworkOnlyIfServerAcceptsItThere(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		admin AdminConfig
+		want  bool
+	}{
+		{AdminConfig{}, false},
+		{AdminConfig{RemoteReads: true}, true},
+		{AdminConfig{RemoteReads: true, UsersFile: "users.yaml"}, false},
+		{AdminConfig{RemoteReads: true, CAFile: "ca.pem"}, false},
+	} {
+		var local localAdmin
+		if err := local.issue(&Config{Admin: c.admin}, nil, nodeFacts{}, nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := local.token.AllowsNetwork(); got != c.want {
+			t.Errorf("with %+v, AllowsNetwork() = %v, want %v", c.admin, got, c.want)
+		}
+	}
+}

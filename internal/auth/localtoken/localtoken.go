@@ -3,8 +3,17 @@
 //
 // A process writes a new token to a private file each time it starts, so permission to read that
 // file is permission to administer the process. The token contains the address of the
-// listener that issued it, and clients send it nowhere else. Another user who listens on a local
-// port can therefore obtain only the token of a process that has exited, which is worthless.
+// listener that issued it, and a client that finds the token by itself sends it only to that
+// address; see [Token.IsFor]. Another user who listens on a local port can therefore obtain only
+// the token of a process that has exited, which is worthless.
+//
+// That check compares addresses, and does not authenticate the listener. If root has forwarded the
+// address, as with a DNAT rule, the token reaches the rule's target. If the client runs in another
+// network namespace, the token reaches the process that has the address there.
+//
+// A token also records whether its listener accepts it at non-loopback addresses; see
+// [Token.AllowNetwork]. Only such a token may leave loopback unencrypted, even if the user has
+// specified it.
 package localtoken
 
 import (
@@ -30,6 +39,9 @@ const Header = "Strata-Token-File"
 const (
 	// A token has the form "strata-local/ADDRESS/SECRET".
 	prefix = "strata-local/"
+	// networkPrefix starts the secret of a token after AllowNetwork. As a part of the secret, it is
+	// kept by copies, and ignored by the commands of 0.11.0.
+	networkPrefix = "network-"
 	// peerFilePrefix starts the file name of a peer port's token. Like those of other tokens, it
 	// starts with "admin-".
 	peerFilePrefix = "admin-peer-"
@@ -56,7 +68,11 @@ func New(dir string, addr netip.AddrPort) (*Token, error) { return generate(dir,
 // NewForPeerPort is like New for a member's peer port. The admin listener rejects such a token, so
 // Find skips it.
 func NewForPeerPort(dir string, addr netip.AddrPort) (*Token, error) {
-	return generate(dir, peerFilePrefix, addr)
+	t, err := generate(dir, peerFilePrefix, addr)
+	if err == nil && !t.addr.Addr().IsUnspecified() && !t.addr.Addr().IsLoopback() {
+		t.AllowNetwork() // a peer port accepts its token on every direct connection
+	}
+	return t, err
 }
 
 func generate(dir, filePrefix string, addr netip.AddrPort) (*Token, error) {
@@ -67,6 +83,18 @@ func generate(dir, filePrefix string, addr netip.AddrPort) (*Token, error) {
 	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
 	return &Token{Value: prefix + addr.String() + "/" + rand.Text(), File: file, addr: addr}, nil
 }
+
+// AllowNetwork records that the listener accepts the token at non-loopback addresses without TLS.
+// It changes Value, so call it before any other method.
+func (t *Token) AllowNetwork() {
+	t.Value = prefix + t.addr.String() + "/" + networkPrefix + secretOf(t.Value)
+}
+
+// AllowsNetwork reports whether the token's issuer has called AllowNetwork.
+func (t *Token) AllowsNetwork() bool { return strings.HasPrefix(secretOf(t.Value), networkPrefix) }
+
+// Addr returns the address of the listener that issued the token.
+func (t *Token) Addr() netip.AddrPort { return t.addr }
 
 // Copy returns a token with the same secret for the admin listener at addr, to be stored in dir.
 func (t *Token) Copy(dir string, addr netip.AddrPort) (*Token, error) {
@@ -188,16 +216,28 @@ func Read(file string) (*Token, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Token{Value: strings.TrimSpace(string(b)), File: file}
-	rest, ok := strings.CutPrefix(t.Value, prefix)
-	addr, _, _ := strings.Cut(rest, "/")
-	if t.addr, err = netip.ParseAddrPort(addr); !ok || err != nil {
+	t, ok := Parse(strings.TrimSpace(string(b)))
+	if !ok {
 		return nil, errNotToken
 	}
+	t.File = file
 	return t, nil
 }
 
-// IsFor reports whether a connection to peer reaches the listener that issued the token.
+// Parse returns the token with the given value, without a File. It returns false if value has
+// another form.
+func Parse(value string) (*Token, bool) {
+	rest, ok := strings.CutPrefix(value, prefix)
+	text, _, _ := strings.Cut(rest, "/")
+	addr, err := netip.ParseAddrPort(text)
+	if !ok || err != nil {
+		return nil, false
+	}
+	return &Token{Value: value, addr: addr}, true
+}
+
+// IsFor reports whether peer is an address on this host of the listener that issued the token, and
+// the listener accepts the token there.
 //
 // A listener on all addresses must be reached over loopback, because the host may forward its other
 // addresses. For example, kube-proxy can assign the address of every Service to the host.
@@ -205,7 +245,8 @@ func (t *Token) IsFor(peer netip.AddrPort) bool {
 	ip, listens := peer.Addr().Unmap(), t.addr.Addr()
 	// Go reports a listener on all IPv4 and IPv6 addresses as "::".
 	covered := listens.IsUnspecified() && (listens.Is6() || ip.Is4()) && ip.IsLoopback()
-	return peer.Port() == t.addr.Port() && (covered || listens == ip && IsOwnAddress(ip))
+	exact := listens == ip && (ip.IsLoopback() || t.AllowsNetwork() && IsOwnAddress(ip))
+	return peer.Port() == t.addr.Port() && (covered || exact)
 }
 
 // IsOwnAddress reports whether ip is a loopback address, or that of an interface of this host.

@@ -30,6 +30,7 @@ func TestTokenMatchesOnlyItsListenerOnThisHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		written.AllowNetwork()
 		if err := written.Write(); err != nil {
 			t.Fatal(err)
 		}
@@ -43,7 +44,7 @@ func TestTokenMatchesOnlyItsListenerOnThisHost(t *testing.T) {
 	}
 }
 
-func TestTokenMatchesInterfaceAddressOnlyIfListenerIsBoundToIt(t *testing.T) {
+func TestTokenMatchesInterfaceAddressOnlyIfListenerIsBoundToItAndAcceptsItThere(t *testing.T) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
 		t.Fatal(err)
@@ -56,8 +57,20 @@ func TestTokenMatchesInterfaceAddressOnlyIfListenerIsBoundToIt(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			if got := token.IsFor(peer); got != ip.IsLoopback() {
+				t.Errorf("token of %s: IsFor(%s) = %v, want true only for loopback", listener, peer, got)
+			}
+			token.AllowNetwork()
 			if got := token.IsFor(peer); got != want {
-				t.Errorf("token of %s: IsFor(%s) = %v, want %v", listener, peer, got, want)
+				t.Errorf("network token of %s: IsFor(%s) = %v, want %v", listener, peer, got, want)
+			}
+
+			token, err = NewForPeerPort("dir", netip.AddrPortFrom(listener, 80))
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := token.IsFor(peer); got != want {
+				t.Errorf("token of the peer port %s: IsFor(%s) = %v, want %v", listener, peer, got, want)
 			}
 		}
 	}

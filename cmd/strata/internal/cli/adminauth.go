@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -164,9 +165,52 @@ func localTokenFor(r *http.Request, response *http.Response, peer net.Addr) (*lo
 	return token, nil
 }
 
-// isLocalToken reports whether token has the form of a local admin token. Other strings are not a
-// copy of any token, even of themselves.
-func isLocalToken(token string) bool { return localtoken.IsCopy(token, token) }
+// isUnencryptedRemote reports whether a request to u may leave this host unencrypted.
+func isUnencryptedRemote(u *url.URL) bool {
+	return u.Scheme != "https" && !isLoopbackHost(u.Hostname())
+}
+
+// checkUnencrypted returns an error unless the user's token may be sent unencrypted to u, which is
+// not a loopback URL. Only the local token of a server with --insecure-members may, and only
+// directly to an explicit http:// URL. See also restrictToIssuer.
+func (c *AdminClient) checkUnencrypted(u *url.URL, token string) error {
+	local, ok := localtoken.Parse(token)
+	switch {
+	case !ok || !local.AllowsNetwork():
+		return fmt.Errorf("refusing to send the admin token to %s unencrypted: use --admin https://%s",
+			u.Host, u.Host)
+	case !c.plainHTTP || c.viaMembers:
+		return fmt.Errorf("refusing to send the local admin token to %s unencrypted: if that server has issued it, use --admin http://%s",
+			u.Host, u.Host)
+	case c.proxyFor(u) != nil:
+		return fmt.Errorf("refusing to send the local admin token to %s unencrypted: to connect directly, add %s to NO_PROXY",
+			c.describeTarget(u), u.Hostname())
+	}
+	return nil
+}
+
+// restrictToIssuer restricts t to the listener that issued the local token of r, if r would carry
+// that token unencrypted over the network. A listener on all addresses implies no restriction,
+// because it may be published at any address and port, as in a container.
+func restrictToIssuer(r *http.Request, t *http.Transport) {
+	token, ok := localtoken.Parse(strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer "))
+	if !ok || !isUnencryptedRemote(r.URL) || token.Addr().Addr().IsUnspecified() {
+		return
+	}
+	issuer := net.TCPAddrFromAddrPort(token.Addr())
+	t.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := dialAdmin(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		if peer := conn.RemoteAddr().(*net.TCPAddr); !peer.IP.Equal(issuer.IP) || peer.Port != issuer.Port {
+			err := fmt.Errorf("refusing to send the local admin token to %s unencrypted: it belongs to the listener at %s",
+				peer, issuer)
+			return nil, errors.Join(err, conn.Close())
+		}
+		return conn, nil
+	}
+}
 
 // useLocalToken authenticates r with token, and restricts t to the listener that issued it.
 func useLocalToken(r *http.Request, t *http.Transport, token *localtoken.Token) {

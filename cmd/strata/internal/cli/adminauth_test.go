@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -143,20 +144,65 @@ func TestTokenFileThatAnotherHostNamesIsNotRead(t *testing.T) {
 	}
 }
 
-func TestOnlyLocalTokenIsSentUnencryptedAndOnlyToExplicitHTTPURL(t *testing.T) {
-	local := writeLocalToken(t, "203.0.113.77:8080").Value
-	for _, x := range []struct{ admin, token, wantError string }{
-		{"http://203.0.113.77:8080", local, ""},
-		{"203.0.113.77:8080", local, "use --admin http://203.0.113.77:8080"},
-		{"http://203.0.113.77:8080", "a-token-of-alice", "use --admin https://203.0.113.77:8080"},
+// networkToken returns the token of a server with --insecure-members that listens at addr.
+func networkToken(t *testing.T, addr string) string {
+	t.Helper()
+	token, err := localtoken.New(t.TempDir(), netip.MustParseAddrPort(addr))
+	if err != nil {
+		t.Fatal(err)
+	}
+	token.AllowNetwork()
+	return token.Value
+}
+
+func TestOnlyNetworkTokenIsSentUnencryptedAndOnlyDirectlyToExplicitHTTPURL(t *testing.T) {
+	const host = "203.0.113.77:8080"
+	network := networkToken(t, host)
+	for _, x := range []struct {
+		admin, token, wantError string
+		proxy                   *url.URL
+	}{
+		{"http://" + host, network, "", nil},
+		{host, network, "use --admin http://" + host, nil},
+		{"http://" + host, network, "NO_PROXY", &url.URL{Scheme: "http", Host: "127.0.0.1:3128"}},
+		{"http://" + host, writeLocalToken(t, host).Value, "use --admin https://" + host, nil},
+		{"http://" + host, writeLocalToken(t, "[::]:8080").Value, "use --admin https://" + host, nil},
+		{"http://" + host, "a-token-of-alice", "use --admin https://" + host, nil},
 	} {
 		t.Setenv("STRATA_ADMIN_TOKEN", x.token)
-		r, err := clientOf(t, x.admin).request(t.Context(), http.MethodGet, "/", nil, nil, nil) // is not sent
+		c := clientOf(t, x.admin)
+		c.envProxy = http.ProxyURL(x.proxy)
+		r, err := c.request(t.Context(), http.MethodGet, "/", nil, nil, nil) // is not sent
 		if (err != nil) != (x.wantError != "") || !strings.Contains(fmt.Sprint(err), x.wantError) {
 			t.Errorf("request to %s with %s = %v, want the error %q", x.admin, x.token, err, x.wantError)
 		}
 		if err == nil && r.Header.Get("Authorization") != "Bearer "+x.token {
 			t.Errorf("request to %s has the headers %v, want the token", x.admin, r.Header)
+		}
+	}
+}
+
+func TestNetworkTokenIsNotSentToAddressThatContradictsIt(t *testing.T) {
+	s := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer s.Close()
+	addr := s.Listener.Addr().String()
+	// This URL has no loopback address, but reaches the test's listener.
+	wildcard := strings.Replace(s.URL, "127.0.0.1", "0.0.0.0", 1)
+	for issuer, wantSent := range map[string]bool{
+		addr:          true,
+		"[::]:1":      true,
+		"127.0.0.1:1": false,
+
+		strings.Replace(addr, "127.0.0.1", "203.0.113.77", 1): false,
+	} {
+		t.Setenv("STRATA_ADMIN_TOKEN", networkToken(t, issuer))
+		body, err := clientOf(t, wildcard).Do(t.Context(), http.MethodGet, "/v1/backup", nil, nil, nil)
+		if err == nil {
+			body.Close()
+		}
+		refused := strings.Contains(fmt.Sprint(err), "belongs to the listener at "+issuer)
+		if (err == nil) != wantSent || refused == wantSent {
+			t.Errorf("GET %s with the token of %s = %v, want it sent: %v", wildcard, issuer, err, wantSent)
 		}
 	}
 }
