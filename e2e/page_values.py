@@ -182,6 +182,7 @@ def the_editor_preserves_bytes_and_json():
         page.check_layout()
         page.click("dialog", "Cancel")
         page.upload(b"\xff")
+        page.click("dialog", "Replace")
         page.click("editor", "Review")
         page.shows("dialog", EVIL, "invalid JSON: it is not UTF-8")
 
