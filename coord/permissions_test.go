@@ -306,13 +306,18 @@ func TestConfigHTTPAPIEnforcesPermissionMatrix(t *testing.T) {
 			c.beginRollout(staged)
 			handler := confighttp.New(confighttp.Config{Node: c.node,
 				Caller: func(*http.Request) []tiers.Identity { return user.caller() }})
-			for target, minUser := range map[string]aclUser{
-				"releases/" + applied + "/rollback":                   asWriter,
-				"releases/" + staged + "/rollback":                    asWriter,
-				"value?path=" + tiers.OwnPath + "/releases/" + staged: asOperator,
+			for _, request := range []struct {
+				target  string
+				minUser aclUser
+			}{
+				{"releases/" + applied + "/rollback", asWriter},
+				{"releases/" + staged + "/rollback", asWriter},
+				// This comes last, because it stores a malformed record under the rollout's name.
+				{"value?path=" + tiers.OwnPath + "/releases/" + staged, asOperator},
 			} {
+				target := request.target
 				w, want := httptest.NewRecorder(), http.StatusOK
-				if user < minUser {
+				if user < request.minUser {
 					want = http.StatusForbidden
 				}
 				body := "{}"
