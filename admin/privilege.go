@@ -6,7 +6,7 @@ import (
 )
 
 // privilege is what an endpoint requires of its caller. The table in paths.go gives each endpoint
-// the least privilege that protects what it returns or changes. The zero value admits nobody.
+// the least privilege that protects its data. The zero value denies every caller.
 //
 // Most privileges are just a role. Two properties refine that, because some endpoints apply ACLs
 // and others cannot:

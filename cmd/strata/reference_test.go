@@ -57,7 +57,7 @@ Commands for znodes, configuration and services connect to a member's ''--bind''
 The command names ''rm'' and ''remove'' are synonyms, and so are ''ls'' and ''list''. To complete command
 names in a shell, load the script that ''strata completion SHELL'' prints.
 
-A flag's value may be empty only if its description says what that means. A value that looks like a
+A flag's value may be empty only if its description defines an empty value. A value that looks like a
 flag needs ''='', as in ''-m=-hotfix''.
 
 Scripts should use ''-o json'' and the exit code. Text output is meant for people and may change.
