@@ -31,17 +31,22 @@ const (
 	// App is the role for applications that read configuration. It includes [Registers], and may
 	// read the znodes and configuration values that ACLs permit. It cannot fetch backups.
 	App
+	// Writer is the role for applications that change data. It includes [App], and may write and
+	// delete values and hold locks as ACLs permit. It cannot change releases or drains.
+	Writer
 )
 
 // admitted returns the roles that may use an endpoint that requires r.
 func (r Role) admitted() []Role {
 	switch r {
 	case Reads:
-		return []Role{Reads, Registers, App, BacksUp, Changes}
+		return []Role{Reads, Registers, App, Writer, BacksUp, Changes}
 	case Registers:
-		return []Role{Registers, App, Changes}
+		return []Role{Registers, App, Writer, Changes}
 	case App:
-		return []Role{App, BacksUp, Changes}
+		return []Role{App, Writer, BacksUp, Changes}
+	case Writer:
+		return []Role{Writer, Changes}
 	case BacksUp:
 		return []Role{BacksUp, Changes}
 	case Changes:
@@ -65,6 +70,8 @@ func (r Role) String() string {
 		return "register"
 	case App:
 		return "app"
+	case Writer:
+		return "write"
 	}
 	return "none"
 }

@@ -34,7 +34,7 @@ func (h handler) guarded(
 			w.Header().Set(localtoken.Header, file)
 		}
 	}
-	if (role == Changes || role == Registers) && who.name != "" {
+	if (role == Changes || role == Writer || role == Registers) && who.name != "" {
 		var record func()
 		w, r, record = h.auditChange(w, r, who, role)
 		defer record()

@@ -62,6 +62,7 @@ func (h handler) paths(metrics http.Handler) []path {
 	services := h.optional(h.cfg.Services, "service discovery is not enabled on this server")
 	traffic := h.optional(h.cfg.Requests, "traffic analysis is not enabled on this server")
 	limits := h.optional(h.cfg.Limits, "rate limits are not enabled on this server")
+	values := h.optional(h.cfg.Configuration, "the configuration API is not enabled on this server")
 	return []path{
 		open("GET /{$}", h.root),
 		open("GET /page/{file}", h.requireAllowedHost(http.HandlerFunc(h.serveConsole))),
@@ -141,13 +142,14 @@ func (h handler) paths(metrics http.Handler) []path {
 		public("GET /v1/tree", always(readData), tree),
 		public("GET /v1/tree/find", always(readData), tree),
 		public("GET /v1/tree/value", always(readData), tree),
-		public("DELETE /v1/tree", always(changeData), tree),
+		public("DELETE /v1/tree", always(writeData), tree),
 		public("GET /v1/locks", always(viewStatus), h.optional(h.cfg.Locks,
 			"the lock API is not enabled")),
 		public("GET /v1/shards", always(viewStatus), h.optional(h.cfg.Shards,
 			"the shard API is not enabled")),
-		public("/v1/config/", byMethod(readData, changeData),
-			h.optional(h.cfg.Configuration, "the configuration API is not enabled on this server")),
+		public("/v1/config/", byMethod(readData, changeData), values),
+		public("PUT /v1/config/value", always(writeData), values),
+		public("PUT /v1/config/rollback", always(writeData), values),
 		public("/v1/services", byMethod(viewStatus, register), services),
 		public("/v1/services/", byMethod(viewStatus, register), services),
 		public("/v1/http_sd", byMethod(viewStatus, register), services),

@@ -26,6 +26,7 @@ var (
 	viewStatus = privilege{role: Reads, local: true} // also the lists that follow ACLs
 	register   = privilege{role: Registers, local: true}
 	readData   = privilege{role: App, local: true}
+	writeData  = privilege{role: Writer, local: true}
 	changeData = privilege{role: Changes, local: true}
 
 	// viewAccess is not local, so that a local caller learns from the refusal how to sign in.

@@ -25,8 +25,9 @@ const referenceIntro = `# HTTP API reference
 Members and agents serve these endpoints on the admin listener ('--admin-listen').
 
 - **Roles.** Each endpoint lists the admin role that its caller needs. Where it lists only 'read', every role suffices.
-  'app' includes 'register', and 'change' includes all roles. Send a token as 'Authorization: Bearer TOKEN', or use a client
-  certificate. With [default settings](../security.md#shared-hosts), loopback callers need no credential for the endpoints
+  'app' includes 'register', 'write' includes 'app', and 'change' includes all roles. Send a token as
+  'Authorization: Bearer TOKEN', or use a client certificate.
+  With [default settings](../security.md#shared-hosts), loopback callers need no credential for the endpoints
   marked "or local", and ACLs apply to them. The response header 'Strata-Token-File' names the local admin token's file.
 - **Rate limits** apply to the znode, lock, configuration and service discovery endpoints, except for requests that modify
   services. A request that is still throttled after one second fails with status 429 and a 'Retry-After' header. See

@@ -12,26 +12,26 @@ import (
 // role needs a decision here. Two callers have no credential: "local" connects over loopback with
 // default settings, and "stranger" connects from another host while Access.Strangers is Reads.
 var endpointsByRoles = map[string][]string{
-	"local stranger unknown read register app backup change": {
+	"local stranger unknown read register app write backup change": {
 		"GET /page/style.css", "GET /healthz", "GET /readyz", "GET /metrics",
 		"OPTIONS /healthz", "OPTIONS /readyz",
 	},
-	"local stranger read register app backup change": {
+	"local stranger read register app write backup change": {
 		"GET /", "GET /v1/disk", "GET /v1/status", "GET /v1/routes", "GET /v1/upgrade",
 		"GET /v1/members", "GET /commands", "GET /commands/", "GET /commands/mntr",
 		"GET /commands/ruok", "GET /commands/srvr", "GET /commands/none", "GET /v1/locks",
 		"GET /v1/shards", "GET /v1/services", "GET /v1/services/api", "GET /v1/http_sd",
 		"GET /v1/openapi.yaml",
 	},
-	"stranger read register app backup change": {"GET /v1/access"},
+	"stranger read register app write backup change": {"GET /v1/access"},
 	"read backup change": {
 		"GET /v1/security", "GET /v1/outcome", "GET /v1/restore", "GET /v1/traffic",
 		"GET /v1/traffic/requests", "GET /v1/limits", "GET /v1/limits/trial", "GET /v1/sessions",
 		"GET /commands/dump", "GET /commands/cons", "GET /commands/stat", "GET /commands/wchc",
 		"GET /commands/wchp", "GET /commands/restore",
 	},
-	"local register app change": {"PUT /v1/services/api/a", "DELETE /v1/services/api/a"},
-	"local app backup change": {
+	"local register app write change": {"PUT /v1/services/api/a", "DELETE /v1/services/api/a"},
+	"local app write backup change": {
 		"GET /v1/tree", "GET /v1/tree/find", "GET /v1/tree/value", "GET /v1/config/value",
 		"HEAD /v1/config/value", "GET /v1/config/values", "GET /v1/config/releases/sale/diff",
 	},
@@ -46,17 +46,18 @@ var endpointsByRoles = map[string][]string{
 		"POST /v1/upgrade", "POST /v1/finalize", "PUT /v1/limits", "DELETE /v1/limits",
 		"POST /commands/restore", "GET /commands/stat_reset",
 	},
+	"local write change": {"DELETE /v1/tree", "PUT /v1/config/value", "PUT /v1/config/rollback"},
 	"local change": {
-		"DELETE /v1/tree",
-		"PUT /v1/config/value", "PUT /v1/config/rollback", "PUT /v1/config/releases/sale/pause",
+		"PUT /v1/config/releases/sale/pause", "PUT /v1/config/releases/sale/resume",
+		"PUT /v1/config/releases/sale/rollback",
 		"PUT /v1/services/api/a/drain", "DELETE /v1/services/api/a/drain",
 		"PUT /v1/services/api/-/policy", "DELETE /v1/services/api",
 	},
 }
 
 func TestEveryEndpointAdmitsExactlyItsRoles(t *testing.T) {
-	users := []User{{Name: "unknown", Role: App + 1, Token: "unknown"}}
-	for _, role := range []Role{Reads, Registers, App, BacksUp, Changes} {
+	users := []User{{Name: "unknown", Role: Writer + 1, Token: "unknown"}}
+	for _, role := range []Role{Reads, Registers, App, Writer, BacksUp, Changes} {
 		users = append(users, User{Name: role.String(), Role: role, Token: role.String()})
 	}
 	h, _ := guardedHandler(t, &Access{Users: func() []User { return users }})

@@ -76,7 +76,7 @@ func parseAdminUser(name string, value ast.Node) (users []admin.User, err error)
 
 	switch {
 	case u.Role == 0:
-		return nil, errors.New("the user has no role: want read, register, app, backup or change")
+		return nil, errors.New("the user has no role: want read, register, app, write, backup or change")
 	case !seen["token"] && u.Subject == "":
 		return nil, errors.New("the user has neither a token nor a certificate")
 	}
@@ -88,10 +88,12 @@ func parseAdminUser(name string, value ast.Node) (users []admin.User, err error)
 }
 
 func parseRole(name string) (admin.Role, error) {
-	roles := []admin.Role{admin.Reads, admin.Registers, admin.App, admin.BacksUp, admin.Changes}
+	roles := []admin.Role{
+		admin.Reads, admin.Registers, admin.App, admin.Writer, admin.BacksUp, admin.Changes,
+	}
 	i := slices.IndexFunc(roles, func(r admin.Role) bool { return r.String() == name })
 	if i < 0 {
-		return 0, errors.New("unknown role: want read, register, app, backup or change")
+		return 0, errors.New("unknown role: want read, register, app, write, backup or change")
 	}
 	return roles[i], nil
 }

@@ -6,7 +6,8 @@ info:
     serves this API on its admin listener. Error responses contain one line of plain text. Status 429
     means that the client exceeded a rate limit, and Retry-After gives the delay in seconds.
     Configuration data can be secret, so GET requests require an admin user with the role `app`,
-    `backup` or `change`. PUT requests require the `change` role. A write that does not list
+    `write`, `backup` or `change`. Writing or rolling back a value requires the role `write` or
+    `change`, and changing a release requires `change`. A write that does not list
     `dry`, `dry-run`, `seen` or If-Match refuses it with status 400.
   version: "1"
 paths:
@@ -95,6 +96,15 @@ paths:
             it for a path without a version history, where a recreated znode reuses its versions.
           schema: {type: string}
           example: "0x1f"
+        - name: ttl
+          in: query
+          description: >-
+            Makes the value expire unless it is written again within this duration. Repeat the
+            request at any server to renew or recreate the value. It cannot be combined with a
+            condition or a message. The status is 409 on an eventual route, or if the znode exists
+            and has children or no TTL, and 413 if the value does not fit in one transaction.
+          schema: {type: string}
+          example: 30s
         - {$ref: "#/components/parameters/ifMatch"}
         - {$ref: "#/components/parameters/ifNoneMatch"}
       requestBody:

@@ -100,7 +100,7 @@ var endpoints = map[string]Input{
 	"PUT /v1/config/rollback":     {single: "path version message seen", Conditions: true},
 	"GET /v1/config/openapi.yaml": {},
 	"PUT /v1/config/value": {
-		single: "path message seen changed_zxid", Body: true, Conditions: true, hints: valueHints,
+		single: "path message seen changed_zxid ttl", Body: true, Conditions: true, hints: valueHints,
 	},
 
 	"GET /v1/config/releases":                 {single: "most"},
