@@ -23,9 +23,11 @@ func (h handler) auditChange(
 	}
 	return response, r.WithContext(request.Context(r.Context())), func() {
 		writes, level := request.Finish(), slog.LevelInfo
-		if need == Registers && r.Method == http.MethodPut && response.code == http.StatusNoContent &&
-			len(writes) == 0 {
-			level = slog.LevelDebug // registration renewals arrive every few seconds
+		renewsInstance := need == Registers && r.Method == http.MethodPut &&
+			response.code == http.StatusNoContent
+		renewsLock := r.Pattern == "PUT /v1/locks/holder" && response.code == http.StatusOK
+		if (renewsInstance || renewsLock) && len(writes) == 0 {
+			level = slog.LevelDebug // renewals arrive every few seconds
 		}
 		attrs := []slog.Attr{
 			slog.String("who", who.name), slog.String("from", r.RemoteAddr),

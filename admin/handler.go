@@ -107,10 +107,12 @@ type Config struct {
 	// it exposes stored data, to which the handler must apply ACLs. Other methods require Changes.
 	Configuration http.Handler
 	// Tree serves /v1/tree and its subpaths. GET requires the role App or BacksUp, as for
-	// Configuration. DELETE requires Changes.
+	// Configuration. DELETE requires Writer.
 	Tree http.Handler
 	// Locks serves GET /v1/locks.
 	Locks http.Handler
+	// LockHolder serves /v1/locks/holder. GET requires App or BacksUp, and other methods Writer.
+	LockHolder http.Handler
 	// Sessions serves GET /v1/sessions.
 	Sessions http.Handler
 	// Shards serves GET /v1/shards.

@@ -63,6 +63,7 @@ func (h handler) paths(metrics http.Handler) []path {
 	traffic := h.optional(h.cfg.Requests, "traffic analysis is not enabled on this server")
 	limits := h.optional(h.cfg.Limits, "rate limits are not enabled on this server")
 	values := h.optional(h.cfg.Configuration, "the configuration API is not enabled on this server")
+	holder := h.optional(h.cfg.LockHolder, "the lock API is not enabled")
 	return []path{
 		open("GET /{$}", h.root),
 		open("GET /page/{file}", h.requireAllowedHost(http.HandlerFunc(h.serveConsole))),
@@ -145,6 +146,10 @@ func (h handler) paths(metrics http.Handler) []path {
 		public("DELETE /v1/tree", always(writeData), tree),
 		public("GET /v1/locks", always(viewStatus), h.optional(h.cfg.Locks,
 			"the lock API is not enabled")),
+		public("GET /v1/locks/holder", always(readData), holder),
+		public("POST /v1/locks/holder", always(writeData), holder),
+		public("PUT /v1/locks/holder", always(writeData), holder),
+		public("DELETE /v1/locks/holder", always(writeData), holder),
 		public("GET /v1/shards", always(viewStatus), h.optional(h.cfg.Shards,
 			"the shard API is not enabled")),
 		public("/v1/config/", byMethod(readData, changeData), values),

@@ -33,7 +33,7 @@ func isStream(r *http.Request) bool {
 // respondsLate reports whether r waits, for up to minutes, before its response starts.
 func respondsLate(r *http.Request) bool {
 	return longpoll.Requested(r) || r.URL.Path == "/v1/limits/trial" ||
-		r.URL.Path == "/v1/limits/cluster/trial"
+		r.URL.Path == "/v1/limits/cluster/trial" || r.Pattern == "POST /v1/locks/holder"
 }
 
 // serveReauthorized calls next, and authorizes the request again when the response starts, and

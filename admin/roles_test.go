@@ -34,6 +34,7 @@ var endpointsByRoles = map[string][]string{
 	"local app write backup change": {
 		"GET /v1/tree", "GET /v1/tree/find", "GET /v1/tree/value", "GET /v1/config/value",
 		"HEAD /v1/config/value", "GET /v1/config/values", "GET /v1/config/releases/sale/diff",
+		"GET /v1/locks/holder",
 	},
 	"backup change": {
 		"POST /page/diff", "GET /v1/debug", "GET /debug/pprof/", "GET /debug/pprof/none",
@@ -46,7 +47,10 @@ var endpointsByRoles = map[string][]string{
 		"POST /v1/upgrade", "POST /v1/finalize", "PUT /v1/limits", "DELETE /v1/limits",
 		"POST /commands/restore", "GET /commands/stat_reset",
 	},
-	"local write change": {"DELETE /v1/tree", "PUT /v1/config/value", "PUT /v1/config/rollback"},
+	"local write change": {
+		"DELETE /v1/tree", "PUT /v1/config/value", "PUT /v1/config/rollback",
+		"POST /v1/locks/holder", "PUT /v1/locks/holder", "DELETE /v1/locks/holder",
+	},
 	"local change": {
 		"PUT /v1/config/releases/sale/pause", "PUT /v1/config/releases/sale/resume",
 		"PUT /v1/config/releases/sale/rollback",

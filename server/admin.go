@@ -35,6 +35,7 @@ type adminAPI struct {
 	configuration httpapi.Config
 	znodes        httpapi.Tree
 	locks         httpapi.Locks
+	holder        httpapi.Holder
 	sessions      httpapi.Sessions
 	shards        httpapi.Shards
 	requests      *httpapi.Traffic
@@ -152,7 +153,7 @@ func (s *Server) adminConfig() admin.Config {
 		Services:      httpapi.LimitWaiting(waiting, &api.services),
 		Configuration: httpapi.LimitWaiting(waiting, &api.configuration),
 
-		Tree: &api.znodes, Sessions: &api.sessions,
+		Tree: &api.znodes, Sessions: &api.sessions, LockHolder: &api.holder,
 		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,
 		Metrics: []prometheus.Collector{
 			s.dns.metrics, &api.limits,

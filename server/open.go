@@ -194,6 +194,7 @@ func (s *Server) attachNode(node *coord.Node) error {
 	s.watchNode(node.Done())
 	own := ownNode{node, &s.member.ownWatches}
 	s.api.locks.Start(httpapi.MemberContenders(node))
+	s.api.holder.Start(s.running, node, node.Sessions().(tiers.SafeSessions))
 	s.api.limits.Start(waitingNode{own})
 	err := s.attach(attachment{
 		tree: node, own: own, dir: cmp.Or(s.cfg.Dir, node.Disk().Dir),
@@ -212,6 +213,7 @@ func (s *Server) attachAgent(owner agentOwner) error {
 	s.agent.open(a)
 	s.watchNode(a.Done())
 	s.api.locks.Start(httpapi.AgentContenders(tally.Below(a.Tier())))
+	s.api.holder.Start(s.running, owner, a.conn.Sessions()) // no member knows offlineSessions
 	s.api.limits.Gate.Behind(a.conn.From)
 	s.api.limits.Start(owner)
 	zk := s.agent.zkConfig(a, dir)

@@ -117,10 +117,14 @@ func (x *exchange) Write(b []byte) (int, error) {
 // Unwrap gives http.ResponseController access to the underlying writer.
 func (x *exchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
 
-// waitsForChange reports whether r is a long poll or an event stream.
+// waitsForChange reports whether r is a long poll or an event stream, or may wait for a lock.
 func waitsForChange(r *http.Request) bool {
-	return r.URL.Query().Has("index") ||
-		strings.Contains(r.Header.Get("Accept"), "text/event-stream")
+	if r.Method == http.MethodPost && r.URL.Path == holderPath {
+		wait, _ := parseLockWait(r) // the handler reports the error
+		return wait > 0
+	}
+	return r.Method == http.MethodGet && (r.URL.Query().Has("index") ||
+		strings.Contains(r.Header.Get("Accept"), "text/event-stream"))
 }
 
 // record adds the finished HTTP request to the traffic statistics, if it is selected for sampling.

@@ -56,9 +56,12 @@ func (c *Limits) Throttle(next http.Handler) http.Handler {
 	})
 }
 
-// keepsInstance reports whether r registers, renews or deregisters a service instance. Like session
-// heartbeats, these are never throttled: healthy instances would otherwise expire.
-func keepsInstance(r *http.Request) bool {
+// keepsLease reports whether r changes a service instance, or renews or releases a lock. Like
+// session heartbeats, these are never throttled: healthy clients would otherwise expire.
+func keepsLease(r *http.Request) bool {
+	if r.URL.Path == holderPath {
+		return r.Method == http.MethodPut || r.Method == http.MethodDelete
+	}
 	return r.Method != http.MethodGet && r.Method != http.MethodHead &&
 		strings.HasPrefix(r.URL.Path, "/v1/services/")
 }
@@ -66,7 +69,7 @@ func keepsInstance(r *http.Request) bool {
 // admit waits until the rate limits allow r. It returns a Refusal if the wait would be too long, or
 // if the client disconnects.
 func (c *Limits) admit(r *http.Request, x *exchange) (*gate.Ticket, *gate.Refusal) {
-	if !c.Gate.Any() || keepsInstance(r) {
+	if !c.Gate.Any() || keepsLease(r) {
 		return nil, nil
 	}
 	pass := gate.NewPass(gate.Client{Address: x.from.Client.Addr().Unmap().WithZone(""),

@@ -1,0 +1,160 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net/http"
+	"time"
+
+	"github.com/strata-coord/strata/coord/lock"
+	"github.com/strata-coord/strata/internal/api/httpjson"
+	"github.com/strata-coord/strata/internal/lease"
+	"github.com/strata-coord/strata/internal/retry"
+	"github.com/strata-coord/strata/tiers"
+)
+
+const (
+	// handleHeader carries a handle, because audit records and proxies log the URL.
+	handleHeader = "Strata-Handle"
+	// minRenewTimeout is how long a PUT or DELETE waits for the cluster, or a fifth of the TTL if
+	// that is longer. The client then has time to try other servers.
+	minRenewTimeout = 2 * time.Second
+)
+
+// lockHandle identifies a grant. It contains the TTL, because attaching the session with a shorter
+// one would shorten a lease that the client relies on.
+//
+// Its encoding is a checksum, the password, the session ID, the TTL and the znode, in Base64. The
+// checksum only detects accidents: a forged handle needs the session's password, which permits as
+// much over the ZooKeeper protocol. Servers of adjacent releases must accept each other's handles.
+type lockHandle struct {
+	password [16]byte
+	session  tiers.SessionID
+	ttl      time.Duration
+	znode    string
+}
+
+// lockGrant is the response to an acquisition or a renewal.
+type lockGrant struct {
+	Handle  string `json:"handle"`
+	Token   int64  `json:"token"`
+	ValidMS int64  `json:"valid_ms"` // counts from when the client sent the request
+}
+
+func (h lockHandle) grant(token int64) lockGrant {
+	b := binary.BigEndian.AppendUint64(h.password[:], uint64(h.session))
+	b = append(binary.BigEndian.AppendUint64(b, uint64(h.ttl)), h.znode...)
+	b = append(binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE(b)), b...)
+	return lockGrant{
+		Handle: base64.RawURLEncoding.EncodeToString(b), Token: token,
+		ValidMS: max(0, h.ttl-lease.Margin(h.ttl)).Milliseconds(),
+	}
+}
+
+var errBadHandle = httpjson.WithStatus(http.StatusBadRequest,
+	errors.New("the header Strata-Handle must contain the handle that POST returned for this path"))
+
+func parseLockHandle(text, path string) (lockHandle, error) {
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(b) < 36 || binary.BigEndian.Uint32(b) != crc32.ChecksumIEEE(b[4:]) {
+		return lockHandle{}, errBadHandle
+	}
+	h := lockHandle{
+		password: [16]byte(b[4:]), session: tiers.SessionID(binary.BigEndian.Uint64(b[20:])),
+		ttl: time.Duration(binary.BigEndian.Uint64(b[28:])), znode: string(b[36:]),
+	}
+	if h.ttl <= 0 || !tiers.ValidPath(h.znode) || tiers.ParentPath(h.znode) != path {
+		return lockHandle{}, errBadHandle
+	}
+	return h, nil
+}
+
+// serveHandle serves PUT and DELETE.
+func (l *httpLock) serveHandle(ctx context.Context, w http.ResponseWriter, r *http.Request) error {
+	h, err := parseLockHandle(r.Header.Get(handleHeader), l.path)
+	if err != nil {
+		return err
+	}
+	if r.Method == http.MethodDelete {
+		if err = l.release(ctx, h); err == nil {
+			w.WriteHeader(http.StatusNoContent)
+		}
+		return err
+	}
+
+	arrived := time.Now()
+	token, err := l.withSession(ctx, h, func(ctx context.Context, attached tiers.Lease) error {
+		h.ttl = attached.Timeout // differs only if the cluster's bounds have changed
+		l.sessions.Touch(h.session)
+		poll := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
+		for l.sessions.SafeUntil(h.session).Before(arrived.Add(h.ttl)) {
+			if err := poll.Wait(ctx); err != nil {
+				return fmt.Errorf("%w: no quorum has confirmed the renewal: %w", tiers.ErrUnavailable, err)
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		httpjson.Write(w, h.grant(token))
+	}
+	return err
+}
+
+// release closes the session of h, and returns nil once its znode is deleted.
+func (l *httpLock) release(ctx context.Context, h lockHandle) error {
+	_, err := l.withSession(ctx, h, func(ctx context.Context, attached tiers.Lease) error {
+		if _, err := l.sessions.Close(ctx, attached).Wait(ctx); err != nil {
+			return err
+		}
+		// Without a quorum, or during another close, Close succeeds before the deletion.
+		if _, err := l.readToken(ctx, h); err != nil {
+			return err
+		}
+		return fmt.Errorf("%w: no quorum has confirmed the release", tiers.ErrUnavailable)
+	})
+	if errors.Is(err, lock.ErrLost) {
+		return nil
+	}
+	return err
+}
+
+// withSession calls f while the session of h is attached, and returns the fencing token. It retries
+// if another request for h takes the session, and returns lock.ErrLost if the znode is deleted.
+func (l *httpLock) withSession(
+	ctx context.Context, h lockHandle, f func(context.Context, tiers.Lease) error,
+) (token int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, max(minRenewTimeout, h.ttl/5))
+	defer cancel()
+	var attempts retry.Attempts
+	err = attempts.Do(ctx, retry.Recoverable, func() (err error) {
+		// Reading first applies ACLs, and keeps a handle from attaching any other session.
+		if token, err = l.readToken(ctx, h); err != nil {
+			return err
+		}
+		ctx, cut := context.WithCancelCause(ctx)
+		defer cut(nil)
+		attached, err := l.sessions.Attach(ctx, h.session, h.password[:], h.ttl, cut)
+		if errors.Is(err, tiers.ErrBadPassword) {
+			return errBadHandle
+		} else if err != nil {
+			return err
+		}
+		defer l.sessions.Detach(attached)
+		return f(ctx, attached)
+	})
+	return token, err
+}
+
+// readToken returns the fencing token of h, or lock.ErrLost if its znode is deleted.
+func (l *httpLock) readToken(ctx context.Context, h lockHandle) (int64, error) {
+	v, err := l.read(ctx, tiers.Query{Path: h.znode, Want: tiers.WantData})
+	if errors.Is(err, tiers.ErrNoNode) || err == nil && v.Stat.EphemeralOwner != h.session {
+		return 0, httpjson.WithStatus(http.StatusGone, fmt.Errorf(
+			"%s: %w, because it has expired or was released or deleted: stop the work", l.path, lock.ErrLost))
+	}
+	return int64(v.Stat.Czxid), err
+}
