@@ -121,6 +121,9 @@ func (s *Status) warnings(now time.Time) (lines []string) {
 	}
 	lines = append(lines, s.stopWarnings()...)
 	lines = append(lines, s.Unfinished...)
+	for _, r := range s.FailingRegistrations {
+		lines = append(lines, fmt.Sprintf("instance %q of %q is failing: %q", r.ID, r.Service, r.Reason))
+	}
 	if s.Role == RoleAgent && s.Ready && s.ReadOnly {
 		lines = append(lines,
 			fmt.Sprintf("member %s has no quorum: requests to strong paths fail, and so do configuration writes", s.Member))

@@ -147,6 +147,9 @@ func newCollector(d *monitor) *collector {
 			}
 			return n
 		})
+	gauge(&c.common, "registrations_failing",
+		"Number of entries in the services setting that fail their health check or are not registered.",
+		func(s *sample) float64 { return float64(len(s.FailingRegistrations)) })
 	gauge(&c.common, "uptime_seconds", "Time since the server started.",
 		func(s *sample) float64 { return float64(s.UptimeMS) / 1000 })
 	counter(&c.common, "requests_total", "Total requests received from ZooKeeper clients.",

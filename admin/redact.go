@@ -9,14 +9,22 @@ import (
 const needsOperator = `the details need an operator's credential: sign in, or run "strata status" as the server's user`
 
 // redact removes from s what may name a path that an ACL hides: the directories of refused writes,
-// and the sources and problems of synced files. It does not modify the slices of s, which other
-// requests share.
+// failing registrations, and the sources and problems of synced files. It does not modify the
+// slices of s, which other requests share.
 func (s *Status) redact(now time.Time) {
+	var summaries []string
 	if len(s.Refusals) > 0 {
-		s.Refusals = nil
-		s.Warnings = append(s.warnings(now),
+		summaries = append(summaries,
 			"clients send writes that an eventual route does not support; "+needsOperator)
 	}
+	if len(s.FailingRegistrations) > 0 {
+		summaries = append(summaries, "instances in the services setting are failing; "+needsOperator)
+	}
+	if len(summaries) > 0 {
+		s.Refusals, s.FailingRegistrations = nil, nil
+		s.Warnings = append(s.warnings(now), summaries...)
+	}
+
 	s.Files = slices.Clone(s.Files)
 	for i := range s.Files {
 		f := &s.Files[i]

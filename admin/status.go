@@ -6,8 +6,9 @@ import "time"
 const RoleAgent = "agent"
 
 // Status is the response of /v1/status. The names and meanings of its fields are stable, and fields
-// may be added. A caller without an operator's credential receives no Refusals, and neither the
-// sources nor the causes of the problems of Files, because ACLs may hide those paths.
+// may be added. A caller without an operator's credential receives no Refusals, no
+// FailingRegistrations, and neither the sources nor the causes of the problems of Files, because
+// ACLs may hide those paths.
 type Status struct {
 	Member  string `json:"member"`           // this member, or the member that an agent uses
 	Version string `json:"version"`          // the Strata version of this process
@@ -68,7 +69,8 @@ type Status struct {
 	Checksum *ChecksumStatus `json:"checksum,omitempty"`
 	// Warnings describe replicas that differ, this member's lag or overload, unavailable voters, a
 	// nearly full memory budget, refused writes and expiring certificates, including those of
-	// connected clients. They also repeat Unfinished. The handler derives them from the other fields.
+	// connected clients. They also repeat Unfinished and FailingRegistrations. The handler derives
+	// them from the other fields.
 	Warnings []string `json:"warnings,omitempty"`
 	// Notes describe an unfinished migration or TLS rollout, queued writes and EventualKept. The
 	// handler derives them from the other fields.
@@ -140,6 +142,9 @@ type Status struct {
 
 	// Files lists the local files that file sync keeps up to date.
 	Files []File `json:"files,omitempty"`
+	// FailingRegistrations lists the entries of this process's services setting that fail their
+	// health check or are not registered.
+	FailingRegistrations []FailingRegistration `json:"failing_registrations,omitempty"`
 
 	UptimeMS int64 `json:"uptime_ms"`
 }
@@ -158,6 +163,13 @@ type File struct {
 	Changed *time.Time `json:"changed"`           // when this process last wrote it; nil if never
 	Problem string     `json:"problem,omitempty"` // why the file may be stale
 	Since   *time.Time `json:"since,omitempty"`   // when the problem began
+}
+
+// FailingRegistration is a service instance that the process should keep registered and ready.
+type FailingRegistration struct {
+	Service string `json:"service"` // the path of the service
+	ID      string `json:"id"`
+	Reason  string `json:"reason"` // the last error, which may quote the output of a health check
 }
 
 // Kept counts the ephemeral znodes of a down or unreachable member that remain visible, because no

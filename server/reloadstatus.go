@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/internal/sys/reload"
 	"github.com/strata-coord/strata/zkcompat"
 )
@@ -71,4 +72,16 @@ func (s *Server) failedReloads() (lines []string) {
 		}
 	}
 	return lines
+}
+
+// failingRegistrations returns the failing entries of the binary's services setting. The binary's
+// FileSync runs them, because both settings reload together.
+func (s *Server) failingRegistrations() []admin.FailingRegistration {
+	type registrar interface {
+		FailingRegistrations() []admin.FailingRegistration
+	}
+	if r, ok := s.cfg.FileSync.(registrar); ok {
+		return r.FailingRegistrations()
+	}
+	return nil
 }

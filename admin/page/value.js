@@ -212,7 +212,7 @@ const acl = (entries) => [
 // These roles, and a local caller without one, may read znodes, so only an ACL can have refused them.
 const aclAdvice = (error) =>
   error?.status === 403 &&
-  ["", "app", "backup", "change"].includes(now.access?.role) &&
+  ["", "app", "write", "backup", "change"].includes(now.access?.role) &&
   nothing(`To read a protected znode, sign in to a member's console with the "change" role.`);
 
 // view shows what load has read.

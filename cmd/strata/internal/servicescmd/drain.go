@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/tiers"
@@ -134,7 +135,7 @@ instances. If the drained instance is not registered, it lists the hash instead,
 func (c *servicesCommand) request(
 	cmd *cobra.Command, name string, do func(context.Context, discovery.Reader, string) error,
 ) error {
-	dir, err := serviceDir(name)
+	dir, err := settings.ServiceDir(name)
 	if err != nil {
 		return err
 	}

@@ -22,19 +22,24 @@ import (
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 )
 
-// parseCheckFlags returns the check that the flags of strata services register describe.
-func parseCheckFlags(args ...string) (discovery.Check, error) {
-	r := new(registration)
+// parseInstanceFlags returns the instance that the flags of strata services register describe.
+func parseInstanceFlags(args ...string) (discovery.Instance, error) {
+	r := new(settings.InstanceFlags)
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	r.register(flags)
+	r.Register(flags)
 	if err := flags.Parse(args); err != nil {
-		return discovery.Check{}, err
+		return discovery.Instance{}, err
 	}
-	return r.check.read()
+	return r.Read("127.0.0.1:1", flags)
+}
+
+func parseCheckFlags(args ...string) (discovery.Check, error) {
+	i, err := parseInstanceFlags(args...)
+	return i.Check, err
 }
 
 func TestCheckFlagsSetServerNameAndHeaders(t *testing.T) {
@@ -130,18 +135,12 @@ func TestGRPCCheckWithAndWithoutTLS(t *testing.T) {
 		go server.Serve(l)
 		for service, want := range map[string]string{"": "", "down": "NOT_SERVING",
 			"none": "unknown"} {
-			r := &registration{cluster: new(cli.ClusterClient)}
-			flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-			r.register(flags)
-			err := flags.Parse([]string{"--check-grpc", "--check-service", service,
-				fmt.Sprintf("--check-tls=%v", secure), "--check-ca", ca})
-			if err == nil {
-				err = r.read(l.Addr().String())
-			}
+			check, err := parseCheckFlags("--check-grpc", "--check-service", service,
+				fmt.Sprintf("--check-tls=%v", secure), "--check-ca", ca)
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = r.instance.Check.Ask(t.Context(), l.Addr().String())
+			err = check.Ask(t.Context(), l.Addr().String())
 			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 				t.Errorf("TLS %v: check of %q = %v, want %q", secure, service, err, want)
 			}
@@ -178,16 +177,12 @@ func TestWeightFlagRefusesZeroAndDefersToMetaIfUnset(t *testing.T) {
 		{args: "--weight=-0.0", refused: true},
 		{args: "--weight=0.5", weight: 0.5},
 		{args: "--weight=1 --meta=weight=2", weight: 1},
-		{args: "--meta=weight=0", weight: 0}, // discovery.Register reads the metadata
+		{args: "--meta=weight=0", refused: true},
+		{args: "--meta=weight=2", weight: 0}, // discovery.Register reads the metadata
 	} {
-		r, flags := new(registration), pflag.NewFlagSet("", pflag.ContinueOnError)
-		r.register(flags)
-		if err := flags.Parse(strings.Fields(tc.args)); err != nil {
-			t.Fatal(err)
-		}
-		err := r.readWeight(flags)
-		if (err != nil) != tc.refused || r.instance.Weight != tc.weight {
-			t.Errorf("%s: weight = %v, %v, want %v and refused = %t", tc.args, r.instance.Weight, err,
+		i, err := parseInstanceFlags(strings.Fields(tc.args)...)
+		if (err != nil) != tc.refused || i.Weight != tc.weight {
+			t.Errorf("%s: weight = %v, %v, want %v and refused = %t", tc.args, i.Weight, err,
 				tc.weight, tc.refused)
 		}
 	}

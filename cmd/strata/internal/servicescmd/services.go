@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
+	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
 	"github.com/strata-coord/strata/tiers"
@@ -74,7 +74,7 @@ success, 3 if the service has no instances, and 1 on any other failure.`,
 				})
 			}
 			name := cli.TrimSlash(args[0])
-			dir, err := serviceDir(name)
+			dir, err := settings.ServiceDir(name)
 			if err != nil {
 				return err
 			}
@@ -112,20 +112,6 @@ func (c *servicesCommand) run(
 		return err
 	}
 	return do(ctx, tree)
-}
-
-// serviceDir returns the znode path of a service, given its name or an absolute path.
-func serviceDir(name string) (string, error) {
-	path := name
-	if !strings.HasPrefix(name, "/") {
-		path = servicesDir + "/" + name
-	}
-	if path == "/" || !tiers.ValidPath(path) {
-		return "", fmt.Errorf(
-			"invalid service name %q: want a name such as api, or a path such as /services/api",
-			name)
-	}
-	return path, nil
 }
 
 // list prints the services with the number of their instances.
