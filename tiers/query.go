@@ -121,8 +121,8 @@ type View struct {
 	// Unchecked means that an agent served the read from its cache, and that no member has checked
 	// the session's watches up to Zxid. A watch that the read has set is complete only up to Zxid.
 	Unchecked bool
-	// HasTTL marks the TTL znodes among the Parts of WantSubtree. It is valid only if the enclosing
-	// View has MarksTTLs, which strong and readonly routes set.
+	// HasTTL marks a TTL znode in the result of WantACL, and among the Parts of WantSubtree. It is
+	// valid only if the result has MarksTTLs. Eventual routes set that only for WantACL.
 	HasTTL, MarksTTLs bool
 
 	ACL     []ACL

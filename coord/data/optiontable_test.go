@@ -83,7 +83,7 @@ func TestWritesSendTTLInWholeMillisecondsWithinItsRange(t *testing.T) {
 	onStrong(t, func(t *testing.T, tr *tree) {
 		var sent time.Duration
 		node := memNode{&interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-			sent = txn.Ops[0].TTL
+			sent = txn.Ops[len(txn.Ops)-1].TTL
 			return tr.Submit(ctx, txn)
 		}}}
 		for ttl, want := range map[time.Duration]time.Duration{ // 0 if the TTL is invalid

@@ -21,17 +21,21 @@ var errUnstable = fmt.Errorf(
 
 // apply commits the validated steps of t.
 //
-// The first plan needs no reads: it assumes that the znodes to update or delete and all parents
-// exist, and lets the tier create those that it needs. A tier may ignore that; see
-// tiers.AutoCreate. A wrong prediction fails the transaction without changing anything, and the
-// next plan is based on one batch of reads.
+// The first plan reads only the znodes that get a TTL. It assumes that the other znodes to update
+// or delete and all parents exist, and lets the tier create those that it needs. A tier may ignore
+// that; see tiers.AutoCreate. A wrong prediction fails the transaction without changing anything,
+// and the next plan is based on one batch of reads.
 func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([]Znode, error) {
 	lookup := existence(func(string) (bool, error) { return true, nil })
 	attempts := retry.Attempts{Backoff: conflictBackoff()}
 	for attempt := 1; ; attempt++ {
-		p, err := newPlan(t.steps, lookup)
+		targets, err := readTTLTargets(ctx, tier, t.steps)
 		if err != nil {
-			return nil, commitError(err)
+			return nil, commitError(attempts.Explain(ctx, err))
+		}
+		p, err := t.newPlan(lookup, targets)
+		if err != nil {
+			return nil, err
 		}
 		r, err := steps.Do(ctx, tier, tiers.Txn{Session: id, Ops: p.ops})
 		if err == nil {
@@ -65,6 +69,9 @@ func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([
 // upserts reports whether s creates or updates its znode, depending on whether the znode exists.
 func (s *step) upserts() bool { return s.kind == stepPut && s.isNone() }
 
+// renews reports whether s gives a TTL to a znode that may already exist.
+func (s *step) renews() bool { return s.expires && !s.creates() }
+
 // dependsOnExistence reports whether the plan for s differs if its znode is missing.
 func (s *step) dependsOnExistence() bool { return s.upserts() || s.missingOK }
 
@@ -79,6 +86,9 @@ func (s *step) creates() bool {
 func (s *step) mispredicted(op *tiers.Op, err error) bool {
 	if errors.Is(err, tiers.ErrNoNode) {
 		return s.dependsOnExistence() || op.Kind == tiers.OpCreate
+	}
+	if errors.Is(err, tiers.ErrBadVersion) {
+		return s.upserts() // its only check is ttlTarget.guard
 	}
 	return errors.Is(err, tiers.ErrNodeExists) && (s.dependsOnExistence() || op.Path != s.path)
 }
@@ -104,15 +114,25 @@ type plan struct {
 	ops     []tiers.Op
 	origins []int // for each of ops, the index of its step
 
-	lookup existence
-	known  map[string]bool // whether a znode exists after ops
+	lookup  existence
+	known   map[string]bool      // whether a znode exists after ops
+	targets map[string]ttlTarget // the znodes that get a TTL, as ops have last created them
 }
 
-func newPlan(list []step, lookup existence) (*plan, error) {
-	p := &plan{lookup: lookup, known: map[string]bool{"/": true}}
-	for i := range list {
-		if err := p.addStep(&list[i]); err != nil {
-			return nil, err
+func (t *Txn) newPlan(lookup existence, targets map[string]ttlTarget) (*plan, error) {
+	p := &plan{lookup: lookup, known: map[string]bool{"/": true}, targets: targets}
+	for path, z := range targets {
+		p.known[path] = z.exists
+	}
+	for i := range t.steps {
+		s := &t.steps[i]
+		if s.renews() && p.known[s.path] {
+			if err := targets[s.path].refusal; err != nil {
+				return nil, t.stepError(i, err)
+			}
+		}
+		if err := p.addStep(s); err != nil {
+			return nil, commitError(err)
 		}
 		for len(p.origins) < len(p.ops) {
 			p.origins = append(p.origins, i)
@@ -136,6 +156,9 @@ func (p *plan) addStep(s *step) error {
 	}
 	if missing {
 		return p.addCreate(s.op(s.path, s.value))
+	}
+	if s.renews() {
+		p.ops = append(p.ops, p.targets[s.path].guard...)
 	}
 	op := tiers.Op{Path: s.path, Data: s.value, Version: s.version}
 	switch {
@@ -174,6 +197,11 @@ func (p *plan) addCreate(create tiers.Op) error {
 		p.ops = append(p.ops, op)
 		if !op.Mode.IsSequential() {
 			p.known[op.Path] = true
+		}
+		if _, renewed := p.targets[op.Path]; renewed && op.Mode == tiers.PersistentTTL {
+			p.targets[op.Path] = ttlTarget{}
+		} else if renewed && !op.Mode.IsSequential() {
+			p.targets[op.Path] = ttlTarget{refusal: errNoTTL}
 		}
 	}
 	return nil

@@ -224,15 +224,19 @@ func (h *Handler) put(_ context.Context, r *http.Request) (any, error) {
 		requestTimeout+time.Duration(len(data)>>20)*timeoutPerMiB)
 	defer cancel()
 	var stat tiers.Stat
-	message, caller := queryParam(r, "message"), h.cfg.Caller(r)
-	err = cond.write(func(seen *int64) (err error) {
-		if seen != nil {
-			stat, err = config.PutIf(ctx, h.cfg.Node, path, data, *seen, message, caller...)
-		} else {
-			stat, err = config.Put(ctx, h.cfg.Node, path, data, message, caller...)
-		}
-		return err
-	})
+	if r.URL.Query().Has("ttl") {
+		stat, err = h.putExpiring(ctx, r, path, data, cond)
+	} else {
+		message, caller := queryParam(r, "message"), h.cfg.Caller(r)
+		err = cond.write(func(seen *int64) (err error) {
+			if seen != nil {
+				stat, err = config.PutIf(ctx, h.cfg.Node, path, data, *seen, message, caller...)
+			} else {
+				stat, err = config.Put(ctx, h.cfg.Node, path, data, message, caller...)
+			}
+			return err
+		})
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -87,6 +87,7 @@ func (t *Tree) readZnode(q *tiers.Query, v *tiers.View) (hasTTL bool, err error)
 		v.Count = int32(n)
 	case tiers.WantACL:
 		v.ACL = z.acl.Redacted(q.Caller)
+		v.HasTTL, v.MarksTTLs = z.kind == expiring, true
 	}
 	v.Armed = arm(t.hub, path, z, q.Watch)
 	return z.kind == expiring, nil

@@ -55,7 +55,7 @@ func encodeView(v *tiers.View) View {
 		Zxid: int64(v.Zxid), Staleness: int64(v.Staleness), Data: v.Data, Children: v.Children,
 		Count: v.Count, ACL: EncodeACL(v.ACL), Stat: encodeStat(&v.Stat), Armed: v.Armed,
 		History: encodeHistory(v.History), Losses: encodeLosses(v.Losses), Seq: uint64(v.Seq),
-		Parts: encodePartResults(v.Parts), MarksTTLs: v.MarksTTLs,
+		Parts: encodePartResults(v.Parts), MarksTTLs: v.MarksTTLs, HasTTL: v.HasTTL,
 	}
 }
 
@@ -92,6 +92,7 @@ func (v *View) decode() tiers.View {
 		Children: v.Children, Count: v.Count, ACL: DecodeACL(v.ACL), Stat: v.Stat.Decode(),
 		Armed: v.Armed, History: decodeHistory(v.History), Losses: v.Losses.decode(),
 		Seq: tiers.Seq(v.Seq), Parts: decodePartResults(v.Parts), MarksTTLs: v.MarksTTLs,
+		HasTTL: v.HasTTL,
 	}
 }
 
@@ -153,6 +154,7 @@ type View struct {
 	Seq       uint64
 	Parts     []PartResult
 	MarksTTLs bool
+	HasTTL    bool
 }
 
 // Revision is the wire form of tiers.Revision.
