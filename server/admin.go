@@ -306,6 +306,7 @@ func (s *Server) status() (status admin.Status) {
 		}
 	}
 	status.UptimeMS, status.Files = time.Since(s.started).Milliseconds(), s.cfg.FileSync.Status()
+	status.FailingRegistrations = s.failingRegistrations()
 	if s.agent != nil {
 		status.ClusterAddresses = s.agent.clusterAddresses()
 	}
