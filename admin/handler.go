@@ -39,6 +39,9 @@ type Config struct {
 	// endpoints that work during a stall, such as probes, metrics, /v1/status and /v1/debug. Zero
 	// means no limit.
 	Connections int
+	// Uncounted, if not nil, reports whether the server counts the connection of a request against
+	// another limit than Connections, as it may for long polls.
+	Uncounted func(*http.Request) bool
 	// Traffic returns the counters of the ZooKeeper listener. If nil, the counters are zero.
 	Traffic func() Traffic
 	// Command runs the ZooKeeper AdminServer command with the given canonical name and returns a
@@ -203,7 +206,8 @@ func (h handler) reserveConnections(next http.Handler) http.Handler {
 	}
 	busy := make(chan struct{}, h.cfg.Connections-(h.cfg.Connections+7)/8)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !worksDuringStall(r.URL.Path) {
+		counted := h.cfg.Uncounted == nil || !h.cfg.Uncounted(r)
+		if counted && !worksDuringStall(r.URL.Path) {
 			select {
 			case busy <- struct{}{}:
 				defer func() { <-busy }()

@@ -19,7 +19,6 @@ import (
 	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord"
 	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/buildinfo"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/clusterquery"
@@ -69,7 +68,7 @@ type adminFrontend struct {
 	accepting atomic.Pointer[adminListener] // likewise
 	handler   atomic.Pointer[http.Handler]  // nil before startAdmin and after close
 	mounted   atomic.Bool                   // AdminHandler was called
-	waiting   longpoll.Limit                // long polls and streams; set before handler
+	waiting   *waiters                      // constant
 	monitor   certs.Monitor                 // the TLS connections of the listener
 	metrics   trackingRegisterer
 }
@@ -142,16 +141,16 @@ func (s *Server) startAdmin(
 
 func (s *Server) adminConfig() admin.Config {
 	api := &s.api
-	waiting := make(longpoll.Limit, maxWaiting())
-	s.admin.waiting = waiting
 	c := admin.Config{
 		Status: s.status, Traffic: s.traffic, Command: s.command, Live: s.liveErr,
 		Access: s.adminAuth.access(s.agent == nil), SecurityWarnings: s.securityWarnings,
 		Logger: s.log, Log: s.recentLog,
-		Connections: adminConnections(), Public: api.limits.Throttle,
+		Connections: adminConnections(), Uncounted: s.admin.needsNoSlot,
+		Public: func(next http.Handler) http.Handler {
+			return api.limits.Throttle(s.admin.limitWaiting(next))
+		},
 
-		Services:      httpapi.LimitWaiting(waiting, &api.services),
-		Configuration: httpapi.LimitWaiting(waiting, &api.configuration),
+		Services: &api.services, Configuration: &api.configuration,
 
 		Tree: &api.znodes, Sessions: &api.sessions, LockHolder: &api.holder,
 		Locks: &api.locks, Shards: &api.shards, Requests: api.requests, Limits: &api.limits,
@@ -205,7 +204,7 @@ func (s *Server) serveAdmin(h http.Handler) {
 		tlsConfig = s.adminAuth.certs.Config()
 	}
 	l := newAdminListener(s.admin.listener, tlsConfig, &s.admin.monitor, adminConnections(), s.log)
-	web.Handler = l.limitKeepAlive(h, s.admin.waiting)
+	web.Handler = l.limitKeepAlive(h)
 	s.admin.accepting.Store(l)
 	s.work.Go(func() {
 		if err := web.Serve(l); !errors.Is(err, http.ErrServerClosed) {

@@ -14,7 +14,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/strata-coord/strata/internal/api/longpoll"
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/turns"
@@ -27,11 +26,16 @@ const (
 	handshakeByte = 0x16
 	// acceptRetryDelay is the delay after a failed Accept.
 	acceptRetryDelay = 50 * time.Millisecond
+	// slotWarningDelay is how long a connection waits for a slot before the listener logs that.
+	slotWarningDelay = time.Second
 )
 
 // adminListener accepts plain HTTP and, if it has certificates, TLS on the same port. The first
-// byte of a connection selects the protocol. It owns its Listener, and immediately closes
-// connections above its limit.
+// byte of a connection selects the protocol. It owns its Listener.
+//
+// Each connection needs a slot, until it closes or becomes one of the waiters. While no slot is
+// free, new connections queue in the kernel. Closing them instead would refuse probes and renewals
+// whenever thousands of pollers connect together.
 type adminListener struct {
 	net.Listener
 	config *tls.Config                    // nil if TLS is disabled
@@ -40,7 +44,8 @@ type adminListener struct {
 	monitor  *certs.Monitor
 	log      *slog.Logger
 	accepted chan net.Conn
-	slots    chan struct{} // semaphore that limits the open connections
+	slots    chan struct{} // semaphore that limits the open connections, apart from waiters
+	conns    sync.Map      // the open *limitedConn, by the pointer that its LocalAddr returns
 	ctx      context.Context
 	cancel   context.CancelFunc // called by Close
 	work     sync.WaitGroup
@@ -71,41 +76,59 @@ func (a *adminListener) useTurns(node *turns.Node) {
 }
 
 func (a *adminListener) run() {
-	refused, warning := 0, rate.Sometimes{Interval: time.Minute}
+	warning := rate.Sometimes{Interval: time.Minute}
 	for a.ctx.Err() == nil {
-		c, err := a.Listener.Accept()
+		tcp, err := a.Listener.Accept()
 		if err != nil { // closed, or out of file descriptors
 			_ = retry.Sleep(a.ctx, acceptRetryDelay) // the loop checks the context
 			continue
 		}
+		if !a.takeSlot(&warning) {
+			tcp.Close()
+			return
+		}
+		c := &limitedConn{TCPConn: tcp.(*net.TCPConn), listener: a}
+		a.conns.Store(c.LocalAddr(), c)
+		a.work.Go(func() { a.detectProtocol(c) })
+	}
+}
+
+// takeSlot waits for a slot. It returns false if the listener is closed first.
+func (a *adminListener) takeSlot(warning *rate.Sometimes) bool {
+	for {
 		select {
 		case a.slots <- struct{}{}:
-			c := &limitedConn{TCPConn: c.(*net.TCPConn)}
-			c.free = sync.OnceFunc(func() {
-				a.monitor.Remove(c)
-				<-a.slots
-			})
-			a.work.Go(func() { a.detectProtocol(c) })
-		default:
-			refused++
+			return true
+		case <-a.ctx.Done():
+			return false
+		case <-time.After(slotWarningDelay):
 			warning.Do(func() {
-				a.log.Warn("refused a connection because the admin listener is full: spread the HTTP clients over more members or agents",
-					"client", c.RemoteAddr().String(), "limit", cap(a.slots), "refused_so_far", refused)
+				a.log.Warn("new connections wait because the admin listener is full: spread the HTTP clients over more members or agents",
+					"limit", cap(a.slots))
 			})
-			c.Close()
 		}
 	}
 }
 
-// limitKeepAlive closes a connection after its response if more than three eighths of the slots
-// were in use when its request arrived, apart from the waiting long polls and streams. That bounds
-// the idle connections. Waiting requests take at most half of the slots (see maxWaiting), so an
-// eighth remains for probes and commands.
+// connOf returns the connection of a request, or nil if it is not an open one of this listener. The
+// listener may be nil.
+func (a *adminListener) connOf(r *http.Request) *limitedConn {
+	local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+	if a == nil || !ok {
+		return nil
+	}
+	found, _ := a.conns.Load(local)
+	c, _ := found.(*limitedConn)
+	return c
+}
+
+// limitKeepAlive closes a connection after its response if it has a slot, and more than three
+// eighths of the slots were in use when its request arrived. That bounds the idle connections.
 //
 // The response announces the close, because closing an idle connection can fail a client's request.
-func (a *adminListener) limitKeepAlive(next http.Handler, waiting longpoll.Limit) http.Handler {
+func (a *adminListener) limitKeepAlive(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if len(a.slots)-len(waiting) > cap(a.slots)*3/8 {
+		if c := a.connOf(r); c != nil && !c.hasPlace() && len(a.slots) > cap(a.slots)*3/8 {
 			w.Header().Set("Connection", "close")
 		}
 		next.ServeHTTP(w, r)
@@ -178,15 +201,57 @@ func (a *adminListener) Close() error {
 // wait waits for the goroutines of a closed listener.
 func (a *adminListener) wait() { a.work.Wait() }
 
-// limitedConn is a connection that releases its slot in the connection limit when it is closed.
+// limitedConn is a connection that holds either a slot of its listener or a place among the
+// waiters, until it is closed.
 type limitedConn struct {
 	*net.TCPConn
-	free func()
+	listener *adminListener
+
+	mu      sync.Mutex
+	waiters *waiters // not nil once the connection has a place; guarded by mu
+	closed  bool     // guarded by mu
 }
 
-func (s *limitedConn) Close() error {
-	defer s.free()
-	return s.TCPConn.Close()
+// takePlace exchanges the connection's slot for a place, unless it already has one.
+func (c *limitedConn) takePlace(w *waiters) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.closed:
+		return net.ErrClosed
+	case c.waiters != nil:
+		return nil
+	}
+	if err := w.acquire(); err != nil {
+		return err
+	}
+	c.waiters = w
+	<-c.listener.slots
+	return nil
+}
+
+func (c *limitedConn) hasPlace() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.waiters != nil
+}
+
+func (c *limitedConn) Close() error {
+	err := c.TCPConn.Close()
+	c.listener.monitor.Remove(c)
+	c.listener.conns.Delete(c.LocalAddr())
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case c.closed:
+	case c.waiters != nil:
+		c.waiters.release()
+	default:
+		<-c.listener.slots
+	}
+	c.closed = true
+	return err
 }
 
 // peekedConn is a connection whose first bytes are buffered in r.

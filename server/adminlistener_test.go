@@ -11,6 +11,7 @@ import (
 
 	"github.com/strata-coord/strata/internal/certs"
 	"github.com/strata-coord/strata/internal/testkit/clustertest"
+	"github.com/strata-coord/strata/internal/testkit/polltest"
 )
 
 // dialAdmin returns a connection that stays open until the test ends.
@@ -54,8 +55,7 @@ func TestIdleClientsDoNotFillAdminListener(t *testing.T) {
 		}
 		c.Close()
 	}
-	// Long polls may take half of the connections, and an eighth must remain.
-	if want := limit - maxWaiting() - limit/8; kept != want {
+	if want := limit * 3 / 8; kept != want {
 		t.Errorf("idle connections = %d, want %d of %d", kept, want, limit)
 	}
 }
@@ -78,7 +78,7 @@ func TestStreamsDoNotDisableKeepAlive(t *testing.T) {
 		})
 		return resp
 	}
-	for range maxWaiting() {
+	for range adminConnections() + 10 {
 		send("GET /v1/services/api HTTP/1.1\r\nAccept: text/event-stream\r\n")
 	}
 	if send("GET /healthz HTTP/1.1\r\n").Close {
@@ -86,7 +86,7 @@ func TestStreamsDoNotDisableKeepAlive(t *testing.T) {
 	}
 }
 
-func TestFullAdminListenerLogsOneWarning(t *testing.T) {
+func TestFullAdminListenerDelaysConnectionAndWarns(t *testing.T) {
 	t.Parallel()
 	socket, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -101,15 +101,16 @@ func TestFullAdminListenerLogsOneWarning(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer admitted.Close()
 
-	for range 3 {
-		if _, err := io.ReadAll(dialAdmin(t, l.Addr())); err != nil {
-			t.Fatalf("read from a connection above the limit = %v, want EOF", err)
-		}
+	dialAdmin(t, l.Addr())
+	polltest.Until(t, "the listener warns", time.Millisecond, time.Minute, func() bool {
+		return strings.Contains(log.String(), "admin listener is full")
+	})
+	admitted.Close()
+	admitted.Close() // must not free a second slot
+	delayed, err := l.Accept()
+	if err != nil {
+		t.Fatalf("Accept after a slot was freed = %v, want the delayed connection", err)
 	}
-	got := log.String()
-	if strings.Count(got, "admin listener is full") != 1 || !strings.Contains(got, "limit=1 refused_so_far=1") {
-		t.Errorf("log = %q, want one warning with the limit", got)
-	}
+	delayed.Close()
 }

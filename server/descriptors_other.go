@@ -3,4 +3,4 @@
 package server
 
 // openFiles reports that the limit is unknown on this platform.
-func openFiles() (n uint64, known bool) { return 0, false }
+func openFiles() (n uint64, known bool) { return assumedFiles, false }

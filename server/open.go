@@ -78,6 +78,7 @@ func (s *Server) completeNodeConfig(cfg *coord.Config) {
 			cfg.AdminURL = "https://" + l.Addr().String()
 		}
 	}
+	s.admin.waiting.fitMemory(cfg.MemoryLimit) // with Role Auto, the node may not report it yet
 	if files, known := openFiles(); known {
 		cfg.MaxAgents = cmp.Or(cfg.MaxAgents, maxAgentsFor(files))
 	}
@@ -188,6 +189,7 @@ func defaultGateOf(n *coord.Node) *limits.Gate {
 
 func (s *Server) attachNode(node *coord.Node) error {
 	s.member.node.Store(node)
+	s.admin.waiting.fitMemory(node.Memory().Limit)
 	if s.agent != nil {
 		return s.attachAgent(node)
 	}
@@ -256,7 +258,6 @@ func (s *Server) attach(a attachment) error {
 	}
 	err := s.api.services.Start(discoveryhttp.Config{
 		Node: a.own, Options: s.discoveryOptions(), Storage: storage,
-		MaxWaiting: maxWaiting(),
 	}, users)
 	if err != nil {
 		return err
@@ -281,6 +282,9 @@ func (s *Server) serveZK(c zkcompat.Config) error {
 	c.Traffic, c.Gate = s.api.requests.Sink, s.api.limits.Gate
 	c.MaxFrame, c.MaxPerAddress = int(zk.MaxFrame), zk.MaxPerAddress
 	c.MaxConnections, c.MaxMemory = s.maxConnections(), int(zk.ClientMemory)
+	if _, known := openFiles(); known {
+		c.Descriptors = s.admin.waiting.descriptors
+	}
 	s.zkAuth.apply(&c, s.zkTLSListener)
 	clients, err := zkcompat.Listen(c)
 	if err != nil {

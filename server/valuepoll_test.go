@@ -87,7 +87,10 @@ func TestValuePollsShareLimitWithServicesAndEndAtShutdown(t *testing.T) {
 		c := newDescribedCluster(t)
 		c.request(0, "PUT", polledURL, "1")
 		c.request(0, "GET", polledURL+"&index=0", "") // must release its place
-		c.expectPolls(make([]int, maxWaiting()), func() {
+		const places = 600
+		s, _ := c.servers.Load(0)
+		s.(*Server).admin.waiting.lower(places, "add servers")
+		c.expectPolls(make([]int, places), func() {
 			for target, want := range map[string]int{
 				polledURL:                  http.StatusOK,
 				polledURL + "&index=0":     http.StatusServiceUnavailable,
@@ -97,7 +100,6 @@ func TestValuePollsShareLimitWithServicesAndEndAtShutdown(t *testing.T) {
 					t.Errorf("GET %s at the limit = %d %s, want %d", target, w.Code, w.Body, want)
 				}
 			}
-			s, _ := c.servers.Load(0)
 			s.(*Server).Close()
 		}, "this server is stopping", 0)
 	})

@@ -65,7 +65,8 @@ func (a *clients) close() (again bool) {
 	return again
 }
 
-// errFull indicates that the server has reached Config.MaxConnections.
+// errFull indicates that the server has reached Config.MaxConnections, or that
+// Config.Descriptors is exhausted.
 var errFull = errors.New("connection limit reached")
 
 // list returns the open connections.
@@ -95,12 +96,14 @@ func (a *clients) add(c *conn) error {
 	}
 	o := a.from[c.remote]
 	switch {
+	case o != nil && a.srv.cfg.MaxPerAddress > 0 && o.n >= a.srv.cfg.MaxPerAddress:
+		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close some, or raise the limit", o.n,
+			c.remote)
+	case !a.takeDescriptor():
+		return fmt.Errorf("%w: %d connections are open, and other clients use the remaining file descriptors: add members, or raise the open-file limit", errFull, len(a.conns))
 	case o == nil:
 		o = &origin{caller: []tiers.Identity{identity.Address(c.remote.String())}}
 		a.from[c.remote] = o
-	case a.srv.cfg.MaxPerAddress > 0 && o.n >= a.srv.cfg.MaxPerAddress:
-		return fmt.Errorf("per-address limit reached: %d connections from %v are open: close some, or raise the limit", o.n,
-			c.remote)
 	}
 	o.n++
 	a.conns[c] = struct{}{}
@@ -123,6 +126,7 @@ func (a *clients) remove(c *conn) {
 		return // the connection was replaced by a stream
 	}
 	delete(a.conns, c)
+	a.releaseDescriptor()
 	if o := a.from[c.remote]; o.n == 1 {
 		delete(a.from, c.remote)
 	} else {
@@ -140,15 +144,35 @@ func (a *clients) secondFD() (release func(), err error) {
 		len(a.conns)+a.secondFDs >= maxConns+maxConns/secondFDShare+1 {
 		return nil, errTooSlow
 	}
+	if a.secondFDs >= a.ownSecondFDs() && !a.takeDescriptor() {
+		return nil, errTooSlow
+	}
 	a.secondFDs++
 	return func() {
 		a.mu.Lock()
+		defer a.mu.Unlock()
 		a.secondFDs--
-		a.mu.Unlock()
+		if a.secondFDs >= a.ownSecondFDs() {
+			a.releaseDescriptor()
+		}
 	}, nil
 }
 
 const secondFDShare = 8
+
+// ownSecondFDs returns how many duplicates do not come from Config.Descriptors, so that other
+// clients cannot take them.
+func (a *clients) ownSecondFDs() int { return a.srv.cfg.MaxConnections / secondFDShare / 2 }
+
+func (a *clients) takeDescriptor() bool {
+	return a.srv.cfg.Descriptors == nil || a.srv.cfg.Descriptors.TryAcquire(1)
+}
+
+func (a *clients) releaseDescriptor() {
+	if a.srv.cfg.Descriptors != nil {
+		a.srv.cfg.Descriptors.Release(1)
+	}
+}
 
 // replace registers c in place of old. It returns false if the server is closing.
 func (a *clients) replace(old, c *conn) bool {

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/strata-coord/strata/internal/testkit/zkclient"
 	"github.com/strata-coord/strata/tiers"
 	"github.com/strata-coord/strata/tiers/tiertest/memtier"
@@ -239,6 +241,33 @@ func TestMaxConnectionsRejectsExtraConnectionsAndLogsOnce(t *testing.T) {
 	a.expectClosed()
 	ts.waitFor("one connection remains", func() bool { return ts.server.Stats().Connections == 1 })
 	ts.connect()
+}
+
+func TestConnectionsTakeAndReturnSharedDescriptors(t *testing.T) {
+	t.Parallel()
+	const budget = 3
+	shared := semaphore.NewWeighted(budget)
+	ts := newTestServer(t, func(c *zkcompat.Config) { c.Descriptors = shared })
+	shared.TryAcquire(1) // another listener's connection
+	a, b := ts.connect(), ts.connect()
+	ts.dial().expectClosed()
+	if !strings.Contains(ts.log.String(), "other clients use the remaining file descriptors") {
+		t.Errorf("log = %s, want the cause of the refusal", ts.log)
+	}
+
+	shared.Release(1)
+	a.do(create("/big", strings.Repeat("x", 1_000_000)), jute.CodeOK)
+	const reads = 50 // enough to need a second descriptor
+	big := get("/big", false)
+	b.write(bytes.Repeat(zkclient.Frames(zkclient.Request(9, big.Op, big.Append(nil))), reads))
+	for range reads {
+		b.expectReply(9, jute.CodeOK)
+	}
+	for _, c := range []*rawClient{a, b} {
+		c.expectReply(c.send(jute.OpCloseSession, nil), jute.CodeOK)
+		c.expectClosed()
+	}
+	ts.waitFor("all descriptors are returned", func() bool { return shared.TryAcquire(budget) })
 }
 
 // On an event loop, a client that does not read its replies needs a second file descriptor. Only a

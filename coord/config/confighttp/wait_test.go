@@ -70,8 +70,10 @@ func TestLongPollsAreValidatedAndLimited(t *testing.T) {
 			expect(query, http.StatusBadRequest)
 		}
 
+		const limit = 3
+		f.handler.SetMaxWaiting(limit)
 		var polls sync.WaitGroup
-		for range longpoll.DefaultLimit {
+		for range limit {
 			polls.Go(func() { expect("index=0", http.StatusOK) })
 		}
 		synctest.Wait()

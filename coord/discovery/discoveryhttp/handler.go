@@ -32,7 +32,7 @@ type Config struct {
 	// these watchers too, so leave out discovery.Matching: each request has its own selection.
 	Options []discovery.Option
 	// MaxWaiting limits concurrent long polls and event streams, each of which occupies a
-	// connection. The default is 512.
+	// connection. The default is 100,000.
 	MaxWaiting int
 	// Caller returns the name of the operator who sent a request, which is recorded when the
 	// request drains an instance. If nil, drains are attributed to an unnamed operator.

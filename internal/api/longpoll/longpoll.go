@@ -24,8 +24,9 @@ const (
 	CatchUpTime = 500 * time.Millisecond
 	// IndexMask limits an index to the 53 bits that a JavaScript number represents exactly.
 	IndexMask = 1<<53 - 1
-	// DefaultLimit is the default size of a [Limit].
-	DefaultLimit = 512
+	// DefaultLimit is the default size of a [Limit]. A server's file descriptors and memory usually
+	// impose a lower one.
+	DefaultLimit = 100_000
 )
 
 // ErrStopping is the response of a server that is shutting down.

@@ -2,22 +2,14 @@ package httpapi
 
 import (
 	"net/http"
-
-	"github.com/strata-coord/strata/internal/api/httpjson"
-	"github.com/strata-coord/strata/internal/api/longpoll"
+	"strings"
 )
 
-// LimitWaiting is middleware that counts long polls and event streams against limit. The handlers'
-// own limits cannot protect a listener, because it has handlers for several APIs and identities.
-func LimitWaiting(limit longpoll.Limit, next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet && waitsForChange(r) {
-			if err := limit.Acquire(); err != nil {
-				httpjson.Error(w, err)
-				return
-			}
-			defer limit.Release()
-		}
-		next.ServeHTTP(w, r)
-	})
+// Waits reports whether r is a long poll, an event stream or a lock request that may wait, at an
+// endpoint that supports it.
+func Waits(r *http.Request) bool {
+	path := r.URL.Path
+	supported := path == holderPath || path == "/v1/config/value" || path == "/v1/config/values" ||
+		strings.HasPrefix(path, "/v1/services/")
+	return supported && waitsForChange(r)
 }

@@ -1,0 +1,177 @@
+package server
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/strata-coord/strata/internal/testkit/polltest"
+	"github.com/strata-coord/strata/server/internal/httpapi"
+)
+
+// adminClient sends HTTP/1 requests over one connection.
+type adminClient struct {
+	t *testing.T
+	net.Conn
+	responses *bufio.Reader
+}
+
+func newAdminClient(t *testing.T, srv *Server) adminClient {
+	c := dialAdmin(t, srv.Addrs().Admin)
+	return adminClient{t, c, bufio.NewReader(c)}
+}
+
+func (c adminClient) send(method, target, body string, headers ...string) adminClient {
+	c.t.Helper()
+	headers = append(headers, "Host: localhost", fmt.Sprint("Content-Length: ", len(body)))
+	_, err := fmt.Fprintf(c, "%s %s HTTP/1.1\r\n%s\r\n\r\n%s",
+		method, target, strings.Join(headers, "\r\n"), body)
+	mustDo(c.t, "send "+target, err)
+	return c
+}
+
+// expect reads a response with the status, and returns its body and whether it closes the
+// connection.
+func (c adminClient) expect(status int) (body string, closes bool) {
+	c.t.Helper()
+	resp, err := http.ReadResponse(c.responses, nil)
+	mustDo(c.t, "read a response", err)
+	text, err := io.ReadAll(resp.Body)
+	mustDo(c.t, "read a body", err)
+	if resp.StatusCode != status {
+		c.t.Fatalf("response = %d %s, want %d", resp.StatusCode, text, status)
+	}
+	return string(text), resp.Close
+}
+
+func (w *waiters) inUse() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.count
+}
+
+func TestWaitersKeepTheirConnectionsAndLockNoOneOut(t *testing.T) {
+	t.Parallel()
+	const poll = "/v1/config/value?path=/config/a&wait=10m&index="
+	srv := start(t, openNode(t, memberConfig(t)),
+		Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
+	slots, waiting := adminConnections(), srv.admin.waiting
+	pollers := make([]adminClient, slots+10)
+	waiting.lower(int64(len(pollers)), "add servers")
+	register := func() adminClient {
+		return newAdminClient(t, srv).send("PUT", "/v1/services/api/a", `{"address":"127.0.0.1:1","ttl":"1h"}`)
+	}
+	register().expect(201)
+	const lock = "/v1/locks/holder?path=/locks/job&ttl=40s"
+	var grant struct{ Handle string }
+	granted, _ := newAdminClient(t, srv).send("POST", lock+"&wait=0s", "").expect(200)
+	mustDo(t, "decode the grant", json.Unmarshal([]byte(granted), &grant))
+	expectOthersServed := func() {
+		t.Helper()
+		for range slots + 10 { // these clients leave their connections open
+			body, closes := newAdminClient(t, srv).send("GET", poll+"0", "").expect(503)
+			if !closes || !strings.Contains(body, "or add servers") {
+				t.Fatalf("refusal = %q, closes: %v, want a remedy and a close", body, closes)
+			}
+		}
+		newAdminClient(t, srv).send("GET", "/healthz", "").expect(200)
+		register().expect(204)
+		newAdminClient(t, srv).send("POST", lock, "").expect(503)
+		newAdminClient(t, srv).
+			send("PUT", "/v1/locks/holder?path=/locks/job", "", "Strata-Handle: "+grant.Handle).expect(200)
+	}
+
+	for i := range pollers {
+		pollers[i] = newAdminClient(t, srv).send("GET", poll+"0", "")
+	}
+	polltest.Until(t, "all polls wait", time.Millisecond, time.Minute, func() bool {
+		return waiting.inUse() == len(pollers)
+	})
+	expectOthersServed()
+
+	newAdminClient(t, srv).send("PUT", "/v1/config/value?path=/config/a", "new").expect(200)
+	for _, c := range pollers {
+		if _, closes := c.expect(200); closes {
+			t.Fatal("the response to a poll closes its connection, want it kept")
+		}
+	}
+	expectOthersServed()
+
+	for _, c := range pollers {
+		c.send("GET", poll+"1", "").expect(200)
+		c.Close()
+	}
+	polltest.Until(t, "all descriptors are returned", time.Millisecond, time.Minute, func() bool {
+		files, _ := openFiles()
+		return waiting.descriptors.TryAcquire(int64(sharedFilesFor(files)))
+	})
+}
+
+func TestWaitersShareDescriptorsWithZooKeeperClients(t *testing.T) {
+	t.Parallel()
+	files, known := openFiles()
+	if !known {
+		t.Skip("this platform has no open file limit")
+	}
+	srv := start(t, openNode(t, memberConfig(t)), Config{AdminListen: "127.0.0.1:0", ZKListen: "127.0.0.1:0"})
+	srv.admin.waiting.descriptors.TryAcquire(int64(sharedFilesFor(files) - 1))
+	zk := dialAdmin(t, srv.Addrs().ZK)
+	polltest.Until(t, "the client is connected", time.Millisecond, time.Minute, func() bool {
+		return srv.status().Connections == 1
+	})
+
+	const poll = "/v1/services/api?index=0"
+	if body, _ := newAdminClient(t, srv).send("GET", poll, "").expect(503); !strings.Contains(body, "ulimit") {
+		t.Errorf("refusal = %q, want the open file limit as its remedy", body)
+	}
+	zk.Close()
+	polltest.Until(t, "the client is disconnected", time.Millisecond, time.Minute, func() bool {
+		return srv.status().Connections == 0
+	})
+	newAdminClient(t, srv).send("GET", poll, "").expect(200)
+}
+
+func TestMemoryLimitCapsWaiters(t *testing.T) {
+	t.Parallel()
+	cfg := memberConfig(t)
+	cfg.MemoryLimit = 64 << 20
+	w := start(t, openNode(t, cfg), Config{AdminListen: "127.0.0.1:0"}).admin.waiting
+	for range 128 {
+		mustDo(t, "take a place", w.acquire())
+	}
+	if err := w.acquire(); err == nil || !strings.Contains(err.Error(), "raise the memory limit") {
+		t.Errorf("acquire above the limit = %v, want a refusal that names the memory limit", err)
+	}
+}
+
+func TestOnlyPollsStreamsAndLockRequestsWait(t *testing.T) {
+	for _, c := range []struct {
+		method, target, accept string
+		want                   bool
+	}{
+		{"GET", "/v1/config/value?index=1", "", true},
+		{"GET", "/v1/config/values?index=1", "", true},
+		{"GET", "/v1/services/api?index=1", "", true},
+		{"GET", "/v1/services/api", "text/event-stream", true},
+		{"POST", "/v1/locks/holder", "", true},
+		{"POST", "/v1/locks/holder?wait=0s", "", false},
+		{"PUT", "/v1/locks/holder", "", false},
+		{"DELETE", "/v1/locks/holder", "", false},
+		{"GET", "/v1/services/api", "", false},
+		{"PUT", "/v1/services/api/a?index=1", "text/event-stream", false},
+		{"GET", "/v1/tree?index=1", "text/event-stream", false},
+	} {
+		r := httptest.NewRequest(c.method, c.target, nil)
+		r.Header.Set("Accept", c.accept)
+		if got := httpapi.Waits(r); got != c.want {
+			t.Errorf("Waits(%s %s, Accept %q) = %v, want %v", c.method, c.target, c.accept, got, c.want)
+		}
+	}
+}
