@@ -13,7 +13,7 @@ const MaxParts = 1 << 17
 // Part is one of the reads of a [WantParts] query.
 type Part struct {
 	Path string
-	Want Want // WantStat, WantData or WantChildren
+	Want Want // WantStat, WantData, WantChildren or WantACL
 }
 
 // PartResult is the result of a [Part]. View.Zxid and View.Seq identify the state that was read.
@@ -99,8 +99,8 @@ func (q *Query) checkParts() error {
 			fmt.Sprintf("the query has %d parts, want 1 to %d", len(q.Parts), MaxParts))
 	}
 	for _, p := range q.Parts {
-		if p.Want != WantStat && p.Want != WantData && p.Want != WantChildren {
-			return invalid(p.Path, "a part can read only a znode's Stat, data or children")
+		if p.Want != WantStat && p.Want != WantData && p.Want != WantChildren && p.Want != WantACL {
+			return invalid(p.Path, "a part can read only a znode's Stat, data, children or ACL")
 		}
 	}
 	return nil

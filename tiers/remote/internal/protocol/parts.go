@@ -21,6 +21,7 @@ type PartResult struct {
 	Children []string
 	Stat     Stat
 	HasTTL   bool
+	ACL      []ACL
 }
 
 func encodeParts(parts []tiers.Part) (to []Part) {
@@ -37,8 +38,8 @@ func decodeParts(parts []Part) (to []tiers.Part) {
 	return to
 }
 
-// partOverhead estimates the encoded size of a PartResult without its data and children.
-const partOverhead = 100
+// These estimate the encoded size of a PartResult and of an ACL entry, without their strings.
+const partOverhead, aclEntryOverhead = 100, 16
 
 // partsSize estimates the encoded size of results. Parts can share one large value, so the size can
 // far exceed the memory that they use. If it exceeds MaxFrame, fits is false, and size is that of
@@ -49,6 +50,9 @@ func partsSize(results []tiers.PartResult) (size int, fits bool) {
 		size += partOverhead + len(v.Data)
 		for _, name := range v.Children {
 			size += 1 + len(name)
+		}
+		for _, e := range v.ACL {
+			size += aclEntryOverhead + len(e.Who.Scheme) + len(e.Who.ID)
 		}
 		if size > MaxFrame {
 			return partOverhead * len(results), false
@@ -73,7 +77,7 @@ func encodePartResults(results []tiers.PartResult) []PartResult {
 			continue
 		}
 		p.Err, p.Stat = EncodeError(results[i].Err), encodeStat(&v.Stat)
-		p.Data, p.Children, p.HasTTL = v.Data, v.Children, v.HasTTL
+		p.Data, p.Children, p.HasTTL, p.ACL = v.Data, v.Children, v.HasTTL, EncodeACL(v.ACL)
 	}
 	return to
 }
@@ -87,7 +91,7 @@ func decodePartResults(results []PartResult) []tiers.PartResult {
 		p := &results[i]
 		to[i] = tiers.PartResult{Err: p.Err.Decode(), View: tiers.View{
 			Zxid: tiers.Zxid(p.Zxid), Seq: tiers.Seq(p.Seq), Data: p.Data, Children: p.Children,
-			Stat: p.Stat.Decode(), HasTTL: p.HasTTL,
+			Stat: p.Stat.Decode(), HasTTL: p.HasTTL, ACL: DecodeACL(p.ACL),
 		}}
 	}
 	return to

@@ -32,6 +32,7 @@ func TestPartResultsSurviveEncoding(t *testing.T) {
 	want := slices.Repeat([]tiers.PartResult{
 		{View: tiers.View{Zxid: 5, Seq: 7, Data: []byte("a"), Stat: tiers.Stat{Version: 2}}},
 		{View: tiers.View{Data: []byte{}, Children: []string{"a", "b"}, HasTTL: true}},
+		{View: tiers.View{ACL: tiers.OpenACL}},
 		{View: tiers.View{Zxid: 5, Seq: 7}, Err: tiers.ErrNoNode},
 		{},
 	}, 1000)
