@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -85,7 +86,8 @@ func TestRecursiveDeleteReportsPartialResult(t *testing.T) {
 			tr.put("/t/d/a", "")
 			tr.put("/t/d/b", "")
 			failing := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
-				if strings.HasPrefix(txn.Ops[0].Path, c.failing) {
+				fails := func(op tiers.Op) bool { return strings.HasPrefix(op.Path, c.failing) }
+				if slices.ContainsFunc(txn.Ops, fails) {
 					return tiers.Completed(tiers.Receipt{}, c.cause)
 				}
 				return tr.Submit(ctx, txn)
@@ -119,6 +121,27 @@ func TestRecursiveDeleteBatchesAcrossDirectories(t *testing.T) {
 		}
 		if rounds > maxRounds {
 			t.Errorf("Delete took %d rounds, want at most %d", rounds, maxRounds)
+		}
+		wantValues(t, tr, "/t", map[string]string{"/t": ""})
+	})
+}
+
+func TestRecursiveDeleteUsesTransactions(t *testing.T) {
+	onStrong(t, func(t *testing.T, tr *tree) {
+		const children, maxWrites = 600, 5
+		for i := range children {
+			tr.put(fmt.Sprintf("/t/d/%d", i), "")
+		}
+		writes := 0
+		counting := &interceptor{tr.memory, func(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+			writes++
+			return tr.Submit(ctx, txn)
+		}}
+		if err := data.Delete(t.Context(), memNode{counting}, "/t/d", data.Recursive()); err != nil {
+			t.Fatalf("Delete = %v, want success", err)
+		}
+		if writes > maxWrites {
+			t.Errorf("Delete sent %d writes, want at most %d", writes, maxWrites)
 		}
 		wantValues(t, tr, "/t", map[string]string{"/t": ""})
 	})
