@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
 	"github.com/strata-coord/strata/internal/api"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -87,17 +87,16 @@ func (c *aclCommand) printACLs(
 		ACL  []api.ACLEntry `json:"acl"`
 	}
 
-	var mu sync.Mutex
 	var znodes []znodeACL
 	tier := t.Tier()
-	_, denied, err := c.walk(ctx, tier, args[0], func(path string) error {
-		v, err := tier.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Fresh: true})
-		if err == nil {
-			mu.Lock()
-			defer mu.Unlock()
-			znodes = append(znodes, znodeACL{path, api.FormatACL(v.ACL)})
+	_, denied, err := c.walk(ctx, tier, args[0], func(paths []string) (errs []error) {
+		for i, r := range readAll(ctx, tier, tiers.Query{Want: tiers.WantACL, Fresh: true}, paths) {
+			if r.Err == nil {
+				znodes = append(znodes, znodeACL{paths[i], api.FormatACL(r.View.ACL)})
+			}
+			errs = append(errs, r.Err)
 		}
-		return err
+		return errs
 	})
 	if err != nil {
 		return err
@@ -136,11 +135,12 @@ func (c *aclCommand) replaceACLs(
 		return err
 	}
 	tier := t.Tier()
-	changed, denied, err := c.walk(ctx, tier, args[0], func(path string) error {
-		_, err := tiers.Do(ctx, tier, tiers.Txn{Ops: []tiers.Op{
-			{Kind: tiers.OpSetACL, Path: path, ACL: acl, Version: tiers.AnyVersion},
-		}})
-		return err
+	changed, denied, err := c.walk(ctx, tier, args[0], func(paths []string) []error {
+		ops := make([]tiers.Op, len(paths))
+		for i, path := range paths {
+			ops[i] = tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: acl, Version: tiers.AnyVersion}
+		}
+		return batch.Write(ctx, tier, ops)
 	})
 	c.reportSkipped(cmd, denied)
 	if err == nil && len(denied) > 0 {
@@ -175,38 +175,37 @@ func (c *aclCommand) reportSkipped(cmd *cobra.Command, denied []string) {
 	}
 }
 
-// walk calls visit concurrently for root and, with -r, its descendants. It returns the number of
-// successful visits and the paths that denied the visit or the listing of their children.
+// walk calls visit for root and, with -r, for batches of its descendants. visit returns an error
+// for each path. walk returns the number of successful visits and the paths that denied the visit
+// or the listing of their children.
+//
+// It lists the children both before and after the visit, because the new ACL may grant or remove
+// read permission. It prefers the later list, which includes all children created under the old ACL.
 func (c *aclCommand) walk(
-	ctx context.Context, t tiers.Tier, root string, visit func(path string) error,
+	ctx context.Context, t tiers.Tier, root string, visit func(paths []string) []error,
 ) (visited int, denied []string, err error) {
-	paths, denied, err := walkTree(root, func(path string) visitResult {
-		r := c.visitZnode(ctx, t, path, visit)
-		if path == systemPath {
-			for _, name := range r.children {
-				c.skipped = append(c.skipped, path+"/"+name)
-			}
-			r.children = nil
+	list := func(paths []string) []tiers.PartResult {
+		if !c.recursive {
+			return make([]tiers.PartResult, len(paths))
 		}
-		return r
+		return readAll(ctx, t, tiers.Query{Want: tiers.WantChildren, Fresh: true}, paths)
+	}
+	paths, denied, err := walkTree(root, func(paths []string) (results []visitResult) {
+		before := list(paths)
+		errs := visit(paths)
+		for i, r := range list(paths) {
+			if errors.Is(r.Err, tiers.ErrNoAuth) {
+				r = before[i]
+			}
+			if paths[i] == systemPath {
+				for _, name := range r.View.Children {
+					c.skipped = append(c.skipped, systemPath+"/"+name)
+				}
+				r.View.Children = nil
+			}
+			results = append(results, visitResult{r.View.Children, errs[i], r.Err})
+		}
+		return results
 	})
 	return len(paths), denied, err
-}
-
-// visitZnode applies the ACL command to one znode, and lists its children both before and
-// afterwards, because the new ACL may grant or remove read permission. It prefers the later list,
-// which includes all children created under the old ACL.
-func (c *aclCommand) visitZnode(
-	ctx context.Context, t tiers.Tier, path string, visit func(path string) error,
-) visitResult {
-	if !c.recursive {
-		return visitResult{visitErr: visit(path)}
-	}
-	q := tiers.Query{Path: path, Want: tiers.WantChildren, Fresh: true}
-	v, listErr := t.Read(ctx, q)
-	visitErr := visit(path)
-	if after, err := t.Read(ctx, q); !errors.Is(err, tiers.ErrNoAuth) {
-		v, listErr = after, err
-	}
-	return visitResult{v.Children, visitErr, listErr}
 }

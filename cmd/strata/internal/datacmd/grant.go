@@ -10,6 +10,7 @@ import (
 
 	"github.com/strata-coord/strata/cmd/strata/internal/cli"
 	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -59,11 +60,11 @@ func (c *aclCommand) grant(
 			return err
 		}
 
-		changed, denied, err := c.walk(ctx, tier, root, func(path string) error {
-			_, err := editACL(ctx, tier, path, func(acl []tiers.ACL) []tiers.ACL {
+		changed, denied, err := c.walk(ctx, tier, root, func(paths []string) []error {
+			_, errs := editACLs(ctx, tier, paths, func(acl []tiers.ACL) []tiers.ACL {
 				return mergeACL(acl, entries)
 			})
-			return err
+			return errs
 		})
 		total += changed
 		if err == nil && len(denied) > 0 {
@@ -124,31 +125,47 @@ func deleteUnused(ctx context.Context, t tiers.Tier, created []string) {
 	}
 }
 
-// editACL replaces the ACL of one znode with the result of edit, unless that is nil. On a route
-// with conditional writes, it does not overwrite a concurrent change.
-func editACL(
-	ctx context.Context, t tiers.Tier, path string, edit func([]tiers.ACL) []tiers.ACL,
-) (changed bool, err error) {
-	for {
-		v, err := t.Read(ctx, tiers.Query{Path: path, Want: tiers.WantACL, Fresh: true})
-		if err != nil {
-			return false, err
+// editACLs replaces the ACL of each znode with the result of edit, unless that is nil. It returns
+// the number of changed znodes, and an error for each path. On a route with conditional writes, it
+// does not overwrite a concurrent change.
+func editACLs(
+	ctx context.Context, t tiers.Tier, paths []string, edit func([]tiers.ACL) []tiers.ACL,
+) (changed int, errs []error) {
+	errOf := make(map[string]error, len(paths))
+	for pending := paths; len(pending) > 0; {
+		var ops []tiers.Op
+		for i, r := range readAll(ctx, t, tiers.Query{Want: tiers.WantACL, Fresh: true}, pending) {
+			op := tiers.Op{Kind: tiers.OpSetACL, Path: pending[i], Version: tiers.AnyVersion}
+			errOf[op.Path] = r.Err
+			if r.Err != nil {
+				continue
+			}
+			if len(r.View.ACL) == 0 {
+				r.View.ACL = tiers.OpenACL // an empty ACL allows everything
+			}
+			if t.Contract(op.Path).Conditional {
+				op.Version = r.View.Stat.Aversion
+			}
+			if op.ACL = edit(r.View.ACL); op.ACL != nil {
+				ops = append(ops, op)
+			}
 		}
-		if len(v.ACL) == 0 {
-			v.ACL = tiers.OpenACL // an empty ACL allows everything
-		}
-		op := tiers.Op{Kind: tiers.OpSetACL, Path: path, ACL: edit(v.ACL), Version: tiers.AnyVersion}
-		if op.ACL == nil {
-			return false, nil
-		}
-		if t.Contract(path).Conditional {
-			op.Version = v.Stat.Aversion
-		}
-		_, err = tiers.Do(ctx, t, tiers.Txn{Ops: []tiers.Op{op}})
-		if !errors.Is(err, tiers.ErrBadVersion) {
-			return err == nil, err
+
+		pending = nil
+		for i, err := range batch.Write(ctx, t, ops) {
+			errOf[ops[i].Path] = err
+			if err == nil {
+				changed++
+			} else if errors.Is(err, tiers.ErrBadVersion) {
+				pending = append(pending, ops[i].Path)
+			}
 		}
 	}
+
+	for _, path := range paths {
+		errs = append(errs, errOf[path])
+	}
+	return changed, errs
 }
 
 // mergeACL returns acl with the permissions of entries added.

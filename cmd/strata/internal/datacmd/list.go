@@ -54,13 +54,13 @@ func (c *listCommand) list(
 func (c *listCommand) listDescendants(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, root string,
 ) error {
-	paths, denied, err := walkTree(root, func(path string) visitResult {
-		names, err := data.Children(ctx, t, path)
+	visit := func(path string, names []string, err error) visitResult {
 		if path != root && errors.Is(err, tiers.ErrNoAuth) { // the parent has revealed the name
 			return visitResult{listErr: err}
 		}
 		return visitResult{children: names, visitErr: err}
-	})
+	}
+	paths, denied, err := walkTree(root, listEach(ctx, t, visit))
 	if err != nil {
 		return err
 	} else if len(paths) == 0 {

@@ -72,8 +72,7 @@ func (c *removeCommand) remove(
 func (c *removeCommand) preview(
 	ctx context.Context, t data.Tree, cmd *cobra.Command, root string,
 ) error {
-	paths, denied, err := walkTree(root, func(path string) visitResult {
-		names, err := data.Children(ctx, t, path)
+	visit := func(path string, names []string, err error) visitResult {
 		if errors.Is(err, tiers.ErrNoAuth) { // deleting a leaf needs no permission to list it
 			if stat, statErr := data.Stat(ctx, t, path); statErr == nil && stat.NumChildren == 0 {
 				return visitResult{}
@@ -83,7 +82,8 @@ func (c *removeCommand) preview(
 			return visitResult{visitErr: &tiers.OpError{Op: "delete", Path: path, Err: tiers.ErrNotEmpty}}
 		}
 		return visitResult{children: names, visitErr: err}
-	})
+	}
+	paths, denied, err := walkTree(root, listEach(ctx, t, visit))
 	switch {
 	case err != nil:
 		return err

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -45,22 +44,20 @@ func (c *aclCommand) revoke(
 		return err
 	}
 
-	var changed atomic.Int64
-	var public atomic.Bool
+	var changed int
+	var public bool
 	paths, tier := args[1:], t.Tier()
-	visit := func(path string) error {
-		edited, err := editACL(ctx, tier, path, func(acl []tiers.ACL) []tiers.ACL {
+	visit := func(paths []string) []error {
+		edited, errs := editACLs(ctx, tier, paths, func(acl []tiers.ACL) []tiers.ACL {
 			for _, e := range acl {
 				if e.Who == tiers.Anyone && revoked.Who != e.Who && e.Perms&revoked.Perms != 0 {
-					public.Store(true)
+					public = true
 				}
 			}
 			return subtractACL(acl, revoked)
 		})
-		if edited {
-			changed.Add(1)
-		}
-		return err
+		changed += edited
+		return errs
 	}
 
 	var errs []error
@@ -76,19 +73,19 @@ func (c *aclCommand) revoke(
 		errs = append(errs, err)
 	}
 
-	if public.Load() {
+	if public {
 		fmt.Fprintln(cmd.ErrOrStderr(), `strata: warning: world:anyone still grants access to some of these znodes: see "strata acl get -r"`)
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("%d changed: %w", changed.Load(), err)
+		return fmt.Errorf("%d changed: %w", changed, err)
 	}
 	if c.Output != "json" {
-		return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%d changed\n", changed.Load()))
+		return cli.PrintText(cmd.OutOrStdout(), fmt.Sprintf("%d changed\n", changed))
 	}
 	return cli.PrintJSONLine(cmd.OutOrStdout(), struct {
 		Paths   []string `json:"paths"`
-		Changed int64    `json:"changed"`
-	}{paths, changed.Load()})
+		Changed int      `json:"changed"`
+	}{paths, changed})
 }
 
 // parseRevoked parses IDENTITY[:PERMISSIONS]. The ID of a digest identity may lack the hash.

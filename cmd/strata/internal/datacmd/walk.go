@@ -2,17 +2,19 @@ package datacmd
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"path"
-	"sync"
 
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// walkBatchSize is the number of znodes that a recursive command visits concurrently.
-const walkBatchSize = 64
+// walkBatchSize is the number of znodes that a recursive command visits together.
+const walkBatchSize = 256
 
 // visitResult is the result of visiting one znode and of listing its children.
 type visitResult struct {
@@ -20,39 +22,61 @@ type visitResult struct {
 	visitErr, listErr error
 }
 
-// walkTree calls visit concurrently for root and for all children that visit returns. It returns
+// readAll reads the same information from each znode. q supplies the options of the reads.
+func readAll(ctx context.Context, t tiers.Tier, q tiers.Query, paths []string) []tiers.PartResult {
+	for _, p := range paths {
+		q.Parts = append(q.Parts, tiers.Part{Path: p, Want: q.Want})
+	}
+	results := make([]tiers.PartResult, len(paths))
+	for i, r := range batch.Read(ctx, t, q) {
+		results[i] = r
+	}
+	return results
+}
+
+// listEach returns a visitor for walkTree that passes each znode's children to visit.
+func listEach(
+	ctx context.Context, t data.Tree, visit func(path string, names []string, err error) visitResult,
+) func(paths []string) []visitResult {
+	return func(paths []string) (results []visitResult) {
+		if len(paths) == 1 { // includes the root, whose errors data.Children explains
+			names, err := data.Children(ctx, t, paths[0])
+			return []visitResult{visit(paths[0], names, err)}
+		}
+		for i, r := range readAll(ctx, t.Tier(), tiers.Query{Want: tiers.WantChildren}, paths) {
+			results = append(results, visit(paths[i], r.View.Children, r.Err))
+		}
+		return results
+	}
+}
+
+// walkTree calls visit for root and, in batches, for all children that visit returns. It returns
 // the paths that were visited successfully, and those that denied the visit or the listing.
 // Descendants that are deleted meanwhile are ignored.
 func walkTree(
-	root string, visit func(path string) visitResult,
+	root string, visit func(paths []string) []visitResult,
 ) (visited, denied []string, err error) {
 	if !tiers.ValidPath(root) {
 		return nil, nil, fmt.Errorf("invalid path %q: %s", root, pathcheck.Advice(root, "/config"))
 	}
 	for queue := []string{root}; len(queue) > 0 && err == nil; {
-		batch := queue[:min(len(queue), walkBatchSize)]
-		queue = queue[len(batch):]
-		results := make([]visitResult, len(batch))
-		var work sync.WaitGroup
-		for i, p := range batch {
-			work.Go(func() { results[i] = visit(p) })
-		}
-		work.Wait()
-		for i, r := range results {
+		paths := queue[:min(len(queue), walkBatchSize)]
+		queue = queue[len(paths):]
+		for i, r := range visit(paths) {
 			if r.visitErr == nil {
-				visited = append(visited, batch[i])
+				visited = append(visited, paths[i])
 			}
 			if errors.Is(r.visitErr, tiers.ErrNoAuth) || errors.Is(r.listErr, tiers.ErrNoAuth) {
-				denied = append(denied, batch[i])
+				denied = append(denied, paths[i])
 			}
 			for _, e := range []error{r.visitErr, r.listErr} {
-				deleted := errors.Is(e, tiers.ErrNoNode) && batch[i] != root
+				deleted := errors.Is(e, tiers.ErrNoNode) && paths[i] != root
 				if !deleted && !errors.Is(e, tiers.ErrNoAuth) {
 					err = cmp.Or(err, e)
 				}
 			}
 			for _, name := range r.children {
-				queue = append(queue, path.Join(batch[i], name))
+				queue = append(queue, path.Join(paths[i], name))
 			}
 		}
 	}

@@ -1,0 +1,111 @@
+package datacmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/strata-coord/strata/coord/data"
+	"github.com/strata-coord/strata/tiers"
+	"github.com/strata-coord/strata/tiers/tiertest/memtier"
+)
+
+// countingTier counts requests, and calls beforeWrite, if set, before the next write.
+type countingTier struct {
+	*memtier.Tier
+
+	requests    atomic.Int64
+	beforeWrite func()
+}
+
+func (c *countingTier) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	c.requests.Add(1)
+	return c.Tier.Read(ctx, q)
+}
+
+func (c *countingTier) Submit(ctx context.Context, txn tiers.Txn) *tiers.Pending {
+	c.requests.Add(1)
+	if f := c.beforeWrite; f != nil {
+		c.beforeWrite = nil
+		f()
+	}
+	return c.Tier.Submit(ctx, txn)
+}
+
+type fixedTree struct{ tier tiers.Tier }
+
+func (f fixedTree) Tier() tiers.Tier { return f.tier }
+
+func newCountingTier(t *testing.T, paths ...string) *countingTier {
+	t.Helper()
+	tier := &countingTier{Tier: memtier.New(memtier.Options{})}
+	t.Cleanup(tier.Close)
+	for _, path := range paths {
+		if _, err := data.Put(t.Context(), fixedTree{tier.Tier}, path, []byte("x")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return tier
+}
+
+func TestRecursiveCommandsSendFewRequests(t *testing.T) {
+	const leaves, maxRequests = 600, 60
+	var paths []string
+	for i := range leaves {
+		paths = append(paths, fmt.Sprintf("/t/%d/leaf", i))
+	}
+	tier := newCountingTier(t, paths...)
+	acl := &aclCommand{recursive: true}
+	for _, c := range []struct {
+		name  string
+		run   func(context.Context, data.Tree, *cobra.Command, []string) error
+		args  []string
+		want  string
+		count int // of want in the output
+	}{
+		{"ls", (&listCommand{recursive: true}).list, []string{"/t"}, "/leaf\n", leaves},
+		{"rm --dry-run", (&removeCommand{recursive: true, dryRun: true}).remove, []string{"/t"}, "/leaf\n", leaves},
+		{"acl set", acl.replaceACLs, []string{"/t", "world:anyone:ra"}, "skipped", 0},
+		{"acl grant", acl.grant, []string{"sasl:web:rw", "/t"}, "skipped", 0},
+		{"acl revoke", acl.revoke, []string{"sasl:web:w", "/t"}, fmt.Sprint(2*leaves+1, " changed"), 1},
+		{"acl get", acl.printACLs, []string{"/t"}, "/leaf world:anyone:ra sasl:web:r\n", leaves},
+	} {
+		var out strings.Builder
+		cmd := new(cobra.Command)
+		cmd.SetOut(&out)
+		cmd.SetErr(&out)
+		tier.requests.Store(0)
+		if err := c.run(t.Context(), fixedTree{tier}, cmd, c.args); err != nil {
+			t.Fatalf("%s: %v", c.name, err)
+		}
+		if got := strings.Count(out.String(), c.want); got != c.count {
+			t.Errorf("%s printed %q %d times, want %d", c.name, c.want, got, c.count)
+		}
+		if got := tier.requests.Load(); got > maxRequests {
+			t.Errorf("%s sent %d requests, want at most %d", c.name, got, maxRequests)
+		}
+	}
+}
+
+func TestEditACLsKeepsConcurrentChange(t *testing.T) {
+	tier := newCountingTier(t, "/a", "/b")
+	add := func(user string) func([]tiers.ACL) []tiers.ACL {
+		entry := tiers.ACL{Perms: tiers.PermRead, Who: tiers.Identity{Scheme: "sasl", ID: user}}
+		return func(acl []tiers.ACL) []tiers.ACL { return mergeACL(acl, []tiers.ACL{entry}) }
+	}
+	tier.beforeWrite = func() { editACLs(t.Context(), tier.Tier, []string{"/b"}, add("other")) }
+
+	changed, errs := editACLs(t.Context(), tier, []string{"/a", "/b"}, add("web"))
+	if changed != 2 || !slices.Equal(errs, []error{nil, nil}) {
+		t.Errorf("editACLs = %d, %v, want 2 changes and no error", changed, errs)
+	}
+	v, err := tier.Read(t.Context(), tiers.Query{Path: "/b", Want: tiers.WantACL})
+	if want := add("web")(add("other")(tiers.OpenACL)); !slices.Equal(v.ACL, want) {
+		t.Errorf("ACL of /b = %v, %v, want %v", v.ACL, err, want)
+	}
+}
