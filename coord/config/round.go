@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/strata-coord/strata/coord/internal/stage"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
 )
@@ -31,6 +32,8 @@ type round struct {
 	seen  map[readKey]tiers.Zxid
 	first tiers.Zxid // zxid of the oldest state read, or 0; guarded by mu
 	ended bool       // a release ended during the round; guarded by mu
+
+	ahead map[tiers.Part]tiers.PartResult // the results of ReadAhead; guarded by mu
 
 	inputs []string // the paths that were read, on any route; guarded by mu
 	staged []string // the next result of TakeStaged, unsorted; guarded by mu
@@ -60,7 +63,7 @@ func (n *round) isConsistent(before *round) bool {
 
 // Read implements tiers.Tier.
 func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
-	v, err := n.Tier.Read(ctx, q)
+	v, err := n.fetch(ctx, q)
 	missing := errors.Is(err, tiers.ErrNoNode)
 	if err == nil && !tiers.AtOrBelow(q.Path, tiers.OwnPath) {
 		n.mu.Lock()
@@ -108,6 +111,32 @@ func (n *round) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
 		v.Data = data
 	}
 	return v, nil
+}
+
+// ReadAhead implements stagedread.View. Each result carries the zxid at which it was read, so
+// isConsistent covers the batches as it covers single reads.
+func (n *round) ReadAhead(ctx context.Context, parts []tiers.Part) {
+	ahead := make(map[tiers.Part]tiers.PartResult, len(parts))
+	for i, r := range batch.Read(ctx, n.Tier, tiers.Query{Parts: parts, Fresh: true}) {
+		if batch.Failed(r.Err) {
+			break // the callback may no longer need this part
+		}
+		ahead[parts[i]] = r
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.ahead = ahead
+}
+
+// fetch returns the result that ReadAhead has stored for q, or else reads from the cluster.
+func (n *round) fetch(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	n.mu.Lock()
+	r, ok := n.ahead[tiers.Part{Path: q.Path, Want: q.Want}]
+	n.mu.Unlock()
+	if ok {
+		return r.View, r.Err
+	}
+	return n.Tier.Read(ctx, q)
 }
 
 // record stores the version that a read has returned, for isConsistent.

@@ -22,6 +22,7 @@ func (s *Syncer) Execute(ctx context.Context, text string) (string, error) {
 	err := s.values.Read(ctx, func(view tiers.Tier) (err error) {
 		r := &renderer{ctx: ctx, tree: s.cfg.Tree, view: view, library: s.library,
 			used:  make(map[dependency]struct{}),
+			parts: make(map[tiers.Part]struct{}),
 			acls:  make(map[string]aclState),
 			reads: make(map[readKey]readResult)}
 		out, err = r.execute("test", text, true)

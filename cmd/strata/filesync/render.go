@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"text/template"
@@ -11,6 +12,7 @@ import (
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/internal/auth/aclcheck"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/retry"
 	"github.com/strata-coord/strata/internal/stagedread"
 	"github.com/strata-coord/strata/tiers"
@@ -24,13 +26,19 @@ func (s *Syncer) render(ctx context.Context) (desired []content, err error) {
 	err = s.values.Read(ctx, func(view tiers.Tier) error {
 		s.lastRead = view.(stagedread.View)
 		for {
+			// Discard the previous results, which may precede a change that no watch has seen.
+			s.lastRead.ReadAhead(ctx, nil)
 			r := &renderer{ctx: ctx, tree: s.cfg.Tree, view: view, library: s.library,
 				previousACLs: s.acls,
+				expected:     s.parts,
 				used:         make(map[dependency]struct{}),
+				parts:        make(map[tiers.Part]struct{}),
 				acls:         make(map[string]aclState)}
 			desired, err = s.renderFiles(r)
 			if retry.Transient(err) {
 				replayed, err = s.replayFiles(r, err)
+			} else {
+				s.parts = slices.Collect(maps.Keys(r.parts))
 			}
 			s.acls = r.acls
 			if s.watches == nil || ctx.Err() != nil {
@@ -91,6 +99,9 @@ type renderer struct {
 	acls, previousACLs map[string]aclState
 	protected          bool // the current target has read a protected value
 
+	expected []tiers.Part            // the parts of the previous rendering; nil once they are read ahead
+	parts    map[tiers.Part]struct{} // the reads of this rendering, except those of ACLs
+
 	reads  map[readKey]readResult // see content.reads; of the current target
 	replay bool                   // values come from reads, instead of being added to it
 }
@@ -141,6 +152,14 @@ func (r *renderer) read(path string, want tiers.Want) (tiers.View, error) {
 	}
 
 	v, err := r.view.Read(r.ctx, tiers.Query{Path: path, Want: want, Fresh: true})
+	if want != tiers.WantACL { // recordACL rarely needs one again
+		r.parts[tiers.Part{Path: path, Want: want}] = struct{}{}
+	}
+	// Read ahead only after a response, so that an outage costs one timeout.
+	if len(r.expected) > 1 && !batch.Failed(err) {
+		r.view.(stagedread.View).ReadAhead(r.ctx, r.expected)
+		r.expected = nil
+	}
 	if _, isLarge := large.Size(path, v.Data); !isLarge && !inRollout {
 		r.reads[key] = readResult{v, err}
 	}

@@ -97,6 +97,7 @@ type Syncer struct {
 	watches *watchSet // nil unless Follow is running
 
 	acls      map[string]aclState // ACL state of the znodes read by the last pass
+	parts     []tiers.Part        // see renderer.parts; of the last pass that had a quorum
 	protected bool                // a value that is not world-readable has ever been read
 	rendered  bool                // a pass has rendered all files, so protected is meaningful
 	lastRead  stagedread.View     // the view from which the last pass has read; nil before the first
