@@ -80,3 +80,80 @@ func TestListingsSkipProtectedZnodes(t *testing.T) {
 		}
 	}
 }
+
+func TestListingsShowGrantedPrefixBelowUnreadableAncestors(t *testing.T) {
+	m := startMember(t, "one", t.TempDir())
+	t.Setenv("STRATA_MEMBERS", m.addrs["members"])
+	client, err := agent.Open(t.Context(), agent.Config{Members: []string{m.addrs["members"]}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	session, err := client.Session(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	granted := []tiers.ACL{{Perms: tiers.PermAll &^ tiers.PermAdmin, Who: tiers.Anyone}}
+	for _, dir := range []string{
+		"/locks/red/job", "/locks/red/db/shard-coordinator", "/jobs/red/db/shard-coordinator",
+		"/locks/vault/open", "/locks/vault/unreadable",
+	} {
+		expectCommand(t, "set "+dir+" 1", 0, "")
+		_, err := tiers.Do(t.Context(), session.Tier(), tiers.Txn{Session: session.ID(), Ops: []tiers.Op{{
+			Kind: tiers.OpCreate, Path: dir + "/x__lock__0000000001", Mode: tiers.Ephemeral, ACL: granted,
+		}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, dir := range []string{"/services/red", "/services/red/api", "/services/red/vault"} {
+		expectCommand(t, "set "+dir+`/192.0.2.1:80 {"addr":"192.0.2.1:80"}`, 0, "")
+	}
+	for _, path := range []string{"/locks/red", "/jobs/red"} {
+		expectCommand(t, "acl set "+path+" world:anyone:cdrw", 0, "")
+	}
+	for _, path := range []string{
+		"/locks/vault/unreadable", "/locks/vault", "/locks", "/jobs", "/services/red/vault", "/services", "/",
+	} {
+		expectCommand(t, "acl set "+path+" auth::cdrwa"+loginArgs(t, "alice"), 0, "")
+	}
+
+	expectCommand(t, "services", 1, "--below")
+	expectCommand(t, "services api --below red", 1, "omit either")
+	expectCommand(t, "services --below /services//x", 1, "--below: invalid")
+	expectCommand(t, "services --below vault", 0, "no services")
+	expectCommand(t, "services --below red/vault", 1, "denied")
+	for _, prefix := range []string{"red", "/services/red/"} {
+		expectCommand(t, "services -o json --below "+prefix, 0, `{"services":["red","red/api"],"hidden":1}`)
+	}
+
+	addrs, stop := startAgent(t, "--members", m.addrs["members"])
+	defer stop()
+	for role, addr := range map[string]string{"member": m.addrs["admin"], "agent": addrs["admin"]} {
+		// Commands would send the member's local token, which bypasses ACLs.
+		for _, c := range []struct{ target, want, omitted string }{
+			{"locks", "/locks/red/job", "vault"},
+			{"locks?like=/locks/red/", "/locks/red/job", "/jobs"},
+			{"locks?like=/jobs/red/", "/jobs/red/db", "/locks/red"},
+			{"locks?like=/locks/vault/", `"count":0`, "x__lock__"},
+			{"shards", "/locks/red/db", "vault"},
+			{"shards?below=/jobs/red&health=true", "/jobs/red/db", "/locks"},
+			{"shards?below=/locks/re", `"groups":[]`, "/locks/red"},
+		} {
+			resp, err := http.Get("http://" + addr + "/v1/" + c.target)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(resp.Body)
+			resp.Body.Close()
+			if got := string(body); !strings.Contains(got, c.want) || strings.Contains(got, c.omitted) {
+				t.Errorf("%s: /v1/%s = %s, want %s and no %s", role, c.target, got, c.want, c.omitted)
+			}
+		}
+		shards := "shards --admin http://" + addr + " --below "
+		expectCommand(t, shards+"/jobs/red/ -o json", 0, `"/jobs/red/db"`)
+		expectCommand(t, shards+"/jobs/blue", 0, "no shard groups")
+		expectCommand(t, shards+"red", 1, `below="red"`)
+		expectCommand(t, shards+"/jobs /jobs/red/db", 1, "omit either")
+	}
+}

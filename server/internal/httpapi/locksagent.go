@@ -75,7 +75,7 @@ type treeSnapshot struct {
 	tiers.Tier // provides the contracts
 
 	znodes map[string]tiers.Change
-	hidden map[string]bool // unreadable children of znodes
+	hidden map[string]bool // unreadable children and parents of znodes
 }
 
 // load copies the subtree at path. whole is false if ACLs hid any znode.
@@ -136,11 +136,17 @@ func (p *treeSnapshot) findHidden(ctx context.Context, root string) error {
 	if _, ok := p.znodes[root]; !ok && len(p.znodes) > 0 {
 		p.hidden[root] = true
 	}
-	// The member also sends readable descendants of unreadable znodes. Drop them from the copy,
-	// parents first.
+	// The member also sends readable descendants of unreadable znodes. Drop the open ones, parents
+	// first, as filterReadableLocks does.
 	for _, child := range slices.Sorted(maps.Keys(p.znodes)) {
-		if _, ok := p.znodes[tiers.ParentPath(child)]; !ok && child != root {
+		parent := tiers.ParentPath(child)
+		if _, ok := p.znodes[parent]; ok || child == root {
+			continue
+		}
+		if isOpen(p.znodes[child].ACL) {
 			delete(p.znodes, child)
+		} else {
+			p.hidden[parent] = true
 		}
 	}
 	visible := make(map[string]int32)
@@ -164,7 +170,7 @@ func (p *treeSnapshot) findHidden(ctx context.Context, root string) error {
 	return nil
 }
 
-// Read implements tiers.Tier, for values and Stats.
+// Read implements tiers.Tier, for values, Stats and ACLs.
 func (p *treeSnapshot) Read(_ context.Context, q tiers.Query) (tiers.View, error) {
 	if p.hidden[q.Path] {
 		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoAuth}
@@ -173,5 +179,5 @@ func (p *treeSnapshot) Read(_ context.Context, q tiers.Query) (tiers.View, error
 	if !ok {
 		return tiers.View{}, &tiers.OpError{Op: "read", Path: q.Path, Err: tiers.ErrNoNode}
 	}
-	return tiers.View{Data: z.Data, Stat: z.Stat}, nil
+	return tiers.View{Data: z.Data, Stat: z.Stat, ACL: z.ACL}, nil
 }

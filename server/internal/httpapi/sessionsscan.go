@@ -125,8 +125,8 @@ func (s *sessionScan) visible(ctx context.Context, paths []string, limit int) (s
 	return some
 }
 
-// readable reports whether the caller may read a znode and all its ancestors, as /v1/locks
-// requires. Any error counts as a denial.
+// readable reports whether the caller may read a znode and all its ancestors. Any error counts
+// as a denial.
 func (s *sessionScan) readable(ctx context.Context, path string) bool {
 	if path != "/" {
 		parent := tiers.ParentPath(path)

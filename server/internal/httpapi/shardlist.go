@@ -23,6 +23,8 @@ const incompleteGroups = "This server cannot search every path. A member that ha
 
 type shardQuery struct {
 	Health bool `json:"health,omitempty"` // fill api.ShardGroups.Health
+
+	below string // the subtree that an agent searches, if not empty; a member searches all
 }
 
 type shardReply struct {
@@ -75,8 +77,8 @@ func (s *Shards) listAtMember(
 	return list, err
 }
 
-// listReadableGroups lists the groups whose routing table and election t may read, including their
-// ancestors.
+// listReadableGroups lists the groups whose routing table and election t may read; see
+// filterReadableLocks.
 func listReadableGroups(
 	ctx context.Context, t tiers.Tier, groups []shardGroup,
 ) (api.ShardGroups, error) {
@@ -120,7 +122,11 @@ func listReadableGroups(
 // listAtAgent finds the running groups through their coordinators' locks. It also serves an
 // instance with Role Auto if no voter responds.
 func (s *Shards) listAtAgent(r *http.Request, q shardQuery) (api.ShardGroups, error) {
-	all, err := s.Locks.search(r, lockQuery{Like: coordinatorSuffix, Limit: math.MaxInt32})
+	like := coordinatorSuffix
+	if q.below != "" && q.below != "/" {
+		like = q.below + "/"
+	}
+	all, err := s.Locks.search(r, lockQuery{Like: like, Limit: math.MaxInt32})
 	if err != nil {
 		return api.ShardGroups{}, err
 	}
@@ -140,8 +146,12 @@ func (s *Shards) listAtAgent(r *http.Request, q shardQuery) (api.ShardGroups, er
 		for _, path := range list.Groups {
 			groups = append(groups, shardGroup{path: path})
 		}
-		// Every caller has the agent's own permissions.
-		list.Health = s.health.summarize(r.Context(), tree.tier, groups, list.Groups)
+		// Every caller has the agent's own permissions, but a subtree's samples are incomplete.
+		health := &s.health
+		if q.below != "" {
+			health = new(shardHealth)
+		}
+		list.Health = health.summarize(r.Context(), tree.tier, groups, list.Groups)
 	}
 	return list, nil
 }

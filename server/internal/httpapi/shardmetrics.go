@@ -150,10 +150,13 @@ func (s *Shards) LabeledGroups(ctx context.Context) map[string][]*shard.Status {
 		if err != nil {
 			continue
 		}
+		// Scrapers have no credentials, so a label requires every ancestor to be public too.
+		var required []lock.Standing
+		for path := g.path + tableSuffix; path != "/"; path = tiers.ParentPath(path) {
+			required = append(required, lock.Standing{Path: path})
+		}
 		label := ""
-		public, _, err := filterReadableLocks(ctx, tree,
-			[]lock.Standing{{Path: g.path + tableSuffix}}) // the routing table and its ancestors
-		if err == nil && len(public) > 0 {
+		if _, hidden, err := filterReadableLocks(ctx, tree, required); err == nil && hidden == 0 {
 			label = g.path
 		}
 		groups[label] = append(groups[label], status)

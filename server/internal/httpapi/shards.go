@@ -5,13 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync/atomic"
 
 	"github.com/strata-coord/strata/coord/lock"
 	"github.com/strata-coord/strata/coord/shard"
+	"github.com/strata-coord/strata/internal/api"
 	"github.com/strata-coord/strata/internal/api/httpinput"
 	"github.com/strata-coord/strata/internal/api/httpjson"
 	"github.com/strata-coord/strata/internal/clusterquery"
+	"github.com/strata-coord/strata/internal/pathcheck"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -66,11 +69,23 @@ func (s *Shards) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Shards) isStale() bool { return s.Stale != nil && s.Stale() }
 
 func (s *Shards) serveList(w http.ResponseWriter, r *http.Request) {
+	below := r.URL.Query().Get("below")
+	if below != "" && !tiers.ValidPath(below) {
+		httpjson.Error(w, fmt.Errorf("below=%q: %s: %w", below, pathcheck.Advice(below, "/locks/web"),
+			tiers.ErrBadArguments))
+		return
+	}
 	stale := s.isStale()
-	list, err := s.list(r, shardQuery{Health: httpinput.Bool(r, "health") && !stale})
+	list, err := s.list(r, shardQuery{below: below, Health: httpinput.Bool(r, "health") && !stale})
 	if err != nil {
 		httpjson.Error(w, httpjson.WithStatus(http.StatusServiceUnavailable, err))
 		return
+	}
+	if below != "" {
+		outside := func(path string) bool { return !tiers.AtOrBelow(path, below) }
+		list.Groups = slices.DeleteFunc(list.Groups, outside)
+		list.Stopped = slices.DeleteFunc(list.Stopped, outside)
+		list.Health = slices.DeleteFunc(list.Health, func(h api.ShardHealth) bool { return outside(h.Path) })
 	}
 	list.Stale = stale
 	httpjson.Write(w, list)
@@ -87,7 +102,7 @@ func (s *Shards) inspect(r *http.Request, path string) (*shard.Status, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), surveyTimeout)
 	defer cancel()
 	view := asCaller(r, tree)
-	// Hide the shard group if ACLs deny reading one of its ancestors, as /v1/locks does for locks.
+	// Hide the shard group as /v1/locks hides a lock.
 	_, hidden, err := filterReadableLocks(ctx, view.Tier(), []lock.Standing{{Path: path}})
 	if err != nil {
 		return nil, err

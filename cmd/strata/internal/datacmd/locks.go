@@ -34,8 +34,9 @@ SINCE is the time since a client joined the lock's queue, also for a holder.
 To free a lock whose holder is stuck, pass its session to "strata sessions end". A member then marks
 the holder as ending until its lease has run out.
 
-The list omits a lock if you may not read it or one of its ancestors. An agent also omits the locks
-that it may not read itself. The number of unreadable znodes is printed on stderr.`,
+The list has the locks whose znode you may read, even if you may not read their ancestors. A znode
+with the open ACL is hidden if its parent is. An agent also omits the locks that it may not read
+itself. The number of unreadable znodes is printed on stderr.`,
 		Example: "  strata locks\n  strata locks /locks/billing -o json",
 		Args:    cli.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -3,6 +3,7 @@ package datacmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -24,6 +25,7 @@ import (
 // NewShards returns the command "strata shards".
 func NewShards() *cobra.Command {
 	client, output := &cli.AdminClient{}, ""
+	var below string
 	cmd := &cobra.Command{
 		Use:   "shards [PATH]",
 		Short: "Show shard owners and pending moves",
@@ -31,10 +33,10 @@ func NewShards() *cobra.Command {
 the pending moves with their reasons, the copies that wait because instances have reached their
 MaxCopies, and the errors of the instances' callbacks.
 
-Without PATH, list the shard groups. If --admin points to a member, the list covers the whole tree.
-It ends with the groups that have lost all instances, which are also named on stderr. If --admin
-points to an agent, the list has only the running groups below /locks, because an agent must fetch
-a subtree to search it.`,
+Without PATH, list the shard groups that you may read. If --admin points to a member, the list covers
+the whole tree. It ends with the groups that have lost all instances, which are also named on stderr.
+If --admin points to an agent, the list has only the running groups below /locks or --below, because
+an agent must fetch a subtree to search it.`,
 		Example: "  strata shards\n  strata shards /locks/users -o json",
 		Args:    cli.Args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -45,8 +47,13 @@ a subtree to search it.`,
 				return fmt.Errorf("invalid group path %q: want a path like /locks/users; run "+
 					`"strata shards" to list the groups`, args[0])
 			}
-			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/shards",
-				url.Values{"path": args}, nil, nil)
+			query := url.Values{"path": args}
+			if below != "" && len(args) > 0 {
+				return errors.New("--below lists groups: omit either it or PATH")
+			} else if below != "" {
+				query.Set("below", cli.TrimSlash(below))
+			}
+			body, err := client.Do(cmd.Context(), http.MethodGet, "/v1/shards", query, nil, nil)
 			if err != nil {
 				return err
 			}
@@ -82,6 +89,7 @@ a subtree to search it.`,
 	}
 	client.Register(cmd.Flags())
 	cli.OutputFlag(cmd.Flags(), &output)
+	cmd.Flags().StringVar(&below, "below", "", "list only the groups at or below this `PATH`")
 	cmd.AddCommand(newShardsDrain())
 	return cmd
 }

@@ -1,11 +1,13 @@
 package servicescmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -16,6 +18,7 @@ import (
 	"github.com/strata-coord/strata/cmd/strata/internal/settings"
 	"github.com/strata-coord/strata/coord/discovery"
 	"github.com/strata-coord/strata/coord/discovery/discoveryhttp"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/tiers"
 )
 
@@ -32,6 +35,7 @@ type servicesCommand struct {
 	cluster cli.ClusterClient
 	login   string // the file name given by --login
 	output  string
+	below   string
 	watch   bool
 }
 
@@ -45,12 +49,16 @@ func New() *cobra.Command {
 zone, version and weight. NAME is a child of /services, or an absolute path. The column READY
 excludes unreachable instances, even if callers use them as a last resort.
 
+Listing all services requires read permission on /services. With permission only on your own
+prefix, pass that to --below.
+
 With -w, print a line whenever an instance is added, changed or removed, until SIGTERM or SIGINT.
 With -o json, print the response of GET /v1/services/NAME, and one line per change.
 
 The command connects to the cluster given by --members or STRATA_MEMBERS. It exits with 0 on
 success, 3 if the service has no instances, and 1 on any other failure.`,
 		Example: `  strata services
+  strata services --below /services/web
   strata services api
   strata services api -w
   strata services register api 10.0.0.5:9090 --check-http /healthz
@@ -73,6 +81,9 @@ success, 3 if the service has no instances, and 1 on any other failure.`,
 					return c.list(ctx, cmd, a)
 				})
 			}
+			if c.below != "" {
+				return errors.New("--below lists services: omit either it or NAME")
+			}
 			name := cli.TrimSlash(args[0])
 			dir, err := settings.ServiceDir(name)
 			if err != nil {
@@ -86,6 +97,7 @@ success, 3 if the service has no instances, and 1 on any other failure.`,
 	c.cluster.Register(cmd.PersistentFlags())
 	cli.LoginFlag(cmd.PersistentFlags(), &c.login)
 	cli.OutputFlag(cmd.Flags(), &c.output)
+	cmd.Flags().StringVar(&c.below, "below", "", "list only the services at or below this `PATH`, which may be relative to /services")
 	cmd.Flags().BoolVarP(&c.watch, "watch", "w", false, "keep running and print each change to the service's instances")
 	cmd.AddCommand(newServicesRegister(c), newServicesDrain(c), newServicesDrains(c),
 		newServicesPolicy(c), newServicesRemove(c))
@@ -118,9 +130,7 @@ func (c *servicesCommand) run(
 func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discovery.Reader) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	directory := discovery.NewDirectory(a, servicesDir, maxConcurrentCounts)
-	defer directory.Close()
-	names, err := directory.Names(ctx)
+	names, err := c.names(ctx, a)
 	if err != nil {
 		return err
 	}
@@ -130,8 +140,9 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 	work.SetLimit(maxConcurrentCounts)
 	for n, name := range names {
 		work.Go(func() error {
+			dir, _ := settings.ServiceDir(name) // Follow rejects an invalid path
 			var w *discovery.Watcher
-			if w, errs[n] = discovery.Follow(ctx, a, servicesDir+"/"+name); errs[n] == nil {
+			if w, errs[n] = discovery.Follow(ctx, a, dir); errs[n] == nil {
 				sets[n] = w.Set()
 				w.Close()
 			}
@@ -165,6 +176,48 @@ func (c *servicesCommand) list(ctx context.Context, cmd *cobra.Command, a discov
 		return nil
 	}
 	return cli.PrintTable(cmd.OutOrStdout(), rows)
+}
+
+// names returns the services to list, in the form that NAME takes.
+func (c *servicesCommand) names(ctx context.Context, a discovery.Reader) ([]string, error) {
+	root, err := settings.ServiceDir(cli.TrimSlash(cmp.Or(c.below, servicesDir)))
+	if err != nil {
+		return nil, fmt.Errorf("--below: %w", err)
+	}
+	directory := discovery.NewDirectory(a, root, maxConcurrentCounts)
+	defer directory.Close()
+	children, err := directory.Names(ctx)
+	if root == servicesDir && errors.Is(err, tiers.ErrNoAuth) {
+		err = fmt.Errorf("%w: pass your own prefix to --below", err)
+	}
+	if root == servicesDir || err != nil {
+		return children, err
+	}
+
+	// The children of a prefix can be instances of the prefix itself, or nested services.
+	w, err := discovery.Follow(ctx, a, root)
+	if err != nil {
+		return nil, err
+	}
+	defer w.Close()
+	var names []string
+	prefix := strings.TrimPrefix(root, servicesDir+"/")
+	if w.Set().Len() > 0 {
+		names = append(names, prefix)
+	}
+	var stats tiers.Query
+	for _, child := range children {
+		stats.Parts = append(stats.Parts, tiers.Part{Path: root + "/" + child, Want: tiers.WantStat})
+	}
+	for i, r := range batch.Read(ctx, a.Tier(), stats) {
+		if batch.Failed(r.Err) {
+			return nil, r.Err
+		}
+		if r.View.Stat.NumChildren > 0 || errors.Is(r.Err, tiers.ErrNoAuth) { // list counts it as hidden
+			names = append(names, prefix+"/"+children[i])
+		}
+	}
+	return names, nil
 }
 
 // countHealthy counts the ready instances, except those that callers use as a last resort.
