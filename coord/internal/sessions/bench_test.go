@@ -58,3 +58,5 @@ func BenchmarkOpenClose(b *testing.B) {
 		}
 	}
 }
+
+func (stubReplicated) OwnerTimeout(tiers.SessionID) time.Duration { return 0 }
