@@ -88,7 +88,7 @@ func (l *httpLock) serveHandle(ctx context.Context, w http.ResponseWriter, r *ht
 
 	arrived := time.Now()
 	token, err := l.withSession(ctx, h, func(ctx context.Context, attached tiers.Lease) error {
-		h.ttl = attached.Timeout // differs only if the cluster's bounds have changed
+		h.ttl = attached.Timeout // the member decides, and its bounds may have changed
 		l.sessions.Touch(h.session)
 		poll := retry.Backoff{Min: time.Millisecond, Max: 20 * time.Millisecond}
 		for l.sessions.SafeUntil(h.session).Before(arrived.Add(h.ttl)) {
@@ -151,10 +151,14 @@ func (l *httpLock) withSession(
 
 // readToken returns the fencing token of h, or lock.ErrLost if its znode is deleted.
 func (l *httpLock) readToken(ctx context.Context, h lockHandle) (int64, error) {
-	v, err := l.read(ctx, tiers.Query{Path: h.znode, Want: tiers.WantData})
-	if errors.Is(err, tiers.ErrNoNode) || err == nil && v.Stat.EphemeralOwner != h.session {
+	// Unlike Read, Follow is exempt from the member's rate limits on an agent. Unlike the Stat, the
+	// data always needs the permission to read.
+	q := tiers.Query{Path: h.znode, Want: tiers.WantData, Fresh: true}
+	result, err := tiers.Uncached(l.tier).Follow(ctx, q, nil).Wait(ctx)
+	stat := &result.View.Stat
+	if errors.Is(err, tiers.ErrNoNode) || err == nil && stat.EphemeralOwner != h.session {
 		return 0, httpjson.WithStatus(http.StatusGone, fmt.Errorf(
 			"%s: %w, because it has expired or was released or deleted: stop the work", l.path, lock.ErrLost))
 	}
-	return int64(v.Stat.Czxid), err
+	return int64(stat.Czxid), err
 }
