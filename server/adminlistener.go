@@ -208,24 +208,25 @@ type limitedConn struct {
 	listener *adminListener
 
 	mu      sync.Mutex
-	waiters *waiters // not nil once the connection has a place; guarded by mu
-	closed  bool     // guarded by mu
+	release func() // frees its place; nil while it has a slot; guarded by mu
+	closed  bool   // guarded by mu
 }
 
 // takePlace exchanges the connection's slot for a place, unless it already has one.
-func (c *limitedConn) takePlace(w *waiters) error {
+func (c *limitedConn) takePlace(w *waiters, r *http.Request) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
 	case c.closed:
 		return net.ErrClosed
-	case c.waiters != nil:
+	case c.release != nil:
 		return nil
 	}
-	if err := w.acquire(); err != nil {
+	release, err := w.acquire(r)
+	if err != nil {
 		return err
 	}
-	c.waiters = w
+	c.release = release
 	<-c.listener.slots
 	return nil
 }
@@ -233,7 +234,7 @@ func (c *limitedConn) takePlace(w *waiters) error {
 func (c *limitedConn) hasPlace() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.waiters != nil
+	return c.release != nil
 }
 
 func (c *limitedConn) Close() error {
@@ -245,8 +246,8 @@ func (c *limitedConn) Close() error {
 	defer c.mu.Unlock()
 	switch {
 	case c.closed:
-	case c.waiters != nil:
-		c.waiters.release()
+	case c.release != nil:
+		c.release()
 	default:
 		<-c.listener.slots
 	}

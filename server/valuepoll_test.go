@@ -89,7 +89,7 @@ func TestValuePollsShareLimitWithServicesAndEndAtShutdown(t *testing.T) {
 		c.request(0, "GET", polledURL+"&index=0", "") // must release its place
 		const places = 600
 		s, _ := c.servers.Load(0)
-		s.(*Server).admin.waiting.lower(places, "add servers")
+		s.(*Server).admin.waiting.fitMemory(places * waiterBytes * waiterMemoryShare)
 		c.expectPolls(make([]int, places), func() {
 			for target, want := range map[string]int{
 				polledURL:                  http.StatusOK,

@@ -2,6 +2,7 @@ package server
 
 import (
 	"fmt"
+	"math"
 	"net/http"
 	"runtime/debug"
 	"sync"
@@ -15,8 +16,9 @@ import (
 )
 
 const (
-	// waiterBytes is the memory of one waiting request and its connection. It covers the most
-	// expensive kind, an event stream over TLS.
+	// waiterBytes is the memory that is set aside for a waiting request and its connection, and
+	// twice as much with TLS. Long polls and streams use 44 to 48 KiB, or 61 to 82 KiB with TLS. A
+	// lock request with TLS uses 114 KiB, including its session.
 	waiterBytes = 64 << 10
 	// Waiting requests may use 1/waiterMemoryShare of the memory limit.
 	waiterMemoryShare = 8
@@ -31,62 +33,64 @@ const (
 // In an application's own HTTP server, which may use HTTP/2, each request takes a place instead.
 type waiters struct {
 	descriptors *semaphore.Weighted // shared with the ZooKeeper listeners
+	max         int                 // the places that the open file limit allows
 
-	mu     sync.Mutex
-	count  int    // the places in use; guarded by mu
-	max    int    // guarded by mu
-	remedy string // how to raise max; guarded by mu
+	mu       sync.Mutex
+	count    int   // the places in use; guarded by mu
+	bytes    int64 // their memory; guarded by mu
+	maxBytes int64 // guarded by mu
 }
-
-const raiseFileLimit = "raise the open file limit (ulimit -n, or LimitNOFILE in systemd)"
 
 func newWaiters(files uint64) *waiters {
 	w := &waiters{
 		descriptors: semaphore.NewWeighted(int64(sharedFilesFor(files))),
-		max:         longpoll.DefaultLimit, remedy: "add servers",
+		max:         maxWaitingFor(files), maxBytes: math.MaxInt64,
 	}
-	w.lower(int64(maxWaitingFor(files)), raiseFileLimit)
 	w.fitMemory(memlimit.Detect())
 	w.fitMemory(debug.SetMemoryLimit(-1)) // reads the runtime's limit, which --memory-limit sets
 	return w
 }
 
-// fitMemory lowers the number of places to fit a memory limit in bytes, if that is positive.
+// fitMemory makes the waiters respect a further memory limit in bytes, if that is positive.
 func (w *waiters) fitMemory(limit int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if limit > 0 {
-		w.lower(limit/waiterMemoryShare/waiterBytes, "raise the memory limit")
+		w.maxBytes = min(w.maxBytes, limit/waiterMemoryShare)
 	}
 }
 
-func (w *waiters) lower(places int64, remedy string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if places < int64(w.max) {
-		w.max, w.remedy = int(places), remedy
+// acquire takes a place for r, or fails immediately.
+func (w *waiters) acquire(r *http.Request) (release func(), _ error) {
+	size := int64(waiterBytes)
+	if r.TLS != nil {
+		size *= 2
 	}
-}
-
-// acquire takes a place, which the caller must release, or fails immediately.
-func (w *waiters) acquire() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	remedy := w.remedy
-	if w.count < w.max {
-		if w.descriptors.TryAcquire(1) {
-			w.count++
-			return nil
-		}
-		remedy = raiseFileLimit
+	var remedy string
+	switch {
+	case w.bytes+size > w.maxBytes:
+		remedy = "raise the memory limit"
+	case w.count >= longpoll.DefaultLimit:
+		remedy = "add members"
+	case w.count >= w.max || !w.descriptors.TryAcquire(1):
+		remedy = "raise the open file limit (ulimit -n, or LimitNOFILE in systemd)"
 	}
-	return fmt.Errorf("this server has reached its limit of %d long polls, streams and lock requests: use another member, run an agent on each host, or %s",
-		w.count, remedy)
-}
+	if remedy != "" {
+		return nil, fmt.Errorf("this server has reached its limit of %d long polls, streams and lock requests: use another member, run an agent on each host, or %s",
+			w.count, remedy)
+	}
 
-func (w *waiters) release() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.count--
-	w.descriptors.Release(1)
+	w.count++
+	w.bytes += size
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.count--
+		w.bytes -= size
+		w.descriptors.Release(1)
+	}, nil
 }
 
 // needsNoSlot implements admin.Config.Uncounted.
@@ -104,18 +108,19 @@ func (a *adminFrontend) limitWaiting(next http.Handler) http.Handler {
 			return
 		}
 		if c := a.accepting.Load().connOf(r); c != nil {
-			if err := c.takePlace(a.waiting); err != nil {
+			if err := c.takePlace(a.waiting, r); err != nil {
 				w.Header().Set("Connection", "close")
 				httpjson.Error(w, err)
 				return
 			}
 			w.Header().Del("Connection") // limitKeepAlive applies only to connections with a slot
 		} else {
-			if err := a.waiting.acquire(); err != nil {
+			release, err := a.waiting.acquire(r)
+			if err != nil {
 				httpjson.Error(w, err)
 				return
 			}
-			defer a.waiting.release()
+			defer release()
 		}
 		next.ServeHTTP(w, r)
 	})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -64,7 +65,7 @@ func TestWaitersKeepTheirConnectionsAndLockNoOneOut(t *testing.T) {
 		Config{AdminListen: "127.0.0.1:0", Admin: AdminConfig{Loopback: "all"}})
 	slots, waiting := adminConnections(), srv.admin.waiting
 	pollers := make([]adminClient, slots+10)
-	waiting.lower(int64(len(pollers)), "add servers")
+	waiting.fitMemory(int64(len(pollers)) * waiterBytes * waiterMemoryShare)
 	register := func() adminClient {
 		return newAdminClient(t, srv).send("PUT", "/v1/services/api/a", `{"address":"127.0.0.1:1","ttl":"1h"}`)
 	}
@@ -77,7 +78,7 @@ func TestWaitersKeepTheirConnectionsAndLockNoOneOut(t *testing.T) {
 		t.Helper()
 		for range slots + 10 { // these clients leave their connections open
 			body, closes := newAdminClient(t, srv).send("GET", poll+"0", "").expect(503)
-			if !closes || !strings.Contains(body, "or add servers") {
+			if !closes || !strings.Contains(body, "raise the memory limit") {
 				t.Fatalf("refusal = %q, closes: %v, want a remedy and a close", body, closes)
 			}
 		}
@@ -143,11 +144,39 @@ func TestMemoryLimitCapsWaiters(t *testing.T) {
 	cfg := memberConfig(t)
 	cfg.MemoryLimit = 64 << 20
 	w := start(t, openNode(t, cfg), Config{AdminListen: "127.0.0.1:0"}).admin.waiting
-	for range 128 {
-		mustDo(t, "take a place", w.acquire())
+	for _, c := range []struct {
+		url    string
+		places int
+	}{{"http://localhost/", 128}, {"https://localhost/", 64}} {
+		releases, err := fillWaiters(w, c.url)
+		if len(releases) != c.places || !strings.Contains(err.Error(), "raise the memory limit") {
+			t.Errorf("places for %s = %d, then %v, want %d and the memory limit", c.url, len(releases), err, c.places)
+		}
+		for _, release := range releases {
+			release()
+		}
 	}
-	if err := w.acquire(); err == nil || !strings.Contains(err.Error(), "raise the memory limit") {
-		t.Errorf("acquire above the limit = %v, want a refusal that names the memory limit", err)
+}
+
+func fillWaiters(w *waiters, url string) (releases []func(), refusal error) {
+	for r := httptest.NewRequest("GET", url, nil); ; {
+		release, err := w.acquire(r)
+		if err != nil {
+			return releases, err
+		}
+		releases = append(releases, release)
+	}
+}
+
+func TestWaitersLeaveDescriptorsForZooKeeperClients(t *testing.T) {
+	const files, places, reserve = 1024, 672, 144
+	w := newWaiters(files)
+	w.maxBytes = math.MaxInt64
+	if releases, err := fillWaiters(w, "/"); len(releases) != places {
+		t.Errorf("places = %d, then %v, want %d", len(releases), err, places)
+	}
+	if !w.descriptors.TryAcquire(reserve) {
+		t.Errorf("fewer than %d descriptors remain", reserve)
 	}
 }
 

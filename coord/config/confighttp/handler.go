@@ -57,12 +57,13 @@ type Config struct {
 
 // Handler serves the paths under /v1/config. Its methods may be called concurrently.
 //
-// It serves up to 512 long polls at a time. To end them at a shutdown, cancel the contexts of their
-// requests, for example through http.Server.BaseContext.
+// It serves up to 100,000 long polls at a time, and equal ones share their reads. To end them at a
+// shutdown, cancel the contexts of their requests, for example through http.Server.BaseContext.
 type Handler struct {
 	cfg     Config
 	mux     *http.ServeMux
 	waiting longpoll.Limit
+	polls   longpoll.Groups[pollKey, *recording]
 }
 
 // New returns a Handler that serves the configuration of cfg.Node.

@@ -24,12 +24,11 @@ const (
 
 // value serves GET /v1/config/value as a plain read or a long poll.
 func (h *Handler) value(w http.ResponseWriter, r *http.Request) {
-	err := h.waitIfRequested(r, tiers.ScopePersistent, h.isCurrent)
-	if err != nil {
-		httpjson.Error(w, err)
-		return
-	}
+	h.serveWhenDue(w, r, tiers.ScopePersistent, h.isCurrent, h.serveValue)
+}
 
+func (h *Handler) serveValue(w http.ResponseWriter, r *http.Request) {
+	var err error
 	for range maxValueReads {
 		err = h.sendValue(w, r)
 		replaced := errors.Is(err, tiers.ErrNoRevision) && queryParam(r, "version") == ""

@@ -33,21 +33,20 @@ type listing struct {
 
 // values serves GET /v1/config/values as a plain read or a long poll.
 func (h *Handler) values(w http.ResponseWriter, r *http.Request) {
-	if err := h.serveListing(w, r); err != nil {
-		httpjson.Error(w, err)
-	}
-}
-
-// serveListing implements values. If it returns an error, it has sent nothing.
-func (h *Handler) serveListing(w http.ResponseWriter, r *http.Request) error {
 	prefix := queryParam(r, "path")
 	if err := h.checkPrefix(prefix); err != nil {
-		return err
+		httpjson.Error(w, err)
+		return
 	}
-	if err := h.waitIfRequested(r, tiers.ScopeRecursive, h.isListingCurrent); err != nil {
-		return err
-	}
+	h.serveWhenDue(w, r, tiers.ScopeRecursive, h.isListingCurrent, func(w http.ResponseWriter, r *http.Request) {
+		if err := h.serveListing(w, r, prefix); err != nil {
+			httpjson.Error(w, err)
+		}
+	})
+}
 
+// serveListing sends the values below a valid prefix. If it returns an error, it has sent nothing.
+func (h *Handler) serveListing(w http.ResponseWriter, r *http.Request, prefix string) error {
 	for range maxValueReads {
 		l, err := h.readListing(r.Context(), prefix)
 		if err != nil {

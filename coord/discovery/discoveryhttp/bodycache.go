@@ -35,33 +35,43 @@ type bodyKey struct {
 	selection string // see viewKey
 	targets   bool   // Prometheus targets rather than the listing
 	port      string // the named port of the targets
+	event     bool   // an event of a stream rather than the listing
+	update    bool   // the event is not the first of its stream
 }
 
 type cachedBody struct {
-	set  weak.Pointer[discovery.Set]
-	once sync.Once
-	text []byte        // set by once
-	use  *list.Element // in bodyCache.recent
-	size int           // the part of bodyCache.bytes; guarded by bodyCache.mu
+	from, set weak.Pointer[discovery.Set] // from is set only for an update
+	once      sync.Once
+	text      []byte        // set by once
+	index     uint64        // of an event; set by once
+	use       *list.Element // in bodyCache.recent
+	size      int           // the part of bodyCache.bytes; guarded by bodyCache.mu
 }
 
 // get returns the result of encode for a set. Concurrent callers share one call. The result must
 // not be modified.
 func (c *bodyCache) get(key bodyKey, set *discovery.Set, encode func() []byte) []byte {
-	b := c.entry(key, weak.Make(set))
+	return c.getStep(key, nil, set, func() ([]byte, uint64) { return encode(), 0 }).text
+}
+
+// getStep is like get for a body that also depends on the set that the client already has.
+func (c *bodyCache) getStep(
+	key bodyKey, from, set *discovery.Set, encode func() (text []byte, index uint64),
+) *cachedBody {
+	b := c.entry(key, weak.Make(from), weak.Make(set))
 	b.once.Do(func() {
-		b.text = encode()
+		b.text, b.index = encode()
 		c.account(key, b)
 	})
-	return b.text
+	return b
 }
 
 // entry returns the entry for a set, which replaces that of any other set.
-func (c *bodyCache) entry(key bodyKey, set weak.Pointer[discovery.Set]) *cachedBody {
+func (c *bodyCache) entry(key bodyKey, from, set weak.Pointer[discovery.Set]) *cachedBody {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if b := c.byKey[key]; b != nil {
-		if b.set == set {
+		if b.from == from && b.set == set {
 			c.recent.MoveToFront(b.use)
 			return b
 		}
@@ -72,7 +82,7 @@ func (c *bodyCache) entry(key bodyKey, set weak.Pointer[discovery.Set]) *cachedB
 	}
 	// The strings may be parts of a much longer URL.
 	key.service, key.port = strings.Clone(key.service), strings.Clone(key.port)
-	b := &cachedBody{set: set, use: c.recent.PushFront(key)}
+	b := &cachedBody{from: from, set: set, use: c.recent.PushFront(key)}
 	c.byKey[key] = b
 	return b
 }

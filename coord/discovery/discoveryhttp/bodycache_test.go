@@ -47,3 +47,21 @@ func TestBodyCacheEvictsLeastRecentlyUsed(t *testing.T) {
 		}
 	}
 }
+
+func TestUpdateIsSharedOnlyByStreamsWithTheSamePreviousSet(t *testing.T) {
+	var c bodyCache
+	var encodings uint64
+	encode := func() ([]byte, uint64) {
+		encodings++
+		return nil, encodings
+	}
+	older, previous, set := discovery.NewSet(nil), discovery.NewSet(nil), discovery.NewSet(nil)
+	for i, step := range []struct {
+		from *discovery.Set
+		want uint64
+	}{{previous, 1}, {previous, 1}, {older, 2}} {
+		if got := c.getStep(bodyKey{event: true, update: true}, step.from, set, encode).index; got != step.want {
+			t.Errorf("step %d: getStep returned encoding %d, want %d", i, got, step.want)
+		}
+	}
+}

@@ -79,34 +79,40 @@ func (v view) snapshot(s *discovery.Set) *Service {
 // instances (see [Service.Rule]), because that changes which instances are ready. See
 // [discovery.Watcher.Changes].
 func Follow(ctx context.Context, name string, w *discovery.Watcher) iter.Seq[*Service] {
-	return view{service: name}.follow(ctx, w)
-}
-
-// follow implements [Follow] for the selected instances.
-func (v view) follow(ctx context.Context, w *discovery.Watcher) iter.Seq[*Service] {
 	return func(yield func(*Service) bool) {
-		var last *Service
-		var lastSet *discovery.Set
+		var previous *discovery.Set
+		var index uint64 // of previous
 		for c := range w.Changes(ctx) {
-			previous := lastSet
-			lastSet = c.Set
-			t := v.header(c.Set)
-			if last == nil || last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince) {
-				t = v.snapshot(c.Set)
-			} else {
-				selected := v.filter(previous, &c)
-				if len(selected.Added)+len(selected.Updated)+len(selected.Removed) == 0 {
-					continue
-				}
-				t.addChanges(selected)
-				t.Index = updateIndex(last.Index, previous, selected)
+			t := view{service: name}.step(previous, index, &c)
+			previous = c.Set
+			if t == nil {
+				continue
 			}
-			last = t
+			index = t.Index
 			if !yield(t) {
 				return
 			}
 		}
 	}
+}
+
+// step returns the snapshot or update that reports c to a client that has the set previous, with
+// the given index. The result is nil if the view has not changed. previous is nil for a new client.
+func (v view) step(previous *discovery.Set, index uint64, c *discovery.Change) *Service {
+	if previous == nil {
+		return v.snapshot(c.Set)
+	}
+	t := v.header(c.Set)
+	if last := v.header(previous); last.Rule != t.Rule || !last.RuleSince.Equal(t.RuleSince) {
+		return v.snapshot(c.Set)
+	}
+	selected := v.filter(previous, c)
+	if len(selected.Added)+len(selected.Updated)+len(selected.Removed) == 0 {
+		return nil
+	}
+	t.addChanges(selected)
+	t.Index = updateIndex(index, previous, selected)
+	return t
 }
 
 // header returns a Service with the fields that snapshots and updates have in common.

@@ -65,6 +65,7 @@ type Handler struct {
 	directory *discovery.Directory
 	registrar *registrar
 	waiting   longpoll.Limit
+	polls     longpoll.Groups[pollKey, struct{}] // bodies holds their responses
 	bodies    bodyCache
 	indexes   indexCache
 

@@ -3,6 +3,7 @@ package discoveryhttp
 import (
 	"context"
 	"fmt"
+	"iter"
 	"net/http"
 	"strings"
 	"sync"
@@ -63,36 +64,50 @@ func (h *Handler) service(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	defer context.AfterFunc(h.running, cancel)()
 	if x.stream {
-		stream(ctx, w, v, watcher)
+		h.stream(ctx, w, v, watcher)
 		return
 	}
-	set := watcher.Set()
-	if x.Wait > 0 {
-		set = h.poll(ctx, v, watcher, x)
+	if x.Wait > 0 && x.Index != 0 {
+		h.poll(ctx, v, watcher, x)
 	}
+	set := watcher.Set()
 	key := bodyKey{service: v.service, selection: v.selection.String()}
 	send(w, "application/json", h.bodies.get(key, set,
 		func() []byte { return encodeService(v.snapshot(set)) }))
 }
 
-// poll serves a long poll. It waits until the view's content hash differs from the one that the
-// client sent, or until the timeout, and returns the current instances.
-func (h *Handler) poll(
-	ctx context.Context, v view, watcher *discovery.Watcher, x waitOptions,
-) *discovery.Set {
+// pollKey identifies the long polls that share a wait.
+type pollKey struct {
+	view  viewKey
+	index uint64
+}
+
+// poll waits until the view's content hash differs from the one that the client sent, or until the
+// timeout. The watcher remains valid for the whole group, because every member has it in use.
+func (h *Handler) poll(ctx context.Context, v view, watcher *discovery.Watcher, x waitOptions) {
 	ctx, cancel := context.WithTimeout(ctx, x.Wait)
 	defer cancel()
+	// The only errors are those of ctx, after which the response is due as well.
+	_, _ = h.polls.Do(ctx, pollKey{v.key(), x.Index}, nil, longpoll.Work[struct{}]{
+		Wait: func(ctx context.Context, _ *longpoll.Group) error {
+			h.waitForChange(ctx, v, watcher, x.Index)
+			return nil
+		},
+	})
+}
+
+func (h *Handler) waitForChange(ctx context.Context, v view, watcher *discovery.Watcher, index uint64) {
 	await := func(ctx context.Context, same bool) {
 		for change := range watcher.Changes(ctx) {
-			if (h.indexes.lookup(v, change.Set).index == x.Index) == same {
+			if (h.indexes.lookup(v, change.Set).index == index) == same {
 				return
 			}
 		}
 	}
 	switch current := h.indexes.lookup(v, watcher.Set()); {
-	case x.Index == 0, current.justReplaced(x.Index):
-		return watcher.Set()
-	case x.Index != current.index:
+	case current.justReplaced(index):
+		return
+	case index != current.index:
 		// The client's content hash is unknown here. It may come from a member that is ahead of
 		// this one or disagrees with it.
 		catchUp, cancel := context.WithTimeout(ctx, longpoll.CatchUpTime)
@@ -100,24 +115,23 @@ func (h *Handler) poll(
 		await(catchUp, true)
 	}
 	await(ctx, false)
-	return watcher.Set()
 }
 
 // stream sends a snapshot of the view and then its changes as server-sent events. Each event is
 // one line of JSON.
-func stream(ctx context.Context, w http.ResponseWriter, v view, watcher *discovery.Watcher) {
+func (h *Handler) stream(ctx context.Context, w http.ResponseWriter, v view, watcher *discovery.Watcher) {
 	httpjson.SetHeaders(w, "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // disables response buffering in nginx
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer cancel()
-	events := make(chan *Service)
+	events := make(chan []byte)
 	work.Go(func() {
 		defer close(events)
-		for s := range v.follow(ctx, watcher) {
+		for text := range h.events(ctx, v, watcher) {
 			select {
-			case events <- s:
+			case events <- text:
 			case <-ctx.Done():
 				return
 			}
@@ -128,16 +142,38 @@ func stream(ctx context.Context, w http.ResponseWriter, v view, watcher *discove
 	for {
 		var part []byte
 		select {
-		case s, ok := <-events:
-			if !ok {
+		case part = <-events:
+			if part == nil {
 				return
 			}
-			part = fmt.Appendf(nil, "id: %d\ndata: %s\n", s.Index, encode(s))
 		case <-beat.C:
 			part = []byte(":\n\n") // an SSE comment, which clients ignore
 		}
 		if write(w, part) != nil {
 			return
+		}
+	}
+}
+
+// events yields the encoded events of a stream. Streams that make the same step share its encoding.
+func (h *Handler) events(ctx context.Context, v view, watcher *discovery.Watcher) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		var previous *discovery.Set
+		var index uint64 // of previous
+		key := bodyKey{service: v.service, selection: v.selection.String(), event: true}
+		for c := range watcher.Changes(ctx) {
+			key.update = previous != nil
+			event := h.bodies.getStep(key, previous, c.Set, func() ([]byte, uint64) {
+				s := v.step(previous, index, &c)
+				if s == nil {
+					return nil, index
+				}
+				return fmt.Appendf(nil, "id: %d\ndata: %s\n", s.Index, encode(s)), s.Index
+			})
+			previous, index = c.Set, event.index
+			if event.text != nil && !yield(event.text) {
+				return
+			}
 		}
 	}
 }

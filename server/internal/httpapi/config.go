@@ -2,9 +2,12 @@ package httpapi
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"sync"
 	"sync/atomic"
 
+	"github.com/strata-coord/strata/admin"
 	"github.com/strata-coord/strata/coord/config"
 	"github.com/strata-coord/strata/coord/config/confighttp"
 	"github.com/strata-coord/strata/internal/api/httpjson"
@@ -21,12 +24,38 @@ type Config struct {
 type configBackend struct {
 	node    config.Node
 	running context.Context
+
+	mu       sync.Mutex
+	handlers map[string]*confighttp.Handler // by ACL identities; guarded by mu
+}
+
+// maxConfigHandlers limits configBackend.handlers, which outlive the users that they were made for.
+const maxConfigHandlers = 4096
+
+// handlerFor returns the handler for the ACL identities of r. Long polls share reads only within
+// one handler.
+func (b *configBackend) handlerFor(r *http.Request) *confighttp.Handler {
+	var key []byte // unlike permissionKey, it distinguishes super users, whom the history names
+	for _, id := range admin.IdentitiesOf(r) {
+		key = fmt.Appendf(key, "%q%q", id.Scheme, id.ID)
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	h := b.handlers[string(key)]
+	if h == nil {
+		if b.handlers == nil || len(b.handlers) >= maxConfigHandlers {
+			b.handlers = make(map[string]*confighttp.Handler)
+		}
+		h = confighttp.New(confighttp.Config{Node: asCaller(r, b.node), Caller: authorTags})
+		b.handlers[string(key)] = h
+	}
+	return h
 }
 
 // Start begins to serve node. Changes are attributed to the admin user. Long polls fail once
 // running is done.
 func (c *Config) Start(running context.Context, node config.Node) {
-	c.backend.Store(&configBackend{node, running})
+	c.backend.Store(&configBackend{node: node, running: running})
 }
 
 // ServeHTTP implements http.Handler. Reads and writes have the caller's ACL identities.
@@ -46,7 +75,7 @@ func (c *Config) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		defer context.AfterFunc(b.running, func() { cancel(longpoll.ErrStopping) })()
 		r = r.WithContext(ctx)
 	}
-	confighttp.New(confighttp.Config{Node: asCaller(r, b.node), Caller: authorTags}).ServeHTTP(w, r)
+	b.handlerFor(r).ServeHTTP(w, r)
 }
 
 // authorTags returns the tags under which the version history records the changes that r makes.

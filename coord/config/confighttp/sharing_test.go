@@ -1,0 +1,124 @@
+package confighttp_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/strata-coord/strata/coord/config/confighttp"
+	"github.com/strata-coord/strata/internal/testkit/faketime"
+	"github.com/strata-coord/strata/tiers"
+)
+
+// readCounter counts the reads of a tier, and can deny them.
+type readCounter struct {
+	tiers.Tier
+	reads  atomic.Int64
+	denies atomic.Bool
+}
+
+func (c *readCounter) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	c.reads.Add(1)
+	if c.denies.Load() {
+		return tiers.View{}, tiers.ErrNoAuth
+	}
+	return c.Tier.Read(ctx, q)
+}
+
+// newCountingFixture returns a fixture with a value, and the target of a long poll for it.
+func newCountingFixture(t *testing.T, route string) (_ *fixture, _ *readCounter, poll string) {
+	f := newFixture(t)
+	counter := &readCounter{Tier: f.tree}
+	f.handler = confighttp.New(confighttp.Config{Node: node{counter}})
+	f.change("put")
+	var read confighttp.Value
+	json.Unmarshal(f.send(http.MethodGet, route+"?", "").Body.Bytes(), &read)
+	counter.reads.Store(0)
+	return f, counter, fmt.Sprintf("%s?wait=10s&index=%d&path=%s", route, read.Index, valuePath)
+}
+
+// stalledWriter is a client that reads nothing until resume is closed.
+type stalledWriter struct {
+	http.ResponseWriter
+	resume chan struct{}
+}
+
+func (w stalledWriter) Write(b []byte) (int, error) {
+	<-w.resume
+	return w.ResponseWriter.Write(b)
+}
+
+func TestEqualPollsShareWatchAndReads(t *testing.T) {
+	const pollers, maxReads = 50, 10
+	for _, route := range []string{"value", "values"} {
+		for name, c := range map[string]struct {
+			value  string // empty if the polls expire
+			shared bool
+		}{
+			"expiry": {"", true},
+			"change": {"new", true},
+			"large":  {strings.Repeat("\x00", 700_000), false}, // JSON needs six bytes for each
+		} {
+			t.Run(route+"/"+name, func(t *testing.T) {
+				faketime.Test(t, func(t *testing.T) {
+					f, counter, poll := newCountingFixture(t, route)
+					responses := make([]*httptest.ResponseRecorder, pollers)
+					if !c.shared {
+						responses = responses[:2]
+					}
+					stalled := stalledWriter{httptest.NewRecorder(), make(chan struct{})}
+					defer close(stalled.resume)
+					go f.handler.ServeHTTP(stalled, httptest.NewRequest("GET", "/v1/config/"+poll, nil))
+					var polls sync.WaitGroup
+					for i := range responses {
+						<-time.After(time.Millisecond / 2)
+						polls.Go(func() { responses[i] = f.send(http.MethodGet, poll, "") })
+					}
+					synctest.Wait()
+					if _, _, watches := f.tree.WatchStats(); watches != 1 {
+						t.Errorf("watches = %d, want 1", watches)
+					}
+
+					if c.value != "" {
+						tiers.Do(t.Context(), f.tree, tiers.Txn{Ops: []tiers.Op{
+							{Kind: tiers.OpSetData, Path: valuePath, Data: []byte(c.value), Version: tiers.AnyVersion},
+						}})
+					}
+					polls.Wait()
+					if reads := counter.reads.Load(); c.shared && reads > maxReads {
+						t.Errorf("reads = %d, want at most %d", reads, maxReads)
+					}
+					want := f.send(http.MethodGet, route+"?", "")
+					for _, w := range responses {
+						if w.Code != want.Code || w.Body.String() != want.Body.String() ||
+							fmt.Sprint(w.Header()) != fmt.Sprint(want.Header()) {
+							t.Fatalf("poll = %d %v %.200s, want %v %.200s", w.Code, w.Header(), w.Body, want.Header(), want.Body)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestPollThatJoinsOthersIsCheckedAgainstACL(t *testing.T) {
+	faketime.Test(t, func(t *testing.T) {
+		f, counter, poll := newCountingFixture(t, "value")
+		go f.send(http.MethodGet, poll, "")
+		synctest.Wait()
+		counter.denies.Store(true)
+		began := time.Now()
+		w := f.send(http.MethodGet, poll, "")
+		if took := time.Since(began); w.Code != http.StatusForbidden || took > time.Second {
+			t.Errorf("poll = %d after %v, want 403 within a second", w.Code, took)
+		}
+	})
+}
