@@ -27,7 +27,7 @@ var errUnstable = fmt.Errorf(
 // and the next plan is based on one batch of reads.
 func (t *Txn) apply(ctx context.Context, tier tiers.Tier, id tiers.SessionID) ([]Znode, error) {
 	lookup := existence(func(string) (bool, error) { return true, nil })
-	attempts := retry.Attempts{Backoff: conflictBackoff()}
+	attempts := retry.Attempts{Backoff: retry.ConflictBackoff()}
 	for attempt := 1; ; attempt++ {
 		targets, err := readTTLTargets(ctx, tier, t.steps)
 		if err != nil {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/strata-coord/strata/coord/data/large"
 	"github.com/strata-coord/strata/coord/internal/steps"
@@ -58,7 +57,7 @@ func Update(
 		})
 	}
 
-	attempts := retry.Attempts{Backoff: conflictBackoff()}
+	attempts := retry.Attempts{Backoff: retry.ConflictBackoff()}
 	defer func() { err = attempts.Explain(ctx, err) }()
 	for {
 		value, old, exists, err := getLatest(ctx, t, path)
@@ -87,12 +86,6 @@ func Update(
 				Err: fmt.Errorf("nothing was written: %w", err)}
 		}
 	}
-}
-
-// conflictBackoff returns the delays between attempts that conflict with other clients' writes.
-func conflictBackoff() retry.Backoff {
-	return retry.Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond,
-		Jitter: retry.FullJitter}
 }
 
 // isConflict reports whether a conditional write was certainly not applied because another client

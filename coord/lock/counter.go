@@ -83,6 +83,7 @@ func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int
 		return 0, &tiers.ContractError{Tier: k.Tier, Path: c.queue.path, What: "a counter",
 			Hint: routeHint}
 	}
+	conflicts := retry.Attempts{Backoff: retry.ConflictBackoff()}
 	for {
 		n, stat, err := c.read(ctx, t, nil)
 		if errors.Is(err, tiers.ErrNoNode) {
@@ -102,10 +103,13 @@ func (c *Counter) add(ctx context.Context, s *session.Session, delta int64) (int
 			return 0, err
 		}
 		err = c.write(ctx, s, data, &stat)
-		if errors.Is(err, tiers.ErrBadVersion) || errors.Is(err, tiers.ErrNoNode) {
-			continue // another client updated or deleted the counter; read it again
+		if !errors.Is(err, tiers.ErrBadVersion) && !errors.Is(err, tiers.ErrNoNode) {
+			return sum, err
 		}
-		return sum, err
+		// Another client has updated or deleted the counter.
+		if err := conflicts.Wait(ctx, retry.ErrConflict); err != nil {
+			return 0, err
+		}
 	}
 }
 

@@ -213,6 +213,28 @@ func TestAddDoesNotOverwriteRecreatedCounter(t *testing.T) {
 	})
 }
 
+func TestAddPausesBetweenConflicts(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *cluster) {
+		const conflicts = 10
+		attempts := 0
+		m := c.member(func(inner tiers.Tier) tiers.Tier {
+			return &beforeSetTier{inner, func() {
+				if attempts++; attempts <= conflicts {
+					c.setData(path, "100")
+				}
+			}}
+		})
+		defer m.Leave()
+		start := time.Now()
+		if sum, err := lock.NewCounter(m, path).Add(t.Context(), 1); sum != 101 || err != nil {
+			t.Errorf("Add = %d, %v; want 101", sum, err)
+		}
+		if took := time.Since(start); took == 0 || took > conflicts*250*time.Millisecond {
+			t.Errorf("Add took %v, want a pause of at most 250ms after each conflict", took)
+		}
+	})
+}
+
 // Add must not retry, because it can no longer determine whether the first attempt was applied.
 func TestAddReportsUnknownOutcomeIfSessionExpires(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *cluster) {

@@ -44,6 +44,11 @@ type Backoff struct {
 	delay time.Duration // the previous delay, before jitter
 }
 
+// ConflictBackoff returns the delays between attempts that conflict with other clients' writes.
+func ConflictBackoff() Backoff {
+	return Backoff{Min: 2 * time.Millisecond, Max: 250 * time.Millisecond, Jitter: FullJitter}
+}
+
 // NoJitter is a [Backoff.Jitter] that leaves the delay unchanged.
 func NoJitter(d time.Duration) time.Duration { return d }
 
