@@ -8,16 +8,14 @@ import (
 	"slices"
 
 	"github.com/strata-coord/strata/coord/data/large"
+	"github.com/strata-coord/strata/internal/batch"
 	"github.com/strata-coord/strata/internal/ctxerr"
 	"github.com/strata-coord/strata/tiers"
 )
 
-// These limit one request of List. A single path or value that exceeds its limit is read by itself.
-const (
-	listBatchZnodes     = 1024
-	listBatchPathBytes  = 64 << 10
-	listBatchValueBytes = 4 << 20
-)
+// List reads the values of listBatch children at a time. In a directory that needs several batches
+// anyway, it starts with firstListBatch, so that a caller who stops after a page reads few others.
+const firstListBatch, listBatch = 32, 1024
 
 // listing holds the options of List.
 type listing struct {
@@ -74,31 +72,22 @@ func (l *lister) run(ctx context.Context, o options) error {
 		first, _ := slices.BinarySearch(names, *o.from)
 		names = names[first:]
 	}
-	for len(names) > 0 {
-		n := batchLength(min(len(names), listBatchZnodes), listBatchPathBytes,
-			func(i int) int { return len(l.dir) + len(names[i]) })
-		if o.values {
-			err = l.yieldValues(ctx, names[:n])
-		} else {
-			err = l.yieldNames(ctx, names[:n])
-		}
-		if err != nil {
+	if !o.values {
+		return l.yieldNames(ctx, names)
+	}
+
+	size := listBatch
+	if len(names) > listBatch {
+		size = firstListBatch
+	}
+	for ; len(names) > 0; size = min(8*size, listBatch) {
+		n := min(size, len(names))
+		if err := l.yieldValues(ctx, names[:n]); err != nil {
 			return err
 		}
 		names = names[n:]
 	}
 	return nil
-}
-
-// batchLength returns how many of n items fit within limit, but at least one.
-func batchLength(n, limit int, size func(i int) int) int {
-	for i := range n {
-		limit -= size(i)
-		if limit < 0 {
-			return max(i, 1)
-		}
-	}
-	return n
 }
 
 func (l *lister) yieldNames(ctx context.Context, names []string) error {
@@ -110,26 +99,15 @@ func (l *lister) yieldNames(ctx context.Context, names []string) error {
 	return nil
 }
 
-// yieldValues first reads the sizes of the named children, because members do not limit the size of
-// a response with several values.
 func (l *lister) yieldValues(ctx context.Context, names []string) error {
-	stats, err := l.readChildren(ctx, names, tiers.WantStat)
-	if err != nil {
-		return err
+	parts := make([]tiers.Part, len(names))
+	for i, name := range names {
+		parts[i] = tiers.Part{Path: join(l.dir, name), Want: tiers.WantData}
 	}
-	for len(names) > 0 {
-		n := batchLength(len(names), listBatchValueBytes,
-			func(i int) int { return int(stats[i].View.Stat.DataLength) })
-		results, err := l.readChildren(ctx, names[:n], tiers.WantData)
-		if err != nil {
+	for i, result := range batch.Read(ctx, l.tree.Tier(), tiers.Query{Parts: parts}) {
+		if err := l.yieldValue(ctx, parts[i].Path, &result); err != nil {
 			return err
 		}
-		for i := range results {
-			if err := l.yieldValue(ctx, join(l.dir, names[i]), &results[i]); err != nil {
-				return err
-			}
-		}
-		names, stats = names[n:], stats[n:]
 	}
 	return nil
 }
@@ -148,32 +126,6 @@ func (l *lister) yieldValue(ctx context.Context, path string, r *tiers.PartResul
 		return l.emit(ctx, Znode{Path: path}, opError("list", path, err))
 	}
 	return opError("list", path, err)
-}
-
-// readChildren reads the named children in one round trip. It fails unless each read has succeeded,
-// or has found its znode missing or unreadable.
-func (l *lister) readChildren(
-	ctx context.Context, names []string, want tiers.Want,
-) ([]tiers.PartResult, error) {
-	parts := make([]tiers.Part, len(names))
-	for i, name := range names {
-		parts[i] = tiers.Part{Path: join(l.dir, name), Want: want}
-	}
-	results := make([]tiers.PartResult, len(parts))
-	store := func(i int, v tiers.View, err error) { results[i] = tiers.PartResult{View: v, Err: err} }
-	_, err := tiers.FollowParts(ctx, l.tree.Tier(), tiers.Query{Parts: parts}, nil, store).Wait(ctx)
-	if ctx.Err() != nil { // a canceled read may report an unknown outcome, but nothing was written
-		err = ctxerr.Of(ctx)
-	}
-	for i := 0; err == nil && i < len(results); i++ {
-		if e := results[i].Err; !errors.Is(e, tiers.ErrNoNode) && !errors.Is(e, tiers.ErrNoAuth) {
-			err = e
-		}
-	}
-	if err != nil {
-		return nil, opError("list", l.dir, err)
-	}
-	return results, nil
 }
 
 func (l *lister) emit(ctx context.Context, z Znode, err error) error {

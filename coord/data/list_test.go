@@ -75,22 +75,40 @@ func TestListReadsLargeValues(t *testing.T) {
 	})
 }
 
-// responseMeter records the most bytes of data that one pipelined read has returned.
+// responseMeter records the most bytes of data that one read has returned, and counts the parts.
 type responseMeter struct {
 	tiers.Tier
-	largest int
+	largest, parts int
 }
 
 func (m *responseMeter) ReadsParts() bool { return tiers.ReadsParts(m.Tier) }
 
-func (m *responseMeter) Follow(ctx context.Context, q tiers.Query, after *tiers.Pending) *tiers.Pending {
-	r, err := m.Tier.Follow(ctx, q, after).Wait(ctx)
-	size := len(r.View.Data)
-	for _, part := range r.View.Parts {
+func (m *responseMeter) Read(ctx context.Context, q tiers.Query) (tiers.View, error) {
+	v, err := m.Tier.Read(ctx, q)
+	size := len(v.Data)
+	for _, part := range v.Parts {
 		size += len(part.View.Data)
 	}
-	m.largest = max(m.largest, size)
-	return tiers.Completed(r, err)
+	m.largest, m.parts = max(m.largest, size), m.parts+len(v.Parts)
+	return v, err
+}
+
+func TestListReadsFewValuesBeyondFirstPage(t *testing.T) {
+	const children, page, maxParts = 2000, 10, 64
+	onStrong(t, func(t *testing.T, tr *tree) {
+		for i := range children {
+			tr.put(fmt.Sprintf("/t/%04d", i), "1")
+		}
+		meter, count := &responseMeter{Tier: tr.memory}, 0
+		for range data.List(t.Context(), memNode{meter}, "/t", data.WithValues()) {
+			if count++; count == page {
+				break
+			}
+		}
+		if meter.parts < page || meter.parts > maxParts {
+			t.Errorf("a page of %d read %d parts, want at most %d", page, meter.parts, maxParts)
+		}
+	})
 }
 
 func TestListReadsMoreThanOneResponseCanHold(t *testing.T) {
